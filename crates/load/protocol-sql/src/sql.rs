@@ -11,9 +11,13 @@ mod channel_binding;
 #[cfg(feature = "sql")]
 mod client;
 #[cfg(feature = "sql")]
+mod connect;
+#[cfg(feature = "sql")]
 mod connection;
 #[cfg(feature = "sql")]
 mod database;
+#[cfg(feature = "sql")]
+mod lexer;
 #[cfg(feature = "sql")]
 mod mysql;
 #[cfg(feature = "sql")]
@@ -25,14 +29,24 @@ mod query;
 #[cfg(feature = "sql")]
 mod rows;
 #[cfg(feature = "sql")]
+mod server;
+#[cfg(feature = "sql")]
+mod session_state;
+#[cfg(feature = "sql")]
 mod settings;
 pub(crate) mod spec;
 #[cfg(feature = "sql")]
 mod standalone;
 #[cfg(feature = "sql")]
 mod statements;
+#[cfg(feature = "sql")]
+mod step_error;
 
 #[cfg(feature = "sql")]
-pub use self::{address::SqlAddress, query::SqlError, standalone::SqlClient};
+pub use self::{
+    address::{SqlAddress, SqlAddressError},
+    query::SqlError,
+    standalone::SqlClient,
+};
 
 hyperscale_protocol::optional!("sql", client::Sql, spec::SPEC);

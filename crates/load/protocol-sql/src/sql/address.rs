@@ -1,8 +1,10 @@
 //! The URL of an output's database, completed as `psql` would: from `PG…` variables and `.pgpass`.
 //!
-//! A step reads none of these, because it must send the same from every worker.
+//! A step reads none of these, because it must behave alike on every worker.
 
 use std::collections::BTreeMap;
+use std::io;
+use std::num::ParseIntError;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
@@ -11,9 +13,10 @@ use hyperscale_protocol::server_url::ServerUrl;
 use percent_encoding::percent_decode_str;
 use url::Url;
 
-use crate::sql::query::{ConnectOptions, Server, TlsMode};
+use crate::sql::server::{ConnectOptions, MYSQL_PORT, POSTGRES_PORT, Server, TlsMode};
 
-/// Each setting: its name in a URL, its other names there, and PostgreSQL's variable for it.
+/// Each setting with its name in a URL, its aliases, and PostgreSQL's environment variable for it,
+/// which is empty if there is none.
 const SETTINGS: [(&str, &[&str], &str); 13] = [
     ("host", &["socket"], "PGHOST"),
     ("hostaddr", &[], "PGHOSTADDR"),
@@ -29,31 +32,158 @@ const SETTINGS: [(&str, &[&str], &str); 13] = [
     ("options", &[], "PGOPTIONS"),
     ("timezone", &["time-zone"], ""),
 ];
-/// Usual in URLs, and accepted in silence: an output sends UTF-8, and prepares few statements.
-const WITHOUT_EFFECT: [&str; 3] = ["charset", "collation", "statement-cache-capacity"];
+/// Common parameters that need no warning: an output sends UTF-8, and prepares few statements.
+const IGNORED: [&str; 3] = ["charset", "collation", "statement-cache-capacity"];
 /// Where PostgreSQL's socket is looked for if no host is named.
 const SOCKET_DIRECTORIES: [&str; 3] = ["/var/run/postgresql", "/private/tmp", "/tmp"];
+const GROUP_AND_OTHER_PERMISSIONS: u32 = 0o077;
 
+/// Values by the first name in [`SETTINGS`].
+type SettingValues = BTreeMap<&'static str, String>;
+/// Looks up an environment variable.
 type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 /// How to reach a database.
 #[derive(Clone)]
 pub struct SqlAddress {
     pub(super) server: Server,
+    /// A Unix socket to use instead of the host and the port.
     pub(super) socket: Option<PathBuf>,
     /// MySQL converts timestamps through the zone of the session, which must not skip an hour.
     pub(super) time_zone: Option<String>,
-    /// The trusted authorities, the client's certificate, and its key: paths, or the PEM itself.
-    files: [Option<String>; 3],
+    // Each of these is the path of a file, or the PEM text itself.
+    ca: Option<String>,
+    client_certificate: Option<String>,
+    client_key: Option<String>,
 }
 
-/// The query overrides the rest of the URL, and that the variables.
-fn settings(url: &Url, variable: Variables<'_>) -> BTreeMap<&'static str, String> {
-    let mut all: BTreeMap<_, _> = SETTINGS
-        .iter()
-        .filter(|(.., own)| !own.is_empty())
-        .filter_map(|(name, _, own)| Some((*name, variable(own)?)))
+/// The URL of a database, or a variable that completes it, has an unusable value.
+#[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages explain the fields")]
+pub enum SqlAddressError {
+    #[error("invalid port `{port}`: {cause}")]
+    InvalidPort { port: String, cause: ParseIntError },
+    #[error("`sslmode` must be disable, prefer, require, verify-ca, or verify-full")]
+    InvalidTlsMode,
+    #[error("cannot read {path}: {cause}")]
+    UnreadableFile { path: String, cause: io::Error },
+}
+
+impl SqlAddress {
+    /// Reads a URL. A scheme that begins with `postgres` selects PostgreSQL, and any other MySQL.
+    ///
+    /// # Errors
+    /// If the port or `sslmode` is invalid.
+    pub fn new(url: &Url, variable: Variables<'_>) -> Result<Self, SqlAddressError> {
+        // The variables, and the password file that they lead to, are conventions of PostgreSQL.
+        let is_postgres = url.scheme().starts_with("postgres");
+        let variable: Variables<'_> = if is_postgres { variable } else { &|_| None };
+        let mut settings = collect_settings(url, variable);
+
+        let Endpoint { origin, socket } = Endpoint::take(&mut settings, is_postgres)?;
+        let scheme = if is_postgres { "postgres" } else { "mysql" };
+        let url = take_login(&mut settings, scheme, origin, variable);
+
+        let tls = match settings.remove("sslmode") {
+            Some(mode) => TlsMode::read(&mode).ok_or(SqlAddressError::InvalidTlsMode)?,
+            None => TlsMode::Prefer,
+        };
+        // A CA would turn verification on, so only the `verify-…` modes use one.
+        let ca =
+            if tls.verify() == Verify::IfCaIsSet { None } else { settings.remove("sslrootcert") };
+
+        let time_zone = settings.remove("timezone").unwrap_or_else(|| "+00:00".to_owned());
+        Ok(Self {
+            server: Server { url, tls, handle: None, options: ConnectOptions::default() },
+            socket,
+            time_zone: if is_postgres { None } else { Some(time_zone) },
+            ca,
+            client_certificate: settings.remove("sslcert"),
+            client_key: settings.remove("sslkey"),
+        })
+    }
+
+    pub(super) fn certificates(&self) -> Result<TlsOverride, SqlAddressError> {
+        let ca = self.ca.as_deref().map(read_pem).transpose()?;
+        let certificate = self.client_certificate.as_deref().map(read_pem).transpose()?;
+        let key = self.client_key.as_deref().map(read_pem).transpose()?;
+
+        // Unlike `psql`, outputs trust the system's CAs too.
+        let ca = ca.map(|pem| system_roots_pem() + &pem);
+        Ok(TlsOverride { ca, identity: certificate.zip(key) })
+    }
+}
+
+/// Where the server listens.
+struct Endpoint {
+    /// For a Unix socket, the host is `localhost`, under which `.pgpass` lists the password.
+    origin: Origin,
+    socket: Option<PathBuf>,
+}
+
+impl Endpoint {
+    fn take(settings: &mut SettingValues, is_postgres: bool) -> Result<Self, SqlAddressError> {
+        let port = match settings.remove("port") {
+            Some(port) => {
+                port.parse().map_err(|cause| SqlAddressError::InvalidPort { port, cause })?
+            }
+            None if is_postgres => POSTGRES_PORT,
+            None => MYSQL_PORT,
+        };
+        let socket_in = |directory: &str| Path::new(directory).join(format!(".s.PGSQL.{port}"));
+
+        let mut origin = Origin { is_tls: false, host: "localhost".to_owned(), port };
+        let mut socket = None;
+        match settings.remove("hostaddr").or(settings.remove("host")) {
+            Some(host) if !host.starts_with('/') => origin.host = host,
+            // PostgreSQL's clients take the directory of the socket, and MySQL's the socket itself.
+            Some(directory) if is_postgres => socket = Some(socket_in(&directory)),
+            Some(path) => socket = Some(path.into()),
+            None if is_postgres => {
+                socket = SOCKET_DIRECTORIES.into_iter().map(socket_in).find(|path| path.exists());
+            }
+            None => {}
+        }
+        Ok(Self { origin, socket })
+    }
+}
+
+/// Completes an address with the user, the password, the database, and the settings for the server.
+fn take_login(
+    settings: &mut SettingValues,
+    scheme: &'static str,
+    origin: Origin,
+    variable: Variables<'_>,
+) -> ServerUrl {
+    let system_user = variable("USER").or_else(|| variable("LOGNAME"));
+    let user = settings.remove("user").or(system_user).unwrap_or_else(|| "root".to_owned());
+    let path = settings.remove("dbname").unwrap_or_default();
+
+    let password = settings.remove("password").or_else(|| {
+        // PostgreSQL's default database has the name of the user.
+        let database = if path.is_empty() { &user } else { &path };
+        let text = password_file(variable)?;
+        stored_password(&text, [&origin.host, &origin.port.to_string(), database, &user])
+    });
+
+    let query = ["application_name", "options"]
+        .into_iter()
+        .filter_map(|name| Some((name.to_owned(), settings.remove(name)?)))
         .collect();
+    ServerUrl { scheme, origin, user: Some(user), password, path, query }
+}
+
+/// Merges the variables, the parts of the URL, and its query. Each overrides the sources before it.
+fn collect_settings(url: &Url, variable: Variables<'_>) -> SettingValues {
+    let mut settings = SettingValues::new();
+    for (name, _, variable_name) in SETTINGS {
+        if !variable_name.is_empty()
+            && let Some(value) = variable(variable_name)
+        {
+            settings.insert(name, value);
+        }
+    }
+
     let port = url.port().map(|port| port.to_string());
     let parts = [
         ("host", url.host_str().map(|host| host.trim_matches(['[', ']']))),
@@ -63,52 +193,41 @@ fn settings(url: &Url, variable: Variables<'_>) -> BTreeMap<&'static str, String
         ("dbname", Some(url.path().trim_start_matches('/'))),
     ];
     for (name, part) in parts {
-        let part = part.filter(|part| !part.is_empty());
-        all.extend(part.map(|part| (name, percent_decode_str(part).decode_utf8_lossy().into())));
-    }
-    for (key, value) in url.query_pairs() {
-        let mut add_option = |option: &str| {
-            all.entry("options").or_default().extend([" ", option]);
-        };
-        let setting = key.strip_prefix("options[").and_then(|rest| rest.strip_suffix(']'));
-        let known =
-            SETTINGS.iter().find(|(name, others, _)| *name == key || others.contains(&&*key));
-        match (setting, known) {
-            (Some(name), _) => {
-                add_option(&format!(
-                    "-c {name}={}",
-                    value.replace('\\', r"\\").replace(' ', r"\ ")
-                ));
-            }
-            (None, Some(("options", ..))) => add_option(&value),
-            (None, Some((name, ..))) => drop(all.insert(name, value.into_owned())),
-            (None, None) if WITHOUT_EFFECT.contains(&&*key) => {}
-            (None, None) => tracing::warn!(%key, "ignoring this parameter of the database's URL"),
+        if let Some(part) = part.filter(|part| !part.is_empty()) {
+            settings.insert(name, percent_decode_str(part).decode_utf8_lossy().into_owned());
         }
     }
-    all
+
+    for (key, value) in url.query_pairs() {
+        apply_parameter(&mut settings, &key, &value);
+    }
+    settings
 }
 
-/// The password of the first line of a `.pgpass` that has this host, port, database, and user.
-fn stored_password(text: &str, wanted: [&str; 4]) -> Option<String> {
-    text.lines().filter(|line| !line.starts_with('#')).find_map(|line| {
-        let (mut fields, mut chars) = (vec![String::new()], line.chars());
-        while let Some(char) = chars.next() {
-            match char {
-                ':' if fields.len() < 5 => fields.push(String::new()),
-                '\\' => fields.last_mut()?.extend(chars.next()),
-                _ => fields.last_mut()?.push(char),
-            }
-        }
-        let fits = fields.iter().zip(wanted).all(|(field, wanted)| field == "*" || field == wanted);
-        fields.into_iter().nth(4).filter(|_| fits)
-    })
+fn apply_parameter(settings: &mut SettingValues, key: &str, value: &str) {
+    // `options[NAME]=VALUE` is short for the server's command-line option `-c NAME=VALUE`.
+    if let Some(name) = key.strip_prefix("options[").and_then(|rest| rest.strip_suffix(']')) {
+        let escaped = value.replace('\\', r"\\").replace(' ', r"\ ");
+        append_option(settings, &format!("-c {name}={escaped}"));
+        return;
+    }
+
+    match SETTINGS.iter().find(|(name, aliases, _)| *name == key || aliases.contains(&key)) {
+        Some(("options", ..)) => append_option(settings, value),
+        Some((name, ..)) => drop(settings.insert(name, value.to_owned())),
+        None if IGNORED.contains(&key) => {}
+        None => tracing::warn!(%key, "ignoring this parameter of the database's URL"),
+    }
+}
+
+fn append_option(settings: &mut SettingValues, option: &str) {
+    settings.entry("options").or_default().extend([" ", option]);
 }
 
 /// Like `psql`, this ignores a file that others may read.
 fn password_file(variable: Variables<'_>) -> Option<String> {
     let path = variable("PGPASSFILE").or_else(|| Some(variable("HOME")? + "/.pgpass"))?;
-    if std::fs::metadata(&path).ok()?.permissions().mode() & 0o077 != 0 {
+    if std::fs::metadata(&path).ok()?.permissions().mode() & GROUP_AND_OTHER_PERMISSIONS != 0 {
         tracing::warn!(path, "ignoring this password file, because others may read it");
         return None;
     }
@@ -116,72 +235,41 @@ fn password_file(variable: Variables<'_>) -> Option<String> {
     text.inspect_err(|error| tracing::warn!(path, %error, "cannot read the password file")).ok()
 }
 
-impl SqlAddress {
-    /// Reads a URL that begins with `postgres://` or `postgresql://`, or else is one for MySQL.
-    ///
-    /// # Errors
-    /// If the port or `sslmode` is invalid.
-    pub fn new(url: &Url, variable: Variables<'_>) -> Result<Self, String> {
-        let is_postgres = url.scheme().starts_with("postgres");
-        let mut all = settings(url, &|name| variable(name).filter(|_| is_postgres));
-        let mut take = |name: &str| all.remove(name);
-        let port = match take("port") {
-            Some(port) => {
-                port.parse().map_err(|error| format!("invalid port `{port}`: {error}"))?
-            }
-            None if is_postgres => 5432,
-            None => 3306,
-        };
-        let socket_in = |directory: &str| Path::new(directory).join(format!(".s.PGSQL.{port}"));
-        let local =
-            || SOCKET_DIRECTORIES.into_iter().find(|it| is_postgres && socket_in(it).exists());
-        let named = take("hostaddr").or(take("host")).or_else(|| local().map(str::to_owned));
-        let (host, socket) = match named {
-            Some(path) if path.starts_with('/') => {
-                (None, Some(if is_postgres { socket_in(&path) } else { path.into() }))
-            }
-            host => (host, None),
-        };
-        let host = host.unwrap_or_else(|| "localhost".to_owned());
-        let own = if is_postgres { variable("USER").or_else(|| variable("LOGNAME")) } else { None };
-        let user = take("user").or(own).unwrap_or_else(|| "root".to_owned());
-        let path = take("dbname").unwrap_or_default();
-        let password = take("password").or_else(|| {
-            let database = if path.is_empty() { &user } else { &path };
-            let text = is_postgres.then(|| password_file(variable))??;
-            stored_password(&text, [&host, &port.to_string(), database, &user])
-        });
-        let tls = take("sslmode").map_or(Some(TlsMode::Prefer), |mode| TlsMode::read(&mode));
-        let tls = tls.ok_or("`sslmode` is disable, prefer, require, verify-ca, or verify-full")?;
-        let authorities = take("sslrootcert").filter(|_| tls.verify() != Verify::IfCaIsSet);
-        let files = [authorities, take("sslcert"), take("sslkey")];
-        let time_zone =
-            (!is_postgres).then(|| take("timezone").unwrap_or_else(|| "+00:00".to_owned()));
-        let query = ["application_name", "options"].into_iter();
-        let query = query.filter_map(|name| Some((name.to_owned(), take(name)?))).collect();
-        let scheme = if is_postgres { "postgres" } else { "mysql" };
-        let origin = Origin { is_tls: false, host, port };
-        let url = ServerUrl { scheme, origin, user: Some(user), password, path, query };
-        Ok(Self {
-            server: Server { url, tls, handle: None, options: ConnectOptions::default() },
-            socket,
-            time_zone,
-            files,
-        })
+/// The password of the first line of a `.pgpass` that has this host, port, database, and user.
+fn stored_password(text: &str, wanted: [&str; 4]) -> Option<String> {
+    for line in text.lines().filter(|line| !line.starts_with('#')) {
+        let Some([patterns @ .., password]) = password_file_fields(line) else { continue };
+        if patterns.iter().zip(wanted).all(|(pattern, value)| pattern == "*" || pattern == value) {
+            return Some(password);
+        }
     }
+    None
+}
 
-    pub(super) fn certificates(&self) -> Result<TlsOverride, String> {
-        let read = |file: &String| match file.trim_start().starts_with("-----BEGIN") {
-            true => Ok(file.clone()),
-            false => std::fs::read_to_string(file)
-                .map_err(|error| format!("cannot read {file}: {error}")),
-        };
-        let [ca, certificate, key] =
-            self.files.each_ref().map(|file| file.as_ref().map(read).transpose());
-        // Unlike `psql`, outputs have always trusted the system's authorities too.
-        let ca = ca?.map(|own| system_roots_pem() + &own);
-        Ok(TlsOverride { ca, identity: certificate?.zip(key?) })
+/// Splits `host:port:database:user:password`. A backslash escapes the next character, and the
+/// password may contain unescaped colons.
+fn password_file_fields(line: &str) -> Option<[String; 5]> {
+    let mut fields: [String; 5] = Default::default();
+    let last = fields.len() - 1;
+    let mut index = 0;
+
+    let mut characters = line.chars();
+    while let Some(character) = characters.next() {
+        match character {
+            ':' if index < last => index += 1,
+            '\\' => fields[index].extend(characters.next()),
+            _ => fields[index].push(character),
+        }
     }
+    (index == last).then_some(fields)
+}
+
+fn read_pem(path_or_pem: &str) -> Result<String, SqlAddressError> {
+    if path_or_pem.trim_start().starts_with("-----BEGIN") {
+        return Ok(path_or_pem.to_owned());
+    }
+    std::fs::read_to_string(path_or_pem)
+        .map_err(|cause| SqlAddressError::UnreadableFile { path: path_or_pem.to_owned(), cause })
 }
 
 #[cfg(test)]
@@ -191,8 +279,9 @@ mod tests {
     fn address(url: &str) -> SqlAddress {
         let variables =
             [("PGUSER", "ann"), ("PGPASSWORD", "pw"), ("PGPORT", "7"), ("PGOPTIONS", "-c a=1")];
-        let variable =
-            |name: &str| variables.iter().find(|it| it.0 == name).map(|it| it.1.to_owned());
+        let variable = |name: &str| {
+            variables.iter().find(|(known, _)| *known == name).map(|&(_, value)| value.to_owned())
+        };
         SqlAddress::new(&url.parse().unwrap(), &variable).unwrap()
     }
 

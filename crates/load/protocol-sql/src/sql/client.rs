@@ -1,4 +1,4 @@
-//! The `sql` step: its keys, and its results.
+//! Reads the keys of an `sql` step, and turns the result of its query into a response.
 
 use std::rc::Rc;
 
@@ -15,44 +15,28 @@ use url::Url;
 
 use crate::sql::cancel::Canceller;
 use crate::sql::database::{Core, Database};
-use crate::sql::query::{Param, Prepare, Query, Server};
+use crate::sql::query::{Param, Prepare, Query, SqlError};
 use crate::sql::rows::Rows;
+use crate::sql::server::Server;
 use crate::sql::statements::Statements;
+use crate::sql::step_error::SqlStepError;
+
+const ROWS_METRIC: usize = Sql::SPEC.metric_index("sql_rows");
+const SQLSTATE_SUCCESS: &str = "00000";
 
 pub(crate) struct Sql;
 
 pub(crate) struct Call {
     server: Rc<Server>,
-    /// `None` closes the connection.
+    /// The query, and what its statements do to the session. `None` closes the connection, as a
+    /// script does when it closes its database handle.
     query: Option<(Query, Rc<Statements>)>,
 }
 
+/// The database sessions of a virtual user (VU).
 pub(crate) struct Session {
     core: Rc<Core>,
     databases: Vec<Database>,
-}
-
-fn database<'a>(all: &'a mut Vec<Database>, server: &Rc<Server>) -> &'a mut Database {
-    match all.iter().position(|known| known.server == *server) {
-        Some(at) => &mut all[at],
-        None => all.push_mut(Database::new(server)),
-    }
-}
-
-fn params(text: &str) -> Result<Vec<Param>, String> {
-    let values = serde_json::from_str::<Vec<&RawValue>>(text);
-    let values = values.map_err(|_other| "`params` is a list, such as `[ 7, ann ]`")?;
-    let param = |text: &str| match text.as_bytes().first() {
-        Some(b'n') => Ok(Param::Null),
-        Some(b't' | b'f') => Ok(Param::Bool(text == "true")),
-        Some(b'"') => {
-            serde_json::from_str(text).map(Param::Text).map_err(|error| error.to_string())
-        }
-        Some(b'[') => Ok(Param::List(text.to_owned())),
-        Some(b'{') => Ok(Param::Text(text.to_owned())),
-        _ => Ok(Param::Number(text.to_owned())),
-    };
-    values.into_iter().map(|value| param(value.get())).collect()
 }
 
 impl Protocol for Sql {
@@ -66,18 +50,23 @@ impl Protocol for Sql {
         Core { shared: shared.clone(), canceller: Canceller::start() }
     }
 
-    fn prepare(keys: &Value, files: &Files) -> Result<Call, PrepareError> {
-        let named = Keys(keys);
-        let server = Rc::new(Server::read(&named, files)?);
-        if named.is_set("close") {
+    fn prepare(values: &Value, files: &Files) -> Result<Call, PrepareError> {
+        let keys = Keys(values);
+        let server = Rc::new(Server::read(&keys, files)?);
+        if keys.is_set("close") {
             return Ok(Call { server, query: None });
         }
-        let text =
-            named.text("query").filter(|text| !text.trim().is_empty() && !text.contains('\0'));
-        let text = text.ok_or("`query` is empty, or has a zero byte")?;
+
+        // In PostgreSQL's protocol, a zero byte would end the query.
+        let text = keys.text("query").unwrap_or_default();
+        if text.trim().is_empty() || text.contains('\0') {
+            return Err(SqlStepError::InvalidQuery.into());
+        }
         let statements = Rc::new(Statements::of(&text, server.is_postgres()));
-        let params = keys["params"].as_str().map(params).transpose()?;
-        let prepare = match keys["prepare"].as_bool() {
+
+        // `params` arrives as JSON text, so that its numbers keep all their digits.
+        let params = values["params"].as_str().map(read_params).transpose()?;
+        let prepare = match values["prepare"].as_bool() {
             Some(true) => Prepare::Always,
             Some(false) => Prepare::Never,
             None => Prepare::IfSafe,
@@ -85,10 +74,11 @@ impl Protocol for Sql {
         Ok(Call { server, query: Some((Query { text: text.into(), params, prepare }, statements)) })
     }
 
+    /// Gives a call new `params`, without parsing its URL and its SQL again.
     fn vary(call: &Call, value: &str) -> Option<Call> {
         let (Query { text, prepare, .. }, statements) = call.query.as_ref()?;
         // On an error, `prepare` runs and reports it.
-        let params = Some(params(value).ok()?);
+        let params = Some(read_params(value).ok()?);
         let query = Query { text: Rc::clone(text), params, prepare: *prepare };
         Some(Call { server: Rc::clone(&call.server), query: Some((query, Rc::clone(statements))) })
     }
@@ -101,7 +91,7 @@ impl Protocol for Sql {
     fn counts(keys: &Value) -> Counts {
         let word = keys["query"]
             .as_str()
-            .and_then(|query| query.split([' ', '\n', '\t', ';']).find(|it| !it.is_empty()));
+            .and_then(|query| query.split([' ', '\n', '\t', ';']).find(|word| !word.is_empty()));
         word.map_or(Counts::Message, |word| Counts::Request(word.to_ascii_uppercase()))
     }
 
@@ -114,7 +104,7 @@ impl Protocol for Sql {
         call: &Call,
     ) -> Option<(&'a mut dyn Transactional, Marks)> {
         let (_, statements) = call.query.as_ref()?;
-        let database = database(&mut session.databases, &call.server);
+        let database = database_for(&mut session.databases, &call.server);
         let marks = database.marks(statements);
         Some((database, marks))
     }
@@ -130,34 +120,31 @@ impl Protocol for Sql {
         answer: &mut Answer<'_>,
     ) -> Result<Outcome, Failure> {
         let Session { core, databases } = session;
-        let database = database(databases, &call.server);
+        let database = database_for(databases, &call.server);
         let Some((query, statements)) = &call.query else {
             database.close().await;
             databases.retain(|known| known.server != call.server);
             return Ok(Outcome::Ok);
         };
-        let (trace, looks) = (answer.trace, answer.looks());
+
+        // Rows are written to the empty response as they arrive, if anything reads the body.
+        let trace = answer.trace;
         answer.keep_message("", b"");
-        let mut rows = Rows::new(looks.then_some(&mut *answer.kept));
-        let ended = database.run((query, statements), (core, vu), &mut rows, trace).await;
-        let count = rows.finish(ended.as_ref().ok().and_then(Option::as_ref));
-        let error = ended.inspect_err(|_| answer.keep_message("", b""))?;
-        trace.status.set(Some(error.as_ref().map_or(0, |error| error.number)));
-        if matches!(answer.keep, Keep::All(_)) {
-            let state = error.as_ref().map_or("00000", |error| &error.state);
-            answer.kept.head.extend(["sqlstate: ", state, "\r\n"].into_iter().flat_map(str::bytes));
+        let mut rows = Rows::new(if answer.looks() { Some(&mut *answer.kept) } else { None });
+        let result = database.run(query, statements, core, vu, &mut rows, trace).await;
+        let row_count = rows.finish(result.as_ref().ok().and_then(Option::as_ref));
+
+        match result {
+            Ok(sql_error) => Ok(record_result(sql_error, row_count, answer)),
+            Err(failure) => {
+                // The rows so far must not look like a complete result.
+                answer.keep_message("", b"");
+                Err(failure)
+            }
         }
-        let Some(error) = error else {
-            #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
-            answer.values.push((const { Sql::SPEC.metric_index("sql_rows") }, count as f64));
-            return Ok(Outcome::Ok);
-        };
-        trace.rare().error_code.replace(error.state);
-        answer.reason = error.message;
-        Ok(Outcome::Rejected)
     }
 
-    fn end_iteration(session: &mut Session, _is_whole: bool) {
+    fn end_iteration(session: &mut Session, _is_complete: bool) {
         session.databases.iter_mut().for_each(Database::end_iteration);
     }
 
@@ -166,4 +153,49 @@ impl Protocol for Sql {
             database.close().await;
         }
     }
+}
+
+/// Finds or creates a VU's session at a server.
+fn database_for<'a>(databases: &'a mut Vec<Database>, server: &Rc<Server>) -> &'a mut Database {
+    match databases.iter().position(|known| known.server == *server) {
+        Some(index) => &mut databases[index],
+        None => databases.push_mut(Database::new(server)),
+    }
+}
+
+fn read_params(json: &str) -> Result<Vec<Param>, PrepareError> {
+    let Ok(values) = serde_json::from_str::<Vec<&RawValue>>(json) else {
+        return Err(PrepareError::must_be("params", "a list, such as `[ 7, ann ]`"));
+    };
+    values.into_iter().map(|value| read_param(value.get())).collect()
+}
+
+/// The text is a valid JSON value, so its first byte gives its type.
+fn read_param(json: &str) -> Result<Param, PrepareError> {
+    Ok(match json.as_bytes().first() {
+        Some(b'n') => Param::Null,
+        Some(b't' | b'f') => Param::Bool(json == "true"),
+        Some(b'"') => Param::Text(serde_json::from_str(json).map_err(PrepareError::protocol)?),
+        Some(b'[') => Param::List(json.to_owned()),
+        Some(b'{') => Param::Text(json.to_owned()),
+        _ => Param::Number(json.to_owned()),
+    })
+}
+
+/// Stores the status and the `sqlstate` header that checks read, and the row count or the error.
+fn record_result(error: Option<SqlError>, row_count: u64, answer: &mut Answer<'_>) -> Outcome {
+    answer.trace.status.set(Some(error.as_ref().map_or(0, |error| error.number)));
+    if matches!(answer.keep, Keep::All(_)) {
+        let state = error.as_ref().map_or(SQLSTATE_SUCCESS, |error| &error.state);
+        answer.kept.head.extend(["sqlstate: ", state, "\r\n"].into_iter().flat_map(str::bytes));
+    }
+
+    let Some(error) = error else {
+        #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
+        answer.values.push((ROWS_METRIC, row_count as f64));
+        return Outcome::Ok;
+    };
+    answer.trace.rare().error_code.replace(error.state);
+    answer.reason = error.message;
+    Outcome::Rejected
 }

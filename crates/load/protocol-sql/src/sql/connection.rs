@@ -5,8 +5,9 @@ use hyperscale_protocol::Trace;
 use hyperscale_protocol::contract::Status;
 use hyperscale_protocol::wire::{Wire, refused};
 
-use crate::sql::query::{Query, Server, SqlError};
+use crate::sql::query::{Query, SqlError};
 use crate::sql::rows::Rows;
+use crate::sql::server::{Role, Server};
 use crate::sql::{mysql, postgres};
 
 pub(super) enum Connection {
@@ -20,13 +21,15 @@ impl Connection {
         server: &Server,
         trace: &Trace,
     ) -> Result<Self, Failure> {
-        Ok(match server.is_postgres() {
-            true => Self::Postgres(postgres::Connection::log_in(wire, server, trace).await?),
-            false => Self::MySql(mysql::Connection::log_in(wire, server, trace).await?),
+        Ok(if server.is_postgres() {
+            Self::Postgres(postgres::Connection::log_in(wire, server, trace).await?)
+        } else {
+            Self::MySql(mysql::Connection::log_in(wire, server, trace).await?)
         })
     }
 
-    /// Returns the error with which the query has ended, if it has one.
+    /// Runs a query, and returns its SQL error if it has one. After a `Failure`, the connection is
+    /// unusable.
     pub(super) async fn run(
         &mut self,
         query: &Query,
@@ -54,21 +57,45 @@ impl Connection {
         }
     }
 
-    /// Reads its response.
+    /// Reads the response to [`Self::start_rollback`].
     pub(super) async fn finish_rollback(&mut self) -> Result<(), Failure> {
-        let (rows, trace) = (&mut Rows::new(None), &Trace::default());
+        let rows = &mut Rows::count_only();
+        let trace = &Trace::default();
         let error = match self {
-            Self::Postgres(connection) => connection.read(None, None, rows, trace).await?,
-            Self::MySql(connection) => connection.results(false, rows, trace).await?,
+            Self::Postgres(connection) => connection.read_response(None, None, rows, trace).await?,
+            Self::MySql(connection) => {
+                connection.read_results(mysql::RowFormat::Text, rows, trace).await?
+            }
         };
         error.map_or(Ok(()), |error| Err(refused(error.message)))
     }
 
-    /// The wire, and the message that ends the connection.
-    pub(super) const fn wire(&mut self) -> (&mut Wire, &'static [u8]) {
+    /// Only a PostgreSQL URL can ask for a role.
+    pub(super) const fn has_role(&self, role: Role) -> bool {
         match self {
-            Self::Postgres(connection) => (&mut connection.wire, b"X\0\0\0\x04"),
-            Self::MySql(connection) => (&mut connection.wire, b"\x01\0\0\0\x01"),
+            Self::Postgres(connection) => {
+                role.accepts(connection.backend.is_standby, connection.backend.is_read_only)
+            }
+            Self::MySql(_) => true,
+        }
+    }
+
+    pub(super) const fn is_autocommit_off(&self) -> bool {
+        matches!(self, Self::MySql(connection) if connection.is_autocommit_off)
+    }
+
+    pub(super) const fn wire(&mut self) -> &mut Wire {
+        match self {
+            Self::Postgres(connection) => &mut connection.wire,
+            Self::MySql(connection) => &mut connection.wire,
+        }
+    }
+
+    /// The message that ends a session gracefully: `Terminate` or `COM_QUIT`.
+    pub(super) const fn quit_message(&self) -> &'static [u8] {
+        match self {
+            Self::Postgres(_) => b"X\0\0\0\x04",
+            Self::MySql(_) => b"\x01\0\0\0\x01",
         }
     }
 }

@@ -1,25 +1,26 @@
 //! Reads the URL of a step, with the parameters that libpq, MySQL's clients, and providers use.
 //!
-//! No file or variable of the worker is read: a step must send the same from every worker.
+//! No local file or variable is read, because a step must behave alike on every worker.
 
 use std::time::Duration;
 
 use hyperscale_net::Origin;
 use hyperscale_protocol::server_url::{Scheme, ServerUrl};
-use hyperscale_protocol::{Files, Keys, host_and_port};
+use hyperscale_protocol::{Files, Keys, PrepareError, host_and_port};
 
-use crate::sql::query::{ConnectOptions, Role, Server, TlsMode};
+use crate::sql::server::{ConnectOptions, MYSQL_PORT, POSTGRES_PORT, Role, Server, TlsMode};
+use crate::sql::step_error::SqlStepError;
 
 const SCHEMES: [Scheme; 4] = [
-    ("postgres", 5432, false),
-    ("postgresql", 5432, false),
-    ("mysql", 3306, false),
-    ("mariadb", 3306, false),
+    ("postgres", POSTGRES_PORT, false),
+    ("postgresql", POSTGRES_PORT, false),
+    ("mysql", MYSQL_PORT, false),
+    ("mariadb", MYSQL_PORT, false),
 ];
 
-/// These concern pools, the types of a driver's language, or what is the same for us either way.
-/// Names are in lower case, without `-` and `_`.
-const WITHOUT_EFFECT: [&str; 35] = [
+/// Parameters that make no difference here, such as those for a driver's pool or its type
+/// conversions. The names are normalized, like [`Parameter::name`].
+const IGNORED: [&str; 35] = [
     "allowmultiqueries",
     "allowpublickeyretrieval",
     "autoreconnect",
@@ -70,22 +71,216 @@ const UNSUPPORTED: [(&str, &str); 9] = [
     ("loadbalancehosts", "choose the host with a placeholder"),
 ];
 
-/// The URL with only the first of its hosts, and the others.
-fn split_hosts(url: &str) -> (String, Vec<&str>) {
-    let start = url.find("://").map_or(0, |at| at + 3);
-    let end = url[start..].find(['/', '?']).map_or(url.len(), |at| start + at);
-    // A password with `/` ends the authority early, and is not a list of hosts.
-    let is_cut = url[end..].split('?').next().is_some_and(|path| path.contains('@'));
-    let hosts = url[start..end].rfind('@').map_or(start, |at| start + at + 1);
-    match url[hosts..end].split_once(',').filter(|_| !is_cut) {
-        Some((first, others)) => {
-            ([&url[..hosts], first, &url[end..]].concat(), others.split(',').collect())
-        }
-        None => (url.to_owned(), Vec::new()),
+/// A parameter from the query of a URL.
+struct Parameter {
+    /// The name in lower case, without `-` and `_`, because each driver has its own spelling.
+    name: String,
+    /// The name as it is written in the URL.
+    spelling: String,
+    value: String,
+}
+
+impl Parameter {
+    fn new(spelling: String, value: String) -> Self {
+        Self { name: spelling.to_ascii_lowercase().replace(['-', '_'], ""), spelling, value }
+    }
+
+    fn must_be(&self, expected: &'static str) -> PrepareError {
+        SqlStepError::InvalidParameter { name: self.spelling.clone(), expected }.into()
+    }
+
+    /// Reads a connect timeout. The value 0 means that there is no limit.
+    fn timeout(&self, is_postgres: bool) -> Result<Option<Duration>, PrepareError> {
+        let number: u32 = self.value.parse().map_err(|_syntax| self.must_be("an integer"))?;
+
+        // MySQL's drivers take milliseconds under these two names.
+        let is_millis =
+            !is_postgres && matches!(&*self.spelling, "connectTimeout" | "connect-timeout");
+        let unit = if is_millis { Duration::from_millis(1) } else { Duration::from_secs(1) };
+        Ok((number > 0).then(|| unit * number))
     }
 }
 
-/// `sslmode`, as the parameters of other drivers imply it.
+/// What the parameters of a URL say about TLS.
+#[derive(Default)]
+struct TlsChoice {
+    /// The value of `sslmode`, which overrides the other parameters.
+    explicit: Option<TlsMode>,
+    /// The strictest mode that any other parameter implies.
+    implied: Option<TlsMode>,
+}
+
+impl TlsChoice {
+    /// Returns false if the parameter does not select a TLS mode.
+    fn apply(&mut self, parameter: &Parameter) -> Result<bool, PrepareError> {
+        let Parameter { name, spelling, value } = parameter;
+        if name == "sslmode" {
+            let modes = "disable, prefer, require, verify-ca, or verify-full";
+            let mode =
+                TlsMode::read(value).ok_or_else(|| PrepareError::must_be(spelling, modes))?;
+            self.explicit = Some(mode);
+            return Ok(true);
+        }
+        if name == "sslrootcert" && value == "system" {
+            self.implied = Some(TlsMode::Verify);
+            return Ok(true);
+        }
+
+        let Some(mode) = implied_mode(name, &value.to_ascii_lowercase()) else { return Ok(false) };
+        // Only a driver's main switch turns TLS off. `requireSSL=false` merely makes it optional.
+        if mode != TlsMode::Disable || matches!(&**name, "ssl" | "tls" | "usessl") {
+            self.implied = self.implied.max(Some(mode));
+        }
+        Ok(true)
+    }
+
+    fn mode(&self, has_ca_file: bool) -> TlsMode {
+        match self.explicit.or(self.implied).unwrap_or(TlsMode::Prefer) {
+            // As in libpq, a CA file turns `require` into `verify-ca`.
+            TlsMode::Require if has_ca_file => TlsMode::VerifyIssuer,
+            mode => mode,
+        }
+    }
+}
+
+impl Server {
+    /// Reads the connection settings of a step. Afterward, the query of the URL has only the
+    /// settings that are passed on to the server.
+    pub(super) fn read(keys: &Keys<'_>, files: &Files) -> Result<Self, PrepareError> {
+        let text = keys.text("url").unwrap_or_default();
+        let (single_host_url, other_hosts) = split_hosts(&text);
+        let mut server = Self {
+            url: ServerUrl::parse(&single_host_url, keys, &SCHEMES)?,
+            tls: TlsMode::Prefer,
+            // A script numbers its database handles, so that each gets a connection of its own.
+            handle: keys.number("handle")?,
+            options: ConnectOptions::default(),
+        };
+        for host in other_hosts {
+            server.add_host(host);
+        }
+
+        let mut tls = TlsChoice::default();
+        for (spelling, value) in std::mem::take(&mut server.url.query) {
+            let parameter = Parameter::new(spelling, value);
+            if !tls.apply(&parameter)? {
+                server.apply_parameter(parameter)?;
+            }
+        }
+        server.tls = tls.mode(server.options.needs_ca);
+
+        // The test compiler uploads the CA file that the URL names, and lists it under this key.
+        if let Some((_, _, pem)) = keys.files("url_files", files)?.first() {
+            server.options.ca_pem = Some(String::from_utf8_lossy(pem).into_owned());
+        }
+        if server.url.user.is_none() {
+            return Err(SqlStepError::MissingUser { scheme: server.url.scheme }.into());
+        }
+        Ok(server)
+    }
+
+    /// Adds a fallback host, written as `host` or `host:port`.
+    fn add_host(&mut self, text: &str) {
+        let default_port = if self.is_postgres() { POSTGRES_PORT } else { MYSQL_PORT };
+        let (host, port) = host_and_port(text)
+            .unwrap_or_else(|_no_port| (text.trim_matches(['[', ']']).to_owned(), default_port));
+        self.options.other_hosts.push(Origin { is_tls: false, host, port });
+    }
+
+    /// Applies a parameter that does not select the TLS mode.
+    fn apply_parameter(&mut self, parameter: Parameter) -> Result<(), PrepareError> {
+        let is_postgres = self.is_postgres();
+        let Self { url, options, .. } = self;
+        match &*parameter.name {
+            name if IGNORED.contains(&name) => {}
+            // The client always uses UTF-8.
+            "charset" if parameter.value.starts_with("utf8") => {}
+
+            // Credentials from the step's keys or from the front of the URL take precedence.
+            "user" => drop(url.user.get_or_insert(parameter.value)),
+            "password" => drop(url.password.get_or_insert(parameter.value)),
+
+            "dbname" => url.path = parameter.value,
+            "host" | "socket" if parameter.value.starts_with('/') => {
+                return Err(SqlStepError::UnixSocket { name: parameter.spelling }.into());
+            }
+            "host" => url.origin.host = parameter.value,
+            "hostaddr" => options.address = Some(parameter.value),
+            "port" => {
+                url.origin.port =
+                    parameter.value.parse().map_err(|_syntax| parameter.must_be("a number"))?;
+            }
+            "connecttimeout" => options.timeout = parameter.timeout(is_postgres)?,
+
+            // The files are not read here. Connecting fails unless the test provides their content.
+            "sslrootcert" | "sslca" => options.needs_ca = !parameter.value.is_empty(),
+            "sslcert" | "sslkey" => options.needs_identity |= !parameter.value.is_empty(),
+
+            _ if is_postgres => self.apply_postgres_parameter(parameter)?,
+            // Unlike PostgreSQL, MySQL accepts no settings as a part of the login.
+            _ => {
+                return Err(SqlStepError::UnknownMySqlParameter { name: parameter.spelling }.into());
+            }
+        }
+        Ok(())
+    }
+
+    /// Applies a parameter that only PostgreSQL has. An unknown one becomes a server setting.
+    fn apply_postgres_parameter(&mut self, parameter: Parameter) -> Result<(), PrepareError> {
+        let options = &mut self.options;
+        let settings = &mut self.url.query;
+        match (&*parameter.name, &*parameter.value) {
+            ("channelbinding", "require") => options.binds_channel = true,
+            ("channelbinding", "prefer" | "disable") => options.binds_channel = false,
+            ("channelbinding", _) => return Err(parameter.must_be("require, prefer, or disable")),
+            ("gssencmode", "prefer" | "disable") | ("clientencoding", "auto") => {}
+            ("gssencmode", _) => {
+                return Err(parameter.must_be("prefer or disable, because GSSAPI is not supported"));
+            }
+            ("targetsessionattrs", role) => {
+                let roles = "any, read-write, read-only, primary, standby, or prefer-standby";
+                options.role = Role::read(role).ok_or_else(|| parameter.must_be(roles))?;
+            }
+            ("pgbouncer", value) => options.loses_statements = value == "true",
+
+            // Some drivers have their own names for these settings.
+            ("schema" | "currentschema", _) => {
+                settings.push(("search_path".to_owned(), parameter.value))
+            }
+            ("applicationname", _) => {
+                settings.push(("application_name".to_owned(), parameter.value))
+            }
+
+            (name, _) => {
+                if let Some((_, advice)) = UNSUPPORTED.iter().find(|(known, _)| *known == name) {
+                    let name = parameter.spelling;
+                    return Err(SqlStepError::UnsupportedParameter { name, advice }.into());
+                }
+                settings.push((parameter.spelling, parameter.value));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Splits `postgres://one,two/shop`, which a URL parser does not understand, into a URL with only
+/// the first host, and the other hosts.
+fn split_hosts(url: &str) -> (String, Vec<&str>) {
+    let start = url.find("://").map_or(0, |index| index + "://".len());
+    let end = url[start..].find(['/', '?']).map_or(url.len(), |offset| start + offset);
+    let hosts_start = url[start..end].rfind('@').map_or(start, |offset| start + offset + 1);
+
+    // A `/` in the password ends the authority early. A comma before it does not separate hosts.
+    let ends_in_password = url[end..].split('?').next().is_some_and(|path| path.contains('@'));
+    match url[hosts_start..end].split_once(',') {
+        Some((first, others)) if !ends_in_password => {
+            ([&url[..hosts_start], first, &url[end..]].concat(), others.split(',').collect())
+        }
+        _ => (url.to_owned(), Vec::new()),
+    }
+}
+
+/// Translates another driver's TLS parameter, with its value in lower case, to an `sslmode`.
 fn implied_mode(name: &str, value: &str) -> Option<TlsMode> {
     let is_on = matches!(value, "true" | "1");
     Some(match (name, value) {
@@ -93,6 +288,7 @@ fn implied_mode(name: &str, value: &str) -> Option<TlsMode> {
         ("tls", "preferred") => TlsMode::Prefer,
         ("tls", "skip-verify") | ("sslaccept", "accept_invalid_certs") => TlsMode::Require,
         ("tls", _) | ("sslaccept", "strict") => TlsMode::Verify,
+        // Drivers for Node.js take JSON, as in `ssl={"rejectUnauthorized":true}`.
         ("ssl", _) if value.replace(' ', "").contains("unauthorized\":true") => TlsMode::Verify,
         ("ssl", _) => TlsMode::Require,
         ("usessl" | "requiressl", _) if is_on => TlsMode::Require,
@@ -105,120 +301,11 @@ fn implied_mode(name: &str, value: &str) -> Option<TlsMode> {
     })
 }
 
-impl Server {
-    pub(super) fn read(keys: &Keys<'_>, files: &Files) -> Result<Self, String> {
-        let text = keys.text("url").unwrap_or_default();
-        let (first, others) = split_hosts(&text);
-        let url = ServerUrl::parse(&first, keys, &SCHEMES)?;
-        let (handle, options) = (keys.number("handle")?, ConnectOptions::default());
-        let mut server = Self { url, tls: TlsMode::Prefer, handle, options };
-        let usual_port = if server.is_postgres() { 5432 } else { 3306 };
-        for host in others {
-            let plain = || (host.trim_matches(['[', ']']).to_owned(), usual_port);
-            let (host, port) = host_and_port(host).unwrap_or_else(|_no_port| plain());
-            server.options.other_hosts.push(Origin { is_tls: false, host, port });
-        }
-        let (mut named, mut implied) = (None, None);
-        for (given, value) in std::mem::take(&mut server.url.query) {
-            let name = given.to_ascii_lowercase().replace(['-', '_'], "");
-            if name == "sslmode" {
-                let why =
-                    || format!("`{given}` is disable, prefer, require, verify-ca, or verify-full");
-                named = Some(TlsMode::read(&value).ok_or_else(why)?);
-            } else if let Some(mode) = implied_mode(&name, &value.to_ascii_lowercase()) {
-                // Only the main switch turns TLS off.
-                let counts = mode != TlsMode::Disable || matches!(&*name, "ssl" | "tls" | "usessl");
-                implied = implied.max(counts.then_some(mode));
-            } else {
-                server.apply(&name, given, value, &mut implied)?;
-            }
-        }
-        if let Some((_, _, pem)) = keys.files("url_files", files)?.first() {
-            server.options.authorities = Some(String::from_utf8_lossy(pem).into_owned());
-        }
-        server.tls = match named.or(implied).unwrap_or(TlsMode::Prefer) {
-            // As in libpq.
-            TlsMode::Require if server.options.needs_authorities => TlsMode::VerifyIssuer,
-            mode => mode,
-        };
-        if server.url.user.is_none() {
-            return Err(format!(
-                "the URL has no user; write {}://USER@HOST/DATABASE",
-                server.url.scheme
-            ));
-        }
-        Ok(server)
-    }
-
-    /// `name` is the normal form of `given`.
-    fn apply(
-        &mut self,
-        name: &str,
-        given: String,
-        value: String,
-        implied: &mut Option<TlsMode>,
-    ) -> Result<(), String> {
-        let (is_postgres, Self { url, options, .. }) = (self.is_postgres(), self);
-        let invalid = |allowed: &str| format!("the parameter `{given}` of the URL is {allowed}");
-        let mut set = |name: &str, value: String| url.query.push((name.to_owned(), value));
-        match (name, &*value) {
-            _ if WITHOUT_EFFECT.contains(&name) => {}
-            ("user", _) => drop(url.user.get_or_insert(value)),
-            ("password", _) => drop(url.password.get_or_insert(value)),
-            ("dbname", _) => url.path = value,
-            ("host" | "socket", _) if value.starts_with('/') => {
-                return Err(invalid("a Unix socket, which steps cannot use"));
-            }
-            ("host", _) => url.origin.host = value,
-            ("hostaddr", _) => options.address = Some(value),
-            ("port", _) => url.origin.port = value.parse().map_err(|_other| invalid("a number"))?,
-            ("connecttimeout", _) => {
-                let number: u32 = value.parse().map_err(|_other| invalid("a whole number"))?;
-                // MySQL's drivers take milliseconds under these two names.
-                let is_millis =
-                    !is_postgres && matches!(&*given, "connectTimeout" | "connect-timeout");
-                let unit = Duration::from_millis(if is_millis { 1 } else { 1_000 });
-                options.timeout = (number > 0).then(|| unit * number);
-            }
-            ("sslrootcert", "system") => *implied = Some(TlsMode::Verify),
-            ("sslrootcert" | "sslca", _) => options.needs_authorities = !value.is_empty(),
-            ("sslcert" | "sslkey", _) => options.needs_identity |= !value.is_empty(),
-            ("charset", _) if value.starts_with("utf8") => {}
-            _ if !is_postgres => {
-                return Err(format!(
-                    "the URL has the unsupported parameter `{given}`; use `SET` for a setting"
-                ));
-            }
-            ("channelbinding", "require" | "prefer" | "disable") => {
-                options.binds_channel = value == "require"
-            }
-            ("channelbinding", _) => return Err(invalid("require, prefer, or disable")),
-            ("gssencmode", "prefer" | "disable") | ("clientencoding", "auto") => {}
-            ("gssencmode", _) => {
-                return Err(invalid("prefer or disable, because GSSAPI is not supported"));
-            }
-            ("targetsessionattrs", role) => {
-                options.role = Role::read(role).ok_or_else(|| {
-                    invalid("any, read-write, read-only, primary, standby, or prefer-standby")
-                })?;
-            }
-            ("pgbouncer", _) => options.forgets_statements = value == "true",
-            ("schema" | "currentschema", _) => set("search_path", value),
-            ("applicationname", _) => set("application_name", value),
-            _ => match UNSUPPORTED.iter().find(|(known, _)| *known == name) {
-                Some((_, instead)) => return Err(invalid(&format!("not supported; {instead}"))),
-                None => set(&given, value),
-            },
-        }
-        Ok(())
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn read(url: &str) -> Result<Server, String> {
+    fn read(url: &str) -> Result<Server, PrepareError> {
         Server::read(&Keys(&serde_json::json!({ "url": url })), &Files::new())
     }
 
@@ -252,14 +339,14 @@ mod tests {
     fn hosts_and_settings_are_kept_and_the_rest_is_refused_by_name() {
         let server = read("postgres://a:b,c@one:1,[::1]:2,three/d?schema=s&work_mem=1MB").unwrap();
         let others: Vec<_> =
-            server.options.other_hosts.iter().map(|it| (&*it.host, it.port)).collect();
+            server.options.other_hosts.iter().map(|other| (&*other.host, other.port)).collect();
         assert_eq!((server.url.origin.port, others), (1, vec![("::1", 2), ("three", 5432)]));
         assert_eq!(
-            server.url.query.iter().map(|it| &*it.0).collect::<Vec<_>>(),
+            server.url.query.iter().map(|(name, _)| &**name).collect::<Vec<_>>(),
             ["search_path", "work_mem"]
         );
         for (url, name) in [("postgres://a@h?sslcrl=a", "`sslcrl`"), ("mysql://a@h?a=b", "`a`")] {
-            assert!(read(url).unwrap_err().contains(name));
+            assert!(read(url).unwrap_err().to_string().contains(name));
         }
     }
 }

@@ -1,206 +1,106 @@
-//! The client protocol of PostgreSQL. Values are sent as text, so the server infers their types.
+//! The client protocol of PostgreSQL.
+//!
+//! A query without parameters is a single message. A query with parameters is parsed into a
+//! prepared statement, which is then bound to the values and executed, all in one round trip. The
+//! server keeps a statement that has a name, so that later calls can skip the parsing. The unnamed
+//! statement (`""`) lasts only until the next query.
+//!
+//! Values are sent as text, so the server infers their types.
+
+mod login;
+mod messages;
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::io;
 use std::rc::Rc;
 
-use bytes::{Buf as _, BytesMut};
+use bytes::BytesMut;
 use fallible_iterator::FallibleIterator as _;
 use hyperscale_model::Outcome;
-use hyperscale_net::{Failure, Stream};
+use hyperscale_net::Failure;
+use hyperscale_protocol::Trace;
 use hyperscale_protocol::contract::Status;
-use hyperscale_protocol::wire::{Wire, broken, foreign, refused, too_large};
-use hyperscale_protocol::{KEPT_BYTES_MAX, Trace};
-use postgres_protocol::IsNull;
-use postgres_protocol::authentication::md5_hash;
-use postgres_protocol::authentication::sasl::{
-    ChannelBinding, SCRAM_SHA_256, SCRAM_SHA_256_PLUS, ScramSha256,
-};
-use postgres_protocol::message::backend::{ErrorResponseBody, Field, Message};
+use hyperscale_protocol::wire::{Wire, broken, refused};
+use postgres_protocol::message::backend::Message;
 use postgres_protocol::message::frontend;
 
-use crate::sql::query::{PREPARED_MAX, Param, Prepare, Query, Server, SqlError, TlsMode};
-use crate::sql::rows::{Rows, Shape};
-use crate::sql::{arrays, channel_binding};
+use crate::sql::arrays;
+use crate::sql::postgres::login::{Backend, Login, negotiate_tls};
+use crate::sql::postgres::messages::{Column, ServerError};
+use crate::sql::query::{PREPARED_MAX, Param, Prepare, Query, SqlError};
+use crate::sql::rows::Rows;
+use crate::sql::server::Server;
 
-/// Linux has no higher process ID. A pool makes one up, from all 32 bits.
-const PROCESS_ID_MAX: i32 = 1 << 22;
-/// The states with which a server says that it does not know whether it has committed.
-const UNCERTAIN: [&str; 2] = ["08007", "40003"];
-
-type Columns = Vec<(String, Shape)>;
+const UNNAMED: &str = "";
+/// Makes a `Describe` or `Close` message refer to a prepared statement.
+const STATEMENT: u8 = b'S';
+/// The SQLSTATE for a prepared statement that does not exist.
+const UNKNOWN_STATEMENT: &str = "26000";
+/// The SQLSTATE with which a prepared statement fails after its result columns have changed.
+const OUTDATED_STATEMENT: &str = "0A000";
 
 pub(super) struct Connection {
     pub(super) wire: Wire,
+    /// Messages that have not been sent yet.
     out: BytesMut,
-    prepared: Vec<Statement>,
-    /// For queries with lists: which of their parameters are arrays.
-    arrays: Vec<(Rc<str>, Vec<bool>)>,
-    /// The types of the parameters of the statement that was described last.
-    described: Vec<u32>,
+    /// The named statements that the server should have.
+    prepared: Vec<PreparedStatement>,
+    /// For each query text that was used with a list: whether each parameter is an array.
+    array_parameters: Vec<(Rc<str>, Vec<bool>)>,
+    /// The parameter types of the statement that the server described last.
+    described_types: Vec<u32>,
+    /// The transaction status after the last query.
     pub(super) status: Status,
-    /// The process ID and the secret, for a request to cancel.
-    key: Option<(i32, i32)>,
-    /// Whether statements must stay unnamed, because each may reach another server connection.
-    forgets_statements: bool,
-    pub(super) is_standby: bool,
-    pub(super) is_read_only: bool,
+    /// Whether statements must stay unnamed, because a pooler such as PgBouncer may pass each
+    /// transaction to a different server connection.
+    loses_statements: bool,
+    pub(super) backend: Backend,
 }
 
-struct Statement {
+struct PreparedStatement {
     query: Rc<str>,
     name: String,
-    columns: Columns,
+    /// The server describes the columns only once, when the statement is prepared.
+    columns: Vec<Column>,
 }
 
-fn column(field: &Field<'_>) -> (String, Shape) {
-    // The IDs of `pg_type`.
-    let shape = match field.type_oid() {
-        16 => Shape::Bool,
-        20 | 21 | 23 | 26 | 700 | 701 | 1_700 => Shape::Number,
-        114 | 3_802 => Shape::Json,
-        _ => Shape::Text,
-    };
-    (field.name().to_owned(), shape)
-}
-
-/// The error, and whether it ends the connection.
-fn error_of(body: &ErrorResponseBody) -> Result<(SqlError, bool), Failure> {
-    let field = |kind: u8| {
-        let found = body.fields().find(|field| Ok(field.type_() == kind)).map_err(broken)?;
-        Ok::<_, Failure>(
-            found
-                .map(|it| String::from_utf8_lossy(it.value_bytes()).into_owned())
-                .unwrap_or_default(),
-        )
-    };
-    let state = field(b'C')?;
-    let message = format!("{} (SQLSTATE {state})", field(b'M')?);
-    // PgBouncer sends only the severity that can be translated.
-    let is_fatal = [field(b'V')?, field(b'S')?].iter().any(|it| matches!(&**it, "FATAL" | "PANIC"));
-    let is_partial = UNCERTAIN.contains(&&*state);
-    Ok((SqlError { number: 1, state, message, is_partial }, is_fatal))
-}
-
-/// Asks for TLS, unless the URL turns it off.
-async fn secure(mut wire: Wire, server: &Server, trace: &Trace) -> Result<Wire, Failure> {
-    if server.tls == TlsMode::Disable {
-        return Ok(wire);
-    }
-    let mut out = BytesMut::new();
-    frontend::ssl_request(&mut out);
-    wire.send(&out, trace).await?;
-    wire.fill(trace).await?;
-    if !matches!(&wire.input[..], b"S" | b"N") {
-        return Err(foreign("PostgreSQL", &wire.input));
-    }
-    match server.tls.begins(wire.input.get_u8() == b'S')? {
-        true => wire.start_tls(&server.url.origin.host, server.tls.verify(), trace).await,
-        false => Ok(wire),
-    }
-}
-
-fn end_point(stream: &Stream) -> Result<ChannelBinding, Failure> {
-    let session = stream.session().ok_or_else(|| refused("`channel_binding=require` needs TLS"))?;
-    let hash = session.chain.first().and_then(|own| channel_binding::end_point(own));
-    hash.map(ChannelBinding::tls_server_end_point).ok_or_else(|| broken("invalid certificate"))
+/// A named statement that was sent, but that the server has not accepted yet.
+pub(super) struct PendingStatement<'a> {
+    query: &'a Rc<str>,
+    name: String,
 }
 
 impl Connection {
+    /// Starts TLS if appropriate, and responds to the server's challenges until it is ready.
     pub(super) async fn log_in(
         wire: Wire,
         server: &Server,
         trace: &Trace,
     ) -> Result<Self, Failure> {
-        let Server { url, options, .. } = server;
-        let (wire, mut out) = (secure(wire, server, trace).await?, BytesMut::new());
-        let mut binding = options.binds_channel.then(|| end_point(&wire.stream)).transpose()?;
-        let user = url.user.as_deref().unwrap_or_default();
-        let database = if url.path.is_empty() { user } else { &url.path };
-        let own = [
-            ("user", user),
-            ("database", database),
-            ("client_encoding", "UTF8"),
-            ("application_name", "hyperscale"),
-        ];
-        let given = url.query.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-        frontend::startup_message(own.into_iter().chain(given), &mut out).map_err(broken)?;
         let mut connection = Self {
-            wire,
-            out,
+            wire: negotiate_tls(wire, server, trace).await?,
+            out: BytesMut::new(),
             prepared: Vec::new(),
-            arrays: Vec::new(),
-            described: Vec::new(),
+            array_parameters: Vec::new(),
+            described_types: Vec::new(),
             status: Status::None,
-            key: None,
-            forgets_statements: options.forgets_statements,
-            is_standby: false,
-            is_read_only: false,
+            loses_statements: server.options.loses_statements,
+            backend: Backend::default(),
         };
-        let password = || {
-            url.password
-                .as_deref()
-                .map(str::as_bytes)
-                .ok_or_else(|| refused("the server asks for a password"))
-        };
-        let (mut scram, mut is_bound) = (None, false);
-        let unbound = || refused("`channel_binding=require`, but the server does not offer that");
+        let mut login = Login::start(server, &connection.wire.stream, &mut connection.out)?;
+
         loop {
             connection.flush(trace).await?;
-            let (message, out) = (connection.next(trace).await?, &mut connection.out);
-            let written = match (message, &mut scram) {
-                (Message::ReadyForQuery(_), _) => return Ok(connection),
-                (Message::ErrorResponse(body), _) => {
-                    return Err(refused(error_of(&body)?.0.message));
+            match connection.next_message(trace).await? {
+                Message::ReadyForQuery(_) => return Ok(connection),
+                Message::ErrorResponse(body) => {
+                    return Err(refused(ServerError::parse(&body)?.error.message));
                 }
-                (
-                    Message::AuthenticationCleartextPassword
-                    | Message::AuthenticationMd5Password(_)
-                    | Message::AuthenticationOk,
-                    _,
-                ) if options.binds_channel && !is_bound => return Err(unbound()),
-                (Message::AuthenticationCleartextPassword, _) => {
-                    frontend::password_message(password()?, out)
-                }
-                (Message::AuthenticationMd5Password(body), _) => frontend::password_message(
-                    md5_hash(user.as_bytes(), password()?, body.salt()).as_bytes(),
-                    out,
-                ),
-                (Message::AuthenticationSasl(body), scram) => {
-                    let name =
-                        if options.binds_channel { SCRAM_SHA_256_PLUS } else { SCRAM_SHA_256 };
-                    if options.binds_channel
-                        && !body.mechanisms().any(|it| Ok(it == name)).map_err(broken)?
-                    {
-                        return Err(unbound());
-                    }
-                    let binding = binding.take().unwrap_or_else(ChannelBinding::unsupported);
-                    let scram = scram.insert(ScramSha256::new(password()?, binding));
-                    frontend::sasl_initial_response(name, scram.message(), out)
-                }
-                (Message::AuthenticationSaslContinue(body), Some(scram)) => scram
-                    .update(body.data())
-                    .and_then(|()| frontend::sasl_response(scram.message(), out)),
-                (Message::AuthenticationSaslFinal(body), Some(scram)) => {
-                    is_bound = true;
-                    scram.finish(body.data())
-                }
-                (Message::BackendKeyData(body), _) => {
-                    connection.key = Some((body.process_id(), body.secret_key()));
-                    Ok(())
-                }
-                (Message::ParameterStatus(body), _) => {
-                    let is_on = body.value().is_ok_and(|value| value == "on");
-                    match body.name().map_err(broken)? {
-                        "in_hot_standby" => connection.is_standby = is_on,
-                        "default_transaction_read_only" => connection.is_read_only = is_on,
-                        _ => {}
-                    }
-                    Ok(())
-                }
-                (Message::AuthenticationOk | Message::NoticeResponse(_), _) => Ok(()),
-                _ => return Err(refused("the server asks for a login other than by password")),
-            };
-            written.map_err(broken)?;
+                Message::BackendKeyData(body) => connection.backend.record_key(&body),
+                Message::ParameterStatus(body) => connection.backend.record_parameter(&body)?,
+                Message::NoticeResponse(_) => {}
+                challenge => login.respond(challenge, &mut connection.out)?,
+            }
         }
     }
 
@@ -212,17 +112,10 @@ impl Connection {
         Ok(())
     }
 
-    async fn next(&mut self, trace: &Trace) -> Result<Message, Failure> {
+    async fn next_message(&mut self, trace: &Trace) -> Result<Message, Failure> {
         loop {
-            // The library would reserve any length that a message claims.
-            if let Some(&[_, a, b, c, d]) = self.wire.input.first_chunk() {
-                if u32::from_be_bytes([a, b, c, d]) as usize > KEPT_BYTES_MAX {
-                    return Err(if a.is_ascii_graphic() {
-                        foreign("PostgreSQL", &self.wire.input)
-                    } else {
-                        too_large()
-                    });
-                }
+            if let Some(header) = self.wire.input.first_chunk() {
+                messages::check_length(*header, &self.wire.input)?;
                 if let Some(message) = Message::parse(&mut self.wire.input).map_err(broken)? {
                     return Ok(message);
                 }
@@ -231,18 +124,17 @@ impl Connection {
         }
     }
 
-    /// Whether it leads to a pool, such as PgBouncer, and not to one process of PostgreSQL.
-    pub(super) fn is_pooled(&self) -> bool {
-        self.key.is_some_and(|(id, _)| !(0..=PROCESS_ID_MAX).contains(&id))
-    }
-
-    /// Cancels its running query over a new connection.
+    /// Cancels the running query over `wire`, which is a new connection to the same server.
     pub(super) async fn cancel(&self, wire: Wire, server: &Server) -> Result<(), Failure> {
-        let (Some((id, secret)), trace) = (self.key, &Trace::default()) else { return Ok(()) };
-        let (mut wire, mut out) = (secure(wire, server, trace).await?, BytesMut::new());
-        frontend::cancel_request(id, secret, &mut out);
+        let Some(key) = &self.backend.cancel_key else { return Ok(()) };
+        let trace = &Trace::default();
+        let mut wire = negotiate_tls(wire, server, trace).await?;
+
+        let mut out = BytesMut::new();
+        frontend::cancel_request(key.process_id, key.secret, &mut out);
         wire.send(&out, trace).await?;
-        // The server answers by closing the connection. A pool gives up if we are first.
+
+        // The server responds by closing the connection. A pooler gives up if we close it first.
         let _closed = wire.fill(trace).await;
         Ok(())
     }
@@ -251,50 +143,7 @@ impl Connection {
         frontend::query("ROLLBACK", &mut self.out).is_ok() && self.wire.try_send(&self.out.split())
     }
 
-    /// Writes the messages of a query. Returns the statement's name if it is newly prepared for
-    /// reuse.
-    fn write(
-        &mut self,
-        (text, params): (&str, &[Param]),
-        known: Option<usize>,
-        is_kept: bool,
-    ) -> std::io::Result<Option<String>> {
-        let out = &mut self.out;
-        let new = (is_kept && known.is_none() && self.prepared.len() < PREPARED_MAX).then(|| {
-            // Behind a pool, VUs share the statements of a server connection. So a name must stand
-            // for one text only, and may exist already.
-            let mut hasher = DefaultHasher::new();
-            text.hash(&mut hasher);
-            format!("h{:016x}", hasher.finish())
-        });
-        new.iter().try_for_each(|name| frontend::close(b'S', name, out))?;
-        let name =
-            known.map(|at| &self.prepared[at].name).or(new.as_ref()).map_or("", String::as_str);
-        if known.is_none() {
-            frontend::parse(name, text, [], out)?;
-            frontend::describe(b'S', name, out)?;
-        }
-        let put = |param: &Param, out: &mut BytesMut| {
-            out.extend_from_slice(match param {
-                Param::Null => return Ok(IsNull::Yes),
-                Param::Bool(is_true) => {
-                    if *is_true {
-                        b"true"
-                    } else {
-                        b"false"
-                    }
-                }
-                Param::Number(text) | Param::Text(text) | Param::List(text) => text.as_bytes(),
-            });
-            Ok(IsNull::No)
-        };
-        frontend::bind("", name, [], params, put, [], out)
-            .map_err(|_many| std::io::Error::other("too many `params`"))?;
-        frontend::execute("", 0, out)?;
-        frontend::sync(out);
-        Ok(new)
-    }
-
+    /// Runs a query, and returns its SQL error if it has one.
     pub(super) async fn run(
         &mut self,
         query: &Query,
@@ -304,36 +153,88 @@ impl Connection {
         let Some(mut params) = query.params.as_deref() else {
             return self.run_text(&query.text, rows, trace).await;
         };
-        let with_arrays;
+
+        let converted;
         if params.iter().any(|param| matches!(param, Param::List(_))) {
-            with_arrays = match Box::pin(self.with_arrays(&query.text, params, trace)).await? {
+            converted = match Box::pin(self.convert_lists(&query.text, params, trace)).await? {
                 Ok(params) => params,
                 Err(error) => return Ok(Some(error)),
             };
-            params = &with_arrays;
+            params = &converted;
         }
-        let is_outside = self.status == Status::None;
+
+        // The loop repeats at most once, if the server has lost a cached statement.
+        let was_in_transaction = self.status != Status::None;
         loop {
-            let is_kept = !self.forgets_statements
-                && match query.prepare {
-                    Prepare::Never => false,
-                    Prepare::IfSafe => is_outside || !self.is_pooled(),
-                    Prepare::Always => true,
-                };
-            let known = self.prepared.iter().position(|it| is_kept && it.query == query.text);
-            let new = self.write((&query.text, params), known, is_kept).map_err(broken)?;
+            let uses_cache = self.uses_cache(query.prepare, was_in_transaction);
+            let cached = if uses_cache { self.find_prepared(&query.text) } else { None };
+            let pending =
+                self.write_query(&query.text, params, cached, uses_cache).map_err(broken)?;
             self.flush(trace).await?;
-            let error = self.read(known, new.map(|name| (name, &query.text)), rows, trace).await?;
-            if known.is_none() || error.as_ref().is_none_or(|error| error.state != "26000") {
+
+            let error = self.read_response(cached, pending, rows, trace).await?;
+            let is_statement_lost = cached.is_some()
+                && error.as_ref().is_some_and(|error| error.state == UNKNOWN_STATEMENT);
+            if !is_statement_lost {
                 return Ok(error);
             }
-            // The server lacks the statement, and has run nothing.
+
+            // Nothing has run, so the query can be sent again, unless the error has aborted a
+            // transaction. A pooler that has lost one statement will lose more.
             self.prepared.clear();
-            self.forgets_statements = self.is_pooled();
-            if !is_outside {
+            self.loses_statements = self.backend.is_pooler();
+            if was_in_transaction {
                 return Ok(error);
             }
         }
+    }
+
+    /// Whether a query should use a named statement.
+    fn uses_cache(&self, prepare: Prepare, is_in_transaction: bool) -> bool {
+        if self.loses_statements {
+            return false;
+        }
+        match prepare {
+            Prepare::Never => false,
+            // A lost statement costs only a round trip, except that it aborts a transaction.
+            Prepare::IfSafe => !is_in_transaction || !self.backend.is_pooler(),
+            Prepare::Always => true,
+        }
+    }
+
+    fn find_prepared(&self, text: &Rc<str>) -> Option<usize> {
+        self.prepared.iter().position(|statement| statement.query == *text)
+    }
+
+    /// Queues the messages that run a query with parameters. `cached` is its index in `prepared`.
+    /// Returns the new named statement, if the messages create one.
+    fn write_query<'a>(
+        &mut self,
+        text: &'a Rc<str>,
+        params: &[Param],
+        cached: Option<usize>,
+        uses_cache: bool,
+    ) -> io::Result<Option<PendingStatement<'a>>> {
+        let out = &mut self.out;
+        if let Some(index) = cached {
+            messages::write_execution(&self.prepared[index].name, params, out)?;
+            return Ok(None);
+        }
+
+        let mut pending = None;
+        if uses_cache && self.prepared.len() < PREPARED_MAX {
+            // Behind a pooler, another client may have prepared the name already. Closing a
+            // statement that does not exist is harmless.
+            let name = statement_name(text);
+            frontend::close(STATEMENT, &name, out)?;
+            pending = Some(PendingStatement { query: text, name });
+        }
+
+        let name = pending.as_ref().map_or(UNNAMED, |statement| &statement.name);
+        frontend::parse(name, text, [], out)?;
+        frontend::describe(STATEMENT, name, out)?;
+        messages::write_execution(name, params, out)?;
+        Ok(pending)
     }
 
     async fn run_text(
@@ -344,127 +245,135 @@ impl Connection {
     ) -> Result<Option<SqlError>, Failure> {
         frontend::query(text, &mut self.out).map_err(broken)?;
         self.flush(trace).await?;
-        self.read(None, None, rows, trace).await
+        self.read_response(None, None, rows, trace).await
     }
 
-    /// Rewrites the lists that the server takes as arrays. Others stay JSON.
-    async fn with_arrays(
+    /// Converts lists to array literals where the query expects an array. Other lists stay JSON.
+    /// The first use of a query costs extra round trips, to learn the types of its parameters.
+    async fn convert_lists(
         &mut self,
         text: &Rc<str>,
         params: &[Param],
         trace: &Trace,
     ) -> Result<Result<Vec<Param>, SqlError>, Failure> {
-        if self.arrays.iter().all(|(known, _)| known != text) {
-            frontend::parse("", text, [], &mut self.out).map_err(broken)?;
-            frontend::describe(b'S', "", &mut self.out).map_err(broken)?;
-            frontend::sync(&mut self.out);
-            self.flush(trace).await?;
-            if let Some(error) = self.read(None, None, &mut Rows::new(None), trace).await? {
+        if let Some((_, is_array)) = self.array_parameters.iter().find(|(known, _)| known == text) {
+            return Ok(arrays::convert_params(params, is_array));
+        }
+
+        // The query is described without being run. The response fills `described_types`.
+        frontend::parse(UNNAMED, text, [], &mut self.out).map_err(broken)?;
+        frontend::describe(STATEMENT, UNNAMED, &mut self.out).map_err(broken)?;
+        frontend::sync(&mut self.out);
+        self.flush(trace).await?;
+        if let Some(error) = self.read_response(None, None, &mut Rows::count_only(), trace).await? {
+            return Ok(Err(error));
+        }
+
+        let mut is_array = Vec::new();
+        for id in std::mem::take(&mut self.described_types) {
+            if let Some(known) = arrays::is_array(id) {
+                is_array.push(known);
+                continue;
+            }
+
+            // The type is not a common one. In the server's catalog, arrays have the category `A`.
+            let lookup =
+                format!("SELECT 1 FROM pg_catalog.pg_type WHERE oid = {id} AND typcategory = 'A'");
+            let matches = &mut Rows::count_only();
+            if let Some(error) = self.run_text(&lookup, matches, trace).await? {
                 return Ok(Err(error));
             }
-            let mut are_arrays = Vec::new();
-            for id in std::mem::take(&mut self.described) {
-                let found = &mut Rows::new(None);
-                if arrays::is_array(id).is_none() {
-                    let ask = format!(
-                        "SELECT 1 FROM pg_catalog.pg_type WHERE oid = {id} AND typcategory = 'A'"
-                    );
-                    if let Some(error) = self.run_text(&ask, found, trace).await? {
-                        return Ok(Err(error));
-                    }
-                }
-                are_arrays.push(arrays::is_array(id).unwrap_or(found.count > 0));
-            }
-            self.arrays.truncate(PREPARED_MAX - 1);
-            self.arrays.push((Rc::clone(text), are_arrays));
+            is_array.push(matches.count > 0);
         }
-        let known = self.arrays.iter().find(|(known, _)| known == text);
-        let rewritten = params.iter().enumerate().map(|(at, param)| match param {
-            Param::List(json) if known.is_some_and(|(_, are)| are.get(at) == Some(&true)) => {
-                arrays::literal(json)
-                    .map(Param::Text)
-                    .map_err(|error| SqlError::own(error.to_string()))
-            }
-            _ => Ok(param.clone()),
-        });
-        Ok(rewritten.collect())
+
+        let converted = arrays::convert_params(params, &is_array);
+        // When the cache is full, this entry replaces the newest one.
+        self.array_parameters.truncate(PREPARED_MAX - 1);
+        self.array_parameters.push((Rc::clone(text), is_array));
+        Ok(converted)
     }
 
-    /// Reads the response to a query: of a prepared statement, or of a new one with its name.
-    pub(super) async fn read(
+    /// Reads messages until the server is ready for the next query, even after an SQL error.
+    ///
+    /// `cached` is the index in `prepared` of the statement that is running. A `pending` statement
+    /// is added there once the server has parsed it. Both are `None` for an unnamed statement.
+    pub(super) async fn read_response(
         &mut self,
-        mut known: Option<usize>,
-        mut new: Option<(String, &Rc<str>)>,
+        mut cached: Option<usize>,
+        mut pending: Option<PendingStatement<'_>>,
         rows: &mut Rows<'_>,
         trace: &Trace,
     ) -> Result<Option<SqlError>, Failure> {
-        let (mut columns, mut error, mut returned) = (Columns::new(), None, 0);
+        let mut uncached_columns = Vec::new();
+        let mut statement_rows = 0;
         let mut has_committed = false;
+        let mut sql_error = None;
+
         loop {
-            let message = self.next(trace).await?;
-            let columns = known.map_or(&mut columns, |at| &mut self.prepared[at].columns);
+            let message = self.next_message(trace).await?;
+            let columns =
+                cached.map_or(&mut uncached_columns, |index| &mut self.prepared[index].columns);
             match message {
                 Message::ParseComplete => {
-                    if let Some((name, text)) = new.take() {
-                        known = Some(self.prepared.len());
-                        self.prepared.push(Statement {
-                            query: Rc::clone(text),
-                            name,
-                            columns: Vec::new(),
-                        });
+                    if let Some(PendingStatement { query, name }) = pending.take() {
+                        cached = Some(self.prepared.len());
+                        let query = Rc::clone(query);
+                        self.prepared.push(PreparedStatement { query, name, columns: Vec::new() });
                     }
                 }
                 Message::ParameterDescription(body) => {
-                    self.described = body.parameters().collect().map_err(broken)?;
+                    self.described_types = body.parameters().collect().map_err(broken)?;
                 }
-                Message::RowDescription(body) => {
-                    *columns = body.fields().map(|it| Ok(column(&it))).collect().map_err(broken)?
-                }
+                Message::RowDescription(body) => *columns = messages::parse_columns(&body)?,
+
                 Message::DataRow(body) => {
-                    returned += 1;
-                    if rows.are_read() {
-                        for ((name, shape), range) in columns.iter().zip(body.ranges().iterator()) {
-                            rows.value(
-                                name,
-                                *shape,
-                                range.map_err(broken)?.map(|range| &body.buffer()[range]),
-                            );
-                        }
-                        rows.end_row();
+                    statement_rows += 1;
+                    if rows.needs_values() {
+                        messages::add_row(&body, columns, rows)?;
                     }
                 }
+                // One statement has ended. Most tags end with a row count, as in `INSERT 0 3`.
                 Message::CommandComplete(body) => {
-                    // Such as `INSERT 0 3`. Other tags have no count.
                     let tag = body.tag().map_err(broken)?;
-                    let tag_count = tag.rsplit(' ').next().and_then(|it| it.parse().ok());
+                    let tag_count = tag.rsplit(' ').next().and_then(|count| count.parse().ok());
+                    rows.count = rows.count.saturating_add(tag_count.unwrap_or(statement_rows));
+                    statement_rows = 0;
                     has_committed |= tag == "COMMIT";
-                    rows.count = rows.count.saturating_add(tag_count.unwrap_or(returned));
-                    returned = 0;
                 }
+
                 Message::CopyInResponse(_) => {
                     return Err(broken("`COPY … FROM STDIN` is not supported"));
                 }
                 Message::ErrorResponse(body) => {
-                    let (why, is_fatal) = error_of(&body)?;
-                    if is_fatal {
-                        return Err(Failure::new(Outcome::Reset, why.message));
+                    let ServerError { mut error, ends_connection } = ServerError::parse(&body)?;
+                    if ends_connection {
+                        return Err(Failure::new(Outcome::Reset, error.message));
                     }
-                    // Its table has changed: the next call prepares it again.
-                    if let Some(at) = known.take_if(|_| why.state == "0A000") {
-                        self.prepared.swap_remove(at);
+                    // The next call will prepare the statement again.
+                    if error.state == OUTDATED_STATEMENT
+                        && let Some(index) = cached.take()
+                    {
+                        self.prepared.swap_remove(index);
                     }
-                    error = Some(SqlError { is_partial: why.is_partial || has_committed, ..why });
+                    // The error does not undo what earlier statements of the query have committed.
+                    error.is_partial |= has_committed;
+                    sql_error = Some(error);
                 }
+
                 Message::ReadyForQuery(body) => {
-                    self.status = match body.status() {
-                        b'T' => Status::Open,
-                        b'E' => Status::Failed,
-                        _ => Status::None,
-                    };
-                    return Ok(error);
+                    self.status = messages::transaction_status(&body);
+                    return Ok(sql_error);
                 }
                 _ => {}
             }
         }
     }
+}
+
+/// Derives the name of a statement from its text. Behind a pooler, clients share the statements of
+/// a server connection, so a name must mean the same to all of them.
+fn statement_name(text: &str) -> String {
+    let mut hasher = DefaultHasher::new();
+    text.hash(&mut hasher);
+    format!("h{:016x}", hasher.finish())
 }

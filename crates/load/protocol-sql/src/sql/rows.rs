@@ -16,13 +16,17 @@ pub(super) enum Shape {
     Json,
 }
 
+/// Receives the result of a query.
 pub(super) struct Rows<'a> {
-    /// Without it, rows are only counted.
+    /// The response that gets the JSON. Without one, rows are only counted.
     kept: Option<&'a mut KeptResponse>,
+    /// The fields of the current row so far.
     row: String,
+    /// Whether a row has been written, so that the next one needs a comma.
     has_row: bool,
     /// Rows that were returned or changed.
     pub(super) count: u64,
+    /// The last ID that MySQL generated for the query.
     pub(super) last_id: Option<u64>,
 }
 
@@ -33,22 +37,30 @@ impl<'a> Rows<'a> {
         rows
     }
 
-    pub(super) const fn are_read(&self) -> bool {
+    pub(super) fn count_only() -> Self {
+        Self::new(None)
+    }
+
+    /// Whether the caller must decode rows, instead of only counting them.
+    pub(super) const fn needs_values(&self) -> bool {
         self.kept.is_some()
     }
 
     fn write(&mut self, text: &str) {
-        self.kept.iter_mut().for_each(|kept| kept.add(Some(KEPT_BYTES_MAX), text.as_bytes()));
+        if let Some(kept) = &mut self.kept {
+            kept.add(Some(KEPT_BYTES_MAX), text.as_bytes());
+        }
     }
 
     /// Adds a value to the row. Bytes that are not text become `\x` and hexadecimal digits, as in
     /// PostgreSQL.
-    pub(super) fn value(&mut self, name: &str, shape: Shape, bytes: Option<&[u8]>) {
+    pub(super) fn add_value(&mut self, name: &str, shape: Shape, bytes: Option<&[u8]>) {
         let row = &mut self.row;
         row.push_str(if row.is_empty() { "" } else { "," });
         quote(name, row);
         row.push(':');
         let Some(bytes) = bytes else { return row.push_str("null") };
+
         // Neither `NaN` nor the `007` of ZEROFILL is a JSON number.
         let is_json = |text| serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok();
         match (shape, str::from_utf8(bytes)) {
@@ -71,7 +83,7 @@ impl<'a> Rows<'a> {
 
     /// Ends the JSON, and returns the count.
     pub(super) fn finish(mut self, error: Option<&SqlError>) -> u64 {
-        if self.are_read() {
+        if self.needs_values() {
             let last_id = serde_json::Value::from(self.last_id);
             let error = error.map_or_else(String::new, |SqlError { state, message, .. }| {
                 format!(

@@ -16,15 +16,18 @@ impl SqlClient {
     /// Connects and logs in.
     ///
     /// # Errors
-    /// If a file of certificates is unreadable, or the server is unreachable or refuses the login.
+    /// If a certificate file is unreadable, or the server is unreachable or refuses the login.
     pub async fn connect(address: &SqlAddress) -> Result<Self, Failure> {
-        let (certificates, trace) = (address.certificates().map_err(refused)?, &Trace::default());
+        let certificates = address.certificates().map_err(refused)?;
+        let trace = &Trace::default();
         let shared = Shared::standalone("sql", Some(&certificates));
+
         let wire = match &address.socket {
             Some(path) => Wire::open_unix(&shared, path).await?,
             None => Wire::open(&shared, &address.server.url.origin, None, trace).await?,
         };
         let mut client = Self(Connection::log_in(wire, &address.server, trace).await?);
+
         if let Some(zone) = &address.time_zone {
             let set = client.execute("SET time_zone = ?", Some(zone)).await?;
             set.map_err(|error| refused(error.message))?;
@@ -35,7 +38,7 @@ impl SqlClient {
     /// Runs a statement, with one parameter or none, and ignores its rows.
     ///
     /// # Errors
-    /// The outer one if the connection fails, and the inner one if the statement does.
+    /// The outer error is for a failed connection, and the inner error for a failed statement.
     pub async fn execute(
         &mut self,
         statement: &str,
@@ -43,7 +46,7 @@ impl SqlClient {
     ) -> Result<Result<(), SqlError>, Failure> {
         let params = parameter.map(|text| vec![Param::Text(text.to_owned())]);
         let query = Query { text: statement.into(), params, prepare: Prepare::IfSafe };
-        let error = self.0.run(&query, &mut Rows::new(None), &Trace::default()).await?;
+        let error = self.0.run(&query, &mut Rows::count_only(), &Trace::default()).await?;
         Ok(error.map_or(Ok(()), Err))
     }
 }

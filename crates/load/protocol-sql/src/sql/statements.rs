@@ -1,11 +1,16 @@
 //! Finds what the statements of a query do to the state of their session.
+//!
+//! Statements are recognized by their words: the keywords and unquoted names, in lower case. What
+//! happens inside of a function or a procedure is therefore not detected.
 
 use std::rc::Rc;
 
 use hyperscale_protocol::contract::{Mark, Marks};
 
+use crate::sql::lexer::{StatementText, split_statements};
+
 /// Words after `SET` or `RESET` that concern the server or one transaction.
-const NOT_OF_SESSION: [&str; 12] = [
+const NON_SESSION_SCOPES: [&str; 12] = [
     "binary",
     "constraints",
     "global",
@@ -20,91 +25,117 @@ const NOT_OF_SESSION: [&str; 12] = [
     "transaction",
 ];
 /// Functions that take a lock for the session, and those that release one.
-const LOCKS: [&str; 3] = ["pg_advisory_lock", "pg_try_advisory_lock", "get_lock"];
-const UNLOCKS: [&str; 3] = ["pg_advisory_unlock", "release_lock", "release_all_locks"];
+const LOCK_FUNCTIONS: [&str; 3] = ["pg_advisory_lock", "pg_try_advisory_lock", "get_lock"];
+const UNLOCK_FUNCTIONS: [&str; 3] = ["pg_advisory_unlock", "release_lock", "release_all_locks"];
 
 /// State that no new connection can restore.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Held {
+pub(super) enum Resource {
     Lock,
     TemporaryTable,
 }
 
+/// The combined effects of all statements in a query.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Statements {
+    /// How the query begins and ends transactions.
     pub(super) marks: Marks,
-    /// Those that only change a setting of the session.
+    /// The statements that only change a setting of the session.
     pub(super) settings: Vec<Rc<str>>,
     /// Whether the query is one such statement.
     pub(super) is_setting: bool,
-    pub(super) takes: Option<Held>,
-    pub(super) releases: Option<Held>,
-    /// Whether it runs a routine, which can commit, and can fail after a part of its work.
+    /// The last resource that the query acquires, unless it releases that resource again.
+    pub(super) acquires: Option<Resource>,
+    /// The last resource that the query releases.
+    pub(super) releases: Option<Resource>,
+    /// Whether the query runs a routine, which can commit, and can fail after a part of its work.
     pub(super) calls_routine: bool,
-    /// Whether MySQL commits an open transaction before it, even if it then fails.
-    pub(super) defines: bool,
-    /// Whether it reads an ID that an earlier query of the connection has generated.
+    /// Whether MySQL commits an open transaction before the query, even if the query then fails.
+    pub(super) commits_implicitly: bool,
+    /// Whether the query reads an ID that an earlier query of the connection has generated.
     pub(super) reads_last_id: bool,
-    /// The last one that it sets, or rolls back to if the flag is set.
-    pub(super) savepoint: Option<(String, bool)>,
+    /// The last statement that concerns a savepoint.
+    pub(super) savepoint: Option<SavepointAction>,
 }
 
-/// The length of the comment, literal, or quoted name with which a text begins.
-fn opaque(text: &str, is_postgres: bool, has_escapes: bool) -> Option<usize> {
-    let until = |from: usize, end: &str| {
-        text[from..].find(end).map_or(text.len(), |at| from + at + end.len())
-    };
-    match *text.as_bytes() {
-        [b'-', b'-', next, ..] if is_postgres || next.is_ascii_whitespace() => Some(until(2, "\n")),
-        [b'#', ..] if !is_postgres => Some(until(1, "\n")),
-        [b'/', b'*', ..] => Some(until(2, "*/")),
-        [b'$', ..] if is_postgres => {
-            let end = 1 + text[1..].find(|c: char| !c.is_alphanumeric() && c != '_')?;
-            let is_tag = text[end..].starts_with('$') && !text.as_bytes()[1].is_ascii_digit();
-            is_tag.then(|| until(end + 1, &text[..=end]))
-        }
-        [quote @ (b'\'' | b'"' | b'`'), ref rest @ ..] => {
-            let mut is_escaped = false;
-            let end = rest.iter().position(|&byte| {
-                let is_end = byte == quote && !is_escaped;
-                is_escaped = has_escapes && byte == b'\\' && !is_escaped;
-                is_end
-            });
-            Some(end.map_or(text.len(), |end| end + 2))
-        }
-        _ => None,
-    }
+#[derive(Debug, PartialEq)]
+pub(super) enum SavepointAction {
+    Create(String),
+    RollBackTo(String),
 }
 
-/// Each statement, with its words in lower case.
-fn split(query: &str, is_postgres: bool) -> Vec<(&str, Vec<String>)> {
-    let (mut all, mut words, mut start, mut at) = (Vec::new(), Vec::<String>::new(), 0, 0);
-    while let Some(first) = query[at..].chars().next() {
-        let rest = &query[at..];
-        let has_escapes = !is_postgres || query[..at].ends_with(['e', 'E']);
-        at += if first.is_alphabetic() || first == '_' {
-            let end = rest.find(|c: char| !c.is_alphanumeric() && !"_$".contains(c));
-            let word = &rest[..end.unwrap_or(rest.len())];
-            words.push(word.to_ascii_lowercase());
-            word.len()
-        } else {
-            // The statements in the body of a routine are not those of the query.
-            let has_body = || words.iter().skip(1).any(|it| it == "begin" || it == "atomic");
-            if first == ';' && !has_body() {
-                all.push((&query[start..at], std::mem::take(&mut words)));
-                start = at + 1;
+impl Statements {
+    pub(super) fn of(query: &str, is_postgres: bool) -> Self {
+        let statements = split_statements(query, is_postgres);
+        let mut effects = Self::default();
+        let mut marks = Vec::new();
+
+        for StatementText { text, words } in &statements {
+            let words: Vec<&str> = words.iter().map(String::as_str).collect();
+            marks.extend(transaction_marks(&words));
+            if is_setting(text, &words) {
+                effects.settings.push(text.trim().into());
             }
-            opaque(rest, is_postgres, has_escapes).unwrap_or(first.len_utf8())
-        };
+            effects.track_resources(&words, is_postgres);
+            effects.track_transaction_effects(&words, is_postgres);
+        }
+
+        effects.marks = marks.into_iter().collect();
+        effects.is_setting = statements.len() == 1 && effects.settings.len() == 1;
+        // A later statement may read an ID that this query has generated itself.
+        effects.reads_last_id = statements
+            .first()
+            .is_some_and(|first| first.words.iter().any(|word| word == "last_insert_id"));
+        effects
     }
-    all.push((&query[start..], words));
-    all.retain(|(_, words)| !words.is_empty());
-    all
+
+    fn track_resources(&mut self, words: &[&str], is_postgres: bool) {
+        match words {
+            // A table with `ON COMMIT DROP` does not outlive its transaction.
+            ["create", "temp" | "temporary", ..] if !words.contains(&"drop") => {
+                self.acquires = Some(Resource::TemporaryTable);
+            }
+            ["drop", "temporary" | "table", ..] => self.release(Resource::TemporaryTable),
+            // In PostgreSQL, a table lock also ends with its transaction.
+            ["lock", ..] if !is_postgres => self.acquires = Some(Resource::Lock),
+            ["unlock", ..] => self.release(Resource::Lock),
+            _ if calls_any(words, &UNLOCK_FUNCTIONS) => self.release(Resource::Lock),
+            _ if calls_any(words, &LOCK_FUNCTIONS) => self.acquires = Some(Resource::Lock),
+            _ => {}
+        }
+    }
+
+    fn release(&mut self, resource: Resource) {
+        self.acquires.take_if(|acquired| *acquired == resource);
+        self.releases = Some(resource);
+    }
+
+    /// Detects routines, implicit commits, and savepoints.
+    fn track_transaction_effects(&mut self, words: &[&str], is_postgres: bool) {
+        match *words {
+            ["call", ..] | ["begin", "not", "atomic", ..] => self.calls_routine = true,
+            // MySQL's `DO` only evaluates an expression.
+            ["do", ..] if is_postgres => self.calls_routine = true,
+            // Temporary tables are exempt from MySQL's implicit commit.
+            ["create" | "drop", "temporary", ..] => {}
+            ["create" | "alter" | "drop" | "rename" | "truncate" | "grant" | "lock", ..] => {
+                self.commits_implicitly |= !is_postgres;
+            }
+            ["savepoint", name] => self.savepoint = Some(SavepointAction::Create(name.to_owned())),
+            ["rollback", "to", .., name] | ["rollback", _, "to", .., name] => {
+                self.savepoint = Some(SavepointAction::RollBackTo(name.to_owned()));
+            }
+            _ => {}
+        }
+    }
 }
 
-fn marks(words: &[&str]) -> &'static [Option<Mark>] {
+/// Returns how a statement begins or ends a transaction. `None` stands for an ordinary statement,
+/// and `AND CHAIN` acts like two statements.
+fn transaction_marks(words: &[&str]) -> &'static [Option<Mark>] {
     let is_chained = words.ends_with(&["and", "chain"]);
     match words {
+        // These statements neither begin nor end the session's transaction, despite their verbs.
         ["commit" | "rollback", "prepared", ..]
         | ["rollback", "to", ..]
         | ["rollback", _, "to", ..]
@@ -118,60 +149,25 @@ fn marks(words: &[&str]) -> &'static [Option<Mark>] {
     }
 }
 
+/// Whether a statement only changes its session, so that a new connection can safely repeat it.
 fn is_setting(text: &str, words: &[&str]) -> bool {
     match words {
         ["set" | "reset" | "discard" | "use", rest @ ..] => {
-            rest.first().is_none_or(|word| !NOT_OF_SESSION.contains(word))
+            rest.first().is_none_or(|word| !NON_SESSION_SCOPES.contains(word))
         }
-        ["listen" | "unlisten", ..] | ["select", "set_config", "false"] => true,
-        // One from a variable of MySQL may have another text by then.
+        ["listen" | "unlisten", ..] => true,
+        // With `true` as its last argument, `set_config` affects only the transaction.
+        ["select", "set_config", "false"] => true,
+        // MySQL can take the text from a variable, which may differ when the statement is repeated.
         ["prepare", name, ..] => *name != "transaction" && !text.contains('@'),
         ["deallocate", ..] => true,
         _ => false,
     }
 }
 
-impl Statements {
-    pub(super) fn of(query: &str, is_postgres: bool) -> Self {
-        let (mut found, mut all_marks) = (Self::default(), Vec::new());
-        let all = split(query, is_postgres);
-        for (text, words) in &all {
-            let words: Vec<&str> = words.iter().map(String::as_str).collect();
-            all_marks.extend(marks(&words));
-            found.settings.extend(is_setting(text, &words).then(|| text.trim().into()));
-            let calls = |names: [&str; 3]| {
-                words.iter().any(|it| names.iter().any(|name| it.starts_with(name)))
-            };
-            let (takes, releases) = match words[..] {
-                ["create", "temp" | "temporary", ..] if !words.contains(&"drop") => {
-                    (Some(Held::TemporaryTable), None)
-                }
-                ["drop", "temporary" | "table", ..] => (None, Some(Held::TemporaryTable)),
-                ["lock", ..] if !is_postgres => (Some(Held::Lock), None),
-                _ if words[0] == "unlock" || calls(UNLOCKS) => (None, Some(Held::Lock)),
-                _ => (calls(LOCKS).then_some(Held::Lock), None),
-            };
-            match words[..] {
-                ["call", ..] | ["begin", "not", "atomic", ..] => found.calls_routine = true,
-                ["do", ..] if is_postgres => found.calls_routine = true,
-                ["create" | "drop", "temporary", ..] => {}
-                ["create" | "alter" | "drop" | "rename" | "truncate" | "grant" | "lock", ..] => {
-                    found.defines |= !is_postgres;
-                }
-                ["savepoint", name] => found.savepoint = Some((name.to_owned(), false)),
-                ["rollback", "to", .., name] | ["rollback", _, "to", .., name] => {
-                    found.savepoint = Some((name.to_owned(), true));
-                }
-                _ => {}
-            }
-            found.takes = takes.or(found.takes.filter(|held| Some(*held) != releases));
-            found.releases = releases.or(found.releases);
-        }
-        found.reads_last_id =
-            all.first().is_some_and(|(_, words)| words.iter().any(|it| it == "last_insert_id"));
-        found.is_setting = all.len() == 1 && found.settings.len() == 1;
-        Self { marks: all_marks.into_iter().collect(), ..found }
-    }
+/// Matches by prefix, to include variants such as `pg_advisory_lock_shared`.
+fn calls_any(words: &[&str], functions: &[&str]) -> bool {
+    words.iter().any(|word| functions.iter().any(|function| word.starts_with(function)))
 }
 
 #[cfg(test)]
@@ -217,16 +213,16 @@ mod tests {
             ("SET @@global.a = 1; SET LOCAL a = 1; SELECT set_config('a', 'b', true)", &[]),
         ] {
             let found = Statements::of(query, true).settings;
-            assert_eq!(found.iter().map(|it| &**it).collect::<Vec<_>>(), settings);
+            assert_eq!(found.iter().map(|text| &**text).collect::<Vec<_>>(), settings);
         }
-        for (query, takes) in [
-            ("SELECT pg_advisory_lock(1)", Some(Held::Lock)),
+        for (query, acquires) in [
+            ("SELECT pg_advisory_lock(1)", Some(Resource::Lock)),
             ("SELECT pg_advisory_xact_lock(1)", None),
             ("SELECT pg_advisory_lock(1); SELECT pg_advisory_unlock(1)", None),
-            ("CREATE TEMP TABLE a (b int)", Some(Held::TemporaryTable)),
+            ("CREATE TEMP TABLE a (b int)", Some(Resource::TemporaryTable)),
             ("CREATE TEMP TABLE a (b int) ON COMMIT DROP", None),
         ] {
-            assert_eq!(Statements::of(query, true).takes, takes, "{query}");
+            assert_eq!(Statements::of(query, true).acquires, acquires, "{query}");
         }
     }
 }
