@@ -152,6 +152,8 @@ fn transaction_marks(words: &[&str]) -> &'static [Option<Mark>] {
 /// Whether a statement only changes its session, so that a new connection can safely repeat it.
 fn is_setting(text: &str, words: &[&str]) -> bool {
     match words {
+        // The words omit the `@`, so a variable such as `@query` would look like a scope.
+        ["set", ..] if begins_with_user_variable(text) => true,
         ["set" | "reset" | "discard" | "use", rest @ ..] => {
             rest.first().is_none_or(|word| !NON_SESSION_SCOPES.contains(word))
         }
@@ -163,6 +165,12 @@ fn is_setting(text: &str, words: &[&str]) -> bool {
         ["deallocate", ..] => true,
         _ => false,
     }
+}
+
+/// Whether the first target of a `SET` is written as `@name`, and not as `@@name` or `name`.
+fn begins_with_user_variable(text: &str) -> bool {
+    let Some((before, after)) = text.split_once('@') else { return false };
+    before.trim().eq_ignore_ascii_case("set") && !after.starts_with('@')
 }
 
 /// Matches by prefix, to include variants such as `pg_advisory_lock_shared`.
@@ -201,6 +209,18 @@ mod tests {
         ] {
             let marks = Statements::of(query, is_postgres).marks;
             assert_eq!((marks.first, marks.last), (first, last), "{query}");
+        }
+    }
+
+    #[test]
+    fn a_user_variable_may_have_the_name_of_a_scope() {
+        for (query, is_setting) in [
+            ("SET @query = 'SELECT 1'", true),
+            (" set @password = 'a'", true),
+            ("SET @@global.a = 1", false),
+            ("SET GLOBAL a = @b", false),
+        ] {
+            assert_eq!(Statements::of(query, false).is_setting, is_setting, "{query}");
         }
     }
 
