@@ -2,15 +2,15 @@
 
 mod arrivals;
 pub(crate) mod client;
+mod counter;
 mod ledger;
 pub(crate) mod link;
-pub(crate) mod mail;
 pub(crate) mod metrics;
 mod peer;
 mod senders;
 pub(crate) mod stamp;
+pub(crate) mod state;
 pub(crate) mod step;
-mod tally;
 pub(crate) mod tunnel;
 
 use std::future::poll_fn;

@@ -15,9 +15,9 @@ use serde_json::Value;
 
 use crate::broker::client::Broker;
 use crate::broker::link::Link;
-use crate::broker::mail::{Delivery, Mail, Mailbox};
 use crate::broker::metrics::METRICS;
 use crate::broker::stamp::{STAMP, Stamper};
+use crate::broker::state::{Delivery, Mail, Mailbox};
 use crate::broker::step::{Message, Server, Step, keys};
 use crate::broker::tunnel::Tunnel;
 use crate::mqtt::packets::{In, Login, Out, Version};

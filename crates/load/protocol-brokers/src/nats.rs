@@ -20,9 +20,9 @@ use watermelon_proto::{MessageBase, QueueGroup, Subject};
 
 use crate::broker::client::Broker;
 use crate::broker::link::Link;
-use crate::broker::mail::{Delivery, Mailbox};
 use crate::broker::metrics::METRICS;
 use crate::broker::stamp::{STAMP, Stamper};
+use crate::broker::state::{Delivery, Mailbox};
 use crate::broker::step::{Message, Server, Step, keys};
 use crate::nats::jetstream::{CONSUMER_NOT_FOUND, Consuming, Reply};
 use crate::nats::reader::{Awaited, REPLIES, Sent};

@@ -18,8 +18,8 @@ use crate::amqp::frames;
 use crate::amqp::frames::{CHANNEL, FRAME_BYTES, Reader, of_basic};
 use crate::broker::client::Broker;
 use crate::broker::link::Link;
-use crate::broker::mail::{Delivery, Mailbox};
 use crate::broker::stamp::Stamper;
+use crate::broker::state::{Delivery, Mailbox};
 use crate::broker::step::{Message, Server, Step};
 
 const FRAME_BYTES_MAX: u32 = 128 << 10;

@@ -9,7 +9,7 @@ use hyperscale_net::Failure;
 use hyperscale_protocol::KEPT_BYTES_MAX;
 use hyperscale_protocol::wire::{broken, foreign, refused, too_large};
 
-use crate::broker::mail::{Delivery, Mail};
+use crate::broker::state::{Delivery, Mail};
 
 pub(super) const CHANNEL: u16 = 1;
 /// Size of a frame without its payload.

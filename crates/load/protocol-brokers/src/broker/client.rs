@@ -6,8 +6,8 @@ use hyperscale_protocol::spec::Spec;
 use hyperscale_protocol::{Keys, Shared, Trace, VuContext};
 use serde_json::Value;
 
-use crate::broker::mail::{Delivery, Mailbox};
 use crate::broker::stamp::Stamper;
+use crate::broker::state::{Delivery, Mailbox};
 use crate::broker::step::{Message, Server, Step};
 
 /// A VU's client for one kind of broker. A refusal by the broker has the outcome `rejected`.

@@ -16,7 +16,7 @@ use hyperscale_protocol::wire::{Wire, closed, lost, too_large};
 use hyperscale_protocol::{KEPT_BYTES_MAX, Pump, Shared, Trace};
 use tokio::time::{Instant, Sleep, sleep};
 
-use crate::broker::mail::{Delivery, Mail, Mailbox};
+use crate::broker::state::{Delivery, Mail, Mailbox};
 use crate::broker::tunnel::Tunnel;
 
 /// The interval and the bytes of a heartbeat.

@@ -18,12 +18,12 @@ use hyperscale_protocol::{Answer, KEPT_BYTES_MAX, Shared, Trace, VuContext, Watc
 use serde_json::{Value, json};
 
 use crate::broker::client::Broker;
+use crate::broker::counter::Tally;
 use crate::broker::ledger::Ledger;
-use crate::broker::mail::{Delivery, Mailbox};
 use crate::broker::metrics::Metric;
 use crate::broker::stamp::Stamper;
+use crate::broker::state::{Delivery, Mailbox};
 use crate::broker::step::{Message, Server, Step};
-use crate::broker::tally::Tally;
 
 type SharedTally = Rc<RefCell<Tally>>;
 

@@ -19,8 +19,8 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::broker::client::Broker;
-use crate::broker::mail::{Delivery, Mailbox};
 use crate::broker::stamp::{STAMP, Stamper};
+use crate::broker::state::{Delivery, Mailbox};
 use crate::broker::step::{Message, Server, Step};
 use crate::kafka::batches;
 use crate::kafka::cluster::{

@@ -18,7 +18,7 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{BrokerId, FetchRequest, ListOffsetsRequest};
 
-use crate::broker::mail::{Delivery, Mailbox};
+use crate::broker::state::{Delivery, Mailbox};
 use crate::kafka::batches;
 use crate::kafka::cluster::{Cluster, check, topic_name};
 use crate::kafka::group::{Member, Offsets};

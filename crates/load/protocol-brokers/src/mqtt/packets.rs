@@ -11,7 +11,7 @@ use rumqttc::mqttbytes::v4 as v3;
 use rumqttc::v5::mqttbytes as bytes5;
 use rumqttc::v5::mqttbytes::v5;
 
-use crate::broker::mail::Delivery;
+use crate::broker::state::Delivery;
 use crate::broker::step::Server;
 
 const PACKET_BYTES_MAX: u32 = (16 << 20) + (64 << 10);

@@ -10,7 +10,7 @@ use hyperscale_protocol::wire::{broken, foreign, refused, too_large};
 use watermelon_proto::MessageBase;
 use watermelon_proto::proto::{ServerOp, decode_frame};
 
-use crate::broker::mail::{Delivery, Mail};
+use crate::broker::state::{Delivery, Mail};
 
 /// The subscription ID for replies. The IDs of inboxes follow it.
 pub(super) const REPLIES: u64 = 0;

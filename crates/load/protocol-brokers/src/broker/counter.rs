@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use crate::broker::arrivals::Arrivals;
 use crate::broker::ledger::{Ledger, STREAMS_MAX, Source, locked};
-use crate::broker::mail::Delivery;
 use crate::broker::metrics::Metric;
 use crate::broker::stamp::Stamp;
+use crate::broker::state::Delivery;
 
 #[derive(Debug)]
 struct Stream {
