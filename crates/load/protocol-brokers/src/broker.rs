@@ -1,22 +1,29 @@
 //! The driver for all message brokers: a step subscribes, publishes, and receives, in this order.
+//!
+//! This file routes each call to a [`Peer`], which holds a VU's connection and subscriptions for
+//! one server.
 
 mod arrivals;
 pub(crate) mod client;
+mod core_state;
 mod counter;
+pub(crate) mod delivery;
 mod ledger;
 pub(crate) mod link;
 pub(crate) mod metrics;
 mod peer;
+mod received;
 mod senders;
 pub(crate) mod stamp;
 pub(crate) mod state;
 pub(crate) mod step;
 pub(crate) mod tunnel;
+mod unconfirmed;
 
 use std::future::poll_fn;
 use std::marker::PhantomData;
 use std::rc::Rc;
-use std::task::Poll;
+use std::task::{Context, Poll};
 
 use hyperscale_model::Outcome;
 use hyperscale_net::Failure;
@@ -32,87 +39,56 @@ use serde_json::{Value, json};
 use url::Url;
 
 use crate::broker::client::Broker;
-use crate::broker::peer::{Core, Peer, Prepared};
-use crate::broker::step::{Server, Step};
+use crate::broker::core_state::CoreState;
+use crate::broker::delivery::Delivery;
+use crate::broker::peer::{Peer, PreparedStep};
+use crate::broker::step::{Server, Step, StepError};
 
 /// Implements [`Protocol`] for a [`Broker`].
 pub(crate) struct BrokerProtocol<B>(PhantomData<B>);
 
 pub(crate) enum Call<B: Broker> {
-    Step(Rc<Prepared<B>>),
-    /// A script waits for a message on any of its connections.
+    Step(Rc<PreparedStep<B>>),
+    /// A script waits for a message on any of its connections, which it identifies by these IDs.
     Listen(Vec<u64>),
-}
-
-pub(crate) struct Session<B: Broker> {
-    core: Rc<Core>,
-    peers: Vec<Peer<B>>,
-}
-
-impl<B: Broker> Session<B> {
-    async fn listen(&mut self, sockets: &[u64], answer: &mut Answer<'_>) -> Result<(), Failure> {
-        // Start at a random connection, so that a busy one cannot starve the rest.
-        let (later, first) = sockets.split_at(fastrand::usize(..=sockets.len()));
-        let (connection, incoming) = poll_fn(|cx| {
-            for &socket in first.iter().chain(later) {
-                let Some(at) =
-                    self.peers.iter().position(|peer| peer.server.socket == Some(socket))
-                else {
-                    return Poll::Ready((socket, Err(closed())));
-                };
-                if let Poll::Ready(incoming) = self.peers[at].mail.borrow_mut().poll_any(cx) {
-                    return Poll::Ready((socket, incoming.map(|incoming| (at, incoming))));
-                }
-            }
-            Poll::Pending
-        })
-        .await;
-        let kind = match incoming {
-            Ok((at, (inbox, delivery))) => {
-                self.peers[at].count(inbox, &delivery, answer)?;
-                self.peers[at].count_traffic(answer.trace);
-                answer.keep_message(&delivery.head(), &delivery.payload);
-                EventKind::Binary
-            }
-            Err(failure) => {
-                self.peers.retain(|peer| peer.server.socket != Some(connection));
-                answer.keep_message("", failure.message.as_bytes());
-                EventKind::End(None)
-            }
-        };
-        answer.kept.event = Some(Event { connection, kind });
-        Ok(())
-    }
 }
 
 impl<B: Broker> Protocol for BrokerProtocol<B> {
     const SPEC: Spec = B::SPEC;
-    type Core = Core;
+    type Core = CoreState;
     type Session = Session<B>;
     type Call = Call<B>;
 
-    fn core(shared: &Shared) -> Core {
-        Core::new(shared)
+    fn core(shared: &Shared) -> CoreState {
+        CoreState::new(shared)
     }
 
     fn prepare(keys: &Value, _files: &Files) -> Result<Call<B>, PrepareError> {
         if let Some(sockets) = listened(keys) {
             return Ok(Call::Listen(sockets));
         }
+
         let keys = Keys(keys);
-        let (url, mut step) = (ServerUrl::read(&keys, B::SCHEMES)?, Step::read(&keys)?);
-        if let Some((name, _)) = url.query.first().filter(|_| !url.scheme.starts_with("ws")) {
-            return Err(format!(
-                "the URL takes no parameters, such as `{name}`; use the keys of the step"
-            )
-            .into());
+        let url = ServerUrl::read(&keys, B::SCHEMES)?;
+        let mut step = Step::read(&keys)?;
+        // Only a WebSocket's upgrade request can carry a query to the server.
+        if let Some((name, _)) = url.query.first()
+            && !url.scheme.starts_with("ws")
+        {
+            return Err(StepError::UrlParameter { name: name.clone() }.into());
         }
-        let (login, options) = B::read(&keys, &url, &mut step)?;
-        if step.publish.as_ref().is_some_and(|it| it.receivers.is_some() && !it.is_stamped) {
-            return Err("`receivers` needs `stamp: true`".into());
+
+        // This can turn the stamp off, so it precedes the check of `receivers`.
+        let (login, options) = B::read_keys(&keys, &url, &mut step)?;
+        if let Some(message) = &step.publish
+            && message.receivers.is_some()
+            && !message.is_stamped
+        {
+            return Err(PrepareError::needs("receivers", "stamp: true"));
         }
+
         let server = Server { url, login, socket: keys.number("socket")? };
-        Ok(Call::Step(Rc::new(Prepared { server, step, options })))
+        Ok(Call::Step(Rc::new(PreparedStep { server, step, options })))
     }
 
     fn ping(url: &Url) -> Option<Value> {
@@ -120,15 +96,17 @@ impl<B: Broker> Protocol for BrokerProtocol<B> {
     }
 
     fn counts(keys: &Value) -> Counts {
-        let has = |name: &&str| keys.get(*name).is_some_and(|value| *value != 0);
-        if ["listen", "close"].iter().any(has) {
+        // A call with `receive: 0` only subscribes.
+        let has_action = |name: &&str| keys.get(*name).is_some_and(|value| *value != 0);
+        if ["listen", "close"].iter().any(has_action) {
             return Counts::Message;
         }
-        let names = ["publish", "receive", "subscribe", "unsubscribe", "admin"];
-        Counts::Request(names.into_iter().find(has).unwrap_or("connect").to_owned())
+
+        let actions = ["publish", "receive", "subscribe", "unsubscribe", "admin"];
+        Counts::Request(actions.into_iter().find(has_action).unwrap_or("connect").to_owned())
     }
 
-    fn session(core: &Rc<Core>) -> Session<B> {
+    fn session(core: &Rc<CoreState>) -> Session<B> {
         Session { core: Rc::clone(core), peers: Vec::new() }
     }
 
@@ -144,25 +122,27 @@ impl<B: Broker> Protocol for BrokerProtocol<B> {
             }
             Call::Step(call) => call,
         };
-        let (Session { core, peers }, Prepared { server, step, .. }) = (session, &**call);
-        let at = peers.iter().position(|peer| peer.server == *server).unwrap_or_else(|| {
-            peers.push(Peer::new(server, core));
-            peers.len() - 1
-        });
+        let peer_index = session.find_or_add_peer(&call.server);
+        let peer = &mut session.peers[peer_index];
+
+        // The response is empty until a message arrives. `Refused` also means "not sent yet".
         answer.keep_message("", b"");
         answer.trace.effect.set(Some(Effect::Refused));
-        let (peer, mut taken) = (&mut peers[at], Ok(()));
-        if !step.closes || step.publish.is_some() || step.subscribe.is_some() {
-            taken = peer.take(call, (core, vu), answer).await;
+
+        // A step that only closes must not connect first. A failed step still closes.
+        let mut result = Ok(());
+        if !call.step.only_closes() {
+            result = peer.run_step(call, &session.core, vu, answer).await;
         }
-        if step.closes {
-            taken = taken.and(peer.close().await);
+        if call.step.closes {
+            result = result.and(peer.close().await);
         }
+
         peer.count_traffic(answer.trace);
-        if step.closes {
-            peers.swap_remove(at);
+        if call.step.closes {
+            session.peers.swap_remove(peer_index);
         }
-        taken.map(|()| Outcome::Ok)
+        result.map(|()| Outcome::Ok)
     }
 
     fn end_iteration(session: &mut Session<B>, _is_whole: bool) {
@@ -171,10 +151,76 @@ impl<B: Broker> Protocol for BrokerProtocol<B> {
 
     async fn close(session: &mut Session<B>) {
         for peer in &mut session.peers {
-            peer.give_up();
+            peer.report_outstanding_results();
             if let Err(Failure { message, .. }) = peer.close().await {
                 tracing::debug!(why = message, "a broker missed the end of a VU");
             }
         }
+    }
+}
+
+/// A VU's connections to brokers of one kind.
+pub(crate) struct Session<B: Broker> {
+    core: Rc<CoreState>,
+    peers: Vec<Peer<B>>,
+}
+
+/// A message for a listening script, with the indexes of the peer and the inbox that it came from.
+struct IncomingMessage {
+    peer: usize,
+    inbox: usize,
+    delivery: Delivery,
+}
+
+impl<B: Broker> Session<B> {
+    /// Returns an index into `peers`.
+    fn find_or_add_peer(&mut self, server: &Server<B::Login>) -> usize {
+        self.peers.iter().position(|peer| peer.server == *server).unwrap_or_else(|| {
+            self.peers.push(Peer::new(server, &self.core));
+            self.peers.len() - 1
+        })
+    }
+
+    /// Waits until one of a script's connections has a message or ends. Either becomes an event in
+    /// `answer`, so the end of a connection does not fail the call.
+    async fn listen(&mut self, sockets: &[u64], answer: &mut Answer<'_>) -> Result<(), Failure> {
+        // Start at a random connection, so that a busy one cannot starve the rest.
+        let (later, first) = sockets.split_at(fastrand::usize(..=sockets.len()));
+        let (connection, incoming) = poll_fn(|cx| {
+            for &socket in first.iter().chain(later) {
+                if let Poll::Ready(incoming) = self.poll_socket(socket, cx) {
+                    return Poll::Ready((socket, incoming));
+                }
+            }
+            Poll::Pending
+        })
+        .await;
+
+        let kind = match incoming {
+            Ok(IncomingMessage { peer, inbox, delivery }) => {
+                let peer = &mut self.peers[peer];
+                peer.count_and_acknowledge(inbox, &delivery, answer)?;
+                peer.count_traffic(answer.trace);
+                answer.keep_message(&delivery.header_lines(), &delivery.payload);
+                EventKind::Binary
+            }
+            Err(failure) => {
+                self.peers.retain(|peer| peer.server.socket != Some(connection));
+                answer.keep_message("", failure.message.as_bytes());
+                EventKind::End(None)
+            }
+        };
+        answer.kept.event = Some(Event { connection, kind });
+        Ok(())
+    }
+
+    fn poll_socket(&self, socket: u64, cx: &Context<'_>) -> Poll<Result<IncomingMessage, Failure>> {
+        let Some(peer) = self.peers.iter().position(|peer| peer.server.socket == Some(socket))
+        else {
+            return Poll::Ready(Err(closed()));
+        };
+
+        let oldest = self.peers[peer].state.borrow_mut().poll_oldest(cx);
+        oldest.map_ok(|(inbox, delivery)| IncomingMessage { peer, inbox, delivery })
     }
 }

@@ -3,11 +3,12 @@
 use hyperscale_net::Failure;
 use hyperscale_protocol::server_url::{Scheme, ServerUrl};
 use hyperscale_protocol::spec::Spec;
-use hyperscale_protocol::{Keys, Shared, Trace, VuContext};
+use hyperscale_protocol::{Keys, PrepareError, Shared, Trace, VuContext};
 use serde_json::Value;
 
+use crate::broker::delivery::Delivery;
 use crate::broker::stamp::Stamper;
-use crate::broker::state::{Delivery, Mailbox};
+use crate::broker::state::SharedState;
 use crate::broker::step::{Message, Server, Step};
 
 /// A VU's client for one kind of broker. A refusal by the broker has the outcome `rejected`.
@@ -19,12 +20,12 @@ pub(crate) trait Broker: Sized + 'static {
     /// The other broker-specific keys.
     type Options;
 
-    /// Reads its own keys, and checks the common ones.
-    fn read(
+    /// Reads the broker-specific keys, and validates or adjusts the common ones in `step`.
+    fn read_keys(
         keys: &Keys<'_>,
         url: &ServerUrl,
         step: &mut Step,
-    ) -> Result<(Self::Login, Self::Options), String>;
+    ) -> Result<(Self::Login, Self::Options), PrepareError>;
 
     /// Whether several consumers divide the messages of this subscription.
     fn is_shared(topic: &str, options: &Self::Options) -> bool;
@@ -40,24 +41,25 @@ pub(crate) trait Broker: Sized + 'static {
     }
 
     /// Distinguishes subscriptions to the same topic.
-    fn group(_options: &Self::Options) -> &str {
+    fn subscription_name(_options: &Self::Options) -> &str {
         ""
     }
 
     /// The number of messages that a step publishes.
-    fn batch(_options: &Self::Options) -> u32 {
+    fn batch_size(_options: &Self::Options) -> u32 {
         1
     }
 
+    /// Connects and logs in. From then on, incoming messages and failures go to `state`.
     async fn open(
         shared: &Shared,
         server: &Server<Self::Login>,
-        mail: &Mailbox,
+        state: &SharedState,
         vu: VuContext<'_>,
         trace: &Trace,
     ) -> Result<Self, Failure>;
 
-    /// Subscribes to a topic, whose messages then go to this inbox of the mailbox.
+    /// Subscribes to a topic, whose messages then go to the inbox with this index.
     async fn subscribe(
         &mut self,
         topic: &str,
@@ -65,7 +67,10 @@ pub(crate) trait Broker: Sized + 'static {
         options: &Self::Options,
     ) -> Result<(), Failure>;
 
-    /// Returns the reply, if the message asked for one. Keeps the effect in `trace` true.
+    /// Publishes a message, and returns the reply if the step asked for one.
+    ///
+    /// A timeout can cancel this at any `await`, so `trace.effect` must always say whether the
+    /// broker may have the message.
     async fn publish(
         &mut self,
         message: &Message,
@@ -74,13 +79,13 @@ pub(crate) trait Broker: Sized + 'static {
         trace: &Trace,
     ) -> Result<Option<Delivery>, Failure>;
 
-    /// Whether a step has an administrative operation.
-    fn manages(_options: &Self::Options) -> bool {
+    /// Whether a step has an administrative operation, such as creating a topic or unsubscribing.
+    fn has_admin_operation(_options: &Self::Options) -> bool {
         false
     }
 
-    /// Performs that operation, and returns the response body.
-    async fn manage(
+    /// Performs the administrative operation, and returns the response body.
+    async fn run_admin_operation(
         &mut self,
         _options: &Self::Options,
         _trace: &Trace,
@@ -93,5 +98,6 @@ pub(crate) trait Broker: Sized + 'static {
         Ok(())
     }
 
+    /// Disconnects gracefully.
     async fn close(&mut self) -> Result<(), Failure>;
 }

@@ -1,4 +1,12 @@
 //! Turns the stamps that a subscription receives into latencies, losses, and duplicates.
+//!
+//! A stamp is a header with a message's time and its number in a stream, which is the sequence of
+//! messages from one VU to one topic or partition. It also lists *void* numbers, whose publishing
+//! has failed. Losses are counted in one of two ways:
+//!
+//! - If the publishing step has `receivers`, it has added the expected deliveries to
+//!   `messages_lost`. Each arrival that is not void subtracts one, which is called a *credit*.
+//! - Otherwise, gaps in the numbers are losses, provided that this consumer gets the whole stream.
 
 use std::cell::OnceCell;
 use std::collections::HashMap;
@@ -6,29 +14,30 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use crate::broker::arrivals::Arrivals;
-use crate::broker::ledger::{Ledger, STREAMS_MAX, Source, locked};
+use crate::broker::delivery::Delivery;
+use crate::broker::ledger::{Ledger, PublishOutcomes, STREAMS_MAX, locked};
 use crate::broker::metrics::Metric;
 use crate::broker::stamp::Stamp;
-use crate::broker::state::Delivery;
 
 #[derive(Debug)]
-struct Stream {
+pub(super) struct DeliveryCounter {
+    /// Shared with the other producers and consumers on this worker.
+    ledger: Arc<Ledger>,
+    /// Set if several consumers divide the messages.
+    group: Option<String>,
+    streams: HashMap<u64, IncomingStream>,
+}
+
+#[derive(Debug)]
+struct IncomingStream {
     /// A broker redelivers to any member of a group, so its cores share this. They wait for each
     /// other only if they count messages of one stream in the same instant.
     arrivals: Arc<Mutex<Arrivals>>,
     /// Present if the producer is on this worker.
-    source: OnceCell<Option<Arc<Source>>>,
+    outcomes: OnceCell<Option<Arc<PublishOutcomes>>>,
 }
 
-#[derive(Debug)]
-pub(super) struct Tally {
-    ledger: Arc<Ledger>,
-    /// Set if several consumers divide the messages.
-    group: Option<String>,
-    streams: HashMap<u64, Stream>,
-}
-
-impl Tally {
+impl DeliveryCounter {
     pub(super) fn new(ledger: &Arc<Ledger>, group: Option<String>) -> Self {
         Self { ledger: Arc::clone(ledger), group, streams: HashMap::new() }
     }
@@ -39,101 +48,43 @@ impl Tally {
         let Some(stamp) = Stamp::find(&delivery.headers, ledger.run) else {
             return;
         };
+
         if streams.len() > STREAMS_MAX {
             streams.clear();
         }
-        let stream = streams.entry(stamp.stream).or_insert_with(|| Stream {
-            arrivals: group
-                .as_ref()
-                .map(|it| ledger.arrivals(it, stamp.stream))
-                .unwrap_or_default(),
-            source: OnceCell::new(),
+        let stream = streams.entry(stamp.stream).or_insert_with(|| IncomingStream {
+            arrivals: match group {
+                Some(group) => ledger.arrivals(group, stamp.stream),
+                None => Arc::default(),
+            },
+            outcomes: OnceCell::new(),
         });
+
         let mut arrivals = locked(&stream.arrivals);
-        let wrongly_credited = arrivals.learn(&stamp.voids);
-        let change = arrivals.take(stamp.number, delivery.assignment);
-        values.push((Metric::Duplicated as usize, change.is_none().into()));
-        let Some(change) = change else { return };
-        let latency = Duration::from_micros(delivery.arrived.saturating_sub(stamp.sent));
+        let wrong_credits = arrivals.add_voids(&stamp.voids);
+        let Some(lost_in_gaps) = arrivals.record(stamp.number, delivery.assignment) else {
+            values.push((Metric::Duplicated as usize, 1.0));
+            return;
+        };
+        values.push((Metric::Duplicated as usize, 0.0));
+
+        let latency = Duration::from_micros(delivery.arrived_at.saturating_sub(stamp.sent_at));
         values.push((Metric::Latency as usize, latency.as_secs_f64()));
-        let credit = || match stream.source.get_or_init(|| ledger.source(stamp.stream)) {
-            Some(source) => f64::from(source.credits(stamp.number)),
-            None => f64::from(!arrivals.is_void(stamp.number)) - wrongly_credited,
-        };
-        let lost = if stamp.is_expected {
-            Some(0.0 - credit())
-        } else {
-            delivery.assignment.map(|_| change)
-        };
-        values.extend(lost.map(|lost| (Metric::Lost as usize, lost)));
+
+        let gets_whole_stream = delivery.assignment.is_some();
+        if stamp.has_receivers {
+            // A producer on this worker revokes wrong credits itself. A remote one cannot.
+            let credit = match stream.outcomes.get_or_init(|| ledger.outcomes(stamp.stream)) {
+                Some(outcomes) => f64::from(outcomes.claim_credit(stamp.number)),
+                None => f64::from(!arrivals.is_void(stamp.number)) - wrong_credits,
+            };
+            // Unlike negation, subtraction never gives -0.
+            values.push((Metric::Lost as usize, 0.0 - credit));
+        } else if gets_whole_stream {
+            values.push((Metric::Lost as usize, lost_in_gaps));
+        }
     }
 }
 
 #[cfg(test)]
-#[expect(clippy::float_cmp, reason = "counts are whole numbers")]
-mod tests {
-    use std::collections::BTreeSet;
-
-    use proptest::prelude::*;
-
-    use super::*;
-    use crate::broker::stamp::{STAMP, Stamper};
-    use crate::broker::step::Message;
-
-    /// Lost and duplicated messages of 30, if those with these numbers arrive at a consumer, and the
-    /// `void` ones were not confirmed. With `is_local`, it is on the producer's worker.
-    fn counted(
-        arrivals: &[(usize, Option<u64>)],
-        void: &BTreeSet<usize>,
-        receivers: Option<u32>,
-        (run, is_local): (u64, bool),
-    ) -> [f64; 2] {
-        let (topic, payload, headers) = Default::default();
-        let (message, ledger) =
-            (Message { topic, payload, headers, is_stamped: true, receivers }, Ledger::new(7));
-        let mut stamper = Stamper::new(&ledger);
-        let (mut tally, mut values) =
-            (Tally::new(&if is_local { ledger } else { Ledger::new(run) }, None), Vec::new());
-        let (mut stamps, mut arrivals) = (Vec::<String>::new(), arrivals.iter().peekable());
-        for number in 0..30 {
-            stamps.extend(stamper.next(&message, 0));
-            // A message arrives as early as the order allows, so before its outcome is known.
-            while let Some(&(at, assignment)) = arrivals.next_if(|it| it.0 <= number) {
-                let headers = vec![(STAMP.to_owned(), stamps[at].clone().into())];
-                tally.count(&Delivery { headers, assignment, ..Delivery::default() }, &mut values);
-            }
-            values.push((Metric::Lost as usize, stamper.settle(!void.contains(&number)).into()));
-        }
-        [Metric::Lost, Metric::Duplicated]
-            .map(|metric| values.iter().filter(|it| it.0 == metric as usize).map(|it| it.1).sum())
-    }
-
-    #[test]
-    fn messages_of_other_consumers_and_other_runs_are_not_losses() {
-        let of =
-            |arrivals, receivers, run| counted(arrivals, &BTreeSet::new(), receivers, (run, false));
-        assert_eq!(of(&[(3, Some(1)), (9, Some(2)), (11, Some(2))], None, 7), [1.0, 0.0]);
-        assert_eq!(of(&[(3, None), (9, None), (5, None), (9, None)], None, 7), [0.0, 1.0]);
-        assert_eq!(of(&[(3, Some(1)), (9, Some(1)), (9, Some(1))], Some(1), 8), [0.0, 0.0]);
-    }
-
-    proptest! {
-        #[test]
-        fn counts_are_those_of_a_set_in_any_order(
-            numbers in prop::collection::vec(0..30_usize, 1..60),
-            void in prop::collection::btree_set(0..30_usize, 0..12),
-        ) {
-            let set: BTreeSet<usize> = numbers.iter().copied().collect();
-            let (count, last) = (|count: usize| f64::from(u32::try_from(count).unwrap()), *set.last().unwrap());
-            let lost = (numbers[0]..last).filter(|it| !set.contains(it) && !void.contains(it)).count();
-            let (duplicated, due) = (count(numbers.len() - set.len()), count(set.difference(&void).count()));
-            let arrivals: Vec<_> = numbers.iter().map(|number| (*number, Some(0))).collect();
-
-            prop_assert_eq!(counted(&arrivals, &void, None, (7, false)), [count(lost), duplicated]);
-            prop_assert_eq!(counted(&arrivals, &void, Some(1), (7, true)), [-due, duplicated]);
-            // No later stamp reaches another worker to say that the last one was void.
-            let elsewhere = due + f64::from(void.contains(&last));
-            prop_assert_eq!(counted(&arrivals, &void, Some(1), (7, false)), [-elsewhere, duplicated]);
-        }
-    }
-}
+mod tests;

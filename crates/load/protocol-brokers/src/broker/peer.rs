@@ -1,177 +1,205 @@
-//! A VU's state for one server. All but the client survives a reconnect, so that losses between
-//! connections are detected.
+//! Runs a VU's steps against one server. Everything but the client survives a reconnect, so that
+//! losses between connections are detected.
+//!
+//! A background task puts incoming messages into one inbox per subscription, from which steps take
+//! them. Functions identify a subscription by the index of its inbox.
+//!
+//! If a step has `receivers`, `messages_lost` is a balance: the producer adds the expected
+//! deliveries, and a consumer subtracts one for each arrival, which is called a credit. If a
+//! message arrives although publishing it failed, the producer revokes its credits.
 
-use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::rc::Rc;
-use std::sync::Arc;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, clock};
-use hyperscale_plan::StepIndex;
 use hyperscale_protocol::contract::{Effect, Late};
-use hyperscale_protocol::wire::{closed, too_large};
-use hyperscale_protocol::{Answer, KEPT_BYTES_MAX, Shared, Trace, VuContext, Watch};
-use serde_json::{Value, json};
+use hyperscale_protocol::wire::closed;
+use hyperscale_protocol::{Answer, Shared, Trace, VuContext, Watch};
 
 use crate::broker::client::Broker;
-use crate::broker::counter::Tally;
-use crate::broker::ledger::Ledger;
+use crate::broker::core_state::{CoreState, SharedCounter};
+use crate::broker::delivery::Delivery;
 use crate::broker::metrics::Metric;
+use crate::broker::received::ReceivedMessages;
 use crate::broker::stamp::Stamper;
-use crate::broker::state::{Delivery, Mailbox};
+use crate::broker::state::{ConnectionState, SharedState};
 use crate::broker::step::{Message, Server, Step};
+use crate::broker::unconfirmed::{AttemptGuard, UnconfirmedMessages};
 
-type SharedTally = Rc<RefCell<Tally>>;
-
-/// What the VUs of a core share.
-pub(crate) struct Core {
-    shared: Shared,
-    ledger: Arc<Ledger>,
-    /// Those of subscriptions whose consumers divide the messages.
-    tallies: RefCell<BTreeMap<String, SharedTally>>,
-}
-
-impl Core {
-    pub(super) fn new(shared: &Shared) -> Self {
-        Self { shared: shared.clone(), ledger: Ledger::of(shared.run), tallies: RefCell::default() }
-    }
-}
-
-pub(crate) struct Prepared<B: Broker> {
+/// The validated keys of a step.
+pub(crate) struct PreparedStep<B: Broker> {
     pub(super) server: Server<B::Login>,
     pub(super) step: Step,
     pub(super) options: B::Options,
 }
 
-/// The messages of the last call, while a retry may still get them confirmed.
-struct Unconfirmed {
-    step: StepIndex,
-    count: f64,
-    may_be_stored: bool,
+struct Subscription<B: Broker> {
+    counter: SharedCounter,
+    /// The step that has subscribed. A new connection subscribes with the same options.
+    call: Rc<PreparedStep<B>>,
 }
 
-/// Notes the effect of a try, however that ends.
-struct Trying<'a>(&'a mut Unconfirmed, &'a Trace);
-
-impl Drop for Trying<'_> {
-    fn drop(&mut self) {
-        self.0.may_be_stored |= self.1.effect.get() == Some(Effect::Unknown);
-    }
-}
-
-/// The messages that a step has received.
-#[derive(Default)]
-struct Batch {
-    count: u32,
-    /// Only if they are read.
-    all: Vec<Delivery>,
-    bytes: usize,
-}
-
+/// A VU's connection to one server, with its subscriptions.
 pub(super) struct Peer<B: Broker> {
     pub(super) server: Server<B::Login>,
     client: Option<B>,
-    pub(super) mail: Mailbox,
+    pub(super) state: SharedState,
+    /// Gives published messages their sequence numbers.
     stamper: Stamper,
-    unconfirmed: Option<Unconfirmed>,
-    /// One per inbox, with the step that has subscribed.
-    subscriptions: Vec<(SharedTally, Rc<Prepared<B>>)>,
-    /// Whether the connection has all subscriptions of the last one.
+    unconfirmed: Option<UnconfirmedMessages>,
+    /// One per inbox, in the same order.
+    subscriptions: Vec<Subscription<B>>,
+    /// Whether the connection has all subscriptions of the previous connection.
     is_restored: bool,
-    /// A step has ended without its reply, which the next one must not take for its own.
-    lacks_reply: bool,
-    /// Watches the client's connection.
+    /// Whether a step has published a request, and has not received the reply.
+    is_reply_outstanding: bool,
+    /// Reports the loss of the connection if no step notices it.
     watch: Option<Watch>,
 }
 
 impl<B: Broker> Drop for Peer<B> {
     fn drop(&mut self) {
-        self.give_up();
+        self.report_outstanding_results();
     }
 }
 
 impl<B: Broker> Peer<B> {
-    pub(super) fn new(server: &Server<B::Login>, core: &Core) -> Self {
-        let mail = Mailbox::default();
-        mail.borrow_mut().senders.late = core.shared.late.clone();
-        mail.borrow_mut().run = core.shared.run;
+    pub(super) fn new(server: &Server<B::Login>, core: &CoreState) -> Self {
         Self {
             server: server.clone(),
             client: None,
-            mail,
+            state: ConnectionState::new_shared(&core.shared),
             stamper: Stamper::new(&core.ledger),
             unconfirmed: None,
             subscriptions: Vec::new(),
             is_restored: true,
-            lacks_reply: false,
+            is_reply_outstanding: false,
             watch: None,
         }
     }
 
-    /// A connection failure that no step has reported yet.
-    fn abnormal_end(&self) -> Option<Failure> {
-        let mail = self.mail.borrow();
-        mail.pending_failure.clone().filter(|it| mail.has_ended || it.outcome != Outcome::Rejected)
+    /// Does what a step asks for, except for closing. If an earlier step's message breaks the
+    /// connection, this step gets a second attempt on a new connection.
+    pub(super) async fn run_step(
+        &mut self,
+        call: &Rc<PreparedStep<B>>,
+        core: &CoreState,
+        vu: VuContext<'_>,
+        answer: &mut Answer<'_>,
+    ) -> Result<(), Failure> {
+        if !answer.trace.is_retry.get() {
+            self.abandon_unconfirmed_messages();
+        }
+
+        let received = &mut ReceivedMessages::default();
+        self.receive_leftovers(received, call, answer)?;
+
+        // The step needs no connection if the leftovers have satisfied it.
+        let mut may_repeat = true;
+        while received.count == 0 || received.count < call.step.receive {
+            let Err(failure) = self.attempt_step(received, call, core, vu, answer).await else {
+                break;
+            };
+            if !may_repeat || !self.is_caused_by_earlier_step(&failure, answer.trace) {
+                return Err(failure);
+            }
+            may_repeat = false;
+            answer.trace.count_resend_after(failure.outcome, None);
+        }
+
+        if call.step.subscribe.is_some() {
+            received.write_response(&call.step, answer);
+        }
+        Ok(())
     }
 
-    /// Call when no step will use the connection again.
-    pub(super) fn give_up(&mut self) {
-        self.give_up_messages();
-        self.watch.iter().for_each(|watch| watch.finish(|| self.abnormal_end()));
+    /// Whether the broker closed the connection to refuse an earlier message, before the current
+    /// step had published anything.
+    fn is_caused_by_earlier_step(&self, failure: &Failure, trace: &Trace) -> bool {
+        failure.outcome == Outcome::Reset
+            && self.state.borrow().was_ended_by_refusal
+            && trace.effect.get() == Some(Effect::Refused)
     }
 
-    /// Call when no retry of the last call can follow.
-    fn give_up_messages(&mut self) {
-        let Some(Unconfirmed { step, count, may_be_stored }) = self.unconfirmed.take() else {
-            return;
+    /// Connects, subscribes, publishes, and receives. In this order, a step can receive its own
+    /// message. Rare operations are boxed, to keep the future of every call small.
+    async fn attempt_step(
+        &mut self,
+        received: &mut ReceivedMessages,
+        call: &Rc<PreparedStep<B>>,
+        core: &CoreState,
+        vu: VuContext<'_>,
+        answer: &mut Answer<'_>,
+    ) -> Result<(), Failure> {
+        let PreparedStep { step, options, .. } = &**call;
+
+        // Force a reconnect, so that this step cannot take an earlier step's reply for its own.
+        if std::mem::take(&mut self.is_reply_outstanding) {
+            self.state.borrow_mut().has_ended = true;
+        }
+        self.ensure_connected(&core.shared, vu, answer.trace).await?;
+
+        let client = self.client.as_mut().ok_or_else(closed)?;
+        if B::has_admin_operation(options)
+            && let Some(body) = Box::pin(client.run_admin_operation(options, answer.trace)).await?
+        {
+            answer.keep_message("", body.to_string().as_bytes());
+        }
+
+        let inbox = match &step.subscribe {
+            Some(topic) => Some(self.find_or_add_inbox(topic, call, core)?),
+            None => None,
         };
-        if may_be_stored {
-            self.stamper.expect_deliveries(&self.mail.borrow().senders.late.deliveries);
+        if let Some(inbox) = inbox {
+            self.ensure_subscribed(inbox).await?;
         }
-        let credited = self.stamper.settle(false);
-        let lost = (credited > 0).then(|| (Metric::Lost.spec(), credited.into()));
-        let unknown = (Metric::Unknown.spec(), if may_be_stored { count } else { 0.0 });
-        let values = lost.into_iter().chain([unknown]).collect();
-        self.mail.borrow().senders.late.push(Late { step, failure: None, values });
+
+        if let Some(message) = &step.publish {
+            self.publish(message, options, answer).await?;
+            self.is_reply_outstanding = step.subscribe.as_deref().is_some_and(B::is_for_replies);
+        }
+
+        if let Some(inbox) = inbox {
+            // The step's duration now depends on the broker, even if publishing did not wait.
+            if step.receive > 0 {
+                answer.trace.is_one_way.set(false);
+            }
+            self.receive(received, inbox, step, answer).await?;
+        }
+        self.is_reply_outstanding &= received.count < step.receive;
+        Ok(())
     }
 
-    pub(super) fn end_iteration(&mut self) {
-        self.give_up_messages();
-        let Some(watch) = self.watch.as_ref().filter(|watch| !watch.has_reported()) else { return };
-        watch.end_iteration(|| self.abnormal_end());
-        if watch.has_reported() {
-            self.mail.borrow_mut().pending_failure = None;
-        }
-    }
-
-    async fn connect(
+    /// Opens a connection if there is none, and restores the subscriptions of the previous one.
+    async fn ensure_connected(
         &mut self,
         shared: &Shared,
         vu: VuContext<'_>,
         trace: &Trace,
     ) -> Result<(), Failure> {
-        if self.mail.borrow().has_ended {
-            (self.client, self.watch, self.is_restored) = (None, None, false);
+        if self.state.borrow().has_ended {
+            self.client = None;
+            self.watch = None;
+            self.is_restored = false;
             // Each lost connection fails one step, even if it was lost between steps.
-            if let Some(failure) = self.mail.borrow_mut().reset() {
+            if let Some(failure) = self.state.borrow_mut().reset() {
                 return Err(failure);
             }
         }
+
         if self.client.is_none() {
             let start = clock::now();
             self.client =
-                Some(Box::pin(B::open(shared, &self.server, &self.mail, vu, trace)).await?);
+                Some(Box::pin(B::open(shared, &self.server, &self.state, vu, trace)).await?);
             trace.logged_in(start);
             self.watch = Some(trace.watch());
         }
+
         if !self.is_restored {
             for inbox in 0..self.subscriptions.len() {
-                if self.mail.borrow().inboxes[inbox].is_wanted {
-                    self.activate(inbox).await?;
+                if self.state.borrow().inboxes[inbox].resubscribes {
+                    self.ensure_subscribed(inbox).await?;
                 }
             }
             self.is_restored = true;
@@ -179,274 +207,256 @@ impl<B: Broker> Peer<B> {
         Ok(())
     }
 
-    /// Subscribes the connection, unless it is.
-    async fn activate(&mut self, inbox: usize) -> Result<(), Failure> {
-        let Prepared { step, options, .. } = &*self.subscriptions[inbox].1;
-        let Some(topic) =
-            step.subscribe.as_ref().filter(|_| !self.mail.borrow().inboxes[inbox].is_active)
-        else {
-            return Ok(());
-        };
-        let subscribed =
-            Box::pin(self.client.as_mut().ok_or_else(closed)?.subscribe(topic, inbox, options))
-                .await;
-        let inbox = &mut self.mail.borrow_mut().inboxes[inbox];
-        match &subscribed {
-            Ok(()) => (inbox.is_active, inbox.is_wanted) = (true, true),
-            // From now on, only its own step asks for it.
-            Err(failure) => inbox.is_wanted &= failure.outcome != Outcome::Rejected,
-        }
-        subscribed
-    }
-
-    fn inbox(
+    fn find_or_add_inbox(
         &mut self,
         topic: &str,
-        call: &Rc<Prepared<B>>,
-        core: &Core,
+        call: &Rc<PreparedStep<B>>,
+        core: &CoreState,
     ) -> Result<usize, Failure> {
-        let (mail, group) = (&mut *self.mail.borrow_mut(), B::group(&call.options));
-        if let Some(known) = mail.find(topic, group) {
-            if !mail.inboxes[known].is_active {
-                self.subscriptions[known].1 = Rc::clone(call);
+        let state = &mut *self.state.borrow_mut();
+        let name = B::subscription_name(&call.options);
+
+        if let Some(inbox) = state.find_inbox(topic, name) {
+            // This step is about to subscribe again, so its options replace the earlier ones.
+            if !state.inboxes[inbox].is_subscribed {
+                self.subscriptions[inbox].call = Rc::clone(call);
             }
-            return Ok(known);
+            return Ok(inbox);
         }
+
         let is_shared = B::is_shared(topic, &call.options);
-        let inbox = mail.add_inbox(topic, group, is_shared, B::redelivers(topic, &call.options))?;
-        let new = |name| Rc::new(RefCell::new(Tally::new(&core.ledger, name)));
-        let tally = match is_shared.then(|| format!("{topic}\n{group}")) {
-            Some(name) => Rc::clone(
-                core.tallies.borrow_mut().entry(name.clone()).or_insert_with(|| new(Some(name))),
-            ),
-            None => new(None),
-        };
-        self.subscriptions.push((tally, Rc::clone(call)));
+        let is_redelivered = B::redelivers(topic, &call.options);
+        let inbox = state.add_inbox(topic, name, is_shared, is_redelivered)?;
+        let counter =
+            if is_shared { core.group_counter(topic, name) } else { core.private_counter() };
+        self.subscriptions.push(Subscription { counter, call: Rc::clone(call) });
         Ok(inbox)
     }
 
+    async fn ensure_subscribed(&mut self, inbox: usize) -> Result<(), Failure> {
+        let PreparedStep { step, options, .. } = &*self.subscriptions[inbox].call;
+        let Some(topic) = &step.subscribe else { return Ok(()) };
+        if self.state.borrow().inboxes[inbox].is_subscribed {
+            return Ok(());
+        }
+
+        let client = self.client.as_mut().ok_or_else(closed)?;
+        let result = Box::pin(client.subscribe(topic, inbox, options)).await;
+
+        let inbox = &mut self.state.borrow_mut().inboxes[inbox];
+        match &result {
+            Ok(()) => {
+                inbox.is_subscribed = true;
+                inbox.resubscribes = true;
+            }
+            // Restoring a refused subscription would fail every other step on this connection.
+            Err(failure) if failure.outcome == Outcome::Rejected => inbox.resubscribes = false,
+            Err(_) => {}
+        }
+        result
+    }
+
+    /// Publishes a step's messages, and counts them. After a failure, they stay in `unconfirmed`.
     async fn publish(
         &mut self,
         message: &Message,
         options: &B::Options,
         answer: &mut Answer<'_>,
     ) -> Result<(), Failure> {
-        let (client, trace) = (self.client.as_mut().ok_or_else(closed)?, answer.trace);
-        let count = f64::from(B::batch(options));
+        let client = self.client.as_mut().ok_or_else(closed)?;
+        let trace = answer.trace;
+        let count = f64::from(B::batch_size(options));
+
+        // A retry reuses the sequence numbers and the record of the first attempt.
         self.stamper.rewind();
-        let first_try = Unconfirmed { step: trace.step(), count, may_be_stored: false };
-        let trying = Trying(self.unconfirmed.get_or_insert(first_try), trace);
+        let fresh = UnconfirmedMessages { step: trace.step(), count, may_be_stored: false };
+        let attempt = AttemptGuard { messages: self.unconfirmed.get_or_insert(fresh), trace };
         let reply = client.publish(message, options, &mut self.stamper, trace).await?;
-        // JetStream accepts a message whose ID it knows, without storing it again.
-        let is_stored = trace.effect.get() != Some(Effect::Refused) || trying.0.may_be_stored;
-        drop(trying);
+
+        // A broker can report success for a message that it has dropped as a duplicate.
+        let is_stored = attempt.finish();
         trace.effect.set(Some(Effect::Done));
         self.unconfirmed = None;
         if is_stored {
-            self.stamper.expect_deliveries(&self.mail.borrow().senders.late.deliveries);
+            self.stamper.expect_deliveries(&self.state.borrow().senders.late.deliveries);
         }
-        let (credited, count) =
-            (f64::from(self.stamper.settle(is_stored)), if is_stored { count } else { 0.0 });
-        // They count as lost until they are received.
-        let lost = message
-            .receivers
-            .map(|each| (Metric::Lost as usize, count * f64::from(each) + credited));
-        answer.values.extend(
-            lost.into_iter()
-                .chain([(Metric::Sent as usize, count), (Metric::Unknown as usize, 0.0)]),
-        );
-        reply.iter().for_each(|reply| answer.keep_message(&reply.head(), &reply.payload));
+
+        let revoked_credits = f64::from(self.stamper.settle(is_stored));
+        let sent = if is_stored { count } else { 0.0 };
+        if let Some(receivers) = message.receivers {
+            // Deliveries count as lost until they are received.
+            let expected = sent * f64::from(receivers);
+            answer.values.push((Metric::Lost as usize, expected + revoked_credits));
+        }
+        answer.values.extend([(Metric::Sent as usize, sent), (Metric::Unknown as usize, 0.0)]);
+
+        if let Some(reply) = &reply {
+            answer.keep_message(&reply.header_lines(), &reply.payload);
+        }
         Ok(())
     }
 
-    /// Counts and acknowledges a message that has left its inbox.
-    pub(super) fn count(
+    /// Takes messages from an inbox until the step has enough, or its `wait` is over.
+    async fn receive(
+        &mut self,
+        received: &mut ReceivedMessages,
+        inbox: usize,
+        step: &Step,
+        answer: &mut Answer<'_>,
+    ) -> Result<(), Failure> {
+        let deadline = step.wait.map(|wait| clock::now() + wait);
+
+        while received.count < step.receive {
+            let next = poll_fn(|cx| self.state.borrow_mut().poll_next(inbox, cx));
+            let delivery = match deadline {
+                None => next.await?,
+                Some(deadline) => match tokio::time::timeout_at(deadline.into(), next).await {
+                    Ok(delivery) => delivery?,
+                    Err(_elapsed) => break,
+                },
+            };
+            self.accept_message(received, inbox, delivery, answer)?;
+        }
+        Ok(())
+    }
+
+    /// Receives the messages that an ended connection has left, even if the broker is down.
+    fn receive_leftovers(
+        &mut self,
+        received: &mut ReceivedMessages,
+        call: &PreparedStep<B>,
+        answer: &mut Answer<'_>,
+    ) -> Result<(), Failure> {
+        let Some(inbox) = self.inbox_with_leftovers(call) else { return Ok(()) };
+
+        while received.count < call.step.receive {
+            let Some(delivery) = self.state.borrow_mut().pop(inbox) else { break };
+            self.accept_message(received, inbox, delivery, answer)?;
+        }
+        Ok(())
+    }
+
+    fn inbox_with_leftovers(&self, call: &PreparedStep<B>) -> Option<usize> {
+        let topic = call.step.subscribe.as_ref()?;
+        let state = self.state.borrow();
+        let is_connected = self.client.is_some() && !state.has_ended;
+        // A step that publishes needs a connection in any case.
+        if is_connected || call.step.publish.is_some() {
+            return None;
+        }
+
+        // Messages that the broker will send again would be received twice.
+        let inbox = state.find_inbox(topic, B::subscription_name(&call.options))?;
+        if state.inboxes[inbox].is_redelivered { None } else { Some(inbox) }
+    }
+
+    fn accept_message(
+        &mut self,
+        received: &mut ReceivedMessages,
+        inbox: usize,
+        delivery: Delivery,
+        answer: &mut Answer<'_>,
+    ) -> Result<(), Failure> {
+        received.count += 1;
+        self.count_and_acknowledge(inbox, &delivery, answer)?;
+        received.keep_if_needed(delivery, answer)
+    }
+
+    /// Must be called for each message that a step or a script takes from an inbox.
+    pub(super) fn count_and_acknowledge(
         &mut self,
         inbox: usize,
         delivery: &Delivery,
         answer: &mut Answer<'_>,
     ) -> Result<(), Failure> {
         answer.values.push((Metric::Received as usize, 1.0));
-        self.subscriptions[inbox].0.borrow_mut().count(delivery, &mut answer.values);
-        let acknowledged =
-            self.client.as_mut().map_or(Ok(()), |client| client.acknowledge(inbox, delivery));
-        // The reader sends the acknowledgments of a batch together.
-        let mail = &mut *self.mail.borrow_mut();
-        if !mail.out.is_empty() {
-            mail.wake_readers();
-        }
-        acknowledged
-    }
+        self.subscriptions[inbox].counter.borrow_mut().count(delivery, &mut answer.values);
 
-    fn add(
-        &mut self,
-        batch: &mut Batch,
-        inbox: usize,
-        delivery: Delivery,
-        answer: &mut Answer<'_>,
-    ) -> Result<(), Failure> {
-        batch.count += 1;
-        self.count(inbox, &delivery, answer)?;
-        if answer.looks() {
-            batch.bytes += delivery.bytes();
-            batch.all.push(delivery);
-        }
-        if batch.bytes > KEPT_BYTES_MAX { Err(too_large()) } else { Ok(()) }
-    }
-
-    /// Receives what an ended connection has left, even if the broker is down.
-    fn receive_left(
-        &mut self,
-        batch: &mut Batch,
-        call: &Prepared<B>,
-        answer: &mut Answer<'_>,
-    ) -> Result<(), Failure> {
-        let inbox = {
-            let mail = self.mail.borrow();
-            let topic =
-                call.step.subscribe.as_ref().filter(|_| self.client.is_none() || mail.has_ended);
-            let inbox = topic.and_then(|topic| mail.find(topic, B::group(&call.options)));
-            inbox.filter(|at| !mail.inboxes[*at].is_redelivered && call.step.publish.is_none())
+        let result = match &mut self.client {
+            Some(client) => client.acknowledge(inbox, delivery),
+            None => Ok(()),
         };
-        while let Some(inbox) = inbox.filter(|_| batch.count < call.step.receive) {
-            let Some(delivery) = self.mail.borrow_mut().pop(inbox) else { break };
-            self.add(batch, inbox, delivery, answer)?;
+
+        // The background task sends the acknowledgments of several messages together.
+        let state = &mut *self.state.borrow_mut();
+        if !state.send_buffer.is_empty() {
+            state.wake_readers();
         }
-        Ok(())
+        result
     }
 
-    async fn receive(
-        &mut self,
-        batch: &mut Batch,
-        inbox: usize,
-        step: &Step,
-        answer: &mut Answer<'_>,
-    ) -> Result<(), Failure> {
-        let end = step.wait.map(|wait| clock::now() + wait);
-        while batch.count < step.receive {
-            let next = poll_fn(|cx| self.mail.borrow_mut().poll_next(inbox, cx));
-            let delivery = match end {
-                None => next.await?,
-                Some(end) => match tokio::time::timeout_at(end.into(), next).await {
-                    Ok(delivery) => delivery?,
-                    Err(_waited) => break,
-                },
-            };
-            self.add(batch, inbox, delivery, answer)?;
-        }
-        Ok(())
-    }
-
-    /// Does what a step asks for, except for closing.
-    pub(super) async fn take(
-        &mut self,
-        call: &Rc<Prepared<B>>,
-        (core, vu): (&Core, VuContext<'_>),
-        answer: &mut Answer<'_>,
-    ) -> Result<(), Failure> {
-        if !answer.trace.is_retry.get() {
-            self.give_up_messages();
-        }
-        let (step, batch) = (&call.step, &mut Batch::default());
-        self.receive_left(batch, call, answer)?;
-        let mut may_repeat = true;
-        while batch.count == 0 || batch.count < step.receive {
-            let Err(failure) = self.try_step(batch, call, (core, vu), answer).await else { break };
-            // The connection has ended for the message of an earlier step.
-            let is_innocent = failure.outcome == Outcome::Reset
-                && self.mail.borrow().is_excused
-                && answer.trace.effect.get() == Some(Effect::Refused);
-            if !is_innocent || !std::mem::take(&mut may_repeat) {
-                return Err(failure);
-            }
-            answer.trace.count_resend_after(failure.outcome, None);
-        }
-        let list = |each: fn(&Delivery) -> Value| {
-            batch.all.iter().map(each).collect::<Value>().to_string()
-        };
-        match &batch.all[..] {
-            _ if step.subscribe.is_none() => {}
-            _ if step.is_detailed => answer.keep_message("", list(detailed).as_bytes()),
-            [one] if step.receive == 1 => answer.keep_message(&one.head(), &one.payload),
-            _ if step.receive > 1 => answer.keep_message("", list(as_value).as_bytes()),
-            _ => {}
-        }
-        Ok(())
-    }
-
-    async fn try_step(
-        &mut self,
-        batch: &mut Batch,
-        call: &Rc<Prepared<B>>,
-        (core, vu): (&Core, VuContext<'_>),
-        answer: &mut Answer<'_>,
-    ) -> Result<(), Failure> {
-        let Prepared { step, options, .. } = &**call;
-        if std::mem::take(&mut self.lacks_reply) {
-            self.mail.borrow_mut().has_ended = true;
-        }
-        self.connect(&core.shared, vu, answer.trace).await?;
-        let client = self.client.as_mut().ok_or_else(closed)?;
-        if B::manages(options)
-            && let Some(body) = Box::pin(client.manage(options, answer.trace)).await?
-        {
-            answer.keep_message("", body.to_string().as_bytes());
-        }
-        let inbox =
-            step.subscribe.as_ref().map(|topic| self.inbox(topic, call, core)).transpose()?;
-        if let Some(inbox) = inbox {
-            self.activate(inbox).await?;
-        }
-        if let Some(message) = &step.publish {
-            self.publish(message, options, answer).await?;
-            self.lacks_reply = step.subscribe.as_deref().is_some_and(B::is_for_replies);
-        }
-        if let Some(inbox) = inbox {
-            if step.receive > 0 {
-                answer.trace.is_one_way.set(false);
-            }
-            self.receive(batch, inbox, step, answer).await?;
-        }
-        self.lacks_reply &= batch.count < step.receive;
-        Ok(())
-    }
-
+    /// Closes the connection. This fails if the connection was lost, and nothing has reported that.
     pub(super) async fn close(&mut self) -> Result<(), Failure> {
-        let lost = self.watch.take().and_then(|watch| watch.hand_to_step(|| self.abnormal_end()));
-        let closed = match self.client.take().filter(|_| !self.mail.borrow().has_ended) {
+        let loss =
+            self.watch.take().and_then(|watch| watch.hand_to_step(|| self.unreported_loss()));
+        if self.state.borrow().has_ended {
+            self.client = None;
+        }
+        let result = match self.client.take() {
             Some(mut client) => Box::pin(client.close()).await,
             None => Ok(()),
         };
-        lost.map_or(
-            closed.or_else(|why| if self.mail.borrow().is_excused { Ok(()) } else { Err(why) }),
-            Err,
-        )
-    }
 
-    /// Counts the bytes since the last step.
-    pub(super) fn count_traffic(&self, trace: &Trace) {
-        let [sent, received] = std::mem::take(&mut self.mail.borrow_mut().traffic);
-        trace.sent(sent);
-        if received > 0 {
-            trace.received(received);
+        match loss {
+            Some(failure) => Err(failure),
+            // The refusal has been counted for the step that caused it.
+            None if self.state.borrow().was_ended_by_refusal => Ok(()),
+            None => result,
         }
     }
-}
 
-/// A payload as JSON if it is that, else as text.
-fn as_value(delivery: &Delivery) -> Value {
-    serde_json::from_slice(&delivery.payload)
-        .unwrap_or_else(|_| String::from_utf8_lossy(&delivery.payload).into())
-}
+    /// Adds the bytes that were transferred since the previous step to the current one.
+    pub(super) fn count_traffic(&self, trace: &Trace) {
+        let traffic = std::mem::take(&mut self.state.borrow_mut().traffic);
+        trace.sent(traffic.bytes_sent);
+        if traffic.bytes_received > 0 {
+            trace.received(traffic.bytes_received);
+        }
+    }
 
-/// All fields of a message, for scripts.
-fn detailed(delivery: &Delivery) -> Value {
-    let Delivery { topic, key, payload, headers, partition, offset, end_offset, time_ms, .. } =
-        delivery;
-    let headers: Vec<_> =
-        headers.iter().map(|(name, value)| (name, STANDARD.encode(value))).collect();
-    json!({
-        "topic": topic, "key": key.as_ref().map(|key| STANDARD.encode(key)), "value": STANDARD.encode(payload),
-        "headers": headers, "partition": partition, "offset": offset, "highWaterMark": end_offset, "time": time_ms,
-    })
+    pub(super) fn end_iteration(&mut self) {
+        self.abandon_unconfirmed_messages();
+
+        let Some(watch) = self.watch.as_ref().filter(|watch| !watch.has_reported()) else { return };
+        watch.end_iteration(|| self.unreported_loss());
+        if watch.has_reported() {
+            // The loss is counted now, and must not also fail the next step.
+            self.state.borrow_mut().pending_failure = None;
+        }
+    }
+
+    /// Counts unconfirmed messages and an unnoticed loss of the connection. Call it when no step
+    /// will use the connection again.
+    pub(super) fn report_outstanding_results(&mut self) {
+        self.abandon_unconfirmed_messages();
+        if let Some(watch) = &self.watch {
+            watch.finish(|| self.unreported_loss());
+        }
+    }
+
+    /// Counts the messages of a failed step, once no retry can follow.
+    fn abandon_unconfirmed_messages(&mut self) {
+        let Some(UnconfirmedMessages { step, count, may_be_stored }) = self.unconfirmed.take()
+        else {
+            return;
+        };
+        let late = &self.state.borrow().senders.late;
+        if may_be_stored {
+            self.stamper.expect_deliveries(&late.deliveries);
+        }
+
+        let revoked_credits = self.stamper.settle(false);
+        let lost = (revoked_credits > 0).then(|| (Metric::Lost.spec(), revoked_credits.into()));
+        let unknown = (Metric::Unknown.spec(), if may_be_stored { count } else { 0.0 });
+        let values = lost.into_iter().chain([unknown]).collect();
+        late.push(Late { step, failure: None, values });
+    }
+
+    /// Returns a connection failure that no step has reported yet. A refusal is not such a failure
+    /// while the connection stays open.
+    fn unreported_loss(&self) -> Option<Failure> {
+        let state = self.state.borrow();
+        let failure = state.pending_failure.clone();
+        failure.filter(|failure| state.has_ended || failure.outcome != Outcome::Rejected)
+    }
 }
