@@ -1,4 +1,7 @@
-//! A common representation of MQTT 3 and MQTT 5 packets.
+//! A common representation of MQTT 3 and MQTT 5 packets, for which the library has separate types.
+//!
+//! The library calls MQTT 3.1.1 `v4`, after its protocol level. `id` and `pkid` are the packet ID,
+//! which acknowledgments repeat.
 
 use std::fmt::Debug;
 
@@ -11,18 +14,15 @@ use rumqttc::mqttbytes::v4 as v3;
 use rumqttc::v5::mqttbytes as bytes5;
 use rumqttc::v5::mqttbytes::v5;
 
-use crate::broker::state::Delivery;
+use crate::broker::delivery::Delivery;
 use crate::broker::step::Server;
+use crate::mqtt::options::{Login, Version};
 
+/// A payload of 16 MiB, plus room for its topic and properties.
 const PACKET_BYTES_MAX: u32 = (16 << 20) + (64 << 10);
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Version {
-    V3,
-    V5,
-}
-
-pub(super) enum Out<'a> {
+/// A packet to the broker.
+pub(super) enum Outgoing<'a> {
     Connect(&'a Server<Login>),
     Publish {
         id: u16,
@@ -41,35 +41,144 @@ pub(super) enum Out<'a> {
         id: u16,
         filter: &'a str,
     },
-    Ack(u16),
-    Received(u16),
-    Release(u16),
-    Complete(u16),
+    PubAck(u16),
+    PubRec(u16),
+    PubRel(u16),
+    PubComp(u16),
     Disconnect,
 }
 
-pub(super) enum In {
-    /// With the keep-alive interval in seconds, if the broker sets one.
-    Connected(Option<u16>),
-    Message {
+impl Outgoing<'_> {
+    pub(super) fn write(self, version: Version, out: &mut BytesMut) -> Result<(), Failure> {
+        if version == Version::V5
+            && let Some(packet) = to_v5(&self)
+        {
+            return packet.write(out, None).map(drop).map_err(broken);
+        }
+        to_v3(self).write(out, usize::MAX).map(drop).map_err(broken)
+    }
+}
+
+/// A packet from the broker.
+pub(super) enum Incoming {
+    Connected {
+        /// The interval in seconds, if the broker overrides the client's.
+        keep_alive: Option<u16>,
+    },
+    Publish {
         delivery: Box<Delivery>,
         qos: u8,
         id: u16,
         is_retained: bool,
     },
-    Received(u16),
-    Release(u16),
+    /// The broker has received our QoS 2 message, and waits for PUBREL.
+    PubRec(u16),
+    /// The broker has released its QoS 2 message, and waits for PUBCOMP.
+    PubRel(u16),
     /// The final acknowledgment of a request.
-    Done,
+    Acknowledged,
+    /// A negative acknowledgment, with the error message.
     Refused(String),
-    Pong,
+    PingResp,
 }
 
-fn refusal(code: impl Debug, message: Option<String>) -> In {
-    In::Refused(format!(
-        "the broker refused: {code:?}{}",
-        message.map_or_else(String::new, |it| format!(", {it}"))
-    ))
+impl Incoming {
+    /// Takes the next packet from `input`, if it is complete.
+    pub(super) fn read(version: Version, input: &mut BytesMut) -> Result<Option<Self>, Failure> {
+        // If the library lacks bytes after it has consumed a packet, that packet is malformed.
+        let old_length = input.len();
+        match version {
+            Version::V3 => match v3::Packet::read(input, PACKET_BYTES_MAX as usize) {
+                Err(bytes3::Error::InsufficientBytes(_)) if input.len() == old_length => Ok(None),
+                result => from_v3(result.map_err(broken)?).map(Some),
+            },
+            Version::V5 => match v5::Packet::read(input, Some(PACKET_BYTES_MAX)) {
+                Err(bytes5::Error::InsufficientBytes(_)) if input.len() == old_length => Ok(None),
+                result => from_v5(result.map_err(broken)?).map(Some),
+            },
+        }
+    }
+}
+
+fn to_v3(packet: Outgoing<'_>) -> v3::Packet {
+    use v3::Packet;
+
+    match packet {
+        Outgoing::Connect(server) => connect_v3(server),
+        Outgoing::Publish { id, topic, payload, qos, retains, .. } => {
+            let publish = v3::Publish::from_bytes(topic, qos_v3(qos), payload);
+            Packet::Publish(v3::Publish { pkid: id, retain: retains, ..publish })
+        }
+        Outgoing::Subscribe { id, filter, qos } => {
+            Packet::Subscribe(v3::Subscribe { pkid: id, ..v3::Subscribe::new(filter, qos_v3(qos)) })
+        }
+        Outgoing::Unsubscribe { id, filter } => {
+            Packet::Unsubscribe(v3::Unsubscribe { pkid: id, ..v3::Unsubscribe::new(filter) })
+        }
+        Outgoing::PubAck(id) => Packet::PubAck(v3::PubAck::new(id)),
+        Outgoing::PubRec(id) => Packet::PubRec(v3::PubRec::new(id)),
+        Outgoing::PubRel(id) => Packet::PubRel(v3::PubRel::new(id)),
+        Outgoing::PubComp(id) => Packet::PubComp(v3::PubComp::new(id)),
+        Outgoing::Disconnect => Packet::Disconnect,
+    }
+}
+
+/// Returns `None` for packets whose MQTT 3 encoding is also valid in MQTT 5.
+fn to_v5(packet: &Outgoing<'_>) -> Option<v5::Packet> {
+    use v5::Packet;
+
+    Some(match *packet {
+        Outgoing::Connect(server) => connect_v5(server),
+        Outgoing::Publish { id, topic, ref payload, ref headers, qos, retains } => {
+            let properties =
+                v5::PublishProperties { user_properties: headers.clone(), ..Default::default() };
+            let publish = v5::Publish::new(topic, qos_v5(qos), payload.clone(), Some(properties));
+            Packet::Publish(v5::Publish { pkid: id, retain: retains, ..publish })
+        }
+        Outgoing::Subscribe { id, filter, qos } => {
+            let filter = v5::Filter::new(filter, qos_v5(qos));
+            Packet::Subscribe(v5::Subscribe { pkid: id, ..v5::Subscribe::new(filter, None) })
+        }
+        Outgoing::Unsubscribe { id, filter } => {
+            Packet::Unsubscribe(v5::Unsubscribe { pkid: id, ..v5::Unsubscribe::new(filter, None) })
+        }
+        Outgoing::PubAck(_)
+        | Outgoing::PubRec(_)
+        | Outgoing::PubRel(_)
+        | Outgoing::PubComp(_)
+        | Outgoing::Disconnect => return None,
+    })
+}
+
+fn connect_v3(Server { url, login, .. }: &Server<Login>) -> v3::Packet {
+    let password = url.password.as_deref().unwrap_or_default();
+    let will = login
+        .will
+        .clone()
+        .map(|will| v3::LastWill::new(will.topic, will.payload, qos_v3(will.qos), will.retains));
+
+    v3::Packet::Connect(v3::Connect {
+        keep_alive: login.keep_alive,
+        login: url.user.as_deref().map(|user| v3::Login::new(user, password)),
+        last_will: will,
+        ..v3::Connect::new(client_id(login))
+    })
+}
+
+fn connect_v5(Server { url, login, .. }: &Server<Login>) -> v5::Packet {
+    let password = url.password.as_deref().unwrap_or_default();
+    let credentials = url.user.as_deref().map(|user| v5::Login::new(user, password));
+    let will = login.will.clone().map(|will| {
+        v5::LastWill::new(will.topic, will.payload, qos_v5(will.qos), will.retains, None)
+    });
+
+    let connect = v5::Connect {
+        keep_alive: login.keep_alive,
+        client_id: client_id(login),
+        clean_start: true,
+        properties: None,
+    };
+    v5::Packet::Connect(connect, will, credentials)
 }
 
 /// A generated ID has at most 23 characters, which every broker accepts.
@@ -77,180 +186,110 @@ fn client_id(login: &Login) -> String {
     login.client_id.clone().unwrap_or_else(|| format!("hs{:016x}", fastrand::u64(..)))
 }
 
-fn login(Server { url, .. }: &Server<Login>) -> Option<(String, String)> {
-    url.user.clone().map(|user| (user, url.password.clone().unwrap_or_default()))
+/// The level was validated when the step was prepared, so the fallback is never used.
+fn qos_v3(level: u8) -> bytes3::QoS {
+    bytes3::qos(level).unwrap_or(bytes3::QoS::ExactlyOnce)
 }
 
-impl Version {
-    pub(super) fn write(self, packet: Out<'_>, out: &mut BytesMut) -> Result<(), Failure> {
-        match (self == Self::V5).then(|| to_v5(&packet)).flatten() {
-            Some(packet) => packet.write(out, None).map(drop).map_err(broken),
-            None => to_v3(packet).write(out, usize::MAX).map(drop).map_err(broken),
-        }
-    }
-
-    /// The next packet, if it is whole.
-    pub(super) fn read(self, input: &mut BytesMut) -> Result<Option<In>, Failure> {
-        let before = input.len();
-        match self {
-            Self::V3 => match v3::Packet::read(input, PACKET_BYTES_MAX as usize) {
-                Err(bytes3::Error::InsufficientBytes(_)) if input.len() == before => Ok(None),
-                read => from_v3(read.map_err(broken)?).map(Some),
-            },
-            Self::V5 => match v5::Packet::read(input, Some(PACKET_BYTES_MAX)) {
-                Err(bytes5::Error::InsufficientBytes(_)) if input.len() == before => Ok(None),
-                read => from_v5(read.map_err(broken)?).map(Some),
-            },
-        }
-    }
+fn qos_v5(level: u8) -> bytes5::QoS {
+    bytes5::qos(level).unwrap_or(bytes5::QoS::ExactlyOnce)
 }
 
-fn to_v3(packet: Out<'_>) -> v3::Packet {
+fn from_v3(packet: v3::Packet) -> Result<Incoming, Failure> {
     use v3::Packet;
-    let level = |qos| bytes3::qos(qos).unwrap_or(bytes3::QoS::ExactlyOnce);
-    match packet {
-        Out::Connect(server) => Packet::Connect(v3::Connect {
-            keep_alive: server.login.keep_alive,
-            login: login(server).map(|(user, password)| v3::Login::new(user, password)),
-            last_will: (server.login.will.clone()).map(|(topic, text, qos, retains)| {
-                v3::LastWill::new(topic, text, level(qos), retains)
-            }),
-            ..v3::Connect::new(client_id(&server.login))
-        }),
-        Out::Publish { id, topic, payload, qos, retains, .. } => Packet::Publish(v3::Publish {
-            pkid: id,
-            retain: retains,
-            ..v3::Publish::from_bytes(topic, level(qos), payload)
-        }),
-        Out::Subscribe { id, filter, qos } => {
-            Packet::Subscribe(v3::Subscribe { pkid: id, ..v3::Subscribe::new(filter, level(qos)) })
-        }
-        Out::Unsubscribe { id, filter } => {
-            Packet::Unsubscribe(v3::Unsubscribe { pkid: id, ..v3::Unsubscribe::new(filter) })
-        }
-        Out::Ack(id) => Packet::PubAck(v3::PubAck::new(id)),
-        Out::Received(id) => Packet::PubRec(v3::PubRec::new(id)),
-        Out::Release(id) => Packet::PubRel(v3::PubRel::new(id)),
-        Out::Complete(id) => Packet::PubComp(v3::PubComp::new(id)),
-        Out::Disconnect => Packet::Disconnect,
-    }
-}
 
-/// `None` for packets that are the same in both versions.
-fn to_v5(packet: &Out<'_>) -> Option<v5::Packet> {
-    use v5::Packet;
-    let level = |qos| bytes5::qos(qos).unwrap_or(bytes5::QoS::ExactlyOnce);
-    Some(match *packet {
-        Out::Connect(server) => Packet::Connect(
-            v5::Connect {
-                keep_alive: server.login.keep_alive,
-                client_id: client_id(&server.login),
-                clean_start: true,
-                properties: None,
-            },
-            (server.login.will.clone()).map(|(topic, text, qos, retains)| {
-                v5::LastWill::new(topic, text, level(qos), retains, None)
-            }),
-            login(server).map(|(user, password)| v5::Login::new(user, password)),
-        ),
-        Out::Publish { id, topic, ref payload, ref headers, qos, retains } => {
-            let properties =
-                v5::PublishProperties { user_properties: headers.clone(), ..Default::default() };
-            Packet::Publish(v5::Publish {
-                pkid: id,
-                retain: retains,
-                ..v5::Publish::new(topic, level(qos), payload.clone(), Some(properties))
-            })
-        }
-        Out::Subscribe { id, filter, qos } => Packet::Subscribe(v5::Subscribe {
-            pkid: id,
-            ..v5::Subscribe::new(v5::Filter::new(filter, level(qos)), None)
-        }),
-        Out::Unsubscribe { id, filter } => {
-            Packet::Unsubscribe(v5::Unsubscribe { pkid: id, ..v5::Unsubscribe::new(filter, None) })
-        }
-        Out::Ack(_) | Out::Received(_) | Out::Release(_) | Out::Complete(_) | Out::Disconnect => {
-            return None;
-        }
-    })
-}
-
-fn unexpected() -> Failure {
-    broken("the broker sent a packet that only clients send")
-}
-
-fn from_v3(packet: v3::Packet) -> Result<In, Failure> {
-    use v3::Packet;
-    Ok(match packet {
-        Packet::ConnAck(ack) if ack.code == v3::ConnectReturnCode::Success => In::Connected(None),
-        Packet::ConnAck(ack) => refusal(ack.code, None),
-        Packet::Publish(v3::Publish { qos, retain, topic, pkid, payload, .. }) => {
-            let delivery = Box::new(Delivery { topic, payload, ..Delivery::default() });
-            In::Message { delivery, qos: qos as u8, id: pkid, is_retained: retain }
-        }
-        Packet::SubAck(ack) if ack.return_codes.contains(&v3::SubscribeReasonCode::Failure) => {
-            refusal(v3::SubscribeReasonCode::Failure, None)
-        }
-        Packet::PubAck(_) | Packet::PubComp(_) | Packet::SubAck(_) | Packet::UnsubAck(_) => {
-            In::Done
-        }
-        Packet::PubRec(packet) => In::Received(packet.pkid),
-        Packet::PubRel(packet) => In::Release(packet.pkid),
-        Packet::PingResp => In::Pong,
-        _ => return Err(unexpected()),
-    })
-}
-
-fn from_v5(packet: v5::Packet) -> Result<In, Failure> {
-    use v5::{Packet, PubAckReason as Ack, PubRecReason as Rec};
     Ok(match packet {
         Packet::ConnAck(ack) => match ack.code {
-            v5::ConnectReturnCode::Success => {
-                In::Connected(ack.properties.and_then(|it| it.server_keep_alive))
-            }
-            code => refusal(code, ack.properties.and_then(|it| it.reason_string)),
+            v3::ConnectReturnCode::Success => Incoming::Connected { keep_alive: None },
+            code => refusal(&code, None),
         },
-        Packet::Publish(v5::Publish { qos, retain, topic, pkid, payload, properties, .. }) => {
-            let headers = properties.into_iter().flat_map(|it| it.user_properties);
-            let headers = headers.map(|(name, value)| (name, value.into())).collect();
-            let topic = String::from_utf8_lossy(&topic).into_owned();
-            let delivery = Box::new(Delivery { topic, payload, headers, ..Delivery::default() });
-            In::Message { delivery, qos: qos as u8, id: pkid, is_retained: retain }
+        Packet::Publish(v3::Publish { qos, retain, topic, pkid, payload, .. }) => {
+            let delivery = Box::new(Delivery { topic, payload, ..Delivery::default() });
+            Incoming::Publish { delivery, qos: qos as u8, id: pkid, is_retained: retain }
         }
-        Packet::PubAck(ack) => match ack.reason {
-            Ack::Success | Ack::NoMatchingSubscribers => In::Done,
-            code => refusal(code, ack.properties.and_then(|it| it.reason_string)),
-        },
-        Packet::PubRec(ack) => match ack.reason {
-            Rec::Success | Rec::NoMatchingSubscribers => In::Received(ack.pkid),
-            code => refusal(code, ack.properties.and_then(|it| it.reason_string)),
-        },
-        Packet::SubAck(ack) => match ack
-            .return_codes
-            .iter()
-            .find(|it| !matches!(it, v5::SubscribeReasonCode::Success(_)))
-        {
-            None => In::Done,
-            Some(code) => refusal(code, ack.properties.and_then(|it| it.reason_string)),
-        },
-        Packet::PubComp(_) | Packet::UnsubAck(_) => In::Done,
-        Packet::PubRel(packet) => In::Release(packet.pkid),
-        Packet::PingResp(_) => In::Pong,
-        Packet::Disconnect(end) => {
-            return Err(Failure::new(
-                Outcome::Reset,
-                format!("the broker closed the connection: {:?}", end.reason_code),
-            ));
+        Packet::SubAck(ack) if ack.return_codes.contains(&v3::SubscribeReasonCode::Failure) => {
+            refusal(&v3::SubscribeReasonCode::Failure, None)
         }
-        _ => return Err(unexpected()),
+        Packet::PubAck(_) | Packet::PubComp(_) | Packet::SubAck(_) | Packet::UnsubAck(_) => {
+            Incoming::Acknowledged
+        }
+        Packet::PubRec(packet) => Incoming::PubRec(packet.pkid),
+        Packet::PubRel(packet) => Incoming::PubRel(packet.pkid),
+        Packet::PingResp => Incoming::PingResp,
+        _ => return Err(unexpected_packet()),
     })
 }
 
-#[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Login {
-    pub(crate) version: Version,
-    pub(crate) client_id: Option<String>,
-    pub(crate) keep_alive: u16,
-    /// Only for scripts: topic, payload, QoS, and retain flag.
-    pub(crate) will: Option<(String, String, u8, bool)>,
+/// Unlike in MQTT 3, the broker can refuse a message, explain a refusal, and announce a disconnect.
+fn from_v5(packet: v5::Packet) -> Result<Incoming, Failure> {
+    use v5::{Packet, PubAckReason, PubRecReason};
+
+    Ok(match packet {
+        Packet::ConnAck(ack) => from_connack_v5(ack),
+        Packet::Publish(publish) => from_publish_v5(publish),
+        Packet::SubAck(ack) => from_suback_v5(ack),
+
+        // The broker has accepted a message even if it has no subscribers.
+        Packet::PubAck(ack) => match ack.reason {
+            PubAckReason::Success | PubAckReason::NoMatchingSubscribers => Incoming::Acknowledged,
+            code => refusal(&code, ack.properties.and_then(|properties| properties.reason_string)),
+        },
+        Packet::PubRec(ack) => match ack.reason {
+            PubRecReason::Success | PubRecReason::NoMatchingSubscribers => {
+                Incoming::PubRec(ack.pkid)
+            }
+            code => refusal(&code, ack.properties.and_then(|properties| properties.reason_string)),
+        },
+
+        Packet::PubComp(_) | Packet::UnsubAck(_) => Incoming::Acknowledged,
+        Packet::PubRel(packet) => Incoming::PubRel(packet.pkid),
+        Packet::PingResp(_) => Incoming::PingResp,
+        Packet::Disconnect(packet) => {
+            let reason = format!("the broker closed the connection: {:?}", packet.reason_code);
+            return Err(Failure::new(Outcome::Reset, reason));
+        }
+        _ => return Err(unexpected_packet()),
+    })
+}
+
+fn from_connack_v5(ack: v5::ConnAck) -> Incoming {
+    match ack.code {
+        v5::ConnectReturnCode::Success => Incoming::Connected {
+            keep_alive: ack.properties.and_then(|properties| properties.server_keep_alive),
+        },
+        code => refusal(&code, ack.properties.and_then(|properties| properties.reason_string)),
+    }
+}
+
+fn from_publish_v5(publish: v5::Publish) -> Incoming {
+    let v5::Publish { qos, retain, topic, pkid, payload, properties, .. } = publish;
+    let headers = properties
+        .into_iter()
+        .flat_map(|properties| properties.user_properties)
+        .map(|(name, value)| (name, value.into()))
+        .collect();
+    let topic = String::from_utf8_lossy(&topic).into_owned();
+
+    let delivery = Box::new(Delivery { topic, payload, headers, ..Delivery::default() });
+    Incoming::Publish { delivery, qos: qos as u8, id: pkid, is_retained: retain }
+}
+
+fn from_suback_v5(ack: v5::SubAck) -> Incoming {
+    let error =
+        ack.return_codes.iter().find(|code| !matches!(code, v5::SubscribeReasonCode::Success(_)));
+    match error {
+        Some(code) => refusal(code, ack.properties.and_then(|properties| properties.reason_string)),
+        None => Incoming::Acknowledged,
+    }
+}
+
+fn refusal(code: &dyn Debug, reason: Option<String>) -> Incoming {
+    Incoming::Refused(match reason {
+        Some(reason) => format!("the broker refused: {code:?}, {reason}"),
+        None => format!("the broker refused: {code:?}"),
+    })
+}
+
+fn unexpected_packet() -> Failure {
+    broken("the broker sent a packet that only clients send")
 }

@@ -1,65 +1,73 @@
-//! The replies of JetStream, and the requests for its pull consumers.
+//! JetStream's replies, and the options of its pull consumers.
 
 use std::time::Duration;
 
 use hyperscale_net::Failure;
-use hyperscale_protocol::Keys;
 use hyperscale_protocol::wire::refused;
+use hyperscale_protocol::{Keys, PrepareError};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::broker::step::Step;
+use crate::nats::error::NatsKeyError;
 
-pub(super) const CONSUMER_NOT_FOUND: u32 = 10_014;
-/// The consumer of a VU outlasts a restart of the server, but not a worker that was lost.
+const CONSUMER_NOT_FOUND: u32 = 10_014;
+const DEFAULT_PREFETCH: u32 = 20;
+/// The server deletes a VU's temporary consumer after this idle time. The consumer thus survives a
+/// restart of the server, but is cleaned up after a worker is lost.
 const INACTIVE_MAX: Duration = Duration::from_secs(300);
-/// Each VU has up to three requests open, and the server's default allows 512.
-const WAITING_MAX: u32 = 100_000;
+/// Each VU has up to three pull requests open, and the server's default allows only 512.
+const OPEN_PULLS_MAX: u32 = 100_000;
 
-/// The fields by which a reply of JetStream differs from that of a service.
+/// The fields by which a JetStream reply differs from the reply of a service.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Reply {
     r#type: String,
-    pub(super) error: Option<Error>,
+    error: Option<ApiError>,
     stream: String,
     duplicate: bool,
     config: Value,
 }
 
 #[derive(Deserialize)]
-pub(super) struct Error {
-    pub(super) err_code: Option<u32>,
+struct ApiError {
+    err_code: Option<u32>,
     #[serde(default)]
     description: String,
 }
 
 impl Reply {
-    pub(super) fn read(payload: &[u8]) -> Self {
-        let reply = payload.starts_with(b"{").then(|| serde_json::from_slice::<Self>(payload).ok());
-        reply.flatten().unwrap_or_default()
+    /// A service can reply with anything, so a payload of another shape gives empty fields.
+    pub(super) fn parse(payload: &[u8]) -> Self {
+        if !payload.starts_with(b"{") {
+            return Self::default();
+        }
+        serde_json::from_slice(payload).unwrap_or_default()
     }
 
+    /// Fails for a JetStream error, but not for a service's own field `error`.
     pub(super) fn check(&self) -> Result<(), Failure> {
-        match &self.error {
-            Some(Error { err_code: Some(code), description }) => {
-                Err(refused(format!("{description} (error {code})")))
-            }
-            Some(Error { description, .. }) if self.r#type.starts_with("io.nats.jetstream") => {
-                Err(refused(description))
-            }
-            _ => Ok(()),
+        let Some(ApiError { err_code, description }) = &self.error else { return Ok(()) };
+        match err_code {
+            Some(code) => Err(refused(format!("{description} (error {code})"))),
+            None if self.r#type.starts_with("io.nats.jetstream") => Err(refused(description)),
+            None => Ok(()),
         }
     }
 
-    /// Refuses a consumer that would deliver another subject, as the client for Go does.
+    /// Refuses a consumer that would deliver another subject, as the Go client does.
     pub(super) fn check_subject(&self, subject: &str) -> Result<(), Failure> {
         match self.config["filter_subject"].as_str() {
-            Some(own) if own != subject && !own.is_empty() => Err(refused(format!(
-                "the consumer of this `group` is for `{own}`, not for `{subject}`"
+            Some(filter) if filter != subject && !filter.is_empty() => Err(refused(format!(
+                "the consumer of this `group` is for `{filter}`, not for `{subject}`"
             ))),
             _ => Ok(()),
         }
+    }
+
+    pub(super) fn is_consumer_missing(&self) -> bool {
+        self.error.as_ref().is_some_and(|error| error.err_code == Some(CONSUMER_NOT_FOUND))
     }
 
     /// Whether the stream already has a message with this `Nats-Msg-Id`.
@@ -69,59 +77,69 @@ impl Reply {
 }
 
 /// How a step receives from a stream.
-pub(super) struct Consuming {
+pub(super) struct ConsumerOptions {
     pub(super) stream: String,
     is_from_start: bool,
     ack_wait: Option<Duration>,
+    /// The number of messages in the first pull.
     pub(super) prefetch: u32,
-    /// Whether its step closes the connection. A message on its way then would wait for `ack_wait`.
-    pub(super) is_last: bool,
+    /// A step that closes the connection pulls only the messages that it receives. Any further
+    /// message in transit would not be redelivered until `ack_wait` is over.
+    pub(super) pulls_once: bool,
 }
 
-impl Consuming {
-    pub(super) fn read(keys: &Keys<'_>, step: &Step) -> Result<Option<Self>, String> {
+impl ConsumerOptions {
+    /// Returns `None` for a step without the key `stream`, which uses core NATS.
+    pub(super) fn read(keys: &Keys<'_>, step: &Step) -> Result<Option<Self>, PrepareError> {
         let Some(stream) = keys.text("stream") else {
-            let given = ["from", "ack_wait", "prefetch"]
-                .into_iter()
-                .find(|name| keys.0.get(name).is_some());
-            return given.map_or(Ok(None), |name| Err(format!("`{name}` needs `stream`")));
+            for name in ["from", "ack_wait", "prefetch"] {
+                if keys.0.get(name).is_some() {
+                    return Err(PrepareError::needs(name, "stream"));
+                }
+            }
+            return Ok(None);
         };
-        let is_name = |name: &String| {
-            !name.is_empty()
-                && !name
-                    .contains(|c: char| c.is_whitespace() || c.is_control() || ".*>/\\".contains(c))
-        };
-        if !keys.text("group").iter().chain([&stream]).all(is_name) {
-            return Err(
-                "the names of streams and consumers cannot have spaces, `.`, `*`, `>`, or slashes"
-                    .to_owned(),
-            );
+
+        if !keys.text("group").as_deref().is_none_or(is_valid_name) || !is_valid_name(&stream) {
+            return Err(NatsKeyError::InvalidJetStreamName.into());
         }
         if keys.0.get("subscribe").is_none() {
-            return Err("`stream` needs `subscribe`; to publish to a stream, set `request: true`"
-                .to_owned());
+            return Err(NatsKeyError::StreamWithoutSubscribe.into());
         }
-        let prefetch = keys.number("prefetch")?.unwrap_or(20);
+
+        let prefetch = keys.number("prefetch")?.unwrap_or(DEFAULT_PREFETCH);
         Ok(Some(Self {
             stream,
             is_from_start: keys.text("from").is_some_and(|from| from == "earliest"),
             ack_wait: keys.duration("ack_wait")?,
             prefetch: if step.closes { step.receive } else { prefetch }.max(1),
-            is_last: step.closes,
+            pulls_once: step.closes,
         }))
     }
 
-    /// The body of the request that creates its consumer.
-    pub(super) fn create(&self, name: &str, subject: &str, is_own: bool) -> Value {
+    /// Returns the body of the request that creates the consumer.
+    pub(super) fn creation_request(&self, name: &str, subject: &str, is_temporary: bool) -> Value {
         let nanos = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
-        json!({ "stream_name": self.stream, "config": {
-            "durable_name": name,
-            "filter_subject": Some(subject).filter(|subject| *subject != ">"),
-            "deliver_policy": if self.is_from_start { "all" } else { "new" },
-            "ack_policy": "explicit",
-            "ack_wait": self.ack_wait.map(nanos),
-            "max_waiting": WAITING_MAX,
-            "inactive_threshold": is_own.then(|| nanos(INACTIVE_MAX)),
-        } })
+        // The wildcard `>` matches every subject.
+        let filter = if subject == ">" { None } else { Some(subject) };
+
+        json!({
+            "stream_name": self.stream,
+            "config": {
+                "durable_name": name,
+                "filter_subject": filter,
+                "deliver_policy": if self.is_from_start { "all" } else { "new" },
+                "ack_policy": "explicit",
+                "ack_wait": self.ack_wait.map(nanos),
+                "max_waiting": OPEN_PULLS_MAX,
+                "inactive_threshold": is_temporary.then(|| nanos(INACTIVE_MAX)),
+            },
+        })
     }
+}
+
+/// The names of streams and consumers become parts of API subjects.
+fn is_valid_name(name: &str) -> bool {
+    let is_forbidden = |c: char| c.is_whitespace() || c.is_control() || ".*>/\\".contains(c);
+    !name.is_empty() && !name.contains(is_forbidden)
 }

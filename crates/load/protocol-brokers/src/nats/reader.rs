@@ -1,21 +1,29 @@
-//! Reads what a server of NATS sends, and finds the request that each answer belongs to.
+//! Reads what a NATS server sends, and finds the request that each response belongs to.
+//!
+//! Errors and pongs carry no request ID. They are matched by their order, with [`InFlight`].
 
 use std::cell::Cell;
+use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
 use hyperscale_model::Outcome;
 use hyperscale_net::Failure;
 use hyperscale_protocol::KEPT_BYTES_MAX;
 use hyperscale_protocol::wire::{broken, foreign, refused, too_large};
-use watermelon_proto::MessageBase;
 use watermelon_proto::proto::{ServerOp, decode_frame};
+use watermelon_proto::{MessageBase, ServerMessage, SubscriptionId};
 
-use crate::broker::state::{Delivery, Mail};
+use crate::broker::delivery::{Delivery, PERMANENT_ASSIGNMENT};
+use crate::broker::state::ConnectionState;
 
-/// The subscription ID for replies. The IDs of inboxes follow it.
-pub(super) const REPLIES: u64 = 0;
+/// The subscription that receives the replies to requests.
+pub(super) const REPLY_SUBSCRIPTION_ID: u64 = 0;
+/// Each subscription of a step has an inbox for its messages. Their IDs count up from here.
+const FIRST_INBOX_ID: u64 = REPLY_SUBSCRIPTION_ID + 1;
 const LINE_BYTES_MAX: usize = 128 << 10;
-/// The beginnings of the errors that answer one operation. Others are about the connection.
+const ACK_SUBJECT_PREFIX: &str = "$JS.ACK.";
+const PULL_SUBJECT_PREFIX: &str = "$JS.API.CONSUMER.MSG.NEXT.";
+/// The beginnings of the errors that refuse one operation. Other errors are about the connection.
 const REFUSALS: [&str; 5] = [
     "permissions violation",
     "invalid subject",
@@ -24,6 +32,7 @@ const REFUSALS: [&str; 5] = [
     "maximum payload",
 ];
 
+/// The response that a step waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) enum Awaited {
     #[default]
@@ -35,61 +44,176 @@ pub(super) enum Awaited {
 
 /// What the client has sent. The server handles it in order.
 #[derive(Debug, Default)]
-pub(super) struct Sent {
+pub(super) struct InFlight {
     pub(super) awaited: Cell<Awaited>,
-    /// Whether the last operation was a message that no step waits for.
-    pub(super) is_unconfirmed: Cell<bool>,
-    /// Unanswered pings that separate such messages from the next operation.
+    /// Whether messages that no step waits for were sent since the last request.
+    pub(super) has_unconfirmed_messages: Cell<bool>,
+    /// The number of unanswered pings that separate such messages from the next request.
     pub(super) fences: Cell<u32>,
 }
 
-/// The length of the next frame and the range of its headers, if it is complete.
-fn next_frame(input: &[u8]) -> Result<Option<(usize, std::ops::Range<usize>)>, Failure> {
-    let Some(end) = input.iter().position(|byte| *byte == b'\n').map(|at| at + 1) else {
-        return if input.len() > LINE_BYTES_MAX { Err(foreign("NATS", input)) } else { Ok(None) };
-    };
-    let has_headers = input.starts_with(b"HMSG ");
-    if !has_headers && !input.starts_with(b"MSG ") {
-        return Ok(Some((end, 0..0)));
-    }
-    let mut words = str::from_utf8(&input[..end]).map_err(broken)?.split_ascii_whitespace();
-    let mut length = || words.next_back().unwrap_or_default().parse::<usize>().map_err(broken);
-    let (all, headers) = (length()?, if has_headers { length()? } else { 0 });
-    if all > KEPT_BYTES_MAX || headers > all {
-        return Err(too_large());
-    }
-    Ok((input.len() >= end + all + 2).then_some((end + all + 2, end..end + headers)))
+pub(super) fn subscription_id(inbox: usize) -> SubscriptionId {
+    (FIRST_INBOX_ID + inbox as u64).into()
 }
 
-fn on_error(text: &str, sent: &Sent, mail: &mut Mail) -> Result<(), Failure> {
-    let (lower, subject) = (text.to_ascii_lowercase(), text.split('"').nth(1).unwrap_or_default());
-    if !REFUSALS.iter().any(|start| lower.starts_with(start)) {
-        return Err(Failure::new(Outcome::Reset, text));
-    }
-    let awaited = sent.awaited.get();
-    let is_of_consumer = subject.starts_with("$JS.ACK.")
-        || subject.starts_with("$JS.API.CONSUMER.MSG.NEXT.")
-            && !matches!(awaited, Awaited::Reply(_));
-    if is_of_consumer {
-        return Err(refused(text));
-    } else if sent.is_unconfirmed.get() || sent.fences.get() > 0 {
-        mail.senders.blame("", subject, refused(text));
-    } else if awaited == Awaited::Nothing {
-        return Err(refused(text));
-    } else {
-        mail.refusal.get_or_insert_with(|| refused(text));
-        // A ping still gets its answer, unless the server closes the connection.
-        if awaited != Awaited::Pong || lower.starts_with("maximum payload") {
-            answer(sent, mail);
+/// Consumes the complete frames of `input`. An error ends the connection.
+pub(super) fn read(
+    in_flight: &InFlight,
+    input: &mut BytesMut,
+    state: &mut ConnectionState,
+) -> Result<(), Failure> {
+    while let Some(FrameLayout { length, headers }) = next_frame(input)? {
+        let frame = input.split_to(length).freeze();
+        if let Some(text) = frame.strip_prefix(b"-ERR ") {
+            on_error(String::from_utf8_lossy(text).trim().trim_matches('\''), in_flight, state)?;
+            continue;
+        }
+        if frame.starts_with(b"INFO ") {
+            continue;
+        }
+
+        match decode_frame(&mut frame.clone()).map_err(|_invalid| foreign("NATS", &frame))? {
+            ServerOp::Message { message } => {
+                on_message(message, &frame[headers], in_flight, state)?
+            }
+            ServerOp::Ping => state.send_buffer.extend_from_slice(b"PONG\r\n"),
+            ServerOp::Pong => on_pong(in_flight, state),
+            _ => {}
         }
     }
-    mail.is_excused |= lower.starts_with("maximum payload");
     Ok(())
 }
 
-fn answer(sent: &Sent, mail: &mut Mail) {
-    sent.awaited.set(Awaited::Nothing);
-    mail.is_answered = true;
+struct FrameLayout {
+    length: usize,
+    /// The position of a message's headers within the frame.
+    headers: Range<usize>,
+}
+
+/// Measures the next frame, if it is complete. A frame is a single line, except for messages: `MSG
+/// … TOTAL_BYTES` and `HMSG … HEADER_BYTES TOTAL_BYTES` are followed by content and a line break.
+fn next_frame(input: &[u8]) -> Result<Option<FrameLayout>, Failure> {
+    let Some(newline) = input.iter().position(|byte| *byte == b'\n') else {
+        return if input.len() > LINE_BYTES_MAX { Err(foreign("NATS", input)) } else { Ok(None) };
+    };
+    let line_end = newline + 1;
+    let has_headers = input.starts_with(b"HMSG ");
+    if !has_headers && !input.starts_with(b"MSG ") {
+        return Ok(Some(FrameLayout { length: line_end, headers: 0..0 }));
+    }
+
+    let mut words = str::from_utf8(&input[..line_end]).map_err(broken)?.split_ascii_whitespace();
+    let mut pop_number = || words.next_back().unwrap_or_default().parse::<usize>().map_err(broken);
+    let total_bytes = pop_number()?;
+    let header_bytes = if has_headers { pop_number()? } else { 0 };
+    if total_bytes > KEPT_BYTES_MAX || header_bytes > total_bytes {
+        return Err(too_large());
+    }
+
+    let length = line_end + total_bytes + "\r\n".len();
+    if input.len() < length {
+        return Ok(None);
+    }
+    Ok(Some(FrameLayout { length, headers: line_end..line_end + header_bytes }))
+}
+
+/// Passes a message to the step that waits for it as a reply, or to its subscription's inbox.
+fn on_message(
+    message: ServerMessage,
+    raw_headers: &[u8],
+    in_flight: &InFlight,
+    state: &mut ConnectionState,
+) -> Result<(), Failure> {
+    // The library does not list the headers that it has read.
+    let header_text = String::from_utf8_lossy(raw_headers);
+    let mut lines = header_text.lines();
+    let error = lines.next().and_then(status_error);
+    let headers = lines
+        .filter_map(|line| line.split_once(':'))
+        .map(|(name, value)| (name.to_owned(), Bytes::from(value.trim().to_owned())))
+        .collect();
+    let MessageBase { subject, payload, reply_subject, .. } = message.base;
+    let mut delivery =
+        Delivery { topic: subject.to_string(), payload, headers, ..Delivery::default() };
+
+    let id = u64::from(message.subscription_id);
+    if id == REPLY_SUBSCRIPTION_ID {
+        // The subject ends with the request's number. Replies to earlier requests are dropped.
+        let request = subject.rsplit('.').next().and_then(|number| number.parse().ok());
+        if request.map(Awaited::Reply) == Some(in_flight.awaited.get()) {
+            state.reply = Some(delivery);
+            state.refusal = error;
+            finish_request(in_flight, state);
+        }
+        return Ok(());
+    }
+
+    // JetStream sends a status to the consumer's private subject when a pull request has ended.
+    if let Some(error) = error
+        && subject.starts_with("_INBOX.")
+    {
+        return Err(error);
+    }
+
+    // A consumer outside of a group gets all messages, so gaps between them count as losses.
+    let inbox = usize::try_from(id - FIRST_INBOX_ID).unwrap_or(usize::MAX);
+    if state.inboxes.get(inbox).is_some_and(|inbox| !inbox.is_shared) {
+        delivery.assignment = Some(PERMANENT_ASSIGNMENT);
+    }
+    delivery.ack_subject = reply_subject
+        .filter(|subject| subject.starts_with(ACK_SUBJECT_PREFIX))
+        .map(|subject| subject.to_string());
+    state.deliver(inbox, delivery)
+}
+
+fn on_pong(in_flight: &InFlight, state: &mut ConnectionState) {
+    if in_flight.fences.get() > 0 {
+        in_flight.fences.update(|count| count - 1);
+    } else if in_flight.awaited.get() == Awaited::Pong {
+        finish_request(in_flight, state);
+    }
+}
+
+/// Attributes an `-ERR` to the step that caused it. If there is no such step, the error is
+/// returned, and ends the connection.
+fn on_error(text: &str, in_flight: &InFlight, state: &mut ConnectionState) -> Result<(), Failure> {
+    let lowercase = text.to_ascii_lowercase();
+    if !REFUSALS.iter().any(|start| lowercase.starts_with(start)) {
+        return Err(Failure::new(Outcome::Reset, text));
+    }
+
+    // An example is `Permissions Violation for Publish to "orders"`.
+    let subject = text.split('"').nth(1).unwrap_or_default();
+    let awaited = in_flight.awaited.get();
+    // JetStream consumers acknowledge and pull in the background. A step can also send a pull
+    // itself, and then waits for the reply.
+    let is_background_pull =
+        subject.starts_with(PULL_SUBJECT_PREFIX) && !matches!(awaited, Awaited::Reply(_));
+    if is_background_pull || subject.starts_with(ACK_SUBJECT_PREFIX) {
+        return Err(refused(text));
+    }
+
+    let server_disconnects = lowercase.starts_with("maximum payload");
+    if in_flight.has_unconfirmed_messages.get() || in_flight.fences.get() > 0 {
+        // The step that published the message has already ended.
+        state.senders.report_refusal("", subject, refused(text));
+    } else if awaited == Awaited::Nothing {
+        return Err(refused(text));
+    } else {
+        state.refusal.get_or_insert_with(|| refused(text));
+        // A step must still wait for its pong, or the next step would take it for its own.
+        if awaited != Awaited::Pong || server_disconnects {
+            finish_request(in_flight, state);
+        }
+    }
+
+    state.was_ended_by_refusal |= server_disconnects;
+    Ok(())
+}
+
+fn finish_request(in_flight: &InFlight, state: &mut ConnectionState) {
+    in_flight.awaited.set(Awaited::Nothing);
+    state.has_response = true;
 }
 
 /// The error in a first header line such as `NATS/1.0 404 Message Not Found`.
@@ -101,82 +225,45 @@ fn status_error(line: &str) -> Option<Failure> {
     })
 }
 
-pub(super) fn read(sent: &Sent, input: &mut BytesMut, mail: &mut Mail) -> Result<(), Failure> {
-    while let Some((length, headers)) = next_frame(input)? {
-        let frame = input.split_to(length).freeze();
-        if let Some(words) = frame.strip_prefix(b"-ERR ") {
-            on_error(String::from_utf8_lossy(words).trim().trim_matches('\''), sent, mail)?;
-            continue;
-        } else if frame.starts_with(b"INFO ") {
-            continue;
-        }
-        let message =
-            match decode_frame(&mut frame.clone()).map_err(|_invalid| foreign("NATS", &frame))? {
-                ServerOp::Message { message } => message,
-                other => {
-                    match other {
-                        ServerOp::Ping => mail.out.extend_from_slice(b"PONG\r\n"),
-                        ServerOp::Pong if sent.fences.get() > 0 => {
-                            sent.fences.update(|count| count - 1)
-                        }
-                        ServerOp::Pong if sent.awaited.get() == Awaited::Pong => answer(sent, mail),
-                        _ => {}
-                    }
-                    continue;
-                }
-            };
-        // The library does not list the headers that it has read.
-        let headers = String::from_utf8_lossy(&frame[headers]);
-        let mut lines = headers.lines();
-        let error = lines.next().and_then(status_error);
-        let headers = lines.filter_map(|line| line.split_once(':'));
-        let headers = headers
-            .map(|(name, value)| (name.to_owned(), Bytes::from(value.trim().to_owned())))
-            .collect();
-        let MessageBase { subject, payload, reply_subject, .. } = message.base;
-        let mut delivery =
-            Delivery { topic: subject.to_string(), payload, headers, ..Delivery::default() };
-        if let Some(inbox) = u64::from(message.subscription_id).checked_sub(REPLIES + 1) {
-            // A consumer of JetStream gets a status when its request for messages has ended.
-            if let Some(error) = error.filter(|_| subject.starts_with("_INBOX.")) {
-                return Err(error);
-            }
-            let inbox = usize::try_from(inbox).unwrap_or(usize::MAX);
-            delivery.assignment = mail.inboxes.get(inbox).filter(|it| !it.is_shared).map(|_| 0);
-            delivery.ack_to =
-                reply_subject.filter(|it| it.starts_with("$JS.ACK.")).map(|it| it.to_string());
-            mail.deliver(inbox, delivery)?;
-        } else if subject.rsplit('.').next().and_then(|it| it.parse().ok()).map(Awaited::Reply)
-            == Some(sent.awaited.get())
-        {
-            (mail.reply, mail.refusal) = (Some(delivery), error);
-            answer(sent, mail);
-        }
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
 
     use super::*;
 
+    /// A pattern for valid and invalid sequences of frames.
+    const INPUT: &str = "((H?MSG a\\.1 0 (b )?([0-9]{1,2} )?[0-9]\r\n)\
+                         |NATS/1.0\r\n|a:b|\r\n|PING\r\n|-ERR x|é){0,8}";
+
+    #[derive(Debug, PartialEq)]
+    struct Observed {
+        is_accepted: bool,
+        sent: BytesMut,
+        reply: Option<Bytes>,
+    }
+
+    fn read_in_two_parts(text: &str, cut: usize) -> Observed {
+        let mut input = BytesMut::new();
+        let mut state = ConnectionState::default();
+        let in_flight = InFlight { awaited: Awaited::Reply(1).into(), ..InFlight::default() };
+
+        let (first, second) = text.as_bytes().split_at(cut.min(text.len()));
+        let is_accepted = [first, second].iter().all(|part| {
+            input.extend_from_slice(part);
+            read(&in_flight, &mut input, &mut state).is_ok()
+        });
+
+        Observed {
+            is_accepted,
+            sent: state.send_buffer,
+            reply: state.reply.map(|reply| reply.payload),
+        }
+    }
+
     proptest! {
         #[test]
-        fn any_input_is_read_the_same_however_it_is_cut(text in "((H?MSG a\\.1 0 (b )?([0-9]{1,2} )?[0-9]\r\n)|NATS/1.0\r\n|a:b|\r\n|PING\r\n|-ERR x|é){0,8}", cut in 0..60_usize) {
-            let run = |cut: usize| {
-                let (mut input, mut mail) = (BytesMut::new(), Mail::default());
-                let sent = Sent { awaited: Awaited::Reply(1).into(), ..Sent::default() };
-                let (first, second) = text.as_bytes().split_at(cut.min(text.len()));
-                let is_read = [first, second].iter().all(|part| {
-                    input.extend_from_slice(part);
-                    read(&sent, &mut input, &mut mail).is_ok()
-                });
-                (is_read, mail.out, mail.reply.map(|reply| reply.payload))
-            };
-
-            prop_assert_eq!(run(cut), run(0));
+        fn any_input_is_read_the_same_however_it_is_cut(text in INPUT, cut in 0..60_usize) {
+            prop_assert_eq!(read_in_two_parts(&text, cut), read_in_two_parts(&text, 0));
         }
     }
 }

@@ -1,0 +1,41 @@
+use bytes::BytesMut;
+use proptest::prelude::*;
+
+use crate::broker::state::ConnectionState;
+use crate::mqtt::filter::{matches, overlap};
+use crate::mqtt::options::Version;
+use crate::mqtt::reader;
+
+#[test]
+fn topics_fit_their_filters() {
+    for (filter, topic) in
+        [("a/+/c", "a//c"), ("a/#", "a"), ("$share/g/é/+", "é/b"), ("$SYS/#", "$SYS/a")]
+    {
+        assert!(matches(filter, topic), "{filter}");
+    }
+    assert!(!matches("a/+", "a"));
+    assert!(!matches("a", "a/b"));
+
+    assert!(overlap("a/+", "$share/g/+/b"));
+    assert!(overlap("a", "a/#"));
+    assert!(!overlap("a/+", "a"));
+    assert!(!overlap("a/#", "b/#"));
+}
+
+proptest! {
+    #[test]
+    fn a_whole_packet_is_taken_or_refused(
+        packet_type: u8,
+        body in prop::collection::vec(prop_oneof![0..12_u8, any::<u8>()], 0..24),
+    ) {
+        for version in [Version::V3, Version::V5] {
+            let mut input = BytesMut::new();
+            input.extend([packet_type, u8::try_from(body.len()).unwrap()]);
+            input.extend(&body);
+
+            let result = reader::read(version, &mut input, &mut ConnectionState::default());
+
+            prop_assert!(result.is_err() || input.is_empty());
+        }
+    }
+}
