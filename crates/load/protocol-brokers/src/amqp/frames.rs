@@ -1,222 +1,159 @@
-//! Parses the AMQP frames of one channel, and assembles their messages.
+//! Encodes and parses AMQP frames.
+//!
+//! A frame has a type (1 byte), a channel (2), the size of its payload (4), the payload, and an end
+//! marker (1).
 
 use amq_protocol::frame::{AMQPFrame, WriteContext, gen_frame, parse_frame};
-use amq_protocol::protocol::{AMQPClass, basic, channel, connection};
-use amq_protocol::types::AMQPValue;
-use bytes::{Bytes, BytesMut};
+use amq_protocol::protocol::{AMQPClass, basic, channel, connection, queue};
+use bytes::BytesMut;
 use hyperscale_model::Outcome;
 use hyperscale_net::Failure;
 use hyperscale_protocol::KEPT_BYTES_MAX;
-use hyperscale_protocol::wire::{broken, foreign, refused, too_large};
+use hyperscale_protocol::wire::{broken, foreign, refused};
 
-use crate::broker::state::{Delivery, Mail};
-
+/// The only channel that a connection opens. Channel 0 is the connection itself.
 pub(super) const CHANNEL: u16 = 1;
 /// Size of a frame without its payload.
-pub(super) const FRAME_BYTES: usize = 8;
-
+pub(super) const FRAME_OVERHEAD_BYTES: usize = 8;
+pub(super) const FRAME_END: u8 = 0xce;
+pub(super) const HEARTBEAT_FRAME: &[u8] = &[HEARTBEAT, 0, 0, 0, 0, 0, 0, FRAME_END];
+/// Names, routing keys, and most properties have one byte for their length.
+pub(super) const SHORT_STRING_BYTES_MAX: usize = 255;
 /// The library reads tables and arrays by recursion, and would overflow the stack.
 const DEPTH_MAX: usize = 32;
+
+// The types of frames.
+const METHOD: u8 = 1;
+const HEADER: u8 = 2;
 pub(super) const BODY: u8 = 3;
-/// The reply codes with which a broker ends a connection for a reason of its own.
+const HEARTBEAT: u8 = 8;
+
+// The reply codes with which a broker ends a connection for a reason of its own.
 const CONNECTION_FORCED: u16 = 320;
 const INTERNAL_ERROR: u16 = 541;
-/// The IDs of the class and the method.
-const PUBLISH: (u16, u16) = (60, 40);
-const ACK: (u16, u16) = (60, 80);
 
-pub(super) const fn of_basic(method: basic::AMQPMethod) -> AMQPFrame {
+// The ID of the class `basic`, and of two of its methods.
+pub(super) const BASIC_CLASS: u16 = 60;
+const PUBLISH_METHOD: u16 = 40;
+const ACK_METHOD: u16 = 80;
+
+pub(super) const fn connection_frame(method: connection::AMQPMethod) -> AMQPFrame {
+    AMQPFrame::Method(0, AMQPClass::Connection(method))
+}
+
+pub(super) const fn channel_frame(method: channel::AMQPMethod) -> AMQPFrame {
+    AMQPFrame::Method(CHANNEL, AMQPClass::Channel(method))
+}
+
+pub(super) const fn queue_frame(method: queue::AMQPMethod) -> AMQPFrame {
+    AMQPFrame::Method(CHANNEL, AMQPClass::Queue(method))
+}
+
+pub(super) const fn basic_frame(method: basic::AMQPMethod) -> AMQPFrame {
     AMQPFrame::Method(CHANNEL, AMQPClass::Basic(method))
 }
 
 pub(super) fn write(frame: &AMQPFrame, out: &mut BytesMut) -> Result<(), Failure> {
     let written = gen_frame(frame)(WriteContext::from(Vec::new())).map_err(broken)?;
-    out.extend_from_slice(&written.into_inner().0);
+    let (bytes, _length) = written.into_inner();
+    out.extend_from_slice(&bytes);
     Ok(())
 }
 
-/// The next frame, if it is complete.
+/// Takes the next frame from `input`, if it is complete.
 pub(super) fn next(input: &mut BytesMut) -> Result<Option<AMQPFrame>, Failure> {
-    let Some(&[kind, _, _, a, b, c, d]) = input.first_chunk() else { return Ok(None) };
-    let length = u32::from_be_bytes([a, b, c, d]) as usize + FRAME_BYTES;
-    if !matches!(kind, 1..=3 | 8) || length > KEPT_BYTES_MAX {
+    let Some(&[kind, _, _, size @ ..]) = input.first_chunk::<7>() else { return Ok(None) };
+    let length = u32::from_be_bytes(size) as usize + FRAME_OVERHEAD_BYTES;
+    if !matches!(kind, METHOD | HEADER | BODY | HEARTBEAT) || length > KEPT_BYTES_MAX {
         return Err(foreign("AMQP 0.9.1", input));
     }
     if input.len() < length {
         return Ok(None);
     }
+
     let bytes = input.split_to(length);
     if kind != BODY && is_too_deep(&bytes) {
         return Err(broken(format!("a table has more than {DEPTH_MAX} levels")));
     }
-    Ok(Some(parse_frame(&bytes[..]).map_err(|_invalid| foreign("AMQP 0.9.1", &bytes))?.1))
+    let (_rest, frame) =
+        parse_frame(&bytes[..]).map_err(|_invalid| foreign("AMQP 0.9.1", &bytes))?;
+    Ok(Some(frame))
 }
 
-/// For a close by the broker: its code, its text, and the method that has caused it.
-fn close_of(method: &AMQPClass) -> Option<(u16, &str, (u16, u16))> {
-    match method {
-        AMQPClass::Connection(connection::AMQPMethod::Close(connection::Close {
-            reply_code,
-            reply_text,
-            class_id,
-            method_id,
-        }))
-        | AMQPClass::Channel(channel::AMQPMethod::Close(channel::Close {
-            reply_code,
-            reply_text,
-            class_id,
-            method_id,
-        })) => Some((*reply_code, reply_text.as_str(), (*class_id, *method_id))),
-        _ => None,
-    }
-}
-
-/// The failure, if the method is a close.
-pub(super) fn closing(method: &AMQPClass) -> Option<Failure> {
-    close_of(method).map(|(code, text, _)| match code {
-        CONNECTION_FORCED | INTERNAL_ERROR => Failure::new(Outcome::Reset, text),
-        _ => refused(text),
-    })
-}
-
-/// Counts everything that looks like a table or an array: a type tag, and a length that fits the
-/// frame. This avoids having to know where each method has its tables.
+/// Measures the nesting of everything that looks like an array (`A`) or a table (`F`): a type tag,
+/// and a length that fits the frame. This avoids having to know where each method has its tables.
 fn is_too_deep(frame: &[u8]) -> bool {
+    const TAG_AND_LENGTH_BYTES: usize = 5;
+
+    // The ends of the containers that enclose the current position.
     let mut ends = Vec::new();
-    frame.windows(5).enumerate().any(|(at, bytes)| {
-        let &[b'A' | b'F', a, b, c, d] = bytes else { return false };
-        let end = at + 5 + u32::from_be_bytes([a, b, c, d]) as usize;
+    for (start, bytes) in frame.windows(TAG_AND_LENGTH_BYTES).enumerate() {
+        let &[b'A' | b'F', a, b, c, d] = bytes else { continue };
+        let end = start + TAG_AND_LENGTH_BYTES + u32::from_be_bytes([a, b, c, d]) as usize;
         if end <= frame.len() {
-            ends.retain(|outer| *outer > at);
+            ends.retain(|outer_end| *outer_end > start);
             ends.push(end);
         }
-        ends.len() > DEPTH_MAX
-    })
-}
-
-/// Reads the frames of an open channel.
-#[derive(Default)]
-pub(super) struct Reader {
-    /// Whether a step waits for the confirmation of each message.
-    is_confirmed: bool,
-    /// The message whose content comes next, with its inbox. A returned one has none.
-    arriving: Option<(usize, Delivery)>,
-    body: Vec<u8>,
-    missing: usize,
-}
-
-fn text(value: &AMQPValue) -> Bytes {
-    match value {
-        AMQPValue::LongString(text) => Bytes::copy_from_slice(text.as_bytes()),
-        AMQPValue::ByteArray(bytes) => Bytes::copy_from_slice(bytes.as_slice()),
-        // Such as `{"LongInt":7}`.
-        other => serde_json::json!(other)
-            .as_object()
-            .and_then(|it| it.values().next())
-            .map(ToString::to_string)
-            .unwrap_or_default()
-            .into(),
-    }
-}
-
-impl Reader {
-    pub(super) fn new(is_confirmed: bool) -> Self {
-        Self { is_confirmed, ..Self::default() }
-    }
-
-    pub(super) fn read(&mut self, input: &mut BytesMut, mail: &mut Mail) -> Result<(), Failure> {
-        while let Some(frame) = next(input)? {
-            match frame {
-                AMQPFrame::Method(_, method) => {
-                    self.method(method, mail)?;
-                    continue;
-                }
-                AMQPFrame::Header(_, header) => {
-                    let size = usize::try_from(header.body_size).unwrap_or(usize::MAX);
-                    self.missing =
-                        Some(size).filter(|size| *size <= KEPT_BYTES_MAX).ok_or_else(too_large)?;
-                    self.body.clear();
-                    if let Some((_, delivery)) = &mut self.arriving {
-                        delivery.headers = header
-                            .properties
-                            .headers()
-                            .iter()
-                            .flat_map(|all| all.inner())
-                            .map(|(name, value)| (name.to_string(), text(value)))
-                            .chain(crate::amqp::properties::as_headers(&header.properties))
-                            .collect();
-                    }
-                }
-                AMQPFrame::Body(_, bytes) => {
-                    self.missing = self
-                        .missing
-                        .checked_sub(bytes.len())
-                        .ok_or_else(|| broken("a message is longer than its header says"))?;
-                    self.body.extend_from_slice(&bytes);
-                }
-                _ => continue,
-            }
-            if let Some((inbox, delivery)) = self.arriving.take_if(|_| self.missing == 0) {
-                mail.deliver(
-                    inbox,
-                    Delivery { payload: std::mem::take(&mut self.body).into(), ..delivery },
-                )?;
-            }
+        if ends.len() > DEPTH_MAX {
+            return true;
         }
-        Ok(())
     }
+    false
+}
 
-    fn method(&mut self, method: AMQPClass, mail: &mut Mail) -> Result<(), Failure> {
-        use basic::AMQPMethod as Basic;
-        if let Some(((_, text, cause), failure)) = close_of(&method).zip(closing(&method)) {
-            mail.is_excused = failure.outcome == Outcome::Rejected && cause.0 != 0 && cause != ACK;
-            if mail.is_excused && cause == PUBLISH && !self.is_confirmed {
-                // Such as `no exchange 'orders' in vhost '/'`.
-                mail.senders.blame(
-                    text.split('\'').nth(1).unwrap_or_default(),
-                    "",
-                    failure.clone(),
-                );
-            } else if mail.is_excused {
-                (mail.refusal, mail.is_answered) = (Some(failure.clone()), true);
-            }
-            return Err(failure);
-        }
+/// The broker closes the channel or the connection, which is how AMQP reports most errors.
+pub(super) struct BrokerClose<'a> {
+    code: u16,
+    pub(super) text: &'a str,
+    /// The class of the client's method that has caused the close, or 0 if none has.
+    class_id: u16,
+    method_id: u16,
+}
+
+impl<'a> BrokerClose<'a> {
+    pub(super) fn from_method(method: &'a AMQPClass) -> Option<Self> {
         match method {
-            AMQPClass::Basic(Basic::Deliver(message)) => {
-                let inbox: usize = message.consumer_tag.as_str().parse().map_err(broken)?;
-                // A queue that is bound to an exchange belongs to one consumer.
-                let assignment =
-                    mail.inboxes.get(inbox).filter(|it| !it.group.is_empty()).map(|_| 0);
-                let (topic, offset) =
-                    (message.routing_key.into(), message.delivery_tag.cast_signed());
-                self.arriving =
-                    Some((inbox, Delivery { topic, assignment, offset, ..Delivery::default() }));
-            }
-            AMQPClass::Basic(Basic::Return(basic::Return {
+            AMQPClass::Connection(connection::AMQPMethod::Close(connection::Close {
+                reply_code,
                 reply_text,
-                exchange,
-                routing_key,
-                ..
-            })) => {
-                let failure = refused(format!("{reply_text}: no queue takes `{routing_key}`"));
-                match self.is_confirmed {
-                    true => mail.refusal = Some(failure),
-                    false => mail.senders.blame(exchange.as_str(), routing_key.as_str(), failure),
-                }
-            }
-            AMQPClass::Basic(Basic::Nack(_)) => {
-                (mail.refusal, mail.is_answered) =
-                    (Some(refused("the broker did not take the message (nack)")), true);
-            }
-            AMQPClass::Basic(Basic::Cancel(_)) => {
-                return Err(refused("the broker cancelled the subscription"));
-            }
-            AMQPClass::Connection(
-                connection::AMQPMethod::Blocked(_) | connection::AMQPMethod::Unblocked(_),
-            ) => {}
-            _ => mail.is_answered = true,
+                class_id,
+                method_id,
+            }))
+            | AMQPClass::Channel(channel::AMQPMethod::Close(channel::Close {
+                reply_code,
+                reply_text,
+                class_id,
+                method_id,
+            })) => Some(Self {
+                code: *reply_code,
+                text: reply_text.as_str(),
+                class_id: *class_id,
+                method_id: *method_id,
+            }),
+            _ => None,
         }
-        Ok(())
+    }
+
+    pub(super) fn failure(&self) -> Failure {
+        if self.is_caused_by_broker() {
+            Failure::new(Outcome::Reset, self.text)
+        } else {
+            refused(self.text)
+        }
+    }
+
+    /// Whether the close refuses a step's request. Acknowledgments are sent in the background, so
+    /// they belong to no step.
+    pub(super) const fn refuses_request(&self) -> bool {
+        let is_caused_by_ack = self.class_id == BASIC_CLASS && self.method_id == ACK_METHOD;
+        !self.is_caused_by_broker() && self.class_id != 0 && !is_caused_by_ack
+    }
+
+    pub(super) const fn is_caused_by_publish(&self) -> bool {
+        self.class_id == BASIC_CLASS && self.method_id == PUBLISH_METHOD
+    }
+
+    const fn is_caused_by_broker(&self) -> bool {
+        matches!(self.code, CONNECTION_FORCED | INTERNAL_ERROR)
     }
 }

@@ -3,15 +3,19 @@
 use amq_protocol::protocol::basic::AMQPProperties as Properties;
 use amq_protocol::types::ShortString;
 use bytes::Bytes;
-use hyperscale_protocol::Keys;
+use hyperscale_protocol::{Keys, PrepareError};
 
-type Text = (
-    &'static str,
-    fn(&Properties) -> &Option<ShortString>,
-    fn(Properties, ShortString) -> Properties,
-);
+use crate::amqp::error::AmqpKeyError;
+use crate::amqp::frames::SHORT_STRING_BYTES_MAX;
 
-const TEXTS: [Text; 8] = [
+const TRANSIENT_DELIVERY: u8 = 1;
+const PERSISTENT_DELIVERY: u8 = 2;
+
+type Getter = fn(&Properties) -> &Option<ShortString>;
+type Setter = fn(Properties, ShortString) -> Properties;
+
+/// The properties that users can set, by name, except for the number `priority`.
+const STRING_PROPERTIES: [(&str, Getter, Setter); 8] = [
     ("app_id", Properties::app_id, Properties::with_app_id),
     ("content_encoding", Properties::content_encoding, Properties::with_content_encoding),
     ("content_type", Properties::content_type, Properties::with_content_type),
@@ -23,33 +27,46 @@ const TEXTS: [Text; 8] = [
 ];
 
 /// The properties that a step publishes with.
-pub(super) fn read(keys: &Keys<'_>) -> Result<Properties, String> {
-    let mut all = Properties::default().with_delivery_mode(1 + u8::from(keys.is_set("persistent")));
+pub(super) fn read(keys: &Keys<'_>) -> Result<Properties, PrepareError> {
+    let mode = if keys.is_set("persistent") { PERSISTENT_DELIVERY } else { TRANSIENT_DELIVERY };
+    let mut properties = Properties::default().with_delivery_mode(mode);
     if keys.0.get("json").is_some() {
-        all = all.with_content_type("application/json".into());
+        properties = properties.with_content_type("application/json".into());
     }
+
     for (name, value) in keys.pairs("properties") {
-        all = match TEXTS.iter().find(|(known, ..)| known == name) {
-            Some(_) if value.len() > 255 => {
-                return Err(format!("`{name}` can have up to 255 bytes"));
-            }
-            Some((_, _, with)) => with(all, value.into()),
-            None if name == "priority" => {
-                all.with_priority(value.parse().map_err(|_other| "`priority` is from 0 to 255")?)
-            }
-            None => {
-                let known = TEXTS.map(|(name, ..)| name).join(", ");
-                return Err(format!("there is no property `{name}`; use {known}, priority"));
-            }
-        };
+        properties = with_property(properties, name, value)?;
     }
-    Ok(all)
+    Ok(properties)
+}
+
+fn with_property(
+    properties: Properties,
+    name: &str,
+    value: String,
+) -> Result<Properties, PrepareError> {
+    if let Some((name, _, set)) = STRING_PROPERTIES.iter().find(|(known, ..)| *known == name) {
+        if value.len() > SHORT_STRING_BYTES_MAX {
+            return Err(AmqpKeyError::PropertyTooLong { name }.into());
+        }
+        return Ok(set(properties, value.into()));
+    }
+
+    if name == "priority" {
+        let priority =
+            value.parse().map_err(|_invalid| PrepareError::must_be(name, "from 0 to 255"))?;
+        return Ok(properties.with_priority(priority));
+    }
+
+    let known = STRING_PROPERTIES.iter().map(|(name, ..)| *name).chain(["priority"]).collect();
+    Err(AmqpKeyError::UnknownProperty { name: name.to_owned(), known }.into())
 }
 
 /// The properties of a received message, as headers.
-pub(super) fn as_headers(all: &Properties) -> impl Iterator<Item = (String, Bytes)> {
-    let texts =
-        TEXTS.into_iter().filter_map(|(name, of, _)| Some((name, of(all).as_ref()?.to_string())));
-    let priority = all.priority().map(|number| ("priority", number.to_string()));
-    texts.chain(priority).map(|(name, value)| (name.to_owned(), value.into()))
+pub(super) fn as_headers(properties: &Properties) -> impl Iterator<Item = (String, Bytes)> {
+    let strings = STRING_PROPERTIES
+        .into_iter()
+        .filter_map(|(name, get, _)| Some((name, get(properties).as_ref()?.to_string())));
+    let priority = properties.priority().map(|number| ("priority", number.to_string()));
+    strings.chain(priority).map(|(name, value)| (name.to_owned(), value.into()))
 }
