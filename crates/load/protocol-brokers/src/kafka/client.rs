@@ -1,193 +1,45 @@
-//! A VU's Kafka client: its steps, and the producer.
+//! A VU's Kafka client. It publishes within a step, and starts a task for each subscription.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use bytes::Bytes;
 use hyperscale_net::{Failure, Origin, clock};
 use hyperscale_protocol::server_url::{Scheme, ServerUrl};
 use hyperscale_protocol::spec::Spec;
 use hyperscale_protocol::wire::broken;
-use hyperscale_protocol::{KEPT_BYTES_MAX, Keys, Pump, Shared, Trace, VuContext, host_and_port};
-use kafka_protocol::messages::DeleteTopicsRequest;
-use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use hyperscale_protocol::{Keys, PrepareError, Pump, Shared, Trace, VuContext};
 use kafka_protocol::messages::produce_request::PartitionProduceData;
-use kafka_protocol::records::{Compression, Record};
-use serde::Deserialize;
+use kafka_protocol::records::Record;
 use serde_json::Value;
 
 use crate::broker::client::Broker;
-use crate::broker::stamp::{STAMP, Stamper};
-use crate::broker::state::{Delivery, Mailbox};
+use crate::broker::delivery::Delivery;
+use crate::broker::stamp::{STAMP_HEADER, Stamper};
+use crate::broker::state::SharedState;
 use crate::broker::step::{Message, Server, Step};
+use crate::kafka::api::kafka_string;
 use crate::kafka::batches;
-use crate::kafka::cluster::{
-    BROKER_TIMEOUT_MS, Cluster, Login, MECHANISMS, check, text, topic_name,
-};
-use crate::kafka::consumer::{Consumer, Subscription};
-
-const COPIES_MAX: usize = 100_000;
+use crate::kafka::cluster::{Cluster, Leaders, MissingTopic};
+use crate::kafka::connection::Login;
+use crate::kafka::consumer::Consumer;
+use crate::kafka::options::{Entry, Options, read_login};
+use crate::kafka::partitioner::{PartitionRotation, hash_key};
 
 pub(crate) struct Kafka {
     cluster: Cluster,
-    mail: Mailbox,
-    consumers: Vec<(Rc<Consumer>, Pump)>,
-    /// Chooses the partition of the next batch without a key.
-    next_partition: u32,
-    /// That of the current one. A retry keeps it, as in Java's client.
-    in_turn: Option<u32>,
-    /// The last batch failed or timed out, so its partition may have a new leader.
+    state: SharedState,
+    consumers: Vec<RunningConsumer>,
+    rotation: PartitionRotation,
+    /// The last publish failed or timed out, so its partition may have a new leader.
     has_failed: bool,
-    /// The broker to which that batch went.
+    /// The broker to which the last batch went.
     last_leader: Option<Origin>,
 }
 
-pub(crate) struct Options {
-    entries: Vec<Entry>,
-    acks: i16,
-    compression: Compression,
-    subscription: Subscription,
-    /// Distinguishes the subscription from others to its topic.
-    name: String,
-    admin: Option<Admin>,
-}
-
-/// A message of a batch.
-#[derive(Clone)]
-struct Entry {
-    key: Option<Bytes>,
-    value: Option<Bytes>,
-    headers: Vec<(String, Bytes)>,
-    partition: Option<i32>,
-    time_ms: Option<i64>,
-}
-
-/// An [`Entry`] from a script, with its bytes in base64.
-#[derive(Deserialize)]
-struct ScriptEntry {
-    key: Option<String>,
-    value: Option<String>,
-    headers: Vec<(String, String)>,
-    partition: Option<i32>,
-    time: Option<i64>,
-}
-
-impl ScriptEntry {
-    fn decoded(self) -> Result<Entry, base64::DecodeError> {
-        let bytes = |text: String| STANDARD.decode(text).map(Bytes::from);
-        Ok(Entry {
-            key: self.key.map(bytes).transpose()?,
-            value: self.value.map(bytes).transpose()?,
-            headers: self
-                .headers
-                .into_iter()
-                .map(|(name, value)| bytes(value).map(|it| (name, it)))
-                .collect::<Result<_, _>>()?,
-            partition: self.partition,
-            time_ms: self.time,
-        })
-    }
-}
-
-/// A topic operation of a script.
-#[derive(Deserialize)]
-#[serde(rename_all = "snake_case")]
-enum Admin {
-    Create { topic: String, partitions: i32, replicas: i16, configs: Vec<(String, String)> },
-    Delete(String),
-    List,
-}
-
-fn entries(
-    keys: &Keys<'_>,
-    message: &Message,
-    partition: Option<i32>,
-) -> Result<Vec<Entry>, String> {
-    if let Some(batch) = keys.0.get("batch") {
-        let given = Vec::<ScriptEntry>::deserialize(batch)
-            .map_err(|error| format!("invalid message: {error}"))?;
-        return given
-            .into_iter()
-            .map(|entry| entry.decoded().map_err(|error| error.to_string()))
-            .collect();
-    }
-    let copies: usize = keys.number("copies")?.unwrap_or(1);
-    if !(1..=COPIES_MAX).contains(&copies) || copies * message.payload.len() > KEPT_BYTES_MAX {
-        return Err(format!(
-            "`copies` is from 1 to {COPIES_MAX}, with up to {KEPT_BYTES_MAX} bytes together"
-        ));
-    }
-    let headers =
-        message.headers.iter().map(|(name, value)| (name.clone(), value.clone().into())).collect();
-    let (key, value) = (keys.text("key").map(Bytes::from), Some(message.payload.clone()));
-    Ok(vec![Entry { key, value, headers, partition, time_ms: None }; copies])
-}
-
-/// The choice that a key selects; the first one by default.
-fn choice<T: Copy>(keys: &Keys<'_>, name: &str, choices: &[(&str, T)]) -> Result<T, String> {
-    let word = keys.text(name);
-    let found = choices.iter().find(|(known, _)| word.as_deref().is_none_or(|word| word == *known));
-    let known = || choices.iter().map(|(known, _)| *known).collect::<Vec<_>>().join(", ");
-    found.map(|(_, value)| *value).ok_or_else(|| format!("`{name}` is one of {}", known()))
-}
-
-impl Kafka {
-    async fn produce(
-        &mut self,
-        message: &Message,
-        options: &Options,
-        stamper: &mut Stamper,
-        trace: &Trace,
-    ) -> Result<(), Failure> {
-        let leaders =
-            self.cluster.leaders(&message.topic, options.subscription.creates, trace).await?;
-        let (count, now) =
-            (u32::try_from(leaders.len()).map_err(broken)?, clock::wall_millis().cast_signed());
-        let in_turn = *self.in_turn.get_or_insert_with(|| {
-            self.next_partition = self.next_partition.wrapping_add(1);
-            // As in Java's client, only messages without a key avoid partitions without a leader.
-            let available = || (0..count).filter(|at| leaders[*at as usize].is_some());
-            available().nth(self.next_partition as usize % available().count()).unwrap_or(0)
-        });
-        let mut batches = BTreeMap::<i32, Vec<Record>>::new();
-        for Entry { key, value, headers, partition, time_ms } in options.entries.iter().cloned() {
-            let partition = partition.unwrap_or_else(|| {
-                (key.as_deref().map_or(in_turn, batches::hash) % count).cast_signed()
-            });
-            let stamp = stamper
-                .next(message, partition.cast_unsigned().into())
-                .map(|stamp| (STAMP.to_owned(), stamp.into()));
-            let batch = batches.entry(partition).or_default();
-            let index = i32::try_from(batch.len()).map_err(broken)?;
-            let headers = headers.into_iter().chain(stamp);
-            batch.push(Record {
-                headers: headers.map(|(name, value)| (text(&name), Some(value))).collect(),
-                ..batches::record(index, time_ms.unwrap_or(now), key, value)
-            });
-        }
-        let mut requests = Vec::<(Origin, Vec<PartitionProduceData>)>::new();
-        for (partition, records) in batches {
-            let known = usize::try_from(partition).map_or(None, |at| leaders.get(at)?.clone());
-            let leader = match known {
-                Some(leader) => leader,
-                None => Box::pin(self.cluster.leader(&message.topic, partition, trace)).await?,
-            };
-            let data = PartitionProduceData::default()
-                .with_index(partition)
-                .with_records(Some(batches::encode(&records, options.compression)?));
-            match requests.iter_mut().find(|(known, _)| *known == leader) {
-                Some((_, all)) => all.push(data),
-                None => requests.push((leader, vec![data])),
-            }
-        }
-        for (leader, data) in requests {
-            let leader = self.last_leader.insert(leader);
-            self.cluster.produce(leader, &message.topic, data, options.acks, trace).await?;
-        }
-        Ok(())
-    }
+struct RunningConsumer {
+    consumer: Rc<Consumer>,
+    /// Dropping this stops the consumer's task.
+    task: Pump,
 }
 
 impl Broker for Kafka {
@@ -196,79 +48,42 @@ impl Broker for Kafka {
     type Login = Login;
     type Options = Options;
 
-    fn read(keys: &Keys<'_>, url: &ServerUrl, step: &mut Step) -> Result<(Login, Options), String> {
-        let brokers = keys.0["brokers"].as_array().into_iter().flatten().map(|address| {
-            let (host, port) = host_and_port(address.as_str().unwrap_or_default())?;
-            Ok(Origin { is_tls: url.origin.is_tls, host, port })
-        });
-        let login = Login {
-            brokers: brokers.collect::<Result<_, String>>()?,
-            mechanism: choice(keys, "sasl", &MECHANISMS)?.to_owned(),
-        };
-        let subscription = Subscription {
-            group: keys.text("group"),
-            partition: keys.number("partition")?,
-            is_from_start: choice(keys, "from", &[("latest", false), ("earliest", true)])?,
-            creates: keys.is_set("create"),
-        };
-        if subscription.group.is_some() && subscription.partition.is_some() {
-            return Err("a `group` assigns partitions, so it cannot be combined with `partition`"
-                .to_owned());
-        }
-        use Compression::{Gzip, Lz4, Snappy, Zstd};
-        let compressions = [
-            ("none", Compression::None),
-            ("gzip", Gzip),
-            ("snappy", Snappy),
-            ("lz4", Lz4),
-            ("zstd", Zstd),
-        ];
-        let options = Options {
-            entries: step
-                .publish
-                .as_ref()
-                .map_or(Ok(Vec::new()), |message| entries(keys, message, subscription.partition))?,
-            acks: choice(keys, "acks", &[("all", -1), ("leader", 1), ("none", 0)])?,
-            compression: choice(keys, "compression", &compressions)?,
-            admin: Option::deserialize(&keys.0["admin"])
-                .map_err(|error| format!("invalid topic: {error}"))?,
-            name: subscription
-                .group
-                .clone()
-                .or(subscription.partition.map(|it| format!("partition {it}")))
-                .unwrap_or_default(),
-            subscription,
-        };
-        Ok((login, options))
+    fn read_keys(
+        keys: &Keys<'_>,
+        url: &ServerUrl,
+        step: &mut Step,
+    ) -> Result<(Login, Options), PrepareError> {
+        Ok((read_login(keys, url)?, Options::read(keys, step)?))
     }
 
     fn is_shared(_topic: &str, options: &Options) -> bool {
-        options.subscription.group.is_some()
+        options.topic.group.is_some()
     }
 
-    fn group(options: &Options) -> &str {
-        &options.name
+    fn subscription_name(options: &Options) -> &str {
+        &options.subscription_name
     }
 
-    fn batch(options: &Options) -> u32 {
+    fn batch_size(options: &Options) -> u32 {
         options.entries.len().try_into().unwrap_or(u32::MAX)
     }
 
     async fn open(
         shared: &Shared,
         server: &Server<Login>,
-        mail: &Mailbox,
+        state: &SharedState,
         _vu: VuContext<'_>,
         trace: &Trace,
     ) -> Result<Self, Failure> {
+        // A request without topics checks the login, and discovers the other brokers.
         let mut cluster = Cluster::new(shared, Rc::new(server.clone()));
-        cluster.metadata(Some(&[]), false, trace).await?;
+        cluster.metadata(Some(&[]), MissingTopic::Report, trace).await?;
+
         Ok(Self {
             cluster,
-            mail: Rc::clone(mail),
+            state: Rc::clone(state),
             consumers: Vec::new(),
-            next_partition: fastrand::u32(..),
-            in_turn: None,
+            rotation: PartitionRotation::new(),
             has_failed: false,
             last_leader: None,
         })
@@ -280,16 +95,11 @@ impl Broker for Kafka {
         inbox: usize,
         options: &Options,
     ) -> Result<(), Failure> {
-        self.consumers.push(
-            Consumer::start(
-                self.cluster.another(),
-                topic,
-                options.subscription.clone(),
-                &self.mail,
-                inbox,
-            )
-            .await?,
-        );
+        let consumer = Rc::new(Consumer::new(topic, options.topic.clone(), &self.state, inbox));
+        let task = Pump::new(Rc::clone(&consumer).run(self.cluster.for_background_task()));
+        consumer.wait_until_ready().await?;
+
+        self.consumers.push(RunningConsumer { consumer, task });
         Ok(())
     }
 
@@ -300,80 +110,126 @@ impl Broker for Kafka {
         stamper: &mut Stamper,
         trace: &Trace,
     ) -> Result<Option<Delivery>, Failure> {
-        if std::mem::replace(&mut self.has_failed, true) {
+        if self.has_failed {
+            // The old leader may be down, so other brokers are asked for the new one first.
             self.cluster.forget_leaders();
-            self.last_leader.take().iter().for_each(|leader| self.cluster.demote(leader));
+            if let Some(leader) = self.last_leader.take() {
+                self.cluster.demote(&leader);
+            }
         }
-        self.cluster.notice_closed();
-        self.in_turn.take_if(|_| !trace.is_retry.get());
+        self.cluster.drop_closed_connections();
+        if !trace.is_retry.get() {
+            self.rotation.start_step();
+        }
+
+        // The flag is set in advance, because a timeout drops this future.
+        self.has_failed = true;
         self.produce(message, options, stamper, trace).await?;
         self.has_failed = false;
         Ok(None)
     }
 
-    fn manages(options: &Options) -> bool {
+    fn has_admin_operation(options: &Options) -> bool {
         options.admin.is_some()
     }
 
-    async fn manage(&mut self, options: &Options, trace: &Trace) -> Result<Option<Value>, Failure> {
+    async fn run_admin_operation(
+        &mut self,
+        options: &Options,
+        trace: &Trace,
+    ) -> Result<Option<Value>, Failure> {
         let Some(admin) = &options.admin else { return Ok(None) };
-        let known = self
-            .cluster
-            .metadata(if matches!(admin, Admin::List) { None } else { Some(&[]) }, false, trace)
-            .await?;
-        let controller = self.cluster.controller(&known)?;
-        match admin {
-            Admin::List => {
-                let topics = known.topics.iter().map(|it| {
-                    serde_json::json!([
-                        it.name.as_ref().map(|name| name.as_str()),
-                        it.partitions.len()
-                    ])
-                });
-                return Ok(Some(topics.collect()));
-            }
-            Admin::Create { topic, partitions, replicas, configs } => {
-                let configs = configs.iter().map(|(name, value)| {
-                    CreatableTopicConfig::default()
-                        .with_name(text(name))
-                        .with_value(Some(text(value)))
-                });
-                let topic = CreatableTopic::default()
-                    .with_name(topic_name(topic))
-                    .with_num_partitions(*partitions)
-                    .with_replication_factor(*replicas);
-                let topic = topic.with_configs(configs.collect());
-                self.cluster.create_topic(&controller, topic, trace).await?;
-            }
-            Admin::Delete(topic) => {
-                let request = DeleteTopicsRequest::default()
-                    .with_topic_names(vec![topic_name(topic)])
-                    .with_timeout_ms(BROKER_TIMEOUT_MS);
-                self.cluster
-                    .request(&controller, &request, trace)
-                    .await?
-                    .responses
-                    .iter()
-                    .try_for_each(|it| check(it.error_code, None))?;
-            }
-        }
-        Ok(None)
+        admin.run(&mut self.cluster, trace).await
     }
 
     fn acknowledge(&mut self, inbox: usize, delivery: &Delivery) -> Result<(), Failure> {
-        for (consumer, _) in self.consumers.iter().filter(|(consumer, _)| consumer.inbox == inbox) {
-            consumer.taken.borrow_mut().extend(
-                delivery.partition.map(|partition| (partition, delivery.offset.saturating_add(1))),
-            );
+        for RunningConsumer { consumer, .. } in &self.consumers {
+            if consumer.inbox() == inbox {
+                consumer.mark_consumed(delivery);
+            }
         }
         Ok(())
     }
 
     async fn close(&mut self) -> Result<(), Failure> {
-        for (consumer, pump) in std::mem::take(&mut self.consumers) {
-            drop(pump);
-            consumer.leave(&mut self.cluster).await?;
+        for RunningConsumer { consumer, task } in std::mem::take(&mut self.consumers) {
+            // A running task would rejoin the group.
+            drop(task);
+            consumer.leave_group(&mut self.cluster).await?;
         }
         Ok(())
+    }
+}
+
+impl Kafka {
+    /// Sends a step's messages, with one batch per partition and one request per leader.
+    async fn produce(
+        &mut self,
+        message: &Message,
+        options: &Options,
+        stamper: &mut Stamper,
+        trace: &Trace,
+    ) -> Result<(), Failure> {
+        let leaders = self.cluster.leaders(&message.topic, options.topic.if_missing, trace).await?;
+        let records_by_partition =
+            self.build_records(message, &options.entries, &leaders, stamper)?;
+
+        let mut batches_by_leader = Vec::<(Origin, Vec<PartitionProduceData>)>::new();
+        for (partition, records) in records_by_partition {
+            let cached_leader =
+                usize::try_from(partition).ok().and_then(|index| leaders.get(index)?.clone());
+            let leader = match cached_leader {
+                Some(leader) => leader,
+                // This waits for an election, or reports that the partition does not exist.
+                None => Box::pin(self.cluster.leader(&message.topic, partition, trace)).await?,
+            };
+            let batch = PartitionProduceData::default()
+                .with_index(partition)
+                .with_records(Some(batches::encode(&records, options.compression)?));
+            match batches_by_leader.iter_mut().find(|(known, _)| *known == leader) {
+                Some((_, batches)) => batches.push(batch),
+                None => batches_by_leader.push((leader, vec![batch])),
+            }
+        }
+
+        for (leader, batches) in batches_by_leader {
+            let leader = self.last_leader.insert(leader);
+            self.cluster.produce(leader, &message.topic, batches, options.acks, trace).await?;
+        }
+        Ok(())
+    }
+
+    /// Turns the entries into records, grouped by partition. `message` supplies their topic, and
+    /// says whether they get a stamp, from which consumers measure latency and losses.
+    fn build_records(
+        &mut self,
+        message: &Message,
+        entries: &[Entry],
+        leaders: &Leaders,
+        stamper: &mut Stamper,
+    ) -> Result<BTreeMap<i32, Vec<Record>>, Failure> {
+        let partition_count = u32::try_from(leaders.len()).map_err(broken)?;
+        let now_ms = clock::wall_millis().cast_signed();
+        let keyless_partition = self.rotation.partition(leaders);
+
+        let mut records_by_partition = BTreeMap::<i32, Vec<Record>>::new();
+        for Entry { key, value, headers, partition, time_ms } in entries.iter().cloned() {
+            let partition = partition.unwrap_or_else(|| {
+                let selector = key.as_deref().map_or(keyless_partition, hash_key);
+                (selector % partition_count).cast_signed()
+            });
+            let stamp = stamper
+                .next_stamp(message, partition.cast_unsigned().into())
+                .map(|stamp| (STAMP_HEADER.to_owned(), stamp.into()));
+            let headers = headers.into_iter().chain(stamp);
+
+            let records = records_by_partition.entry(partition).or_default();
+            let index = i32::try_from(records.len()).map_err(broken)?;
+            records.push(Record {
+                headers: headers.map(|(name, value)| (kafka_string(&name), Some(value))).collect(),
+                ..batches::record(index, time_ms.unwrap_or(now_ms), key, value)
+            });
+        }
+        Ok(records_by_partition)
     }
 }

@@ -1,5 +1,9 @@
 //! A subscription: a task that fetches the partitions of a topic into an inbox, even between the
 //! steps of its VU.
+//!
+//! The task works in rounds. A round looks up the leaders, joins the consumer group if there is
+//! one, and then fetches until leaders or group members change, or something fails. Functions
+//! return `None` when such a change requires a new round.
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
@@ -10,361 +14,265 @@ use std::time::Duration;
 
 use futures_util::future::{select, select_all};
 use hyperscale_net::{Failure, Origin, clock};
-use hyperscale_protocol::wire::{broken, refused};
-use hyperscale_protocol::{Pump, Trace};
-use kafka_protocol::ResponseError;
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::fetch_response::PartitionData;
-use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use kafka_protocol::messages::{BrokerId, FetchRequest, ListOffsetsRequest};
+use hyperscale_protocol::Trace;
 
-use crate::broker::state::{Delivery, Mailbox};
-use crate::kafka::batches;
-use crate::kafka::cluster::{Cluster, check, topic_name};
-use crate::kafka::group::{Member, Offsets};
+use crate::broker::delivery::Delivery;
+use crate::broker::state::SharedState;
+use crate::kafka::cluster::{Cluster, Leaders, MissingTopic, find_leader};
+use crate::kafka::fetch::Fetcher;
+use crate::kafka::group::{GroupState, Member, Membership, Offsets};
+use crate::kafka::options::TopicOptions;
 
-const HEARTBEAT: Duration = Duration::from_secs(1);
-/// Pauses before a consumer restarts: after a change in the cluster, and after a failure.
-const PAUSES: [Duration; 2] = [Duration::from_millis(50), Duration::from_secs(1)];
-/// The times of `ListOffsets` that stand for the end and the start of a partition.
-const LATEST: i64 = -1;
-const EARLIEST: i64 = -2;
-const FETCH_WAIT_MS: i32 = 250;
-const FETCH_BYTES: i32 = 1 << 20;
-
-#[derive(Debug, Clone)]
-pub(super) struct Subscription {
-    pub(super) group: Option<String>,
-    pub(super) partition: Option<i32>,
-    pub(super) is_from_start: bool,
-    pub(super) creates: bool,
-}
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
+const PAUSE_AFTER_CHANGE: Duration = Duration::from_millis(50);
+const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(1);
 
 pub(super) struct Consumer {
-    topic: String,
-    subscription: Subscription,
-    mail: Mailbox,
-    pub(super) inbox: usize,
-    /// The next offsets to fetch.
-    fetched: RefCell<Offsets>,
-    /// The offsets that steps have consumed, which are committed to the group.
-    pub(super) taken: RefCell<Offsets>,
+    options: TopicOptions,
+    /// Knows the next offsets to fetch, and fills the inbox.
+    fetcher: Fetcher,
+    /// The offsets after the messages that steps have taken from the inbox. These are committed.
+    consumed: RefCell<Offsets>,
+    /// The identity in the group, which is kept between rounds.
     member: RefCell<Option<Member>>,
-    /// Changes with each partition assignment.
-    assignment: Cell<u64>,
+    /// Whether any round has determined its start offsets.
     is_ready: Cell<bool>,
-    /// The time of the subscription, for the partitions that had no leader then, or did not exist.
-    since_ms: i64,
-    trace: Trace,
+    subscribed_at_ms: i64,
 }
 
-/// Whether an error only says that the leaders are not what we know.
-fn has_moved(code: i16) -> bool {
-    use ResponseError as E;
-    matches!(
-        E::try_from_code(code),
-        Some(
-            E::NotLeaderOrFollower
-                | E::FencedLeaderEpoch
-                | E::UnknownLeaderEpoch
-                | E::LeaderNotAvailable
-                | E::ReplicaNotAvailable
-                | E::OffsetNotAvailable
-                | E::KafkaStorageError
-        )
-    )
+/// The partitions that are fetched from one broker.
+struct FetchTarget<'a> {
+    leader: &'a Origin,
+    partitions: Vec<i32>,
 }
 
 impl Consumer {
-    /// Returns once the start offsets are known, so that no later message is missed.
-    pub(super) async fn start(
-        mut cluster: Cluster,
+    pub(super) fn new(
         topic: &str,
-        subscription: Subscription,
-        mail: &Mailbox,
+        options: TopicOptions,
+        state: &SharedState,
         inbox: usize,
-    ) -> Result<(Rc<Self>, Pump), Failure> {
-        let (fetched, taken, member, assignment, is_ready, trace) = Default::default();
-        let consumer = Rc::new(Self {
-            topic: topic.to_owned(),
-            subscription,
-            mail: Rc::clone(mail),
-            inbox,
-            fetched,
-            taken,
-            member,
-            assignment,
-            is_ready,
-            since_ms: clock::wall_millis().cast_signed(),
-            trace,
-        });
-        let own = Rc::clone(&consumer);
-        let pump = Pump::new(async move {
-            loop {
-                let failure = Box::pin(own.consume(&mut cluster)).await.err();
-                let pause = PAUSES[usize::from(failure.is_some())];
-                failure.into_iter().for_each(|failure| own.report(failure));
-                clock::sleep_until(clock::now() + pause).await;
-            }
-        });
-        poll_fn(|cx| match consumer.is_ready.get() {
-            true => Poll::Ready(Ok(())),
-            false => mail.borrow_mut().poll_failure(cx).map(Err),
-        })
-        .await?;
-        Ok((consumer, pump))
-    }
-
-    fn report(&self, failure: Failure) {
-        let mail = &mut *self.mail.borrow_mut();
-        mail.pending_failure = Some(failure);
-        mail.wake_caller();
-    }
-
-    /// Fetches until leaders or members change.
-    async fn consume(&self, cluster: &mut Cluster) -> Result<(), Failure> {
-        let Self { topic, subscription, trace, .. } = self;
-        cluster.forget_leaders();
-        let leaders = cluster.leaders(topic, subscription.creates, trace).await?;
-        let mut partitions: Vec<i32> = subscription
-            .partition
-            .map_or_else(|| (0..).take(leaders.len()).collect(), |one| vec![one]);
-        let mut member = None;
-        if let Some(group) = &subscription.group {
-            // Unconsumed messages go to the next owner of their partition.
-            self.mail.borrow_mut().discard(self.inbox);
-            self.commit(cluster).await?;
-            let Some((joined, own)) =
-                Member::join(&self.member, cluster, (group, topic), trace).await?
-            else {
-                return Ok(());
-            };
-            let Some(mut offsets) = joined.offsets(cluster, topic, &own, trace).await? else {
-                return Ok(());
-            };
-            // A commit during a rebalance may have been refused.
-            for (partition, taken) in
-                self.taken.take().into_iter().filter(|(it, _)| own.contains(it))
-            {
-                offsets
-                    .entry(partition)
-                    .and_modify(|known| *known = taken.max(*known))
-                    .or_insert(taken);
-            }
-            self.fetched.replace(offsets);
-            self.assignment.set(fastrand::u64(..));
-            (member, partitions) = (Some(joined), own);
-        }
-        let mut by_leader = Vec::<(&Origin, Vec<i32>)>::new();
-        for partition in partitions {
-            let leader = usize::try_from(partition).map_or(None, |at| leaders.get(at));
-            let leader =
-                leader.ok_or_else(|| refused(format!("the topic has no partition {partition}")))?;
-            let Some(leader) = leader else { continue };
-            let is_late = self.is_ready.get() && subscription.group.is_none();
-            let is_known = self.fetched.borrow().contains_key(&partition);
-            if !is_known && !self.begin(cluster, leader, partition, is_late).await? {
-                return Ok(());
-            }
-            match by_leader.iter_mut().find(|(known, _)| *known == leader) {
-                Some((_, own)) => own.push(partition),
-                None => by_leader.push((leader, vec![partition])),
-            }
-        }
-        self.taken.replace(self.fetched.borrow().clone());
-        self.is_ready.set(true);
-        self.mail.borrow_mut().wake_caller();
-        let fetches: Vec<_> = by_leader
-            .iter()
-            .map(|(leader, own)| Box::pin(self.fetch(cluster.another(), leader, own)))
-            .collect();
-        let failed = Cell::new(None);
-        let fetching = async {
-            if fetches.is_empty() {
-                std::future::pending().await
-            } else {
-                let (ended, at, _) = select_all(fetches).await;
-                failed.set(ended.is_err().then_some(by_leader[at].0));
-                ended
-            }
-        };
-        let beating = async {
-            loop {
-                if let Some(member) = &member
-                    && !(self.commit(cluster).await? && member.heartbeat(cluster, trace).await?)
-                {
-                    return Ok(());
-                }
-                clock::sleep_until(clock::now() + HEARTBEAT).await;
-                if cluster.leaders(topic, false, trace).await? != leaders {
-                    return Ok(());
-                }
-            }
-        };
-        let ended = select(pin!(fetching), pin!(beating)).await.factor_first().0;
-        failed.get().into_iter().for_each(|leader| cluster.demote(leader));
-        ended
-    }
-
-    /// Sets the offset of a partition to its start or its end. Returns false if its leader has
-    /// moved. A partition that is late begins at the time of the subscription.
-    async fn begin(
-        &self,
-        cluster: &mut Cluster,
-        leader: &Origin,
-        partition: i32,
-        is_late: bool,
-    ) -> Result<bool, Failure> {
-        let time = if self.subscription.is_from_start { EARLIEST } else { LATEST };
-        let Some(mut offset) = self.offset_at(cluster, leader, partition, time).await? else {
-            return Ok(false);
-        };
-        if is_late && time == LATEST {
-            let Some(since) = self.offset_at(cluster, leader, partition, self.since_ms).await?
-            else {
-                return Ok(false);
-            };
-            // It is negative if there is no such message.
-            offset = if since < 0 { offset } else { since.min(offset) };
-        }
-        self.fetched.borrow_mut().insert(partition, offset);
-        Ok(true)
-    }
-
-    async fn offset_at(
-        &self,
-        cluster: &mut Cluster,
-        leader: &Origin,
-        partition: i32,
-        time: i64,
-    ) -> Result<Option<i64>, Failure> {
-        let asked =
-            ListOffsetsPartition::default().with_partition_index(partition).with_timestamp(time);
-        let asked = ListOffsetsTopic::default()
-            .with_name(topic_name(&self.topic))
-            .with_partitions(vec![asked]);
-        let request =
-            ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![asked]);
-        let found = cluster.request(leader, &request, &self.trace).await?;
-        let found = found
-            .topics
-            .iter()
-            .flat_map(|it| &it.partitions)
-            .next()
-            .ok_or_else(|| broken("the broker names no offset"))?;
-        match has_moved(found.error_code) {
-            true => Ok(None),
-            false => check(found.error_code, None).map(|()| Some(found.offset)),
+    ) -> Self {
+        Self {
+            fetcher: Fetcher::new(topic, options.is_from_start, state, inbox),
+            options,
+            consumed: RefCell::default(),
+            member: RefCell::default(),
+            is_ready: Cell::new(false),
+            subscribed_at_ms: clock::wall_millis().cast_signed(),
         }
     }
 
-    /// Fetches the partitions of one leader, until it loses the leadership of one.
-    async fn fetch(
-        &self,
-        mut cluster: Cluster,
-        leader: &Origin,
-        partitions: &[i32],
-    ) -> Result<(), Failure> {
-        let mut partitions = partitions.to_vec();
+    /// Runs rounds until the task is dropped.
+    pub(super) async fn run(self: Rc<Self>, mut cluster: Cluster) {
         loop {
-            poll_fn(|cx| {
-                let mail = &mut *self.mail.borrow_mut();
-                mail.traffic[0] += usize::try_from(self.trace.bytes_out.take()).unwrap_or(0);
-                mail.traffic[1] += usize::try_from(self.trace.bytes_in.take()).unwrap_or(0);
-                mail.wait_as_reader(cx);
-                if mail.is_full() { Poll::Pending } else { Poll::Ready(()) }
-            })
-            .await;
-            // The first partitions can fill a response, so the order rotates.
-            partitions.rotate_left(1);
-            let each = partitions.iter().map(|partition| {
-                let offset = self.fetched.borrow().get(partition).copied().unwrap_or(0);
-                FetchPartition::default()
-                    .with_partition(*partition)
-                    .with_fetch_offset(offset)
-                    .with_partition_max_bytes(FETCH_BYTES)
-            });
-            let topic = FetchTopic::default()
-                .with_topic(topic_name(&self.topic))
-                .with_partitions(each.collect());
-            let request = FetchRequest::default()
-                .with_max_wait_ms(FETCH_WAIT_MS)
-                .with_min_bytes(1)
-                .with_max_bytes(FETCH_BYTES)
-                .with_topics(vec![topic]);
-            let response = cluster.request(leader, &request, &self.trace).await?;
-            check(response.error_code, None)?;
-            for data in response.responses.into_iter().flat_map(|topic| topic.partitions) {
-                match ResponseError::try_from_code(data.error_code) {
-                    _ if has_moved(data.error_code) => return Ok(()),
-                    Some(ResponseError::OffsetOutOfRange) => {
-                        self.report(refused(
-                            "OffsetOutOfRange: the broker no longer has the next message",
-                        ));
-                        self.begin(&mut cluster, leader, data.partition_index, false).await?;
-                    }
-                    _ => check(data.error_code, None).and_then(|()| self.deliver(data))?,
+            let pause = match Box::pin(self.run_round(&mut cluster)).await {
+                Ok(()) => PAUSE_AFTER_CHANGE,
+                Err(failure) => {
+                    self.fetcher.report_failure(failure);
+                    PAUSE_AFTER_FAILURE
                 }
-            }
+            };
+            clock::sleep_until(clock::now() + pause).await;
         }
     }
 
-    fn deliver(
-        &self,
-        PartitionData { partition_index, high_watermark, records, .. }: PartitionData,
-    ) -> Result<(), Failure> {
-        let (mail, fetched) = (&mut *self.mail.borrow_mut(), &mut *self.fetched.borrow_mut());
-        let next = fetched
-            .get_mut(&partition_index)
-            .ok_or_else(|| broken("the broker sent another partition"))?;
-        let mut batches = records.unwrap_or_default();
-        mail.wake_caller();
-        // Batches that do not fit are fetched again.
-        while let Some((records, after)) = batches::next(&mut batches)?.filter(|_| !mail.is_full())
-        {
-            for record in
-                records.into_iter().filter(|record| !record.control && record.offset >= *next)
-            {
-                let delivery = Delivery {
-                    topic: self.topic.clone(),
-                    payload: record.value.unwrap_or_default(),
-                    headers: record
-                        .headers
-                        .into_iter()
-                        .map(|(name, value)| (name.to_string(), value.unwrap_or_default()))
-                        .collect(),
-                    assignment: Some(self.assignment.get()),
-                    arrived: 0,
-                    offset: record.offset,
-                    ack_to: None,
-                    key: record.key,
-                    partition: Some(partition_index),
-                    end_offset: high_watermark,
-                    time_ms: record.timestamp,
-                };
-                mail.deliver(self.inbox, delivery)?;
+    /// Returns once the start offsets are known, so that no later message is missed.
+    pub(super) async fn wait_until_ready(&self) -> Result<(), Failure> {
+        poll_fn(|cx| {
+            if self.is_ready.get() {
+                return Poll::Ready(Ok(()));
             }
-            *next = after.max(*next);
+            self.fetcher.state.borrow_mut().poll_failure(cx).map(Err)
+        })
+        .await
+    }
+
+    pub(super) const fn inbox(&self) -> usize {
+        self.fetcher.inbox
+    }
+
+    /// Includes a message in the next commit.
+    pub(super) fn mark_consumed(&self, delivery: &Delivery) {
+        if let Some(partition) = delivery.partition {
+            self.consumed.borrow_mut().insert(partition, delivery.offset.saturating_add(1));
         }
-        Ok(())
     }
 
-    /// Returns whether the group is stable.
-    async fn commit(&self, cluster: &mut Cluster) -> Result<bool, Failure> {
-        let (member, offsets) = (self.member.borrow().clone(), self.taken.borrow().clone());
-        let Some(member) = member else { return Ok(true) };
-        // A coordinator that is gone must not keep the member from finding the next.
-        member
-            .commit(cluster, &self.topic, &offsets, &self.trace)
-            .await
-            .inspect_err(|_| drop(self.member.take()))
-    }
-
-    pub(super) async fn leave(&self, cluster: &mut Cluster) -> Result<(), Failure> {
+    pub(super) async fn leave_group(&self, cluster: &mut Cluster) -> Result<(), Failure> {
         self.commit(cluster).await?;
         match self.member.take() {
-            Some(member) => member.leave(cluster, &self.trace).await,
+            Some(member) => member.leave(cluster, self.trace()).await,
             None => Ok(()),
         }
+    }
+
+    /// Returns `Ok` when leaders or group members have changed.
+    async fn run_round(&self, cluster: &mut Cluster) -> Result<(), Failure> {
+        cluster.forget_leaders();
+        let leaders = cluster.leaders(self.topic(), self.options.if_missing, self.trace()).await?;
+
+        let mut member = None;
+        let partitions = if let Some(group) = &self.options.group {
+            let Some(membership) = self.join_group(cluster, group).await? else { return Ok(()) };
+            member = Some(membership.member);
+            membership.partitions
+        } else if let Some(partition) = self.options.partition {
+            vec![partition]
+        } else {
+            (0..).take(leaders.len()).collect()
+        };
+        let Some(targets) = self.prepare_fetches(cluster, &leaders, partitions).await? else {
+            return Ok(());
+        };
+
+        // The start offsets are committed too, so that a later owner of a partition skips nothing.
+        self.consumed.replace(self.fetcher.next_offsets.borrow().clone());
+        self.is_ready.set(true);
+        self.fetcher.state.borrow_mut().wake_step();
+
+        self.fetch_until_change(cluster, &targets, &leaders, member.as_ref()).await
+    }
+
+    /// Joins or rejoins the group, and continues its partitions at their committed offsets.
+    async fn join_group(
+        &self,
+        cluster: &mut Cluster,
+        group: &str,
+    ) -> Result<Option<Membership>, Failure> {
+        // Unconsumed messages go to the next owner of their partition.
+        self.fetcher.state.borrow_mut().discard_messages(self.inbox());
+        self.commit(cluster).await?;
+
+        let joined = Member::join(&self.member, cluster, group, self.topic(), self.trace()).await?;
+        let Some(Membership { member, partitions }) = &joined else { return Ok(None) };
+        let committed =
+            member.committed_offsets(cluster, self.topic(), partitions, self.trace()).await?;
+        let Some(mut offsets) = committed else { return Ok(None) };
+
+        // A commit during a rebalance may have been refused, so the local offsets can be ahead.
+        for (partition, consumed) in self.consumed.take() {
+            if partitions.contains(&partition) {
+                let offset = offsets.entry(partition).or_insert(consumed);
+                *offset = consumed.max(*offset);
+            }
+        }
+
+        self.fetcher.start_assignment(offsets);
+        Ok(joined)
+    }
+
+    /// Groups the partitions by leader, and gives a start offset to those that have none.
+    async fn prepare_fetches<'a>(
+        &self,
+        cluster: &mut Cluster,
+        leaders: &'a Leaders,
+        partitions: Vec<i32>,
+    ) -> Result<Option<Vec<FetchTarget<'a>>>, Failure> {
+        // A partition that appears in a later round may have got messages since the subscription,
+        // so it starts at that time. In a group, the committed offsets decide instead.
+        let catches_up = self.is_ready.get() && self.options.group.is_none();
+        let since_ms = catches_up.then_some(self.subscribed_at_ms);
+
+        let mut targets = Vec::<FetchTarget<'_>>::new();
+        for partition in partitions {
+            // A new round begins once the partition has a leader.
+            let Some(leader) = find_leader(leaders, partition)? else { continue };
+
+            let has_offset = self.fetcher.next_offsets.borrow().contains_key(&partition);
+            if !has_offset
+                && !self.fetcher.reset_offset(cluster, leader, partition, since_ms).await?
+            {
+                return Ok(None);
+            }
+
+            match targets.iter_mut().find(|target| target.leader == leader) {
+                Some(target) => target.partitions.push(partition),
+                None => targets.push(FetchTarget { leader, partitions: vec![partition] }),
+            }
+        }
+        Ok(Some(targets))
+    }
+
+    /// Fetches from all leaders concurrently, while it watches the group and the leaders. The first
+    /// of these activities to end cancels the others.
+    async fn fetch_until_change(
+        &self,
+        cluster: &mut Cluster,
+        targets: &[FetchTarget<'_>],
+        leaders: &Leaders,
+        member: Option<&Member>,
+    ) -> Result<(), Failure> {
+        let mut fetches = Vec::with_capacity(targets.len());
+        for FetchTarget { leader, partitions } in targets {
+            let connections = cluster.for_background_task();
+            fetches.push(Box::pin(self.fetcher.fetch(connections, leader, partitions)));
+        }
+
+        let mut failed_leader = None;
+        let fetching = async {
+            // A group can have more members than partitions.
+            if fetches.is_empty() {
+                return std::future::pending().await;
+            }
+            let (result, index, _) = select_all(fetches).await;
+            if result.is_err() {
+                failed_leader = Some(targets[index].leader);
+            }
+            result
+        };
+        let watching = self.watch_for_change(cluster, leaders, member);
+        let (result, _) = select(pin!(fetching), pin!(watching)).await.factor_first();
+
+        // The next round asks the other brokers for metadata first.
+        if let Some(leader) = failed_leader {
+            cluster.demote(leader);
+        }
+        result
+    }
+
+    /// Commits and sends heartbeats, until the group rebalances or the leaders change.
+    async fn watch_for_change(
+        &self,
+        cluster: &mut Cluster,
+        leaders: &Leaders,
+        member: Option<&Member>,
+    ) -> Result<(), Failure> {
+        loop {
+            if let Some(member) = member
+                && (self.commit(cluster).await? == GroupState::MustRejoin
+                    || member.heartbeat(cluster, self.trace()).await? == GroupState::MustRejoin)
+            {
+                return Ok(());
+            }
+
+            clock::sleep_until(clock::now() + HEARTBEAT_INTERVAL).await;
+            if cluster.leaders(self.topic(), MissingTopic::Report, self.trace()).await? != *leaders
+            {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Commits the consumed offsets, if the consumer is in a group.
+    async fn commit(&self, cluster: &mut Cluster) -> Result<GroupState, Failure> {
+        let Some(member) = self.member.borrow().clone() else { return Ok(GroupState::Stable) };
+        let offsets = self.consumed.borrow().clone();
+
+        let result = member.commit(cluster, self.topic(), &offsets, self.trace()).await;
+        if result.is_err() {
+            // Each round commits before it joins. If the coordinator is gone, keeping the member
+            // would prevent the consumer from finding the next one.
+            self.member.replace(None);
+        }
+        result
+    }
+
+    fn topic(&self) -> &str {
+        &self.fetcher.topic
+    }
+
+    const fn trace(&self) -> &Trace {
+        &self.fetcher.trace
     }
 }

@@ -1,5 +1,10 @@
 //! Membership in a consumer group, by the classic protocol with the assignor `range`.
+//!
+//! One broker coordinates the group. In a rebalance, all members send it `JoinGroup`, and it makes
+//! one of them the group leader. That member assigns the partitions, and every member then learns
+//! its own through `SyncGroup`.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
@@ -22,10 +27,13 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 
-use crate::kafka::cluster::{Cluster, check, text, topic_name};
+use crate::kafka::api::{check_error, kafka_string, topic_name};
+use crate::kafka::cluster::{Cluster, MissingTopic};
 use crate::kafka::decode::decode;
 
-const SESSION_MS: i32 = 10_000;
+/// The coordinator removes a member that sends no heartbeat, or does not rejoin, within this time.
+const SESSION_TIMEOUT_MS: i32 = 10_000;
+const NO_ERROR: i16 = 0;
 
 /// The next offset of each partition.
 pub(super) type Offsets = BTreeMap<i32, i64>;
@@ -35,128 +43,84 @@ pub(super) struct Member {
     group: GroupId,
     coordinator: Origin,
     id: StrBytes,
+    /// Rises with each rebalance.
     generation: i32,
 }
 
-/// False if the member must rejoin the group.
-fn is_stable(code: i16) -> Result<bool, Failure> {
-    use ResponseError as E;
-    match E::try_from_code(code) {
-        Some(
-            E::RebalanceInProgress
-            | E::IllegalGeneration
-            | E::UnknownMemberId
-            | E::MemberIdRequired
-            | E::NotCoordinator
-            | E::CoordinatorNotAvailable
-            | E::CoordinatorLoadInProgress,
-        ) => Ok(false),
-        _ => check(code, None).map(|()| true),
-    }
+/// A member with the partitions that it was assigned.
+pub(super) struct Membership {
+    pub(super) member: Member,
+    pub(super) partitions: Vec<i32>,
 }
 
-/// Encodes a value after its version, 0. Later versions only append fields.
-fn pack(value: &impl Encodable) -> Result<Bytes, Failure> {
-    let mut bytes = BytesMut::new();
-    bytes.put_i16(0);
-    value.encode(&mut bytes, 0).map_err(broken)?;
-    Ok(bytes.freeze())
-}
-
-fn unpack<T: Decodable + Default>(mut bytes: Bytes) -> Result<T, Failure> {
-    match bytes.try_get_i16() {
-        Ok(_version) => decode(bytes, 0),
-        Err(_empty) => Ok(T::default()),
-    }
-}
-
-/// Assigns each member of a topic a range of its partitions. Only the group leader has `members`.
-async fn assign(
-    cluster: &mut Cluster,
-    members: &[JoinGroupResponseMember],
-    trace: &Trace,
-) -> Result<Vec<SyncGroupRequestAssignment>, Failure> {
-    let mut topics = BTreeMap::<StrBytes, Vec<usize>>::new();
-    for (at, member) in members.iter().enumerate() {
-        let wanted: ConsumerProtocolSubscription = unpack(member.metadata.clone())?;
-        wanted.topics.into_iter().for_each(|topic| topics.entry(topic).or_default().push(at));
-    }
-    cluster.forget_leaders();
-    let mut shares = vec![ConsumerProtocolAssignment::default(); members.len()];
-    for (topic, takers) in topics {
-        let count = cluster.leaders(&topic, false, trace).await?.len();
-        for (place, member) in takers.iter().enumerate() {
-            let own = (0..)
-                .zip(0..count)
-                .filter(|(_, at)| at * takers.len() / count == place)
-                .map(|(partition, _)| partition);
-            let share = TopicPartition::default()
-                .with_topic(topic_name(&topic))
-                .with_partitions(own.collect());
-            shares[*member].assigned_partitions.push(share);
-        }
-    }
-    let each = members.iter().zip(&shares).map(|(member, share)| {
-        Ok(SyncGroupRequestAssignment::default()
-            .with_member_id(member.member_id.clone())
-            .with_assignment(pack(share)?))
-    });
-    each.collect()
+/// Whether a member's assignment is still valid.
+#[derive(PartialEq)]
+pub(super) enum GroupState {
+    Stable,
+    MustRejoin,
 }
 
 impl Member {
-    /// Joins, and returns the member's partitions; `None` if it has to try again.
+    /// Joins a group. Returns `None` if the consumer has to try again.
+    ///
+    /// `identity` keeps the member ID between attempts. The coordinator rejects a new member's
+    /// first attempt, and gives it the ID for the next one.
     pub(super) async fn join(
-        member: &std::cell::RefCell<Option<Self>>,
+        identity: &RefCell<Option<Self>>,
         cluster: &mut Cluster,
-        (group, topic): (&str, &str),
+        group: &str,
+        topic: &str,
         trace: &Trace,
-    ) -> Result<Option<(Self, Vec<i32>)>, Failure> {
-        let found = cluster
-            .request_any(&FindCoordinatorRequest::default().with_key(text(group)), trace)
-            .await?;
-        if !is_stable(found.error_code)? {
+    ) -> Result<Option<Membership>, Failure> {
+        let request = FindCoordinatorRequest::default().with_key(kafka_string(group));
+        let found = cluster.request_any(&request, trace).await?;
+        if group_state(found.error_code)? == GroupState::MustRejoin {
             return Ok(None);
         }
-        let (coordinator, group) = (cluster.origin(&found.host, found.port)?, GroupId(text(group)));
-        let wanted = pack(&ConsumerProtocolSubscription::default().with_topics(vec![text(topic)]))?;
-        let request = JoinGroupRequest::default()
-            .with_group_id(group.clone())
-            .with_session_timeout_ms(SESSION_MS)
-            .with_rebalance_timeout_ms(SESSION_MS)
-            .with_member_id(
-                member.borrow().as_ref().map(|known| known.id.clone()).unwrap_or_default(),
-            )
-            .with_protocol_type(text("consumer"))
-            .with_protocols(vec![
-                JoinGroupRequestProtocol::default().with_name(text("range")).with_metadata(wanted),
-            ]);
+        let coordinator = cluster.origin(&found.host, found.port)?;
+
+        let group = GroupId(kafka_string(group));
+        let member_id = identity.borrow().as_ref().map(|member| member.id.clone());
+        let request = join_request(&group, member_id.unwrap_or_default(), topic)?;
         let joined = cluster.request(&coordinator, &request, trace).await?;
-        let own =
+
+        let member =
             Self { group, coordinator, id: joined.member_id, generation: joined.generation_id };
-        let is_known = joined.error_code != ResponseError::UnknownMemberId.code();
-        member.replace(is_known.then(|| own.clone()));
-        if !is_stable(joined.error_code)? {
+        let is_id_valid = joined.error_code != ResponseError::UnknownMemberId.code();
+        identity.replace(is_id_valid.then(|| member.clone()));
+        if group_state(joined.error_code)? == GroupState::MustRejoin {
             return Ok(None);
         }
-        let request = SyncGroupRequest::default()
-            .with_group_id(own.group.clone())
-            .with_generation_id(own.generation)
-            .with_member_id(own.id.clone())
-            .with_assignments(assign(cluster, &joined.members, trace).await?);
-        let synced = cluster.request(&own.coordinator, &request, trace).await?;
-        if !is_stable(synced.error_code)? {
-            return Ok(None);
-        }
-        let share: ConsumerProtocolAssignment = unpack(synced.assignment)?;
-        Ok(Some((
-            own,
-            share.assigned_partitions.into_iter().flat_map(|it| it.partitions).collect(),
-        )))
+
+        let assignments = assign_partitions(cluster, &joined.members, trace).await?;
+        member.sync_group(cluster, assignments, trace).await
     }
 
-    /// The committed offsets of the group; `None` if the member has to try again.
-    pub(super) async fn offsets(
+    /// Submits the assignments, which only the group leader has, and receives this member's own.
+    async fn sync_group(
+        self,
+        cluster: &mut Cluster,
+        assignments: Vec<SyncGroupRequestAssignment>,
+        trace: &Trace,
+    ) -> Result<Option<Membership>, Failure> {
+        let request = SyncGroupRequest::default()
+            .with_group_id(self.group.clone())
+            .with_generation_id(self.generation)
+            .with_member_id(self.id.clone())
+            .with_assignments(assignments);
+        let response = cluster.request(&self.coordinator, &request, trace).await?;
+        if group_state(response.error_code)? == GroupState::MustRejoin {
+            return Ok(None);
+        }
+
+        let assignment: ConsumerProtocolAssignment = decode_versioned(response.assignment)?;
+        let partitions =
+            assignment.assigned_partitions.into_iter().flat_map(|topic| topic.partitions).collect();
+        Ok(Some(Membership { member: self, partitions }))
+    }
+
+    /// Returns the offsets that the group has committed, or `None` if the member must rejoin.
+    pub(super) async fn committed_offsets(
         &self,
         cluster: &mut Cluster,
         topic: &str,
@@ -169,69 +133,171 @@ impl Member {
         let request = OffsetFetchRequest::default()
             .with_group_id(self.group.clone())
             .with_topics(Some(vec![topic]));
-        let found = cluster.request(&self.coordinator, &request, trace).await?;
-        let all = || found.topics.iter().flat_map(|topic| &topic.partitions);
-        let code =
-            all().map(|it| it.error_code).find(|code| *code != 0).unwrap_or(found.error_code);
-        let known = all()
-            .filter(|it| it.committed_offset >= 0)
-            .map(|it| (it.partition_index, it.committed_offset));
-        Ok(is_stable(code)?.then(|| known.collect()))
+        let response = cluster.request(&self.coordinator, &request, trace).await?;
+
+        let results = response.topics.iter().flat_map(|topic| &topic.partitions);
+        let partition_error =
+            results.clone().map(|result| result.error_code).find(|code| *code != NO_ERROR);
+        if group_state(partition_error.unwrap_or(response.error_code))? == GroupState::MustRejoin {
+            return Ok(None);
+        }
+
+        // A negative offset means that nothing was committed for the partition.
+        let offsets = results
+            .filter(|result| result.committed_offset >= 0)
+            .map(|result| (result.partition_index, result.committed_offset));
+        Ok(Some(offsets.collect()))
     }
 
-    /// Returns whether the group is stable.
+    /// Stores the offsets at which the group's next reader of each partition continues.
     pub(super) async fn commit(
         &self,
         cluster: &mut Cluster,
         topic: &str,
         offsets: &Offsets,
         trace: &Trace,
-    ) -> Result<bool, Failure> {
+    ) -> Result<GroupState, Failure> {
         if offsets.is_empty() {
-            return Ok(true);
+            return Ok(GroupState::Stable);
         }
-        let each = offsets.iter().map(|(partition, offset)| {
+
+        let partitions = offsets.iter().map(|(partition, offset)| {
             OffsetCommitRequestPartition::default()
                 .with_partition_index(*partition)
                 .with_committed_offset(*offset)
         });
+        let topic = OffsetCommitRequestTopic::default()
+            .with_name(topic_name(topic))
+            .with_partitions(partitions.collect());
         let request = OffsetCommitRequest::default()
             .with_group_id(self.group.clone())
             .with_generation_id_or_member_epoch(self.generation)
             .with_member_id(self.id.clone())
-            .with_topics(vec![
-                OffsetCommitRequestTopic::default()
-                    .with_name(topic_name(topic))
-                    .with_partitions(each.collect()),
-            ]);
-        let done = cluster.request(&self.coordinator, &request, trace).await?;
-        is_stable(
-            done.topics
-                .iter()
-                .flat_map(|it| &it.partitions)
-                .map(|it| it.error_code)
-                .find(|code| *code != 0)
-                .unwrap_or(0),
-        )
+            .with_topics(vec![topic]);
+        let response = cluster.request(&self.coordinator, &request, trace).await?;
+
+        let results = response.topics.iter().flat_map(|topic| &topic.partitions);
+        let error = results.map(|result| result.error_code).find(|code| *code != NO_ERROR);
+        group_state(error.unwrap_or(NO_ERROR))
     }
 
-    /// Returns whether the group is stable.
     pub(super) async fn heartbeat(
         &self,
         cluster: &mut Cluster,
         trace: &Trace,
-    ) -> Result<bool, Failure> {
+    ) -> Result<GroupState, Failure> {
         let request = HeartbeatRequest::default()
             .with_group_id(self.group.clone())
             .with_generation_id(self.generation)
             .with_member_id(self.id.clone());
-        is_stable(cluster.request(&self.coordinator, &request, trace).await?.error_code)
+        group_state(cluster.request(&self.coordinator, &request, trace).await?.error_code)
     }
 
     pub(super) async fn leave(&self, cluster: &mut Cluster, trace: &Trace) -> Result<(), Failure> {
         let request = LeaveGroupRequest::default()
             .with_group_id(self.group.clone())
             .with_member_id(self.id.clone());
-        is_stable(cluster.request(&self.coordinator, &request, trace).await?.error_code).map(drop)
+        group_state(cluster.request(&self.coordinator, &request, trace).await?.error_code).map(drop)
+    }
+}
+
+/// Interprets an error code. Rebalances and changes of the coordinator are not failures.
+fn group_state(code: i16) -> Result<GroupState, Failure> {
+    use ResponseError as E;
+    match E::try_from_code(code) {
+        Some(
+            E::RebalanceInProgress
+            | E::IllegalGeneration
+            | E::UnknownMemberId
+            | E::MemberIdRequired
+            | E::NotCoordinator
+            | E::CoordinatorNotAvailable
+            | E::CoordinatorLoadInProgress,
+        ) => Ok(GroupState::MustRejoin),
+        _ => check_error(code, None).map(|()| GroupState::Stable),
+    }
+}
+
+/// A new member has an empty ID.
+fn join_request(
+    group: &GroupId,
+    member_id: StrBytes,
+    topic: &str,
+) -> Result<JoinGroupRequest, Failure> {
+    let subscription =
+        ConsumerProtocolSubscription::default().with_topics(vec![kafka_string(topic)]);
+    let assignor = JoinGroupRequestProtocol::default()
+        .with_name(kafka_string("range"))
+        .with_metadata(encode_versioned(&subscription)?);
+
+    Ok(JoinGroupRequest::default()
+        .with_group_id(group.clone())
+        .with_session_timeout_ms(SESSION_TIMEOUT_MS)
+        .with_rebalance_timeout_ms(SESSION_TIMEOUT_MS)
+        .with_member_id(member_id)
+        .with_protocol_type(kafka_string("consumer"))
+        .with_protocols(vec![assignor]))
+}
+
+/// Divides each topic's partitions among its subscribers. `members` is empty unless this consumer
+/// is the group leader.
+async fn assign_partitions(
+    cluster: &mut Cluster,
+    members: &[JoinGroupResponseMember],
+    trace: &Trace,
+) -> Result<Vec<SyncGroupRequestAssignment>, Failure> {
+    // The values are indexes into `members`.
+    let mut subscribers_by_topic = BTreeMap::<StrBytes, Vec<usize>>::new();
+    for (index, member) in members.iter().enumerate() {
+        let subscription: ConsumerProtocolSubscription = decode_versioned(member.metadata.clone())?;
+        for topic in subscription.topics {
+            subscribers_by_topic.entry(topic).or_default().push(index);
+        }
+    }
+
+    // Partitions may have been added while the members were joining.
+    cluster.forget_leaders();
+    let mut assignments = vec![ConsumerProtocolAssignment::default(); members.len()];
+    for (topic, subscribers) in subscribers_by_topic {
+        let partition_count = cluster.leaders(&topic, MissingTopic::Report, trace).await?.len();
+        for (rank, member) in subscribers.iter().enumerate() {
+            let range = TopicPartition::default()
+                .with_topic(topic_name(&topic))
+                .with_partitions(partition_range(rank, subscribers.len(), partition_count));
+            assignments[*member].assigned_partitions.push(range);
+        }
+    }
+
+    let encoded = members.iter().zip(&assignments).map(|(member, assignment)| {
+        Ok(SyncGroupRequestAssignment::default()
+            .with_member_id(member.member_id.clone())
+            .with_assignment(encode_versioned(assignment)?))
+    });
+    encoded.collect()
+}
+
+/// Splits the partitions into consecutive ranges of nearly equal size, one per subscriber, and
+/// returns the range at position `rank`.
+fn partition_range(rank: usize, subscriber_count: usize, partition_count: usize) -> Vec<i32> {
+    (0..)
+        .zip(0..partition_count)
+        .filter(|(_, index)| index * subscriber_count / partition_count == rank)
+        .map(|(partition, _)| partition)
+        .collect()
+}
+
+/// Encodes a subscription or an assignment, preceded by its version, 0.
+fn encode_versioned(value: &impl Encodable) -> Result<Bytes, Failure> {
+    let mut bytes = BytesMut::new();
+    bytes.put_i16(0);
+    value.encode(&mut bytes, 0).map_err(broken)?;
+    Ok(bytes.freeze())
+}
+
+/// Reads any version as version 0, because later versions only append fields.
+fn decode_versioned<T: Decodable + Default>(mut bytes: Bytes) -> Result<T, Failure> {
+    match bytes.try_get_i16() {
+        Ok(_version) => decode(bytes, 0),
+        Err(_empty) => Ok(T::default()),
     }
 }

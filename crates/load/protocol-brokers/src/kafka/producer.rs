@@ -6,22 +6,44 @@ use bytes::Bytes;
 use hyperscale_net::{Failure, Origin};
 use hyperscale_protocol::server_url::ServerUrl;
 use hyperscale_protocol::wire::broken;
-use hyperscale_protocol::{Shared, Trace, host_and_port};
+use hyperscale_protocol::{PrepareError, Shared, Trace, host_and_port};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::produce_request::PartitionProduceData;
 use kafka_protocol::records::Compression;
 
 use crate::broker::step::Server;
+use crate::kafka::admin::{create_topic, find_controller};
+use crate::kafka::api::{Acks, topic_name};
 use crate::kafka::batches;
-use crate::kafka::cluster::{Cluster, Login, MECHANISMS, topic_name};
+use crate::kafka::cluster::{Cluster, MissingTopic};
+use crate::kafka::connection::{Login, MECHANISMS};
+use crate::kafka::partitioner::hash_key;
+
+/// Selects the replication factor that is configured on the brokers.
+const DEFAULT_REPLICATION: i16 = -1;
+
+/// The reason why a [`KafkaAddress`] is invalid.
+#[derive(Debug, thiserror::Error)]
+pub enum KafkaAddressError {
+    /// A broker is not written as `HOST:PORT`.
+    #[error(transparent)]
+    InvalidBroker(#[from] PrepareError),
+    /// The list of brokers is empty.
+    #[error("no broker is named")]
+    NoBroker,
+    /// The SASL mechanism is not supported.
+    #[error("unknown sasl `{0}`; there are plain, scram-sha-256, and scram-sha-512")]
+    UnknownMechanism(String),
+}
 
 /// How to reach a cluster.
 #[derive(Debug, Clone)]
 pub struct KafkaAddress(Server<Login>);
 
 impl KafkaAddress {
-    /// Each broker is `HOST:PORT`. `login` has a user, a password, and the name of a SASL mechanism.
+    /// Each broker is `HOST:PORT`. `login` has a user, a password, and the name of a SASL
+    /// mechanism.
     ///
     /// # Errors
     /// If there is no broker, or an address or the mechanism is invalid.
@@ -29,24 +51,31 @@ impl KafkaAddress {
         brokers: &[String],
         is_tls: bool,
         login: Option<(String, String, &str)>,
-    ) -> Result<Self, String> {
-        let origin = |address: &String| {
-            host_and_port(address).map(|(host, port)| Origin { is_tls, host, port })
+    ) -> Result<Self, KafkaAddressError> {
+        let mut origins = Vec::new();
+        for address in brokers {
+            let (host, port) = host_and_port(address)?;
+            origins.push(Origin { is_tls, host, port });
+        }
+        let (first, others) = origins.split_first().ok_or(KafkaAddressError::NoBroker)?;
+
+        let (default_sasl, _) = MECHANISMS[0];
+        let sasl = login.as_ref().map_or(default_sasl, |(.., sasl)| sasl);
+        let Some((_, mechanism)) = MECHANISMS.iter().find(|(name, _)| *name == sasl) else {
+            return Err(KafkaAddressError::UnknownMechanism(sasl.to_owned()));
         };
-        let brokers = brokers.iter().map(origin).collect::<Result<Vec<_>, _>>()?;
-        let (first, others) = brokers.split_first().ok_or("no broker is named")?;
-        let sasl = login.as_ref().map_or(MECHANISMS[0].0, |(.., sasl)| sasl);
-        let (_, mechanism) =
-            MECHANISMS.iter().find(|(name, _)| *name == sasl).ok_or_else(|| {
-                format!("unknown sasl `{sasl}`; there are plain, scram-sha-256, and scram-sha-512")
-            })?;
+
         let (user, password) = login.map(|(user, password, _)| (user, password)).unzip();
-        let (origin, path, query) = (first.clone(), String::new(), Vec::new());
-        Ok(Self(Server {
-            url: ServerUrl { scheme: "kafka", origin, user, password, path, query },
-            login: Login { brokers: others.to_vec(), mechanism: (*mechanism).to_owned() },
-            socket: None,
-        }))
+        let url = ServerUrl {
+            scheme: "kafka",
+            origin: first.clone(),
+            user,
+            password,
+            path: String::new(),
+            query: Vec::new(),
+        };
+        let login = Login { brokers: others.to_vec(), mechanism: (*mechanism).to_owned() };
+        Ok(Self(Server { url, login, socket: None }))
     }
 }
 
@@ -66,16 +95,19 @@ impl KafkaProducer {
     }
 
     async fn ensure_topic(&mut self, trace: &Trace) -> Result<(), Failure> {
-        let known = self.cluster.metadata(Some(&[&self.topic]), false, trace).await?;
+        let metadata =
+            self.cluster.metadata(Some(&[&self.topic]), MissingTopic::Report, trace).await?;
+
         let missing = ResponseError::UnknownTopicOrPartition.code();
-        if known.topics.iter().all(|topic| topic.error_code == missing) {
-            // -1 selects the brokers' default.
+        if metadata.topics.iter().all(|topic| topic.error_code == missing) {
             let topic = CreatableTopic::default()
                 .with_name(topic_name(&self.topic))
                 .with_num_partitions(1)
-                .with_replication_factor(-1);
-            self.cluster.create_topic(&self.cluster.controller(&known)?, topic, trace).await?;
+                .with_replication_factor(DEFAULT_REPLICATION);
+            let controller = find_controller(&self.cluster, &metadata)?;
+            create_topic(&mut self.cluster, &controller, topic, trace).await?;
         }
+
         self.has_topic = true;
         Ok(())
     }
@@ -90,20 +122,22 @@ impl KafkaProducer {
         if !self.has_topic {
             self.ensure_topic(trace).await?;
         }
-        let leaders = self.cluster.leaders(&self.topic, true, trace).await?;
-        let partition = batches::hash(key.as_bytes()) as usize % leaders.len();
+
+        let leaders = self.cluster.leaders(&self.topic, MissingTopic::Create, trace).await?;
+        let partition = hash_key(key.as_bytes()) as usize % leaders.len();
+        let partition = i32::try_from(partition).map_err(broken)?;
+
         let key = Bytes::from(key.to_owned());
-        let records: Vec<_> = (messages.iter().zip(0..))
-            .map(|((time_ms, value), index)| {
-                let value = Bytes::copy_from_slice(value);
-                batches::record(index, *time_ms, Some(key.clone()), Some(value))
-            })
-            .collect();
-        let partition = partition.try_into().map_err(broken)?;
+        let mut records = Vec::with_capacity(messages.len());
+        for (&(time_ms, value), index) in messages.iter().zip(0..) {
+            let value = Bytes::copy_from_slice(value);
+            records.push(batches::record(index, time_ms, Some(key.clone()), Some(value)));
+        }
         let batch = PartitionProduceData::default()
             .with_index(partition)
             .with_records(Some(batches::encode(&records, Compression::None)?));
+
         let leader = self.cluster.leader(&self.topic, partition, trace).await?;
-        self.cluster.produce(&leader, &self.topic, vec![batch], -1, trace).await
+        self.cluster.produce(&leader, &self.topic, vec![batch], Acks::All, trace).await
     }
 }
