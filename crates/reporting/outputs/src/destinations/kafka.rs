@@ -1,13 +1,13 @@
 //! Apache Kafka and compatible brokers: one message per row.
 
-use hyperscale_protocol_brokers::{KafkaAddress, KafkaProducer};
+use hyperscale_protocol_brokers::{KafkaAddress, KafkaAddressError, KafkaProducer};
 use serde::Deserialize;
 
 use crate::delivery::endpoint::{EndpointError, split_login, with_default_port};
 use crate::delivery::failure::Failure;
 use crate::delivery::transport::{LocalClient, SendFuture, Transport};
 use crate::destinations::json::JsonLines;
-use crate::destinations::{OpenError, OutputKind, OutputParts};
+use crate::destinations::{OutputKind, OutputParts};
 
 pub(crate) const OUTPUT: OutputKind =
     OutputKind { name: "kafka", open: |destination| Ok(open(destination)?) };
@@ -25,7 +25,7 @@ enum KafkaUrlError {
     #[error(transparent)]
     InvalidBroker(#[from] EndpointError),
     #[error(transparent)]
-    RejectedByClient(OpenError),
+    RejectedByClient(#[from] KafkaAddressError),
 }
 
 /// Parses `[kafka://][USER:PASSWORD@]HOST:PORT,…/TOPIC[?tls&sasl=MECHANISM]`.
@@ -46,8 +46,7 @@ fn open(destination: &str) -> Result<OutputParts, KafkaUrlError> {
         .collect::<Result<_, _>>()?;
     let Options { is_tls, sasl_mechanism } = Options::parse(query)?;
     let login = login.map(|login| (login.user, login.password, sasl_mechanism));
-    let address = KafkaAddress::new(&brokers, is_tls, login)
-        .map_err(|error| KafkaUrlError::RejectedByClient(error.into()))?;
+    let address = KafkaAddress::new(&brokers, is_tls, login)?;
 
     let topic = topic.to_owned();
     let create = move || Box::new(KafkaProducer::new(&address, &topic)) as Box<dyn LocalClient>;
