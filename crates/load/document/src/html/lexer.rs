@@ -295,6 +295,10 @@ fn reference(text: &str, context: TextContext) -> Option<(char, usize)> {
             _ => None,
         },
         Some(b'=') if context == TextContext::Attribute => Some(('&', 0)),
+        // In an attribute, only a whole word can be a name, so `&utm_source` is literal text.
+        _ if context == TextContext::Attribute && !NAMED_ENTITIES.contains_key(&text[..length]) => {
+            Some(('&', 0))
+        }
         // Some names, such as `lt`, need no semicolon, but all have at least two letters.
         _ => (length < 2).then_some(('&', 0)),
     }

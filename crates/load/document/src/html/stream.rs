@@ -100,15 +100,22 @@ impl ValueTest {
         Self { operator, expected: expected.to_owned(), case: CaseSensitivity::CaseSensitive }
     }
 
-    /// Whether a page might write the expected value with character references. The scanner
-    /// compares values without decoding them, so it would miss such a match.
+    /// Whether a page might write the expected value with character references or other line
+    /// endings. Such selectors are left to the tree, which handles all of these forms.
     fn may_be_escaped(&self) -> bool {
         !self.expected.chars().all(|c| c.is_ascii_alphanumeric() || "_-$.#[]*^~".contains(c))
     }
 
+    /// Tests the decoded value. Returns `None` if decoding it needs a tree.
     #[inline]
-    fn accepts(&self, value: &str) -> bool {
-        self.operator.eval_str(value, &self.expected, self.case)
+    fn accepts(&self, raw_value: &str) -> Option<bool> {
+        if !raw_value.contains('&') {
+            return Some(self.operator.eval_str(raw_value, &self.expected, self.case));
+        }
+
+        let mut value = String::with_capacity(raw_value.len());
+        decode(raw_value, TextContext::Attribute, |piece| value.push_str(piece))?;
+        Some(self.operator.eval_str(&value, &self.expected, self.case))
     }
 }
 
@@ -156,12 +163,21 @@ impl Compound {
     }
 
     /// Whether the start tag that the lexer has just read meets all conditions.
-    fn matches(&self, name: &str, lexer: &Lexer<'_>) -> bool {
-        self.name.as_ref().is_none_or(|wanted| wanted == name)
-            && self.attributes.iter().all(|condition| {
-                let Some(value) = raw_attribute(lexer, &condition.name) else { return false };
-                condition.test.as_ref().is_none_or(|test| test.accepts(value))
-            })
+    /// Returns `None` if only a tree can tell.
+    fn matches(&self, name: &str, lexer: &Lexer<'_>) -> Option<bool> {
+        if self.name.as_ref().is_some_and(|wanted| wanted != name) {
+            return Some(false);
+        }
+
+        for condition in &self.attributes {
+            let Some(value) = raw_attribute(lexer, &condition.name) else { return Some(false) };
+            if let Some(test) = &condition.test
+                && !test.accepts(value)?
+            {
+                return Some(false);
+            }
+        }
+        Some(true)
     }
 }
 
@@ -300,7 +316,7 @@ impl<'a> Scanner<'a> {
 
         // A match of the last compound is a result. A match of an outer compound lets the
         // descendants of this element try the next compound.
-        let is_match = self.compounds[matched].matches(&name, &self.lexer);
+        let is_match = self.compounds[matched].matches(&name, &self.lexer)?;
         let end_matters = if is_match && matched + 1 == self.compounds.len() {
             self.extract_value(&name, is_empty)?;
             self.text.is_some()

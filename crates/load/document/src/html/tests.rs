@@ -62,6 +62,29 @@ fn the_stream_answers_for_ordinary_pages() {
 }
 
 #[test]
+fn the_stream_compares_decoded_attribute_values() {
+    for (written, href, count) in [
+        ("[href*='#']", "?a=1&#038;b=2", 0),
+        ("[href*=amp]", "?a=1&amp;b=2", 0),
+        ("[href='a[b]']", "a&#91;b&#93;", 1),
+        ("[href^=a]", "&#97;b", 1),
+        ("[href$=b]", "a&#98;", 1),
+        ("[href~=b]", "a&#32;b", 1),
+        ("[href*=utm]", "?a=1&utm_source=b", 1),
+        ("[href*=copy]", "?a=1&copyright_year=1", 1),
+    ] {
+        let page = format!("<a href='{href}'>link</a>");
+        let selector = Selector::css(written).unwrap();
+        let stream = StreamSelector::new(&selector).unwrap();
+
+        let found = stream.find(&page, Extract::Value, 9).unwrap();
+
+        assert_eq!(found.len(), count, "{written}");
+        assert_eq!(found, in_tree(&page, &selector, Extract::Value, 9), "{written}");
+    }
+}
+
+#[test]
 fn dialects_differ_in_case_white_space_and_templates() {
     let page = "<input type=TEXT><p> </p><div><template><b></b></template></div>";
     let tree = parse(page, &mut |_| true);
