@@ -228,7 +228,9 @@ impl Events {
         }
 
         if let Some(until) = &self.limit.until {
-            self.has_until_text |= memchr::memmem::find(after_name, until.as_bytes()).is_some();
+            // One space after the colon belongs to the syntax, and not to the data.
+            let data = value.strip_prefix(b" ").unwrap_or(value);
+            self.has_until_text |= memchr::memmem::find(data, until.as_bytes()).is_some();
         }
     }
 

@@ -68,3 +68,14 @@ fn an_empty_until_text_matches_the_first_event() {
 
     assert_eq!((events.count, events.is_finished), (1, true));
 }
+
+#[test]
+fn until_ignores_the_separator_before_the_data() {
+    for until in [":", " "] {
+        let limit = EventLimit { until: Some(until.to_owned()), ..EventLimit::default() };
+
+        let events = read(&limit, &[b"data: first\n\ndata: state: done\n\ndata: last\n\n"]);
+
+        assert_eq!((events.count, events.is_finished), (2, true), "{until:?}");
+    }
+}
