@@ -292,7 +292,13 @@ impl Reader {
         if let Some(kind) = kind
             && !kind.is_data()
         {
-            if !frame.is_last() || frame.is_compressed() || frame.data.len() > CONTROL_BYTES_MAX {
+            if !frame.is_last() {
+                return invalid(format!("a {} frame is fragmented", kind.name()));
+            }
+            if frame.is_compressed() {
+                return invalid(format!("a {} frame is compressed", kind.name()));
+            }
+            if frame.data.len() > CONTROL_BYTES_MAX {
                 return invalid(format!("a {} frame is too long", kind.name()));
             }
             return Ok(Some(Message { kind, data: frame.data.to_vec() }));

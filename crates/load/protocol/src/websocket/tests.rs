@@ -110,3 +110,19 @@ fn a_small_message_that_becomes_large_is_refused() {
 
     assert_eq!(read(&mut reader, &[&unmasked(&sent)]).unwrap_err().0, TOO_LARGE);
 }
+
+#[test]
+fn an_invalid_control_frame_is_reported_with_its_cause() {
+    let mut too_long = vec![0x89, U16_LENGTH_FOLLOWS, 0, 126];
+    too_long.extend([0_u8; 126]);
+
+    for (frame, cause) in
+        [(vec![0x09, 0], "fragmented"), (vec![0xc9, 0], "compressed"), (too_long, "too long")]
+    {
+        let mut reader = Reader { may_compress: true, ..Reader::default() };
+
+        let violation = read(&mut reader, &[&frame]).unwrap_err();
+
+        assert_eq!(violation, Violation(INVALID_FRAME, format!("a ping frame is {cause}")));
+    }
+}
