@@ -215,6 +215,24 @@ fn operators_bind_as_in_cel() {
 }
 
 #[test]
+fn every_json_function_records_an_exceeded_search_limit() {
+    let body = serde_json::json!({ "rows": vec!["x".repeat(1_000); 3_000] }).to_string();
+    for text in [
+        "json('$[?@.id == 2]')",
+        "json_has('$[?@.id == 2]', 1)",
+        "json_matches('$[?@.id == 2]', 'x')",
+    ] {
+        let expr = with_names(true, |names| compile_expr(text, names)).unwrap().expr;
+        let mut scope = World { page: Some(Page::of("application/json", &body)), ..world(false) };
+
+        let result = expr.eval(&mut scope);
+
+        assert!(result.is_err(), "{text}");
+        assert_eq!(scope.page.unwrap().unread.get(), Some(Unreadable::TooLarge), "{text}");
+    }
+}
+
+#[test]
 fn names_find_their_values() {
     let rows: &[(&str, Value)] = &[
         ("vu.id", 3.into()),

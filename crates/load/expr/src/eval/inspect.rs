@@ -94,8 +94,11 @@ fn any_json_value(
     passes: impl Fn(&Value) -> bool,
 ) -> Result<Value, EvalError> {
     let path = cached_json_path(path)?;
-    for found in path.all(response.json()?)? {
-        let value = value_of(found)?;
+    let record_limit =
+        |EvalError(reason): &EvalError| response.note_unread(Unreadable::TooLarge, reason);
+
+    for found in path.all(response.json()?).inspect_err(record_limit)? {
+        let value = value_of(found).inspect_err(record_limit)?;
         if passes(&value) || matches!(&value, Value::List(items) if items.iter().any(&passes)) {
             return Ok(Value::Bool(true));
         }
