@@ -92,7 +92,10 @@ impl Connection {
         loop {
             connection.flush(trace).await?;
             match connection.next_message(trace).await? {
-                Message::ReadyForQuery(_) => return Ok(connection),
+                Message::ReadyForQuery(_) => {
+                    login.check_binding()?;
+                    return Ok(connection);
+                }
                 Message::ErrorResponse(body) => {
                     return Err(refused(ServerError::parse(&body)?.error.message));
                 }

@@ -119,6 +119,11 @@ impl<'a> Login<'a> {
         }
     }
 
+    /// Refuses a server that reports it is ready without the channel binding that the URL requires.
+    pub(super) fn check_binding(&self) -> Result<(), Failure> {
+        if self.awaits_binding { Err(binding_not_offered()) } else { Ok(()) }
+    }
+
     fn start_scram(
         &mut self,
         offer: &AuthenticationSaslBody,
@@ -185,5 +190,23 @@ impl Backend {
     /// from all 32 bits, so that ID is almost never a possible one.
     pub(super) fn is_pooler(&self) -> bool {
         self.cancel_key.as_ref().is_some_and(|key| !(0..=PROCESS_ID_MAX).contains(&key.process_id))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use hyperscale_protocol::{Files, Keys};
+
+    use super::*;
+
+    #[test]
+    fn a_login_cannot_end_before_the_required_channel_binding() {
+        let keys = serde_json::json!({ "url": "postgres://ann@localhost/shop?sslmode=require&channel_binding=require" });
+        let server = Server::read(&Keys(&keys), &Files::new()).unwrap();
+        let login = Login { server: &server, binding: None, scram: None, awaits_binding: true };
+
+        let failure = login.check_binding().unwrap_err();
+
+        assert!(failure.message.contains("`channel_binding=require`"));
     }
 }
