@@ -93,6 +93,13 @@ impl Connection {
             && is_within(self.last_used, settings.idle)
     }
 
+    /// Starts the idle time after an exchange. The clock is read only if the test limits that time.
+    pub(crate) fn start_idle_time(&mut self, settings: &HttpSettings) {
+        if settings.idle.is_some() {
+            self.last_used = clock::now();
+        }
+    }
+
     /// Sends a request and reads its response to the end.
     ///
     /// `request` is the serialized head with any small body, and `deferred_body` follows it.
@@ -182,7 +189,6 @@ impl Connection {
                     poll_fn(|cx| upload.poll_send(&mut self.stream, cx, answer.trace)).await
                 }
             };
-        self.last_used = answer.trace.first_byte.get().unwrap_or(self.last_used);
         Ok(response)
     }
 

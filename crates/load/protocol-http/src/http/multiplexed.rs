@@ -177,7 +177,8 @@ impl MultiplexedPool {
         // Without TLS there is no negotiation. Such origins get here only if the test requires
         // HTTP/2.
         if !origin.is_tls || stream.alpn() == Some(HTTP2[0]) {
-            let connection = http2::Connection::new(stream, scratch, &self.stream_limit);
+            let mut connection = http2::Connection::new(stream, scratch, &self.stream_limit);
+            connection.tracks_idle_time = settings.idle.is_some();
             return Ok(self.add(Multiplexed::Http2(connection)));
         }
         if requires_http2 {

@@ -341,6 +341,8 @@ async fn exchange_http1(
         let result = connection
             .exchange(bytes, prepared.deferred_body(), is_head, &http.scratch, answer)
             .await;
+        connection.start_idle_time(settings);
+
         let is_stale = match &result {
             Ok(response) => connection.has_timed_out(response.status),
             Err(failure) => failure.is_stale,
@@ -458,3 +460,6 @@ async fn exchange_multiplexed(
         Resend::wait(pause).await;
     }
 }
+
+#[cfg(test)]
+mod tests;

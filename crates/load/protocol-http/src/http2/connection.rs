@@ -27,6 +27,8 @@ pub(crate) struct Connection {
     peer: Rc<Peer>,
     opened: Instant,
     last_used: Cell<Instant>,
+    /// Whether to update `last_used`, which costs a clock reading per request.
+    pub(crate) tracks_idle_time: bool,
     /// Aborts the I/O task when the connection is dropped.
     _io_task: Pump,
 }
@@ -50,7 +52,14 @@ impl Connection {
         });
 
         let now = clock::now();
-        Self { state, peer, opened: now, last_used: Cell::new(now), _io_task: io_task }
+        Self {
+            state,
+            peer,
+            opened: now,
+            last_used: Cell::new(now),
+            tracks_idle_time: false,
+            _io_task: io_task,
+        }
     }
 
     /// Whether the connection is open, and within the test's limits on requests, age, and idle
@@ -106,7 +115,9 @@ impl Connection {
         let id = self.start_stream(request, answer).await?;
         let exchange = Exchange { state: &*self.state, id };
         let reply = poll_fn(|cx| exchange.poll(cx, answer)).await;
-        self.last_used.set(answer.trace.first_byte.get().unwrap_or(self.opened));
+        if self.tracks_idle_time {
+            self.last_used.set(clock::now());
+        }
         reply
     }
 
