@@ -13,8 +13,7 @@ use hyperscale_protocol::spec::Kind::{self, Bool, Json, Map, Template, Text};
 use hyperscale_protocol::spec::{AuthSpec, Section, Spec, key, sub};
 use hyperscale_protocol::wire::broken;
 use hyperscale_protocol::{
-    Answer, Files, KEPT_BYTES_MAX, Keep, KeptResponse, Keys, PrepareError, Protocol, Shared, Trace,
-    VuContext,
+    Answer, Files, KEPT_BYTES_MAX, Keep, Keys, PrepareError, Protocol, Shared, VuContext,
 };
 use serde_json::Value;
 
@@ -119,11 +118,7 @@ impl Protocol for Mcp {
         let Some(http) = closing_http.get() else { return };
 
         for server in std::mem::take(servers) {
-            let trace = Trace::default();
-            let mut kept = KeptResponse::default();
-            let mut answer = Answer::new(&trace, Keep::Nothing, &mut kept, None);
-            // This request is not part of the test. If it fails, the session expires on the server.
-            let _not_reported = client.terminate(http, &server, &mut answer).await;
+            client.clean_up_session(http, server).await;
         }
     }
 }
@@ -150,6 +145,16 @@ impl Session {
         let http = Http::of(vu)?;
         let Self { client, servers, .. } = self;
 
+        // A step with `close` that fails or times out leaves its session open, because a retry needs
+        // the session's state. The next step for that server ends the session instead.
+        if !answer.trace.is_retry.get()
+            && let Some(index) = servers
+                .iter()
+                .position(|server| server.is_closing && server.has_url(&call.endpoint.url))
+        {
+            Box::pin(client.clean_up_session(http, servers.swap_remove(index))).await;
+        }
+
         let index = match servers.iter().position(|server| server.has_url(&call.endpoint.url)) {
             Some(index) => {
                 servers[index].update(&call.endpoint, vu.token);
@@ -167,6 +172,7 @@ impl Session {
             }
         };
 
+        servers[index].is_closing = call.closes;
         let reply = match &call.method_and_params {
             Some(request) => {
                 client.call_method(http, &servers[index], request, answer).await.map(Some)
@@ -225,3 +231,6 @@ fn step_outcome(
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

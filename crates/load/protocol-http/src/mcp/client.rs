@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use hyperscale_net::{Failure, clock};
 use hyperscale_protocol::wire::broken;
-use hyperscale_protocol::{Answer, whole_body};
+use hyperscale_protocol::{Answer, Keep, KeptResponse, Trace, whole_body};
 use serde_json::{Value, json};
 use url::Url;
 
@@ -82,6 +82,15 @@ impl Client {
         }
     }
 
+    /// Deletes a session that earlier steps have left open.
+    pub(super) async fn clean_up_session(&mut self, http: &Http, server: ServerSession) {
+        let trace = Trace::default();
+        let mut kept = KeptResponse::default();
+        let mut answer = Answer::new(&trace, Keep::Nothing, &mut kept, None);
+        // This request is not part of the test. If it fails, the session expires on the server.
+        let _not_reported = self.terminate(http, &server, &mut answer).await;
+    }
+
     /// Sends one HTTP request, and leaves the response in `answer`.
     async fn send(
         &mut self,
@@ -115,6 +124,8 @@ pub(super) struct ServerSession {
     oauth_token: Option<String>,
     /// The headers with the protocol version and the session ID.
     headers: Vec<(String, String)>,
+    /// Whether a step with `close` has begun. Only that step's retries may still use the session.
+    pub(super) is_closing: bool,
 }
 
 impl ServerSession {
@@ -123,6 +134,7 @@ impl ServerSession {
             endpoint: Rc::clone(endpoint),
             oauth_token: oauth_token.map(str::to_owned),
             headers: Vec::new(),
+            is_closing: false,
         }
     }
 
