@@ -8,7 +8,7 @@ use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_millis(5);
 
-// SAFETY: build/patches.rs defines it as an `int`, and only reads it atomically.
+// SAFETY: build/patches/interrupts.rs defines it as an `int`, and only reads it atomically.
 unsafe extern "C" {
     #[link_name = "hyperscale_quickjs_tick"]
     safe static TICK: AtomicI32;
