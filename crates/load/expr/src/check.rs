@@ -129,27 +129,7 @@ fn check_binary(
     }
 
     let ty = binary_type(op, left_operand, right_operand)?;
-    let divides_sizes = op == BinaryOp::Divide && left.ty == Ty::Bytes && right.ty == Ty::Bytes;
-
-    // Sizes are integers at run time, so their ratio needs a floating-point divisor. An exact
-    // constant such as `1MiB / 1KiB` stays an integer, so that it can serve as a count.
-    let right = if divides_sizes && may_leave_remainder(&left.expr, &right.expr) {
-        let one = Box::new(Expr::Literal(Value::Float(1.0)));
-        let as_float = Expr::Binary(BinaryOp::Multiply, plain_operand(right), one);
-        fold(&right_ast.at, as_float, Ty::Float, names)?
-    } else {
-        right
-    };
     Ok(Typed { expr: Expr::Binary(op, plain_operand(left), plain_operand(right)), ty })
-}
-
-fn may_leave_remainder(dividend: &Expr, divisor: &Expr) -> bool {
-    match (dividend, divisor) {
-        (Expr::Literal(Value::Int(dividend)), Expr::Literal(Value::Int(divisor))) => {
-            dividend.checked_rem(*divisor).is_some_and(|remainder| remainder != 0)
-        }
-        _ => true,
-    }
 }
 
 /// Compiles `value in low..high`, which includes both bounds.

@@ -233,14 +233,6 @@ fn every_json_function_records_an_exceeded_search_limit() {
 }
 
 #[test]
-fn a_ratio_of_sizes_keeps_its_fraction() {
-    assert_eq!(value("1536B / 1KiB"), Value::Float(1.5));
-    assert_eq!(value("size / 4KiB"), Value::Float(0.5));
-    assert_eq!(value("1KiB / size"), Value::Float(0.5));
-    assert_eq!(value("1MiB / 1KiB"), Value::Int(1_024));
-}
-
-#[test]
 fn names_find_their_values() {
     let rows: &[(&str, Value)] = &[
         ("vu.id", 3.into()),
