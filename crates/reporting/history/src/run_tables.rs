@@ -30,10 +30,7 @@ pub(crate) fn insert_run(
     remove_result(transaction, &job)?;
 
     insert_overview(transaction, result, test, json.len())?;
-    transaction.execute(
-        "INSERT OR IGNORE INTO tests VALUES (?1, ?2)",
-        params![test, result.plan.source],
-    )?;
+    insert_source(transaction, &job, test, result.plan.source.as_deref())?;
     insert_labels(transaction, &job, summary)?;
     insert_steps(transaction, &job, &summary.steps)?;
     insert_thresholds(transaction, &job, &summary.thresholds)?;
@@ -138,6 +135,22 @@ fn search_words(summary: &Summary, client: &str) -> String {
     words.extend(summary.labels.values().map(String::as_str));
     words.extend(summary.datacenters.iter().map(|datacenter| datacenter.name.as_str()));
     words.join(" ").to_lowercase()
+}
+
+/// Stores the source of a test. Some edits do not change the [`test_hash`], so the source of the
+/// newest run wins, even if older runs are imported later.
+fn insert_source(
+    transaction: &Transaction<'_>,
+    job: &str,
+    test: &str,
+    source: Option<&str>,
+) -> Result<()> {
+    transaction.execute(
+        "INSERT INTO tests VALUES (?1, ?2) ON CONFLICT (test) DO UPDATE SET file = ?2 \
+         WHERE ?2 IS NOT NULL AND NOT EXISTS (SELECT 1 FROM runs WHERE test = ?1 AND job > ?3)",
+        params![test, source, job],
+    )?;
+    Ok(())
 }
 
 fn insert_labels(transaction: &Transaction<'_>, job: &str, summary: &Summary) -> Result<()> {

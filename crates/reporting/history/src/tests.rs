@@ -455,3 +455,16 @@ fn a_run_gets_the_verdict_that_its_own_client_notes_before_or_after_it() {
         assert_eq!(thresholds.len(), usize::from(by == "ann"), "once");
     }
 }
+
+#[test]
+fn a_test_has_the_source_of_its_newest_run() {
+    let history = History::in_memory().unwrap();
+
+    for (minutes, source) in [(2, "original"), (1, "edited"), (3, "imported")] {
+        let mut result = run("shop", minutes, Verdict::Passed);
+        result.plan.source = Some(source.to_owned());
+        history.put(&result).unwrap();
+    }
+
+    assert_eq!(history.files(10).unwrap(), [("shop".to_owned(), "edited".to_owned())]);
+}
