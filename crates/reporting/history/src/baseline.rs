@@ -12,7 +12,7 @@ use hyperscale_results::{JobResult, RunOutcome, Summary};
 use rusqlite::params;
 
 use crate::History;
-use crate::error::Result;
+use crate::error::{HistoryError, Result};
 use crate::run_tables::test_hash;
 use crate::sql::job_at;
 
@@ -27,6 +27,8 @@ struct BaselineChain {
     current: Option<JobResult>,
     /// The baselines so far that are [`Rank::Sound`] and lack no load or metrics, oldest first.
     noise_samples: Vec<NoiseSample>,
+    /// The newest run that was skipped because its result is damaged.
+    damaged: Option<JobId>,
 }
 
 /// A run that helps to estimate how much the results of an unchanged test vary.
@@ -70,15 +72,24 @@ impl History {
             self.chain_before(&after.summary, tolerance)?
         };
 
-        let Some(baseline) = explicit.as_ref().or(chain.current.as_ref()) else { return Ok(None) };
+        let Some(baseline) = explicit.as_ref().or(chain.current.as_ref()) else {
+            // A run whose only possible baseline is damaged must not pass as a first run.
+            return chain.damaged.map_or(Ok(None), |job| Err(HistoryError::Damaged(job)));
+        };
         Ok(Some(chain.compare(baseline, &after, tolerance)?))
     }
 
     fn chain_before(&self, run: &Summary, tolerance: Option<Tolerance>) -> Result<BaselineChain> {
         let mut chain = BaselineChain::default();
         for job in self.completed_runs_before(run)?.into_iter().rev() {
-            if let Some(candidate) = self.result(job)? {
-                chain.consider(candidate, tolerance)?;
+            match self.result(job) {
+                Ok(Some(candidate)) => chain.consider(candidate, tolerance)?,
+                Ok(None) => {}
+                Err(HistoryError::Damaged(_)) => {
+                    tracing::warn!(%job, "the comparison skips a run whose results are damaged");
+                    chain.damaged = Some(job);
+                }
+                Err(error) => return Err(error),
             }
         }
         Ok(chain)

@@ -468,3 +468,20 @@ fn a_test_has_the_source_of_its_newest_run() {
 
     assert_eq!(history.files(10).unwrap(), [("shop".to_owned(), "edited".to_owned())]);
 }
+
+#[test]
+fn a_damaged_run_fails_only_the_comparisons_that_need_it() {
+    let history = History::in_memory().unwrap();
+    let [damaged, intact, last] = [3, 2, 1].map(|minutes| {
+        let result = slow_run(minutes, 25);
+        history.put(&result).unwrap();
+        result.summary.job
+    });
+
+    let damage = "UPDATE results SET json = '' WHERE job = ?1";
+    history.db().execute(damage, [damaged.to_string()]).unwrap();
+
+    assert_eq!(history.compare(None, last, None).unwrap().unwrap().before, intact);
+    assert!(matches!(history.compare(Some(damaged), last, None), Err(HistoryError::Damaged(_))));
+    assert!(matches!(history.compare(None, intact, None), Err(HistoryError::Damaged(_))));
+}
