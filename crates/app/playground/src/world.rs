@@ -37,6 +37,8 @@ pub struct World {
     topology: Shape,
     worker_options: WorkerOptions,
     nodes: Vec<Node>,
+    /// Messages about exited nodes that [`Self::reap`] has yet to return.
+    unreported_exits: Vec<String>,
     relays: Relays,
     /// The injected faults, which the relays watch. Dropping this ends the relays.
     network: watch::Sender<NetworkConditions>,
@@ -78,6 +80,7 @@ impl World {
             topology,
             worker_options,
             nodes,
+            unreported_exits: Vec::new(),
             relays,
             network,
             _default_gate_lock: default_gate_lock,
@@ -155,7 +158,7 @@ impl World {
 
     /// Reaps the nodes that have exited, and returns a message for each.
     pub fn reap(&mut self) -> Vec<String> {
-        let mut messages = Vec::new();
+        let mut messages = std::mem::take(&mut self.unreported_exits);
         for node in &mut self.nodes {
             if let Some(status) = node.reap() {
                 messages.push(format!("{} exited: {status}{}", node.spec.name, node.log_tail()));
@@ -167,7 +170,7 @@ impl World {
     /// Executes a request, updates the state file, and returns a description of the action.
     pub async fn execute(&mut self, request: ControlRequest) -> Result<String, ControlError> {
         // A node that has just exited must not count as running.
-        self.reap();
+        self.unreported_exits = self.reap();
 
         let description = match request {
             // The caller adds the state to every response, so there is nothing to do.
@@ -413,4 +416,44 @@ fn random_seed() -> Result<u64, Error> {
         Error::caused(Kind::Internal, "the system gives no random numbers", error)
     })?;
     Ok(u64::from_le_bytes(seed))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn an_exit_that_a_request_notices_is_reported_once() {
+        let directory = tempfile::tempdir().unwrap();
+        let topology = Shape {
+            gates: 1,
+            datacenters: 1,
+            managers: 1,
+            workers: 1,
+            cores: 1,
+            takes_all_cores: false,
+        };
+        let address = SocketAddr::from(([127, 0, 0, 1], 0));
+        let mut node = Node::new(topology.nodes().remove(0), address, None, directory.path());
+        node.start(Path::new("false"), Vec::new()).unwrap();
+        let mut playground = World {
+            binary: PathBuf::new(),
+            directory: directory.path().to_owned(),
+            topology,
+            worker_options: WorkerOptions::default(),
+            nodes: vec![node],
+            unreported_exits: Vec::new(),
+            relays: Relays { links: BTreeMap::new(), gossip: Vec::new() },
+            network: watch::channel(NetworkConditions::default()).0,
+            _default_gate_lock: None,
+        };
+
+        while playground.nodes[0].status().pid.is_some() {
+            tokio::time::sleep(POLL_EVERY).await;
+            playground.execute(ControlRequest::List).await.unwrap();
+        }
+
+        assert!(playground.reap().concat().contains("exited: exit status: 1"));
+        assert!(playground.reap().is_empty());
+    }
 }
