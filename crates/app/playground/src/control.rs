@@ -125,7 +125,7 @@ impl Responder {
     pub async fn send(mut self, outcome: Result<(String, PlaygroundState), ControlError>) {
         let response = match outcome {
             Ok((description, state)) => ControlResponse::Executed(description, state),
-            Err(error) => ControlResponse::Rejected(error.to_string()),
+            Err(error) => ControlResponse::Rejected(message_with_causes(&error)),
         };
 
         let sent = match serde_json::to_string(&response) {
@@ -135,6 +135,14 @@ impl Responder {
         if let Err(error) = sent {
             tracing::debug!(%error, "client disconnected before the response");
         }
+    }
+}
+
+/// The client gets only a string, so that string must include the causes of the error.
+fn message_with_causes(error: &dyn std::error::Error) -> String {
+    match error.source() {
+        Some(cause) => format!("{error}: {}", message_with_causes(cause)),
+        None => error.to_string(),
     }
 }
 
@@ -186,5 +194,22 @@ pub fn forget(directory: &Path) {
         if let Err(error) = std::fs::remove_file(&path) {
             tracing::warn!(%error, path = %path.display(), "a file is left behind");
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_rejection_includes_its_cause() {
+        let (server, client) = UnixStream::pair().unwrap();
+        let error = Error::caused(Kind::Io, "cannot start gate", std::io::Error::other("no file"));
+
+        Responder(BufReader::new(server)).send(Err(error.into())).await;
+
+        let mut response = String::new();
+        BufReader::new(client).read_line(&mut response).await.unwrap();
+        assert_eq!(response.trim_end(), r#"{"Err":"cannot start gate: no file"}"#);
     }
 }
