@@ -16,8 +16,8 @@ use self::error::{CryptoError, Result};
 
 /// Maximum PBKDF2 rounds over all blocks of a key: the computation cannot yield to other VUs.
 const ROUNDS_MAX: usize = 3_000_000;
-/// PBKDF2 derives no more than this, even if a script asks for more.
-const DERIVED_BYTES_MAX: usize = 1 << 16;
+/// Maximum length of a PBKDF2 key, which is allocated outside the VU's memory limit.
+const DERIVED_BYTES_MAX: usize = 16 << 20;
 /// Hashing this much salt counts as one round.
 const SALT_BYTES_PER_ROUND: usize = 64;
 
@@ -38,7 +38,11 @@ pub(crate) fn run(call: &Call<'_>) -> Result<Vec<u8>> {
 /// Derives `call.size` bits from a password.
 fn run_pbkdf2(call: &Call<'_>) -> Result<Vec<u8>> {
     let [password, salt] = call.inputs();
-    let mut key = vec![0; usize::try_from(call.size / 8).unwrap_or(0).min(DERIVED_BYTES_MAX)];
+    let key_bytes = call.size as usize / 8;
+    if key_bytes > DERIVED_BYTES_MAX {
+        return Err(CryptoError::DerivedLength { max_bits: DERIVED_BYTES_MAX * 8 });
+    }
+    let mut key = vec![0; key_bytes];
 
     // All rounds are repeated for each block of the key, and a block is as long as a hash. Hashes
     // longer than SHA-256 are counted like it, which errs on the safe side.
@@ -57,4 +61,25 @@ fn run_pbkdf2(call: &Call<'_>) -> Result<Vec<u8>> {
         other => return Err(CryptoError::UnsupportedHash(other.into())),
     }
     Ok(key)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pbkdf2_derives_the_whole_length_or_fails() {
+        let call = Call {
+            operation: "derive",
+            algorithm: "PBKDF2",
+            hash: "sha256",
+            size: 800_000,
+            rounds: 1,
+            inputs: &[],
+        };
+        let too_long = Call { size: 1 << 30, ..call };
+
+        assert_eq!(run(&call).unwrap().len(), 100_000);
+        assert!(matches!(run(&too_long), Err(CryptoError::DerivedLength { .. })));
+    }
 }

@@ -12,6 +12,8 @@ pub(crate) enum CryptoError {
     UnsupportedHash(Box<str>),
     #[error("with this length and salt, iterations must be between 1 and {max}")]
     Iterations { max: usize },
+    #[error("the length must be at most {max_bits} bits")]
+    DerivedLength { max_bits: usize },
 
     #[error("invalid key length {bytes} bytes")]
     AesKeyLength { bytes: usize },
