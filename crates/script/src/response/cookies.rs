@@ -81,7 +81,8 @@ fn set_attribute(cookie: &Object<'_>, attribute: &str) -> Result<()> {
         "expires" => {
             let date_class: Object<'_> = cookie.ctx().globals().get("Date")?;
             let parse_date: Function<'_> = date_class.get("parse")?;
-            cookie.set("expires", parse_date.call::<_, f64>((value,))?)
+            let expiry: f64 = parse_date.call((value,))?;
+            cookie.set("expires", if expiry.is_nan() { NO_EXPIRY } else { expiry })
         }
         _ => Ok(()),
     }

@@ -94,3 +94,21 @@ fn unknown_compressions_are_refused() {
     assert_eq!(result.unwrap().unwrap(), "0");
     assert!(lines[0].contains("not sent: unknown compression \"lzma\""), "{lines:?}");
 }
+
+#[test]
+fn a_cookie_with_an_invalid_date_has_no_expiry() {
+    let code = "exports.default = () => require('k6/http').get('http://h/').cookies.a[0].expires";
+    let program = program(code, Limits::default()).unwrap();
+    let mut vu = vu(&program, 1, &Rc::default());
+    vu.call("default", None, true).unwrap();
+    let Ok(Ask::Http(requests)) = next_ask(&mut vu) else { panic!("expected a request") };
+    let mut response = echo_response(requests.into_iter().next().unwrap());
+    response.head = b"HTTP/1.1 200 OK\r\nset-cookie: a=b; Expires=soon".to_vec();
+
+    let expiry = match vu.step(Reply::Http(vec![response])) {
+        Next::Over(result) => result,
+        Next::Asks(_) => finish(&mut vu),
+    };
+
+    assert_eq!(expiry.unwrap().as_deref(), Some("-6795364578871"));
+}
