@@ -107,6 +107,7 @@ fn leave_group(ctx: Ctx<'_>, outer_group: String, started_ms: f64) -> Result<()>
 
 /// Reads a tag of the VU. A tag that the user has set hides the system tag of the same name.
 fn tag_value(ctx: Ctx<'_>, name: String) -> Result<Option<String>> {
+    let name = truncate_tag_name(name);
     let state = vu_state(&ctx)?;
     let user_tag = state.with_tags(&[], |tags| tags.given(&name).map(str::to_owned));
     Ok(user_tag.or_else(|| state.system_tag(&name)))
@@ -136,12 +137,12 @@ fn set_metadata(ctx: Ctx<'_>, name: String, value: Option<String>) -> Result<()>
 }
 
 /// Sets a tag of the VU, or removes it if there is no value.
-fn set_tag(ctx: Ctx<'_>, mut name: String, value: Option<String>) -> Result<()> {
+fn set_tag(ctx: Ctx<'_>, name: String, value: Option<String>) -> Result<()> {
+    let name = truncate_tag_name(name);
     let state = vu_state(&ctx)?;
     let mut tags = state.tags.borrow_mut();
     tags.retain(|(existing, _)| *existing != name);
     if let Some(value) = value {
-        name.truncate(name.floor_char_boundary(TAG_NAME_BYTES_MAX));
         tags.push((name, value));
     }
 
@@ -151,4 +152,9 @@ fn set_tag(ctx: Ctx<'_>, mut name: String, value: Option<String>) -> Result<()> 
         return Err(Exception::throw_range(&ctx, "the tags of the VU are too large"));
     }
     Ok(())
+}
+
+fn truncate_tag_name(mut name: String) -> String {
+    name.truncate(name.floor_char_boundary(TAG_NAME_BYTES_MAX));
+    name
 }

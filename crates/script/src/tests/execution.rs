@@ -77,3 +77,17 @@ fn reading_the_message_of_a_rejection_can_reject_another_promise() {
 
     assert_eq!(result.unwrap_err().message, "Error: unhandled promise rejection: outer");
 }
+
+#[test]
+fn a_tag_with_a_long_name_can_be_replaced_read_and_deleted() {
+    let code = "
+        const { tags } = require('k6/execution').vu;
+        const name = 'x'.repeat(2000);
+        tags[name] = 'old';
+        tags[name] = 'new';
+        const stored = tags[name];
+        delete tags[name];
+        return [stored, Object.keys(tags)];";
+
+    assert_eq!(value(code), r#"["new",["scenario","group","team"]]"#);
+}
