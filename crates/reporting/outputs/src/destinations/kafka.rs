@@ -22,6 +22,8 @@ enum KafkaUrlError {
     MissingTopic { destination: String },
     #[error("unknown option `{name}`; expected `tls` or `sasl`")]
     UnknownOption { name: String },
+    #[error("invalid option `tls={value}`; write `tls=true` or `tls=false`")]
+    InvalidTls { value: String },
     #[error(transparent)]
     InvalidBroker(#[from] EndpointError),
     #[error(transparent)]
@@ -63,12 +65,23 @@ impl<'a> Options<'a> {
         let mut options = Self { is_tls: false, sasl_mechanism: "plain" };
         for option in query.split('&').filter(|option| !option.is_empty()) {
             match option.split_once('=').unwrap_or((option, "true")) {
-                ("tls", value) => options.is_tls = value == "true",
+                ("tls", value) => options.is_tls = parse_tls(value)?,
                 ("sasl", value) => options.sasl_mechanism = value,
                 (name, _) => return Err(KafkaUrlError::UnknownOption { name: name.to_owned() }),
             }
         }
         Ok(options)
+    }
+}
+
+/// Refuses an unknown value, because a wrong guess could send a password in plain text.
+fn parse_tls(value: &str) -> Result<bool, KafkaUrlError> {
+    match value.to_ascii_lowercase().as_str() {
+        "true" | "t" | "1" | "yes" | "y" | "on" => Ok(true),
+        "false" | "f" | "0" | "no" | "n" | "off" | "none" | "disable" | "disabled" | "" => {
+            Ok(false)
+        }
+        _ => Err(KafkaUrlError::InvalidTls { value: value.to_owned() }),
     }
 }
 
@@ -115,4 +128,20 @@ fn split_into_requests(lines: &[u8]) -> Result<Vec<ProduceRequest<'_>>, Failure>
         }
     }
     Ok(requests)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_for_tls_never_means_plain_text() {
+        for query in ["tls", "tls=true", "tls=True", "tls=1", "tls=yes"] {
+            assert!(Options::parse(query).unwrap().is_tls, "{query}");
+        }
+        for query in ["", "tls=", "tls=false", "tls=0", "tls=no"] {
+            assert!(!Options::parse(query).unwrap().is_tls, "{query}");
+        }
+        assert!(matches!(Options::parse("tls=required"), Err(KafkaUrlError::InvalidTls { .. })));
+    }
 }
