@@ -284,3 +284,15 @@ fn rows_of_a_live_csv_follow_one_header() {
     assert!(lines[0].starts_with("at,run,test,step,"));
     assert!(lines[1].contains(",\"Check out, fast\",buy/pay,fra 1,100,10,"), "{csv}");
 }
+
+#[test]
+fn a_template_with_all_rows_has_the_fields_that_they_share() {
+    let directory = tempfile::tempdir().unwrap();
+    let template = "POST http://host/\n\n${run} ${seconds} ${labels.commit} ${rows}";
+    let batch = Windows::new(&plan()).add(&window(0, 100)).remove(0);
+
+    let body = encode("http", &request_file(&directory, template), &[batch]);
+
+    let expected = format!("{} 1800000001 a=b [", plan().job);
+    assert!(body.replace('"', "").starts_with(&expected), "{body}");
+}

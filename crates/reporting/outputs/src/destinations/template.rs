@@ -109,10 +109,21 @@ impl Format for RowTemplate {
 
     fn encode(&mut self, batch: &Batch) -> Vec<Vec<u8>> {
         // This placeholder is an array of all rows, so the body is not repeated.
-        if self.body.contains("${rows}") {
+        if placeholders::names(&self.body).contains(&"rows") {
             let rows: Value = rows::from_batch(batch).collect();
-            let body =
-                fill(&self.body, self.escaping, |name| (name == "rows").then(|| rows.clone()));
+            let fields = json!({
+                "rows": rows,
+                "at": batch.end_ms,
+                "seconds": batch.end_ms / 1_000,
+                "test": batch.run.test,
+                "run": batch.run.job,
+                "labels": batch.run.labels,
+            });
+            let body = fill(&self.body, self.escaping, |name| {
+                // A field of a single row, such as `failures.dns`, must not default to 0 here.
+                fields.get(root_field(name))?;
+                find_field(&fields, name)
+            });
             return vec![body.into_bytes()];
         }
 
