@@ -40,7 +40,7 @@ pub(crate) fn read_sources(arguments: &[&str]) -> Result<Vec<(String, String)>, 
 
         for line in source.text.lines().filter(|line| !line.trim().is_empty()) {
             let Some((name, value)) = line.split_once('=') else {
-                return Err(SecretSourceError::Syntax(argument.to_owned()));
+                return Err(SecretSourceError::Syntax(mask_source(argument)));
             };
             let name = name.trim();
             let value = value.trim().trim_matches('"');
@@ -56,6 +56,15 @@ pub(crate) fn read_sources(arguments: &[&str]) -> Result<Vec<(String, String)>, 
     Ok(secrets)
 }
 
+/// Describes a malformed source for an error message. Anything but a path could be a secret.
+fn mask_source(argument: &str) -> String {
+    match argument.split_once('=') {
+        Some(("file", _)) => argument.to_owned(),
+        Some((kind @ ("mock" | "url"), _)) => format!("{kind}=***"),
+        _ => "***".to_owned(),
+    }
+}
+
 struct SecretSource<'a> {
     name: Option<&'a str>,
     is_marked_default: bool,
@@ -67,7 +76,7 @@ impl<'a> SecretSource<'a> {
     /// Reads `mock=NAME=VALUE,…` or `file=PATH`. Both can have the items `name=SOURCE` and
     /// `default`.
     fn read(argument: &'a str) -> Result<Self, SecretSourceError> {
-        let invalid = || SecretSourceError::Syntax(argument.to_owned());
+        let invalid = || SecretSourceError::Syntax(mask_source(argument));
         let (kind, items) = argument.split_once('=').ok_or_else(invalid)?;
         let is_setting = |item: &&str| *item == "default" || item.starts_with("name=");
         let (settings, content): (Vec<&str>, Vec<&str>) = items.split(',').partition(is_setting);
@@ -92,6 +101,15 @@ impl<'a> SecretSource<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_error_for_a_malformed_source_contains_no_secret() {
+        for argument in ["mock=a=s3cret,b", "mock=s3cret", "mok=a=s3cret", "s3cret", "s3cret=="] {
+            let message = read_sources(&[argument]).unwrap_err().to_string();
+
+            assert!(!message.contains("s3cret"), "{message}");
+        }
+    }
 
     #[test]
     fn settings_are_not_taken_for_secrets_because_of_their_names() {
