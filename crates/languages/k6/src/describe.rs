@@ -101,12 +101,15 @@ fn map_sorted(value: &Value, describe: fn(&Value) -> Value) -> Value {
 /// Writes a scenario with all keys of its executor.
 fn scenario(value: &Value) -> Value {
     let Some(mut fields) = value.as_object().cloned() else { return value.clone() };
-    let mut keys =
-        [COMMON_KEYS, executor_keys(value["executor"].as_str().unwrap_or_default())].concat();
+    normalize_case(&mut fields, &["executor"]);
+    let executor = fields.get("executor").cloned().unwrap_or_default();
+
+    let mut keys = [COMMON_KEYS, executor_keys(executor.as_str().unwrap_or_default())].concat();
     normalize_case(&mut fields, &keys);
     keys.retain(|key| *key != "options" || fields.contains_key("options"));
-    if value["executor"] == "externally-controlled" && !fields.contains_key("maxVUs") {
-        fields.insert("maxVUs".to_owned(), value["vus"].clone());
+    if executor == "externally-controlled" && !fields.contains_key("maxVUs") {
+        let vus = fields.get("vus").cloned().unwrap_or_default();
+        fields.insert("maxVUs".to_owned(), vus);
     }
     with_keys(&Value::Object(fields), &keys)
 }

@@ -128,6 +128,8 @@ pub(crate) fn normalize_case(values: &mut Values, known: &[&str]) -> Vec<String>
 
 /// Normalizes the keys of a scenario, and refuses those that its executor does not have.
 fn check_keys(scenario: &mut Values) -> Result<(), ScenarioError> {
+    // The executor determines which other keys are known.
+    normalize_case(scenario, &["executor"]);
     let specific = executor_keys(Fields::new(scenario).text("executor").unwrap_or_default());
     if specific.is_empty() {
         // The executor is missing or unknown, which is reported when the load is parsed.

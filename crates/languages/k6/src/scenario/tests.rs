@@ -79,3 +79,12 @@ fn errors_name_the_scenario() {
         assert!(why.contains(expected), "{options}: {why}");
     }
 }
+
+#[test]
+fn the_executor_key_has_any_case() {
+    let scenario = json!({ "Executor": "constant-vus", "VUs": 3, "duration": "1s" });
+
+    let load = load_of(json!({ "scenarios": { "a": scenario } }));
+
+    assert_eq!(load, Load::ConstantVus { vus: 3, duration: SECOND });
+}
