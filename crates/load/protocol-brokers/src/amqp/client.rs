@@ -114,6 +114,10 @@ impl Broker for Amqp {
             self.bind_temporary_queue(topic, options).await?
         };
 
+        let arguments = &options.consumer_arguments;
+        self.link.state.borrow_mut().inboxes[inbox].reads_whole_stream =
+            arguments.contains_key("x-stream-offset") && !arguments.contains_key("x-stream-filter");
+
         let qos = basic::Qos { prefetch_count: options.prefetch, global: false };
         self.request(basic_frame(basic::AMQPMethod::Qos(qos))).await?;
 

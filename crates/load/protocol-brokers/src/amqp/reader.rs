@@ -127,13 +127,15 @@ impl Reader {
     ) -> Result<(), Failure> {
         let inbox: usize = deliver.consumer_tag.as_str().parse().map_err(broken)?;
         // A subscription is named after its exchange. If it has one, its queue has no other
-        // consumer, so gaps between its messages count as losses.
-        let has_own_queue =
-            state.inboxes.get(inbox).is_some_and(|inbox| !inbox.subscription_name.is_empty());
+        // consumer, so gaps between its messages count as losses. So do gaps in a stream.
+        let gets_all_messages = state
+            .inboxes
+            .get(inbox)
+            .is_some_and(|inbox| !inbox.subscription_name.is_empty() || inbox.reads_whole_stream);
 
         let delivery = Delivery {
             topic: deliver.routing_key.into(),
-            assignment: has_own_queue.then_some(PERMANENT_ASSIGNMENT),
+            assignment: gets_all_messages.then_some(PERMANENT_ASSIGNMENT),
             offset: deliver.delivery_tag.cast_signed(),
             ..Delivery::default()
         };
@@ -181,5 +183,27 @@ fn header_value(value: &AMQPValue) -> Bytes {
             .map(ToString::to_string)
             .unwrap_or_default()
             .into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::broker::state::Inbox;
+
+    #[test]
+    fn gaps_are_losses_in_a_stream_but_not_in_a_shared_queue() {
+        for (is_stream, expected) in [(true, Some(PERMANENT_ASSIGNMENT)), (false, None)] {
+            let mut state = ConnectionState::default();
+            state.inboxes.push(Inbox::default());
+            state.inboxes[0].reads_whole_stream = is_stream;
+            let mut reader = Reader::default();
+            let deliver =
+                basic::Deliver { consumer_tag: "0".to_owned().into(), ..Default::default() };
+
+            reader.on_deliver(deliver, &state).unwrap();
+
+            assert_eq!(reader.arriving.unwrap().delivery.assignment, expected);
+        }
     }
 }

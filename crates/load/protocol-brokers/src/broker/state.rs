@@ -84,6 +84,8 @@ pub(crate) struct Inbox {
     pub(super) is_redelivered: bool,
     /// Whether its step waits for a message of its own, and not for one that MQTT has retained.
     pub(crate) skips_retained: bool,
+    /// Whether it reads an AMQP stream without a filter, and therefore gets every message.
+    pub(crate) reads_whole_stream: bool,
     /// Names a temporary JetStream consumer, so that a new connection finds it again.
     pub(crate) random_id: u64,
     queue: VecDeque<Delivery>,
