@@ -12,6 +12,7 @@ mod trailer;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use hyperscale_model::Outcome;
 use hyperscale_net::Failure;
 use hyperscale_protocol::server_url::{Scheme, ServerUrl};
 use hyperscale_protocol::spec::Spec;
@@ -23,7 +24,7 @@ use crate::broker::client::Broker;
 use crate::broker::delivery::Delivery;
 use crate::broker::link::{Heartbeat, Link, Transport};
 use crate::broker::stamp::{STAMP_HEADER, Stamper};
-use crate::broker::state::SharedState;
+use crate::broker::state::{Inbox, SharedState};
 use crate::broker::step::{Message, Server, Step};
 use crate::broker::tunnel::Tunnel;
 use crate::mqtt::options::{Login, Options, Version};
@@ -120,8 +121,15 @@ impl Broker for Mqtt {
         }
 
         self.link.state.borrow_mut().inboxes[inbox].skips_retained = options.is_round_trip;
+        // Messages can arrive before the acknowledgment.
+        self.link.state.borrow_mut().inboxes[inbox].is_refused = false;
+
         let id = self.next_packet_id();
-        self.request(Outgoing::Subscribe { id, filter: topic, qos: options.qos }).await
+        let result =
+            self.request(Outgoing::Subscribe { id, filter: topic, qos: options.qos }).await;
+        self.link.state.borrow_mut().inboxes[inbox].is_refused =
+            result.as_ref().is_err_and(|failure| failure.outcome == Outcome::Rejected);
+        result
     }
 
     async fn publish(
@@ -196,8 +204,8 @@ impl Mqtt {
     /// With overlapping filters, a broker may deliver a message once or twice, so losses and
     /// duplicates could not be counted.
     fn check_no_overlap(&self, topic: &str, inbox: usize) -> Result<(), Failure> {
-        let earlier_inboxes = &self.link.state.borrow().inboxes[..inbox];
-        match earlier_inboxes.iter().find(|other| filter::overlap(&other.topic, topic)) {
+        let state = self.link.state.borrow();
+        match find_overlap(&state.inboxes, topic, inbox) {
             Some(other) => Err(broken(format!(
                 "the filters `{}` and `{topic}` overlap; give one of the steps another `client_id`",
                 other.topic
@@ -205,6 +213,14 @@ impl Mqtt {
             None => Ok(()),
         }
     }
+}
+
+/// Finds a subscription that conflicts with `topic`, the filter of the inbox at `index`.
+fn find_overlap<'a>(inboxes: &'a [Inbox], topic: &str, index: usize) -> Option<&'a Inbox> {
+    let earlier = inboxes[..index].iter().filter(|other| !other.is_refused);
+    // A later filter may have been accepted while this one was refused.
+    let later = inboxes[index + 1..].iter().filter(|other| other.resubscribes);
+    earlier.chain(later).find(|other| filter::overlap(&other.topic, topic))
 }
 
 /// Reads the response to CONNECT. Returns the agreed keep-alive interval in seconds, or `None` if

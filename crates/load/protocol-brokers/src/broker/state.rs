@@ -78,6 +78,8 @@ pub(crate) struct Inbox {
     pub(crate) is_subscribed: bool,
     /// Whether a new connection must subscribe too.
     pub(crate) resubscribes: bool,
+    /// Whether an MQTT broker has refused the latest attempt to subscribe.
+    pub(crate) is_refused: bool,
     /// Whether several consumers divide its messages.
     pub(crate) is_shared: bool,
     /// Whether its messages end with their connection, because the broker sends them again.

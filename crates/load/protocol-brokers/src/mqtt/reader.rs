@@ -61,7 +61,7 @@ fn route_message(
     let index = state
         .inboxes
         .iter()
-        .position(|inbox| filter::matches(&inbox.topic, &delivery.topic))
+        .position(|inbox| !inbox.is_refused && filter::matches(&inbox.topic, &delivery.topic))
         .unwrap_or(0);
     if let Some(inbox) = state.inboxes.get(index) {
         // A step that subscribes to its own topic waits for its own message.

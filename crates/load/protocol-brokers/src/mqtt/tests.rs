@@ -1,10 +1,10 @@
 use bytes::BytesMut;
 use proptest::prelude::*;
 
-use crate::broker::state::ConnectionState;
+use crate::broker::state::{ConnectionState, Inbox};
 use crate::mqtt::filter::{matches, overlap};
 use crate::mqtt::options::Version;
-use crate::mqtt::reader;
+use crate::mqtt::{find_overlap, reader};
 
 #[test]
 fn topics_fit_their_filters() {
@@ -38,4 +38,21 @@ proptest! {
             prop_assert!(result.is_err() || input.is_empty());
         }
     }
+}
+
+#[test]
+fn a_refused_filter_neither_blocks_another_nor_takes_its_messages() {
+    let mut state = ConnectionState::default();
+    state.inboxes.resize_with(2, Inbox::default);
+    state.inboxes[0].topic = "#".to_owned();
+    state.inboxes[0].is_refused = true;
+    state.inboxes[1].topic = "a".to_owned();
+    state.inboxes[1].resubscribes = true;
+    let mut publish_to_a = BytesMut::from(&[0x30, 4, 0, 1, b'a', b'!'][..]);
+
+    reader::read(Version::V3, &mut publish_to_a, &mut state).unwrap();
+
+    assert!(state.pop(1).is_some());
+    assert!(find_overlap(&state.inboxes, "a", 1).is_none());
+    assert!(find_overlap(&state.inboxes, "#", 0).is_some());
 }
