@@ -455,3 +455,33 @@ fn a_run_gets_the_verdict_that_its_own_client_notes_before_or_after_it() {
         assert_eq!(thresholds.len(), usize::from(by == "ann"), "once");
     }
 }
+
+#[test]
+fn a_test_has_the_source_of_its_newest_run() {
+    let history = History::in_memory().unwrap();
+
+    for (minutes, source) in [(2, "original"), (1, "edited"), (3, "imported")] {
+        let mut result = run("shop", minutes, Verdict::Passed);
+        result.plan.source = Some(source.to_owned());
+        history.put(&result).unwrap();
+    }
+
+    assert_eq!(history.files(10).unwrap(), [("shop".to_owned(), "edited".to_owned())]);
+}
+
+#[test]
+fn a_damaged_run_fails_only_the_comparisons_that_need_it() {
+    let history = History::in_memory().unwrap();
+    let [damaged, intact, last] = [3, 2, 1].map(|minutes| {
+        let result = slow_run(minutes, 25);
+        history.put(&result).unwrap();
+        result.summary.job
+    });
+
+    let damage = "UPDATE results SET json = '' WHERE job = ?1";
+    history.db().execute(damage, [damaged.to_string()]).unwrap();
+
+    assert_eq!(history.compare(None, last, None).unwrap().unwrap().before, intact);
+    assert!(matches!(history.compare(Some(damaged), last, None), Err(HistoryError::Damaged(_))));
+    assert!(matches!(history.compare(None, intact, None), Err(HistoryError::Damaged(_))));
+}

@@ -78,12 +78,16 @@ pub(crate) struct Inbox {
     pub(crate) is_subscribed: bool,
     /// Whether a new connection must subscribe too.
     pub(crate) resubscribes: bool,
+    /// Whether an MQTT broker has refused the latest attempt to subscribe.
+    pub(crate) is_refused: bool,
     /// Whether several consumers divide its messages.
     pub(crate) is_shared: bool,
     /// Whether its messages end with their connection, because the broker sends them again.
     pub(super) is_redelivered: bool,
     /// Whether its step waits for a message of its own, and not for one that MQTT has retained.
     pub(crate) skips_retained: bool,
+    /// Whether it reads an AMQP stream without a filter, and therefore gets every message.
+    pub(crate) reads_whole_stream: bool,
     /// Names a temporary JetStream consumer, so that a new connection finds it again.
     pub(crate) random_id: u64,
     queue: VecDeque<Delivery>,
