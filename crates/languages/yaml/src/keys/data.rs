@@ -1,18 +1,11 @@
 //! The keys of data files and secrets.
 
-use hyperscale_protocol::spec::Kind::Bool;
-use hyperscale_protocol::spec::Kind::Choice;
-use hyperscale_protocol::spec::Kind::Count;
-use hyperscale_protocol::spec::Kind::File;
-use hyperscale_protocol::spec::Kind::Json;
-use hyperscale_protocol::spec::Kind::List;
-use hyperscale_protocol::spec::Kind::Text;
-use hyperscale_protocol::spec::Section;
-use hyperscale_protocol::spec::key;
+use hyperscale_protocol::spec::Kind::{Bool, Choice, Count, File, Json, List, Text};
+use hyperscale_protocol::spec::{Section, key};
 
-use super::TEXTS;
+use super::kinds::TEXTS;
 
-pub(crate) static SECRET: Section = Section {
+pub(super) static SECRET: Section = Section {
     name: "secret",
     heading: "Secrets",
     anchor: "secrets",
@@ -29,7 +22,7 @@ pub(crate) static SECRET: Section = Section {
     ],
 };
 
-pub(crate) static DATA: Section = Section {
+pub(super) static DATA: Section = Section {
     name: "data",
     heading: "Data",
     anchor: "data",

@@ -1,9 +1,9 @@
-//! The keys of `setup` and `teardown`, and the description of a rendezvous.
+//! The keys of the setup and teardown of a test, and of each VU.
 
 use hyperscale_protocol::spec::Kind::{Duration, Map, Text};
 use hyperscale_protocol::spec::{Section, key};
 
-use super::{STEPS, TAGS};
+use super::kinds::{STEPS, TAGS};
 
 pub(crate) static LIFECYCLE: Section = Section {
     name: "lifecycle",
@@ -23,12 +23,14 @@ pub(crate) static LIFECYCLE: Section = Section {
     ],
 };
 
-/// Its keys are those of a pause.
-pub(crate) static RENDEZVOUS: Section = Section {
-    name: "rendezvous",
-    heading: "Rendezvous",
-    anchor: "rendezvous",
-    doc: "A rendezvous makes all VUs send a request at the same instant. The VUs pause until a fixed time after the start of their workflow.",
+pub(super) static EACH_VU: Section = Section {
+    name: "each_vu",
+    heading: "Each VU",
+    anchor: "each-vu",
+    doc: "Use `each_vu` for steps that each VU runs only once, such as logging in and logging out.",
     required: &[],
-    keys: &[],
+    keys: &[
+        key("setup", STEPS, "", "Lists the steps to run before the VU's first iteration"),
+        key("teardown", STEPS, "", "Lists the steps to run after the VU's last iteration"),
+    ],
 };

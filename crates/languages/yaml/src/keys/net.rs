@@ -1,23 +1,13 @@
-//! The keys of connections: HTTP, addresses, names and TLS.
+//! The keys of connections: HTTP, addresses, bandwidth, DNS, and TLS.
 
-use hyperscale_protocol::spec::Kind;
-use hyperscale_protocol::spec::Kind::Bool;
-use hyperscale_protocol::spec::Kind::Choice;
-use hyperscale_protocol::spec::Kind::Count;
-use hyperscale_protocol::spec::Kind::Duration;
-use hyperscale_protocol::spec::Kind::File;
-use hyperscale_protocol::spec::Kind::Map;
-use hyperscale_protocol::spec::Kind::OneOf;
-use hyperscale_protocol::spec::Kind::Template;
-use hyperscale_protocol::spec::Kind::Text;
-use hyperscale_protocol::spec::Section;
-use hyperscale_protocol::spec::key;
-use hyperscale_protocol::spec::sub;
+use hyperscale_protocol::spec::Kind::{
+    Bool, Choice, Count, Duration, File, Map, OneOf, Template, Text,
+};
+use hyperscale_protocol::spec::{Section, key, sub};
 
-use super::TEXT_OR_TEXTS;
-use super::TEXTS;
+use super::kinds::{LIKE, RATE_OR_RATES, TEXT_OR_TEXTS, TEXTS};
 
-pub(crate) static HTTP: Section = Section {
+pub(super) static HTTP: Section = Section {
     name: "http",
     heading: "HTTP",
     anchor: "http",
@@ -58,7 +48,7 @@ pub(crate) static HTTP: Section = Section {
         ),
         key(
             "like",
-            super::steps::LIKE,
+            LIKE,
             "browser",
             "Imitates this client in the cases where HTTP clients differ, such as after a redirect. [Imported tests](../import.md) set this key",
         ),
@@ -84,7 +74,7 @@ pub(crate) static HTTP: Section = Section {
     ],
 };
 
-pub(crate) static NET: Section = Section {
+pub(super) static NET: Section = Section {
     name: "net",
     heading: "Network",
     anchor: "network",
@@ -125,9 +115,6 @@ pub(crate) static NET: Section = Section {
     ],
 };
 
-/// One rate for both directions, or a mapping with a rate for each.
-pub(super) const RATE_OR_RATES: Kind = OneOf(&[Text, sub("bandwidth")]);
-
 pub(super) static BANDWIDTH: Section = Section {
     name: "bandwidth",
     heading: "Bandwidth",
@@ -140,7 +127,7 @@ pub(super) static BANDWIDTH: Section = Section {
     ],
 };
 
-pub(crate) static DNS: Section = Section {
+pub(super) static DNS: Section = Section {
     name: "dns",
     heading: "DNS",
     anchor: "dns",
@@ -168,7 +155,7 @@ pub(crate) static DNS: Section = Section {
     ],
 };
 
-pub(crate) static TLS: Section = Section {
+pub(super) static TLS: Section = Section {
     name: "tls",
     heading: "TLS",
     anchor: "tls",

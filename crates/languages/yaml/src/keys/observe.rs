@@ -1,19 +1,11 @@
 //! The keys of `observe`: traces, and scraping of the target's metrics.
 
-use hyperscale_protocol::spec::Kind::Bool;
-use hyperscale_protocol::spec::Kind::Duration;
-use hyperscale_protocol::spec::Kind::List;
-use hyperscale_protocol::spec::Kind::OneOf;
-use hyperscale_protocol::spec::Kind::Share;
-use hyperscale_protocol::spec::Kind::Template;
-use hyperscale_protocol::spec::Kind::Text;
-use hyperscale_protocol::spec::Section;
-use hyperscale_protocol::spec::key;
-use hyperscale_protocol::spec::sub;
+use hyperscale_protocol::spec::Kind::{Bool, Duration, List, OneOf, Share, Template, Text};
+use hyperscale_protocol::spec::{Section, key, sub};
 
-use super::TEXT_OR_TEXTS;
+use super::kinds::TEXT_OR_TEXTS;
 
-pub(crate) static OBSERVE: Section = Section {
+pub(super) static OBSERVE: Section = Section {
     name: "observe",
     heading: "Observe",
     anchor: "observe",
@@ -47,7 +39,7 @@ pub(crate) static OBSERVE: Section = Section {
     ],
 };
 
-pub(crate) static SCRAPE: Section = Section {
+pub(super) static SCRAPE: Section = Section {
     name: "scrape",
     heading: "Scrape",
     anchor: "scrape",

@@ -1,11 +1,9 @@
 //! The keys of outputs.
 
-use hyperscale_protocol::spec::Kind::Template;
-use hyperscale_protocol::spec::Kind::Text;
-use hyperscale_protocol::spec::Section;
-use hyperscale_protocol::spec::key;
+use hyperscale_protocol::spec::Kind::{Template, Text};
+use hyperscale_protocol::spec::{Section, key};
 
-pub(crate) static OUTPUT: Section = Section {
+pub(super) static OUTPUT: Section = Section {
     name: "output",
     heading: "Outputs",
     anchor: "outputs",

@@ -1,9 +1,9 @@
-//! The keys by which tests share their parts.
+//! The keys of includes, environments, and blocks, which let tests reuse their parts.
 
 use hyperscale_protocol::spec::Kind::{File, Json, Map, OneOf};
 use hyperscale_protocol::spec::{Section, key};
 
-use super::{STEPS, TEXTS};
+use super::kinds::{STEPS, TEXTS};
 
 pub(crate) static INCLUDE: Section = Section {
     name: "include",
@@ -27,8 +27,8 @@ pub(crate) static INCLUDE: Section = Section {
     ],
 };
 
-/// Has no keys of its own.
-pub(crate) static ENVIRONMENTS: Section = Section {
+/// A topic of the reference. An environment has no keys of its own.
+pub(super) static ENVIRONMENTS: Section = Section {
     name: "environments",
     heading: "Environments",
     anchor: "environments",
@@ -37,7 +37,7 @@ pub(crate) static ENVIRONMENTS: Section = Section {
     keys: &[],
 };
 
-pub(crate) static BLOCK: Section = Section {
+pub(super) static BLOCK: Section = Section {
     name: "block",
     heading: "Blocks",
     anchor: "blocks",

@@ -1,14 +1,28 @@
-//! The keys of steps.
+//! The keys of a step, and of the actions that neither send a request nor control the flow.
 
 use hyperscale_protocol::spec::Kind::{
     Bool, Choice, Count, Duration, Expr, File, Json, List, Map, OneOf, Template, Text,
 };
 use hyperscale_protocol::spec::{Kind, Section, key, sub};
 
-use super::{HEADERS, STEPS, TAGS, TEXTS};
+use super::kinds::{HEADERS, LIKE, ON_ERROR, PAUSE, STEPS, TAGS, TEXTS};
 
-pub(super) const ON_ERROR: Kind = Choice(&["continue", "end-iteration", "end-vu", "abort"]);
-pub(super) const PAUSE: Kind = OneOf(&[Template, sub("pause")]);
+/// The HTTP methods that are keys of a step.
+pub(crate) const METHODS: [&str; 7] = ["get", "post", "put", "patch", "delete", "head", "options"];
+
+/// Keys that select the action of a step, except those of protocols.
+pub(super) const ACTIONS: [&str; 27] = [
+    "get", "post", "put", "patch", "delete", "head", "options", "http", "pause", "log", "set",
+    "use", "group", "repeat", "while", "if", "choose", "parallel", "stop", "record", "script",
+    "assert", "fail", "submit", "for_each", "clear", "save",
+];
+
+/// Keys of a step that give a request's body.
+pub(crate) const BODIES: [&str; 8] =
+    ["json", "graphql", "form", "multipart", "text", "file", "base64", "template"];
+
+/// What a `clear` step can discard.
+const VU_STATE: Kind = Choice(&["cookies", "cache", "connections"]);
 
 pub(crate) static STEP: Section = Section {
     name: "step",
@@ -239,27 +253,7 @@ pub(crate) static STEP: Section = Section {
     ],
 };
 
-const VU_STATE: Kind = Choice(&["cookies", "cache", "connections"]);
-pub(super) const LIKE: Kind = Choice(&["browser", "jmeter", "postman", "curl"]);
-
-pub(crate) static HTTP_ACTION: Section = Section {
-    name: "http_action",
-    heading: "Any method",
-    anchor: "any-method",
-    doc: "Use an `http` step to send a request whose method does not have its own key.",
-    required: &["method", "url"],
-    keys: &[
-        key("method", Template, "", "Sets the HTTP method"),
-        key(
-            "url",
-            Template,
-            "",
-            "Sets the URL. A URL that starts with `/` is relative to `target`",
-        ),
-    ],
-};
-
-pub(crate) static PAUSE_SECTION: Section = Section {
+pub(super) static PAUSE_SECTION: Section = Section {
     name: "pause",
     heading: "Pauses",
     anchor: "pauses",
@@ -289,60 +283,17 @@ pub(crate) static PAUSE_SECTION: Section = Section {
     ],
 };
 
-pub(crate) static GROUP: Section = Section {
-    name: "group",
-    heading: "Groups",
-    anchor: "groups",
-    doc: "A `group` measures several steps together, like a transaction in JMeter.",
-    required: &["name", "steps"],
-    keys: &[
-        key(
-            "name",
-            Text,
-            "",
-            "Names the group. The name becomes a prefix of the names of its steps",
-        ),
-        key("steps", STEPS, "", "Lists the steps in the group"),
-    ],
+/// A topic of the reference. The keys of a rendezvous are in [`PAUSE_SECTION`].
+pub(crate) static RENDEZVOUS: Section = Section {
+    name: "rendezvous",
+    heading: "Rendezvous",
+    anchor: "rendezvous",
+    doc: "A rendezvous makes all VUs send a request at the same instant. The VUs pause until a fixed time after the start of their workflow.",
+    required: &[],
+    keys: &[],
 };
 
-pub(crate) static REPEAT: Section = Section {
-    name: "repeat",
-    heading: "Repeat",
-    anchor: "repeat",
-    doc: "A `repeat` step runs a list of steps a given number of times.",
-    required: &["times", "steps"],
-    keys: &[
-        key("times", Expr, "", "Sets how many times the steps run"),
-        key("steps", STEPS, "", "Lists the steps to repeat"),
-    ],
-};
-
-pub(crate) static FOR_EACH: Section = Section {
-    name: "for_each",
-    heading: "For each",
-    anchor: "for-each",
-    doc: "A `for_each` step runs a list of steps once for each element of a list.",
-    required: &["in", "steps"],
-    keys: &[
-        key(
-            "in",
-            OneOf(&[Expr, List(&Json)]),
-            "",
-            "Provides the list, which is evaluated once before the loop starts",
-        ),
-        key("as", Text, "`item`", "Names the variable that receives each element"),
-        key(
-            "index",
-            Text,
-            "",
-            "Names the variable that receives the position of the element, starting at 0",
-        ),
-        key("steps", STEPS, "", "Lists the steps to run for each element"),
-    ],
-};
-
-pub(crate) static SAVE: Section = Section {
+pub(super) static SAVE: Section = Section {
     name: "save",
     heading: "Save",
     anchor: "save",
@@ -364,110 +315,7 @@ pub(crate) static SAVE: Section = Section {
     ],
 };
 
-pub(crate) static WHILE: Section = Section {
-    name: "while",
-    heading: "While",
-    anchor: "while",
-    doc: "A `while` step repeats a list of steps as long as a condition is true.",
-    required: &["condition", "steps"],
-    keys: &[
-        key("condition", Expr, "", "Keeps the loop running as long as this expression is true"),
-        key("max", Count, "1000", "Limits the number of repetitions"),
-        key(
-            "on_max",
-            Choice(&["continue", "fail"]),
-            "continue",
-            "Decides whether the iteration continues or fails when the loop reaches `max`",
-        ),
-        key("steps", STEPS, "", "Lists the steps to repeat"),
-    ],
-};
-
-pub(crate) static ASSERT: Section = Section {
-    name: "assert",
-    heading: "Failed iterations",
-    anchor: "failed-iterations",
-    doc: "Use an `assert` or `fail` step to fail an iteration when its requests succeeded but their result is wrong.",
-    required: &["expect"],
-    keys: &[
-        key(
-            "name",
-            Text,
-            "the condition",
-            "Sets the reason that metrics and reports show for the failure",
-        ),
-        key("expect", Expr, "", "States the condition that must be true"),
-    ],
-};
-
-pub(crate) static IF: Section = Section {
-    name: "if",
-    heading: "If",
-    anchor: "if",
-    doc: "An `if` step chooses between two lists of steps, depending on a condition.",
-    required: &["condition", "then"],
-    keys: &[
-        key("condition", Expr, "", "States the condition that decides which steps run"),
-        key("then", STEPS, "", "Lists the steps to run if the condition is true"),
-        key("else", STEPS, "", "Lists the steps to run if the condition is false"),
-    ],
-};
-
-pub(crate) static CHOICE: Section = Section {
-    name: "choice",
-    heading: "Choose",
-    anchor: "choose",
-    doc: "A `choose` step runs one of several lists of steps at random, so that you can model a mix of user actions.",
-    required: &["steps"],
-    keys: &[
-        key(
-            "weight",
-            Count,
-            "1",
-            "Sets how likely this choice is. A weight of 3 is chosen three times as often as a weight of 1",
-        ),
-        key("steps", STEPS, "", "Lists the steps of this choice"),
-    ],
-};
-
-pub(crate) static AUTH: Section = Section {
-    name: "auth",
-    heading: "Credentials",
-    anchor: "credentials",
-    doc: "Use `auth` to authenticate requests with one of `basic`, `bearer`, `digest`, `oauth2`, or `aws`.",
-    required: &[],
-    keys: &[
-        key(
-            "basic",
-            sub("basic"),
-            "",
-            "Sends a user name and a password with Basic authentication",
-        ),
-        key("bearer", Template, "", "Sends this bearer token in the `authorization` header"),
-        key(
-            "digest",
-            sub("basic"),
-            "",
-            "Uses Digest authentication with MD5 or SHA-256 and `qop=auth`. Answering the server's challenge counts as part of the same request, and later requests reuse the nonce",
-        ),
-        key("oauth2", sub("oauth2"), "", "Fetches and renews OAuth 2.0 bearer tokens"),
-        key("aws", sub("aws"), "", "Signs requests with AWS Signature Version 4"),
-    ],
-};
-
-pub(crate) static BASIC: Section = Section {
-    name: "basic",
-    heading: "User and password",
-    anchor: "user-and-password",
-    doc: "Both `basic` and `digest` authentication take a user name and a password.",
-    required: &["user", "password"],
-    keys: &[
-        key("user", Template, "", "Sets the user name"),
-        key("password", Template, "", "Sets the password"),
-    ],
-};
-
-pub(crate) static SCRIPT: Section = Section {
+pub(super) static SCRIPT: Section = Section {
     name: "script",
     heading: "Scripts",
     anchor: "scripts",
@@ -478,189 +326,5 @@ pub(crate) static SCRIPT: Section = Section {
         key("function", Text, "default", "Names the exported function to call"),
         key("argument", Json, "", "Passes this value to the function"),
         key("into", Text, "", "Names the variable that receives the return value"),
-    ],
-};
-
-pub(crate) static GRAPHQL: Section = Section {
-    name: "graphql",
-    heading: "GraphQL",
-    anchor: "graphql",
-    doc: "Add `graphql` to a POST request to send a GraphQL operation, and to detect errors in its response.",
-    required: &["query"],
-    keys: &[
-        key(
-            "query",
-            Template,
-            "",
-            "Contains the query, mutation, or subscription. Placeholders are inserted without escaping, so prefer `variables` for values",
-        ),
-        key("variables", Json, "", "Sets the variables of the operation"),
-        key(
-            "operation",
-            Text,
-            "",
-            "Names the operation to run if the query defines several operations",
-        ),
-    ],
-};
-
-pub(crate) static EVENTS: Section = Section {
-    name: "events",
-    heading: "Server-sent events",
-    anchor: "server-sent-events",
-    doc: "Add `events` to a request to read its response as a stream of server-sent events (SSE).",
-    required: &[],
-    keys: &[
-        key("until", Text, "", "Stops reading after an event whose data contains this string"),
-        key("count", Count, "", "Stops reading after this number of events"),
-        key(
-            "having",
-            Text,
-            "",
-            "Counts only the events that have a non-empty value at this JSONPath",
-        ),
-    ],
-};
-
-pub(crate) static PART: Section = Section {
-    name: "part",
-    heading: "Parts",
-    anchor: "parts",
-    doc: "A part is one field of a `multipart` body. Its content comes from `file`, `text`, or `template`.",
-    required: &[],
-    keys: &[
-        key("file", File, "", "Uploads this file"),
-        key("text", Template, "", "Sends this string as the content of the part"),
-        key("template", File, "", "Uploads a text file with its placeholders filled in"),
-        key("filename", Template, "name of the file", "Sets the file name that the server sees"),
-        key(
-            "content_type",
-            Template,
-            "`application/octet-stream` for files",
-            "Sets the media type of the part",
-        ),
-    ],
-};
-
-/// Has no keys of its own.
-pub(crate) static UPLOADS: Section = Section {
-    name: "uploads",
-    heading: "Uploads",
-    anchor: "uploads",
-    doc: "To upload a different file in each iteration, use a field of a data source in the file's path.",
-    required: &[],
-    keys: &[],
-};
-
-pub(crate) static CHECK: Section = Section {
-    name: "check",
-    heading: "Checks",
-    anchor: "checks",
-    doc: "A check is a condition that a response must meet. If a check fails, the request counts as failed.",
-    required: &["expect"],
-    keys: &[
-        key("name", Text, "the condition", "Names the check in metrics and reports"),
-        key("expect", Expr, "", "States the condition that the response must meet"),
-        key(
-            "after_capture",
-            Bool,
-            "false",
-            "Evaluates the check after the step's captures, so that the check can read the captured values",
-        ),
-        key("warn", Bool, "false", "Counts a failure of this check without failing the request"),
-    ],
-};
-
-pub(crate) static CAPTURE: Section = Section {
-    name: "capture",
-    heading: "Captures",
-    anchor: "captures",
-    doc: "A capture extracts a value from a response into a variable, like an extractor in JMeter.",
-    required: &[],
-    keys: &[
-        key("json", Text, "", "Captures the value at this JSONPath (RFC 9535)"),
-        key(
-            "css",
-            Text,
-            "",
-            "Captures the text of the element that this CSS selector finds. For an `input` element it captures the `value`, and for a `meta` element the `content`",
-        ),
-        key(
-            "attribute",
-            Text,
-            "",
-            "Captures this attribute of the element that `css` finds. You can also end the selector with `::attr(NAME)`",
-        ),
-        key("xpath", Text, "", "Captures the value that this XPath 1.0 expression finds"),
-        key(
-            "regex",
-            Text,
-            "",
-            "Captures the first group of this regular expression, or the whole match if the expression has no groups. It searches the body, or a header if you also set `header`",
-        ),
-        key(
-            "header",
-            Text,
-            "",
-            "Captures this response header. If the header occurs several times, each occurrence is a match",
-        ),
-        key(
-            "cookie",
-            Text,
-            "",
-            "Captures this cookie from the response or its redirects. If the cookie is set several times, the last value is used",
-        ),
-        key("body", Bool, "", "Captures the whole body as a string"),
-        key("bytes", Bool, "", "Captures the whole body as bytes"),
-        key("status", Bool, "", "Captures the status code"),
-        key("url", Bool, "", "Captures the final URL, after any redirects"),
-        key(
-            "value",
-            Expr,
-            "",
-            "Captures the result of an expression, which can read the response and the step's earlier captures. If the expression cannot be evaluated, the value counts as missing",
-        ),
-        key("default", Json, "", "Provides the value to use if nothing is found in the response"),
-        key(
-            "keep",
-            Bool,
-            "false",
-            "Keeps the variable's previous value if nothing is found in the response. Use this key instead of `default`",
-        ),
-        key(
-            "index",
-            Choice(&["first", "random", "all"]),
-            "first",
-            "Selects which match to capture if there are several matches. With `all`, the variable receives a list",
-        ),
-    ],
-};
-
-pub(crate) static RETRY: Section = Section {
-    name: "retry",
-    heading: "Retries",
-    anchor: "retries",
-    doc: "Add `retry` to a request or a group to try it again after a failure.",
-    required: &["times"],
-    keys: &[
-        key("times", Count, "", "Limits the number of retries"),
-        key(
-            "on",
-            List(&Text),
-            "any",
-            "Lists the failures to retry, such as `timeout`, `http_5xx`, or the status `503`",
-        ),
-        key(
-            "backoff",
-            Duration,
-            "100ms",
-            "Sets the delay before the first retry. The delay doubles with each further retry",
-        ),
-        key(
-            "retry_after",
-            OneOf(&[Bool, Duration]),
-            "false",
-            "Waits as long as the `Retry-After` header asks, instead of using `backoff`. If the header asks for more than this duration, the request is not retried. With `true`, the limit is one minute",
-        ),
     ],
 };

@@ -1,32 +1,48 @@
-//! Keys for web applications: forms, and tokens of OAuth 2.0.
+//! The keys of `auth`, and of each authentication scheme.
 
-use hyperscale_protocol::spec::Kind::Bool;
-use hyperscale_protocol::spec::Kind::Choice;
-use hyperscale_protocol::spec::Kind::Template;
-use hyperscale_protocol::spec::Kind::Text;
-use hyperscale_protocol::spec::Section;
-use hyperscale_protocol::spec::key;
+use hyperscale_protocol::spec::Kind::{Bool, Choice, Template};
+use hyperscale_protocol::spec::{Section, key, sub};
 
-use super::HEADERS;
+use super::kinds::HEADERS;
 
-pub(crate) static SUBMIT: Section = Section {
-    name: "submit",
-    heading: "Forms",
-    anchor: "forms",
-    doc: "A `submit` step sends a form from the last HTML page as a browser would, including hidden fields such as CSRF tokens.",
-    required: &["css"],
+pub(crate) static AUTH: Section = Section {
+    name: "auth",
+    heading: "Credentials",
+    anchor: "credentials",
+    doc: "Use `auth` to authenticate requests with one of `basic`, `bearer`, `digest`, `oauth2`, or `aws`.",
+    required: &[],
     keys: &[
-        key("css", Text, "", "Finds the form, or the button to press, with a CSS selector"),
         key(
-            "add",
-            HEADERS,
+            "basic",
+            sub("basic"),
             "",
-            "Adds fields that the form does not contain, such as fields that the page's JavaScript would create",
+            "Sends a user name and a password with Basic authentication",
         ),
+        key("bearer", Template, "", "Sends this bearer token in the `authorization` header"),
+        key(
+            "digest",
+            sub("basic"),
+            "",
+            "Uses Digest authentication with MD5 or SHA-256 and `qop=auth`. Answering the server's challenge counts as part of the same request, and later requests reuse the nonce",
+        ),
+        key("oauth2", sub("oauth2"), "", "Fetches and renews OAuth 2.0 bearer tokens"),
+        key("aws", sub("aws"), "", "Signs requests with AWS Signature Version 4"),
     ],
 };
 
-pub(crate) static OAUTH2: Section = Section {
+pub(super) static BASIC: Section = Section {
+    name: "basic",
+    heading: "User and password",
+    anchor: "user-and-password",
+    doc: "Both `basic` and `digest` authentication take a user name and a password.",
+    required: &["user", "password"],
+    keys: &[
+        key("user", Template, "", "Sets the user name"),
+        key("password", Template, "", "Sets the password"),
+    ],
+};
+
+pub(super) static OAUTH2: Section = Section {
     name: "oauth2",
     heading: "OAuth",
     anchor: "oauth",
@@ -61,7 +77,7 @@ pub(crate) static OAUTH2: Section = Section {
     ],
 };
 
-pub(crate) static AWS: Section = Section {
+pub(super) static AWS: Section = Section {
     name: "aws",
     heading: "AWS",
     anchor: "aws",
