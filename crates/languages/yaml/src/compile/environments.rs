@@ -41,7 +41,7 @@ pub(super) fn apply(
         let mut draft =
             unknown_name(span.unwrap_or_default(), "environment", &name, environments.names());
         if span.is_none() {
-            draft = draft.nowhere();
+            draft = draft.without_position();
         }
         collector.push(draft.link("environments"));
         return None;

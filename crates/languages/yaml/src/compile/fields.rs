@@ -70,7 +70,7 @@ pub(super) fn items_or_one(node: &Node) -> &[Node] {
 
 /// The span of a node's first byte, so that errors do not underline a whole collection.
 pub(super) fn first_byte(node: &Node) -> Span {
-    Span { end: node.span.start.saturating_add(1), ..node.span }
+    node.span.first_byte()
 }
 
 /// Returns the text of a scalar that has no `${…}` placeholder.

@@ -99,7 +99,7 @@ pub(super) fn decode_source<'t>(
 ) -> Cow<'t, str> {
     if bytes.len() > FILE_BYTES_MAX {
         let message = format!("{name} has more than {FILE_BYTES_MAX} bytes");
-        collector.push(Draft::error(Span::default(), message).nowhere().link("limits"));
+        collector.push(Draft::error(Span::default(), message).without_position().link("limits"));
         return Cow::default();
     }
     let error = match hyperscale_charset::decode(bytes) {
@@ -114,7 +114,7 @@ pub(super) fn decode_source<'t>(
             let span = Span { source, start, end: start.saturating_add(3) };
             Draft::error(span, "the file is not UTF-8").note("save the file as UTF-8")
         }
-        _ => Draft::error(Span::default(), format!("{name}: {error}")).nowhere(),
+        _ => Draft::error(Span::default(), format!("{name}: {error}")).without_position(),
     };
     collector.push(draft);
     String::from_utf8_lossy(bytes)

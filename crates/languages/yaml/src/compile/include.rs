@@ -275,7 +275,7 @@ impl Loader<'_> {
             };
 
             // The excerpt is masked, because either value may be a secret.
-            let draft = Draft::error(last.span, message).note(note).hidden();
+            let draft = Draft::error(last.span, message).note(note).masked();
             self.collector.push(draft.link("include"));
         }
     }

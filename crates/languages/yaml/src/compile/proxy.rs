@@ -39,7 +39,7 @@ impl ProxyUrl {
     /// Returns an error whose excerpt masks the URL if it has credentials.
     fn error(&self, span: Span, problem: &str) -> Draft {
         let draft = Draft::error(span, format!("the proxy {problem}")).link("network");
-        if self.without_secrets.contains('@') { draft.hidden() } else { draft }
+        if self.without_secrets.contains('@') { draft.masked() } else { draft }
     }
 }
 

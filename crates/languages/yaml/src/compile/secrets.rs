@@ -89,7 +89,7 @@ impl Compiler<'_> {
     pub(super) fn warn_of_literal_secret(&mut self, span: Span, what: &str) {
         self.collector.push(
             Draft::warning(span, format!("{what} looks like a secret in clear text"))
-                .hidden()
+                .masked()
                 .note("declare it under `secrets` and write `${secrets.NAME}` to mask it in all outputs")
                 .link("secrets"),
         );

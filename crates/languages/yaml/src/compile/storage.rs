@@ -27,7 +27,7 @@ impl Compiler<'_> {
             let message = format!("the compiled test has more than {PLAN_BYTES_MAX} bytes");
             let draft = Draft::error(Span::default(), message)
                 .note("move large values to `data`; a block counts each time it is used");
-            self.collector.push(draft.nowhere().link("limits"));
+            self.collector.push(draft.without_position().link("limits"));
             return;
         }
 
@@ -66,7 +66,8 @@ impl Compiler<'_> {
                 _ => error.to_string(),
             },
         };
-        self.collector.push(Draft::error(Span::default(), message).nowhere().link("limits"));
+        self.collector
+            .push(Draft::error(Span::default(), message).without_position().link("limits"));
     }
 
     /// Replaces a value in the source text that results keep.

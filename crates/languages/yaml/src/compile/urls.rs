@@ -38,7 +38,7 @@ impl UrlError {
     fn to_draft(&self, span: Span, subject: &str) -> Draft {
         let draft = Draft::error(span, format!("{subject} {self}"));
         // The diagnostic shows the line of the URL, in which the credentials must be masked.
-        if matches!(self, Self::Credentials) { draft.hidden() } else { draft }
+        if matches!(self, Self::Credentials) { draft.masked() } else { draft }
     }
 }
 
