@@ -70,7 +70,7 @@ impl Consts {
 
     fn scalar(&self, node: &Node, wanted: &str) -> Result<String, Draft> {
         let yaml::Kind::Scalar(scalar) = &node.kind else { return Err(expected(node, wanted)) };
-        if scalar.meaning() == Plain::Null {
+        if scalar.typed_value() == Plain::Null {
             return Err(expected(node, wanted));
         }
         if !scalar.text.contains("${") {

@@ -89,7 +89,7 @@ pub(super) fn mapping_of(key: Node, value: Node) -> Node {
 /// Whether two values are written alike.
 pub(super) fn are_equal(a: &Node, b: &Node) -> bool {
     match (&a.kind, &b.kind) {
-        (Kind::Scalar(a), Kind::Scalar(b)) => a.meaning() == b.meaning(),
+        (Kind::Scalar(a), Kind::Scalar(b)) => a.typed_value() == b.typed_value(),
         (Kind::List(a), Kind::List(b)) => {
             a.len() == b.len() && a.iter().zip(b).all(|(a, b)| are_equal(a, b))
         }

@@ -17,7 +17,7 @@ use crate::yaml::{Kind, Node, Plain, Scalar};
 const BODY_DEPTH_MAX: usize = 24;
 
 fn scalar_value(scalar: &Scalar) -> Value {
-    match scalar.meaning() {
+    match scalar.typed_value() {
         Plain::Null => Value::Null,
         Plain::Bool(value) => value.into(),
         Plain::Int(_) | Plain::Float(_) => Value::number(&scalar.text),

@@ -114,7 +114,7 @@ mod tests {
 
     fn to_json(node: &yaml::Node) -> Value {
         match &node.kind {
-            yaml::Kind::Scalar(scalar) => match scalar.meaning() {
+            yaml::Kind::Scalar(scalar) => match scalar.typed_value() {
                 yaml::Plain::Null => Value::Null,
                 yaml::Plain::Bool(value) => value.into(),
                 yaml::Plain::Int(number) => number.into(),
