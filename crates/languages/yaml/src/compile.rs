@@ -190,7 +190,7 @@ fn compile_with(
 
 /// Parses the test file, unless it could not be decoded or was written for another tool.
 fn parse_test_file(text: &str, collector: &mut Collector) -> Option<Node> {
-    if let Some(draft) = suggestions::other_tool(text) {
+    if let Some(draft) = suggestions::other_tool_error(text) {
         collector.push(draft);
     }
     if collector.has_errors() {

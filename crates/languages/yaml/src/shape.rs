@@ -247,8 +247,9 @@ impl Shape<'_> {
             return;
         };
         if section.name == "step"
-            && let Some((key, value, instead)) = suggestions::instead_of_step(entries)
+            && let Some(action) = suggestions::find_flattened_action(entries)
         {
+            let (key, value, instead) = (action.key, action.value, action.advice);
             let name = key.as_text().unwrap_or_default();
             let draft = match has_key(self.protocols, section, name) {
                 true => expected(value, "a mapping"),
@@ -337,8 +338,8 @@ impl Shape<'_> {
                     }
                     (Kind::List(_), yaml::Kind::Map(_)) => draft.note("start each item with `-`"),
                     (Kind::Map(Kind::Section("data")), _) => {
-                        match node.as_text().and_then(suggestions::data_file) {
-                            Some(source) => draft.note(format!("write `data: {{ {source} }}`")),
+                        match node.as_text().and_then(suggestions::instead_of_data_path) {
+                            Some(advice) => draft.note(advice),
                             None => draft,
                         }
                     }

@@ -63,10 +63,10 @@ impl<'n> Compiler<'n> {
 
     /// Warns about placeholders in the syntax of other tools, which would be sent verbatim.
     pub(super) fn warn_of_foreign_placeholders(&mut self, node: &Node, text: &str) {
-        if let Some((written, name)) = suggestions::placeholder_in_braces(text)
-            && written.starts_with("{{")
+        if let Some(found) = suggestions::placeholder_in_braces(text)
+            && found.written.starts_with("{{")
         {
-            self.collector.push(foreign_placeholder_warning(node, written, name));
+            self.collector.push(foreign_placeholder_warning(node, found.written, found.name));
             return;
         }
 

@@ -84,7 +84,7 @@ impl<'n> Compiler<'n> {
     fn find_action(&mut self, node: &'n Node) -> Option<WrittenStep<'n>> {
         let Kind::Map(entries) = &node.kind else { return None };
         // Validation has already reported a step in the syntax of another tool.
-        if suggestions::instead_of_step(entries).is_some() {
+        if suggestions::find_flattened_action(entries).is_some() {
             return None;
         }
 

@@ -160,10 +160,10 @@ fn is_past_host(text: &str) -> bool {
 fn refuse_foreign_placeholder(url: &Template, span: Span) -> Result<(), Draft> {
     for piece in &url.0 {
         if let Piece::Text(text) = piece
-            && let Some((written, name)) = suggestions::placeholder_in_braces(text)
+            && let Some(found) = suggestions::placeholder_in_braces(text)
         {
-            let message = format!("`{}` is not a placeholder", shorten(written));
-            let note = format!("write `${{{name}}}`");
+            let message = format!("`{}` is not a placeholder", shorten(found.written));
+            let note = format!("write `${{{}}}`", found.name);
             return Err(Draft::error(span, message).note(note).link("expressions"));
         }
     }
