@@ -4,7 +4,7 @@
 //!
 //! 1. [`crate::yaml`] parses the text into a tree, under hard limits.
 //! 2. Included files, the chosen environment, and overrides are merged into the tree.
-//! 3. [`crate::shape`] validates the tree against the table of keys.
+//! 3. [`crate::validation`] validates the tree against the table of keys.
 //! 4. The [`Compiler`] builds the plan. It starts in [`assembly`], and most other modules add the
 //!    methods that read one part of the file.
 //!
@@ -88,8 +88,8 @@ use hyperscale_plan::{
     StepName, Tags,
 };
 
+use crate::consts::Consts;
 use crate::diagnostics::{Collector, Diagnostics, Draft, SourceText, Span};
-use crate::shape::Consts;
 use crate::yaml::Node;
 use crate::{suggestions, yaml};
 use adjustments::TreeEdits;

@@ -98,12 +98,19 @@ static SECTIONS: &[&Section] = &[
 
 /// All sections, with those of protocols inserted after `step`.
 pub(crate) fn sections(protocols: Registry) -> impl Iterator<Item = &'static Section> {
-    let after = SECTIONS.iter().position(|section| section.name == "step").unwrap_or(0) + 1;
-    let (first, rest) = SECTIONS.split_at(after);
-    let protocols = protocols
+    let step_index = SECTIONS.iter().position(|section| section.name == STEP.name).unwrap_or(0);
+    let (up_to_step, after_step) = SECTIONS.split_at(step_index + 1);
+
+    let of_protocols = protocols
         .specs()
         .flat_map(|spec| std::iter::once(spec.section).chain(spec.subsections.iter().copied()));
-    first.iter().copied().chain(protocols).chain(rest.iter().copied())
+    up_to_step.iter().copied().chain(of_protocols).chain(after_step.iter().copied())
+}
+
+/// Returns the section that a key's kind refers to. A test checks that all such names exist, so the
+/// fallback is never used.
+pub(crate) fn section_named(protocols: Registry, name: &str) -> &'static Section {
+    sections(protocols).find(|section| section.name == name).unwrap_or(&TEST)
 }
 
 /// All keys that select the action of a step.
@@ -111,13 +118,13 @@ pub(crate) fn actions(protocols: Registry) -> impl Iterator<Item = &'static str>
     steps::ACTIONS.into_iter().chain(protocols.specs().map(|spec| spec.key.name))
 }
 
-/// The keys of a section. Those of a step include all protocols.
+/// The keys of a section. A step also has one key for each protocol, such as `grpc`.
 pub(crate) fn keys_of(
     protocols: Registry,
     section: &'static Section,
 ) -> impl Iterator<Item = &'static Key> {
-    let of_protocols = protocols.specs().filter(|_| section.name == "step").map(|spec| &spec.key);
-    section.keys.iter().chain(of_protocols)
+    let protocols = if section.name == STEP.name { protocols } else { Registry(&[]) };
+    section.keys.iter().chain(protocols.specs().map(|spec| &spec.key))
 }
 
 pub(crate) fn names_of(
@@ -148,6 +155,7 @@ mod tests {
                 _ => {}
             }
         }
+
         for section in sections(ALL) {
             for required in section.required {
                 assert!(
@@ -162,6 +170,7 @@ mod tests {
                 assert!(sections(ALL).any(|s| s.name == name), "{name} is no section");
             }
         }
+
         for executor in &EXECUTORS {
             assert!(load::EXECUTOR_NAMES.contains(&executor.name));
             assert!(executor.keys.iter().chain(executor.required).all(|key| LOAD.has(key)));

@@ -22,15 +22,16 @@
 
 mod capabilities;
 mod compile;
+mod consts;
 mod diagnostics;
 mod estimate;
 mod foreign;
 mod foreign_keys;
 mod keys;
 mod reference;
-mod shape;
 mod suggestions;
 mod templates;
+mod validation;
 mod yaml;
 
 pub use capabilities::supported_capabilities;

@@ -14,8 +14,9 @@ use super::fields::{Fields, first_byte};
 use super::lifecycle::LifecycleEntries;
 use super::locals::collect_runtime_names;
 use crate::capabilities::add_functions;
+use crate::consts::{Consts, expected};
 use crate::keys::TEST;
-use crate::shape::{Consts, Shape, expected};
+use crate::validation::Validator;
 use crate::yaml::{Kind, Node};
 
 /// The number of characters of a file's name that the default name of a test keeps.
@@ -90,13 +91,13 @@ impl<'n> Compiler<'n> {
         self.read_env(Fields::of(root));
         self.read_vars(Fields::of(root));
 
-        let mut validator = Shape {
+        let mut validator = Validator {
             protocols: self.options.protocols,
             consts: &self.consts,
             collector: &mut self.collector,
             needs: &mut self.needs,
         };
-        validator.section(root, &TEST, first_byte(root));
+        validator.check_section(root, &TEST, first_byte(root));
     }
 
     fn test_name(&mut self, root: &Node, environment: Option<ChosenEnvironment>) -> String {

@@ -8,8 +8,8 @@ use hyperscale_plan::{Action, LocalIndex};
 use super::Compiler;
 use super::fields::{Fields, items};
 use super::locals::is_field_path;
+use crate::consts::expr_error;
 use crate::diagnostics::Draft;
-use crate::shape::expr_error;
 use crate::yaml::Node;
 
 const PATH_FORMS: &str = "capture or set a variable first, then change its fields as in \

@@ -9,8 +9,8 @@ use serde_json::Value;
 
 use super::Compiler;
 use super::fields::Fields;
+use crate::consts::Consts;
 use crate::diagnostics::{Draft, Span};
-use crate::shape::Consts;
 use crate::yaml::{Kind, Node};
 
 /// Protocols that bypass the limit, each with the rest of its warning.
@@ -145,7 +145,8 @@ impl<'n> Compiler<'n> {
     fn has_written_timeout(&self, fields: Fields<'_>, timeout: Duration) -> bool {
         fields.iter().any(|(name, _, node)| match &node.kind {
             Kind::Scalar(_) => {
-                name == "timeout" && self.consts.positive(node).is_ok_and(|time| time == timeout)
+                name == "timeout"
+                    && self.consts.positive_duration(node).is_ok_and(|time| time == timeout)
             }
             Kind::Map(_) => self.has_written_timeout(Fields::of(node), timeout),
             Kind::List(items) => {

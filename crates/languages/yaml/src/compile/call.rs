@@ -17,8 +17,9 @@ use super::expressions::fill_placeholders;
 use super::fields::{Fields, items, items_or_one, literal_text};
 use super::step_context::{StepContext, WrittenStep};
 use super::values::{constant_text, fold_constant};
+use crate::consts::Consts;
 use crate::diagnostics::Draft;
-use crate::shape::{Consts, has_form};
+use crate::validation::has_form;
 use crate::yaml;
 use crate::yaml::Node;
 
@@ -192,7 +193,7 @@ impl<'n> Compiler<'n> {
             }
             // A section has fixed keys, each with its own kind.
             (Kind::Section(section), yaml::Kind::Map(_)) => {
-                let known = crate::shape::section(self.options.protocols, section).keys;
+                let known = crate::keys::section_named(self.options.protocols, section).keys;
                 let entries = Fields::of(node).iter().map(|(name, _, value)| {
                     let key = known.iter().find(|key| key.name == name)?;
                     Some((name.to_owned(), self.key_value(&key.kind, value)?))

@@ -9,9 +9,9 @@ use super::Compiler;
 use super::fields::Fields;
 use super::locals::ValueOrigin;
 use crate::capabilities::HEADER_REGEX;
+use crate::consts::Consts;
 use crate::diagnostics::{Draft, Span};
 use crate::keys::CAPTURE;
-use crate::shape::Consts;
 use crate::yaml::{Kind, Node};
 
 /// The keys that say where a capture takes its value from. A capture has exactly one of them.

@@ -6,8 +6,8 @@ use hyperscale_plan::{Check, CheckIndex, CheckName, StepIndex};
 
 use super::Compiler;
 use super::fields::{Fields, items_or_one};
+use crate::consts::Consts;
 use crate::diagnostics::{Draft, Span};
-use crate::shape::Consts;
 use crate::yaml::{Kind, Node};
 
 /// One item of `check`, which is a condition, or a mapping with the condition under `expect`.

@@ -9,8 +9,8 @@ use super::Compiler;
 use super::fields::{Fields, items};
 use super::locals::{ValueOrigin, loop_variables};
 use super::step_context::{StepContext, WrittenStep};
+use crate::consts::Consts;
 use crate::diagnostics::Draft;
-use crate::shape::Consts;
 use crate::yaml::{Kind, Node};
 
 /// Default `max` of a `while` step.

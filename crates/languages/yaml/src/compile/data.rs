@@ -19,8 +19,8 @@ use hyperscale_plan::{DataSource, OnEnd, Per, Pick};
 
 use super::Compiler;
 use super::fields::{Fields, items};
+use crate::consts::Consts;
 use crate::diagnostics::Draft;
-use crate::shape::Consts;
 use crate::yaml::Node;
 
 /// The keys that supply the rows. A source has exactly one of them.

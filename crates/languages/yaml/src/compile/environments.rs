@@ -6,9 +6,9 @@ use super::fields::{Fields, items_or_one};
 use super::include::Includes;
 use super::merge::{are_equal, mapping_of, merge, remove_entry};
 use super::names::unknown_name;
+use crate::consts::expected;
 use crate::diagnostics::{Collector, Draft, Span};
 use crate::keys::TEST;
-use crate::shape::expected;
 use crate::yaml::{Kind, Node};
 
 /// Keys that take effect before an environment or an override could set them.

@@ -9,8 +9,8 @@ use hyperscale_plan::units::shorten;
 
 use super::Compiler;
 use super::fields::{Fields, items_or_one};
+use crate::consts::{expected, expr_error};
 use crate::diagnostics::Draft;
-use crate::shape::{expected, expr_error};
 use crate::suggestions;
 use crate::yaml::{Kind, Node};
 

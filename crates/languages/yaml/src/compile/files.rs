@@ -11,8 +11,8 @@ use hyperscale_plan::limits::DATA_BYTES_MAX;
 use hyperscale_plan::units::shorten;
 
 use super::Compiler;
+use crate::consts::Consts;
 use crate::diagnostics::{Collector, Draft, Span};
-use crate::shape::Consts;
 use crate::yaml::{FILE_BYTES_MAX, Node};
 
 /// Maximum total size of all files.

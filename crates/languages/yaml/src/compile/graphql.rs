@@ -5,7 +5,7 @@ use hyperscale_plan::{Check, JsonTemplate, StepIndex};
 
 use super::Compiler;
 use super::fields::Fields;
-use crate::shape::{Consts, expr_error};
+use crate::consts::{Consts, expr_error};
 use crate::yaml::{Kind, Node};
 
 impl Compiler<'_> {

@@ -17,9 +17,9 @@ use super::interface::ReadFile;
 use super::merge::{are_equal, mapping_of, merge, remove_entry, value_at};
 use super::names::unknown_name;
 use super::vars;
+use crate::consts::expected;
 use crate::diagnostics::{Collector, Draft};
 use crate::keys::INCLUDE;
-use crate::shape::expected;
 use crate::yaml;
 use crate::yaml::{FILE_BYTES_MAX, Kind, Node};
 

@@ -14,9 +14,9 @@ use hyperscale_plan::{Distribution, Load, Rounding};
 
 use super::Compiler;
 use super::fields::Fields;
+use crate::consts::Consts;
 use crate::diagnostics::Draft;
 use crate::keys::Executor;
-use crate::shape::Consts;
 use crate::yaml::{Kind, Node};
 
 /// Bounds of the default `max_vus` of an arrival rate, before think time is added.
@@ -82,9 +82,11 @@ impl<'n> Compiler<'n> {
         SharedParameters {
             vus: self.vus(fields.get("vus"), vus_min).unwrap_or(vus_min),
             max_vus: self.vus(fields.get("max_vus"), 1),
-            duration: self.read(fields.get("duration"), Consts::positive).unwrap_or_default(),
+            duration: self
+                .read(fields.get("duration"), Consts::positive_duration)
+                .unwrap_or_default(),
             max_duration: self
-                .read(fields.get("max_duration"), Consts::positive)
+                .read(fields.get("max_duration"), Consts::positive_duration)
                 .unwrap_or(MAX_DURATION_DEFAULT),
             distribution: match self.read_choice(fields.get("distribution")).as_deref() {
                 Some("poisson") => Distribution::Poisson,
@@ -152,7 +154,7 @@ impl<'n> Compiler<'n> {
     }
 
     fn iterations(&mut self, node: Option<&Node>) -> u64 {
-        self.read(node, |consts, node| consts.within(node, 1, ITERATIONS_MAX)).unwrap_or(1)
+        self.read(node, |consts, node| consts.count_within(node, 1, ITERATIONS_MAX)).unwrap_or(1)
     }
 
     /// Returns the `max_vus` of an arrival rate, and warns if the `given` one may be too low.

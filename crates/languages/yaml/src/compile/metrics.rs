@@ -11,8 +11,8 @@ use hyperscale_protocol_http::metrics_of;
 use super::Compiler;
 use super::fields::Fields;
 use super::names::{IDENTIFIER_BYTES_MAX, unknown_name};
+use crate::consts::Consts;
 use crate::diagnostics::Draft;
-use crate::shape::Consts;
 use crate::yaml::{Kind, Node};
 
 /// Names that no custom metric has had in any release. Built-in metrics that are added later must

@@ -6,8 +6,8 @@ use hyperscale_protocol_http::{Auth, Body, HttpCall, OAuth2};
 use super::Compiler;
 use super::fields::{Fields, literal_text};
 use super::step_context::StepContext;
+use crate::consts::Consts;
 use crate::diagnostics::{Draft, Span};
-use crate::shape::Consts;
 use crate::yaml::Node;
 
 impl<'n> Compiler<'n> {

@@ -5,8 +5,8 @@ use hyperscale_protocol_http::{check_scrape_url, check_trace_link, sampled};
 
 use super::Compiler;
 use super::fields::{Fields, items_or_one};
+use crate::consts::Consts;
 use crate::diagnostics::Draft;
-use crate::shape::Consts;
 use crate::yaml::{Kind, Node};
 
 impl<'n> Compiler<'n> {
@@ -15,7 +15,7 @@ impl<'n> Compiler<'n> {
     pub(super) fn traces(&mut self, file: Fields<'n>) -> Option<u32> {
         let fields = file.below("observe");
         let is_on = self.read(fields.get("traceparent"), Consts::bool);
-        let share = self.read(fields.get("trace_sampled"), Consts::share);
+        let share = self.read(fields.get("trace_sampled"), Consts::fraction);
         let is_implied = share.is_some() || fields.get("trace_link").is_some();
         is_on.unwrap_or(is_implied).then(|| sampled(share.unwrap_or(1.0)))
     }
@@ -64,7 +64,9 @@ impl<'n> Compiler<'n> {
             url,
             metrics: metrics.into_iter().map(|(name, _)| name).collect(),
             bearer: fields.get("bearer").and_then(|node| self.bearer_secret(node, plan)),
-            every: self.read(fields.get("every"), Consts::positive).unwrap_or(Scrape::EVERY_MIN),
+            every: self
+                .read(fields.get("every"), Consts::positive_duration)
+                .unwrap_or(Scrape::EVERY_MIN),
         })
     }
 

@@ -3,8 +3,8 @@
 use super::Compiler;
 use super::fields::{Fields, items};
 use super::storage::without_passwords;
+use crate::consts::Consts;
 use crate::diagnostics::Draft;
-use crate::shape::Consts;
 use crate::yaml::{Kind, Node};
 
 /// Each of these result formats has one file. Live metrics may go to several backends of one kind.

@@ -8,8 +8,8 @@ use hyperscale_plan::{Action, Pause, units};
 use super::Compiler;
 use super::expressions::fill_placeholders;
 use super::fields::{Fields, first_byte};
+use crate::consts::Consts;
 use crate::diagnostics::Draft;
-use crate::shape::Consts;
 use crate::yaml::{Kind, Node};
 
 impl Compiler<'_> {

@@ -8,8 +8,8 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::Compiler;
 use super::storage::without_passwords;
+use crate::consts::Consts;
 use crate::diagnostics::{Draft, Span};
-use crate::shape::Consts;
 use crate::yaml::Node;
 
 /// The secret that holds the proxy's credentials. No declared secret can have this name.

@@ -7,8 +7,8 @@ use hyperscale_plan::{LocalIndex, Publish};
 use super::Compiler;
 use super::fields::Fields;
 use super::names::unknown_name;
+use crate::consts::Consts;
 use crate::diagnostics::{Draft, Span};
-use crate::shape::Consts;
 use crate::yaml::{Kind, Node};
 
 /// The default `limit` of `collect`.

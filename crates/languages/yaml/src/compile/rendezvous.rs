@@ -10,9 +10,9 @@ use hyperscale_plan::{Action, Load, Step, Workflow};
 
 use super::Compiler;
 use super::fields::{Fields, items};
+use crate::consts::Consts;
 use crate::diagnostics::Draft;
 use crate::keys::RENDEZVOUS;
-use crate::shape::Consts;
 use crate::yaml::Node;
 
 const KEYS: [&str; 2] = ["until", "every"];
@@ -29,8 +29,8 @@ impl Compiler<'_> {
             self.collector.push_once(Draft::error(key.span, message).link(RENDEZVOUS.anchor));
             return None;
         }
-        let period = self.read(pause.get("every"), Consts::positive);
-        let first = self.read(pause.get("until"), Consts::positive).or(period)?;
+        let period = self.read(pause.get("every"), Consts::positive_duration);
+        let first = self.read(pause.get("until"), Consts::positive_duration).or(period)?;
 
         let mut instant = milliseconds(first);
         if let Some(period) = period {

@@ -16,9 +16,9 @@ use super::fields::Fields;
 use super::graphql::operation_name;
 use super::headers::add_content_type;
 use super::step_context::{StepContext, WrittenStep};
+use crate::consts::Consts;
 use crate::diagnostics::Draft;
 use crate::keys::METHODS;
-use crate::shape::Consts;
 use crate::yaml::Node;
 
 /// The method and the URL of a request.

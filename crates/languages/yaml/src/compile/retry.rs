@@ -10,8 +10,8 @@ use hyperscale_plan::limits::RETRIES_MAX;
 use super::Compiler;
 use super::fields::Fields;
 use super::names::unknown_name;
+use crate::consts::Consts;
 use crate::diagnostics::{Draft, Span};
-use crate::shape::Consts;
 use crate::yaml::Node;
 
 const BACKOFF_DEFAULT: Duration = Duration::from_millis(100);
@@ -31,7 +31,7 @@ impl Compiler<'_> {
         // `retry_after` is a boolean, or the longest time to wait.
         let retry_after = fields.get("retry_after").and_then(|node| match self.consts.bool(node) {
             Ok(follows) => follows.then_some(RETRY_AFTER_DEFAULT),
-            Err(_) => self.read(Some(node), Consts::positive),
+            Err(_) => self.read(Some(node), Consts::positive_duration),
         });
         Retry { times, on, backoff, retry_after }
     }

@@ -11,8 +11,8 @@ use hyperscale_plan::{
 
 use super::Compiler;
 use super::fields::Fields;
+use crate::consts::Consts;
 use crate::diagnostics::Draft;
-use crate::shape::Consts;
 use crate::yaml::{Kind, Node};
 
 /// Added to the planned duration for the default deadline.
@@ -53,8 +53,8 @@ impl<'n> Compiler<'n> {
             deadline: Duration::MAX,
             priority: self.priority(fields),
             best_effort: self.best_effort(fields),
-            max_missing: self.read(fields.get("max_missing"), Consts::share),
-            max_latency: self.read(fields.get("max_latency"), Consts::positive),
+            max_missing: self.read(fields.get("max_missing"), Consts::fraction),
+            max_latency: self.read(fields.get("max_latency"), Consts::positive_duration),
             seed: self.read(fields.get("seed"), Consts::count).unwrap_or(0),
             start_at: self.read(fields.get("start_at"), Consts::instant),
             observe: self.observe(file, plan),
@@ -77,7 +77,7 @@ impl<'n> Compiler<'n> {
     }
 
     fn written_deadline(&mut self, node: &Node, plan: &Plan) -> Duration {
-        let deadline = self.read(Some(node), Consts::positive).unwrap_or(DEADLINE_DEFAULT);
+        let deadline = self.read(Some(node), Consts::positive_duration).unwrap_or(DEADLINE_DEFAULT);
         let minimum = minimum_duration(plan);
         if deadline < minimum {
             let message =
@@ -159,7 +159,7 @@ impl<'n> Compiler<'n> {
     fn split_percentages(&mut self, key: &Node, entries: Fields<'n>) -> BTreeMap<String, u32> {
         let mut shares = BTreeMap::new();
         for (name, _, node) in entries.iter() {
-            let fraction = self.read(Some(node), Consts::share).unwrap_or(0.0);
+            let fraction = self.read(Some(node), Consts::fraction).unwrap_or(0.0);
             shares.insert(name.to_owned(), hundredths_of_percent(fraction));
         }
 
@@ -177,7 +177,9 @@ impl<'n> Compiler<'n> {
         let fields = Fields::of(fields.get("best_effort")?);
         Some(BestEffort {
             min_datacenters: self.datacenter_count(fields.get("min_datacenters")),
-            deadline: self.read(fields.get("deadline"), Consts::positive).unwrap_or_default(),
+            deadline: self
+                .read(fields.get("deadline"), Consts::positive_duration)
+                .unwrap_or_default(),
         })
     }
 }

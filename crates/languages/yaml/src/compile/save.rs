@@ -6,8 +6,8 @@ use hyperscale_plan::{Action, SaveStep, SavedFile, SavedFormat};
 
 use super::Compiler;
 use super::fields::{Fields, items_or_one};
+use crate::consts::Consts;
 use crate::diagnostics::{Draft, Span};
-use crate::shape::Consts;
 use crate::yaml::{Kind, Node};
 
 const EXAMPLE: &str = "for example `save: { file: orders.csv, values: { order_id: id } }`";

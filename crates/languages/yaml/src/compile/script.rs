@@ -9,8 +9,8 @@ use hyperscale_plan::{Script, ScriptIndex, ScriptPart, ScriptStep};
 use super::Compiler;
 use super::fields::Fields;
 use super::step_context::{StepContext, WrittenStep};
+use crate::consts::Consts;
 use crate::diagnostics::Draft;
-use crate::shape::Consts;
 use crate::yaml::Node;
 
 /// A script that has already been compiled for this test.

@@ -2,8 +2,8 @@
 
 use super::Compiler;
 use super::fields::Fields;
+use crate::consts::Consts;
 use crate::diagnostics::{Draft, Span};
-use crate::shape::Consts;
 use crate::yaml::{FILE_BYTES_MAX, Node};
 
 /// How a secret without a value is reported.

@@ -11,8 +11,8 @@ use hyperscale_protocol_http::{
 
 use super::Compiler;
 use super::fields::Fields;
+use crate::consts::{Consts, expected};
 use crate::diagnostics::Draft;
-use crate::shape::{Consts, expected};
 use crate::yaml::Node;
 
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
@@ -28,7 +28,7 @@ impl<'n> Compiler<'n> {
     pub(super) fn read_request_defaults(&mut self, file: Fields<'n>) {
         let fields = file.below("defaults");
         self.defaults.timeout =
-            self.read(fields.get("timeout"), Consts::positive).unwrap_or(TIMEOUT_DEFAULT);
+            self.read(fields.get("timeout"), Consts::positive_duration).unwrap_or(TIMEOUT_DEFAULT);
         let redirects = fields.below("http").get("redirects");
         self.defaults.redirects =
             self.read_integer(redirects, 0, REDIRECTS_MAX).unwrap_or(REDIRECTS_DEFAULT);
@@ -50,10 +50,11 @@ impl<'n> Compiler<'n> {
                 _ => HttpVersion::Auto,
             },
             connections: self.connections(http),
-            max_requests: self
-                .read(http.get("max_requests"), |consts, node| consts.within(node, 1, u64::MAX)),
-            max_age: self.read(http.get("max_age"), Consts::positive),
-            idle: self.read(http.get("idle"), Consts::positive),
+            max_requests: self.read(http.get("max_requests"), |consts, node| {
+                consts.count_within(node, 1, u64::MAX)
+            }),
+            max_age: self.read(http.get("max_age"), Consts::positive_duration),
+            idle: self.read(http.get("idle"), Consts::positive_duration),
             cookies: match self.read_choice(http.get("cookies")).as_deref() {
                 Some("false" | "False" | "FALSE") => Cookies::Off,
                 Some("per-vu") => Cookies::PerVu,
@@ -87,13 +88,14 @@ impl<'n> Compiler<'n> {
         let http = file.below("defaults").below("http");
         let net = file.below("defaults").below("net");
         let tls = file.below("defaults").below("tls");
-        let connect_timeout = self.read(http.get("connect_timeout"), Consts::positive);
-        let tls_timeout = self.read(tls.get("handshake_timeout"), Consts::positive);
+        let connect_timeout = self.read(http.get("connect_timeout"), Consts::positive_duration);
+        let tls_timeout = self.read(tls.get("handshake_timeout"), Consts::positive_duration);
 
         NetSettings {
             connect_timeout: connect_timeout.unwrap_or(standard.connect_timeout),
             tls_timeout: tls_timeout.unwrap_or(standard.tls_timeout),
-            first_byte_timeout: self.read(http.get("first_byte_timeout"), Consts::positive),
+            first_byte_timeout: self
+                .read(http.get("first_byte_timeout"), Consts::positive_duration),
             source_ips: self.addresses(net.get("source_ips")),
             resolve: net
                 .below("resolve")

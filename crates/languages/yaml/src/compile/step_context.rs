@@ -8,8 +8,8 @@ use hyperscale_plan::{StepIndex, StepName, Tags};
 
 use super::Compiler;
 use super::fields::Fields;
+use crate::consts::Consts;
 use crate::diagnostics::{Draft, Span};
-use crate::shape::Consts;
 use crate::yaml::Node;
 
 /// A step as it is written, with its action picked out.
@@ -129,7 +129,7 @@ impl<'n> Compiler<'n> {
         step: Fields<'n>,
         context: &mut StepContext<'n>,
     ) -> Duration {
-        let written = self.read(step.get("timeout"), Consts::positive);
+        let written = self.read(step.get("timeout"), Consts::positive_duration);
         let timeout = written.unwrap_or(self.defaults.timeout);
         context.longest_timeout = context.longest_timeout.max(timeout);
         timeout

@@ -12,9 +12,9 @@ use super::expressions::fill_placeholders;
 use super::fields::{Fields, first_byte, items, items_or_one};
 use super::on_error::stop_test;
 use super::step_context::{StepContext, WrittenStep};
+use crate::consts::Consts;
 use crate::diagnostics::Draft;
 use crate::keys::{METHODS, STEP, actions, has_key};
-use crate::shape::Consts;
 use crate::suggestions;
 use crate::yaml::{Kind, Node};
 

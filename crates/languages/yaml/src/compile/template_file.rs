@@ -15,8 +15,8 @@ use super::headers::{Headers, has_own_header};
 use super::include::Includes;
 use super::interface::CompileOptions;
 use super::steps::is_http;
+use crate::consts::Consts;
 use crate::diagnostics::{Draft, SourceText};
-use crate::shape::Consts;
 use crate::yaml::Node;
 
 /// A template is part of the plan, and can take half of its size.

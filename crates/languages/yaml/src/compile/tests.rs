@@ -390,7 +390,7 @@ blocks: { b: [ { get: / } ] }
         ("publish", "limit", once.publish[0].collect.unwrap().to_string()),
     ];
     for (section, key, wanted) in rows {
-        let keys = crate::shape::section(hyperscale_protocols::ALL, section).keys;
+        let keys = crate::keys::section_named(hyperscale_protocols::ALL, section).keys;
         let known = keys.iter().find(|known| known.name == *key).map(|known| known.default);
         assert_eq!(known, Some(wanted.as_str()), "{section}.{key}");
     }

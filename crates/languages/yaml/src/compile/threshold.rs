@@ -18,8 +18,8 @@ use super::fields::{Fields, items_or_one};
 use super::filters::Pattern;
 use super::metrics::BUILT_IN_TAGS;
 use super::{Compiler, condition};
+use crate::consts::Consts;
 use crate::diagnostics::{Draft, Span};
-use crate::shape::Consts;
 use crate::yaml::{Kind, Node};
 
 /// The metrics that count the iterations which `assert`, `fail` or `on_max: fail` have ended.

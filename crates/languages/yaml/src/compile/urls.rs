@@ -8,8 +8,8 @@ use hyperscale_protocol_http::Base;
 use super::Compiler;
 use super::fields::Fields;
 use super::locals::ValueOrigin;
+use crate::consts::{Consts, expr_error};
 use crate::diagnostics::{Draft, Span};
-use crate::shape::{Consts, expr_error};
 use crate::suggestions;
 use crate::yaml::Node;
 

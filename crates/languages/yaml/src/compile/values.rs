@@ -9,8 +9,8 @@ use hyperscale_plan::units::shorten;
 
 use super::Compiler;
 use super::fields::Fields;
+use crate::consts::expr_error;
 use crate::diagnostics::Draft;
-use crate::shape::expr_error;
 use crate::yaml::{Kind, Node, Plain, Scalar};
 
 /// Maximum nesting of a body with placeholders.

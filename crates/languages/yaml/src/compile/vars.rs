@@ -10,8 +10,8 @@ use super::fields::Fields;
 use super::include::Includes;
 use super::interface::CompileOptions;
 use super::template_file::template_expressions;
+use crate::consts::Consts;
 use crate::diagnostics::{Collector, Draft};
-use crate::shape::Consts;
 use crate::yaml::{Kind, Node};
 
 /// The names after `vars.` in a text.

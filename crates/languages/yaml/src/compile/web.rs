@@ -11,9 +11,9 @@ use super::Compiler;
 use super::fields::{Fields, items_or_one};
 use super::step_context::StepContext;
 use crate::capabilities::EXCLUDED_RESOURCES;
+use crate::consts::Consts;
 use crate::diagnostics::Draft;
 use crate::keys::BODIES;
-use crate::shape::Consts;
 use crate::yaml::{Kind, Node};
 
 /// Appended to the name of a page's step, to name the step that loads its resources.

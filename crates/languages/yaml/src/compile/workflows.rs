@@ -17,8 +17,8 @@ use super::fields::Fields;
 use super::lifecycle::{LifecycleEntries, shared_variables};
 use super::names::{IDENTIFIER_BYTES_MAX, unknown_name};
 use super::step_context::StepContext;
+use crate::consts::Consts;
 use crate::diagnostics::{Draft, Span};
-use crate::shape::Consts;
 use crate::yaml::{Kind, Node};
 
 /// This is also the most that workers without [`Capabilities::LONG_GRACEFUL_STOP`] allow.

@@ -4,8 +4,8 @@ use hyperscale_protocol::Registry;
 use hyperscale_protocol::spec::{Key, Kind};
 
 use super::outline::{Page, Topic};
-use crate::keys::{STEP, keys_of};
-use crate::shape::{self, has_form};
+use crate::keys::{STEP, keys_of, section_named};
+use crate::validation::has_form;
 use crate::yaml::{self, Node};
 
 /// The part of a test file that an example shows.
@@ -115,7 +115,7 @@ impl Walker<'_> {
     }
 
     fn visit_section(&mut self, section_name: &str, entries: &[(Node, Node)]) {
-        let section = shape::section(self.protocols, section_name);
+        let section = section_named(self.protocols, section_name);
         let Some((first_name, _)) = entries.first() else { return };
 
         for (name, value) in entries {

@@ -80,11 +80,6 @@ impl Node {
         Self { span, kind: Kind::Scalar(scalar) }
     }
 
-    /// An empty node with the same span.
-    pub(crate) fn empty_with_span(&self) -> Self {
-        Self::text("", self.span)
-    }
-
     /// Returns the text of any scalar, including a number, a boolean, or null.
     pub(crate) fn as_text(&self) -> Option<&str> {
         match &self.kind {

@@ -6,8 +6,8 @@ use hyperscale_plan::{Load, Stage};
 
 use crate::compile::Compiler;
 use crate::compile::fields::{Fields, first_byte, items};
+use crate::consts::Consts;
 use crate::diagnostics::Draft;
-use crate::shape::Consts;
 use crate::yaml::Node;
 
 /// Whether the targets of stages are VUs or arrival rates.
