@@ -1,4 +1,7 @@
 //! Derives [`Capabilities`] from the tables of keys and functions.
+//!
+//! A worker would ignore an option that it does not know. So a plan lists the keys, choices, and
+//! functions that it uses, and a worker lists those that it supports.
 
 use hyperscale_plan::expr::functions::{SIGNATURES, Signature};
 use hyperscale_plan::expr::{Expr, Function};
@@ -7,6 +10,8 @@ use hyperscale_protocol::Registry;
 use hyperscale_protocol::spec::{Key, Kind, Section};
 
 use crate::keys::{keys_of, sections};
+
+// New uses of older keys do not show in the tables, so they are named here.
 
 /// A capture that applies `regex` to a `header`.
 pub(crate) const HEADER_REGEX: &str = "capture.header=regex";

@@ -1,5 +1,6 @@
 //! Estimates an iteration with the conditions that can be evaluated before a test runs: constant
-//! ones, and those that depend only on the row of a replay.
+//! ones, and those that depend only on the row of a replay. A replay starts one iteration for each
+//! row of a data source, so all its rows are known in advance.
 
 use hyperscale_expr::{EvalError, Evaluate as _, RowIndex, Scope};
 use hyperscale_model::SplitMix;

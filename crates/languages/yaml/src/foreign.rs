@@ -66,8 +66,10 @@ pub(crate) fn foreign_kind(bytes: &[u8]) -> Option<&'static str> {
     if let Some(signature) = SIGNATURES.iter().find(|signature| keys.has_signature(signature)) {
         return Some(signature.kind);
     }
-    (keys.is_well_formed && !keys.suggest_a_test())
-        .then_some("data or another tool's configuration")
+    if keys.is_well_formed && !keys.suggest_a_test() {
+        return Some("data or another tool's configuration");
+    }
+    None
 }
 
 struct FileKeys<'a> {
@@ -80,6 +82,7 @@ struct FileKeys<'a> {
 }
 
 impl<'a> FileKeys<'a> {
+    /// Collects the keys of a file, which may have several documents and need not be valid YAML.
     fn of(text: &'a str) -> Self {
         let lines = text.lines().filter(|line| !line.trim_start().starts_with('#'));
         let all = lines.flat_map(|line| line.rsplit(':').skip(1)).filter_map(last_word).collect();
@@ -126,8 +129,9 @@ impl<'a> FileKeys<'a> {
     /// Returns whether a file without a known signature could be a test with a mistake.
     fn suggest_a_test(&self) -> bool {
         let our_keys = self.top.iter().filter(|key| TEST.has(key)).count();
+        let has_mostly_our_keys = our_keys * 2 > self.top.len();
 
-        our_keys * 2 > self.top.len()
+        has_mostly_our_keys
             || TEST_WORDS.iter().any(|word| self.all.contains(*word))
             || self.top.iter().any(|key| nearest(key, TEST_SECTIONS).is_some())
     }

@@ -1,5 +1,13 @@
 //! The language of test files. [`compile`] turns a file into a [`Plan`](hyperscale_plan::Plan).
 //!
+//! The `yaml` module parses the text into a tree, `validation` checks that tree against the table in
+//! `keys`, and `compile` builds the plan. The result is a [`Compiled`] test, or [`Diagnostics`] with
+//! advice from `suggestions`. The same table generates the [`reference()`], the [`json_schema`], and
+//! the [`supported_capabilities`] of a worker.
+//!
+//! This crate does not run tests. Its caller provides files, environment variables, scripts, and the
+//! protocols other than HTTP through [`CompileOptions`].
+//!
 //! All errors in a file are reported together, each with its position:
 //!
 //! ```

@@ -79,6 +79,8 @@ impl Renderer<'_> {
         }
     }
 
+    /// Renders a topic. The first paragraph of its section's description states the purpose, and
+    /// precedes the examples in the topic's body. Any further paragraphs are rules, and follow them.
     fn render_topic(&self, topic: &Topic) -> ReferenceTopic {
         let (purpose, rules) = topic.doc.split_once("\n\n").unwrap_or((topic.doc, ""));
         let mut parts = vec![

@@ -91,6 +91,7 @@ pub(super) fn pages(protocols: Registry) -> Vec<Page> {
     pages
 }
 
+/// Splits a page into its introduction and its topics, and collects the examples of each topic.
 fn parse_page(protocols: Registry, name: &'static str, source: &'static str) -> Page {
     let mut page = Page { name, introduction: String::new(), topics: Vec::new() };
 
@@ -111,6 +112,7 @@ fn parse_page(protocols: Registry, name: &'static str, source: &'static str) -> 
             let block: Vec<&str> = lines.by_ref().take_while(|line| *line != "```").collect();
             let example = block.join("\n");
             if option.trim() == "hidden" {
+                // Also skip the blank line after the block, so that it leaves no gap.
                 lines.next_if(|line| line.is_empty());
             } else {
                 topic.body.extend(["```yaml\n", example.as_str(), "\n```\n"]);
