@@ -104,8 +104,9 @@ impl Validator<'_> {
     /// Validates a value, and everything in it, against the kind that its place expects.
     fn check_value(&mut self, node: &Node, kind: &'static Kind, place: Place<'_>) {
         match (kind, &node.kind) {
-            // k6 has a mapping of thresholds where we have a list.
-            (_, yaml::Kind::Map(entries)) if place.key == "thresholds" => {
+            // k6 has a mapping of thresholds where we have a list. A workflow or a constant can
+            // also have this name, and is then a valid mapping.
+            (_, yaml::Kind::Map(entries)) if place.key == "thresholds" && !has_form(kind, node) => {
                 self.report(errors::thresholds_as_mapping(node, entries), "thresholds");
             }
 

@@ -1,4 +1,4 @@
-//! Units of recorded durations, shuffled unique rows, and new forms of older keys.
+//! Units of recorded durations, shuffled unique rows, new forms of older keys, and names.
 
 use hyperscale_plan::{OnEnd, Pick};
 use hyperscale_yaml::Compiled;
@@ -80,4 +80,21 @@ fn misplaced_regular_expressions_are_refused_with_advice() {
         let errors = test_with("", &format!("{{ get: /, {keys} }}")).err().unwrap_or_default();
         assert!(errors.contains(advice), "{keys}: {errors}");
     }
+}
+
+#[test]
+fn a_constant_or_a_workflow_can_be_named_thresholds() {
+    let text = "
+vars:
+  thresholds: { slow: 500 }
+workflows:
+  thresholds:
+    load: once
+    steps:
+      - get: http://h/${vars.thresholds.slow}
+";
+
+    let result = compiled(&[("t.yaml", text)], &[]);
+
+    assert_eq!(result.err(), None);
 }
