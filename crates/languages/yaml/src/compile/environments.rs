@@ -6,9 +6,9 @@ use super::fields::{Fields, items_or_one};
 use super::include::Includes;
 use super::merge::{are_equal, mapping_of, merge, remove_entry};
 use super::names::unknown_name;
+use crate::consts::expected;
 use crate::diagnostics::{Collector, Draft, Span};
 use crate::keys::TEST;
-use crate::shape::expected;
 use crate::yaml::{Kind, Node};
 
 /// Keys that take effect before an environment or an override could set them.
@@ -41,7 +41,7 @@ pub(super) fn apply(
         let mut draft =
             unknown_name(span.unwrap_or_default(), "environment", &name, environments.names());
         if span.is_none() {
-            draft = draft.nowhere();
+            draft = draft.without_position();
         }
         collector.push(draft.link("environments"));
         return None;

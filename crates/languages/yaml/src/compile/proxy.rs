@@ -8,8 +8,8 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::Compiler;
 use super::storage::without_passwords;
+use crate::consts::Consts;
 use crate::diagnostics::{Draft, Span};
-use crate::shape::Consts;
 use crate::yaml::Node;
 
 /// The secret that holds the proxy's credentials. No declared secret can have this name.
@@ -39,7 +39,7 @@ impl ProxyUrl {
     /// Returns an error whose excerpt masks the URL if it has credentials.
     fn error(&self, span: Span, problem: &str) -> Draft {
         let draft = Draft::error(span, format!("the proxy {problem}")).link("network");
-        if self.without_secrets.contains('@') { draft.hidden() } else { draft }
+        if self.without_secrets.contains('@') { draft.masked() } else { draft }
     }
 }
 

@@ -2,8 +2,8 @@
 
 use super::Compiler;
 use super::fields::Fields;
+use crate::consts::Consts;
 use crate::diagnostics::{Draft, Span};
-use crate::shape::Consts;
 use crate::yaml::{FILE_BYTES_MAX, Node};
 
 /// How a secret without a value is reported.
@@ -89,7 +89,7 @@ impl Compiler<'_> {
     pub(super) fn warn_of_literal_secret(&mut self, span: Span, what: &str) {
         self.collector.push(
             Draft::warning(span, format!("{what} looks like a secret in clear text"))
-                .hidden()
+                .masked()
                 .note("declare it under `secrets` and write `${secrets.NAME}` to mask it in all outputs")
                 .link("secrets"),
         );

@@ -12,9 +12,9 @@ use super::expressions::fill_placeholders;
 use super::fields::{Fields, first_byte, items, items_or_one};
 use super::on_error::stop_test;
 use super::step_context::{StepContext, WrittenStep};
+use crate::consts::Consts;
 use crate::diagnostics::Draft;
 use crate::keys::{METHODS, STEP, actions, has_key};
-use crate::shape::Consts;
 use crate::suggestions;
 use crate::yaml::{Kind, Node};
 
@@ -84,7 +84,7 @@ impl<'n> Compiler<'n> {
     fn find_action(&mut self, node: &'n Node) -> Option<WrittenStep<'n>> {
         let Kind::Map(entries) = &node.kind else { return None };
         // Validation has already reported a step in the syntax of another tool.
-        if suggestions::instead_of_step(entries).is_some() {
+        if suggestions::find_flattened_action(entries).is_some() {
             return None;
         }
 

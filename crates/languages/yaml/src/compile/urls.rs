@@ -8,8 +8,8 @@ use hyperscale_protocol_http::Base;
 use super::Compiler;
 use super::fields::Fields;
 use super::locals::ValueOrigin;
+use crate::consts::{Consts, expr_error};
 use crate::diagnostics::{Draft, Span};
-use crate::shape::{Consts, expr_error};
 use crate::suggestions;
 use crate::yaml::Node;
 
@@ -38,7 +38,7 @@ impl UrlError {
     fn to_draft(&self, span: Span, subject: &str) -> Draft {
         let draft = Draft::error(span, format!("{subject} {self}"));
         // The diagnostic shows the line of the URL, in which the credentials must be masked.
-        if matches!(self, Self::Credentials) { draft.hidden() } else { draft }
+        if matches!(self, Self::Credentials) { draft.masked() } else { draft }
     }
 }
 
@@ -160,10 +160,10 @@ fn is_past_host(text: &str) -> bool {
 fn refuse_foreign_placeholder(url: &Template, span: Span) -> Result<(), Draft> {
     for piece in &url.0 {
         if let Piece::Text(text) = piece
-            && let Some((written, name)) = suggestions::placeholder_in_braces(text)
+            && let Some(found) = suggestions::placeholder_in_braces(text)
         {
-            let message = format!("`{}` is not a placeholder", shorten(written));
-            let note = format!("write `${{{name}}}`");
+            let message = format!("`{}` is not a placeholder", shorten(found.written));
+            let note = format!("write `${{{}}}`", found.name);
             return Err(Draft::error(span, message).note(note).link("expressions"));
         }
     }

@@ -9,15 +9,15 @@ use hyperscale_plan::units::shorten;
 
 use super::Compiler;
 use super::fields::Fields;
+use crate::consts::expr_error;
 use crate::diagnostics::Draft;
-use crate::shape::expr_error;
 use crate::yaml::{Kind, Node, Plain, Scalar};
 
 /// Maximum nesting of a body with placeholders.
 const BODY_DEPTH_MAX: usize = 24;
 
 fn scalar_value(scalar: &Scalar) -> Value {
-    match scalar.meaning() {
+    match scalar.typed_value() {
         Plain::Null => Value::Null,
         Plain::Bool(value) => value.into(),
         Plain::Int(_) | Plain::Float(_) => Value::number(&scalar.text),
