@@ -7,4 +7,5 @@ pub(crate) mod k6_log;
 pub(crate) mod logging;
 pub(crate) mod print;
 pub(crate) mod run_help;
+pub(crate) mod style;
 pub(crate) mod usage;

@@ -1,7 +1,9 @@
 //! Exit codes and command failures. The codes match k6's where the cause is the same.
 
 use std::error::Error;
-use std::io::Write as _;
+use std::fmt::Display;
+use std::io::{self, Write as _};
+use std::path::Path;
 use std::process::ExitCode;
 
 use hyperscale_results::plain;
@@ -74,7 +76,8 @@ pub(crate) enum Exit {
 }
 
 impl Exit {
-    /// Locust's exit code for a failure that it has too.
+    /// Returns the exit code for `hyperscale locust`, which is Locust's own if it has one for the
+    /// cause.
     pub(crate) const fn code_in_locust(self) -> u8 {
         match self {
             Self::Invalid => 2,
@@ -90,7 +93,7 @@ impl From<Exit> for ExitCode {
     }
 }
 
-/// An error message with its exit code.
+/// An error that ends a command: the final message for the user, and the exit code.
 #[derive(Debug)]
 pub(crate) struct Failure {
     exit: Exit,
@@ -117,6 +120,23 @@ impl Failure {
         Self { exit, message }
     }
 
+    /// The test, a flag, or a setting is invalid.
+    pub(crate) fn invalid(reason: impl Display) -> Self {
+        Self::new(Exit::Invalid, reason.to_string())
+    }
+
+    pub(crate) fn cannot_read(path: &Path, error: &io::Error) -> Self {
+        Self::caused(Exit::Io, &format!("cannot read {}", path.display()), error)
+    }
+
+    pub(crate) fn cannot_write(path: &Path, error: &io::Error) -> Self {
+        Self::caused(Exit::Io, &format!("cannot write {}", path.display()), error)
+    }
+
+    pub(crate) fn internal(what: &str, error: &dyn Error) -> Self {
+        Self::caused(Exit::Internal, what, error)
+    }
+
     pub(crate) const fn exit(&self) -> Exit {
         self.exit
     }
@@ -131,19 +151,13 @@ impl Failure {
         match K6Log::started() {
             Some(log) => log.write(Level::Error, &self.message, &[]),
             // If standard error is closed, only the exit code is left.
-            None => {
-                drop(writeln!(std::io::stderr(), "hyperscale: {}", for_terminal(&self.message)))
-            }
+            None => drop(writeln!(io::stderr(), "hyperscale: {}", for_terminal(&self.message))),
         }
         self.exit
     }
-
-    pub(crate) fn internal(what: &str, error: &dyn Error) -> Self {
-        Self::caused(Exit::Internal, what, error)
-    }
 }
 
-impl std::fmt::Display for Failure {
+impl Display for Failure {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.message)
     }

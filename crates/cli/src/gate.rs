@@ -10,32 +10,47 @@ use crate::exit::{Exit, Failure};
 use crate::flags::gate::GateArgs;
 use crate::input::uploads::{total_of, uploads_of};
 
+/// The Service that `--gate kubernetes://NAMESPACE` refers to.
+const DEFAULT_SERVICE: &str = "hyperscale-api";
+
+/// Creates a client for the gates that the flags name, or for the default gate.
 pub(crate) fn api(args: &GateArgs) -> Api {
-    let usual = [DEFAULT_GATE.to_owned()];
-    let gates = if args.gate.is_empty() { &usual[..] } else { &args.gate };
-    let plain = |gate: &String| gate.trim_start_matches("http://").trim_end_matches('/').to_owned();
-    let gates: Vec<String> = gates.iter().map(plain).collect();
-    let api = Api::new(gates.clone(), args.api_token.clone());
-    let api = api.trusting(args.gate_ca.clone()).reconnecting_for(args.reconnect_for);
-    let api = if args.gate.is_empty() { api } else { api.chosen_by_user() };
-    gates.into_iter().fold(api, |api, gate| {
-        let Some(path) = gate.strip_prefix("kubernetes://") else { return api };
-        let (namespace, service) = path.split_once('/').unwrap_or((path, "hyperscale-api"));
-        let tunnel = forward_to_service(namespace, service);
-        api.through(gate, tunnel)
-    })
+    let default = [DEFAULT_GATE.to_owned()];
+    let gates = if args.gate.is_empty() { &default[..] } else { &args.gate };
+    let addresses: Vec<String> = gates
+        .iter()
+        .map(|gate| gate.trim_start_matches("http://").trim_end_matches('/').to_owned())
+        .collect();
+
+    let mut api = Api::new(addresses.clone(), args.api_token.clone())
+        .trusting(args.gate_ca.clone())
+        .reconnecting_for(args.reconnect_for);
+    if !args.gate.is_empty() {
+        api = api.chosen_by_user();
+    }
+
+    for address in addresses {
+        if let Some(path) = address.strip_prefix("kubernetes://") {
+            let (namespace, service) = path.split_once('/').unwrap_or((path, DEFAULT_SERVICE));
+            let tunnel = forward_to_service(namespace, service);
+            api = api.through(address, tunnel);
+        }
+    }
+    api
 }
 
 pub(crate) fn job_id(job: &str) -> Result<JobId, Failure> {
-    job.parse().map_err(|_which| {
+    job.parse().map_err(|_malformed| {
         let message = format!(
             "invalid job ID `{job}`; `hyperscale history` lists the runs on this machine, \
              `hyperscale jobs` those of a gate"
         );
-        Failure::new(Exit::Invalid, message)
+        Failure::invalid(message)
     })
 }
 
+/// Converts any error of a request to the gate, and adds a hint if the gate is unreachable.
+// RENAME: api_failure
 pub(crate) fn refused(error: &ApiError) -> Failure {
     match error {
         ApiError::Unreachable { address, source } => {
@@ -49,7 +64,7 @@ pub(crate) fn refused(error: &ApiError) -> Failure {
                 format!("cannot connect to the gate at {address}: {source}{hint}"),
             )
         }
-        ApiError::Authority { .. } => Failure::new(Exit::Invalid, error.to_string()),
+        ApiError::Authority { .. } => Failure::invalid(error),
         ApiError::Refused(problem) => Failure::new(Exit::Refused, problem.detail.clone()),
         ApiError::Broken(_) | ApiError::Silent | ApiError::Unreadable(_) => {
             Failure::caused(Exit::Refused, "the request to the gate failed", error)
@@ -64,7 +79,7 @@ fn is_loopback(address: &str) -> bool {
     host == "localhost" || ip.is_ok_and(|ip| ip.is_loopback())
 }
 
-/// Says what leaves this machine, and submits the test.
+/// Prints the number and size of the files to upload, and submits the test.
 pub(crate) async fn submit(api: &Api, test: Compiled) -> Result<JobId, Failure> {
     let uploads = uploads_of(&test)?;
     if !uploads.is_empty() {
@@ -80,7 +95,7 @@ pub(crate) async fn submit(api: &Api, test: Compiled) -> Result<JobId, Failure> 
 
 pub(crate) fn not_submitted(error: &SubmitError) -> Failure {
     match error {
-        SubmitError::Invalid(why) => Failure::new(Exit::Invalid, why),
+        SubmitError::Invalid(why) => Failure::invalid(why),
         SubmitError::Refused(error) => refused(error),
         SubmitError::NoKey(cause) => Failure::internal("the system gives no random numbers", cause),
     }

@@ -46,11 +46,14 @@ pub(crate) fn confined_capabilities() -> Capabilities {
     capabilities
 }
 
+/// Converts an error that has kept a node from starting.
+// RENAME: start_failure
 pub(crate) fn failed(error: &NodeError) -> Failure {
     Failure::caused(exit_of(error), "cannot start the node", error)
 }
 
-/// The failure of a node after it has started.
+/// Converts an error that has stopped a running node.
+// RENAME: run_failure
 pub(crate) fn stopped(error: &NodeError) -> Failure {
     Failure::caused(exit_of(error), "the node has stopped", error)
 }

@@ -20,17 +20,21 @@ const GROUPS: [(&str, &[&str]); 7] = [
 
 /// Clap has headings for flags but not for commands, so the list goes into the help's template.
 pub(crate) fn with_groups(root: Command) -> Command {
-    let (header, literal) = (root.get_styles().get_header(), root.get_styles().get_literal());
+    // A style prints its escape code with `{}`, and the code that resets it with `{:#}`.
+    let header = root.get_styles().get_header();
+    let literal = root.get_styles().get_literal();
+
     let mut lines = vec![format!("{header}Commands:{header:#}")];
     for (title, names) in GROUPS {
         lines.push(format!(" {header}{title}{header:#}"));
         for command in names.iter().filter_map(|name| root.find_subcommand(name)) {
-            let (name, about) =
-                (command.get_name(), command.get_about().cloned().unwrap_or_default());
+            let name = command.get_name();
+            let about = command.get_about().cloned().unwrap_or_default();
             lines.push(format!("  {literal}{name:11}{literal:#}  {about}"));
         }
         lines.push(String::new());
     }
+
     let template = format!(
         "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{}\n{header}Options:{header:#}\n\
          {{options}}{{after-help}}",

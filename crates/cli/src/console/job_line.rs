@@ -7,6 +7,7 @@ use hyperscale_results::plain;
 use crate::console::print::{print, print_json};
 use crate::exit::{Exit, Failure};
 
+/// Returns the ID, the name, and the state of a job.
 pub(crate) fn of(job: &JobView) -> String {
     let state = match &job.state {
         JobState::Accepted => "accepted".to_owned(),
@@ -23,7 +24,12 @@ pub(crate) fn of(job: &JobView) -> String {
 
 /// Prints a job in the format of `--output`.
 pub(crate) fn show(job: &JobView, output: &str) -> Result<Exit, Failure> {
-    if output == "json" { print_json(job) } else { print(&of(job)) }.map(|()| Exit::Passed)
+    if output == "json" {
+        print_json(job)?;
+    } else {
+        print(&of(job))?;
+    }
+    Ok(Exit::Passed)
 }
 
 #[cfg(test)]

@@ -26,14 +26,16 @@ impl Level {
         }
     }
 
-    /// The level with which a line begins, as in `warning: …`, and the rest.
-    pub(crate) fn of(line: &str) -> (Self, &str) {
-        let rest =
-            |level: Self| Some((level, line.strip_prefix(level.name())?.strip_prefix(": ")?));
-        [Self::Info, Self::Warning, Self::Error]
-            .into_iter()
-            .find_map(rest)
-            .unwrap_or((Self::Info, line))
+    /// Splits a line such as `warning: …` into its level and its message. The default is `Info`.
+    pub(crate) fn split_prefix(line: &str) -> (Self, &str) {
+        for level in [Self::Info, Self::Warning, Self::Error] {
+            if let Some(rest) = line.strip_prefix(level.name())
+                && let Some(message) = rest.strip_prefix(": ")
+            {
+                return (level, message);
+            }
+        }
+        (Self::Info, line)
     }
 }
 
@@ -56,6 +58,50 @@ enum Sink {
     File(File, Level),
 }
 
+impl Sink {
+    /// Opens the destination that the value of `--log-output` names.
+    fn open(output: &str) -> Result<Self, LogOutputError> {
+        match output {
+            "stderr" => Ok(Self::Stderr),
+            "stdout" => Ok(Self::Stdout),
+            "none" => Ok(Self::Nowhere),
+            _ if let Some(argument) = output.strip_prefix("file=") => Self::open_file(argument),
+            _ => {
+                // The error leaves out the argument, because Loki's can contain credentials.
+                let kind = output.split('=').next().unwrap_or_default();
+                Err(LogOutputError::Unsupported { kind: kind.to_owned() })
+            }
+        }
+    }
+
+    /// Opens `PATH` or `PATH,level=LEVEL` for appending.
+    fn open_file(argument: &str) -> Result<Self, LogOutputError> {
+        let (path, level) = argument.split_once(",level=").unwrap_or((argument, "info"));
+        let level = match level {
+            "trace" | "debug" | "info" => Level::Info,
+            "warn" | "warning" => Level::Warning,
+            "error" | "fatal" | "panic" => Level::Error,
+            other => return Err(LogOutputError::UnknownLevel(other.to_owned())),
+        };
+
+        match File::options().create(true).append(true).open(path) {
+            Ok(file) => Ok(Self::File(file, level)),
+            Err(source) => Err(LogOutputError::Open { path: path.to_owned(), source }),
+        }
+    }
+}
+
+/// Why the value of `--log-output` cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum LogOutputError {
+    #[error("--log-output {kind} is not supported; use stderr, stdout, none or file=PATH")]
+    Unsupported { kind: String },
+    #[error("unknown log level `{0}`")]
+    UnknownLevel(String),
+    #[error("cannot write {path}: {source}")]
+    Open { path: String, source: io::Error },
+}
+
 /// A log in one of k6's formats.
 #[derive(Debug)]
 pub(crate) struct K6Log {
@@ -70,32 +116,9 @@ impl K6Log {
     pub(crate) const DEFAULT: Self =
         Self { format: Format::Text, has_precise_times: false, sink: Sink::Stderr };
 
-    /// The log of `--log-output`.
-    pub(crate) fn new(format: Format, output: &str) -> Result<Self, String> {
-        let sink = match (output, output.strip_prefix("file=")) {
-            ("stderr", _) => Sink::Stderr,
-            ("stdout", _) => Sink::Stdout,
-            ("none", _) => Sink::Nowhere,
-            (_, Some(given)) => {
-                let (path, level) = match given.split_once(",level=") {
-                    None => (given, Level::Info),
-                    Some((path, "trace" | "debug" | "info")) => (path, Level::Info),
-                    Some((path, "warn" | "warning")) => (path, Level::Warning),
-                    Some((path, "error" | "fatal" | "panic")) => (path, Level::Error),
-                    Some((_, other)) => return Err(format!("unknown log level `{other}`")),
-                };
-                let file = File::options().create(true).append(true).open(path);
-                Sink::File(file.map_err(|error| format!("cannot write {path}: {error}"))?, level)
-            }
-            (_, None) => {
-                // The settings of Loki can contain credentials.
-                let kind = output.split('=').next().unwrap_or_default();
-                return Err(format!(
-                    "--log-output {kind} is not supported; use stderr, stdout, none or file=PATH"
-                ));
-            }
-        };
-        Ok(Self { format, has_precise_times: false, sink })
+    /// Opens the log that `--log-output` names.
+    pub(crate) fn new(format: Format, output: &str) -> Result<Self, LogOutputError> {
+        Ok(Self { format, has_precise_times: false, sink: Sink::open(output)? })
     }
 
     /// Makes this the log of the process, unless it has one.
@@ -133,27 +156,33 @@ impl K6Log {
         }
     }
 
-    /// An entry with the current time and its line break.
+    /// Formats an entry with the current time and a final line break.
     pub(crate) fn line(&self, level: Level, message: &str, fields: &[(&str, &str)]) -> String {
         let time = self.timestamp();
-        let first = [("time", time.as_str()), ("level", level.name()), ("msg", message)];
-        let all = first.iter().chain(fields);
+        let standard_fields = [("time", time.as_str()), ("level", level.name()), ("msg", message)];
+        let fields = standard_fields.iter().chain(fields);
+
         let line = match self.format {
             Format::Raw => message.split('\n').map(plain).collect::<Vec<_>>().join("\n"),
             Format::Json => {
-                let mut all: Map<_, _> = all.map(|&(name, it)| (name.into(), json!(it))).collect();
-                all.sort_keys();
-                json!(all).to_string()
+                let mut object: Map<_, _> =
+                    fields.map(|&(name, value)| (name.into(), json!(value))).collect();
+                object.sort_keys();
+                json!(object).to_string()
             }
             Format::Text => {
-                let is_bare = |c: char| c.is_ascii_alphanumeric() || "-._/@^+".contains(c);
-                let pair = |(name, value): &(&str, &str)| match value.chars().all(is_bare) {
-                    true => format!("{name}={value}"),
-                    false => format!("{name}={}", plain(&json!(value).to_string())),
-                };
-                all.map(pair).collect::<Vec<_>>().join(" ")
+                fields.map(|(name, value)| text_field(name, value)).collect::<Vec<_>>().join(" ")
             }
         };
         line + "\n"
+    }
+}
+
+/// Formats `name=value`, with quotes only if the value needs them.
+fn text_field(name: &str, value: &str) -> String {
+    if value.chars().all(|c| c.is_ascii_alphanumeric() || "-._/@^+".contains(c)) {
+        format!("{name}={value}")
+    } else {
+        format!("{name}={}", plain(&json!(value).to_string()))
     }
 }

@@ -13,6 +13,7 @@ pub(crate) const UNOPTIMIZED_BUILD: &str = "this build is not optimized for heav
 
 /// How a job is shown as it runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+// RENAME: ProgressStyle
 pub(crate) enum Display {
     /// Not at all.
     Quiet,
@@ -25,11 +26,17 @@ pub(crate) enum Display {
 /// Writes a message to standard error, or to k6's log if that has been started.
 pub(crate) fn say(text: &str) {
     if let Some(log) = K6Log::started() {
-        let (level, message) = Level::of(text);
+        let (level, message) = Level::split_prefix(text);
         return log.write(level, message, &[]);
     }
     // If standard error is closed, the error cannot be reported.
     drop(writeln!(std::io::stderr(), "{}", for_terminal(text)));
+}
+
+/// Writes a line to standard error while a test runs. The full-screen view buffers it until it closes.
+pub(crate) fn log_line(text: &str) {
+    // If standard error is closed, the error cannot be reported.
+    drop(hyperscale_terminal::Log.write_all(format!("{}\n", for_terminal(text)).as_bytes()));
 }
 
 /// Tells the user if this is a development build, which sends only a fraction of the usual load.

@@ -4,8 +4,10 @@ use std::ffi::OsString;
 use std::io::Write as _;
 use std::process::ExitCode;
 
+use clap::error::{ContextKind, ContextValue};
 use hyperscale_k6::{Form, Setting};
 use hyperscale_loader::is_script;
+use hyperscale_locust::is_locustfile;
 
 use crate::exit::{Exit, for_terminal};
 use crate::flags::values;
@@ -19,53 +21,75 @@ pub(crate) fn report(error: &clap::Error) -> ExitCode {
     if error.use_stderr() { Exit::Invalid.into() } else { ExitCode::SUCCESS }
 }
 
-/// After a locustfile, `-H URL` names the host, and all words after `--` are for Locust.
+/// Rewrites a command line that names a locustfile. As in Locust, `-H URL` then sets the host instead
+/// of a header. All words after `--` are passed to Locust.
 pub(crate) fn translate_locust_flags(mut line: Vec<OsString>) -> Vec<OsString> {
-    let end = line.iter().position(|word| word == "--").unwrap_or(line.len());
-    let is_load = line
-        .get(1)
-        .is_some_and(|it| ["run", "submit", "capacity", "plan"].iter().any(|own| it == own));
-    let mut words = line[..end].windows(2).filter(|pair| pair[0] != "--body" && pair[0] != "-b");
-    if !is_load || !words.any(|pair| pair[1].to_str().is_some_and(hyperscale_locust::is_locustfile))
-    {
+    let separator = line.iter().position(|word| word == "--").unwrap_or(line.len());
+    let takes_test = ["run", "submit", "capacity", "plan"].contains(&word_at(&line, 1));
+    if !takes_test || !names_locustfile(&line[..separator]) {
         return line;
     }
-    let rest = line.split_off(end);
-    for at in 1..end {
-        let is_url =
-            ["http://", "https://"].iter().any(|it| line[at].to_string_lossy().starts_with(it));
-        if is_url && line[at - 1] == "-H" {
-            line[at - 1] = "--host".into();
+
+    for index in 1..separator {
+        let word = line[index].to_string_lossy();
+        let is_url = word.starts_with("http://") || word.starts_with("https://");
+        if is_url && line[index - 1] == "-H" {
+            line[index - 1] = "--host".into();
         }
     }
-    let for_locust = |word| OsString::from_iter(["--for-locust=".into(), word]);
-    line.into_iter().chain(rest.into_iter().skip(1).map(for_locust)).collect()
+
+    for word in line.split_off(separator).into_iter().skip(1) {
+        line.push(OsString::from_iter(["--for-locust=".into(), word]));
+    }
+    line
+}
+
+/// Whether an argument is a locustfile. A Python file that is sent as a request body does not count.
+fn names_locustfile(line: &[OsString]) -> bool {
+    line.iter().zip(line.iter().skip(1)).any(|(previous, word)| {
+        previous != "--body" && previous != "-b" && word.to_str().is_some_and(is_locustfile)
+    })
+}
+
+/// Returns a word of the command line, or an empty string if it is missing or not valid Unicode.
+fn word_at(line: &[OsString], index: usize) -> &str {
+    line.get(index).and_then(|word| word.to_str()).unwrap_or_default()
 }
 
 /// Translates k6 flags that would otherwise have a different meaning into our own.
-pub(crate) fn translate_k6_flags(line: Vec<OsString>) -> Vec<OsString> {
-    let word = |at: usize| line.get(at).and_then(|word| word.to_str()).unwrap_or_default();
-    let is_load = ["run", "submit"].contains(&word(1));
-    if !is_load {
+pub(crate) fn translate_k6_flags(mut line: Vec<OsString>) -> Vec<OsString> {
+    if !["run", "submit"].contains(&word_at(&line, 1)) {
         return line;
     }
-    let has_script = (2..line.len()).any(|at| is_script(word(at)));
-    let own = |at: usize| match word(at) {
-        // wrk, hey and oha have a rate or a number of connections there.
-        "-q" if values::rate_text(word(at + 1)).is_err() => Some("--quiet".to_owned()),
-        // curl has credentials there, and k6 has a number of VUs.
-        "-u" if word(at + 1).contains(':') && !word(at + 1).contains("://") => {
-            Some("--auth".to_owned())
+
+    let has_script = (2..line.len()).any(|index| is_script(word_at(&line, index)));
+    for index in 0..line.len() {
+        let next = word_at(&line, index + 1);
+        if let Some(flag) = translate_flag(word_at(&line, index), next, has_script) {
+            line[index] = flag.into();
         }
-        _ if !has_script => None,
-        "-c" | "--config" if word(at + 1).ends_with(".json") => Some("--k6-config".to_owned()),
-        "-v" | "--verbose" => Some("--log=info".to_owned()),
-        "-w" => Some("--throw".to_owned()),
-        flag => {
-            flag.split_once('=').and_then(|(flag, value)| translate_flag_with_value(flag, value))
+    }
+    line
+}
+
+/// Returns the replacement for `word`, if it needs one. The `next` word shows which tool's flag the
+/// user means.
+fn translate_flag(word: &str, next: &str, has_script: bool) -> Option<String> {
+    let flag = match word {
+        // In hey and oha, `-q` takes a rate. In k6, it has no value.
+        "-q" if values::rate_text(next).is_err() => "--quiet",
+        // In curl, `-u` takes credentials. In k6, it takes a number of VUs.
+        "-u" if next.contains(':') && !next.contains("://") => "--auth",
+        _ if !has_script => return None,
+        "-c" | "--config" if next.ends_with(".json") => "--k6-config",
+        "-v" | "--verbose" => "--log=info",
+        "-w" => "--throw",
+        _ => {
+            let (flag, value) = word.split_once('=')?;
+            return translate_flag_with_value(flag, value);
         }
     };
-    (0..line.len()).map(|at| own(at).map_or_else(|| line[at].clone(), OsString::from)).collect()
+    Some(flag.to_owned())
 }
 
 /// Translates a k6 flag of the form `--name=value`.
@@ -75,11 +99,13 @@ fn translate_flag_with_value(flag: &str, value: &str) -> Option<String> {
         "--http-debug" => Some("--debug".to_owned()),
         _ => {
             let setting = Setting::of_flag(flag.strip_prefix("--")?)?;
-            let is_on = (setting.form == Form::Switch).then(|| Form::Switch.of_flag(&[value]));
-            Some(match is_on?.ok()?.as_bool()? {
-                true => flag.to_owned(),
-                false => format!("--k6-off={}", setting.flag),
-            })
+            if setting.form != Form::Switch {
+                return None;
+            }
+
+            // k6 accepts `--throw=false`, but our switches take no value.
+            let is_on = Form::Switch.of_flag(&[value]).ok()?.as_bool()?;
+            Some(if is_on { flag.to_owned() } else { format!("--k6-off={}", setting.flag) })
         }
     }
 }
@@ -91,7 +117,6 @@ pub(crate) fn is_test(word: &str) -> bool {
 
 /// What to write instead of a flag of another tool, or of a test file without `run`.
 pub(crate) fn usage_hint(error: &clap::Error) -> Option<String> {
-    use clap::error::{ContextKind, ContextValue};
     let text = |kind| match error.get(kind) {
         Some(ContextValue::String(text)) => Some(text.as_str()),
         _ => None,
@@ -99,15 +124,19 @@ pub(crate) fn usage_hint(error: &clap::Error) -> Option<String> {
     if let Some(word) = text(ContextKind::InvalidSubcommand) {
         return is_test(word).then(|| format!("did you mean `hyperscale run {word}`?"));
     }
-    let flag = text(ContextKind::InvalidArg)?;
+
+    // Only the usage line of the error shows which command it is about.
     let usage = error.get(ContextKind::Usage).map(ToString::to_string).unwrap_or_default();
     let has_load = ["run", "submit", "plan"]
         .iter()
         .any(|command| usage.contains(&format!("hyperscale {command} ")));
-    let (_, instead) = FOREIGN_FLAGS
-        .iter()
-        .filter(|_| has_load)
-        .find(|(flags, _)| flags.contains(&flag.split('=').next().unwrap_or_default()))?;
+    if !has_load {
+        return None;
+    }
+
+    let flag = text(ContextKind::InvalidArg)?;
+    let name = flag.split('=').next().unwrap_or_default();
+    let (_, instead) = FOREIGN_FLAGS.iter().find(|(names, _)| names.contains(&name))?;
     Some(format!("unknown flag {flag}: {instead}"))
 }
 

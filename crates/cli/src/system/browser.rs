@@ -15,7 +15,7 @@ const BROWSERS: [&str; 7] = [
     "/Applications/Chromium.app/Contents/MacOS/Chromium",
 ];
 
-/// The first Chromium, Chrome or Edge of this machine.
+/// Returns the path of the first Chromium, Chrome, or Edge that is installed.
 pub(crate) fn installed() -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let candidates = |name| std::env::split_paths(&path).map(move |directory| directory.join(name));

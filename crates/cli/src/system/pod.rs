@@ -1,7 +1,8 @@
 //! The API server of Kubernetes, as a pod reaches it with its service account.
 
 use std::error::Error;
-use std::path::Path;
+use std::num::ParseIntError;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use hyper::body::Bytes;
@@ -15,9 +16,9 @@ use serde::de::DeserializeOwned;
 use crate::exit::{Exit, Failure};
 
 /// Where Kubernetes mounts the credentials of a pod.
-const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
+const ACCOUNT_DIRECTORY: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 /// Maximum time for one request, including its connection.
-const WITHIN: Duration = Duration::from_secs(30);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// A Secret has at most 1 MiB, which base64 and metadata enlarge.
 const RESPONSE_BYTES_MAX: usize = 4 << 20;
 
@@ -47,36 +48,49 @@ struct Status {
     message: String,
 }
 
-fn read_account(name: &str) -> Result<String, String> {
-    let path = Path::new(ACCOUNT).join(name);
-    std::fs::read_to_string(&path)
-        .map_err(|error| format!("cannot read {}: {error}", path.display()))
+/// Something that Kubernetes provides to a pod is missing or invalid.
+#[derive(Debug, thiserror::Error)]
+enum PodError {
+    #[error("cannot read {name}: {source}")]
+    Variable { name: &'static str, source: std::env::VarError },
+    #[error("invalid port `{port}`: {source}")]
+    Port { port: String, source: ParseIntError },
+    #[error("cannot read {path}: {source}")]
+    AccountFile { path: PathBuf, source: std::io::Error },
+}
+
+fn read_variable(name: &'static str) -> Result<String, PodError> {
+    std::env::var(name).map_err(|source| PodError::Variable { name, source })
+}
+
+fn read_account_file(name: &str) -> Result<String, PodError> {
+    let path = Path::new(ACCOUNT_DIRECTORY).join(name);
+    std::fs::read_to_string(&path).map_err(|source| PodError::AccountFile { path, source })
 }
 
 impl ApiServer {
     /// `elsewhere` says what to do outside of a pod.
     pub(crate) fn of_this_pod(elsewhere: &str) -> Result<Self, Failure> {
-        Self::find().map_err(|reason| {
+        Self::from_environment().map_err(|reason| {
             let needs = "this command needs a Kubernetes pod with a service account";
-            Failure::new(Exit::Invalid, format!("{reason}: {needs}; elsewhere, {elsewhere}"))
+            Failure::invalid(format!("{reason}: {needs}; elsewhere, {elsewhere}"))
         })
     }
 
-    fn find() -> Result<Self, String> {
-        let variable = |name: &str| {
-            std::env::var(name).map_err(|error| format!("cannot read {name}: {error}"))
-        };
-        let (host, port) =
-            (variable("KUBERNETES_SERVICE_HOST")?, variable("KUBERNETES_SERVICE_PORT")?);
-        let port = port.parse().map_err(|error| format!("invalid port `{port}`: {error}"))?;
+    fn from_environment() -> Result<Self, PodError> {
+        let host = read_variable("KUBERNETES_SERVICE_HOST")?;
+        let port = read_variable("KUBERNETES_SERVICE_PORT")?;
+        let port = port.parse().map_err(|source| PodError::Port { port, source })?;
+
         Ok(Self {
             server: Origin { is_tls: true, host, port },
-            tls: Tls { ca: Some(read_account("ca.crt")?), ..Tls::default() },
-            namespace: read_account("namespace")?.trim().to_owned(),
+            tls: Tls { ca: Some(read_account_file("ca.crt")?), ..Tls::default() },
+            namespace: read_account_file("namespace")?.trim().to_owned(),
         })
     }
 
-    /// The object that the server responds with; `None` if one that is to be read does not exist.
+    /// Sends a request, and returns the object in the response, or `None` if a `GET` finds no
+    /// object.
     pub(crate) async fn call<T: DeserializeOwned>(
         &self,
         call: Call<'_>,
@@ -84,8 +98,11 @@ impl ApiServer {
         let what =
             format!("{} (API server {}:{})", call.failure, self.server.host, self.server.port);
         let failed = |error: &dyn Error| Failure::caused(Exit::Io, &what, error);
-        let exchanged = tokio::time::timeout(WITHIN, Box::pin(self.exchange(&call))).await;
-        let (status, body) = exchanged.map_err(|it| failed(&it))?.map_err(|it| failed(&*it))?;
+        let (status, body) = tokio::time::timeout(REQUEST_TIMEOUT, Box::pin(self.exchange(&call)))
+            .await
+            .map_err(|elapsed| failed(&elapsed))?
+            .map_err(|error| failed(&*error))?;
+
         let invalid = |error: serde_json::Error| {
             Failure::caused(
                 Exit::Io,
@@ -96,6 +113,7 @@ impl ApiServer {
         if status.is_success() {
             return serde_json::from_slice(&body).map(Some).map_err(invalid);
         }
+
         let Status { message } = serde_json::from_slice(&body).map_err(invalid)?;
         match (status, call.method) {
             (StatusCode::NOT_FOUND, Method::GET) => Ok(None),
@@ -103,15 +121,17 @@ impl ApiServer {
         }
     }
 
+    /// Sends one request on a new connection, and reads the whole response.
     async fn exchange(
         &self,
         call: &Call<'_>,
     ) -> Result<(StatusCode, Bytes), Box<dyn Error + Send + Sync>> {
-        // Kubernetes replaces it every hour.
-        let token = read_account("token")?;
+        // The token is read for each request, because Kubernetes rotates it.
+        let token = read_account_file("token")?;
         let stream = control::connect(&self.server, &self.tls).await;
         let stream = stream.map_err(|failure| failure.message)?;
         let address = stream.peer().address.ok_or("the server closed the connection")?;
+
         let is_patch = call.method == Method::PATCH;
         let request = Request::builder()
             .method(&call.method)
@@ -123,17 +143,21 @@ impl ApiServer {
                 if is_patch { "application/merge-patch+json" } else { "application/json" },
             )
             .body(Bytes::from(call.body.to_owned()))?;
+
         let (head, body) = control::send(stream, request).await?.into_parts();
         Ok((head.status, control::read(body, RESPONSE_BYTES_MAX).await?))
     }
 }
 
-/// Reads the name of an object from a flag. It becomes part of a URL.
-pub(crate) fn object_name(text: &str) -> Result<String, String> {
+#[derive(Debug, thiserror::Error)]
+#[error("expected lower-case letters and digits, with `-` or `.` between them")]
+pub(crate) struct InvalidObjectName;
+
+/// Validates the name of a Kubernetes object from a flag, because it becomes part of a URL.
+pub(crate) fn object_name(text: &str) -> Result<String, InvalidObjectName> {
     let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     let is_name = text.starts_with(is_plain)
         && text.ends_with(is_plain)
         && text.chars().all(|c| is_plain(c) || matches!(c, '-' | '.'));
-    let expected = "expected lower-case letters and digits, with `-` or `.` between them";
-    if is_name { Ok(text.to_owned()) } else { Err(expected.to_owned()) }
+    if is_name { Ok(text.to_owned()) } else { Err(InvalidObjectName) }
 }

@@ -28,6 +28,12 @@ pub(crate) async fn until_interrupted() {
     }
 }
 
+/// Tells the user that an interrupt stops the job, either gracefully or `now`.
+pub(crate) fn announce_stop(now: bool) {
+    say(if now { "stopping at once" } else { "stopping; interrupt again to stop at once" });
+}
+
+/// Listens for signals. One that arrives while nothing waits is kept for the next wait.
 pub(crate) struct Signals(Vec<Signal>);
 
 impl Signals {
@@ -43,7 +49,7 @@ impl Signals {
         listeners.map(Self).map_err(|error| Failure::internal("cannot handle signals", &error))
     }
 
-    /// Whether one has arrived that nothing has waited for.
+    /// Takes a pending signal without waiting, and returns whether there was one.
     pub(crate) fn has_arrived(&mut self) -> bool {
         let mut context = std::task::Context::from_waker(std::task::Waker::noop());
         std::pin::pin!(self.next()).poll(&mut context).is_ready()
