@@ -1,4 +1,7 @@
-//! k6 scripts on the command line: from flags and variables to a test, and what k6 shows of it.
+//! Compiles a k6 script with the flags and variables of a command, and shows its log and summary.
+//!
+//! A script runs in one of two dialects. `Dialect::K6` follows k6 exactly, as `hyperscale k6` must.
+//! `Dialect::Own` has the messages and exit codes of `hyperscale run`.
 
 mod adjusting;
 mod console;
@@ -9,7 +12,7 @@ use std::path::Path;
 
 pub(crate) use console::Console;
 use hyperscale_k6::{
-    CompileError, Dialect, Form, Loaded, Notice, Script, Setting, Settings, SettingsError, Values,
+    CompileError, Dialect, Form, Loaded, Notice, Script, Setting, Settings, Values,
 };
 use hyperscale_plan::units;
 use hyperscale_yaml::Compiled;
@@ -20,35 +23,54 @@ use crate::console::print::say;
 use crate::exit::{Exit, Failure};
 use crate::flags::load::{BehaviorArgs, LoadArgs, ScriptArgs};
 
-/// Compiles a script for `run` and `submit`. Its content may have been read already.
-pub(crate) fn of_args(
+/// Compiles a script for `run` and `submit`. `piped` is its content, if it came from standard input.
+pub(crate) fn load_script(
     source: &str,
     piped: Option<Vec<u8>>,
     args: &LoadArgs,
 ) -> Result<(Compiled, Script), Failure> {
-    let invalid = |message: String| Failure::new(Exit::Invalid, message);
-    let of_urls = [
+    let url_flags = [
         ("--method", args.method.is_some()),
         ("--body", args.body.is_some()),
         ("--header", !args.headers.is_empty()),
     ];
-    if let Some((flag, _)) = of_urls.iter().find(|(_, is_given)| *is_given) {
-        return Err(invalid(format!("{flag} is for a URL; the script {source} says it itself")));
+    if let Some((flag, _)) = url_flags.iter().find(|(_, is_given)| *is_given) {
+        return Err(Failure::invalid(format!(
+            "{flag} is for a URL; set it in the script {source} instead"
+        )));
     }
-    let mut flags = flags(args).map_err(invalid)?;
+
+    let settings = script_settings(args)?;
+    let loaded = Loaded::new(Path::new(source), piped, settings, &hyperscale_k6::fetch)
+        .map_err(|error| failure(Dialect::Own, error))?;
+    adjusting::compile_adjusted(loaded, args)
+}
+
+/// Collects k6's settings from the flags, the environment, and the configuration file.
+fn script_settings(args: &LoadArgs) -> Result<Settings, Failure> {
+    let mut flags = flag_values(args)?;
     if !args.script.tags.is_empty() {
         let tags = pairs(&args.script.tags, "--tag")?;
         flags.insert("tags".to_owned(), tags.into_iter().collect());
     }
-    let to_failure = |error: SettingsError| invalid(error.to_string());
-    let mut settings =
-        Settings::new(Dialect::Own, hyperscale_protocols::ALL, flags, environment(), true)
-            .map_err(to_failure)?;
+
+    let shares_environment = true;
+    let mut settings = Settings::new(
+        Dialect::Own,
+        hyperscale_protocols::ALL,
+        flags,
+        environment(),
+        shares_environment,
+    )
+    .map_err(Failure::invalid)?;
+
     let BehaviorArgs { like_k6, not_secret, is_local } = args.script.behavior.clone();
-    (settings.is_like_k6, settings.not_secret, settings.is_local) = (like_k6, not_secret, is_local);
-    settings.read_file(None).map_err(to_failure)?;
-    let loaded = Loaded::new(Path::new(source), piped, settings, &hyperscale_k6::fetch);
-    adjusting::compile_adjusted(loaded.map_err(|error| failure(Dialect::Own, error))?, args)
+    settings.is_like_k6 = like_k6;
+    settings.not_secret = not_secret;
+    settings.is_local = is_local;
+
+    settings.read_file(None).map_err(Failure::invalid)?;
+    Ok(settings)
 }
 
 /// Compiles a loaded script into a plan, and warns about settings that are not applied.
@@ -61,11 +83,14 @@ pub(crate) fn compile(
     let (compiled, script) = compiled.map_err(|error| failure(dialect, error))?;
     hyperscale_net::check_client_certificate(&compiled.plan.net.tls, &compiled.secrets)
         .map_err(|error| failure(dialect, CompileError::Options(error.to_string())))?;
+
+    // A refusal is fatal only in k6's dialect. Otherwise, it is printed as a warning.
     for notice in &script.notices {
         if let (Notice::Refusal(why), Dialect::K6) = (notice, script.dialect()) {
-            return Err(Failure::new(Exit::Invalid, why));
+            return Err(Failure::invalid(why));
         }
     }
+
     warn(&script.notices);
     warn_of_unlimited_protocols(&compiled);
     console::show_log_of_arrays(&script, &compiled.secrets);
@@ -115,6 +140,7 @@ pub(crate) fn warn_of_gate(script: &Script) {
     }
 }
 
+/// Converts a compile error, with the exit code and the layout of the dialect.
 pub(crate) fn failure(dialect: Dialect, error: CompileError) -> Failure {
     let exit = match (&error, dialect) {
         (CompileError::Aborted(why), _) => return Failure::new(Exit::Aborted, why),
@@ -122,8 +148,8 @@ pub(crate) fn failure(dialect: Dialect, error: CompileError) -> Failure {
         (CompileError::Unreadable(_) | CompileError::Code(_), _) => Exit::ScriptFailed,
         (CompileError::Empty(_) | CompileError::Options(_), _) => Exit::Invalid,
     };
-    let between = if dialect == Dialect::K6 { ": " } else { "\n\n" };
-    Failure::new(exit, format!("the script is invalid{between}{error}"))
+    let separator = if dialect == Dialect::K6 { ": " } else { "\n\n" };
+    Failure::new(exit, format!("the script is invalid{separator}{error}"))
 }
 
 /// The environment variables that are valid Unicode.
@@ -140,14 +166,43 @@ pub(crate) fn pairs(texts: &[String], flag: &str) -> Result<Vec<(String, String)
         Some((name, value)) => Ok((name.to_owned(), value.to_owned())),
         None => {
             let message = format!("{flag} `{text}` has no value; write NAME=VALUE");
-            Err(Failure::new(Exit::Invalid, message))
+            Err(Failure::invalid(message))
         }
     };
     texts.iter().map(pair).collect()
 }
 
-/// The flags of `run` and `submit` as settings of k6.
-fn flags(args: &LoadArgs) -> Result<Values, String> {
+/// The defaults of `--duration` and `--vus` for the scenario of `--rate`.
+const RATE_DURATION_DEFAULT: &str = "10s";
+const RATE_VUS_DEFAULT: u32 = 100;
+
+/// Converts the flags of `run` and `submit` to k6's settings.
+fn flag_values(args: &LoadArgs) -> Result<Values, Failure> {
+    let mut flags = equivalent_settings(args)?;
+
+    // k6 has no shortcut for an arrival rate, so `--rate` becomes a whole scenario.
+    if let Some(rate) = &args.rate {
+        let scenario = json!({
+            "executor": "constant-arrival-rate",
+            "rate": units::rate(rate).map_err(Failure::invalid)?,
+            "duration": args.duration.as_deref().unwrap_or(RATE_DURATION_DEFAULT),
+            "preAllocatedVUs": args.vus.unwrap_or(RATE_VUS_DEFAULT),
+        });
+        flags.retain(|key, _| !["vus", "duration", "iterations"].contains(&key.as_str()));
+        flags.insert("scenarios".to_owned(), json!({ "default": scenario }));
+    }
+
+    if args.smoke {
+        // These settings would replace the script's scenarios, but a smoke run must try all of them.
+        let load_keys = ["vus", "duration", "iterations", "stages", "scenarios"];
+        flags.retain(|key, _| !load_keys.contains(&key.as_str()));
+    }
+    Ok(flags)
+}
+
+/// Converts the flags that each correspond to one setting. A flag that is not given is left out, so
+/// that it does not override the script's options.
+fn equivalent_settings(args: &LoadArgs) -> Result<Values, Failure> {
     // The pattern is exhaustive, so that a new flag cannot be forgotten.
     let ScriptArgs {
         stages,
@@ -167,27 +222,29 @@ fn flags(args: &LoadArgs) -> Result<Values, String> {
         k6_config,
         k6_off,
         include_system_env_vars,
-        options: others,
+        options,
     } = &args.script;
-    let yes = |is_set: &bool| is_set.then_some(true);
+
     let stages = (!stages.is_empty()).then(|| hyperscale_k6::stages(&stages.join(",")));
-    let rate = |text: &String| units::rate(text).map_err(|error| error.to_string());
+    let rps = args.rps.as_deref().map(units::rate);
+    let dns = options.dns.as_deref().map(|dns| Form::Dns.of_variable(dns));
     let stats =
         trend_stats.as_deref().map(|list| list.split(',').map(str::trim).collect::<Value>());
+
     let given = json!({
         "vus": args.vus,
         "duration": args.duration,
         "iterations": args.iterations,
-        "stages": stages.transpose()?,
-        "rps": args.rps.as_ref().map(rate).transpose()?,
-        "dns": others.dns.as_deref().map(|dns| Form::Dns.of_variable(dns)).transpose()?,
-        "insecureSkipTLSVerify": yes(&args.insecure),
-        "noThresholds": yes(no_thresholds),
+        "stages": stages.transpose().map_err(Failure::invalid)?,
+        "rps": rps.transpose().map_err(Failure::invalid)?,
+        "dns": dns.transpose().map_err(Failure::invalid)?,
+        "insecureSkipTLSVerify": args.insecure.then_some(true),
+        "noThresholds": no_thresholds.then_some(true),
         "env": env,
-        "noSetup": yes(no_setup),
-        "noTeardown": yes(no_teardown),
+        "noSetup": no_setup.then_some(true),
+        "noTeardown": no_teardown.then_some(true),
         "summaryMode": summary_mode,
-        "noSummary": yes(no_summary),
+        "noSummary": no_summary.then_some(true),
         "summaryExport": summary_export,
         "summaryTrendStats": stats,
         "summaryTimeUnit": time_unit,
@@ -196,27 +253,16 @@ fn flags(args: &LoadArgs) -> Result<Values, String> {
         "config": k6_config.as_deref().map(Path::to_string_lossy),
         "includeSystemEnvVars": include_system_env_vars,
     });
-    let mut flags = others.given();
-    flags
-        .extend(given.as_object().into_iter().flatten().map(|(key, it)| (key.clone(), it.clone())));
+
+    let mut flags = options.given();
+    if let Value::Object(given) = given {
+        flags.extend(given);
+    }
     flags.retain(|_, value| !value.is_null());
+
+    // These are the switches that the user has turned off, as in `--throw=false`.
     for setting in k6_off.iter().filter_map(|flag| Setting::of_flag(flag)) {
         flags.insert(setting.key.to_owned(), json!(false));
-    }
-    if let Some(text) = &args.rate {
-        let scenario = json!({
-            "executor": "constant-arrival-rate",
-            "rate": rate(text)?,
-            "duration": args.duration.as_deref().unwrap_or("10s"),
-            "preAllocatedVUs": args.vus.unwrap_or(100),
-        });
-        flags.retain(|key, _| !["vus", "duration", "iterations"].contains(&key.as_str()));
-        flags.insert("scenarios".to_owned(), json!({ "default": scenario }));
-    }
-    if args.smoke {
-        // These would replace the scenarios, of which a smoke run needs each.
-        let of_load = ["vus", "duration", "iterations", "stages", "scenarios"];
-        flags.retain(|key, _| !of_load.contains(&key.as_str()));
     }
     Ok(flags)
 }
@@ -243,7 +289,7 @@ mod tests {
     #[test]
     fn flags_mean_for_scripts_what_they_mean_in_k6() {
         let k6 = run("-q -w -c k6.json -o json=x.json --http-debug=full x.js --rps 4");
-        let flags = flags(&k6.load).unwrap();
+        let flags = flag_values(&k6.load).unwrap();
 
         assert!(k6.outputs.quiet && k6.debug);
         assert_eq!(k6.outputs.outs, ["json=x.json"]);
@@ -263,6 +309,6 @@ mod tests {
         let expected = json!({
             "config": "k6.json", "noThresholds": true, "throw": false, "quiet": false, "env": [],
         });
-        assert_eq!(Value::Object(flags(&run(line).load).unwrap()), expected);
+        assert_eq!(Value::Object(flag_values(&run(line).load).unwrap()), expected);
     }
 }

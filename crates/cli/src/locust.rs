@@ -1,8 +1,10 @@
-//! Locustfiles on the command line: from flags to a test.
+//! Compiles a locustfile with the flags of a command.
+//!
+//! A Python process imports the file and describes its user classes, from which the plan is built.
+//! That process stays alive in [`Test::locustfile`], because it later coordinates or runs the
+//! users.
 
 mod attendant;
-
-use std::io::Write as _;
 
 pub(crate) use attendant::{Attendant, Relay};
 use hyperscale_loader::Test;
@@ -11,30 +13,52 @@ use hyperscale_locust::{
 };
 use hyperscale_plan::units;
 
-use crate::console::print::say;
-use crate::exit::{Exit, Failure, for_terminal};
+use crate::console::print::{log_line, say};
+use crate::exit::{Exit, Failure};
 use crate::flags::load::LoadArgs;
 use crate::flags::locust::Usage;
 use crate::k6::pairs;
 
-/// The rate of a search's plan, which only sets the shares of the classes.
+/// A placeholder rate for a capacity search. Each trial sets its own rate, and keeps only the ratio
+/// between the user classes.
 const SEARCH_RATE: f64 = 10.0;
 
 impl From<LoadError> for Failure {
     fn from(error: LoadError) -> Self {
         match error {
             LoadError::Code(_) => Self::new(Exit::ScriptFailed, error.to_string()),
-            LoadError::Refused(_) | LoadError::Ended(_) => invalid(error),
+            LoadError::Refused(_) | LoadError::Ended(_) => Self::invalid(error),
         }
     }
 }
 
-fn invalid(why: impl ToString) -> Failure {
-    Failure::new(Exit::Invalid, why.to_string())
+/// Compiles a locustfile for the commands that take any test. `sets` are `PATH=VALUE` overrides.
+pub(crate) fn load_locustfile(
+    source: &str,
+    args: &LoadArgs,
+    sets: &[String],
+) -> Result<Test, Failure> {
+    refuse_unsupported_flags(args)?;
+    let pace = choose_pace(args)?;
+
+    let (mut file, options) = Locustfile::open(&Invocation {
+        arguments: locust_arguments(source, args),
+        variables: pairs(&args.script.env, "--env")?.into_iter().collect(),
+        log: Some(log_line),
+        ..Invocation::default()
+    })?;
+    if options.processes.is_some() {
+        return Err(Failure::invalid("--processes is for `hyperscale locust`; use --cores"));
+    }
+
+    let thresholds = args.added_thresholds();
+    let has_thresholds =
+        !thresholds.is_empty() || sets.iter().any(|set| set.starts_with("thresholds"));
+    let description = file.describe(&run_settings(args, pace, has_thresholds)?)?;
+    compile(file, description, pace, &thresholds, sets)
 }
 
-/// Compiles a locustfile for the commands that take any test.
-pub(crate) fn of_args(source: &str, args: &LoadArgs, sets: &[String]) -> Result<Test, Failure> {
+fn refuse_unsupported_flags(args: &LoadArgs) -> Result<(), Failure> {
     let options = &args.script.options;
     let refused = [
         ("--method", args.method.is_some()),
@@ -46,65 +70,79 @@ pub(crate) fn of_args(source: &str, args: &LoadArgs, sets: &[String]) -> Result<
         ("--max-redirects", options.max_redirects.is_some()),
     ];
     if let Some((flag, _)) = refused.iter().find(|(_, is_given)| *is_given) {
-        return Err(invalid(format!(
-            "{flag} is not for a locustfile, which says that in its code"
+        return Err(Failure::invalid(format!(
+            "{flag} is not for a locustfile; set it in the Python code instead"
         )));
     }
-    let pace = match (args.usage, args.rate(), args.iterations) {
-        (Usage::Debug, ..) => Pace::Once,
-        _ if args.smoke => Pace::Once,
-        (Usage::Search, ..) => Pace::Rate(SEARCH_RATE),
-        (_, Some(_), Some(_)) => {
-            return Err(invalid("--iterations and --rate exclude each other; use either"));
-        }
-        (_, None, Some(total)) => Pace::Iterations(total),
-        (_, rate, None) => pace_of(rate)?,
-    };
-    let flags = [
-        ("locustfile", Some(source.to_owned())),
-        ("host", args.locust.host.clone()),
-        ("users", args.vus.map(|vus| vus.to_string())),
-        ("spawn-rate", args.locust.spawn_rate.clone()),
-    ];
-    let flags = flags.into_iter().filter_map(|(flag, value)| Some(format!("--{flag}={}", value?)));
-    // Locust takes the names of user classes as positional arguments.
-    let flags = flags.chain(args.adjust.workflows.iter().cloned());
-    let (mut file, options) = Locustfile::open(&Invocation {
-        arguments: flags.chain(args.locust.for_locust.clone()).collect(),
-        variables: pairs(&args.script.env, "--env")?.into_iter().collect(),
-        log: Some(log),
-        ..Invocation::default()
-    })?;
-    if options.processes.is_some() {
-        return Err(invalid("--processes is for `hyperscale locust`; use --cores"));
+    Ok(())
+}
+
+/// Decides when tasks start. Debug runs, smoke runs, and searches ignore the load flags.
+fn choose_pace(args: &LoadArgs) -> Result<Pace, Failure> {
+    if args.usage == Usage::Debug || args.smoke {
+        return Ok(Pace::Once);
     }
-    let duration = args.duration.as_deref().map(units::duration).transpose().map_err(invalid)?;
-    let thresholds = args.added_thresholds();
+    if args.usage == Usage::Search {
+        return Ok(Pace::Rate(SEARCH_RATE));
+    }
+
+    match (args.rate(), args.iterations) {
+        (Some(_), Some(_)) => {
+            Err(Failure::invalid("--iterations and --rate exclude each other; use either"))
+        }
+        (None, Some(total)) => Ok(Pace::Iterations(total)),
+        (rate, None) => pace_of(rate),
+    }
+}
+
+/// Builds the command line for Locust's own parser.
+fn locust_arguments(source: &str, args: &LoadArgs) -> Vec<String> {
+    let mut arguments = vec![format!("--locustfile={source}")];
+    if let Some(host) = &args.locust.host {
+        arguments.push(format!("--host={host}"));
+    }
+    if let Some(users) = args.vus {
+        arguments.push(format!("--users={users}"));
+    }
+    if let Some(rate) = &args.locust.spawn_rate {
+        arguments.push(format!("--spawn-rate={rate}"));
+    }
+
+    // Locust takes the names of user classes as positional arguments.
+    arguments.extend_from_slice(&args.adjust.workflows);
+    arguments.extend_from_slice(&args.locust.for_locust);
+    arguments
+}
+
+/// Returns the settings that tell the Python process how the test will run.
+fn run_settings(args: &LoadArgs, pace: Pace, has_thresholds: bool) -> Result<Order, Failure> {
+    let duration =
+        args.duration.as_deref().map(units::duration).transpose().map_err(Failure::invalid)?;
+
     // Without thresholds, failed requests fail the test, as they do in Locust.
-    let has_thresholds =
-        !thresholds.is_empty() || sets.iter().any(|set| set.starts_with("thresholds"));
     let allows_failures = has_thresholds || matches!(args.usage, Usage::Debug | Usage::Search);
-    let order = Order {
+
+    Ok(Order {
         processes: args.script.behavior.is_local.then(|| args.cores.unwrap_or_else(all_cores)),
         may_use_one_process: args.cores.is_none() && args.usage != Usage::Search,
         exit_code_of_failures: if allows_failures { 0 } else { EXIT_CODE_OF_FAILURES },
         has_coordinator: args.usage != Usage::Detached,
         lists_files: args.usage == Usage::Plan,
-        seconds: duration.map(|it| it.as_secs_f64()),
+        seconds: duration.map(|duration| duration.as_secs_f64()),
         pace,
-    };
-    let description = file.describe(&order)?;
-    compile(file, description, pace, &thresholds, sets)
+    })
 }
 
+/// Returns the pace for `--rate`. Without a rate, users wait between tasks, as in Locust.
 pub(crate) fn pace_of(rate: Option<&String>) -> Result<Pace, Failure> {
-    rate.map_or(Ok(Pace::Users), |rate| units::rate(rate).map(Pace::Rate).map_err(invalid))
+    rate.map_or(Ok(Pace::Users), |rate| units::rate(rate).map(Pace::Rate).map_err(Failure::invalid))
 }
 
 pub(crate) fn all_cores() -> u32 {
-    std::thread::available_parallelism().map_or(1, |it| u32::try_from(it.get()).unwrap_or(1))
+    std::thread::available_parallelism().map_or(1, |cores| u32::try_from(cores.get()).unwrap_or(1))
 }
 
+/// Builds the plan from the Python process's description of the file, and prints its warnings.
 pub(crate) fn compile(
     file: Locustfile,
     description: hyperscale_locust::Description,
@@ -112,17 +150,16 @@ pub(crate) fn compile(
     thresholds: &[String],
     sets: &[String],
 ) -> Result<Test, Failure> {
-    description.warnings.iter().for_each(|warning| say(&format!("warning: {warning}")));
+    for warning in &description.warnings {
+        say(&format!("warning: {warning}"));
+    }
     if let Some(ramp) = description.short_ramp {
         say(&format!("warning: {ramp}"));
     }
-    let (sets, is_secret) = (&pairs(sets, "--set")?, hyperscale_k6::is_secret);
-    let compiled =
-        hyperscale_locust::compile(description, PlanOptions { pace, thresholds, sets, is_secret });
-    Ok(Test { compiled: compiled.map_err(invalid)?, script: None, locustfile: Some(file) })
-}
 
-/// The full-screen view buffers these lines until it closes. Write errors cannot be reported.
-fn log(line: &str) {
-    drop(hyperscale_terminal::Log.write_all(format!("{}\n", for_terminal(line)).as_bytes()));
+    let sets = pairs(sets, "--set")?;
+    let options =
+        PlanOptions { pace, thresholds, sets: &sets, is_secret: hyperscale_k6::is_secret };
+    let compiled = hyperscale_locust::compile(description, options).map_err(Failure::invalid)?;
+    Ok(Test { compiled, script: None, locustfile: Some(file) })
 }

@@ -15,9 +15,11 @@ pub(crate) const COMPILER: DraftCompiler = DraftCompiler {
 
 /// Compiles the draft on standard input, if a gate has started this process for that.
 pub(crate) fn compile_for_gate(line: &[OsString]) -> Option<Result<(), Failure>> {
-    let failed = |error| Failure::caused(Exit::Io, "cannot compile the draft", &error);
-    matches!(line, [_, only] if only == COMPILE_DRAFT)
-        .then(|| compile_draft(COMPILER).map_err(failed))
+    if !matches!(line, [_program, argument] if argument == COMPILE_DRAFT) {
+        return None;
+    }
+    let compiled = compile_draft(COMPILER);
+    Some(compiled.map_err(|error| Failure::caused(Exit::Io, "cannot compile the draft", &error)))
 }
 
 fn upload(Draft { name, text, variables, files, like_k6, key: _ }: Draft) -> Upload {

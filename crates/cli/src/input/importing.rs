@@ -7,11 +7,12 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use hyperscale_import::{
-    Accounts, Format, INPUT_BYTES_MAX, Imported, Options, Replay, Replayed, Report, SCHEMA_FILE,
-    STACK_BYTES,
+    Accounts, Count, Format, INPUT_BYTES_MAX, Imported, Options, Replay, Replayed, Report,
+    SCHEMA_FILE, STACK_BYTES,
 };
-use hyperscale_results::{plain, pluralize};
+use hyperscale_results::{count, plain, pluralize};
 
+use self::verifying::Mode;
 use crate::console::print::say;
 use crate::exit::{Exit, Failure};
 use crate::input::source;
@@ -56,14 +57,16 @@ pub(crate) struct Input<'a> {
     /// For messages.
     pub(crate) name: &'a str,
     pub(crate) bytes: Vec<u8>,
+    /// The content of a Postman environment.
     pub(crate) environment: Option<String>,
+    /// How to replay an access log.
     pub(crate) replay: Option<Replay>,
     /// Files that the input names are read only below it.
     pub(crate) directory: Option<&'a Path>,
 }
 
 pub(crate) fn directory_of(file: &Path) -> &Path {
-    file.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."))
+    file.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
 pub(crate) fn is_web_url(text: &str) -> bool {
@@ -71,25 +74,34 @@ pub(crate) fn is_web_url(text: &str) -> bool {
 }
 
 impl ImportFlags {
-    /// Validates the flags before any work is done.
+    /// Validates the flags before any work is done. `is_written` is false if the command only
+    /// verifies an existing test file.
     pub(crate) fn check(&self, is_written: bool) -> Result<(), Failure> {
         let shown = self.test_file.display();
-        if !self.test_file.extension().is_some_and(|it| it == "yaml" || it == "yml") {
-            let message = format!("{shown} is not a name of a test file; end it with .yaml");
-            return Err(Failure::new(Exit::Invalid, message));
+        if !self
+            .test_file
+            .extension()
+            .is_some_and(|extension| extension == "yaml" || extension == "yml")
+        {
+            let message = format!("{shown} is not a valid name for a test file; end it with .yaml");
+            return Err(Failure::invalid(message));
         }
-        if let Some(target) = self.target.as_ref().filter(|it| !is_web_url(it)) {
+        if let Some(target) = &self.target
+            && !is_web_url(target)
+        {
             let message =
                 format!("--target `{target}` is not a URL; begin it with http:// or https://");
-            return Err(Failure::new(Exit::Invalid, message));
+            return Err(Failure::invalid(message));
         }
         if !directory_of(&self.test_file).is_dir() {
             return Err(Failure::new(Exit::Io, format!("the directory of {shown} does not exist")));
         }
-        accounts(self)?;
+
+        read_accounts(self)?;
         if is_written { self.may_write(&self.test_file) } else { Ok(()) }
     }
 
+    /// Fails if `path` exists, even as a broken link, unless `--force` is given.
     pub(crate) fn may_write(&self, path: &Path) -> Result<(), Failure> {
         if self.force || path.symlink_metadata().is_err() {
             return Ok(());
@@ -105,20 +117,32 @@ pub(crate) async fn import_to_file(input: Input<'_>, flags: &ImportFlags) -> Res
     let imported = translate(&input, flags, &[])?;
     let differences = imported.report.differences();
     if flags.strict && !differences.is_empty() {
-        let lines: String = differences.iter().map(|it| format!("\n  - {}", plain(it))).collect();
+        let lines: String =
+            differences.iter().map(|difference| format!("\n  - {}", plain(difference))).collect();
         let message = format!(
             "nothing was written, because the test would differ from {}:{lines}",
             input.name
         );
-        return Err(Failure::new(Exit::Invalid, message));
+        return Err(Failure::invalid(message));
     }
+
     write(&imported, flags, None)?;
     let shown = flags.test_file.display().to_string();
     print_report(&imported, &shown);
+
     if flags.verify {
-        return Box::pin(verifying::verify(&input, flags, imported, false)).await;
+        return Box::pin(verifying::verify(&input, flags, imported, Mode::UpdateTest)).await;
     }
-    let mut test = source::of_text(&imported.text, &shown, directory_of(&flags.test_file))?;
+    print_next_steps(&imported, &flags.test_file)?;
+    Ok(Exit::Passed)
+}
+
+/// Tells the user what to know before running a test that has not been verified.
+fn print_next_steps(imported: &Imported, test_file: &Path) -> Result<(), Failure> {
+    let shown = test_file.display().to_string();
+
+    // This plan never runs. It is compiled only to find the steps that delete data.
+    let mut test = source::compile_text(&imported.text, &shown, directory_of(test_file))?;
     let deleting = deletions::hold_back_deletions(&mut test.plan, imported.report.format).skipped;
     if !deleting.is_empty() {
         say(&format!(
@@ -126,34 +150,48 @@ pub(crate) async fn import_to_file(input: Input<'_>, flags: &ImportFlags) -> Res
             plain(&deleting.join(", "))
         ));
     }
+
     if imported.report.format == Format::Har {
         say("the captures are a guess from one session; --verify finds those that are missing");
     }
     say(&format!("nothing was sent; try it with `hyperscale run {shown} --debug`"));
-    Ok(Exit::Passed)
+    Ok(())
 }
 
-/// The content of the file of `--accounts`, and its path from the directory of the test.
-fn accounts(flags: &ImportFlags) -> Result<Option<(String, Vec<u8>)>, Failure> {
-    let read = |file: &Path| {
-        let (from, to) = (directory_of(&flags.test_file).canonicalize()?, file.canonicalize()?);
-        let shared = from.iter().zip(&to).take_while(|(a, b)| a == b).count();
-        let up = from.iter().skip(shared).map(|_| "..".as_ref());
-        let path: PathBuf = up.chain(to.iter().skip(shared)).collect();
-        Ok((path.display().to_string(), std::fs::read(to)?))
-    };
-    let failed = |file: &Path, error: std::io::Error| {
-        Failure::caused(Exit::Io, &format!("cannot read {}", file.display()), &error)
-    };
-    flags.accounts.as_deref().map(|it| read(it).map_err(|error| failed(it, error))).transpose()
+/// The file of `--accounts`.
+struct AccountsFile {
+    /// Relative to the directory of the test, which refers to the file by this path.
+    path: String,
+    bytes: Vec<u8>,
 }
 
+fn read_accounts(flags: &ImportFlags) -> Result<Option<AccountsFile>, Failure> {
+    let Some(file) = &flags.accounts else { return Ok(None) };
+    let unreadable = |error| Failure::cannot_read(file, &error);
+
+    let path = relative_path(directory_of(&flags.test_file), file).map_err(unreadable)?;
+    let bytes = std::fs::read(file).map_err(unreadable)?;
+    Ok(Some(AccountsFile { path: path.display().to_string(), bytes }))
+}
+
+/// Returns the path that leads from `directory` to `file`. Both must exist.
+fn relative_path(directory: &Path, file: &Path) -> std::io::Result<PathBuf> {
+    let directory = directory.canonicalize()?;
+    let file = file.canonicalize()?;
+
+    let shared = directory.iter().zip(&file).take_while(|(left, right)| left == right).count();
+    let parents = directory.iter().skip(shared).map(|_| "..".as_ref());
+    Ok(parents.chain(file.iter().skip(shared)).collect())
+}
+
+/// Runs the importer. `sessions` has the traffic of each run of `--verify` so far, from which the
+/// importer learns which values to capture.
 fn translate(
     input: &Input<'_>,
     flags: &ImportFlags,
     sessions: &[Vec<Replayed>],
 ) -> Result<Imported, Failure> {
-    let accounts = accounts(flags)?;
+    let accounts = read_accounts(flags)?;
     let run = || {
         let name = flags.test_file.file_stem().unwrap_or_default().to_string_lossy();
         let options = Options {
@@ -163,67 +201,104 @@ fn translate(
             has_resources: flags.resources,
             replay: input.replay,
             environment: input.environment.as_deref(),
-            accounts: accounts.as_ref().map(|(path, bytes)| Accounts { path, bytes }),
+            accounts: accounts
+                .as_ref()
+                .map(|AccountsFile { path, bytes }| Accounts { path, bytes }),
             sessions,
             read_file: &|path| read_below(input.directory?, path),
         };
         hyperscale_import::import(&input.bytes, &options)
     };
+
+    // Deeply nested input needs a much larger stack than this thread has.
     let joined = std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().stack_size(STACK_BYTES).spawn_scoped(scope, run);
         thread.map(std::thread::ScopedJoinHandle::join)
     });
     let result = joined.map_err(|error| Failure::internal("cannot start a thread", &error))?;
     let result = result.map_err(|_panic| Failure::new(Exit::Internal, "the import panicked"))?;
-    result
-        .map_err(|why| Failure::new(Exit::Invalid, format!("cannot import {}: {why}", input.name)))
+    result.map_err(|why| Failure::invalid(format!("cannot import {}: {why}", input.name)))
 }
 
-/// Verifies a test that exists against the input that it was made from.
+/// Verifies an existing test against the input that it was made from, without changing it.
+// RENAME: verify_existing_test
 pub(crate) async fn verify_kept(input: Input<'_>, flags: &ImportFlags) -> Result<Exit, Failure> {
-    Box::pin(verifying::verify(&input, flags, translate(&input, flags, &[])?, true)).await
+    let imported = translate(&input, flags, &[])?;
+    Box::pin(verifying::verify(&input, flags, imported, Mode::KeepTest)).await
 }
 
 /// Reads a file only if it is below `directory` and not hidden: untrusted input must not copy
 /// arbitrary local files into a test. The import report names the files that are not read.
 fn read_below(directory: &Path, path: &str) -> Option<Vec<u8>> {
-    let (root, file) = (directory.canonicalize().ok()?, directory.join(path).canonicalize().ok()?);
-    let mut parts = file.strip_prefix(root).ok()?.iter();
-    let is_hidden = parts.any(|part| part.as_encoded_bytes().starts_with(b"."));
-    let is_plain =
-        file.metadata().is_ok_and(|it| it.is_file() && it.len() <= INPUT_BYTES_MAX as u64);
-    (is_plain && !is_hidden).then(|| std::fs::read(file).ok())?
+    let root = directory.canonicalize().ok()?;
+    let file = directory.join(path).canonicalize().ok()?;
+    let relative = file.strip_prefix(root).ok()?;
+
+    let is_hidden = relative.iter().any(|part| part.as_encoded_bytes().starts_with(b"."));
+    let metadata = file.metadata().ok()?;
+    if is_hidden || !metadata.is_file() || metadata.len() > INPUT_BYTES_MAX as u64 {
+        return None;
+    }
+    std::fs::read(file).ok()
 }
 
-/// `earlier` is the version of the test that this command has written before.
+/// Writes a test with its supporting files. It replaces `earlier`, the version that this command has
+/// written before, even without `--force`.
 fn write(
     imported: &Imported,
     flags: &ImportFlags,
     earlier: Option<&Imported>,
 ) -> Result<(), Failure> {
-    let directory = directory_of(&flags.test_file);
-    for path in earlier.into_iter().flat_map(|it| it.files.keys().chain(it.secrets.keys())) {
-        std::fs::remove_file(directory.join(path)).map_err(|error| {
-            Failure::caused(Exit::Io, &format!("cannot replace {path}"), &error)
-        })?;
+    if let Some(earlier) = earlier {
+        for path in earlier.files.keys().chain(earlier.secrets.keys()) {
+            std::fs::remove_file(directory_of(&flags.test_file).join(path)).map_err(|error| {
+                Failure::caused(Exit::Io, &format!("cannot replace {path}"), &error)
+            })?;
+        }
     }
-    let files = imported.files.iter().map(|(path, it)| (directory.join(path), &it[..], false));
-    let secrets =
-        imported.secrets.iter().map(|(path, it)| (directory.join(path), it.as_bytes(), true));
-    let mut all: Vec<(PathBuf, &[u8], bool)> = files.chain(secrets).collect();
-    if let Some(secret) = imported.secrets.keys().next() {
-        all.insert(0, (directory.join(secret).with_file_name(".gitignore"), b"*\n", true));
+
+    // All paths are checked first, so that a conflict does not leave half of a new test behind.
+    let files = files_to_write(imported, &flags.test_file);
+    for NewFile { path, .. } in &files {
+        let is_from_earlier =
+            earlier.is_some() && (*path == flags.test_file || path.ends_with(".gitignore"));
+        if !is_from_earlier {
+            flags.may_write(path)?;
+        }
     }
-    all.push((flags.test_file.clone(), imported.text.as_bytes(), false));
-    let is_own = |path: &Path| {
-        earlier.is_some() && (path == flags.test_file || path.ends_with(".gitignore"))
-    };
-    all.iter()
-        .filter(|(path, ..)| !is_own(path))
-        .try_for_each(|(path, ..)| flags.may_write(path))?;
-    all.iter()
-        .try_for_each(|(path, content, is_private)| write_file(path, content, *is_private))?;
+
+    for file in &files {
+        write_file(&file.path, file.content, file.is_private)?;
+    }
     write_schema_beside(&flags.test_file)
+}
+
+struct NewFile<'a> {
+    path: PathBuf,
+    content: &'a [u8],
+    is_private: bool,
+}
+
+/// Lists the files of a test in the order of writing, so that Git ignores secrets before they exist.
+fn files_to_write<'a>(imported: &'a Imported, test_file: &Path) -> Vec<NewFile<'a>> {
+    let directory = directory_of(test_file);
+    let mut files = Vec::new();
+
+    if let Some(secret) = imported.secrets.keys().next() {
+        let path = directory.join(secret).with_file_name(".gitignore");
+        files.push(NewFile { path, content: b"*\n", is_private: true });
+    }
+    for (path, content) in &imported.files {
+        files.push(NewFile { path: directory.join(path), content, is_private: false });
+    }
+    for (path, secret) in &imported.secrets {
+        let content = secret.as_bytes();
+        files.push(NewFile { path: directory.join(path), content, is_private: true });
+    }
+
+    let content = imported.text.as_bytes();
+    files.push(NewFile { path: test_file.to_owned(), content, is_private: false });
+    files
 }
 
 /// Writes the schema that the first line of a test file names for editors, unless it exists.
@@ -232,15 +307,13 @@ pub(crate) fn write_schema_beside(test: &Path) -> Result<(), Failure> {
     if path.exists() {
         return Ok(());
     }
-    let written = std::fs::write(
-        &path,
-        format!("{:#}\n", hyperscale_yaml::json_schema(hyperscale_protocols::ALL)),
-    );
-    written.map_err(|error| {
-        Failure::caused(Exit::Io, &format!("cannot write {}", path.display()), &error)
-    })
+
+    let schema = hyperscale_yaml::json_schema(hyperscale_protocols::ALL);
+    std::fs::write(&path, format!("{schema:#}\n"))
+        .map_err(|error| Failure::cannot_write(&path, &error))
 }
 
+/// Writes a file, and creates its directory. Only the owner can read a private file.
 pub(crate) fn write_file(path: &Path, content: &[u8], is_private: bool) -> Result<(), Failure> {
     let write = || {
         std::fs::create_dir_all(directory_of(path))?;
@@ -251,27 +324,28 @@ pub(crate) fn write_file(path: &Path, content: &[u8], is_private: bool) -> Resul
         }
         file.write_all(content)
     };
-    write().map_err(|error| {
-        Failure::caused(Exit::Io, &format!("cannot write {}", path.display()), &error)
-    })
+    write().map_err(|error| Failure::cannot_write(path, &error))
 }
 
 fn print_report(imported: &Imported, shown: &str) {
     let Report { format, requests, elements, captures, .. } = &imported.report;
-    let of = |count: &hyperscale_import::Count, what| {
-        format!(
-            "{} of {}",
-            hyperscale_results::count(count.translated as u64),
-            pluralize(count.found as u64, what)
-        )
-    };
-    let mut parts = vec![of(requests, "request")];
-    parts.extend((elements.found > 0).then(|| of(elements, "other element")));
+    let mut parts = vec![translated_count(requests, "request")];
+    if elements.found > 0 {
+        parts.push(translated_count(elements, "other element"));
+    }
     parts.push(pluralize(*captures as u64, "capture"));
     parts.push(pluralize(imported.secrets.len() as u64, "secret"));
     say(&format!("created {shown} from {}: {}", format.words(), parts.join(", ")));
+
     for (heading, lines) in imported.report.sections() {
         say(&format!("{heading}:"));
-        lines.iter().for_each(|line| say(&format!("  - {}", plain(line))));
+        for line in &lines {
+            say(&format!("  - {}", plain(line)));
+        }
     }
+}
+
+/// Returns a phrase such as "3 of 4 requests".
+fn translated_count(items: &Count, noun: &str) -> String {
+    format!("{} of {}", count(items.translated as u64), pluralize(items.found as u64, noun))
 }

@@ -6,7 +6,8 @@ use hyperscale_yaml::{Diagnostic, Severity};
 
 use crate::flags::load::LoadArgs;
 
-/// Returns a warning if such a flag sets the load, and an iteration may not be one request.
+/// Returns a warning if `--rps`, `--requests`, or `-n` sets the load, and an iteration may not be
+/// one request. It suggests the value that gives the intended number of requests.
 pub(super) fn alias_warning(test: &Test, args: &LoadArgs) -> Option<Diagnostic> {
     // For a script, `--rps` does limit requests.
     let rps = args.rps.as_deref().filter(|_| test.script.is_none());
@@ -19,6 +20,7 @@ pub(super) fn alias_warning(test: &Test, args: &LoadArgs) -> Option<Diagnostic> 
     })?;
     let iteration = IterationEstimate::of(&workflow.steps);
 
+    // The requests that a script or locustfile sends cannot be counted in advance.
     let explanation = if iteration.scripted > 0.0 {
         // `-n` is also our own short flag, so it gets a warning only for a known difference.
         if alias == "-n" {

@@ -14,9 +14,9 @@ use serde::de::IgnoredAny;
 
 use crate::exit::{Exit, Failure};
 
-const MIB_MAX: u64 = 256;
+const FILE_MIB_MAX: u64 = 256;
 /// Upper bound of a plausible latency: one year, in microseconds.
-const MICROS_MAX: f64 = 3.2e13;
+const LATENCY_MICROS_MAX: f64 = 3.2e13;
 
 #[derive(Debug)]
 pub(crate) enum StoredRun {
@@ -25,6 +25,7 @@ pub(crate) enum StoredRun {
 }
 
 impl StoredRun {
+    // RENAME: as_compared_run
     pub(crate) fn side(&self) -> ComparedRun<'_> {
         match self {
             Self::Summary(summary) => ComparedRun::Summary(summary),
@@ -38,8 +39,9 @@ impl StoredRun {
 enum ResultFileError {
     #[error("it is empty")]
     Empty,
-    #[error("it has more than {MIB_MAX} MiB")]
+    #[error("it has more than {FILE_MIB_MAX} MiB")]
     TooLarge,
+    /// The file has another format, which the string describes.
     #[error("it is {0}")]
     Other(&'static str),
     #[error("its text is neither UTF-8 nor UTF-16 (line {})", .0.line)]
@@ -54,7 +56,7 @@ enum ResultFileError {
     Shape(#[from] serde_json::Error),
     #[error("{0}")]
     Result(#[from] ReadError),
-    #[error("the figures of `{0}` contradict each other")]
+    #[error("the metrics of `{0}` contradict each other")]
     Inconsistent(String),
 }
 
@@ -62,7 +64,7 @@ pub(crate) fn read(path: &Path) -> Result<StoredRun, Failure> {
     let name = path.display();
     let mut bytes = Vec::new();
     let read = std::fs::File::open(path)
-        .and_then(|file| file.take((MIB_MAX << 20) + 1).read_to_end(&mut bytes));
+        .and_then(|file| file.take((FILE_MIB_MAX << 20) + 1).read_to_end(&mut bytes));
     read.map_err(|error| {
         let hint = match error.kind() {
             std::io::ErrorKind::NotFound => format!("; a run with `--out json={name}` creates it"),
@@ -70,32 +72,37 @@ pub(crate) fn read(path: &Path) -> Result<StoredRun, Failure> {
         };
         Failure::new(Exit::Io, format!("cannot read the result file {name}: {error}{hint}"))
     })?;
+
     parse(&bytes).map_err(|why| {
         let expected = "expected a file that `--out json=FILE` wrote";
-        Failure::new(Exit::Invalid, format!("cannot compare with {name}: {why}; {expected}"))
+        Failure::invalid(format!("cannot compare with {name}: {why}; {expected}"))
     })
 }
 
+/// Recognizes a full result or a summary by its top-level keys. Formats that users may confuse with
+/// them get their own errors.
 fn parse(bytes: &[u8]) -> Result<StoredRun, ResultFileError> {
     #[derive(Deserialize)]
-    struct Stamp {
+    struct Version {
         schema: u32,
     }
-    if bytes.len() as u64 > MIB_MAX << 20 {
+
+    if bytes.len() as u64 > FILE_MIB_MAX << 20 {
         return Err(ResultFileError::TooLarge);
     }
     let text = decode(bytes)?;
     let text = text.trim();
-    let keys = keys(text)?;
+
+    let keys = top_level_keys(text)?;
     let has = |key| keys.contains_key(key);
     let stored = if has("summary") && has("plan") {
         StoredRun::Result(hyperscale_migrate::result_from_json(text.as_bytes())?.into())
     } else if has("schema") && has("job") {
-        let Stamp { schema } = serde_json::from_str(text)?;
+        let Version { schema } = serde_json::from_str(text)?;
         if schema > SUMMARY_SCHEMA {
             return Err(ResultFileError::Newer(schema));
         }
-        StoredRun::Summary(with_failures(serde_json::from_slice(text.as_bytes())?).into())
+        StoredRun::Summary(with_failure_counts(serde_json::from_slice(text.as_bytes())?).into())
     } else if has("root_group") {
         return Err(ResultFileError::Other("a summary in the format of k6"));
     } else if has("headline") {
@@ -103,12 +110,14 @@ fn parse(bytes: &[u8]) -> Result<StoredRun, ResultFileError> {
     } else {
         return Err(ResultFileError::Other("JSON, but not a result of Hyperscale"));
     };
-    check(stored.side().summary())?;
+
+    check_consistency(stored.side().summary())?;
     Ok(stored)
 }
 
 fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, ResultFileError> {
     match bytes {
+        // These are the signatures of gzip and ZIP.
         [0x1f, 0x8b, ..] | [b'P', b'K', 3, 4, ..] => {
             Err(ResultFileError::Other("a compressed archive"))
         }
@@ -118,7 +127,7 @@ fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, ResultFileError> {
 }
 
 /// The keys of the one JSON object that a file must have.
-fn keys(text: &str) -> Result<BTreeMap<String, IgnoredAny>, ResultFileError> {
+fn top_level_keys(text: &str) -> Result<BTreeMap<String, IgnoredAny>, ResultFileError> {
     match text.chars().next() {
         None => return Err(ResultFileError::Empty),
         Some('{') => {}
@@ -126,6 +135,7 @@ fn keys(text: &str) -> Result<BTreeMap<String, IgnoredAny>, ResultFileError> {
         Some('[') => return Err(ResultFileError::Other("a list, not a single run")),
         Some(_) => return Err(ResultFileError::Other("text or CSV, not JSON")),
     }
+
     let mut objects = serde_json::Deserializer::from_str(text).into_iter();
     match (objects.next().ok_or(ResultFileError::Empty)?, objects.next()) {
         (Ok(keys), None) => Ok(keys),
@@ -138,7 +148,7 @@ fn keys(text: &str) -> Result<BTreeMap<String, IgnoredAny>, ResultFileError> {
 }
 
 /// Summaries of the first release count failures only by outcome.
-fn with_failures(mut summary: Summary) -> Summary {
+fn with_failure_counts(mut summary: Summary) -> Summary {
     let steps = summary.steps.iter_mut().map(|step| &mut step.totals);
     for totals in steps.chain([&mut summary.totals]) {
         let failures = Outcome::ALL.into_iter().filter(|outcome| outcome.is_failure());
@@ -148,18 +158,22 @@ fn with_failures(mut summary: Summary) -> Summary {
     summary
 }
 
-fn check(summary: &Summary) -> Result<(), ResultFileError> {
-    let is_sound = |latency: &Latency| {
+/// Rejects metrics that no run can produce, such as percentiles that are out of order.
+fn check_consistency(summary: &Summary) -> Result<(), ResultFileError> {
+    let is_consistent = |latency: &Latency| {
         let Latency { min, p50, p90, p95, p99, p99_9, max, .. } = *latency;
-        [0.0, min, p50, p90, p95, p99, p99_9, max, MICROS_MAX].is_sorted()
+        [0.0, min, p50, p90, p95, p99, p99_9, max, LATENCY_MICROS_MAX].is_sorted()
     };
-    let steps = summary.steps.iter().chain(summary.after_warmup.iter().flat_map(|it| &it.steps));
-    let steps = steps.map(|step| (step.name.as_str(), is_sound(&step.latency_us)));
+
+    let after_warmup = summary.after_warmup.iter().flat_map(|period| &period.steps);
+    let steps = summary.steps.iter().chain(after_warmup);
+    let steps = steps.map(|step| (step.name.as_str(), is_consistent(&step.latency_us)));
     let others = [
         ("totals", summary.totals.failed <= summary.totals.requests),
-        ("lag_us", is_sound(&summary.lag_us)),
+        ("lag_us", is_consistent(&summary.lag_us)),
     ];
-    match steps.chain(others).find(|(_, is_sound)| !is_sound) {
+
+    match steps.chain(others).find(|(_, is_consistent)| !is_consistent) {
         Some((name, _)) => Err(ResultFileError::Inconsistent(name.to_owned())),
         None => Ok(()),
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use hyperscale_plan::{DEADLINE_DEFAULT, Load};
 use hyperscale_yaml::Compiled;
 
-use crate::exit::{Exit, Failure};
+use crate::exit::Failure;
 use crate::flags::load::LoadArgs;
 use crate::flags::outputs::OutputArgs;
 
@@ -17,7 +17,7 @@ pub(crate) fn refuse_comparison(load: &LoadArgs, outputs: &OutputArgs) -> Result
     if load.smoke && outputs.compares() {
         let message = "--smoke sends too few requests for a comparison; leave out --baseline, \
                        --tolerance and --accept";
-        return Err(Failure::new(Exit::Invalid, message));
+        return Err(Failure::invalid(message));
     }
     Ok(())
 }

@@ -22,7 +22,8 @@ pub(crate) struct SuiteFiles {
 }
 
 impl SuiteFiles {
-    /// Takes files as they are, and of a folder the tests that are directly in it, by their names.
+    /// Expands the arguments of a suite. A file stands for itself, and a folder for the YAML tests
+    /// that are directly in it, sorted by name.
     pub(crate) fn find(sources: &[String], args: &LoadArgs) -> Result<Self, Failure> {
         let of_set = args.sets.iter().rev().find_map(|set| set.strip_prefix("environment="));
         let environment = args.environment.as_deref().or(of_set);
@@ -33,7 +34,7 @@ impl SuiteFiles {
                 let message =
                     format!("a suite consists of files and folders; run `{source}` alone");
                 let message = hyperscale_plan::redact_credentials(&message);
-                return Err(Failure::new(Exit::Invalid, message));
+                return Err(Failure::invalid(message));
             }
             if Path::new(source).is_dir() {
                 files.add_folder(source, sources, environment)?;
@@ -44,6 +45,9 @@ impl SuiteFiles {
         Ok(files)
     }
 
+    /// Adds the YAML tests of a folder. Other tests in it are recorded as skipped, unless they are
+    /// among the `sources`, so that a passing suite does not hide them. Files that are not tests
+    /// are only mentioned.
     fn add_folder(
         &mut self,
         folder: &str,
@@ -79,7 +83,7 @@ impl SuiteFiles {
 
         if self.tests.len() == tests_before {
             let message = format!("there is no test file directly in {folder}");
-            return Err(Failure::new(Exit::Invalid, message));
+            return Err(Failure::invalid(message));
         }
         Ok(())
     }

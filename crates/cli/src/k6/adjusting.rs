@@ -1,10 +1,10 @@
 //! Applies `--workflow`, `--threshold`, and `--smoke` to a script.
 
-use hyperscale_k6::{AdjustError, Dialect, Loaded, Script, leave_out_thresholds};
+use hyperscale_k6::{Dialect, Loaded, Script, leave_out_thresholds};
 use hyperscale_yaml::Compiled;
 
 use super::{compile, warn};
-use crate::exit::{Exit, Failure};
+use crate::exit::Failure;
 use crate::flags::load::LoadArgs;
 
 /// Compiles the selected scenarios of a script, with the thresholds that the flags ask for.
@@ -12,8 +12,7 @@ pub(super) fn compile_adjusted(
     mut loaded: Loaded,
     args: &LoadArgs,
 ) -> Result<(Compiled, Script), Failure> {
-    let invalid = |error: AdjustError| Failure::new(Exit::Invalid, error.to_string());
-    let absent = loaded.select_workflows(&args.adjust.workflows).map_err(invalid)?;
+    let absent = loaded.select_workflows(&args.adjust.workflows).map_err(Failure::invalid)?;
     let (mut compiled, script) = compile(loaded, Dialect::Own, &args.overrides())?;
 
     let plan = &mut compiled.plan;
@@ -22,7 +21,7 @@ pub(super) fn compile_adjusted(
     }
     warn(&leave_out_thresholds(plan, &absent));
     for threshold in args.added_thresholds() {
-        script.add_threshold(plan, &threshold).map_err(invalid)?;
+        script.add_threshold(plan, &threshold).map_err(Failure::invalid)?;
     }
     Ok((compiled, script))
 }

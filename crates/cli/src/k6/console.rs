@@ -18,10 +18,12 @@ pub(crate) struct Console {
     /// The file of `--console-output`.
     file: Option<File>,
     pub(crate) http_debug: Option<HttpDebug>,
+    /// The number of logged requests, which is also the ID of the latest one.
     requests: u64,
 }
 
 impl Console {
+    /// Opens the console of a script. Only in k6's dialect is an existing file appended to.
     pub(crate) fn of(script: &Script) -> Result<Self, Failure> {
         let open = |path: &str| {
             let (file, exit) = match script.settings.dialect {
@@ -34,8 +36,10 @@ impl Console {
         Ok(Self { file, http_debug: script.http_debug(), requests: 0 })
     }
 
+    /// Logs a line to the file of `--console-output`. Without that file, or once a write to it has
+    /// failed, lines go to the command's own log.
     pub(crate) fn line(&mut self, workflow: &str, text: &str) {
-        let (level, message) = Level::of(text);
+        let (level, message) = Level::split_prefix(text);
         if let Some(file) = &mut self.file {
             let line = match K6Log::started() {
                 Some(log) => log.line(level, message, &[]),
@@ -45,6 +49,7 @@ impl Console {
             say(&format!("warning: cannot write to the file of --console-output: {error}"));
             self.file = None;
         }
+
         match K6Log::started() {
             Some(log) => log.write(level, message, &[("source", "console")]),
             None => show(workflow, &plain(text)),
@@ -56,13 +61,16 @@ impl Console {
         self.requests += 1;
         let id = self.requests.to_string();
         for (title, text) in [("Request", request), ("Response", response)] {
+            if text.is_empty() {
+                continue;
+            }
+
             let (head, body) = text.split_once("\r\n\r\n").unwrap_or((text.trim_end(), ""));
             let body = if self.http_debug == Some(HttpDebug::Full) { body } else { "" };
             let message = format!("{title}:\n{}\n\n{body}\n", head.replace("\r\n", "\n"));
             let fields =
                 [("request_id", id.as_str()), ("scenario", workflow), ("source", "http-debug")];
             match K6Log::started() {
-                _ if text.is_empty() => {}
                 Some(log) => log.write(Level::Info, &message, &fields),
                 None => show(workflow, &for_terminal(message.trim_end())),
             }

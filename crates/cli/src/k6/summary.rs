@@ -1,6 +1,7 @@
 //! What k6 shows and writes at the end of a test.
 
 use std::io::{IsTerminal as _, Write as _};
+use std::path::Path;
 use std::rc::Rc;
 
 use hyperscale_k6::{
@@ -30,8 +31,7 @@ impl ScriptIo for LocalHost {
     }
 }
 
-/// Shows k6's summary, and writes the files that the script makes. As in k6, one of them that
-/// cannot be written is reported and does not change the exit code.
+/// Shows k6's summary, or writes what the script's `handleSummary()` returns instead.
 ///
 /// Returns the text of the built-in summary, unless the script has replaced or disabled it.
 pub(crate) fn show(
@@ -39,45 +39,77 @@ pub(crate) fn show(
     result: &JobResult,
     is_colorless: bool,
 ) -> Result<Option<String>, Failure> {
-    let failed = |why: String| Failure::new(Exit::ScriptFailed, why);
     let settings = &script.settings;
-    let mode = settings.text("summaryMode");
-    let is_off = settings.is_on("noSummary") || mode == Some("disabled");
+    let is_disabled =
+        settings.is_on("noSummary") || settings.text("summaryMode") == Some("disabled");
+
+    // In k6, the export is part of the summary, and its failure does not change the exit code.
     if let Some(path) = settings.text("summaryExport") {
-        let export =
-            || write(path, hyperscale_k6::export(result, script).map_err(failed)?.as_bytes());
         match settings.dialect {
-            Dialect::Own => export()?,
-            Dialect::K6 if is_off => {
+            Dialect::Own => export(script, result, path)?,
+            Dialect::K6 if is_disabled => {
                 say(&format!("warning: without a summary, {path} is not written"))
             }
-            Dialect::K6 => export().unwrap_or_else(|failure| say(&format!("error: {failure}"))),
+            Dialect::K6 => export(script, result, path).unwrap_or_else(log_failure),
         }
     }
-    if is_off {
+    if is_disabled {
         return Ok(None);
     }
+
     let host = LocalHost { is_insecure: script.is_insecure() };
-    let handled = hyperscale_k6::handle_summary(script, result, Rc::new(host));
-    let handled = handled.unwrap_or_else(|why| {
-        say(&format!("error: handleSummary() failed, so here is the usual summary: {why}"));
-        None
-    });
-    let Some(files) = handled else {
-        let is_colorless = is_colorless || settings.is_on("noColor");
-        let has_colors = !is_colorless && std::io::stdout().is_terminal();
-        let options = SummaryOptions { is_full: mode == Some("full"), has_colors };
-        let text = hyperscale_k6::text_summary(result, Some(script), &options).map_err(failed)?;
-        return print_bytes(format!("\n{text}").as_bytes()).map(|()| Some(text));
-    };
-    for (path, bytes) in &files {
-        match path.as_str() {
-            "stdout" => print_bytes(bytes)?,
-            "stderr" => drop(std::io::stderr().write_all(bytes)),
-            path => write(path, bytes).unwrap_or_else(|failure| say(&format!("error: {failure}"))),
+    match hyperscale_k6::handle_summary(script, result, Rc::new(host)) {
+        Ok(Some(files)) => {
+            for (path, bytes) in &files {
+                write_custom_summary(path, bytes)?;
+            }
+            return Ok(None);
+        }
+        Ok(None) => {}
+        Err(error) => {
+            say(&format!("error: handleSummary() failed, so here is the usual summary: {error}"))
         }
     }
-    Ok(None)
+    print_built_in_summary(script, result, is_colorless).map(Some)
+}
+
+/// Writes the file of `--summary-export`.
+fn export(script: &Script, result: &JobResult, path: &str) -> Result<(), Failure> {
+    let json = hyperscale_k6::export(result, script)
+        .map_err(|error| Failure::new(Exit::ScriptFailed, error.to_string()))?;
+    write(path, json.as_bytes())
+}
+
+/// Writes one entry of what `handleSummary()` has returned. As in k6, a file that cannot be written
+/// does not change the exit code.
+fn write_custom_summary(destination: &str, bytes: &[u8]) -> Result<(), Failure> {
+    match destination {
+        "stdout" => print_bytes(bytes)?,
+        "stderr" => drop(std::io::stderr().write_all(bytes)),
+        path => write(path, bytes).unwrap_or_else(log_failure),
+    }
+    Ok(())
+}
+
+fn print_built_in_summary(
+    script: &Script,
+    result: &JobResult,
+    is_colorless: bool,
+) -> Result<String, Failure> {
+    let is_colorless = is_colorless || script.settings.is_on("noColor");
+    let options = SummaryOptions {
+        is_full: script.settings.text("summaryMode") == Some("full"),
+        has_colors: !is_colorless && std::io::stdout().is_terminal(),
+    };
+
+    let text = hyperscale_k6::text_summary(result, Some(script), &options)
+        .map_err(|error| Failure::new(Exit::ScriptFailed, error.to_string()))?;
+    print_bytes(format!("\n{text}").as_bytes())?;
+    Ok(text)
+}
+
+fn log_failure(failure: Failure) {
+    say(&format!("error: {failure}"));
 }
 
 /// Prints each distinct exception of a script once, for output without Hyperscale's own summary.
@@ -98,6 +130,5 @@ pub(crate) fn report_marked_failures(result: &JobResult) -> bool {
 }
 
 fn write(path: &str, bytes: &[u8]) -> Result<(), Failure> {
-    std::fs::write(path, bytes)
-        .map_err(|error| Failure::caused(Exit::Io, &format!("cannot write {path}"), &error))
+    std::fs::write(path, bytes).map_err(|error| Failure::cannot_write(Path::new(path), &error))
 }

@@ -1,5 +1,8 @@
-//! Stays with the first process of a locustfile while its job runs. If that is a coordinator, its
-//! letters go through the gate's API, a line of JSON for each batch.
+//! Supervises the Python process that has imported a locustfile, while its job runs.
+//!
+//! That process either runs all users itself, or is the coordinator, which corresponds to Locust's
+//! master. A coordinator exchanges messages with the workers. [`Relay`] carries them between the
+//! gate's API and the coordinator's socket, on which each batch is a line of JSON.
 
 use std::cell::RefCell;
 use std::time::Duration;
@@ -19,8 +22,12 @@ use crate::exit::{Exit, Failure};
 use crate::system::signals::Signals;
 
 const RETRY_AFTER: Duration = Duration::from_millis(200);
-const REQUEST_MAX: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Interval between checks whether the process has exited.
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+/// Owns the Python process of a locustfile from the start of the test until the process exits.
 pub(crate) struct Attendant {
     file: Locustfile,
     control: std::os::unix::net::UnixStream,
@@ -30,24 +37,24 @@ pub(crate) struct Attendant {
 /// Connects a coordinator to its job.
 #[derive(Default)]
 pub(crate) struct Relay {
+    /// `None` if the process is not a coordinator, or once `task` has taken the socket.
     socket: RefCell<Option<UnixStream>>,
     task: RefCell<Option<JoinHandle<()>>>,
 }
 
 impl Attendant {
-    /// Call this before the job is submitted.
-    pub(crate) fn begin(mut file: Locustfile) -> Result<Self, Failure> {
-        let mut open = || {
-            let (control, relay) = (file.begin()?, Relay::default());
-            if !file.runs_users() {
-                control.set_nonblocking(true)?;
-                relay.socket.replace(Some(UnixStream::from_std(control.try_clone()?)?));
-            }
-            Ok((control, relay))
-        };
-        let (control, relay) = open().map_err(|error: std::io::Error| {
-            Failure::caused(Exit::Io, "cannot talk to Python", &error)
-        })?;
+    /// Takes over the process. Call this before the job is submitted.
+    pub(crate) fn begin(file: Locustfile) -> Result<Self, Failure> {
+        Self::open(file).map_err(|error| Failure::caused(Exit::Io, "cannot talk to Python", &error))
+    }
+
+    fn open(mut file: Locustfile) -> std::io::Result<Self> {
+        let control = file.begin()?;
+        let relay = Relay::default();
+        if !file.runs_users() {
+            control.set_nonblocking(true)?;
+            relay.socket.replace(Some(UnixStream::from_std(control.try_clone()?)?));
+        }
         Ok(Self { file, control, relay })
     }
 
@@ -59,30 +66,39 @@ impl Attendant {
     /// if the coordinator was lost.
     pub(crate) async fn finish(self) -> Result<Option<u8>, Failure> {
         let Self { file, control, relay } = self;
+
+        // The relay ends by itself only if the coordinator has ended before the job.
         let is_lost = relay.task.borrow().as_ref().is_some_and(JoinHandle::is_finished);
         drop(relay);
-        // The end of its input is the signal. This fails only if it has ended already.
+
+        // Closing its input tells the process to finish. This fails only if it has already exited.
         let _ended = control.shutdown(std::net::Shutdown::Write);
+
+        // The locustfile's listeners have no time limit, but the user can end them with Ctrl-C.
         let mut signals = Signals::new()?;
         let status = loop {
             if let Some(status) = file.process().status() {
                 break status;
             }
-            if timeout(Duration::from_millis(5), signals.next()).await.is_ok() {
+            if timeout(EXIT_POLL_INTERVAL, signals.next()).await.is_ok() {
                 file.process().kill();
             }
         };
+
         if is_lost {
             let place = file.process().take_place();
             say(&format!("inconclusive: the locustfile's coordinator ended{place} ({status})"));
             return Ok(None);
         }
+
+        // A process that a signal has killed has no exit code, and counts as failed.
         Ok(Some(status.code().and_then(|code| u8::try_from(code).ok()).unwrap_or(1)))
     }
 
-    /// The exit code of `run` and `submit`, given that of Locust.
-    pub(crate) fn exit(of_job: Exit, of_locust: Option<u8>) -> Exit {
-        match (of_job, of_locust) {
+    /// Combines the job's exit code with the result of [`Self::finish`], for `run` and `submit`.
+    /// `EXIT_CODE_OF_FAILURES` only reports failed requests, which the job's verdict covers.
+    pub(crate) fn exit(job_exit: Exit, locust_code: Option<u8>) -> Exit {
+        match (job_exit, locust_code) {
             (Exit::Passed | Exit::Interrupted, None) => Exit::Inconclusive,
             (Exit::Passed | Exit::Inconclusive, Some(code @ 1..))
                 if code != EXIT_CODE_OF_FAILURES =>
@@ -90,7 +106,7 @@ impl Attendant {
                 say(&format!("failed: the locustfile ended with exit code {code}"));
                 Exit::MarkedFailed
             }
-            _ => of_job,
+            _ => job_exit,
         }
     }
 }
@@ -104,41 +120,46 @@ impl Relay {
 
 impl Drop for Relay {
     fn drop(&mut self) {
-        self.task.take().iter().for_each(JoinHandle::abort);
+        if let Some(task) = self.task.take() {
+            task.abort();
+        }
     }
 }
 
-/// Ends only if the coordinator does, and then cancels the job.
+/// Carries messages in both directions until the coordinator ends, and then cancels the job.
 async fn relay(mut socket: UnixStream, api: Api, job: JobId) {
-    let (from, mut to) = socket.split();
-    let upward = async {
+    let (reader, mut writer) = socket.split();
+    let to_coordinator = async {
         loop {
-            let letters = exchange(&api, job, &Letters::default()).await;
-            if to.write_all(format!("{}\n", json!(letters)).as_bytes()).await.is_err() {
+            // An empty batch polls for the messages of the workers.
+            let messages = exchange(&api, job, &Letters::default()).await;
+            if writer.write_all(format!("{}\n", json!(messages)).as_bytes()).await.is_err() {
                 break;
             }
         }
     };
-    let downward = async {
-        let mut lines = BufReader::new(from).lines();
+    let to_workers = async {
+        let mut lines = BufReader::new(reader).lines();
         while let Ok(Some(line)) = lines.next_line().await
-            && let Ok(letters) = serde_json::from_str(&line)
+            && let Ok(messages) = serde_json::from_str(&line)
         {
-            exchange(&api, job, &letters).await;
+            exchange(&api, job, &messages).await;
         }
     };
-    tokio::select! { () = upward => {}, () = downward => {} }
+    tokio::select! { () = to_coordinator => {}, () = to_workers => {} }
+
     if let Err(error) = api.post::<Value>(&format!("/jobs/{job}/cancel"), &json!({})).await {
         say(&format!("warning: cannot cancel the job, which has lost its coordinator: {error}"));
     }
 }
 
-/// Letters may be lost: Python repeats them, and reports a connection that stays down.
-async fn exchange(api: &Api, job: JobId, letters: &Letters) -> Letters {
-    match timeout(REQUEST_MAX, api.post(&format!("/jobs/{job}/letters"), letters)).await {
-        Ok(Ok(letters)) => return letters,
-        Ok(Err(error)) => tracing::debug!(%error, "letters not exchanged"),
-        Err(_late) => tracing::debug!("letters not exchanged in time"),
+/// Posts a batch, and returns the response, which is empty after an error. Messages may be lost,
+/// because Python repeats them, and reports a connection that stays down.
+async fn exchange(api: &Api, job: JobId, messages: &Letters) -> Letters {
+    match timeout(REQUEST_TIMEOUT, api.post(&format!("/jobs/{job}/letters"), messages)).await {
+        Ok(Ok(messages)) => return messages,
+        Ok(Err(error)) => tracing::debug!(%error, "messages not exchanged"),
+        Err(_late) => tracing::debug!("messages not exchanged in time"),
     }
     sleep(RETRY_AFTER).await;
     Letters::default()

@@ -1,6 +1,10 @@
-//! `--verify`: runs an imported test, and imports it again with what the run has shown.
+//! `--verify`: runs an imported test once, or several times if it comes from a recording.
+//!
+//! A recording contains values that the server issues anew each time, such as CSRF tokens, which
+//! the test must capture. Each run of the test is a *session*. After each session, the recording is
+//! imported again with the traffic so far, which may reveal more values to capture.
 
-use hyperscale_import::{Format, Imported, PLACEHOLDER, Replayed};
+use hyperscale_import::{Format, Imported, PLACEHOLDER, Replayed, Report};
 use hyperscale_plan::{Action, Plan, Step};
 use hyperscale_results::plain;
 use hyperscale_yaml::Compiled;
@@ -10,16 +14,194 @@ use super::{ImportFlags, Input, directory_of, translate, write};
 use crate::console::print::say;
 use crate::exit::{Exit, Failure};
 use crate::input::source;
-use crate::running::debug;
+use crate::running::debug::{self, Verification};
 
 /// Maximum number of sessions. Each can get one request further than the one before.
 const SESSIONS_MAX: usize = 10;
 
+/// What to do if a session shows that the test lacks a capture.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Mode {
+    /// Rewrite the test file, and try again.
+    UpdateTest,
+    /// Leave the test file as it is, and fail.
+    KeepTest,
+}
+
+/// Runs the test in the file that `flags` name. `imported` is the translation of `input`.
+pub(super) async fn verify(
+    input: &Input<'_>,
+    flags: &ImportFlags,
+    imported: Imported,
+    mode: Mode,
+) -> Result<Exit, Failure> {
+    if imported.report.format == Format::Har {
+        return Box::pin(verify_recording(input, flags, imported, mode)).await;
+    }
+
+    let (test, held_back) = prepare_test(flags, imported.report.format)?;
+    announce(&held_back);
+    Ok(debug::verify(test, false).await?.exit)
+}
+
+/// Runs sessions until two in a row pass without a change to the test, or one fails without showing
+/// how to fix the test.
+async fn verify_recording(
+    input: &Input<'_>,
+    flags: &ImportFlags,
+    mut imported: Imported,
+    mode: Mode,
+) -> Result<Exit, Failure> {
+    let mut sessions = Vec::new();
+    let mut has_previous_passed = false;
+
+    for number in 1..=SESSIONS_MAX {
+        let Verification { exit, requests } = run_session(number, flags).await?;
+        let requests = locate_in_input(requests, &imported.places);
+        if exit == Exit::Passed && requests.is_empty() {
+            let shown = flags.test_file.display();
+            let message = format!("no step of {shown} has the name of one from {}", input.name);
+            return Err(Failure::invalid(message));
+        }
+        sessions.push(requests);
+
+        let next = translate(input, flags, &sessions)?;
+        let has_changed = match mode {
+            Mode::UpdateTest => update_test(&imported, &next, flags)?,
+            Mode::KeepTest => false,
+        };
+
+        // A failure does not count if the test has changed, because the change may have fixed it.
+        if !has_changed {
+            if exit != Exit::Passed || !next.report.faults.is_empty() {
+                return Ok(report_failure(&next.report, exit));
+            }
+            if has_previous_passed {
+                return Ok(report_success(&next.report, flags));
+            }
+        }
+        has_previous_passed = !has_changed;
+        imported = next;
+    }
+
+    say(&format!("✗ the captures still change after {SESSIONS_MAX} sessions"));
+    Ok(Exit::ThresholdFailed)
+}
+
+async fn run_session(number: usize, flags: &ImportFlags) -> Result<Verification, Failure> {
+    let (test, held_back) = prepare_test(flags, Format::Har)?;
+    if number == 1 {
+        announce(&held_back);
+    }
+
+    say(&format!("session {number}:"));
+    debug::verify(test, true).await
+}
+
+/// Writes the `new` version of a test if it differs. Returns whether more than its header has changed.
+fn update_test(old: &Imported, new: &Imported, flags: &ImportFlags) -> Result<bool, Failure> {
+    let has_changed =
+        without_header(&new.text) != without_header(&old.text) || new.files != old.files;
+    if has_changed || new.text != old.text {
+        write(new, flags, Some(old))?;
+    }
+
+    if has_changed {
+        for value in &new.report.proved {
+            if !old.report.proved.contains(value) {
+                say(&format!("the server issues {}; it is now captured", plain(value)));
+            }
+        }
+        say(&format!("changed the captures of {}", flags.test_file.display()));
+    }
+    Ok(has_changed)
+}
+
+/// Skips the comments at the top of an imported test, which end at the first blank line.
+fn without_header(text: &str) -> Option<&str> {
+    text.split_once("\n\n").map(|(_header, rest)| rest)
+}
+
+/// Prints how a session has differed from the recording. That fails even a run that has passed.
+fn report_failure(report: &Report, run_exit: Exit) -> Exit {
+    for failure in &report.faults {
+        say(&format!("✗ {}", plain(failure)));
+    }
+    if run_exit == Exit::Passed { Exit::ThresholdFailed } else { run_exit }
+}
+
+/// Prints the conclusion, with the values that may still need a capture. `--strict` accepts none.
+fn report_success(report: &Report, flags: &ImportFlags) -> Exit {
+    if report.doubts.is_empty() {
+        say("two sessions in a row have passed, and sent no value that the server has replaced");
+        return Exit::Passed;
+    }
+
+    for value in &report.doubts {
+        say(&format!("? {}", plain(value)));
+    }
+    say("two sessions in a row have passed, but check these values in the target's data");
+    if flags.strict { Exit::ThresholdFailed } else { Exit::Passed }
+}
+
+/// Gives each request of a run its place in the input, and drops those that have none. `places` pairs
+/// step names with places, such as "entry 3".
+///
+/// Both lists have the same order, but an edited test can lack steps, have others, or number them
+/// differently.
+fn locate_in_input(requests: Vec<Replayed>, mut places: &[(String, String)]) -> Vec<Replayed> {
+    let unnumbered = |name: &str| name.replace(|c: char| c.is_ascii_digit() || c == ' ', "");
+
+    let mut located = Vec::new();
+    for request in requests {
+        let exact = places.iter().position(|(name, _)| *name == request.step);
+        let similar =
+            || places.iter().position(|(name, _)| unnumbered(name) == unnumbered(&request.step));
+        let Some(index) = exact.or_else(similar) else { continue };
+
+        let (_, place) = &places[index];
+        located.push(Replayed { place: place.clone(), ..request });
+        places = &places[index + 1..];
+    }
+    located
+}
+
+/// Compiles the test file for a quick and safe run. Also returns the deletions that it holds back.
+fn prepare_test(flags: &ImportFlags, format: Format) -> Result<(Compiled, HeldBack), Failure> {
+    let shown = flags.test_file.display().to_string();
+    let text = std::fs::read_to_string(&flags.test_file)
+        .map_err(|error| Failure::cannot_read(&flags.test_file, &error))?;
+    let mut test = source::compile_text(&text, &shown, directory_of(&flags.test_file))?;
+
+    if has_placeholder(&test) {
+        return Err(Failure::invalid(format!(
+            "nothing was sent, because the input lacks values; fill in each {PLACEHOLDER}, also in \
+             the secrets, and try it with `hyperscale run {shown} --debug`"
+        )));
+    }
+
+    for workflow in &mut test.plan.workflows {
+        shorten(&mut workflow.steps);
+    }
+    let held_back = if flags.allow_deletes {
+        HeldBack::default()
+    } else {
+        hold_back_deletions(&mut test.plan, format)
+    };
+    Ok((test, held_back))
+}
+
+/// Whether the test could send the marker that the importer writes in place of a missing value.
 fn has_placeholder(Compiled { plan, secrets, blobs, .. }: &Compiled) -> bool {
+    let contains_marker = |bytes: &[u8]| {
+        bytes.windows(PLACEHOLDER.len()).any(|window| window == PLACEHOLDER.as_bytes())
+    };
+
+    // The source text is left out, because its comments may mention the marker.
     let plan = Plan { source: None, ..plan.clone() }.to_bytes();
-    let secrets = secrets.0.values().map(String::as_bytes);
-    let mut sent = secrets.chain(blobs.iter().map(|(_, bytes)| &bytes[..])).chain([&plan[..]]);
-    sent.any(|bytes| bytes.windows(PLACEHOLDER.len()).any(|it| it == PLACEHOLDER.as_bytes()))
+    secrets.0.values().any(|secret| contains_marker(secret.as_bytes()))
+        || blobs.iter().any(|(_, bytes)| contains_marker(bytes))
+        || contains_marker(&plan)
 }
 
 /// Drops pauses, and takes all branches of each `choose` in turn.
@@ -27,7 +209,8 @@ fn shorten(steps: &mut Vec<Step>) {
     steps.retain(|step| !matches!(step.action, Action::Pause(_) | Action::PauseFor(_)));
     for step in steps {
         if let Action::Choose(choices) = &mut step.action {
-            step.action = Action::Group(choices.drain(..).flat_map(|it| it.steps).collect());
+            step.action =
+                Action::Group(choices.drain(..).flat_map(|choice| choice.steps).collect());
         }
         match &mut step.action {
             Action::Group(inner)
@@ -42,37 +225,6 @@ fn shorten(steps: &mut Vec<Step>) {
     }
 }
 
-/// Pairs the requests of a run with the places of the input. Both have the same order, but an
-/// edited test can lack steps, have others, or number them differently.
-fn with_places(sent: Vec<Replayed>, mut places: &[(String, String)]) -> Vec<Replayed> {
-    let plain = |name: &str| name.replace(|c: char| c.is_ascii_digit() || c == ' ', "");
-    let replayed = |it: Replayed| {
-        let exact = places.iter().position(|(name, _)| *name == it.step);
-        let at =
-            exact.or_else(|| places.iter().position(|(name, _)| plain(name) == plain(&it.step)))?;
-        let place = places[at].1.clone();
-        places = &places[at + 1..];
-        Some(Replayed { place, ..it })
-    };
-    sent.into_iter().filter_map(replayed).collect()
-}
-
-fn compiled(flags: &ImportFlags) -> Result<Compiled, Failure> {
-    let shown = flags.test_file.display().to_string();
-    let text = std::fs::read_to_string(&flags.test_file)
-        .map_err(|error| Failure::caused(Exit::Io, &format!("cannot read {shown}"), &error))?;
-    let mut test = source::of_text(&text, &shown, directory_of(&flags.test_file))?;
-    if has_placeholder(&test) {
-        let message = format!(
-            "nothing was sent, because the input lacks values; fill in each {PLACEHOLDER}, also in \
-             the secrets, and try it with `hyperscale run {shown} --debug`"
-        );
-        return Err(Failure::new(Exit::Invalid, message));
-    }
-    test.plan.workflows.iter_mut().for_each(|it| shorten(&mut it.steps));
-    Ok(test)
-}
-
 fn announce(HeldBack { skipped, conditional }: &HeldBack) {
     for step in skipped {
         say(&format!("skipping {}, which could delete existing data", plain(step)));
@@ -83,68 +235,4 @@ fn announce(HeldBack { skipped, conditional }: &HeldBack) {
     if !(skipped.is_empty() && conditional.is_empty()) {
         say("add --allow-deletes to verify every deletion; `hyperscale run` always sends them");
     }
-}
-
-/// With `is_kept`, the test file stays as it is, and a missing capture is a failure.
-pub(super) async fn verify(
-    input: &Input<'_>,
-    flags: &ImportFlags,
-    mut imported: Imported,
-    is_kept: bool,
-) -> Result<Exit, Failure> {
-    let (mut sessions, mut is_confirmed) = (Vec::new(), false);
-    let shown = flags.test_file.display();
-    while sessions.len() < SESSIONS_MAX {
-        let is_recording = imported.report.format == Format::Har;
-        let mut test = compiled(flags)?;
-        if !flags.allow_deletes {
-            let held_back = hold_back_deletions(&mut test.plan, imported.report.format);
-            if sessions.is_empty() {
-                announce(&held_back);
-            }
-        }
-
-        if is_recording {
-            say(&format!("session {}:", sessions.len() + 1));
-        }
-        let (exit, sent) = debug::verify(test, is_recording).await?;
-        if !is_recording {
-            return Ok(exit);
-        }
-        sessions.push(with_places(sent, &imported.places));
-        if exit == Exit::Passed && sessions.last().is_some_and(Vec::is_empty) {
-            return Err(Failure::new(
-                Exit::Invalid,
-                format!("no step of {shown} has the name of one from {}", input.name),
-            ));
-        }
-        let next = translate(input, flags, &sessions)?;
-        let steps = |it: &Imported| {
-            (it.text.split_once("\n\n").map(|it| it.1.to_owned()), it.files.clone())
-        };
-        let has_changed = !is_kept && steps(&next) != steps(&imported);
-        if !is_kept && next.text != imported.text || has_changed {
-            write(&next, flags, Some(&imported))?;
-        }
-        if has_changed {
-            let new = next.report.proved.iter().filter(|it| !imported.report.proved.contains(it));
-            new.for_each(|it| say(&format!("the server issues {}; it is now captured", plain(it))));
-            say(&format!("changed the captures of {shown}"));
-        } else if exit != Exit::Passed || !next.report.faults.is_empty() {
-            next.report.faults.iter().for_each(|it| say(&format!("✗ {}", plain(it))));
-            return Ok(if exit == Exit::Passed { Exit::ThresholdFailed } else { exit });
-        } else if is_confirmed && !next.report.doubts.is_empty() {
-            next.report.doubts.iter().for_each(|it| say(&format!("? {}", plain(it))));
-            say("two sessions in a row have passed, but check these values in the target's data");
-            return Ok(if flags.strict { Exit::ThresholdFailed } else { Exit::Passed });
-        } else if is_confirmed {
-            say(
-                "two sessions in a row have passed, and sent no value that the server has replaced",
-            );
-            return Ok(Exit::Passed);
-        }
-        (imported, is_confirmed) = (next, !has_changed);
-    }
-    say(&format!("✗ the captures still change after {SESSIONS_MAX} sessions"));
-    Ok(Exit::ThresholdFailed)
 }

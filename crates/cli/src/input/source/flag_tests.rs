@@ -11,6 +11,7 @@ use hyperscale_yaml::Compiled;
 
 use crate::commands::{Args, Command};
 use crate::console::usage::translate_k6_flags;
+use crate::exit::Failure;
 
 const SHOP: &str = "\
 target: http://127.0.0.1
@@ -56,28 +57,28 @@ export function browse() { check(1, { ok: () => true }); }
 export function buy() {}
 ";
 
-fn compile(source: &str, flags: &[&str]) -> Result<Compiled, String> {
+fn compile(source: &str, flags: &[&str]) -> Result<Compiled, Failure> {
     let line = ["hyperscale", "run", source].iter().chain(flags).map(OsString::from).collect();
     let args = Args::try_parse_from(translate_k6_flags(line)).unwrap();
     let Command::Run(args) = args.command else { panic!("not run") };
 
-    let test = super::of(source, &args.load).map_err(|failure| failure.message().to_owned())?;
+    let test = super::of(source, &args.load)?;
     test.compiled.plan.validate().unwrap();
     Ok(test.compiled)
 }
 
-fn compile_file(name: &str, text: &str, flags: &[&str]) -> Result<Compiled, String> {
+fn compile_file(name: &str, text: &str, flags: &[&str]) -> Result<Compiled, Failure> {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join(name);
     std::fs::write(&path, text).unwrap();
     compile(path.to_str().unwrap(), flags)
 }
 
-fn shop(flags: &[&str]) -> Result<Compiled, String> {
+fn shop(flags: &[&str]) -> Result<Compiled, Failure> {
     compile_file("shop.yaml", SHOP, flags)
 }
 
-fn script(flags: &[&str]) -> Result<Compiled, String> {
+fn script(flags: &[&str]) -> Result<Compiled, Failure> {
     compile_file("shop.js", SCRIPT, flags)
 }
 
@@ -206,7 +207,7 @@ fn mistakes_get_the_line_to_write_and_show_no_password() {
     ];
 
     for (result, advice) in mistakes {
-        let error = result.unwrap_err();
+        let error = result.unwrap_err().to_string();
         assert!(error.contains(advice) && !error.contains("hunter"), "{advice}: {error}");
     }
 }

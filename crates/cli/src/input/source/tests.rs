@@ -9,16 +9,14 @@ const TWO: &str = "target: http://127.0.0.1\nworkflows:\n  \
         login: { load: once, steps: [ { get: /a } ] }\n  \
         browse: { load: { vus: 50, duration: 30s }, steps: [ { get: /b } ] }\n";
 
-fn compiled(test: &str, flags: &[&str]) -> Result<Compiled, String> {
+fn compiled(test: &str, flags: &[&str]) -> Result<Compiled, Failure> {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("test.yaml");
     std::fs::write(&path, test).unwrap();
     let line = ["hyperscale", "run", path.to_str().unwrap()];
     let args = Args::try_parse_from(line.iter().chain(flags)).unwrap();
     let Command::Run(args) = args.command else { panic!("not run") };
-    of(&args.sources[0], &args.load)
-        .map(|test| test.compiled)
-        .map_err(|failure| failure.message().to_owned())
+    of(&args.sources[0], &args.load).map(|test| test.compiled)
 }
 
 fn load(test: &str, flags: &[&str]) -> Load {
@@ -79,7 +77,7 @@ fn a_key_of_another_certificate_is_found_before_anything_runs() {
     };
 
     assert!(test("client-ec.key").is_ok());
-    let error = test("client-rsa.key").unwrap_err();
+    let error = test("client-rsa.key").unwrap_err().to_string();
     assert!(error.contains("`tls.key` does not belong"), "{error}");
 }
 
@@ -121,12 +119,12 @@ fn flags_of_k6_wrk_hey_and_oha_mean_the_same() {
     assert!(load("http://a/ -q 5 -z 1m").arrivals().is_some());
 }
 
-fn of_line(line: &str) -> Result<Compiled, String> {
+fn of_line(line: &str) -> Result<Compiled, Failure> {
     let words = ["hyperscale", "run"].into_iter().chain(line.split(' '));
     let args = Args::try_parse_from(words).unwrap_or_else(|error| panic!("{error}"));
     let Command::Run(args) = args.command else { panic!("not run") };
     let test = of(&args.sources[0], &args.load);
-    test.map(|test| test.compiled).map_err(|failure| failure.message().to_owned())
+    test.map(|test| test.compiled)
 }
 
 #[test]
@@ -164,11 +162,11 @@ fn flags_of_k6_work_without_a_script_or_are_refused() {
     for flag in ["--summary-export=x.json", "--env=A=b", "--no-setup", "--batch=3", "--throw"] {
         let name = flag.split('=').next().unwrap();
         for error in [of_line(&format!("http://a/ {flag}")), compiled(&file, &[flag])] {
-            let error = error.unwrap_err();
+            let error = error.unwrap_err().to_string();
             assert!(error.contains(name) && error.contains("for k6 scripts"), "{error}");
         }
     }
-    let error = of_line("http://a/ --stage 5s:2 --rate 5/s").unwrap_err();
+    let error = of_line("http://a/ --stage 5s:2 --rate 5/s").unwrap_err().to_string();
     assert!(error.contains("--stage and --rate exclude each other"), "{error}");
 }
 
@@ -183,10 +181,10 @@ fn command_line_errors_do_not_show_the_generated_test() {
         ("www.example.com/path", "for the URL write https://www.example.com/path"),
     ];
     for (line, expected) in rows {
-        let error = of_line(line).unwrap_err();
+        let error = of_line(line).unwrap_err().to_string();
         assert!(error.contains(expected) && !error.contains("-->"), "{line}: {error}");
     }
-    let error = of_line("http://a/ --set workflows.main.load.vus=x").unwrap_err();
+    let error = of_line("http://a/ --set workflows.main.load.vus=x").unwrap_err().to_string();
     assert!(error.contains("--> --set:1:"), "what a user wrote is shown: {error}");
     let warned = of_line("http://a/ -H authorization:abc -b {{x}}").unwrap().warnings;
     let warned: String = warned.iter().map(ToString::to_string).collect();
@@ -215,7 +213,7 @@ fn max_missing_applies_to_urls_files_and_scripts() {
     let script = directory.path().join("test.js");
     std::fs::write(&script, "export default function () {}").unwrap();
     let of_script = of_line(&format!("{} --max-missing 0", script.display()));
-    let share = |test: Result<Compiled, String>| test.unwrap().plan.run.max_missing;
+    let share = |test: Result<Compiled, Failure>| test.unwrap().plan.run.max_missing;
 
     assert_eq!(share(of_line("http://a/ --max-missing 25%")), Some(0.25));
     assert_eq!(share(compiled(TWO, &["--max-missing", "100 %"])), Some(1.0));
@@ -232,7 +230,7 @@ fn max_missing_applies_to_urls_files_and_scripts() {
 fn load_flags_are_refused_for_several_workflows() {
     let several = TWO.replace("login: { load: once", "login: { load: { vus: 1, duration: 1s }");
 
-    let error = compiled(&several, &["--vus", "5"]).unwrap_err();
+    let error = compiled(&several, &["--vus", "5"]).unwrap_err().to_string();
 
     assert!(error.contains("login, browse"), "{error}");
     assert!(error.contains("--set 'workflows.login.load={ vus: 50"), "{error}");
@@ -240,7 +238,7 @@ fn load_flags_are_refused_for_several_workflows() {
         "{ vus: 50, duration: 30s }",
         "{ start_vus: 1, stages: [ { to: 5, over: 10s } ] }",
     );
-    let error = compiled(&stages, &["-d", "5s"]).unwrap_err();
+    let error = compiled(&stages, &["-d", "5s"]).unwrap_err().to_string();
     assert!(error.contains("give --vus or --rate"), "{error}");
 }
 
