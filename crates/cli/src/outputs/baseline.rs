@@ -4,13 +4,14 @@ use std::path::Path;
 
 use hyperscale_api::Note;
 use hyperscale_client::Api;
-use hyperscale_model::JobId;
 use hyperscale_plan::Plan;
-use hyperscale_results::compare::{ComparedRun, Comparison, Flaw, MismatchKind, Tolerance};
+use hyperscale_results::compare::{
+    ComparedRun, Comparison, Flaw, MismatchKind, Tolerance, accept, compare,
+};
 use hyperscale_results::{ClientVerdict, JobResult, plain, shortened};
 
 use crate::console::print::{print, say};
-use crate::exit::{Exit, Failure};
+use crate::exit::Failure;
 use crate::flags::outputs::OutputArgs;
 use crate::gate::refused;
 use crate::input::result_file;
@@ -20,16 +21,31 @@ use crate::outputs::history;
 pub(crate) const NO_EARLIER_RUN: &str =
     "there is no earlier run of this test that completed and was conclusive";
 
+const NO_HISTORY: &str = "the history of this machine cannot be written";
+
 /// A gate refuses longer notes.
 const NOTE_CHARS_MAX: usize = 500;
 
 /// The baseline that the flags select.
 pub(crate) struct Baseline {
     /// Without it, the baseline is in the history that has the run.
-    file: Option<(String, StoredRun)>,
+    file: Option<BaselineFile>,
     tolerance: Option<Tolerance>,
+    /// Differences between the runs that `--accept` allows.
     accepted: Vec<MismatchKind>,
     is_stdout_taken: bool,
+}
+
+/// The run in the file of `--baseline FILE`.
+struct BaselineFile {
+    name: String,
+    run: StoredRun,
+}
+
+/// The result of a search for the baseline.
+enum Lookup {
+    Compared(Box<Comparison>),
+    NoBaseline { reason: &'static str },
 }
 
 /// The history that stores a run.
@@ -43,6 +59,7 @@ pub(crate) enum HistoryLocation<'a> {
 #[derive(Default)]
 pub(crate) struct BaselineOutcome {
     comparison: Option<Comparison>,
+    /// Set if the comparison has changed the run's verdict.
     verdict: Option<ClientVerdict>,
     /// The flags that select the run's gate in a suggested command.
     gate_flags: String,
@@ -51,6 +68,7 @@ pub(crate) struct BaselineOutcome {
 }
 
 /// Like [`evaluate`], for a run that has just ended. Its history then gets the same verdict.
+// RENAME: evaluate_and_store
 pub(crate) async fn judge(
     baseline: Option<Baseline>,
     result: &mut JobResult,
@@ -63,7 +81,8 @@ pub(crate) async fn judge(
     Ok(outcome)
 }
 
-/// Updates the stored run after its client has changed the result.
+/// Updates the stored run after this command has changed its result. The local history stores the
+/// result again, whereas a gate only gets the verdict as a note.
 pub(crate) async fn amend(
     result: &JobResult,
     verdict: Option<&ClientVerdict>,
@@ -72,7 +91,7 @@ pub(crate) async fn amend(
     let job = result.summary.job;
     match (location, verdict) {
         (HistoryLocation::Local, _) => {
-            // If there is none, the run has said why.
+            // If the history is unusable, that was reported when the run opened it.
             if let Ok(Some(history)) = history::with_run(job) {
                 history::keep(&history, result);
             }
@@ -108,12 +127,14 @@ impl Baseline {
         if !args.compares() {
             return Ok(None);
         }
-        let read = |path: &Path| {
-            let (name, stored) = (path.display().to_string(), result_file::read(path)?);
-            plan.map_or(Ok(()), |plan| check(&name, stored.side(), plan)).map(|()| (name, stored))
-        };
+
+        let file = args.baseline_file().map(BaselineFile::read).transpose()?;
+        if let (Some(file), Some(plan)) = (&file, plan) {
+            file.check_same_test(plan)?;
+        }
+
         Ok(Some(Self {
-            file: args.baseline_file().map(read).transpose()?,
+            file,
             tolerance: args.tolerance,
             accepted: args.accept.accept.clone(),
             is_stdout_taken: args.outs.iter().any(|out| out.ends_with("=-")),
@@ -130,81 +151,125 @@ impl Baseline {
         result: &mut JobResult,
         location: HistoryLocation<'_>,
     ) -> Result<BaselineOutcome, Failure> {
-        let job = result.summary.job;
+        // A stored result may have been compared with another baseline before.
         result.summary.forget_comparison();
-        let found = match (&self.file, location) {
-            (Some((_, before)), _) => {
-                let after = ComparedRun::Result(result);
-                Ok(hyperscale_results::compare::compare(before.side(), after, self.tolerance, &[]))
-            }
-            (None, HistoryLocation::Local) => self.compare_here(job)?,
-            (None, HistoryLocation::Gate(api)) => {
-                let compared = api.compare(None, job, self.tolerance).await;
-                compared.map_err(|error| refused(&error))?.ok_or(NO_EARLIER_RUN)
-            }
-        };
-        let (doubt, comparison) = match found {
-            Ok(mut comparison) => {
-                hyperscale_results::compare::accept(&mut comparison, &self.accepted);
-                (comparison.inconclusive.clone(), Some(comparison))
-            }
-            Err(why) => (Some(why.to_owned()), None),
-        };
+
+        let (inconclusive_reason, comparison) =
+            match self.find_and_compare(result, location).await? {
+                Lookup::Compared(mut comparison) => {
+                    accept(&mut comparison, &self.accepted);
+                    (comparison.inconclusive.clone(), Some(*comparison))
+                }
+                Lookup::NoBaseline { reason } => (Some(reason.to_owned()), None),
+            };
+
         let summary = &mut result.summary;
-        summary.not_compared =
-            doubt.map(|doubt| format!("the run could not be compared with a baseline: {doubt}"));
-        let verdict = match &comparison {
-            Some(comparison) if comparison.is_worse => {
-                let before = self.file.as_ref().map(|(name, _)| name.clone());
-                let before = before.unwrap_or_else(|| comparison.before.to_string());
-                Some(ClientVerdict::worse(&before, comparison.reason()))
-            }
-            _ if self.is_strict() || comparison.as_ref().is_some_and(Comparison::is_alarming) => {
-                summary.not_compared.clone().map(ClientVerdict::Inconclusive)
-            }
-            Some(_) | None => None,
-        };
-        let verdict = verdict.filter(|it| it.apply(summary));
+        summary.not_compared = inconclusive_reason
+            .map(|reason| format!("the run could not be compared with a baseline: {reason}"));
+
+        // A comparison can only lower the run's verdict, and `apply` returns whether it has done so.
+        let verdict = self.verdict(comparison.as_ref(), summary.not_compared.clone());
+        let has_changed_verdict = verdict.as_ref().is_some_and(|verdict| verdict.apply(summary));
         summary.comparison.clone_from(&comparison);
-        let (is_of_file, is_stdout_taken) = (self.file.is_some(), self.is_stdout_taken);
-        let gate_flags = match location {
-            HistoryLocation::Local => String::new(),
-            HistoryLocation::Gate(api) => api.as_flag(),
-        };
-        Ok(BaselineOutcome { comparison, verdict, gate_flags, is_of_file, is_stdout_taken })
+
+        Ok(BaselineOutcome {
+            comparison,
+            verdict: if has_changed_verdict { verdict } else { None },
+            gate_flags: match location {
+                HistoryLocation::Local => String::new(),
+                HistoryLocation::Gate(api) => api.as_flag(),
+            },
+            is_of_file: self.file.is_some(),
+            is_stdout_taken: self.is_stdout_taken,
+        })
     }
 
-    fn compare_here(&self, job: JobId) -> Result<Result<Comparison, &'static str>, Failure> {
-        let history = match history::with_run(job) {
-            Ok(Some(history)) => history,
-            Err(failure) if !self.is_strict() => return Err(failure),
-            // The cause was reported when the run opened the history.
-            Ok(None) | Err(_) => return Ok(Err("the history of this machine cannot be written")),
+    /// Compares a result with the baseline file, or else with the baseline that its history chooses.
+    async fn find_and_compare(
+        &self,
+        result: &JobResult,
+        location: HistoryLocation<'_>,
+    ) -> Result<Lookup, Failure> {
+        let job = result.summary.job;
+        let comparison = match (&self.file, location) {
+            (Some(file), _) => {
+                Some(compare(file.run.side(), ComparedRun::Result(result), self.tolerance, &[]))
+            }
+            (None, HistoryLocation::Gate(api)) => {
+                api.compare(None, job, self.tolerance).await.map_err(|error| refused(&error))?
+            }
+            (None, HistoryLocation::Local) => match history::with_run(job) {
+                Ok(Some(history)) => history
+                    .compare(None, job, self.tolerance)
+                    .map_err(|error| history::unreadable(&error))?,
+                // A strict comparison needs no error to fail the command, because it is inconclusive.
+                Err(failure) if !self.is_strict() => return Err(failure),
+                // The cause was reported when the run opened the history.
+                Ok(None) | Err(_) => return Ok(Lookup::NoBaseline { reason: NO_HISTORY }),
+            },
         };
-        let found = history.compare(None, job, self.tolerance);
-        Ok(found.map_err(|error| history::unreadable(&error))?.ok_or(NO_EARLIER_RUN))
+
+        Ok(match comparison {
+            Some(comparison) => Lookup::Compared(comparison.into()),
+            None => Lookup::NoBaseline { reason: NO_EARLIER_RUN },
+        })
+    }
+
+    /// A regression fails the run. A reason why it was `not_compared` makes it inconclusive, but only if
+    /// the comparison is strict, or is alarming, for example because the steps or the load differ.
+    fn verdict(
+        &self,
+        comparison: Option<&Comparison>,
+        not_compared: Option<String>,
+    ) -> Option<ClientVerdict> {
+        if let Some(comparison) = comparison
+            && comparison.is_worse
+        {
+            let baseline_name = match &self.file {
+                Some(file) => file.name.clone(),
+                None => comparison.before.to_string(),
+            };
+            return Some(ClientVerdict::worse(&baseline_name, comparison.reason()));
+        }
+
+        if self.is_strict() || comparison.is_some_and(Comparison::is_alarming) {
+            return not_compared.map(ClientVerdict::Inconclusive);
+        }
+        None
     }
 }
 
-fn check(file: &str, before: ComparedRun<'_>, plan: &Plan) -> Result<(), Failure> {
-    let before = before.summary();
-    // A URL is named after its host, which may be another one in each build.
-    let is_same_url = plan.source.is_none()
-        && matches!((&plan.steps[..], &before.steps[..]), ([new], [old]) if new.name == old.name);
-    if before.name != plan.name && !is_same_url {
-        let (old, new) = (plain(&before.name), &plan.name);
-        let message = format!(
-            "cannot compare with {file}: it is a result of the test `{old}`, and this test is \
-             `{new}`; use a result of this test, or give both the same name"
-        );
-        return Err(Failure::new(Exit::Invalid, message));
+impl BaselineFile {
+    fn read(path: &Path) -> Result<Self, Failure> {
+        Ok(Self { name: path.display().to_string(), run: result_file::read(path)? })
     }
-    // Only warn, because the result of this run may become the next baseline.
-    if let Some(flaw) = Flaw::of(before) {
-        let flaw = flaw.in_words(&format!("the run in {file}"));
-        say(&plain(&format!("warning: the comparison will be inconclusive: {flaw}")));
+
+    /// Refuses a baseline of another test, and warns if its run cannot give a conclusive comparison.
+    fn check_same_test(&self, plan: &Plan) -> Result<(), Failure> {
+        let file = &self.name;
+        let before = self.run.side().summary();
+
+        // The test of a URL, which has no source, is named after its host. That may differ in each
+        // build, so its only step identifies it.
+        let is_same_url = plan.source.is_none()
+            && matches!((&plan.steps[..], &before.steps[..]), ([new], [old]) if new.name == old.name);
+        if before.name != plan.name && !is_same_url {
+            let old = plain(&before.name);
+            let new = &plan.name;
+            let message = format!(
+                "cannot compare with {file}: it is a result of the test `{old}`, and this test is \
+                 `{new}`; use a result of this test, or give both the same name"
+            );
+            return Err(Failure::invalid(message));
+        }
+
+        // Only warn, because the result of this run may become the next baseline.
+        if let Some(flaw) = Flaw::of(before) {
+            let flaw = flaw.in_words(&format!("the run in {file}"));
+            say(&plain(&format!("warning: the comparison will be inconclusive: {flaw}")));
+        }
+        Ok(())
     }
-    Ok(())
 }
 
 impl BaselineOutcome {

@@ -8,7 +8,7 @@ use crate::console::print::{Display, say};
 use crate::exit::{Exit, Failure};
 use crate::flags::outputs::OutputArgs;
 use crate::k6;
-use crate::outputs::files::Out;
+use crate::outputs::files::{Out, SummaryView};
 use crate::outputs::{files, row_files, screenshots};
 
 #[derive(Debug, Clone, Copy)]
@@ -25,20 +25,32 @@ impl From<&OutputArgs> for ViewOptions {
     }
 }
 
-/// Shows a result and writes its files. `again` is the command that shows it again, without the job
+/// Shows a result and writes its files. `results_command` is the command that shows it again, without the job
 /// ID.
 pub(crate) fn show(
     script: Option<&Script>,
     result: &JobResult,
     outs: &[Out],
     viewing: ViewOptions,
-    again: Option<&str>,
+    results_command: Option<&str>,
 ) -> Result<Exit, Failure> {
     screenshots::write_all(result);
-    let shown = show_summaries(script, result, outs, viewing, again);
 
-    // The rows are written even if another output has failed.
-    let written = row_files::write(outs, result, again);
+    let view = SummaryView {
+        no_color: viewing.is_colorless,
+        is_stdout_taken: viewing.is_stdout_taken,
+        results_command,
+    };
+    let shown = match script {
+        None => files::write_and_show(outs, result, view),
+        Some(script) => match script.settings.dialect {
+            Dialect::Own => show_both_summaries(script, result, outs, view),
+            Dialect::K6 => show_as_k6(script, result, outs, view.no_color),
+        },
+    };
+
+    // The rows are written even if another output has failed. Only one error can be returned.
+    let written = row_files::write(outs, result, results_command);
     if let (Err(_), Err(failure)) = (&shown, &written) {
         say(&format!("error: {failure}"));
     }
@@ -46,34 +58,43 @@ pub(crate) fn show(
     written.map(|()| exit)
 }
 
-fn show_summaries(
-    script: Option<&Script>,
+/// Ends a script as `hyperscale run` does: with Hyperscale's summary, and then k6's or the script's own.
+fn show_both_summaries(
+    script: &Script,
     result: &JobResult,
     outs: &[Out],
-    viewing: ViewOptions,
-    again: Option<&str>,
+    mut view: SummaryView<'_>,
 ) -> Result<Exit, Failure> {
-    let finish =
-        |is_taken| files::finish_beside(is_taken, outs, result, viewing.is_colorless, again);
-    let Some(script) = script else { return finish(viewing.is_stdout_taken) };
-    let (dialect, summary) = (script.settings.dialect, &result.summary);
-    let exit = match dialect {
-        Dialect::Own => finish(viewing.is_stdout_taken || script.has_summary())?,
-        Dialect::K6 => {
-            files::write(outs, result)?;
-            k6::report_exceptions(result);
-            if summary.accepted_by().is_some() { Exit::Passed } else { files::exit_of(summary) }
-        }
-    };
-    let is_marked = k6::report_marked_failures(result);
-    let k6_summary = k6::show_summary(script, result, viewing.is_colorless)?;
-    if dialect == Dialect::K6 {
-        log_caveats(result, exit, script.settings.is_local, &k6_summary.unwrap_or_default());
-    }
-    Ok(match (exit, dialect, summary.status.as_str()) {
-        // k6 evaluates thresholds last, so any other cause takes precedence.
-        (Exit::ThresholdFailed, Dialect::K6, "cancelled") => Exit::Interrupted,
-        (Exit::ThresholdFailed, Dialect::K6, "completed") if is_marked => Exit::MarkedFailed,
+    // `handleSummary()` may write data for another program to standard output.
+    view.is_stdout_taken |= script.has_summary();
+    let exit = files::write_and_show(outs, result, view)?;
+
+    k6::report_marked_failures(result);
+    k6::show_summary(script, result, view.no_color)?;
+    Ok(exit)
+}
+
+/// Ends a script as k6 does: with only k6's summary, and with k6's exit code.
+fn show_as_k6(
+    script: &Script,
+    result: &JobResult,
+    outs: &[Out],
+    no_color: bool,
+) -> Result<Exit, Failure> {
+    files::write(outs, result)?;
+    k6::report_exceptions(result);
+    let is_marked_failed = k6::report_marked_failures(result);
+    let k6_summary = k6::show_summary(script, result, no_color)?;
+
+    // `accepted_by` is set if k6 would pass a run that is inconclusive to Hyperscale.
+    let summary = &result.summary;
+    let exit = if summary.accepted_by().is_some() { Exit::Passed } else { files::exit_of(summary) };
+    log_caveats(result, exit, script.settings.is_local, &k6_summary.unwrap_or_default());
+
+    // k6 evaluates thresholds last, so any other cause takes precedence.
+    Ok(match (exit, summary.status.as_str()) {
+        (Exit::ThresholdFailed, "cancelled") => Exit::Interrupted,
+        (Exit::ThresholdFailed, "completed") if is_marked_failed => Exit::MarkedFailed,
         _ => exit,
     })
 }
@@ -106,11 +127,7 @@ fn log_caveats(result: &JobResult, exit: Exit, is_local: bool, k6_summary: &str)
 
 /// The last line of a k6 script's log, which says why the test did not pass.
 fn conclusion(result: &JobResult, exit: Exit) -> Option<String> {
-    let failed = result.summary.thresholds.iter().filter(|threshold| threshold.has_failed());
-    let failed = failed.filter_map(|it| Some(it.expression.rsplit_once(": ")?.0));
-    let mut metrics: Vec<&str> = failed.collect();
-    metrics.sort_unstable();
-    metrics.dedup();
+    let metrics = metrics_with_failed_thresholds(result);
     match exit {
         Exit::Passed if result.summary.accepted_by().is_some() => {
             Some(format!("warning: {}", headline(&result.summary)))
@@ -123,4 +140,16 @@ fn conclusion(result: &JobResult, exit: Exit) -> Option<String> {
         }
         _ => Some(format!("error: {}", headline(&result.summary))),
     }
+}
+
+/// Returns the sorted, distinct metrics. A script's threshold has the form `metric: condition`.
+fn metrics_with_failed_thresholds(result: &JobResult) -> Vec<&str> {
+    let failed = result.summary.thresholds.iter().filter(|threshold| threshold.has_failed());
+    let mut metrics: Vec<&str> = failed
+        .filter_map(|threshold| threshold.expression.rsplit_once(": "))
+        .map(|(metric, _condition)| metric)
+        .collect();
+    metrics.sort_unstable();
+    metrics.dedup();
+    metrics
 }

@@ -14,6 +14,7 @@ use hyperscale_results::{JobResult, Summary};
 use hyperscale_yaml::Compiled;
 
 use crate::console::print::say;
+use crate::console::style::{BOLD, GREEN, RED, YELLOW, paint};
 use crate::exit::{Exit, Failure};
 use crate::flags::outputs::OutputArgs;
 use crate::outputs::dashboard::{self, Page};
@@ -89,10 +90,8 @@ impl Out {
             write_atomically(&self.path, text.as_bytes())
         };
         match written {
-            Err(error) if self.is_stdout() && is_gone(&error) => Ok(()),
-            written => written.map_err(|error| {
-                Failure::caused(Exit::Io, &format!("cannot write {}", self.path.display()), &error)
-            }),
+            Err(error) if self.is_stdout() && is_reader_gone(&error) => Ok(()),
+            written => written.map_err(|error| Failure::cannot_write(&self.path, &error)),
         }
     }
 
@@ -132,10 +131,11 @@ enum Kind {
     Html,
     Junit,
     Markdown,
-    /// Streams metrics while the test runs. The path is the receiver's address.
+    /// Streams metrics while the test runs. The path is the address of the metrics backend.
     Stream(&'static str),
-    /// The path is its file, or empty.
+    /// Records each measurement in one of k6's formats. The path is empty unless it writes a file.
     Samples(Box<SampleOutput>),
+    /// The live page of `k6-web-dashboard`. The path is empty.
     Page(Page),
     Rows(RowOutput),
 }
@@ -151,30 +151,40 @@ pub(crate) enum RowOutput {
     Folder,
 }
 
-/// Parses the outputs of the command line, and adds the test's outputs of other kinds.
+/// Parses the values of `--out`, and adds the kinds and paths from the `outputs` of the file `test`.
+/// A flag replaces the test's output of the same kind.
+// RENAME: parse_for_test
 pub(crate) fn parse_with(
-    outs: &[String],
-    of_test: &[(String, String)],
+    flags: &[String],
+    test_outputs: &[(String, String)],
     test: &str,
 ) -> Result<Vec<Out>, Failure> {
-    let mut all = parse(outs)?;
+    let mut outs = parse(flags)?;
+
     let folder = Path::new(test).parent().unwrap_or(Path::new(""));
-    let of_test = of_test.iter().map(|(kind, path)| match Output::reads_file(kind) {
-        // Relative to the test file, as all files that it reads.
-        true => format!("{kind}={}", folder.join(path).display()),
-        false => format!("{kind}={path}"),
-    });
-    let of_test: Vec<String> = of_test.collect();
-    let given: Vec<Kind> = all.iter().map(|out| out.kind.clone()).collect();
-    all.extend(parse(&of_test)?.into_iter().filter(|out| !given.contains(&out.kind)));
-    // A URL, `-`, or a new file has no canonical path, so nothing is overwritten.
-    let test = std::fs::canonicalize(test).ok();
-    let is_test = |out: &&Out| test.is_some() && std::fs::canonicalize(&out.path).ok() == test;
-    if let Some(out) = all.iter().find(is_test) {
-        let message = format!("--out would overwrite the test file {}", out.path.display());
-        return Err(Failure::new(Exit::Invalid, message));
+    let mut test_flags = Vec::new();
+    for (kind, path) in test_outputs {
+        if Output::reads_file(kind) {
+            // Like every file that a test reads, a request template is relative to the test file.
+            test_flags.push(format!("{kind}={}", folder.join(path).display()));
+        } else {
+            test_flags.push(format!("{kind}={path}"));
+        }
     }
-    Ok(all)
+    let mut from_test = parse(&test_flags)?;
+    from_test.retain(|out| outs.iter().all(|from_flag| from_flag.kind != out.kind));
+    outs.extend(from_test);
+
+    if let Some(out) = outs.iter().find(|out| is_same_file(&out.path, Path::new(test))) {
+        let message = format!("--out would overwrite the test file {}", out.path.display());
+        return Err(Failure::invalid(message));
+    }
+    Ok(outs)
+}
+
+/// Whether both paths lead to the same existing file. A URL or a new file equals nothing.
+fn is_same_file(left: &Path, right: &Path) -> bool {
+    matches!((left.canonicalize(), right.canonicalize()), (Ok(left), Ok(right)) if left == right)
 }
 
 /// Validates the request files that a test's outputs refer to.
@@ -183,22 +193,25 @@ pub(crate) fn check_requests(test: &str, outputs: &[(String, String)]) -> Result
     parse_with(&[], &requests.cloned().collect::<Vec<_>>(), test).map(drop)
 }
 
+/// Parses and checks the values of `--out`, which have the form `KIND=ARGUMENT`.
 pub(crate) fn parse(outs: &[String]) -> Result<Vec<Out>, Failure> {
     let mut parsed = Vec::new();
     for out in outs {
-        parsed.extend(match parse_of_k6(out)? {
-            Some(all) => all,
-            None => vec![parse_own(out)?],
-        });
+        let (kind, argument) = out.split_once('=').unwrap_or((out, ""));
+        match parse_k6_output(kind, argument)? {
+            Some(k6_outs) => parsed.extend(k6_outs),
+            None => parsed.push(parse_own(out)?),
+        }
     }
+
     let is_shared = |file: &&Path| parsed.iter().filter(|out| out.path == **file).count() > 1;
     if let Some(file) = Out::sampling(&parsed).filter_map(SampleOutput::file).find(is_shared) {
         let message = format!("only one --out can go to `{}`", file.display());
-        return Err(Failure::new(Exit::Invalid, message));
+        return Err(Failure::invalid(message));
     }
     if parsed.iter().filter(|out| out.is_stdout()).count() > 1 {
         let message = "only one --out can go to standard output (`-`)";
-        return Err(Failure::new(Exit::Invalid, message));
+        return Err(Failure::invalid(message));
     }
     Ok(parsed)
 }
@@ -208,10 +221,13 @@ pub(crate) fn clear(outs: &[Out]) -> Result<(), Failure> {
     let files = outs.iter().filter(|out| !out.is_streaming() && out.path.is_file());
     // Saved values may be the only record of what an earlier run has created on the target.
     let files = files.filter(|out| !out.is_saved_file());
-    files.map(|out| &out.path).try_for_each(|path| {
-        let what = || format!("cannot replace {}", path.display());
-        std::fs::remove_file(path).map_err(|error| Failure::caused(Exit::Io, &what(), &error))
-    })
+
+    for Out { path, .. } in files {
+        std::fs::remove_file(path).map_err(|error| {
+            Failure::caused(Exit::Io, &format!("cannot replace {}", path.display()), &error)
+        })?;
+    }
+    Ok(())
 }
 
 /// The outputs that do not replace the baseline file, which must outlive a run without a result.
@@ -220,103 +236,133 @@ pub(crate) fn without_baseline(
     args: &OutputArgs,
     test: &Compiled,
 ) -> Result<Vec<Out>, Failure> {
-    let baseline = args.baseline_file().and_then(|file| std::fs::canonicalize(file).ok());
-    let is_baseline = |path| baseline.is_some() && std::fs::canonicalize(path).ok() == baseline;
-    let given = args.outs.iter().filter_map(|out| out.split_once('='));
-    let all = given.chain(test.outputs.iter().map(|(kind, path)| (kind.as_str(), path.as_str())));
-    let kept =
-        all.filter(|(_, path)| is_baseline(*path)).map(|(kind, path)| format!("{kind}={path}"));
-    let kept = parse(&kept.collect::<Vec<_>>())?;
-    Ok(outs.iter().filter(|out| !kept.contains(out)).cloned().collect())
+    let Some(baseline) = args.baseline_file() else { return Ok(outs.to_vec()) };
+
+    let from_flags = args.outs.iter().filter_map(|out| out.split_once('='));
+    let from_test = test.outputs.iter().map(|(kind, path)| (kind.as_str(), path.as_str()));
+    let to_baseline: Vec<String> = from_flags
+        .chain(from_test)
+        .filter(|(_, path)| is_same_file(Path::new(path), baseline))
+        .map(|(kind, path)| format!("{kind}={path}"))
+        .collect();
+
+    let to_baseline = parse(&to_baseline)?;
+    Ok(outs.iter().filter(|out| !to_baseline.contains(out)).cloned().collect())
 }
 
-/// Reads a sample output or k6's dashboard; `None` for any other.
-fn parse_of_k6(out: &str) -> Result<Option<Vec<Out>>, Failure> {
-    let (kind, argument) = out.split_once('=').unwrap_or((out, ""));
-    let invalid = |why| Failure::new(Exit::Invalid, format!("--out {kind}: {why}"));
-    let (mut variables, mut outs) = (Variables::of_process(), Vec::new());
+/// Parses an output that also reads k6's environment variables: a sample output, or the dashboard,
+/// which can be both a live page and a report. Returns `None` for any other kind.
+fn parse_k6_output(kind: &str, argument: &str) -> Result<Option<Vec<Out>>, Failure> {
+    let mut variables = Variables::of_process();
+    let mut outs = Vec::new();
+
     if kind == dashboard::KIND {
-        let (page, report) = dashboard::parse(argument, &mut variables).map_err(invalid)?;
-        outs.extend(page.map(|page| Out { kind: Kind::Page(page), path: PathBuf::new() }));
-        outs.extend(report.map(|path| parse_own(&format!("html={path}"))).transpose()?);
-    } else {
-        let Some(output) = SampleOutput::parse(kind, argument, &mut variables) else {
-            return Ok(None);
-        };
-        let output = output.map_err(|error| invalid(error.to_string()))?;
+        let dashboard = dashboard::parse(argument, &mut variables)
+            .map_err(|error| invalid_output(kind, &error))?;
+        if let Some(page) = dashboard.page {
+            outs.push(Out { kind: Kind::Page(page), path: PathBuf::new() });
+        }
+        if let Some(path) = dashboard.report_path {
+            outs.push(parse_own(&format!("html={path}"))?);
+        }
+    } else if let Some(output) = SampleOutput::parse(kind, argument, &mut variables) {
+        let output = output.map_err(|error| invalid_output(kind, &error))?;
         // Its file is checked by creating it, here or on a worker, before any load.
         let path = output.file().map(Path::to_owned).unwrap_or_default();
         outs.push(Out { kind: Kind::Samples(output.into()), path });
+    } else {
+        return Ok(None);
     }
+
     for warning in variables.warnings() {
         say(&format!("warning: --out {kind}: {warning}"));
     }
     Ok(Some(outs))
 }
 
+fn invalid_output(kind: &str, error: &dyn std::error::Error) -> Failure {
+    Failure::invalid(format!("--out {kind}: {error}"))
+}
+
+/// Parses one of Hyperscale's own outputs, and checks its path.
 fn parse_own(out: &str) -> Result<Out, Failure> {
-    let (kind, path) = out.split_once('=').unwrap_or((out, ""));
+    let (name, path) = out.split_once('=').unwrap_or((out, ""));
+
     // Redact credentials, because error messages end up in logs.
-    let out = match path {
-        "" => redact_credentials(out),
-        path => format!("{kind}={}", redact_credentials(path)),
+    let subject = match path {
+        "" => format!("--out `{}`", redact_credentials(out)),
+        path => format!("--out `{name}={}`", redact_credentials(path)),
     };
-    let stream = Output::kinds().find(|name| *name == kind);
-    if let Some(name) = stream {
-        match Output::parse(name, path) {
-            Some(Err(why)) => {
-                return Err(Failure::new(Exit::Invalid, format!("--out {name}: {why}")));
-            }
-            Some(Ok(output)) if !output.is_file() => {
-                return Ok(Out { kind: Kind::Stream(name), path: PathBuf::from(path) });
-            }
-            _ => {}
+    let kind = kind_named(name).ok_or_else(|| unknown_kind(&subject))?;
+
+    // A stream may go to a network address, which needs no check of the file system.
+    let mut is_file = true;
+    if let Kind::Stream(name) = kind
+        && let Some(output) = Output::parse(name, path)
+    {
+        is_file = output.map_err(|error| invalid_output(name, &error))?.is_file();
+    }
+
+    let out = Out { kind, path: PathBuf::from(path) };
+    if is_file {
+        check_path(&out, &subject)?;
+    }
+    Ok(out)
+}
+
+fn kind_named(name: &str) -> Option<Kind> {
+    if let Some(stream) = Output::kinds().find(|stream| *stream == name) {
+        return Some(Kind::Stream(stream));
+    }
+    Some(match name {
+        "json" => Kind::Json,
+        "csv" => Kind::Csv,
+        "steps" => Kind::Steps,
+        "errors" => Kind::Errors,
+        "html" => Kind::Html,
+        "junit" => Kind::Junit,
+        "markdown" => Kind::Markdown,
+        "failures" => Kind::Rows(RowOutput::Failures),
+        "saved" => Kind::Rows(RowOutput::Folder),
+        _ => return None,
+    })
+}
+
+fn unknown_kind(subject: &str) -> Failure {
+    let streams = Output::kinds().collect::<Vec<_>>().join(", ");
+    let samples = SampleOutput::kinds().collect::<Vec<_>>().join(", ");
+    Failure::invalid(format!(
+        "{subject}: expected json=PATH, csv=PATH, html=PATH, junit=PATH or markdown=PATH; or one \
+         of {streams}, with the address of a metrics backend; or one of {samples}, {}; or \
+         steps=PATH or errors=PATH for a table of the summary as CSV, failures=PATH for failed \
+         requests, or saved=FOLDER for the files of `save` steps",
+        dashboard::KIND
+    ))
+}
+
+/// Checks that a path suits its kind of output. Each message begins with `subject`.
+fn check_path(out: &Out, subject: &str) -> Result<(), Failure> {
+    let path = out.path();
+    if path.as_os_str().is_empty() {
+        return Err(Failure::invalid(format!("{subject} has no path")));
+    }
+
+    match out.rows() {
+        Some(RowOutput::Failures) if path.extension().is_some_and(|end| end == "csv") => {
+            Err(Failure::invalid(format!(
+                "{subject}: failed requests are logged as JSON Lines; write failures={}, or \
+                 errors=PATH for a CSV file with their counts",
+                path.with_extension("jsonl").display()
+            )))
         }
-    }
-    let kind = match (stream, kind) {
-        (Some(name), _) => Kind::Stream(name),
-        (None, "json") => Kind::Json,
-        (None, "csv") => Kind::Csv,
-        (None, "steps") => Kind::Steps,
-        (None, "errors") => Kind::Errors,
-        (None, "html") => Kind::Html,
-        (None, "junit") => Kind::Junit,
-        (None, "markdown") => Kind::Markdown,
-        (None, "failures") => Kind::Rows(RowOutput::Failures),
-        (None, "saved") => Kind::Rows(RowOutput::Folder),
-        (None, _) => {
-            let kinds = Output::kinds().collect::<Vec<_>>().join(", ");
-            let of_k6 = SampleOutput::kinds().collect::<Vec<_>>().join(", ");
-            let message = format!(
-                "--out `{out}`: expected json=PATH, csv=PATH, html=PATH, junit=PATH or markdown=PATH; or one \
-                         of {kinds}, with the address of a receiver; or one of {of_k6}, {}; or \
-                         steps=PATH or errors=PATH for a table of the summary as CSV, \
-                         failures=PATH for failed requests, or saved=FOLDER for the files of `save` steps",
-                dashboard::KIND
-            );
-            return Err(Failure::new(Exit::Invalid, message));
+        Some(RowOutput::Folder) if path.exists() && !path.is_dir() => {
+            let message = format!("{subject} names a file; name a directory, such as saved=.");
+            Err(Failure::new(Exit::Io, message))
         }
-    };
-    if path.is_empty() {
-        let message = format!("--out `{out}` has no path");
-        return Err(Failure::new(Exit::Invalid, message));
+        // A missing folder is created once its files are known.
+        Some(RowOutput::Folder) => Ok(()),
+        _ => check_writable(path, subject),
     }
-    let path = PathBuf::from(path);
-    if kind == Kind::Rows(RowOutput::Failures) && path.extension().is_some_and(|end| end == "csv") {
-        let message = format!(
-            "--out `{out}`: failed requests are logged as JSON Lines; write failures={}, or \
-             errors=PATH for a CSV file with their counts",
-            path.with_extension("jsonl").display()
-        );
-        return Err(Failure::new(Exit::Invalid, message));
-    }
-    if kind != Kind::Rows(RowOutput::Folder) {
-        check_writable(&path, &format!("--out `{out}`"))?;
-    } else if path.exists() && !path.is_dir() {
-        let message = format!("--out `{out}` names a file; name a directory, such as saved=.");
-        return Err(Failure::new(Exit::Io, message));
-    }
-    Ok(Out { kind, path })
 }
 
 /// Checks a path before the test, so that it does not fail after an hour of load. Each message
@@ -330,13 +376,17 @@ pub(super) fn check_writable(path: &Path, subject: &str) -> Result<(), Failure> 
         );
         return Err(Failure::new(Exit::Io, message));
     }
+
     let destination = directory.unwrap_or(Path::new("."));
     // Standard output and devices are written in place, so their directory need not be writable.
-    let is_new = path.as_os_str() != "-" && (path.is_file() || !path.exists());
-    if is_new && let Err(error) = rustix::fs::access(destination, rustix::fs::Access::WRITE_OK) {
+    let needs_directory = path.as_os_str() != "-" && (path.is_file() || !path.exists());
+    if needs_directory
+        && let Err(error) = rustix::fs::access(destination, rustix::fs::Access::WRITE_OK)
+    {
         let what = format!("{subject}: cannot write to {}", destination.display());
         return Err(Failure::caused(Exit::Io, &what, &error));
     }
+
     if path.is_dir() {
         let message = format!("{subject} names a directory; name a file in it");
         return Err(Failure::new(Exit::Io, message));
@@ -344,6 +394,7 @@ pub(super) fn check_writable(path: &Path, subject: &str) -> Result<(), Failure> 
     Ok(())
 }
 
+/// Writes the reports among `outs`, and stops at the first error.
 pub(crate) fn write(outs: &[Out], result: &JobResult) -> Result<(), Failure> {
     for out in outs {
         let text = match out.kind {
@@ -372,11 +423,7 @@ pub(crate) const SUITE_KINDS: [&str; 3] = ["json", "junit", "markdown"];
 /// Writes outputs of the [`SUITE_KINDS`].
 pub(crate) fn write_suite(outs: &[Out], suite: &Suite) -> Result<(), Failure> {
     outs.iter().try_for_each(|out| match out.kind {
-        Kind::Json => out.write(&format!(
-            "{:#}
-",
-            suite.json()
-        )),
+        Kind::Json => out.write(&format!("{:#}\n", suite.json())),
         Kind::Junit => out.write(&suite.junit()),
         Kind::Markdown => out.write(&suite.markdown()),
         Kind::Csv
@@ -396,6 +443,7 @@ fn write_atomically(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
     if std::fs::metadata(path).is_ok_and(|known| !known.is_file()) {
         return std::fs::write(path, bytes);
     }
+
     // Keep a symbolic link, and replace its target.
     let destination = std::fs::canonicalize(path).unwrap_or_else(|_new| path.to_owned());
     let Some(name) = destination.file_name() else {
@@ -405,6 +453,7 @@ fn write_atomically(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
     temporary.push(name);
     temporary.push(format!(".{}.part", std::process::id()));
     let temporary = destination.with_file_name(temporary);
+
     let written = std::fs::File::create(&temporary)
         .and_then(|mut file| file.write_all(bytes).and_then(|()| file.sync_all()))
         .and_then(|()| std::fs::rename(&temporary, &destination));
@@ -415,50 +464,88 @@ fn write_atomically(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
     written
 }
 
-/// Writes the outputs of a finished job and shows its summary. `again` is the command that shows
+/// Writes the outputs of a finished job and shows its summary. `results_command` is the command that shows
 /// the result again, without the job's ID, if it is kept.
 pub(crate) fn finish(
     outs: &[Out],
     result: &JobResult,
     no_color: bool,
-    again: Option<&str>,
+    results_command: Option<&str>,
 ) -> Result<Exit, Failure> {
-    finish_beside(false, outs, result, no_color, again)
+    write_and_show(outs, result, SummaryView { no_color, is_stdout_taken: false, results_command })
 }
 
-/// Like [`finish`]. With `is_taken`, standard output is reserved for the script's own summary.
-pub(crate) fn finish_beside(
-    is_taken: bool,
+/// Like [`finish`], with all options for the summary.
+pub(crate) fn write_and_show(
     outs: &[Out],
     result: &JobResult,
-    no_color: bool,
-    again: Option<&str>,
+    mut view: SummaryView<'_>,
 ) -> Result<Exit, Failure> {
-    // Show the summary even if the files cannot be written.
     let written = write(outs, result);
+
+    // The summary is shown even if the files cannot be written, but then does not list them.
     let outs = if written.is_ok() { outs } else { &[] };
-    let is_taken = is_taken || outs.iter().any(Out::is_stdout);
-    let shown = show(outs, result, no_color, again, is_taken);
+    view.is_stdout_taken |= outs.iter().any(Out::is_stdout);
+    let shown = print_summary(outs, result, view);
+
     written?;
     shown?;
     Ok(exit_of(&result.summary))
 }
 
-/// Shows the summary and the paths of the files, on standard error if standard output is taken.
-fn show(
-    outs: &[Out],
-    result: &JobResult,
-    no_color: bool,
-    again: Option<&str>,
-    is_taken: bool,
-) -> Result<(), Failure> {
-    let summary = &result.summary;
-    let is_terminal =
-        if is_taken { std::io::stderr().is_terminal() } else { std::io::stdout().is_terminal() };
+/// How the summary is printed.
+#[derive(Clone, Copy)]
+pub(crate) struct SummaryView<'a> {
+    pub(crate) no_color: bool,
+    /// Whether standard output has other content, so that the summary goes to standard error.
+    pub(crate) is_stdout_taken: bool,
+    /// The command that shows the result again, without the job ID; `None` if it is not stored.
+    pub(crate) results_command: Option<&'a str>,
+}
+
+/// Prints the summary, followed by the paths of the files that `outs` have written.
+fn print_summary(outs: &[Out], result: &JobResult, view: SummaryView<'_>) -> Result<(), Failure> {
+    let is_terminal = if view.is_stdout_taken {
+        std::io::stderr().is_terminal()
+    } else {
+        std::io::stdout().is_terminal()
+    };
     let mut text = if is_terminal { wrapped_summary_text(result) } else { summary_text(result) };
-    let summary_length = text.len();
+
+    // A user at a terminal who has not asked for charts learns how to get them afterwards.
+    let mut reports = list_files(outs);
+    if let Some(command) = view.results_command
+        && is_terminal
+        && !outs.iter().any(|out| out.kind == Kind::Html)
+    {
+        let job = result.summary.job;
+        reports.push_str(&format!(" charts:\n   {command} {job} --out html=report.html\n"));
+    }
+    if !reports.is_empty() {
+        text.push_str("\nReports\n");
+        text.push_str(&reports);
+    }
+    if !view.no_color && is_terminal {
+        text = colored(&text, &result.summary);
+    }
+
+    let written = if view.is_stdout_taken {
+        std::io::stderr().write_all(text.as_bytes())
+    } else {
+        std::io::stdout().write_all(text.as_bytes())
+    };
+    match written {
+        // The exit code must still reflect the job's result.
+        Err(error) if is_reader_gone(&error) => Ok(()),
+        written => written.map_err(|error| Failure::caused(Exit::Io, "cannot write", &error)),
+    }
+}
+
+/// Returns a line with the absolute path of each report and sample file.
+fn list_files(outs: &[Out]) -> String {
+    let mut lines = String::new();
     for out in outs.iter().filter(|out| !out.is_stdout()) {
-        let kind = match &out.kind {
+        let label = match &out.kind {
             Kind::Samples(output) if output.file().is_some() => output.kind(),
             Kind::Stream(_) | Kind::Samples(_) | Kind::Page(_) | Kind::Rows(_) => continue,
             Kind::Html => "report",
@@ -470,32 +557,12 @@ fn show(
             Kind::Markdown => "markdown",
         };
         let path = std::path::absolute(&out.path).unwrap_or_else(|_unknown| out.path.clone());
-        text.push_str(&format!(" {kind}: {}\n", path.display()));
+        lines.push_str(&format!(" {label}: {}\n", path.display()));
     }
-    if let Some(again) = again
-        && is_terminal
-        && !outs.iter().any(|out| out.kind == Kind::Html)
-    {
-        text.push_str(&format!(" charts:\n   {again} {} --out html=report.html\n", summary.job));
-    }
-    if text.len() > summary_length {
-        text.insert_str(summary_length, "\nReports\n");
-    }
-    if !no_color && is_terminal {
-        text = colored(&text, summary);
-    }
-    let written = if is_taken {
-        std::io::stderr().write_all(text.as_bytes())
-    } else {
-        std::io::stdout().write_all(text.as_bytes())
-    };
-    match written {
-        // The reader is gone, but the exit code must still reflect the job's result.
-        Err(error) if is_gone(&error) => Ok(()),
-        written => written.map_err(|error| Failure::caused(Exit::Io, "cannot write", &error)),
-    }
+    lines
 }
 
+/// Returns Hyperscale's exit code for a job that has ended.
 pub(crate) fn exit_of(summary: &Summary) -> Exit {
     match (summary.status.as_str(), summary.verdict) {
         // As in k6, an aborted script takes precedence over thresholds.
@@ -513,6 +580,7 @@ pub(crate) fn exit_of(summary: &Summary) -> Exit {
     }
 }
 
+/// Returns k6's exit code for an abort, or `None` if a YAML step has caused it.
 const fn exit_of_script(abort: Abort) -> Option<Exit> {
     Some(match abort {
         Abort::Step => return None,
@@ -524,38 +592,54 @@ const fn exit_of_script(abort: Abort) -> Option<Exit> {
 }
 
 /// Whether the reader is gone: a closed pipe, or a terminal that hung up.
-fn is_gone(error: &std::io::Error) -> bool {
+fn is_reader_gone(error: &std::io::Error) -> bool {
     const EIO: i32 = 5;
     error.kind() == std::io::ErrorKind::BrokenPipe || error.raw_os_error() == Some(EIO)
 }
 
-/// Makes the verdict bold, and colors the lines that start with a status symbol.
+/// Colors the headline by the verdict, and other lines by their status symbols. Headings are bold.
 fn colored(text: &str, summary: &Summary) -> String {
-    let color = match (summary.is_decided_by_verdict(), summary.verdict) {
-        _ if summary.accepted_by().is_some() => "33",
-        (true, Verdict::Passed) => "32",
-        (true, Verdict::NotEvaluated) => "1",
-        (true, Verdict::Inconclusive) => "33",
-        (true, Verdict::Failed) | (false, _) => "31",
-    };
-    let mut colored = String::with_capacity(text.len() + 64);
+    let headline_style = format!("{BOLD};{}", verdict_style(summary));
+
+    let mut colored = String::new();
     for (number, line) in text.lines().enumerate() {
-        let color = match (number, line.trim_start().chars().next()) {
-            (0, _) => format!("1;{color}"),
-            (_, Some('✓')) => "32".to_owned(),
-            (_, Some('✗')) => "31".to_owned(),
-            (_, Some('!' | '?')) => "33".to_owned(),
-            // Only headings are not indented.
-            (_, Some(_)) if !line.starts_with(' ') => "1".to_owned(),
-            _ => {
-                colored.push_str(line);
-                colored.push('\n');
-                continue;
-            }
-        };
-        colored.push_str(&format!("\u{1b}[{color}m{line}\u{1b}[0m\n"));
+        let style = if number == 0 { Some(headline_style.as_str()) } else { line_style(line) };
+        match style {
+            Some(style) => colored.push_str(&paint(style, line)),
+            None => colored.push_str(line),
+        }
+        colored.push('\n');
     }
     colored
+}
+
+fn verdict_style(summary: &Summary) -> &'static str {
+    // The run has not passed, but the command succeeds by the rules of k6 or Locust.
+    if summary.accepted_by().is_some() {
+        return YELLOW;
+    }
+    // The job has ended early, which outweighs its verdict.
+    if !summary.is_decided_by_verdict() {
+        return RED;
+    }
+
+    match summary.verdict {
+        Verdict::Passed => GREEN,
+        Verdict::NotEvaluated => BOLD,
+        Verdict::Inconclusive => YELLOW,
+        Verdict::Failed => RED,
+    }
+}
+
+fn line_style(line: &str) -> Option<&'static str> {
+    match line.trim_start().chars().next()? {
+        '✓' => Some(GREEN),
+        '✗' => Some(RED),
+        '!' | '?' => Some(YELLOW),
+        // Only headings are not indented.
+        _ if !line.starts_with(' ') => Some(BOLD),
+        _ => None,
+    }
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ use crate::gate;
 use crate::gate::refused;
 
 /// The path of the local history by the XDG rules, if the environment defines a base directory.
-fn file() -> Option<PathBuf> {
+fn database_path() -> Option<PathBuf> {
     let base = std::env::var_os("XDG_STATE_HOME").map(PathBuf::from).or_else(|| {
         std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".local").join("state"))
     })?;
@@ -24,19 +24,28 @@ fn file() -> Option<PathBuf> {
 
 /// Opens or creates the local history. On failure, the run continues without it, because many
 /// containers have no writable directory.
+// RENAME: open_or_create
 pub(crate) fn usable() -> Option<History> {
-    let file = file()?;
-    let made = file.parent().map_or(Ok(()), std::fs::create_dir_all).map_err(|e| e.to_string());
-    let opened = made.and_then(|()| open(&file).map_err(|error| chain(&error)));
-    let say = |why| say(&format!("the result is not kept in {}: {why}", file.display()));
-    opened.map_err(say).ok()
+    let file = database_path()?;
+    let warn = |error: &dyn std::error::Error| {
+        say(&format!("the result is not kept in {}: {}", file.display(), with_causes(error)));
+    };
+
+    if let Some(directory) = file.parent()
+        && let Err(error) = std::fs::create_dir_all(directory)
+    {
+        warn(&error);
+        return None;
+    }
+    open(&file).inspect_err(|error| warn(error)).ok()
 }
 
 /// Stores the result of a run with a remote gate, as the gate of a local run does.
+// RENAME: store
 pub(crate) fn keep(history: &History, result: &JobResult) {
     let kept = history.put(result).and_then(|()| history.forget(now(), Retention::DEFAULT));
     if let Err(error) = kept {
-        say(&format!("the result is not kept in the history: {}", chain(&error)));
+        say(&format!("the result is not kept in the history: {}", with_causes(&error)));
     }
 }
 
@@ -46,31 +55,37 @@ pub(crate) fn now() -> WallTime {
 
 /// Opens the history, with the results that releases of data format 1 have left beside it.
 fn open(file: &Path) -> Result<History, HistoryError> {
-    imported(History::open(file)?, file)
+    import_old_results(History::open(file)?, file)
 }
 
-fn imported(history: History, file: &Path) -> Result<History, HistoryError> {
+fn open_read_only(file: &Path) -> Result<History, HistoryError> {
+    if file.exists() {
+        History::open_read_only(file)
+    } else {
+        import_old_results(History::in_memory()?, file)
+    }
+}
+
+fn import_old_results(history: History, file: &Path) -> Result<History, HistoryError> {
     for skipped in history.import(&History::results_beside(file))? {
-        say(&chain(&skipped));
+        say(&with_causes(&skipped));
     }
     Ok(history)
 }
 
-fn chain(error: &dyn std::error::Error) -> String {
+fn with_causes(error: &dyn std::error::Error) -> String {
     let causes = std::iter::successors(Some(error), |error| error.source());
     causes.map(ToString::to_string).collect::<Vec<_>>().join(": ")
 }
 
 /// The history of this machine, if something has run here.
+// RENAME: open_existing
 pub(crate) fn known() -> Result<Option<History>, Failure> {
     let is_used = |file: &PathBuf| file.exists() || History::results_beside(file).is_dir();
-    let Some(file) = file().filter(is_used) else { return Ok(None) };
-    // Fall back to reading if the directory is not writable.
-    let read_only = || match file.exists() {
-        true => History::open_read_only(&file),
-        false => imported(History::in_memory()?, &file),
-    };
-    let opened = open(&file).or_else(|error| read_only().map_err(|_also| error));
+    let Some(file) = database_path().filter(is_used) else { return Ok(None) };
+
+    // The directory may not be writable. If reading fails as well, the first error is reported.
+    let opened = open(&file).or_else(|error| open_read_only(&file).map_err(|_second| error));
     let what = || format!("cannot read the history in {}", file.display());
     opened.map(Some).map_err(|error| Failure::caused(Exit::Io, &what(), &error))
 }
@@ -113,10 +128,11 @@ async fn last_at(api: &Api) -> Result<Option<JobId>, Failure> {
 
 /// The job that an argument names: an ID, or `last` for the last run on this machine, or at a gate
 /// if one is given.
-pub(crate) async fn named(job: &str, at: &GateArgs) -> Result<JobId, Failure> {
+// RENAME: resolve_job
+pub(crate) async fn named(job: &str, args: &GateArgs) -> Result<JobId, Failure> {
     if job != "last" {
         return gate::job_id(job);
     }
-    let last = if at.gate.is_empty() { last()? } else { last_at(&gate::api(at)).await? };
-    last.ok_or_else(|| Failure::new(Exit::Invalid, "nothing has run there yet"))
+    let last = if args.gate.is_empty() { last()? } else { last_at(&gate::api(args)).await? };
+    last.ok_or_else(|| Failure::invalid("nothing has run there yet"))
 }

@@ -16,9 +16,13 @@ use crate::outputs::row_paths;
 const VALUES_FLAG: &str = "--out saved=FOLDER";
 const FAILURES_FLAG: &str = "--out failures=FILE";
 
-/// Writes all files of rows, even if one of them fails. `again` is the command that shows the result
+/// Writes all files of rows, even if one of them fails. `results_command` is the command that shows the result
 /// again, without the job ID.
-pub(crate) fn write(outs: &[Out], result: &JobResult, again: Option<&str>) -> Result<(), Failure> {
+pub(crate) fn write(
+    outs: &[Out],
+    result: &JobResult,
+    results_command: Option<&str>,
+) -> Result<(), Failure> {
     let mut failures: Vec<Failure> = Vec::new();
     for out in outs {
         match out.rows() {
@@ -32,13 +36,17 @@ pub(crate) fn write(outs: &[Out], result: &JobResult, again: Option<&str>) -> Re
     if result.summary.partial && outs.iter().any(|out| out.rows().is_some()) {
         say("warning: the result is partial, so the files may lack the last rows of a lost worker");
     }
-    if let Some(again) = again {
+
+    // Suggest a command for the rows that are not in a file. After an error, that may be any of
+    // them.
+    if let Some(results_command) = results_command {
         let written = if failures.is_empty() { flags_for(outs) } else { Vec::new() };
         let mut unwritten = flags_for_result(result);
         unwritten.retain(|flag| !written.contains(flag));
-        say_command(&unwritten, again, result.summary.job);
+        say_command(&unwritten, results_command, result.summary.job);
     }
 
+    // The caller prints the error that is returned, so only the others are printed here.
     let last = failures.pop();
     for failure in failures {
         say(&format!("error: {failure}"));
@@ -47,14 +55,16 @@ pub(crate) fn write(outs: &[Out], result: &JobResult, again: Option<&str>) -> Re
 }
 
 /// Tells a user who does not wait for the end of a job how to get its rows.
-pub(crate) fn say_how_to_fetch(outs: &[Out], again: &str, job: JobId) {
-    say_command(&flags_for(outs), again, job);
+pub(crate) fn say_how_to_fetch(outs: &[Out], results_command: &str, job: JobId) {
+    say_command(&flags_for(outs), results_command, job);
 }
 
-fn say_command(flags: &[&str], again: &str, job: JobId) {
+fn say_command(flags: &[&str], results_command: &str, job: JobId) {
     if !flags.is_empty() {
         let flags = flags.join(" ");
-        say(&format!("the job's result keeps its rows; to write them: {again} {job} {flags}"));
+        say(&format!(
+            "the job's result keeps its rows; to write them: {results_command} {job} {flags}"
+        ));
     }
 }
 
@@ -88,7 +98,7 @@ fn write_failure_log(out: &Out, result: &JobResult) -> Result<(), Failure> {
             "the job has not logged its failed requests; give {FAILURES_FLAG} to `run` or \
              `submit`, and upgrade the gate if it is older than this command"
         );
-        return Err(Failure::new(Exit::Invalid, message));
+        return Err(Failure::invalid(message));
     }
 
     let formatted = row_formats::failure_log(&result.saved_rows, result.summary.totals.failed);
@@ -129,6 +139,7 @@ fn write_new_file(folder: &Path, file: &SavedFile, result: &JobResult) -> Result
     write_values(&out, file, result)
 }
 
+/// Writes one file of `save` steps, and warns of rows that are missing or may cause trouble later.
 fn write_values(out: &Out, file: &SavedFile, result: &JobResult) -> Result<(), Failure> {
     let content = write_content(out, row_formats::saved_values(file, &result.saved_rows))?;
     let path = out.path().display();
@@ -143,7 +154,7 @@ fn write_values(out: &Out, file: &SavedFile, result: &JobResult) -> Result<(), F
         ));
     }
 
-    let doubts = [
+    let caveats = [
         (content.masked, "in which a secret is masked; declare it in the later test instead"),
         (content.formulas, "with text that a spreadsheet would run as a formula"),
         (
@@ -152,9 +163,9 @@ fn write_values(out: &Out, file: &SavedFile, result: &JobResult) -> Result<(), F
              character); save to a `.jsonl` file instead",
         ),
     ];
-    for (rows, doubt) in doubts {
+    for (rows, caveat) in caveats {
         if rows > 0 {
-            say(&format!("warning: {path} has {} {doubt}", pluralize(rows, "row")));
+            say(&format!("warning: {path} has {} {caveat}", pluralize(rows, "row")));
         }
     }
     Ok(())

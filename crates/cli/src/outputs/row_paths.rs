@@ -53,7 +53,7 @@ pub(crate) fn saved_output(folder: &Path, file: &SavedFile) -> Result<Out, Failu
                 "{subject}: {} is a symbolic link; to save elsewhere, use --out saved=FOLDER",
                 path.display()
             );
-            return Err(Failure::new(Exit::Invalid, message));
+            return Err(Failure::invalid(message));
         }
     }
 
@@ -81,7 +81,7 @@ fn refuse_overwrites(outs: &[Out], test: &Compiled, source: &str) -> Result<(), 
             continue;
         };
         let message = format!("{}: {problem}; write to another file", path.display());
-        return Err(Failure::new(Exit::Invalid, message));
+        return Err(Failure::invalid(message));
     }
     Ok(())
 }

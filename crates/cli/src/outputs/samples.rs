@@ -1,5 +1,7 @@
-//! `--out k6-json=…` and others: single samples, which this process writes, or each worker of a
-//! cluster.
+//! Sample outputs, such as `--out k6-json=…`, which record each single measurement.
+//!
+//! In a local run, this process writes the samples. In a cluster, each worker writes its own, and
+//! reports only counts of what it has lost.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,9 +18,9 @@ use crate::exit::{Exit, Failure};
 use crate::outputs::files::Out;
 use crate::system::signals::until_interrupted;
 
-/// Maximum time to flush to network receivers at the end of a test. Files have no practical limit.
-const RECEIVERS_WITHIN: Duration = Duration::from_secs(10);
-const FILES_WITHIN: Duration = Duration::from_secs(24 * 3_600);
+/// Maximum time to flush to metrics backends at the end of a test. Files have no practical limit.
+const BACKEND_FLUSH_MAX: Duration = Duration::from_secs(10);
+const FILE_FLUSH_MAX: Duration = Duration::from_secs(24 * 3_600);
 /// After this time, the command prints what it is waiting for.
 const NOTICE_AFTER: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
@@ -33,30 +35,38 @@ pub(crate) enum WorkerLifetime {
 /// Starts the outputs of a test that runs in this process, if it has any.
 pub(crate) fn start_here(outs: &[Out]) -> Result<Option<SampleWriter>, Failure> {
     let outputs: Vec<SampleOutput> = Out::sampling(outs).cloned().collect();
-    let writer = (!outputs.is_empty()).then(|| SampleWriter::start(outputs, Site::default()));
-    writer.transpose().map_err(|why| Failure::new(Exit::Io, format!("--out {why}")))
+    if outputs.is_empty() {
+        return Ok(None);
+    }
+
+    let writer = SampleWriter::start(outputs, Site::default())
+        .map_err(|error| Failure::new(Exit::Io, format!("--out {error}")))?;
+    Ok(Some(writer))
 }
 
 /// Waits for the outputs of a test that has ended, and reports what they lack.
 pub(crate) async fn finish_here(mut writer: SampleWriter) {
-    writer.close(RECEIVERS_WITHIN, FILES_WITHIN);
+    writer.close(BACKEND_FLUSH_MAX, FILE_FLUSH_MAX);
+
     let done = async || {
         while !writer.is_done() {
             sleep(POLL_INTERVAL).await;
         }
     };
     if timeout(NOTICE_AFTER, done()).await.is_err() {
-        say("waiting for the outputs of samples; Ctrl-C skips that");
+        say("waiting for the sample outputs; Ctrl-C skips that");
         tokio::select! {
             () = done() => {}
             () = until_interrupted() => {}
         }
     }
+
     for loss in writer.losses() {
         warn_of_loss(&loss.output, loss.samples, &loss.reason());
     }
 }
 
+/// With 0 `samples`, the output has taken all samples, but could not be finished.
 fn warn_of_loss(output: &str, samples: u64, reason: &str) {
     let missing = if samples == 0 { "its end".to_owned() } else { pluralize(samples, "sample") };
     say(&format!("warning: {output} lacks {missing}: {reason}"));
@@ -69,90 +79,120 @@ pub(crate) fn attach_to_test(
     workers: WorkerLifetime,
 ) -> Result<(), Failure> {
     let outputs: Vec<&SampleOutput> = Out::sampling(outs).collect();
+    if outputs.is_empty() {
+        return Ok(());
+    }
     for output in &outputs {
-        let kind = output.kind();
-        let refusal = match (output.file(), workers) {
-            (Some(_), WorkerLifetime::Ephemeral) => "workers are removed with their files",
-            (Some(path), WorkerLifetime::Persistent) if path.as_os_str() == "-" => {
-                "workers cannot write to this standard output"
-            }
-            (Some(path), WorkerLifetime::Persistent) => {
-                say(&format!(
-                    "--out {kind}: each worker writes its own files to JOB/ in its --samples-dir; {} is not written",
-                    path.display()
-                ));
-                continue;
-            }
-            (None, _) => {
-                if output.is_loopback() {
-                    say(&format!(
-                        "warning: --out {}: each worker sends to its own machine",
-                        output.name()
-                    ));
-                }
-                continue;
-            }
-        };
-        let message = format!(
-            "--out {kind}: each worker writes its own samples, and {refusal}; use k6-influxdb, \
+        check_for_cluster(output, workers)?;
+    }
+
+    // The settings reach the workers as a secret, because they can contain credentials.
+    let json = serde_json::to_string(&outputs)
+        .map_err(|error| Failure::internal("cannot write the sample outputs", &error))?;
+    compiled.secrets.0.insert(SAMPLE_OUTPUTS.to_owned(), json);
+    Ok(())
+}
+
+/// Refuses an output whose samples could never reach the user. If they go somewhere else than in a
+/// local run, prints where.
+fn check_for_cluster(output: &SampleOutput, workers: WorkerLifetime) -> Result<(), Failure> {
+    let Some(path) = output.file() else {
+        if output.is_loopback() {
+            say(&format!("warning: --out {}: each worker sends to its own machine", output.name()));
+        }
+        return Ok(());
+    };
+
+    let kind = output.kind();
+    let refuse = |reason: &str| {
+        Err(Failure::invalid(format!(
+            "--out {kind}: each worker writes its own samples, and {reason}; use k6-influxdb, \
              k6-prometheus, or k6-opentelemetry"
-        );
-        return Err(Failure::new(Exit::Invalid, message));
+        )))
+    };
+    if workers == WorkerLifetime::Ephemeral {
+        return refuse("workers are removed with their files");
     }
-    if !outputs.is_empty() {
-        let json = serde_json::to_string(&outputs)
-            .map_err(|error| Failure::internal("cannot write the outputs of samples", &error))?;
-        compiled.secrets.0.insert(SAMPLE_OUTPUTS.to_owned(), json);
+    if path.as_os_str() == "-" {
+        return refuse("workers cannot write to this standard output");
     }
+
+    say(&format!(
+        "--out {kind}: each worker writes its own files to JOB/ in its --samples-dir; {} is not \
+         written",
+        path.display()
+    ));
     Ok(())
 }
 
 /// Rejects sample outputs for a job that has already been submitted.
 pub(crate) fn refuse_late(outs: &[Out]) -> Result<(), Failure> {
-    Out::sampling(outs).next().map_or(Ok(()), |output| {
-        let message = format!(
-            "--out {}: workers record samples only if the job asks for them; give this output to \
-             `hyperscale submit`",
-            output.kind()
-        );
-        Err(Failure::new(Exit::Invalid, message))
-    })
+    let Some(output) = Out::sampling(outs).next() else { return Ok(()) };
+    Err(Failure::invalid(format!(
+        "--out {}: workers record samples only if the job asks for them; give this output to \
+         `hyperscale submit`",
+        output.kind()
+    )))
 }
 
 /// Reports the samples that workers have lost, and the requests that no worker has accounted for.
 pub(crate) fn report_worker_losses(result: &JobResult) {
-    let (mut requests, mut confirmed, mut lost) = (0, 0, BTreeMap::<_, u64>::new());
-    for point in &result.series {
-        requests += point.stats.requests();
-        for (key, values) in &point.stats.series {
-            let Values::Counter(sum) = values else { continue };
-            #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "counts")]
-            let count = sum.get() as u64;
-            let tag = |name| key.tags.get(name).unwrap_or("unknown");
-            match key.metric.as_str() {
-                SAMPLED_REQUESTS => confirmed += count,
-                metric @ (SAMPLES_LOST | SAMPLES_PENDING) => {
-                    *lost.entry((metric, tag("output"), tag("reason"))).or_default() += count;
-                }
-                _ => {}
-            }
-        }
+    let SampleCounts { requests, confirmed, lost, pending } = SampleCounts::of(result);
+
+    for ((output, reason), samples) in lost {
+        warn_of_loss(output, samples, reason);
     }
-    for ((metric, output, reason), samples) in lost {
-        match metric {
-            SAMPLES_LOST => warn_of_loss(output, samples, reason),
-            _ => say(&format!(
-                "warning: {output} lacks {} at the end of the load: {reason}; workers try for \
-                 another 10 s, and log what they lose",
-                pluralize(samples, "sample")
-            )),
-        }
+    for ((output, reason), samples) in pending {
+        say(&format!(
+            "warning: {output} lacks {} at the end of the load: {reason}; workers try for another \
+             10 s, and log what they lose",
+            pluralize(samples, "sample")
+        ));
     }
+
     if requests > confirmed {
         say(&format!(
             "warning: the samples of {} may be missing: their worker was lost, or its release \
-             has no outputs of samples",
+             has no sample outputs",
             pluralize(requests - confirmed, "request")
         ));
+    }
+}
+
+/// The totals of the counters through which workers report on their sample outputs.
+#[derive(Default)]
+struct SampleCounts<'a> {
+    /// All requests of the job.
+    requests: u64,
+    /// Requests whose worker had sample outputs, and has closed them.
+    confirmed: u64,
+    /// Lost samples, by output and reason.
+    lost: BTreeMap<(&'a str, &'a str), u64>,
+    /// Samples that workers were still trying to deliver, by output and reason.
+    pending: BTreeMap<(&'a str, &'a str), u64>,
+}
+
+impl<'a> SampleCounts<'a> {
+    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "counts")]
+    fn of(result: &'a JobResult) -> Self {
+        let mut counts = Self::default();
+        for point in &result.series {
+            counts.requests += point.stats.requests();
+
+            for (key, values) in &point.stats.series {
+                let Values::Counter(sum) = values else { continue };
+                let tag = |name| key.tags.get(name).unwrap_or("unknown");
+                let total = match key.metric.as_str() {
+                    SAMPLED_REQUESTS => &mut counts.confirmed,
+                    SAMPLES_LOST => counts.lost.entry((tag("output"), tag("reason"))).or_default(),
+                    SAMPLES_PENDING => {
+                        counts.pending.entry((tag("output"), tag("reason"))).or_default()
+                    }
+                    _ => continue,
+                };
+                *total += sum.get() as u64;
+            }
+        }
+        counts
     }
 }

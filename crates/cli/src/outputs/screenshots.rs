@@ -15,11 +15,12 @@ pub(crate) fn write(path: &Path, content: &[u8]) {
     }
 }
 
-/// Writes those that have come from a cluster.
+/// Writes the screenshots that a cluster has returned in the job's result.
 pub(crate) fn write_all(result: &JobResult) {
-    // Of two spellings of a path, the first one is written last.
+    // If two paths lead to the same file, the reverse order lets the first screenshot win.
     for screenshot in result.screenshots.iter().rev() {
-        let (given, path) = (&screenshot.path, confined(&screenshot.path));
+        let given = &screenshot.path;
+        let path = confined(given);
         if path != Path::new(given.trim_start_matches("./")) {
             say(&format!("warning: the screenshot {given:?} is written to {path:?}"));
         }
@@ -40,13 +41,10 @@ fn confined(given: &str) -> PathBuf {
             Component::CurDir | Component::RootDir | Component::Prefix(_) => {}
         }
     }
-    let is_image = |it: &std::ffi::OsStr| {
-        ["png", "jpg", "jpeg"].iter().any(|known| it.eq_ignore_ascii_case(known))
-    };
-    match path.extension().is_some_and(is_image) {
-        true => path,
-        false => format!("{}.png", path.display()).into(),
-    }
+
+    let extension = path.extension().unwrap_or_default();
+    let is_image = ["png", "jpg", "jpeg"].iter().any(|known| extension.eq_ignore_ascii_case(known));
+    if is_image { path } else { format!("{}.png", path.display()).into() }
 }
 
 #[cfg(test)]

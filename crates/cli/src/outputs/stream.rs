@@ -7,7 +7,7 @@ use hyperscale_api::Note;
 use hyperscale_client::{Api, StreamItem};
 use hyperscale_model::JobId;
 use hyperscale_outputs::{Exporter, Output};
-use hyperscale_results::JobResult;
+use hyperscale_results::{JobResult, Summary};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
@@ -29,22 +29,27 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The running export of a job's metrics.
 #[derive(Default)]
 pub(crate) struct Streaming {
+    /// The task that feeds the exporter, and returns it at the end of the job.
     export: Option<JoinHandle<Exporter>>,
     /// Whether the job has asked the workers of a cluster for samples.
     has_samples: bool,
-    is_gate_lost: Arc<Notify>,
+    gate_lost: Arc<Notify>,
 }
 
 impl Streaming {
     /// Starts to export the metrics of a cluster's job, if any output needs them.
     pub(crate) fn start(outs: &[Out], api: &Api, job: JobId) -> Result<Option<Self>, Failure> {
-        let started = Self::without_samples(outs, api, job)?;
-        let has_samples = Out::sampling(outs).next().is_some();
-        let started = started.or_else(|| has_samples.then(Self::default));
-        Ok(started.map(|started| Self { has_samples, ..started }))
+        let mut streaming = Self::without_samples(outs, api, job)?;
+
+        // Workers write samples themselves, but `finish` must report their losses even without an export.
+        if Out::sampling(outs).next().is_some() {
+            streaming.get_or_insert_default().has_samples = true;
+        }
+        Ok(streaming)
     }
 
-    /// The same for a job whose samples this process writes.
+    /// Starts the live pages and the export of aggregated metrics. Returns `None` if there is no
+    /// export to finish. A local run calls this directly, because it reports lost samples itself.
     pub(crate) fn without_samples(
         outs: &[Out],
         api: &Api,
@@ -53,16 +58,18 @@ impl Streaming {
         for page in Out::pages(outs) {
             tokio::spawn(page.serve(api.clone(), job));
         }
+
         // These were validated earlier, so this only fails if a file has changed since.
         let outputs: Result<Vec<Output>, _> = Out::streaming(outs).collect();
         let outputs = outputs.map_err(|error| Failure::new(Exit::Io, error.to_string()))?;
         if outputs.is_empty() {
             return Ok(None);
         }
-        let cannot = |error| Failure::internal("cannot start a thread for outputs", &error);
-        let mut exporter = Exporter::start(outputs).map_err(cannot)?;
-        let is_gate_lost = Arc::new(Notify::new());
-        let (api, lost) = (api.clone(), Arc::clone(&is_gate_lost));
+
+        let mut exporter = Exporter::start(outputs).map_err(thread_failure)?;
+        let gate_lost = Arc::new(Notify::new());
+        let lost = Arc::clone(&gate_lost);
+        let api = api.clone();
         let export = tokio::spawn(async move {
             tokio::select! {
                 () = follow(api, job, &mut exporter) => {}
@@ -70,84 +77,115 @@ impl Streaming {
             }
             exporter
         });
-        Ok(Some(Self { export: Some(export), has_samples: false, is_gate_lost }))
+        Ok(Some(Self { export: Some(export), has_samples: false, gate_lost }))
     }
 
     /// Stops waiting for more metrics from a gate that is lost.
     pub(crate) fn stop_following(&self) {
-        self.is_gate_lost.notify_one();
+        self.gate_lost.notify_one();
     }
 
     /// Flushes the outputs of a finished job, and reports what was not delivered.
     pub(crate) async fn finish(self, result: Option<&JobResult>) -> Result<(), Failure> {
-        result.filter(|_| self.has_samples).into_iter().for_each(samples::report_worker_losses);
-        let Some(export) = self.export else { return Ok(()) };
-        let exporter = export.await.map_err(lost)?;
-        let summary = result.map(|result| result.summary.clone());
-        let (done, mut finishing) = tokio::sync::oneshot::channel();
-        // Use a plain thread, so that the process can exit without waiting for it.
-        let thread = std::thread::Builder::new().spawn(move || {
-            // The receiver is gone after Ctrl-C.
-            drop(done.send(exporter.finish(summary.as_ref(), FINISH_MAX)));
-        });
-        thread.map_err(|error| Failure::internal("cannot start a thread for outputs", &error))?;
-        let soon = tokio::time::timeout(NOTICE_AFTER, &mut finishing).await;
-        let ended = match soon {
-            Ok(ended) => ended,
-            Err(_slow) => {
-                say("waiting for the receivers of the figures, at most 10 s; Ctrl-C skips that");
-                tokio::select! {
-                    ended = finishing => ended,
-                    () = until_interrupted() => return Ok(()),
-                }
-            }
-        };
-        let ended = ended.map_err(lost)?;
-        for delivery in ended.iter().filter(|delivery| delivery.is_partial()) {
-            say(&delivery.to_string());
+        if self.has_samples
+            && let Some(result) = result
+        {
+            samples::report_worker_losses(result);
         }
-        Ok(())
+
+        let Some(export) = self.export else { return Ok(()) };
+        let exporter = export.await.map_err(|error| export_failure(&error))?;
+        flush(exporter, result.map(|result| result.summary.clone())).await
     }
 }
 
-fn lost(error: impl std::error::Error + 'static) -> Failure {
-    Failure::internal("the outputs failed", &error)
+/// Sends the remaining metrics and the summary, and prints which outputs have lost data. If that is
+/// slow, the user can skip it.
+async fn flush(exporter: Exporter, summary: Option<Summary>) -> Result<(), Failure> {
+    // Use a plain thread, so that the process can exit without waiting for it.
+    let (sender, mut receiver) = tokio::sync::oneshot::channel();
+    let thread = std::thread::Builder::new().spawn(move || {
+        // The receiver is gone after Ctrl-C.
+        drop(sender.send(exporter.finish(summary.as_ref(), FINISH_MAX)));
+    });
+    thread.map_err(thread_failure)?;
+
+    let deliveries = match tokio::time::timeout(NOTICE_AFTER, &mut receiver).await {
+        Ok(deliveries) => deliveries,
+        Err(_elapsed) => {
+            say("waiting for the metrics backends, at most 10 s; Ctrl-C skips that");
+            tokio::select! {
+                deliveries = receiver => deliveries,
+                () = until_interrupted() => return Ok(()),
+            }
+        }
+    };
+
+    let deliveries = deliveries.map_err(|error| export_failure(&error))?;
+    for delivery in deliveries.iter().filter(|delivery| delivery.is_partial()) {
+        say(&delivery.to_string());
+    }
+    Ok(())
+}
+
+fn thread_failure(error: std::io::Error) -> Failure {
+    Failure::internal("cannot start a thread for outputs", &error)
+}
+
+fn export_failure(error: &dyn std::error::Error) -> Failure {
+    Failure::internal("the outputs failed", error)
 }
 
 /// Feeds a job's metrics to the exporter until the job ends. The exporter ignores windows that are
 /// repeated after a reconnect.
 async fn follow(api: Api, job: JobId, exporter: &mut Exporter) {
+    while follow_connection(&api, job, exporter).await == Next::Reconnect {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+#[derive(PartialEq, Eq)]
+enum Next {
+    Reconnect,
+    Stop,
+}
+
+/// Subscribes to a job's metrics, and feeds them to the exporter for as long as the connection lasts.
+async fn follow_connection(api: &Api, job: JobId, exporter: &mut Exporter) -> Next {
+    let mut stream = match api.charts(job).await {
+        Ok(stream) => stream,
+        // A new job takes a moment to reach all gates.
+        Err(error) if error.is_transient() || error.is_unknown_job() => return Next::Reconnect,
+        Err(error) => {
+            say(&format!("the outputs get no metrics: {error}"));
+            return Next::Stop;
+        }
+    };
+
     loop {
-        match api.charts(job).await {
-            Ok(mut news) => loop {
-                match news.next().await {
-                    Ok(Some(StreamItem::Plan(plan))) => exporter.plan(&plan),
-                    Ok(Some(StreamItem::Window(window))) => {
-                        exporter.window(&window);
-                        let at_ms = window.at_ms + window.length_ms;
-                        for text in exporter.news() {
-                            // Record output problems as notes on the run, where users see them.
-                            if let Err(error) = api.note(job, &Note { at_ms, text }).await {
-                                tracing::debug!(%error, "cannot note the state of an output");
-                            }
-                        }
-                    }
-                    Ok(Some(StreamItem::End)) => return,
-                    Ok(Some(StreamItem::Event(_) | StreamItem::View(_))) => {}
-                    Ok(None) => break,
-                    Err(error) if error.is_transient() => break,
-                    Err(error) => {
-                        say(&format!("the outputs get no more figures: {error}"));
-                        return;
-                    }
-                }
-            },
-            Err(error) if error.is_transient() || error.is_unknown_job() => {}
+        match stream.next().await {
+            Ok(Some(StreamItem::Plan(plan))) => exporter.plan(&plan),
+            Ok(Some(StreamItem::Window(window))) => {
+                exporter.window(&window);
+                add_notes(api, job, window.at_ms + window.length_ms, exporter.news()).await;
+            }
+            Ok(Some(StreamItem::Event(_) | StreamItem::View(_))) => {}
+            Ok(Some(StreamItem::End)) => return Next::Stop,
+            Ok(None) => return Next::Reconnect,
+            Err(error) if error.is_transient() => return Next::Reconnect,
             Err(error) => {
-                say(&format!("the outputs get no figures: {error}"));
-                return;
+                say(&format!("the outputs get no more metrics: {error}"));
+                return Next::Stop;
             }
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Records the problems of outputs as notes on the run, where users see them.
+async fn add_notes(api: &Api, job: JobId, at_ms: u64, texts: Vec<String>) {
+    for text in texts {
+        if let Err(error) = api.note(job, &Note { at_ms, text }).await {
+            tracing::debug!(%error, "cannot note the state of an output");
+        }
     }
 }

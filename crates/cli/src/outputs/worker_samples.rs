@@ -1,4 +1,6 @@
-//! Connects a worker to the sample outputs.
+//! Opens the sample outputs of a job on a worker, such as `k6-json` or `k6-influxdb`.
+//!
+//! Each attempt, which is one execution of a shard of a workflow's load, gets its own outputs.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -23,6 +25,23 @@ struct Outputs {
     directory: Option<PathBuf>,
 }
 
+/// Why a worker cannot provide the sample outputs that a job asks for.
+#[derive(Debug, thiserror::Error)]
+enum OpenError {
+    /// This has no source, because the parser's error could quote a credential.
+    #[error("this worker does not know the job's sample outputs; upgrade it")]
+    UnknownSettings,
+    #[error("a job can have at most {OUTPUTS_MAX} sample outputs")]
+    TooMany,
+    #[error(
+        "--out {kind}: this worker has no directory for sample files; start workers with \
+         --samples-dir DIR"
+    )]
+    NoDirectory { kind: &'static str },
+    #[error("cannot create {path}: {source}")]
+    CreateDirectory { path: PathBuf, source: std::io::Error },
+}
+
 impl SampleOutputs for Outputs {
     fn open(
         &self,
@@ -30,16 +49,19 @@ impl SampleOutputs for Outputs {
         attempt: AttemptId,
         targets: &Targets,
     ) -> Result<Box<dyn SampleWriter>, Box<dyn std::error::Error + Send + Sync>> {
-        // The error could quote a credential.
-        let outputs: Vec<SampleOutput> = serde_json::from_str(settings).map_err(|_unknown| {
-            "this worker does not know the job's outputs of samples; upgrade it".to_owned()
-        })?;
+        let outputs: Vec<SampleOutput> =
+            serde_json::from_str(settings).map_err(|_unknown| OpenError::UnknownSettings)?;
         if outputs.len() > OUTPUTS_MAX {
-            return Err(format!("a job can have at most {OUTPUTS_MAX} outputs of samples").into());
+            return Err(OpenError::TooMany.into());
         }
+
+        // This name is unique within the job, and keeps the data of its attempts apart.
         let AttemptId { shard, number } = attempt;
         let instance =
             format!("{}-{}-{}-{}", shard.part.0, shard.workflow.0, shard.shard.0, number.0);
+
+        // Only file outputs have an extension. The worker replaces their paths, so that a job
+        // cannot write outside of its directory.
         let mut placed = Vec::new();
         for (index, output) in outputs.into_iter().enumerate() {
             placed.push(match output.extension() {
@@ -50,26 +72,22 @@ impl SampleOutputs for Outputs {
                 None => output,
             });
         }
+
         let site = Site { instance: Some(instance), targets: targets.clone() };
-        let writer = hyperscale_outputs::SampleWriter::start(placed, site)
-            .map_err(|error| error.to_string())?;
+        let writer = hyperscale_outputs::SampleWriter::start(placed, site)?;
         Ok(Box::new(Writer(writer)))
     }
 }
 
 impl Outputs {
     /// Creates the directory of a job. No part of a path comes from its submitter.
-    fn directory(&self, attempt: AttemptId, kind: &str) -> Result<PathBuf, String> {
-        let root = self.directory.as_ref().ok_or_else(|| {
-            format!(
-                "--out {kind}: this worker has no directory for files of samples; start workers \
-                 with --samples-dir DIR"
-            )
-        })?;
-        let directory = root.join(attempt.shard.job.to_string());
-        std::fs::create_dir_all(&directory)
-            .map_err(|error| format!("cannot create {}: {error}", directory.display()))?;
-        Ok(directory)
+    fn directory(&self, attempt: AttemptId, kind: &'static str) -> Result<PathBuf, OpenError> {
+        let root = self.directory.as_ref().ok_or(OpenError::NoDirectory { kind })?;
+        let path = root.join(attempt.shard.job.to_string());
+        match std::fs::create_dir_all(&path) {
+            Ok(()) => Ok(path),
+            Err(source) => Err(OpenError::CreateDirectory { path, source }),
+        }
     }
 }
 
