@@ -1,4 +1,8 @@
-//! Running a test and following it to its end.
+//! Runs a test and follows it to its end.
+//!
+//! [`runner`] starts nodes for one test, either in this process ([`local`]) or on Kubernetes
+//! ([`remote`]). [`watching`] handles a job on a permanent cluster. Both talk to a gate's HTTP API,
+//! and show progress through [`follow`].
 
 pub(crate) mod cores;
 pub(crate) mod debug;

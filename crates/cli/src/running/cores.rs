@@ -7,11 +7,14 @@ pub(crate) fn of(asked: Option<u32>) -> u32 {
     let all = || std::thread::available_parallelism().map_or(1, usize::from);
     let wanted = asked.unwrap_or_else(|| u32::try_from(all()).unwrap_or(1)).max(1);
     let (cores, warning) = within_quota(wanted, CpuQuota::of_this_process().cores());
-    warning.iter().for_each(|warning| tracing::warn!("{warning}"));
+    if let Some(warning) = warning {
+        tracing::warn!("{warning}");
+    }
     cores
 }
 
-/// The kernel stops threads beyond the quota in the middle of requests, which then look slow.
+/// Returns the number of cores that the CPU quota covers, with a warning if it is too small. The
+/// kernel pauses threads beyond the quota in the middle of requests, which then look slow.
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "whole cores")]
 fn within_quota(wanted: u32, quota: Option<f64>) -> (u32, Option<String>) {
     let Some(quota) = quota.filter(|quota| *quota < f64::from(wanted)) else {

@@ -12,14 +12,15 @@ use hyperscale_import::Replayed;
 use hyperscale_loader::Test;
 use hyperscale_model::{Outcome, WorkflowIndex};
 use hyperscale_plan::{
-    Action, After, DEADLINE_DEFAULT, Load, Plan, RequestEntry, ScriptPart, Transcript,
-    TranscriptEntry,
+    Action, After, DEADLINE_DEFAULT, Load, Plan, RequestEntry, RunSettings, ScriptPart, Transcript,
+    TranscriptEntry, Workflow,
 };
 use hyperscale_report::flow_lines;
-use hyperscale_results::{duration, plain, pluralize};
+use hyperscale_results::{JobResult, duration, plain, pluralize};
 use hyperscale_yaml::{Compiled, nearest};
 
 use crate::console::print::{Display, say};
+use crate::console::style::{BOLD, CYAN, DIM, GREEN, NORMAL, RED, paint};
 use crate::exit::{Exit, Failure, for_terminal};
 use crate::flags::outputs::OutputArgs;
 use crate::k6;
@@ -30,12 +31,32 @@ use crate::running::local::Local;
 /// Queue length for the terminal. When it is full, the test blocks.
 const ENTRIES_MAX: usize = 64;
 
+/// Runs each workflow once, and prints every request with its response, or only those of `step`.
 pub(crate) async fn debug(
     Test { mut compiled, locustfile, .. }: Test,
     step: Option<&str>,
     outputs: &OutputArgs,
 ) -> Result<Exit, Failure> {
-    compiled.warnings.iter().for_each(|warning| say(&format!("{warning}\n")));
+    for warning in &compiled.warnings {
+        say(&format!("{warning}\n"));
+    }
+    print_data_formats(&compiled);
+
+    run_each_once(&mut compiled.plan);
+    let is_colored = !outputs.is_colorless() && std::io::stdout().is_terminal();
+    let printer = Printer::new(compiled.plan.clone(), step, is_colored)?;
+
+    // A locustfile has a Python process, whose exit code also counts.
+    let attendant = locustfile.map(Attendant::begin).transpose()?;
+    let (result, printer) = run(compiled, printer).await?;
+    let exit = report_end(&result, &printer);
+
+    let Some(attendant) = attendant else { return Ok(exit) };
+    Ok(Attendant::exit(exit, attendant.finish().await?))
+}
+
+/// Prints how each data file was read, so that the user notices a wrong guess of its format.
+fn print_data_formats(compiled: &Compiled) {
     for source in &compiled.plan.data {
         if let Some(form) = compiled.detected.get(&source.name) {
             say(&plain(&format!(
@@ -45,35 +66,46 @@ pub(crate) async fn debug(
             )));
         }
     }
-    run_each_once(&mut compiled.plan);
-    let is_colored = !outputs.is_colorless() && std::io::stdout().is_terminal();
-    let printer = Printer::new(compiled.plan.clone(), step, is_colored)?;
-    let attendant = locustfile.map(Attendant::begin).transpose()?;
-    let (exit, _) = run(compiled, printer).await?;
-    let Some(attendant) = attendant else { return Ok(exit) };
-    Ok(Attendant::exit(exit, attendant.finish().await?))
 }
 
-/// Shows only failed requests in full, and fails if there are any, or a script's check has failed.
-/// With `keeps`, it returns the exchanges, without their places.
+/// The outcome of [`verify`].
+pub(crate) struct Verification {
+    pub(crate) exit: Exit,
+    /// The requests with their responses, if they were kept. Their `place` is still empty.
+    pub(crate) requests: Vec<Replayed>,
+}
+
+/// Runs each workflow once, and shows only failed requests in full. The test fails if a request or a
+/// check fails, or if it sends nothing.
 pub(crate) async fn verify(
     mut compiled: Compiled,
-    keeps: bool,
-) -> Result<(Exit, Vec<Replayed>), Failure> {
+    keeps_requests: bool,
+) -> Result<Verification, Failure> {
     run_each_once(&mut compiled.plan);
-    let printer = Printer {
-        is_brief: true,
-        kept: keeps.then(Vec::new),
-        ..Printer::new(compiled.plan.clone(), None, false)?
+    let mut printer = Printer::new(compiled.plan.clone(), None, false)?;
+    printer.is_brief = true;
+    printer.kept = keeps_requests.then(Vec::new);
+    let (result, printer) = run(compiled, printer).await?;
+
+    // A script's checks fail no request, so they can be the only sign of a problem.
+    let mut has_failed = printer.requests == 0 || !printer.failed.is_empty();
+    if printer.failed.is_empty() {
+        for check in result.summary.checks.iter().filter(|check| check.failed > 0) {
+            say(&format!("✗ check {}", plain(&check.name)));
+            has_failed = true;
+        }
+    }
+
+    let exit = match report_end(&result, &printer) {
+        Exit::Passed if has_failed => Exit::ThresholdFailed,
+        exit => exit,
     };
-    let (exit, printer) = run(compiled, printer).await?;
-    let has_failed =
-        printer.requests == 0 || !printer.failed.is_empty() || printer.has_failed_check;
-    let exit = if exit == Exit::Passed && has_failed { Exit::ThresholdFailed } else { exit };
-    Ok((exit, printer.kept.unwrap_or_default()))
+    Ok(Verification { exit, requests: printer.kept.unwrap_or_default() })
 }
 
-async fn run(compiled: Compiled, mut printer: Printer) -> Result<(Exit, Printer), Failure> {
+/// Runs a test on one core, while a thread prints its requests. Returns the printer with its
+/// counts.
+async fn run(compiled: Compiled, mut printer: Printer) -> Result<(JobResult, Printer), Failure> {
     let (entries, receiver) = sync_channel(ENTRIES_MAX);
     let has_whole_exchanges = printer.kept.is_some();
     let printing = std::thread::spawn(move || -> std::io::Result<Printer> {
@@ -83,70 +115,86 @@ async fn run(compiled: Compiled, mut printer: Printer) -> Result<(Exit, Printer)
         }
         Ok(printer)
     });
+
     let transcript =
         Transcript { entries, has_requests: true, takes_files: false, has_whole_exchanges };
     let local = Local::start(1, None, Some(transcript.clone())).await?;
     let result = local.run(compiled, None, Display::Quiet, &[], false).await?;
     local.stop()?;
+
     transcript.end();
     let printed = printing.join().map_err(|_panic| {
         Failure::new(Exit::Internal, "the thread that shows the requests panicked")
     })?;
-    let mut printer = printed.map_err(|error| Failure::caused(Exit::Io, "cannot write", &error))?;
-    let summary = &result.summary;
-    // The checks of a script fail no request.
-    for check in summary
-        .checks
-        .iter()
-        .filter(|it| printer.is_brief && printer.failed.is_empty() && it.failed > 0)
-    {
-        say(&format!("✗ check {}", plain(&check.name)));
-        printer.has_failed_check = true;
+    let printer = printed.map_err(|error| Failure::caused(Exit::Io, "cannot write", &error))?;
+    Ok((result, printer))
+}
+
+/// Writes the screenshots, prints the closing lines, and returns the job's exit code.
+fn report_end(result: &JobResult, printer: &Printer) -> Exit {
+    crate::outputs::screenshots::write_all(result);
+    k6::report_exceptions(result);
+    k6::report_marked_failures(result);
+    for line in flow_lines(result) {
+        say(&line);
     }
-    let cause = summary.cause.as_deref().filter(|_| summary.status != "completed");
-    crate::outputs::screenshots::write_all(&result);
-    k6::report_exceptions(&result);
-    k6::report_marked_failures(&result);
-    flow_lines(&result).iter().for_each(|line| say(line));
+
+    let summary = &result.summary;
+    let cause = if summary.status == "completed" { None } else { summary.cause.as_deref() };
     say(&printer.last_line(cause));
-    Ok((files::exit_of(summary), printer))
+    files::exit_of(summary)
 }
 
 /// Makes each workflow run once, one after the other in the order of their dependencies.
 fn run_each_once(plan: &mut Plan) {
-    let mut done: BTreeSet<WorkflowIndex> = BTreeSet::new();
-    let indices = || (0..).map(WorkflowIndex);
-    let mut last = None;
-    while done.len() < plan.workflows.len() {
-        let is_next = |(index, workflow): &(WorkflowIndex, &hyperscale_plan::Workflow)| {
-            !done.contains(index) && workflow.after.workflows.iter().all(|of| done.contains(of))
-        };
-        let next = indices().zip(&plan.workflows).find(is_next);
-        let Some((next, _)) = next else { return }; // A cycle, which a compiled plan does not have.
-        done.insert(next);
-        let Some(workflow) = plan.workflows.get_mut(usize::from(next.0)) else { return };
-        // A user class has one iteration for each of its tasks.
-        if workflow.locust().is_none() {
-            workflow.load = Load::Once { max_duration: DEADLINE_DEFAULT };
-        }
-        workflow.start_after = Duration::ZERO;
-        workflow.cores = None;
-        let mut before: BTreeSet<_> = workflow.after.workflows.drain(..).collect();
-        before.extend(last.replace(next));
-        // Continue after a failure to show more, but never run a scenario without its setup().
-        let first = workflow.steps.first().map(|step| &step.action);
-        let any_end =
-            !matches!(first, Some(Action::Script(step)) if step.part == ScriptPart::Iteration);
-        workflow.after = After { workflows: before.into_iter().collect(), any_end };
+    let mut scheduled = BTreeSet::new();
+    let mut previous = None;
+
+    // This reaches every workflow, because a compiled plan has no cycle.
+    while let Some((index, workflow)) = next_ready(&mut plan.workflows, &scheduled) {
+        run_once_after(workflow, previous);
+        scheduled.insert(index);
+        previous = Some(index);
     }
+
     plan.thresholds.clear();
-    plan.run = hyperscale_plan::RunSettings { seed: plan.run.seed, ..Default::default() };
+    plan.run = RunSettings { seed: plan.run.seed, ..RunSettings::default() };
+}
+
+/// Returns the first workflow that is not `scheduled` yet, but whose dependencies all are.
+fn next_ready<'w>(
+    workflows: &'w mut [Workflow],
+    scheduled: &BTreeSet<WorkflowIndex>,
+) -> Option<(WorkflowIndex, &'w mut Workflow)> {
+    (0..).map(WorkflowIndex).zip(workflows).find(|(index, workflow)| {
+        !scheduled.contains(index)
+            && workflow.after.workflows.iter().all(|dependency| scheduled.contains(dependency))
+    })
+}
+
+fn run_once_after(workflow: &mut Workflow, previous: Option<WorkflowIndex>) {
+    // A Locust user class is already compiled with one iteration for each of its tasks.
+    if workflow.locust().is_none() {
+        workflow.load = Load::Once { max_duration: DEADLINE_DEFAULT };
+    }
+    workflow.start_after = Duration::ZERO;
+    workflow.cores = None;
+
+    let mut dependencies: BTreeSet<_> = workflow.after.workflows.drain(..).collect();
+    dependencies.extend(previous);
+
+    // `any_end` continues after a failed dependency, which shows more. But a script's scenario must
+    // never run without its setup().
+    let first = workflow.steps.first().map(|step| &step.action);
+    let is_scenario =
+        matches!(first, Some(Action::Script(step)) if step.part == ScriptPart::Iteration);
+    workflow.after = After { workflows: dependencies.into_iter().collect(), any_end: !is_scenario };
 }
 
 /// Turns a transcript into text.
 struct Printer {
     plan: Plan,
-    /// Steps that are shown; all if absent.
+    /// The value of `--step`. Without it, all steps are shown.
     only: Option<String>,
     is_colored: bool,
     /// Whether a request that succeeds gets only one line.
@@ -154,22 +202,15 @@ struct Printer {
     /// The variables of each workflow as they were shown last.
     variables: BTreeMap<WorkflowIndex, BTreeMap<String, String>>,
     requests: usize,
+    /// The step name of each failed request.
     failed: Vec<String>,
-    has_failed_check: bool,
+    /// Collects the complete requests and responses, unless it is `None`.
     kept: Option<Vec<Replayed>>,
 }
 
-const GREEN: &str = "32";
-
-const RED: &str = "31";
-
-const CYAN: &str = "36";
-
-const BOLD: &str = "1";
-
-const DIM: &str = "2";
-
 impl Printer {
+    /// Fails if no step has the name `only`. That cannot be checked for a test that names its
+    /// requests while it runs.
     fn new(plan: Plan, only: Option<&str>, is_colored: bool) -> Result<Self, Failure> {
         if let Some(only) = only
             && !plan.policies().names_requests_at_run_time
@@ -180,8 +221,9 @@ impl Printer {
                 Some(near) => format!("did you mean `{near}`?"),
                 None => format!("the test has {}", names.collect::<Vec<_>>().join(", ")),
             };
-            return Err(Failure::new(Exit::Invalid, format!("no step is named `{only}`; {hint}")));
+            return Err(Failure::invalid(format!("no step is named `{only}`; {hint}")));
         }
+
         Ok(Self {
             plan,
             only: only.map(str::to_owned),
@@ -190,7 +232,6 @@ impl Printer {
             variables: BTreeMap::new(),
             requests: 0,
             failed: Vec::new(),
-            has_failed_check: false,
             kept: None,
         })
     }
@@ -210,70 +251,111 @@ impl Printer {
         }
     }
 
+    /// Records a request, and returns its text, which is empty if `--step` hides it.
     fn request(&mut self, entry: &RequestEntry) -> String {
-        let part =
-            entry.part.as_deref().filter(|_| self.plan.policies().names_requests_at_run_time);
-        let name = self.plan.names().step_or_part(entry.step, part);
-        let is_ok = entry.outcome == Outcome::Ok;
-        self.requests += 1;
-        if !is_ok {
-            self.failed.push(name.clone());
-        }
-        if let Some(kept) = &mut self.kept {
-            kept.extend(entry.whole.clone().map(|exchange| Replayed {
-                step: name.clone(),
-                place: String::new(),
-                has_passed: is_ok,
-                exchange,
-            }));
-        }
+        let name = self.step_name(entry);
+        self.record(&name, entry);
         let changed = self.changed_variables(entry);
         if self.only.as_ref().is_some_and(|only| !is_named(&name, only)) {
             return String::new();
         }
-        let (sign, color) = if is_ok { ("✓", GREEN) } else { ("✗", RED) };
-        let attempt = match entry.attempt {
-            0 | 1 => String::new(),
-            attempt => format!("  (attempt {attempt})"),
-        };
-        let head = format!("{sign} {}  {}{attempt}", plain(&name), entry.outcome.as_str());
-        let mut text = format!("{}\n", self.painted(&format!("{BOLD};{color}"), &head));
-        if self.is_brief && is_ok {
+
+        let mut text = self.heading(&name, entry);
+        if self.is_brief && entry.outcome == Outcome::Ok {
             return text;
         }
-        let page = entry.page.as_ref().filter(|_| self.only.is_none());
-        for (at, (request, response)) in entry.exchanges.iter().enumerate() {
-            text.push_str(&self.message('>', CYAN, request));
-            match page.filter(|_| at + 1 == entry.exchanges.len()).unwrap_or(response).as_str() {
-                "" => text.push_str("  < (no response)\n"),
-                response => text.push_str(&self.message('<', "0", response)),
-            }
-        }
-        if page.is_some() {
-            let hint = "the HTML itself is shown with --step and the name of this step";
-            text.push_str(&format!("  {}\n", self.painted(DIM, hint)));
-        }
-        for (check, passed) in &entry.checks {
-            let check = self.plan.checks.get(check.get());
-            let check = plain(check.map_or("?", |check| check.name.as_str()));
-            text.push_str(&match passed {
-                true => format!("  {}\n", self.painted(GREEN, &format!("✓ check {check}"))),
-                false => format!("  {}\n", self.painted(RED, &format!("✗ check {check}"))),
-            });
-        }
-        // A check that only failed is shown above already.
-        let is_shown = |name: &str| entry.error.ends_with(&format!("check failed: {name}"));
-        let checks = entry.checks.iter().filter_map(|(check, _)| self.plan.checks.get(check.get()));
-        if !entry.error.is_empty() && !checks.into_iter().any(|check| is_shown(&check.name)) {
-            text.push_str(&format!("  {}\n", self.painted(RED, &plain(&entry.error))));
-        }
+
+        text.push_str(&self.exchanges(entry));
+        text.push_str(&self.checks_and_error(entry));
         for (name, value) in changed {
             text.push_str(&format!("  {} = {}\n", self.painted(BOLD, &name), plain(&value)));
         }
         if !entry.exchanges.is_empty() {
-            text.push_str(&format!("  {}\n", self.painted(DIM, &timings(entry))));
+            text.push_str(&self.line(DIM, &timings(entry)));
         }
         text.push('\n');
+        text
+    }
+
+    /// Returns the name from the plan, unless the test's code names each request (in `entry.part`).
+    fn step_name(&self, entry: &RequestEntry) -> String {
+        let is_named_by_code = self.plan.policies().names_requests_at_run_time;
+        let part = if is_named_by_code { entry.part.as_deref() } else { None };
+        self.plan.names().step_or_part(entry.step, part)
+    }
+
+    fn record(&mut self, name: &str, entry: &RequestEntry) {
+        let has_passed = entry.outcome == Outcome::Ok;
+        self.requests += 1;
+        if !has_passed {
+            self.failed.push(name.to_owned());
+        }
+
+        if let Some(kept) = &mut self.kept
+            && let Some(exchange) = entry.whole.clone()
+        {
+            kept.push(Replayed {
+                step: name.to_owned(),
+                place: String::new(),
+                has_passed,
+                exchange,
+            });
+        }
+    }
+
+    fn heading(&self, name: &str, entry: &RequestEntry) -> String {
+        let (sign, color) =
+            if entry.outcome == Outcome::Ok { ("✓", GREEN) } else { ("✗", RED) };
+        let mut heading = format!("{sign} {}  {}", plain(name), entry.outcome.as_str());
+        if entry.attempt > 1 {
+            heading.push_str(&format!("  (attempt {})", entry.attempt));
+        }
+        self.painted(&format!("{BOLD};{color}"), &heading) + "\n"
+    }
+
+    /// Formats each request with its response. There are several after redirects.
+    fn exchanges(&self, entry: &RequestEntry) -> String {
+        // `entry.page` is the last response with only the text of its HTML. `--step` shows the markup.
+        let page_text = if self.only.is_none() { entry.page.as_ref() } else { None };
+
+        let mut text = String::new();
+        for (index, (request, response)) in entry.exchanges.iter().enumerate() {
+            let is_last = index + 1 == entry.exchanges.len();
+            let response = if is_last { page_text.unwrap_or(response) } else { response };
+
+            text.push_str(&self.message('>', CYAN, request));
+            if response.is_empty() {
+                text.push_str("  < (no response)\n");
+            } else {
+                text.push_str(&self.message('<', NORMAL, response));
+            }
+        }
+
+        if page_text.is_some() {
+            let hint = "the HTML itself is shown with --step and the name of this step";
+            text.push_str(&self.line(DIM, hint));
+        }
+        text
+    }
+
+    /// Lists the checks of a request, and then its error, unless that only repeats a failed check.
+    fn checks_and_error(&self, entry: &RequestEntry) -> String {
+        let mut text = String::new();
+        let mut is_error_shown = false;
+        for (index, has_passed) in &entry.checks {
+            let name = self.plan.checks.get(index.get()).map(|check| check.name.as_str());
+            let (sign, color) = if *has_passed { ("✓", GREEN) } else { ("✗", RED) };
+            text.push_str(
+                &self.line(color, &format!("{sign} check {}", plain(name.unwrap_or("?")))),
+            );
+
+            is_error_shown |=
+                name.is_some_and(|name| entry.error.ends_with(&format!("check failed: {name}")));
+        }
+
+        if !entry.error.is_empty() && !is_error_shown {
+            text.push_str(&self.line(RED, &plain(&entry.error)));
+        }
         text
     }
 
@@ -289,14 +371,20 @@ impl Printer {
     /// A request or a response, each line with its direction.
     fn message(&self, direction: char, color: &str, message: &str) -> String {
         let text = for_terminal(&message.replace("\r\n", "\n"));
-        let lines = text.trim_end().lines().map(|line| {
-            format!("  {}\n", self.painted(color, format!("{direction} {line}").trim_end()))
-        });
+        let lines = text
+            .trim_end()
+            .lines()
+            .map(|line| self.line(color, format!("{direction} {line}").trim_end()));
         lines.collect()
     }
 
+    /// Formats an indented line below the heading of a request.
+    fn line(&self, color: &str, text: &str) -> String {
+        format!("  {}\n", self.painted(color, text))
+    }
+
     fn painted(&self, color: &str, text: &str) -> String {
-        if self.is_colored { format!("\u{1b}[{color}m{text}\u{1b}[0m") } else { text.to_owned() }
+        if self.is_colored { paint(color, text) } else { text.to_owned() }
     }
 
     fn last_line(&self, cause: Option<&str>) -> String {
@@ -308,8 +396,7 @@ impl Printer {
             (1, []) => "1 request, which succeeded".to_owned(),
             (all, []) => format!("{all} requests, all of which succeeded"),
             (all, failed) => {
-                let (number, names) = (failed.len(), failed.join(", "));
-                format!("{number} of {all} requests failed: {names}")
+                format!("{} of {all} requests failed: {}", failed.len(), failed.join(", "))
             }
         }
     }

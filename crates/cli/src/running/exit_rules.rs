@@ -44,6 +44,8 @@ pub(crate) async fn conclude_locustfile(
         amend(result, Some(&verdict), location).await;
     }
 
+    // The summary names Locust's exit code where the status and the verdict suggest another one: 0
+    // for a completed run that has not passed, or anything but "interrupted" for a stopped run.
     if command == LocustCommand::Locust && is_normal_end && master_code.is_some() {
         let code = locust_exit_code(result, master_code);
         let needs_explanation = if is_completed {
@@ -78,21 +80,26 @@ pub(crate) fn locust_exit_code(result: &JobResult, master_code: Option<u8>) -> u
     }
 
     let JobResult { plan, summary, .. } = result;
+    // The compiler adds an implicit threshold, which the user has not asked for.
     let has_thresholds = !plan.thresholds.iter().all(is_implicit_threshold);
     let has_rate = plan.workflows.iter().any(|workflow| workflow.load.peak_rate().is_some());
 
-    // A normal end excuses no threshold or rate.
+    // Stopping early is normal in Locust, but must not hide a failed or inconclusive verdict.
     let exit = match (exit_of(summary), summary.verdict) {
         (Exit::Aborted, Verdict::Failed) => Exit::ThresholdFailed,
         (Exit::Aborted | Exit::Interrupted, Verdict::Inconclusive) => Exit::Inconclusive,
         (exit, _) => exit,
     };
+
     let exit = match exit {
         Exit::ThresholdFailed | Exit::Inconclusive if has_thresholds => exit,
+        // The thresholds were meant for the whole test, unless only Ctrl-C can end it.
         Exit::Interrupted if has_thresholds && !plan.policies().runs_until_stopped => exit,
         Exit::Inconclusive if has_rate || summary.has_lost_own_load(max_missing(plan)) => exit,
+        // Something other than the test itself has ended the job, such as a lost node.
         _ if summary.cause_kind.as_ref().is_some_and(|kind| kind != "test") => Exit::Failed,
         _ if summary.status == "timed_out" => Exit::TimedOut,
+        // Locust has reported success, and no rule above overrides that.
         Exit::Interrupted | Exit::Aborted | Exit::ThresholdFailed | Exit::Inconclusive => {
             Exit::Passed
         }
@@ -115,6 +122,7 @@ pub(crate) async fn conclude_script(
         amend(result, Some(&marked), location).await;
     }
 
+    // k6 passes a test that has missed load only because the target was too slow.
     if script.settings.dialect == Dialect::K6
         && result.summary.is_inconclusive_only_by_target(max_missing(&result.plan))
     {

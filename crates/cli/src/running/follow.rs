@@ -1,4 +1,4 @@
-//! Following a job as it runs.
+//! Shows the progress of a running job, and passes the user's keys and signals on to its gate.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use hyperscale_terminal::{Command, Interrupt, RunContext, Screen, State, Termina
 use crate::console::print::{Display, say};
 use crate::exit::Failure;
 use crate::gate::refused;
-use crate::system::signals::Signals;
+use crate::system::signals::{Signals, announce_stop};
 
 /// Interval between progress lines when there is no terminal.
 const LINE_EVERY: Duration = Duration::from_secs(5);
@@ -25,6 +25,7 @@ const DRAW_EVERY: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 pub(crate) enum FollowOutcome {
     Ended,
+    /// The user has stopped watching, and the job continues.
     Detached,
     /// No gate is reachable. The job may still be running.
     Lost(Failure),
@@ -46,24 +47,12 @@ pub(crate) async fn follow(
     let mut redraw = tokio::time::interval(DRAW_EVERY);
     redraw.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut follower = Follower::start(api.clone(), job, unknown_grace);
+
     loop {
         let command = tokio::select! {
             progress = follower.next() => {
-                match progress {
-                    Progress::Event(event) => {
-                        if filter.admits(&event) {
-                            output.event(event);
-                        }
-                    }
-                    Progress::View(view) => output.view(*view),
-                    Progress::Trouble(error) => output.trouble(&error.to_string()),
-                    Progress::Waiting(left) => output.warn(&format!(
-                        "no gate responds; trying for {} more. If you use a port forward, start it again",
-                        duration(left)
-                    )),
-                    Progress::End => return Ok(FollowOutcome::Ended),
-                    Progress::Lost(error) => return Ok(FollowOutcome::Lost(refused(&error))),
-                    Progress::Refused(error) => return Err(refused(&error)),
+                if let Some(outcome) = show_progress(progress, &mut filter, &mut output)? {
+                    return Ok(outcome);
                 }
                 None
             }
@@ -74,39 +63,71 @@ pub(crate) async fn follow(
                 None
             }
         };
-        let outcome = match command {
-            None => Ok(()),
+
+        match command {
+            None => {}
             Some(Command::Detach) => return Ok(FollowOutcome::Detached),
-            Some(Command::Stop { now }) => cancel(api, job, now).await?,
+            Some(Command::Stop { now }) => cancel(api, job, now, &mut output).await?,
             Some(Command::Pause(pause)) => {
-                steer(api, job, Steering { pause: Some(pause), ..Steering::default() }).await
+                let steering = Steering { pause: Some(pause), ..Steering::default() };
+                steer(api, job, steering, &mut output).await;
             }
             Some(Command::Scale(scale)) => {
-                let scale = scale.into_iter().collect();
-                steer(api, job, Steering { scale, ..Steering::default() }).await
+                let steering =
+                    Steering { scale: scale.into_iter().collect(), ..Steering::default() };
+                steer(api, job, steering, &mut output).await;
             }
-        };
-        if let Err(text) = outcome {
-            output.trouble(&text);
         }
     }
 }
 
-/// Cancels the job. Only a refusal is fatal. Other errors are returned for display, because the
-/// event stream detects a lost gate.
-async fn cancel(api: &Api, job: JobId, now: bool) -> Result<Result<(), String>, Failure> {
+/// Shows one update from the gate. Returns an outcome if it was the last one.
+fn show_progress(
+    progress: Progress,
+    filter: &mut EventFilter,
+    output: &mut ProgressDisplay,
+) -> Result<Option<FollowOutcome>, Failure> {
+    match progress {
+        Progress::Event(event) => {
+            if filter.admits(&event) {
+                output.event(event);
+            }
+        }
+        Progress::View(view) => output.view(*view),
+        Progress::Trouble(error) => output.show_error(&error.to_string()),
+        Progress::Waiting(time_left) => output.warn(&format!(
+            "no gate responds; trying for {} more. If you use a port forward, start it again",
+            duration(time_left)
+        )),
+        Progress::End => return Ok(Some(FollowOutcome::Ended)),
+        Progress::Lost(error) => return Ok(Some(FollowOutcome::Lost(refused(&error)))),
+        Progress::Refused(error) => return Err(refused(&error)),
+    }
+    Ok(None)
+}
+
+/// Cancels the job. Only a refusal is fatal. Other errors are just shown, because the event stream
+/// detects a lost gate.
+async fn cancel(
+    api: &Api,
+    job: JobId,
+    now: bool,
+    output: &mut ProgressDisplay,
+) -> Result<(), Failure> {
     let cancellation = Cancellation { workflow: None, now };
     match api.post::<JobView>(&format!("/jobs/{job}/cancel"), &cancellation).await {
-        Ok(_) => Ok(Ok(())),
-        Err(error @ ApiError::Refused(_)) => Err(refused(&error)),
-        Err(error) => Ok(Err(format!("cannot stop the job: {error}"))),
+        Ok(_) => {}
+        Err(error @ ApiError::Refused(_)) => return Err(refused(&error)),
+        Err(error) => output.show_error(&format!("cannot stop the job: {error}")),
     }
+    Ok(())
 }
 
 /// Pauses, resumes, or scales the job. On error, the test continues unchanged.
-async fn steer(api: &Api, job: JobId, steering: Steering) -> Result<(), String> {
-    let response = api.post::<JobView>(&format!("/jobs/{job}/steer"), &steering).await;
-    response.map(drop).map_err(|error| format!("cannot change the load: {error}"))
+async fn steer(api: &Api, job: JobId, steering: Steering, output: &mut ProgressDisplay) {
+    if let Err(error) = api.post::<JobView>(&format!("/jobs/{job}/steer"), &steering).await {
+        output.show_error(&format!("cannot change the load: {error}"));
+    }
 }
 
 /// Selects the events that are shown as progress. The result and the API keep all events.
@@ -130,6 +151,7 @@ impl EventFilter {
     }
 }
 
+/// Where progress is shown. The screen is redrawn only if its state has changed (`is_dirty`).
 enum ProgressDisplay {
     Lines(Lines),
     Screen { screen: Box<Screen>, state: Box<State>, is_dirty: bool },
@@ -172,9 +194,9 @@ impl ProgressDisplay {
         }
     }
 
-    fn trouble(&mut self, text: &str) {
+    fn show_error(&mut self, text: &str) {
         match self {
-            Self::Lines(lines) => lines.trouble(text),
+            Self::Lines(lines) => lines.show_error(text),
             Self::Screen { state, is_dirty, .. } => {
                 state.trouble = Some(text.to_owned());
                 *is_dirty = true;
@@ -182,11 +204,11 @@ impl ProgressDisplay {
         }
     }
 
-    /// Like [`Self::trouble`], but also with `--quiet`.
+    /// Like [`Self::show_error`], but also with `--quiet`.
     fn warn(&mut self, text: &str) {
         match self {
             Self::Lines(_) => say(text),
-            Self::Screen { .. } => self.trouble(text),
+            Self::Screen { .. } => self.show_error(text),
         }
     }
 
@@ -230,21 +252,22 @@ impl ProgressDisplay {
 struct Lines {
     is_quiet: bool,
     interrupt: Interrupt,
+    /// The job time of the latest progress line.
     last_ms: u64,
     interrupts: u32,
     /// The last error, so that it is printed only once. The next event clears it.
-    trouble: String,
+    last_error: String,
 }
 
 impl Lines {
     const fn new(is_quiet: bool, interrupt: Interrupt) -> Self {
-        Self { is_quiet, interrupt, last_ms: 0, interrupts: 0, trouble: String::new() }
+        Self { is_quiet, interrupt, last_ms: 0, interrupts: 0, last_error: String::new() }
     }
 
-    fn trouble(&mut self, text: &str) {
-        if !self.is_quiet && self.trouble != text {
+    fn show_error(&mut self, text: &str) {
+        if !self.is_quiet && self.last_error != text {
             say(text);
-            text.clone_into(&mut self.trouble);
+            text.clone_into(&mut self.last_error);
         }
     }
 
@@ -254,12 +277,12 @@ impl Lines {
         }
         self.interrupts += 1;
         let now = self.interrupts > 1;
-        say(if now { "stopping at once" } else { "stopping; interrupt again to stop at once" });
+        announce_stop(now);
         Command::Stop { now }
     }
 
     fn event(&mut self, EventRecord { at_ms, kind, text, .. }: &EventRecord) {
-        self.trouble.clear();
+        self.last_error.clear();
         // A wait for a datacenter without a reason looks like a hang.
         if !self.is_quiet || kind == "datacenter" {
             say(&format!("{} {}", job_time(*at_ms), plain(text)));
@@ -272,18 +295,22 @@ impl Lines {
             return;
         }
         self.last_ms = view.elapsed_ms;
-        say(&progress(view));
+        say(&progress_line(view));
     }
 }
 
-/// The progress line.
-fn progress(view: &LiveView) -> String {
-    let us = |us: f64| duration(Duration::from_secs_f64(us / 1e6));
+/// Formats the elapsed time, the VUs, the requests, and the latencies of a running job.
+fn progress_line(view: &LiveView) -> String {
+    let latency = |micros: f64| duration(Duration::from_secs_f64(micros / 1e6));
+
+    // The planned duration is shown without the plus sign of a job time.
     let planned = view
         .planned_ms
         .map_or_else(String::new, |planned| format!(" of {}", &job_time(planned)[1..]));
-    let (time, vus, vus_max) = (job_time(view.elapsed_ms), view.vus, view.vus_max);
+    let time = job_time(view.elapsed_ms);
+    let LiveView { vus, vus_max, .. } = view;
     let line = format!("{time}{planned}  VUs {vus}/{vus_max}  requests {}", count(view.requests));
+
     let sent = live_rate(view, view.request_rate);
     let in_flight = in_flight(view).map_or_else(String::new, |text| format!("  {text}"));
     if view.latency_us.count == 0 {
@@ -292,9 +319,9 @@ fn progress(view: &LiveView) -> String {
     format!(
         "{line} ({sent})  failed {}  p50 {}  p95 {}  p99 {}{in_flight}",
         share(view.failed, view.requests),
-        us(view.latency_us.p50),
-        us(view.latency_us.p95),
-        us(view.latency_us.p99),
+        latency(view.latency_us.p50),
+        latency(view.latency_us.p95),
+        latency(view.latency_us.p99),
     )
 }
 

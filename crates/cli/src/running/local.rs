@@ -38,6 +38,7 @@ const READY_WITHIN: Duration = Duration::from_secs(60);
 const LOCAL_CLIENT: &str = "local";
 
 /// A gate, a manager and a worker in this process.
+// RENAME: LocalCluster
 pub(crate) struct Local {
     node: Node,
     api: Api,
@@ -47,6 +48,8 @@ pub(crate) struct Local {
 }
 
 impl Local {
+    /// Starts the nodes, and waits until all `cores` can take load. The gate stores results in
+    /// `history`, and the worker sends the test's log to `transcript`.
     pub(crate) async fn start(
         cores: u32,
         history: Option<History>,
@@ -64,9 +67,11 @@ impl Local {
         };
         let node = Node::start(config)
             .map_err(|error| Failure::caused(Exit::Io, "cannot start the local system", &error))?;
+
         let (address, secret) = serve(&node).await?;
         let api = Api::new(vec![address.to_string()], Some(secret.clone()));
-        match tokio::time::timeout(READY_WITHIN, ready(&api, cores)).await {
+
+        match tokio::time::timeout(READY_WITHIN, until_ready(&api, cores)).await {
             Ok(ready) => ready?,
             Err(_) => {
                 let message =
@@ -77,26 +82,34 @@ impl Local {
         Ok(Self { node, api, secret, sampling })
     }
 
-    /// Runs a test to its end; an interrupt stops it.
+    /// Runs a test to its end, and flushes its live outputs. An interrupt stops the test. A
+    /// locustfile has a `relay`, which connects its coordinator process to the job.
     pub(crate) async fn run(
         &self,
         compiled: Compiled,
         relay: Option<&Relay>,
         display: Display,
         outs: &[Out],
-        opens: bool,
+        opens_browser: bool,
     ) -> Result<JobResult, Failure> {
+        // The worker's sink for samples can be set only once, and must be set before any load.
         let writer = samples::start_here(outs)?;
-        if writer.as_ref().is_some_and(|writer| self.sampling.sink.set(writer.sink()).is_err()) {
+        if let Some(writer) = &writer
+            && self.sampling.sink.set(writer.sink()).is_err()
+        {
             return Err(Failure::new(
                 Exit::Internal,
                 "the local worker has samples of another test",
             ));
         }
+
         let job = self.submit(compiled).await?;
-        relay.iter().for_each(|relay| relay.connect(&self.api, job));
+        if let Some(relay) = relay {
+            relay.connect(&self.api, job);
+        }
         let streaming = Streaming::without_samples(outs, &self.api, job)?;
-        let web_address = opens.then(|| self.open(&format!("run.html?run={job}")));
+
+        let web_address = opens_browser.then(|| self.open(&format!("run.html?run={job}")));
         let context = RunContext { is_local: true, web_address };
         let interrupt = Interrupt::Stops;
         let followed =
@@ -104,6 +117,8 @@ impl Local {
         if let FollowOutcome::Lost(failure) = followed {
             return Err(failure);
         }
+
+        // The outputs are flushed even if the result cannot be fetched.
         let result = self.api.results(job).await;
         if let Some(writer) = writer {
             samples::finish_here(writer).await;
@@ -120,9 +135,14 @@ impl Local {
         source::check_protocols(&plan)?;
         let blobs: Vec<Bytes> = blobs.into_iter().map(|(_, bytes)| bytes.into()).collect();
         let gate = gate_of(&self.node)?;
+
         hyperscale_client::submit_with(async |key| {
-            let (key, blobs, secrets) = (key.to_owned(), blobs.clone(), secrets.clone());
-            let request = Request::Submit { key, plan: plan.to_bytes(), blobs, secrets };
+            let request = Request::Submit {
+                key: key.to_owned(),
+                plan: plan.to_bytes(),
+                blobs: blobs.clone(),
+                secrets: secrets.clone(),
+            };
             match gate.ask(ClientId::from(LOCAL_CLIENT), request).await {
                 Ok(Reply::Accepted { job }) => Ok(job),
                 // Ignore the suggested delay: the local gate becomes ready much sooner.
@@ -151,20 +171,19 @@ impl Local {
     }
 }
 
-/// Serves the node's API to this process only: the port is local, the token random.
+/// Serves the node's API on a loopback port. Returns the address and the only token that it
+/// accepts.
 async fn serve(node: &Node) -> Result<(SocketAddr, String), Failure> {
-    let cannot = |error: std::io::Error| {
+    let cannot_listen = |error: std::io::Error| {
         Failure::caused(Exit::ApiFailed, "the local API cannot listen on the loopback", &error)
     };
-    let listener = TcpListener::bind("127.0.0.1:0").await.map_err(cannot)?;
-    let address = listener.local_addr().map_err(cannot)?;
-    let mut secret = [0; 16];
-    getrandom::fill(&mut secret).map_err(|error| {
-        Failure::internal("the operating system provides no random numbers", &error)
-    })?;
-    let secret = base64::engine::general_purpose::URL_SAFE_NO_PAD.encode(secret);
-    let (client, access) = (ClientId::from(LOCAL_CLIENT), Access::Admin);
-    let tokens = Tokens(vec![Token { client, access, secret: secret.clone() }]);
+    let listener = TcpListener::bind("127.0.0.1:0").await.map_err(cannot_listen)?;
+    let address = listener.local_addr().map_err(cannot_listen)?;
+
+    let secret = random_secret()?;
+    let client = ClientId::from(LOCAL_CLIENT);
+    let tokens = Tokens(vec![Token { client, access: Access::Admin, secret: secret.clone() }]);
+
     let gate = gate_of(node)?;
     tokio::spawn(async move {
         // No rate limit: only this process has the token.
@@ -178,8 +197,17 @@ async fn serve(node: &Node) -> Result<(SocketAddr, String), Failure> {
     Ok((address, secret))
 }
 
-async fn ready(api: &Api, cores: u32) -> Result<(), Failure> {
-    // It is usually ready sooner than a timer can fire.
+fn random_secret() -> Result<String, Failure> {
+    let mut bytes = [0; 16];
+    getrandom::fill(&mut bytes).map_err(|error| {
+        Failure::internal("the operating system provides no random numbers", &error)
+    })?;
+    Ok(base64::engine::general_purpose::URL_SAFE_NO_PAD.encode(bytes))
+}
+
+/// Polls the gate until it knows that the worker has `cores` free cores.
+async fn until_ready(api: &Api, cores: u32) -> Result<(), Failure> {
+    // The first polls have no delay, because the node is usually ready before a timer can fire.
     let mut eager_tries = 0..20;
     let started = tokio::time::Instant::now();
     loop {
@@ -191,6 +219,7 @@ async fn ready(api: &Api, cores: u32) -> Result<(), Failure> {
             Err(error) if error.is_transient() => {}
             Err(error) => return Err(refused(&error)),
         }
+
         if eager_tries.next().is_none() {
             // On a very slow machine, constant polling keeps the node overloaded, and so never ready.
             tokio::time::sleep((started.elapsed() / 10).max(Duration::from_millis(2))).await;

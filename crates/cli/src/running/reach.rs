@@ -12,7 +12,9 @@ use hyperscale_net::{Failure as NetFailure, FailureKind, Origin, Traffic};
 use hyperscale_plan::expr::Piece;
 use hyperscale_plan::{Action, Plan, RequestStep, Secrets, Step};
 use hyperscale_protocol::{Answer, Keep, KeptResponse, Trace};
-use hyperscale_protocol_http::{HttpCall, HttpSettings, HttpVersion, Planned, Protocols, Sessions};
+use hyperscale_protocol_http::{
+    HttpCall, HttpSettings, HttpVersion, Planned, Protocols, Ready, Sessions,
+};
 use tokio::task::LocalSet;
 use url::Url;
 
@@ -31,6 +33,9 @@ const LONG_TEST: Duration = Duration::from_secs(10);
 /// Interval between checks for the response status. The body is not awaited, as it may never end.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
+/// The default port of `hyperscale target`.
+const DEMO_PORT: u16 = 8080;
+
 /// Where a target is checked from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Checker {
@@ -41,7 +46,8 @@ pub(crate) enum Checker {
 
 /// The first request of a test, if its host is known before the test runs.
 fn target(plan: &Plan) -> Option<(&RequestStep, Url)> {
-    let request = plan.workflows.iter().flat_map(|workflow| &workflow.steps).find_map(first)?;
+    let request =
+        plan.workflows.iter().flat_map(|workflow| &workflow.steps).find_map(first_request)?;
     Some((request, url_of(request)?))
 }
 
@@ -55,36 +61,43 @@ pub(crate) async fn check(plan: &Plan, secrets: &Secrets, from: Checker) -> Resu
     let Some((request, url)) = target(plan) else {
         return Ok(());
     };
+
     // Connections spawn local reader tasks.
-    let lost = match LocalSet::new().run_until(probe(plan, secrets, request, &url)).await {
-        Ok(()) => return Ok(()),
-        Err(lost) => lost,
-    };
+    let probed = LocalSet::new().run_until(probe(plan, secrets, request, &url)).await;
+    probed.map_err(|failure| Failure::new(Exit::NoResponse, explain(&failure, &url, from)))
+}
+
+/// Describes a failed check, and what the user can do about it.
+fn explain(failure: &NetFailure, url: &Url, from: Checker) -> String {
     let origin = url.origin().ascii_serialization();
-    let why = &lost.message;
-    let ip = url.host_str().map(|host| host.trim_matches(['[', ']']).parse::<std::net::IpAddr>());
-    let is_here = matches!(ip, Some(Ok(ip)) if ip.is_loopback());
-    let (what, hint) = match lost.outcome {
-        Outcome::Tls => {
-            let hint = tls_hint(lost.kind);
-            (format!("cannot open a TLS connection to {origin}"), hint)
-        }
-        _ => (format!("the target {origin} does not respond"), ""),
+    let cause = &failure.message;
+    let problem = if failure.outcome == Outcome::Tls {
+        format!("cannot open a TLS connection to {origin}: {cause}{}", tls_hint(failure.kind))
+    } else {
+        format!("the target {origin} does not respond: {cause}")
     };
-    let start = match lost.outcome {
-        _ if from == Checker::Worker && (is_here || url.host_str() == Some("localhost")) => {
+
+    let host = bare_host(url);
+    let is_loopback = host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback());
+    let advice = match failure.outcome {
+        _ if from == Checker::Worker && (is_loopback || host == "localhost") => {
             "there, this address is the worker itself: name the target as the cluster knows it, or "
         }
-        Outcome::Connect if is_here && url.port() == Some(8080) => {
-            "start it (`hyperscale target` is one for trying out), or "
+        Outcome::Connect if is_loopback && url.port() == Some(DEMO_PORT) => {
+            "start it (`hyperscale target` starts a demo server), or "
         }
         Outcome::Connect => "start it, or ",
         _ => "",
     };
-    let message = format!("{what}: {why}{hint}\n{start}run the test anyway with --force");
-    Err(Failure::new(Exit::NoResponse, message))
+    format!("{problem}\n{advice}run the test anyway with --force")
 }
 
+/// Returns the host without the brackets around an IPv6 address.
+fn bare_host(url: &Url) -> &str {
+    url.host_str().unwrap_or_default().trim_matches(['[', ']'])
+}
+
+/// Sends `request` if the test is long and the request only reads. Otherwise, it just connects.
 async fn probe(
     plan: &Plan,
     secrets: &Secrets,
@@ -94,50 +107,70 @@ async fn probe(
     let mut settings = plan.net.clone();
     settings.connect_timeout = settings.connect_timeout.min(CONNECT_TIMEOUT);
     settings.tls_timeout = settings.tls_timeout.min(CONNECT_TIMEOUT);
+
     let invalid = |problem: String| NetFailure::new(Outcome::Protocol, problem);
     let http = HttpSettings::read(&plan.protocols).map_err(|error| invalid(error.to_string()))?;
     let protocols = Protocols::of_client(&settings, &http, secrets);
+
     let mut loads = plan.workflows.iter().map(|workflow| &workflow.load);
     let is_long = loads.any(|load| load.iterations().is_none() && load.duration() > LONG_TEST);
     let call = HttpCall::read(&request.call).map_err(|error| invalid(error.to_string()))?;
     let only_reads = call.is_some_and(|call| ["GET", "HEAD"].contains(&&*call.method));
-    let planned = (is_long && only_reads).then(|| {
-        Planned::new(
+
+    if is_long && only_reads {
+        let planned = Planned::new(
             &request.call,
             protocols.context(hyperscale_protocols::ALL, &BTreeMap::new(), &[]),
-        )
-    });
-    // If the request cannot be built, the test itself reports why.
-    let Some(Ok(Planned::Constant(ready))) = planned else {
-        // HTTP/3 opens no TCP connection.
-        if http.version == HttpVersion::V3 {
-            return Ok(());
+        );
+        // Only a request without placeholders can be sent outside of a VU. If the request cannot be
+        // built, the test itself reports why.
+        if let Ok(Planned::Constant(call)) = planned {
+            return send(&call, &protocols, request.timeout).await;
         }
-        let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']).to_owned();
-        let port = url.port_or_known_default().unwrap_or(80);
-        let origin = Origin { is_tls: url.scheme() == "https", host, port };
-        let traffic = if http.version == HttpVersion::V2 { Traffic::Web } else { Traffic::Http1 };
-        let dialed = protocols.dialer().dial_for(&origin, traffic, &[b"h2", b"http/1.1"], None);
-        return dialed.await.map(drop);
+    }
+    connect(url, &protocols, http.version).await
+}
+
+/// Opens a connection, including its TLS handshake, and closes it again.
+async fn connect(url: &Url, protocols: &Protocols, version: HttpVersion) -> Result<(), NetFailure> {
+    // HTTP/3 opens no TCP connection.
+    if version == HttpVersion::V3 {
+        return Ok(());
+    }
+
+    let origin = Origin {
+        is_tls: url.scheme() == "https",
+        host: bare_host(url).to_owned(),
+        port: url.port_or_known_default().unwrap_or(80),
     };
-    let (trace, mut kept, mut sessions) =
-        (Trace::default(), KeptResponse::default(), Sessions::default());
+    let traffic = if version == HttpVersion::V2 { Traffic::Web } else { Traffic::Http1 };
+    protocols.dialer().dial_for(&origin, traffic, &[b"h2", b"http/1.1"], None).await.map(drop)
+}
+
+/// Sends a request, and succeeds as soon as any status arrives. `timeout` is that of its step.
+async fn send(call: &Ready, protocols: &Protocols, timeout: Duration) -> Result<(), NetFailure> {
+    // The call records its progress in `trace`. No byte of the body is kept.
+    let trace = Trace::default();
+    let mut kept = KeptResponse::default();
+    let mut sessions = Sessions::default();
     let mut answer = Answer::new(&trace, Keep::All(0), &mut kept, None);
     let has_responded = async {
         while trace.status.get().is_none() {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
+
     // Allow time to connect, which the request's own timeout may not cover.
-    let wait = request.timeout.clamp(CONNECT_TIMEOUT, RESPONSE_TIMEOUT);
+    let wait = timeout.clamp(CONNECT_TIMEOUT, RESPONSE_TIMEOUT);
     tokio::select! {
-        called = ready.call(&protocols, &mut sessions, &mut answer) => match called {
-            Err(lost) if trace.status.get().is_none() => Err(lost),
+        called = call.call(protocols, &mut sessions, &mut answer) => match called {
+            Err(failure) if trace.status.get().is_none() => Err(failure),
             Ok(_) | Err(_) => Ok(()),
         },
         () = has_responded => Ok(()),
         () = tokio::time::sleep(wait) => {
-            if trace.first_byte.get().is_some() || request.timeout > RESPONSE_TIMEOUT {
+            // The target passes if it has begun to respond, or if the test would wait longer.
+            if trace.first_byte.get().is_some() || timeout > RESPONSE_TIMEOUT {
                 return Ok(());
             }
             let message = format!("no response within {wait:?}");
@@ -156,7 +189,8 @@ fn url_of(request: &RequestStep) -> Option<Url> {
     if is_whole || has_path { Url::parse(start).ok() } else { None }
 }
 
-fn first(step: &Step) -> Option<&RequestStep> {
+/// Returns the first request within a step, leaving out conditional branches.
+fn first_request(step: &Step) -> Option<&RequestStep> {
     match &step.action {
         Action::Request(request) => Some(request),
         Action::Group(steps)
@@ -164,7 +198,7 @@ fn first(step: &Step) -> Option<&RequestStep> {
         | Action::Retried { steps, .. }
         | Action::Guarded { steps, .. }
         | Action::Repeat { steps, .. }
-        | Action::While { steps, .. } => steps.iter().find_map(first),
+        | Action::While { steps, .. } => steps.iter().find_map(first_request),
         // These may never be sent.
         Action::If { .. } | Action::Choose(_) | Action::ForEach { .. } => None,
         Action::Pause(_)
@@ -273,7 +307,7 @@ mod tests {
     fn a_host_that_is_only_known_later_is_not_checked() {
         let url = |url: &str| {
             let compiled = test(&format!("{{ get: \"{url}\" }}"));
-            compiled.plan.workflows[0].steps.iter().find_map(first).and_then(url_of)
+            compiled.plan.workflows[0].steps.iter().find_map(first_request).and_then(url_of)
         };
 
         assert_eq!(url("http://a${vu.id}.example/"), None);

@@ -1,7 +1,9 @@
-//! Runs a test on nodes that a platform starts for it.
+//! Runs a test on a temporary cluster, which a platform such as Kubernetes starts for it.
+//!
+//! That cluster has only one gate. This process therefore keeps fetching interim results, so that
+//! it still has a partial result if the gate is lost.
 
 use std::convert::Infallible;
-use std::io::Write as _;
 use std::time::Duration;
 
 use hyperscale_api::{NodeView, Submission};
@@ -9,14 +11,14 @@ use hyperscale_client::{Api, PROPAGATION_TIMEOUT};
 use hyperscale_model::JobId;
 use hyperscale_provision::{ClusterSpec, Platform, until_lost, until_ready};
 use hyperscale_results::{JobResult, duration, pluralize};
-use hyperscale_terminal::{Interrupt, Log, RunContext};
+use hyperscale_terminal::{Interrupt, RunContext};
 use hyperscale_wire::SOFTWARE;
 use hyperscale_yaml::Compiled;
 use serde_json::Value;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::console::print::{Display, say};
-use crate::exit::{Exit, Failure, for_terminal};
+use crate::console::print::{Display, log_line, say};
+use crate::exit::{Exit, Failure};
 use crate::gate;
 use crate::gate::refused;
 use crate::locust::Relay;
@@ -35,7 +37,8 @@ const INTERIM_TIMEOUT: Duration = Duration::from_secs(30);
 /// Ctrl-C is often pressed once too often, so for this long it does not end the removal.
 const REMOVAL_PROTECTED: Duration = Duration::from_secs(3);
 
-/// The nodes of one test. Whatever [`Remote::run`] returns, [`Remote::remove`] must follow.
+/// The nodes of one test. Whatever [`Self::run`] returns, [`Self::remove`] must follow.
+// RENAME: TemporaryCluster
 pub(crate) struct Remote<P> {
     pub(crate) platform: P,
     pub(crate) wanted: ClusterSpec,
@@ -48,16 +51,19 @@ pub(crate) struct Remote<P> {
 }
 
 impl<P: Platform> Remote<P> {
-    /// Starts the nodes, and runs a test to its end; an interrupt stops it. Only the gate stays.
+    /// Starts the nodes, and runs a test to its end. An interrupt stops the test. A locustfile has
+    /// a `relay`, which connects its coordinator process to the job. Afterwards, the gate is left
+    /// running for the web UI.
     pub(crate) async fn run(
         &mut self,
         mut compiled: Compiled,
         relay: Option<&Relay>,
         display: Display,
         outs: &[Out],
-        opens: bool,
+        opens_browser: bool,
     ) -> Result<JobResult, Failure> {
         samples::attach_to_test(outs, &mut compiled, samples::WorkerLifetime::Ephemeral)?;
+
         let mut signals = Signals::new()?;
         let start = async {
             let api = self.start(&compiled, display).await?;
@@ -65,26 +71,35 @@ impl<P: Platform> Remote<P> {
             Ok((api, job))
         };
         let (api, job) = unless_interrupted(start, &mut signals).await?;
-        relay.iter().for_each(|relay| relay.connect(&api, job));
+
+        if let Some(relay) = relay {
+            relay.connect(&api, job);
+        }
         let streaming = Streaming::start(outs, &api, job)?;
         let page = format!("run.html?run={job}");
-        let web_address = opens.then(|| browser::open(&api.origin(), &page, &self.token));
+        let web_address = opens_browser.then(|| browser::open(&api.origin(), &page, &self.token));
         let context = RunContext { is_local: false, web_address };
+
         let ended = until_ended(&api, job, display, &context, self.client_timeout, &mut signals);
-        let mut so_far = None;
+        let mut interim = None;
         let result = tokio::select! {
             result = self.until_result(ended) => result,
-            never = keep_interim(&api, job, &mut so_far) => match never {},
+            never = keep_interim(&api, job, &mut interim) => match never {},
         };
-        let result = match (result, so_far) {
+
+        // `Exit::Refused` means that the gate cannot deliver the final result.
+        let result = match (result, interim) {
             (Ok(result), _) => result,
-            (Err(failure), Some(so_far)) if failure.exit() == Exit::Refused => {
+            (Err(failure), Some(interim)) if failure.exit() == Exit::Refused => {
                 say(&format!("warning: {failure}"));
-                streaming.iter().for_each(Streaming::stop_following);
-                so_far
+                if let Some(streaming) = &streaming {
+                    streaming.stop_following();
+                }
+                interim
             }
             (Err(failure), _) => return Err(failure),
         };
+
         if let Some(streaming) = streaming {
             streaming.finish(Some(&result)).await?;
         }
@@ -108,13 +123,11 @@ impl<P: Platform> Remote<P> {
         &mut self,
         result: impl Future<Output = Result<JobResult, Failure>>,
     ) -> Result<JobResult, Failure> {
-        // The full-screen view buffers these lines until it closes. Write errors cannot be
-        // reported.
-        let log = |text: &str| drop(Log.write_all(format!("{}\n", for_terminal(text)).as_bytes()));
         let result = tokio::select! {
             result = result => result?,
-            wait = until_lost(&mut self.platform, log) => {
-                return Err(Failure::new(Exit::Refused, format!("the rest of the test is lost with {wait}")));
+            cause = until_lost(&mut self.platform, log_line) => {
+                let message = format!("the rest of the test is lost with {cause}");
+                return Err(Failure::new(Exit::Refused, message));
             }
         };
         if let Err(error) = self.platform.remove_workers().await {
@@ -123,40 +136,43 @@ impl<P: Platform> Remote<P> {
         Ok(result)
     }
 
+    /// Starts the nodes, checks that they can reach the target, and returns a client for the gate.
     async fn start(&mut self, compiled: &Compiled, display: Display) -> Result<Api, Failure> {
         if display != Display::Quiet {
-            let (workers, datacenters) =
-                (pluralize(self.wanted.workers.into(), "worker"), &self.wanted.datacenters);
+            let workers = pluralize(self.wanted.workers.into(), "worker");
+            let datacenters = &self.wanted.datacenters;
             let each = if datacenters.len() > 1 { "each of " } else { "" };
             say(&format!("starting {workers} in {each}{}", datacenters.join(", ")));
         }
-        // Also with --quiet: a wait without a reason looks like a hang.
+
+        // The reasons for a wait are printed even with --quiet, because it would look like a hang.
         let began = Instant::now();
         let api = until_ready(&mut self.platform, &self.wanted, say).await?;
         if display != Display::Quiet {
             say(&format!("the workers are ready after {}", duration(began.elapsed())));
         }
-        let nodes: Vec<NodeView> = api.get("/nodes").await.map_err(|error| refused(&error))?;
-        if let Some(other) =
-            nodes.iter().find(|node| !["", SOFTWARE].contains(&node.software.as_str()))
-        {
-            say(&format!(
-                "warning: the image has version {}, and this command {SOFTWARE}",
-                other.software
-            ));
-        }
+
+        warn_of_other_version(&api).await?;
         if !self.is_forced && reach::has_target(&compiled.plan) {
-            self.reach(compiled).await?;
+            self.check_target(compiled).await?;
         }
         Ok(api)
     }
 
     /// Checks the target from a worker in each datacenter, because this machine's route to it may
     /// differ.
-    async fn reach(&self, Compiled { plan, secrets, .. }: &Compiled) -> Result<(), Failure> {
-        let (key, plan, secrets) = (String::new(), plan.clone(), secrets.clone());
-        let input = serde_json::to_vec(&Submission { key, plan, blobs: Vec::new(), secrets });
-        let input = input.map_err(|error| Failure::internal("cannot write the plan", &error))?;
+    async fn check_target(&self, Compiled { plan, secrets, .. }: &Compiled) -> Result<(), Failure> {
+        // `hyperscale reach` reads a submission, of which it needs only the plan and the secrets.
+        let submission = Submission {
+            key: String::new(),
+            plan: plan.clone(),
+            blobs: Vec::new(),
+            secrets: secrets.clone(),
+        };
+        let input = serde_json::to_vec(&submission)
+            .map_err(|error| Failure::internal("cannot write the plan", &error))?;
+
+        // If the check itself cannot run, the test still starts.
         for datacenter in &self.wanted.datacenters {
             let why = match self.platform.execute(datacenter, "reach", input.clone()).await {
                 Ok((0, _)) => continue,
@@ -185,6 +201,7 @@ impl<P: Platform> Remote<P> {
                 Err(_unhandled) => std::future::pending().await,
             }
         };
+
         let why = tokio::select! {
             removed = self.platform.remove() => match removed {
                 Ok(()) => return,
@@ -199,6 +216,15 @@ impl<P: Platform> Remote<P> {
     }
 }
 
+async fn warn_of_other_version(api: &Api) -> Result<(), Failure> {
+    let nodes: Vec<NodeView> = api.get("/nodes").await.map_err(|error| refused(&error))?;
+    let mut versions = nodes.iter().map(|node| node.software.as_str());
+    if let Some(version) = versions.find(|version| !version.is_empty() && *version != SOFTWARE) {
+        say(&format!("warning: the image has version {version}, and this command {SOFTWARE}"));
+    }
+    Ok(())
+}
+
 /// Keeps the result that a job would have if its only gate were lost.
 async fn keep_interim(api: &Api, job: JobId, latest: &mut Option<JobResult>) -> Infallible {
     let mut took_before = Duration::ZERO;
@@ -209,10 +235,12 @@ async fn keep_interim(api: &Api, job: JobId, latest: &mut Option<JobResult>) -> 
             Ok(Err(error)) => tracing::debug!(%error, "no interim result"),
             Err(_late) => tracing::debug!("no interim result in time"),
         }
-        // A large result must not keep the gate busy.
-        // One slow response may be a stall. Two in a row show that the result is costly.
+
+        // A large result should take at most about a tenth of the gate's time. Its cost is the faster of
+        // the last two requests, because a single slow response may be a stall.
         let took = began.elapsed();
-        let cost = took.min(std::mem::replace(&mut took_before, took));
+        let cost = took.min(took_before);
+        took_before = took;
         sleep((cost * 10).clamp(INTERIM_EVERY, INTERIM_TIMEOUT)).await;
     }
 }
@@ -223,7 +251,9 @@ async fn unless_interrupted<T>(
 ) -> Result<T, Failure> {
     tokio::select! {
         started = start => started,
-        () = signals.next() => Err(Failure::new(Exit::Interrupted, "interrupted before the test began")),
+        () = signals.next() => {
+            Err(Failure::new(Exit::Interrupted, "interrupted before the test began"))
+        }
     }
 }
 
@@ -249,19 +279,23 @@ async fn until_ended(
                 Err(error) => return Err(refused(&error)),
             },
         };
+
         say(&format!("the connection to the gate is lost; trying for {}", duration(retry_for)));
-        let is_back = async {
-            loop {
-                sleep(RETRY_EVERY).await;
-                if api.get::<Value>("/health").await.is_ok() {
-                    break;
-                }
-            }
-        };
         tokio::select! {
-            back = timeout(retry_for, is_back) => back.map_err(|_late| lost)?,
+            waited = timeout(retry_for, until_reachable(api)) => waited.map_err(|_late| lost)?,
             // An earlier interrupt counts too: its stop may not have reached the gate.
-            () = signals.next() => return Err(Failure::new(Exit::Interrupted, "interrupted without a result")),
+            () = signals.next() => {
+                return Err(Failure::new(Exit::Interrupted, "interrupted without a result"));
+            }
+        }
+    }
+}
+
+async fn until_reachable(api: &Api) {
+    loop {
+        sleep(RETRY_EVERY).await;
+        if api.get::<Value>("/health").await.is_ok() {
+            return;
         }
     }
 }

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::sync::mpsc::sync_channel;
+use std::sync::mpsc::{Receiver, sync_channel};
 use std::thread::JoinHandle;
 
-use hyperscale_k6::Dialect;
+use hyperscale_history::History;
+use hyperscale_k6::{Dialect, Script};
 use hyperscale_loader::Test;
+use hyperscale_locust::Locustfile;
 use hyperscale_model::WorkflowIndex;
 use hyperscale_plan::{Plan, Transcript, TranscriptEntry};
 use hyperscale_provision::kubernetes::{Kubernetes, Settings};
@@ -38,12 +40,11 @@ const LOG_LINES_MAX: usize = 1_000;
 /// Where the nodes of a test are.
 pub(crate) enum RunLocation {
     /// Within this process, on all cores unless their number is given.
-    Local {
-        cores: Option<u32>,
-    },
+    Local { cores: Option<u32> },
     Kubernetes {
         settings: Box<Settings>,
         wanted: ClusterSpec,
+        /// Whether to start even if the target does not respond.
         is_forced: bool,
     },
 }
@@ -59,12 +60,14 @@ impl RunLocation {
         if args.on.is_none() {
             return Ok(Some(Self::Local { cores }));
         }
+
         let (settings, wanted) = args.settings(test)?;
         if cores.is_some() {
             say(
                 "warning: --cores has no effect with --on; --worker-cpu sets the cores of each worker",
             );
         }
+
         if args.dry_run {
             let platform =
                 Kubernetes::new(&settings, &Keys::new(&wanted.datacenters)?, None).await?;
@@ -82,21 +85,24 @@ pub(crate) async fn run(
     test: Test,
     viewing: ViewOptions,
     outs: &[Out],
-    opens: bool,
+    opens_browser: bool,
     ended: &mut Option<JobResult>,
 ) -> Result<Exit, Failure> {
     let mut end = Ended::default();
-    let exit = Box::pin(run_with(location, baseline, test, viewing, outs, opens, &mut end)).await;
+    let exit =
+        Box::pin(run_with(location, baseline, test, viewing, outs, opens_browser, &mut end)).await;
     let exit = exit.map(|exit| end.exit(exit));
     *ended = end.result;
     exit
 }
 
-/// What is left of a test.
+/// What a run has produced. It is filled in along the way, so that it is available after an error.
+// RENAME: RunOutcome
 pub(crate) struct Ended {
     pub(crate) result: Option<JobResult>,
-    /// See [`Attendant::finish`]. It is 0 for other tests.
+    /// The exit code of a locustfile's process, or `None` if that was lost. It is 0 for other tests.
     pub(crate) locust_code: Option<u8>,
+    /// The caller sets this, to choose the rules for the exit code.
     pub(crate) command: LocustCommand,
 }
 
@@ -107,146 +113,271 @@ impl Default for Ended {
 }
 
 impl Ended {
+    /// Combines the exit code of the job with that of the locustfile's process.
     pub(crate) fn exit(&self, of_job: Exit) -> Exit {
         Attendant::exit(of_job, self.locust_code)
     }
 }
 
-/// As [`run`], but returns the exit code of the job alone.
+/// Like [`run`], but returns the job's own exit code, and leaves that of a locustfile in `ended`.
+// RENAME: run_job
 pub(crate) async fn run_with(
     location: RunLocation,
     baseline: Option<Baseline>,
     test: Test,
     viewing: ViewOptions,
     outs: &[Out],
-    opens: bool,
-    Ended { result: ended, locust_code, command }: &mut Ended,
+    opens_browser: bool,
+    ended: &mut Ended,
 ) -> Result<Exit, Failure> {
     let Test { compiled, mut script, locustfile } = test;
-    let one_core = locustfile.as_ref().filter(|it| it.runs_users()).map(|_| 1);
+    let is_single_process = locustfile.as_ref().is_some_and(Locustfile::runs_users);
     let attendant = locustfile.map(Attendant::begin).transpose()?;
+
+    let is_quiet = viewing.display == Display::Quiet;
     for warning in &compiled.warnings {
         say(&format!("{warning}\n"));
     }
-    let display = viewing.display;
-    if display != Display::Quiet {
+    if !is_quiet {
         crate::console::iteration_note::announce(&compiled.plan);
     }
-    let history = history::usable();
-    let again = history.is_some().then(|| "hyperscale results".to_owned());
-    let (log, logging) = match display {
-        Display::Quiet if script.is_none() && attendant.is_none() => (None, None),
-        // As in k6, a script's log is shown even with --quiet.
-        Display::Quiet | Display::Lines | Display::Screen { .. } => {
-            let console = script.as_ref().map_or(Ok(Console::default()), Console::of)?;
-            if console.http_debug.is_some() && matches!(location, RunLocation::Kubernetes { .. }) {
-                say("warning: `httpDebug` has no effect with --on");
-            }
-            let (log, logging) = log_steps(&compiled.plan, console);
-            (Some(log), Some(logging))
-        }
-    };
-    // The result comes first: it must not depend on how the page is closed.
-    let keep_page = async || if opens { signals::until_stopped().await } else { Ok(()) };
-    let show = async |mut result: JobResult, attendant: Option<Attendant>| {
-        if let Some(attendant) = attendant {
-            *locust_code = attendant.finish().await?;
-            conclude_locustfile(&mut result, *locust_code, *command, HistoryLocation::Local).await;
-        }
-        if let Some(script) = &script {
-            conclude_script(&mut result, script, HistoryLocation::Local).await;
-        }
-        let compared = baseline::judge(baseline, &mut result, HistoryLocation::Local).await?;
 
-        let result = &*ended.insert(result);
-        // The reader skips those that it has shown, and a full queue may have dropped others.
-        let is_k6 = script
-            .as_ref()
-            .is_some_and(|it| it.settings.is_local && it.settings.dialect == Dialect::K6);
-        let warnings = if is_k6 { &result.summary.script_warnings[..] } else { &[] };
-        log.iter().for_each(|log| log.end_with(warnings));
-        match logging.map(JoinHandle::join) {
-            Some(Err(_panic)) => {
-                return Err(Failure::new(
-                    Exit::Internal,
-                    "the thread that shows `log` steps panicked",
-                ));
-            }
-            Some(Ok(setup_data)) => {
-                script
-                    .as_mut()
-                    .into_iter()
-                    .for_each(|script| script.setup_data = setup_data.clone());
-            }
-            None => {}
-        }
-        let exit = ending::show(script.as_ref(), result, outs, viewing, again.as_deref())?;
-        compared.show().map(|()| exit)
+    let history = history::usable();
+    let results_command = history.is_some().then_some("hyperscale results");
+
+    // --quiet hides the `log` steps of a YAML test. As in k6, it does not hide what code logs.
+    let log = if !is_quiet || script.is_some() || attendant.is_some() {
+        Some(TestLog::start(&compiled.plan, open_console(script.as_ref(), &location)?))
+    } else {
+        None
+    };
+
+    let script = script.as_mut();
+    let run = Run {
+        script,
+        attendant,
+        log,
+        baseline,
+        viewing,
+        outs,
+        opens_browser,
+        results_command,
+        ended,
     };
     match location {
         RunLocation::Local { cores } => {
-            if display != Display::Quiet {
-                note_unoptimized_build();
-            }
-            let local = Local::start(cores::of(one_core.or(cores)), history, log.clone()).await?;
-            let relay = attendant.as_ref().map(Attendant::relay);
-            let result = local.run(compiled, relay, display, outs, opens).await?;
-            let exit = show(result, attendant).await?;
-            keep_page().await?;
-            local.stop().map(|()| exit)
+            // One Python process can use only one core.
+            let cores = if is_single_process { Some(1) } else { cores };
+            run.in_this_process(compiled, cores, history).await
         }
         RunLocation::Kubernetes { settings, wanted, is_forced } => {
             source::check_protocols(&compiled.plan)?;
-            let keys = Keys::new(&wanted.datacenters)?;
-            let reader = log.clone().map(|log| Reader::new(&keys, log));
-            let platform = Kubernetes::new(&settings, &keys, reader).await?;
-            let (client_timeout, token) = (settings.client_timeout, keys.token);
-            let mut remote = Remote { platform, wanted, client_timeout, token, is_forced };
-            let ran = async {
-                let relay = attendant.as_ref().map(Attendant::relay);
-                let result = Box::pin(remote.run(compiled, relay, display, outs, opens)).await?;
-                history.iter().for_each(|history| history::keep(history, &result));
-                let exit = show(result, attendant).await?;
-                keep_page().await.map(|()| exit)
-            };
-            let exit = Box::pin(ran).await.unwrap_or_else(|failure| failure.report());
+            let mut remote =
+                prepare_cluster(&settings, wanted, is_forced, run.transcript()).await?;
+
+            // A failure is printed at once, because removing the nodes takes a while.
+            let exit = Box::pin(run.on_cluster(&mut remote, compiled, history.as_ref())).await;
+            let exit = exit.unwrap_or_else(|failure| failure.report());
             remote.remove().await;
             Ok(exit)
         }
     }
 }
 
-/// Forwards the test's log to a console. The thread returns the value of the script's `setup()`,
-/// which is stored nowhere else.
-fn log_steps(plan: &Plan, mut console: Console) -> (Transcript, JoinHandle<Option<Value>>) {
-    let names: Vec<String> = plan.workflows.iter().map(|workflow| workflow.name.clone()).collect();
-    let (entries, receiver) = sync_channel(LOG_LINES_MAX);
-    let has_requests = console.http_debug.is_some();
-    let logging = std::thread::spawn(move || {
-        let name =
-            |workflow: WorkflowIndex| names.get(usize::from(workflow.0)).map_or("", String::as_str);
-        let (mut setup_data, mut warnings) = (None, BTreeSet::new());
-        for entry in receiver {
-            match entry {
-                TranscriptEntry::Log { workflow, text } => console.line(name(workflow), &text),
-                TranscriptEntry::Warning(workflow, text) => {
-                    if warnings.insert(text.clone()) {
-                        console.line(name(workflow), &format!("warning: {text}"));
-                    }
-                }
-                TranscriptEntry::File(path, content) => {
-                    screenshots::write(Path::new(&path), &content)
-                }
-                TranscriptEntry::SetupData(json) => setup_data = serde_json::from_str(&json).ok(),
-                TranscriptEntry::Request(entry) => {
-                    for (request, response) in &entry.exchanges {
-                        console.exchange(name(entry.workflow), request, response);
-                    }
-                }
-                TranscriptEntry::End => break,
-            }
+fn open_console(script: Option<&Script>, location: &RunLocation) -> Result<Console, Failure> {
+    let Some(script) = script else { return Ok(Console::default()) };
+    let console = Console::of(script)?;
+    if console.http_debug.is_some() && matches!(location, RunLocation::Kubernetes { .. }) {
+        say("warning: `httpDebug` has no effect with --on");
+    }
+    Ok(console)
+}
+
+/// Creates the keys and the client for a temporary cluster, but starts no nodes yet.
+async fn prepare_cluster(
+    settings: &Settings,
+    wanted: ClusterSpec,
+    is_forced: bool,
+    transcript: Option<Transcript>,
+) -> Result<Remote<Kubernetes>, Failure> {
+    let keys = Keys::new(&wanted.datacenters)?;
+    let log_reader = transcript.map(|transcript| Reader::new(&keys, transcript));
+    let platform = Kubernetes::new(settings, &keys, log_reader).await?;
+
+    let client_timeout = settings.client_timeout;
+    Ok(Remote { platform, wanted, client_timeout, token: keys.token, is_forced })
+}
+
+/// The parts of a run that stay on this machine, wherever its nodes are.
+struct Run<'a> {
+    script: Option<&'a mut Script>,
+    /// Supervises the Python process of a locustfile.
+    attendant: Option<Attendant>,
+    log: Option<TestLog>,
+    baseline: Option<Baseline>,
+    viewing: ViewOptions,
+    outs: &'a [Out],
+    /// Whether to open the web UI, and to serve it after the test until Ctrl-C.
+    opens_browser: bool,
+    /// The command that shows the result again, if the history stores it.
+    results_command: Option<&'a str>,
+    ended: &'a mut Ended,
+}
+
+impl Run<'_> {
+    /// Returns the channel to which workers send the test's log.
+    fn transcript(&self) -> Option<Transcript> {
+        self.log.as_ref().map(TestLog::transcript)
+    }
+
+    async fn in_this_process(
+        self,
+        test: Compiled,
+        cores: Option<u32>,
+        history: Option<History>,
+    ) -> Result<Exit, Failure> {
+        let display = self.viewing.display;
+        if display != Display::Quiet {
+            note_unoptimized_build();
         }
-        setup_data
-    });
-    (Transcript { entries, has_requests, takes_files: true, has_whole_exchanges: false }, logging)
+
+        let local = Local::start(cores::of(cores), history, self.transcript()).await?;
+        let relay = self.attendant.as_ref().map(Attendant::relay);
+        let result = local.run(test, relay, display, self.outs, self.opens_browser).await?;
+
+        let exit = self.finish(result).await?;
+        local.stop()?;
+        Ok(exit)
+    }
+
+    async fn on_cluster(
+        self,
+        remote: &mut Remote<Kubernetes>,
+        test: Compiled,
+        history: Option<&History>,
+    ) -> Result<Exit, Failure> {
+        let relay = self.attendant.as_ref().map(Attendant::relay);
+        let running = remote.run(test, relay, self.viewing.display, self.outs, self.opens_browser);
+        let result = Box::pin(running).await?;
+
+        // A local gate writes to this machine's history itself, but the cluster's gate cannot.
+        if let Some(history) = history {
+            history::keep(history, &result);
+        }
+        self.finish(result).await
+    }
+
+    /// Decides the final verdict, shows the result, and writes its files.
+    async fn finish(mut self, mut result: JobResult) -> Result<Exit, Failure> {
+        // The locustfile, the script, and the baseline can each lower the job's verdict.
+        let history = HistoryLocation::Local;
+        if let Some(attendant) = self.attendant {
+            self.ended.locust_code = attendant.finish().await?;
+            conclude_locustfile(&mut result, self.ended.locust_code, self.ended.command, history)
+                .await;
+        }
+        if let Some(script) = &self.script {
+            conclude_script(&mut result, script, history).await;
+        }
+        let comparison = baseline::judge(self.baseline, &mut result, history).await?;
+        let result = &*self.ended.result.insert(result);
+
+        // The log ends first, so that none of its lines appears within the summary.
+        if let Some(log) = self.log {
+            log.finish(self.script.as_deref_mut(), result)?;
+        }
+        let exit = ending::show(
+            self.script.as_deref(),
+            result,
+            self.outs,
+            self.viewing,
+            self.results_command,
+        )?;
+        comparison.show()?;
+
+        // This wait comes last, so that the files exist however the user ends it.
+        if self.opens_browser {
+            signals::until_stopped().await?;
+        }
+        Ok(exit)
+    }
+}
+
+/// A thread that prints what a running test logs.
+struct TestLog {
+    transcript: Transcript,
+    thread: JoinHandle<Option<Value>>,
+}
+
+impl TestLog {
+    fn start(plan: &Plan, console: Console) -> Self {
+        let (entries, receiver) = sync_channel(LOG_LINES_MAX);
+        let has_requests = console.http_debug.is_some();
+        let transcript =
+            Transcript { entries, has_requests, takes_files: true, has_whole_exchanges: false };
+
+        let names: Vec<String> =
+            plan.workflows.iter().map(|workflow| workflow.name.clone()).collect();
+        let thread = std::thread::spawn(move || print_entries(receiver, &names, console));
+        Self { transcript, thread }
+    }
+
+    /// Returns a sender for the workers.
+    fn transcript(&self) -> Transcript {
+        self.transcript.clone()
+    }
+
+    /// Waits until all lines are printed, and gives the script the value of its `setup()`, which
+    /// `handleSummary()` needs.
+    fn finish(self, script: Option<&mut Script>, result: &JobResult) -> Result<(), Failure> {
+        // k6's summary has no warnings, and a full queue may have dropped some from the log. So all
+        // are sent again, and the thread skips those that it has printed.
+        let is_local_k6 = script.as_ref().is_some_and(|script| {
+            script.settings.is_local && script.settings.dialect == Dialect::K6
+        });
+        self.transcript.end_with(if is_local_k6 { &result.summary.script_warnings } else { &[] });
+
+        let setup_data = self.thread.join().map_err(|_panic| {
+            Failure::new(Exit::Internal, "the thread that shows `log` steps panicked")
+        })?;
+        if let Some(script) = script {
+            script.setup_data = setup_data;
+        }
+        Ok(())
+    }
+}
+
+/// Prints log entries and writes screenshots until the test ends. Returns the value of the script's
+/// `setup()`, which is stored nowhere else.
+fn print_entries(
+    receiver: Receiver<TranscriptEntry>,
+    workflow_names: &[String],
+    mut console: Console,
+) -> Option<Value> {
+    let name = |workflow: WorkflowIndex| {
+        workflow_names.get(usize::from(workflow.0)).map_or("", String::as_str)
+    };
+    let mut setup_data = None;
+    let mut printed_warnings = BTreeSet::new();
+
+    for entry in receiver {
+        match entry {
+            TranscriptEntry::Log { workflow, text } => console.line(name(workflow), &text),
+            TranscriptEntry::Warning(workflow, text) => {
+                // Every core may send the same warning.
+                if printed_warnings.insert(text.clone()) {
+                    console.line(name(workflow), &format!("warning: {text}"));
+                }
+            }
+            TranscriptEntry::File(path, content) => screenshots::write(Path::new(&path), &content),
+            TranscriptEntry::SetupData(json) => setup_data = serde_json::from_str(&json).ok(),
+            TranscriptEntry::Request(entry) => {
+                for (request, response) in &entry.exchanges {
+                    console.exchange(name(entry.workflow), request, response);
+                }
+            }
+            TranscriptEntry::End => break,
+        }
+    }
+    setup_data
 }

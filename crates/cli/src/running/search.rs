@@ -1,4 +1,7 @@
 //! Runs the trials of a capacity search, one job after another.
+//!
+//! A trial runs the test at a fixed rate. From the trials so far, [`Search`] chooses the rate and
+//! the duration of the next one (an [`Order`]), or ends the search.
 
 use std::time::Duration;
 
@@ -7,8 +10,8 @@ use hyperscale_client::{Api, Follower, PROPAGATION_TIMEOUT, Progress};
 use hyperscale_model::JobId;
 use hyperscale_plan::{Order, Search, SearchEnd, TrialKind, TrialTemplate};
 use hyperscale_results::{
-    JobResult, OverloadMonitor, TrialProgress, conclude_trial, end_search, exact_rate, job_time,
-    plain, trial_text,
+    JobResult, LiveView, OverloadMonitor, TrialProgress, conclude_trial, end_search, exact_rate,
+    job_time, plain, trial_text,
 };
 use hyperscale_yaml::Compiled;
 use tokio::time::{Instant, sleep_until};
@@ -19,7 +22,7 @@ use crate::flags::load::LoadArgs;
 use crate::gate::refused;
 use crate::input::source;
 use crate::locust::Attendant;
-use crate::system::signals::Signals;
+use crate::system::signals::{Signals, announce_stop};
 
 /// A trial that is still running this long after the time limit is cancelled.
 const GRACE: Duration = Duration::from_secs(10);
@@ -53,48 +56,60 @@ impl Searcher {
         api: &Api,
         submit: impl AsyncFn(Compiled) -> Result<JobId, Failure>,
     ) -> Result<JobResult, Failure> {
-        let (mut search, mut order) = (self.search.clone(), self.order);
-        let (began, mut signals) = (Instant::now(), Signals::new()?);
-        let limit = began + Duration::from_secs_f64(search.left_s);
-        let mut failing: Option<Box<JobResult>> = None;
+        let mut search = self.search.clone();
+        let mut order = self.order;
+        let began = Instant::now();
+        let deadline = began + Duration::from_secs_f64(search.left_s);
+        let mut signals = Signals::new()?;
+
+        // The report also shows the trial that has failed just above the capacity.
+        let mut failing_trial: Option<Box<JobResult>> = None;
+
         loop {
-            let test =
-                self.locustfile.as_ref().map(|(path, load)| source::of(path, load)).transpose()?;
-            let attendant = test.and_then(|it| it.locustfile).map(Attendant::begin).transpose()?;
+            let attendant = self.start_locust_process()?;
             let job = submit(self.trial(&search, order)).await?;
-            attendant.iter().for_each(|attendant| attendant.relay().connect(api, job));
+            if let Some(attendant) = &attendant {
+                attendant.relay().connect(api, job);
+            }
             self.print_progress(began, &announcement(order));
-            let cancelled = watch(api, (job, order), limit + GRACE, &mut signals).await?;
+
+            let cancelled = watch_trial(api, job, order, deadline + GRACE, &mut signals).await?;
             let mut result = api.results_of_ended(job).await.map_err(|error| refused(&error))?;
             if let Some(attendant) = attendant {
-                attendant.finish().await?; // Only thresholds judge a trial.
+                // Locust's exit code is ignored, because only thresholds decide a trial.
+                attendant.finish().await?;
             }
+
+            // This adds the trial to the search, unless its job has failed.
             let Some(updated) = conclude_trial(&mut result) else { return Ok(result) };
             search = updated;
             if let Some(trial) = search.trials.last() {
                 self.print_progress(began, &format!("  {}", trial_text(trial)));
             }
-            let is_stopped = result.events.iter().any(|event| event.kind == "stopping");
-            let next = match cancelled {
-                Some(CancelReason::Ends(end)) => Err(end),
-                // Someone else has cancelled the job.
-                None if is_stopped => Err(SearchEnd::Stopped),
-                Some(CancelReason::Overloaded) | None => search.next(),
-            };
-            let failing_job = result.summary.capacity.as_ref().and_then(|it| it.failing_job);
-            match next {
-                Ok(next) if failing_job == Some(job) => {
-                    (order, failing) = (next, Some(result.into()))
-                }
-                Ok(next) => order = next,
+
+            let failing_job =
+                result.summary.capacity.as_ref().and_then(|capacity| capacity.failing_job);
+            order = match next_trial(&search, &result, cancelled) {
+                Ok(next) => next,
                 Err(end) => {
                     end_search(&mut result, &search, end);
-                    result.failing_trial = failing.filter(|it| Some(it.summary.job) == failing_job);
+                    result.failing_trial =
+                        failing_trial.filter(|trial| Some(trial.summary.job) == failing_job);
                     return Ok(result);
                 }
+            };
+            if failing_job == Some(job) {
+                failing_trial = Some(result.into());
             }
-            search.left_s = limit.saturating_duration_since(Instant::now()).as_secs_f64();
+            search.left_s = deadline.saturating_duration_since(Instant::now()).as_secs_f64();
         }
+    }
+
+    /// Imports the locustfile, if the test is one, in a new Python process. Each serves only one job.
+    fn start_locust_process(&self) -> Result<Option<Attendant>, Failure> {
+        let Some((path, args)) = &self.locustfile else { return Ok(None) };
+        let locustfile = source::of(path, args)?.locustfile;
+        locustfile.map(Attendant::begin).transpose()
     }
 
     fn print_progress(&self, began: Instant, text: &str) {
@@ -102,6 +117,21 @@ impl Searcher {
             let at = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
             say(&format!("{} {}", job_time(at), plain(text)));
         }
+    }
+}
+
+/// Returns the trial that follows the one with this `result`, or the reason why the search ends.
+fn next_trial(
+    search: &Search,
+    result: &JobResult,
+    cancelled: Option<CancelReason>,
+) -> Result<Order, SearchEnd> {
+    let was_stopped = result.events.iter().any(|event| event.kind == "stopping");
+    match cancelled {
+        Some(CancelReason::Ends(end)) => Err(end),
+        // Someone else has cancelled the job.
+        None if was_stopped => Err(SearchEnd::Stopped),
+        Some(CancelReason::Overloaded) | None => search.next(),
     }
 }
 
@@ -117,40 +147,57 @@ fn announcement(Order { kind, rate, warm_up_s, measured_s }: Order) -> String {
 /// Why this process has cancelled a trial.
 #[derive(Clone, Copy)]
 enum CancelReason {
+    /// The rate is clearly too high. The search continues with another trial.
     Overloaded,
+    /// The whole search ends.
     Ends(SearchEnd),
 }
 
-/// Follows a trial to its end.
-async fn watch(
+/// Follows a trial to its end. Cancels it on overload, on a signal, or at the `deadline`, and then
+/// returns that reason.
+async fn watch_trial(
     api: &Api,
-    (job, order): (JobId, Order),
-    limit: Instant,
+    job: JobId,
+    order: Order,
+    deadline: Instant,
     signals: &mut Signals,
 ) -> Result<Option<CancelReason>, Failure> {
     let mut follower = Follower::start(api.clone(), job, PROPAGATION_TIMEOUT);
-    let (mut overload, mut cancelled) = (OverloadMonitor::of(order), None);
+    let mut monitor = OverloadMonitor::of(order);
+    let mut cancelled = None;
+
     loop {
+        // If the search is already ending, a further signal stops the trial without a graceful stop.
         let is_ending = matches!(cancelled, Some(CancelReason::Ends(_)));
-        let why = tokio::select! {
+        let reason = tokio::select! {
             progress = follower.next() => match progress {
-                Progress::View(view) if cancelled.is_none() && TrialProgress::of(&view).is_some_and(|it| overload.should_stop(it)) => CancelReason::Overloaded,
-                Progress::View(_) | Progress::Event(_) | Progress::Trouble(_) | Progress::Waiting(_) => continue,
+                Progress::View(view) if cancelled.is_none() && is_overloaded(&mut monitor, &view) => {
+                    CancelReason::Overloaded
+                }
+                Progress::View(_)
+                | Progress::Event(_)
+                | Progress::Trouble(_)
+                | Progress::Waiting(_) => continue,
                 Progress::End => return Ok(cancelled),
                 Progress::Lost(error) | Progress::Refused(error) => return Err(refused(&error)),
             },
             () = signals.next() => {
-                say(if is_ending { "stopping at once" } else { "stopping; interrupt again to stop at once" });
+                announce_stop(is_ending);
                 CancelReason::Ends(SearchEnd::Stopped)
             }
-            () = sleep_until(limit), if !is_ending => CancelReason::Ends(SearchEnd::TimeLimit),
+            () = sleep_until(deadline), if !is_ending => CancelReason::Ends(SearchEnd::TimeLimit),
         };
-        cancelled = Some(why);
+        cancelled = Some(reason);
+
+        // An error is not fatal, because the trial also ends by itself.
         let cancellation = Cancellation { workflow: None, now: is_ending };
-        // The trial then ends by itself.
-        if let Err(error) = api.post::<JobView>(&format!("/jobs/{job}/cancel"), &cancellation).await
-        {
+        let response = api.post::<JobView>(&format!("/jobs/{job}/cancel"), &cancellation).await;
+        if let Err(error) = response {
             say(&format!("cannot stop the trial: {error}"));
         }
     }
+}
+
+fn is_overloaded(monitor: &mut OverloadMonitor, view: &LiveView) -> bool {
+    TrialProgress::of(view).is_some_and(|progress| monitor.should_stop(progress))
 }

@@ -22,6 +22,9 @@ use crate::running::follow;
 use crate::running::follow::FollowOutcome;
 use crate::running::runner::Ended;
 
+/// Watches a job to its end, and shows its result. For `unknown_grace`, the gate may report the job
+/// as unknown, because a new job takes a moment to reach all gates.
+// RENAME: watch_job
 pub(crate) async fn finish(
     api: &Api,
     job: JobId,
@@ -41,8 +44,9 @@ pub(crate) async fn finish(
     show(api, &mut result, viewing, &outs, baseline, script).await
 }
 
-/// As [`finish`], for a job that was just submitted and needs its coordinator, so an interrupt
-/// stops it.
+/// Like [`watch_job`], for a locustfile that was just submitted. Its coordinator runs on this
+/// machine, and the job cannot continue without it, so an interrupt stops the job.
+// RENAME: watch_locust_job
 pub(crate) async fn attend(
     api: &Api,
     job: JobId,
@@ -53,10 +57,14 @@ pub(crate) async fn attend(
     ended: &mut Ended,
 ) -> Result<Exit, Failure> {
     let attendant = locustfile.map(Attendant::begin).transpose()?;
-    attendant.iter().for_each(|attendant| attendant.relay().connect(api, job));
+    if let Some(attendant) = &attendant {
+        attendant.relay().connect(api, job);
+    }
+
     ended.result =
         until_ended(api, job, PROPAGATION_TIMEOUT, viewing, &outs, Interrupt::Stops).await?;
     let Some(result) = &mut ended.result else { return Ok(Exit::Interrupted) };
+
     if let Some(attendant) = attendant {
         ended.locust_code = attendant.finish().await?;
         conclude_locustfile(result, ended.locust_code, ended.command, HistoryLocation::Gate(api))
@@ -65,7 +73,8 @@ pub(crate) async fn attend(
     show(api, result, viewing, &outs, baseline, None).await
 }
 
-/// The result; `None` if the user has stopped watching.
+/// Shows a job's progress and feeds the live outputs until it ends. Returns its result, or `None`
+/// if the user has detached from it.
 async fn until_ended(
     api: &Api,
     job: JobId,
@@ -78,24 +87,22 @@ async fn until_ended(
     let context = RunContext::default();
     let followed =
         follow::follow(api, job, viewing.display, unknown_grace, interrupt, &context).await?;
-    let gate = api.as_flag();
-    let hints = format!(
-        "  to watch it again: hyperscale watch {job}{gate}\n  to cancel it:      hyperscale \
-         cancel {job}{gate}"
-    );
+
     match followed {
         FollowOutcome::Ended => {}
         FollowOutcome::Detached => {
-            say(&format!("detached: {job} continues\n{hints}"));
+            say(&format!("detached: {job} continues\n{}", follow_up_commands(api, job)));
             row_files::say_how_to_fetch(outs, &results_of(api), job);
             return Ok(None);
         }
         FollowOutcome::Lost(failure) => {
-            say(&format!("connection lost: {job} may continue\n{hints}"));
+            say(&format!("connection lost: {job} may continue\n{}", follow_up_commands(api, job)));
             row_files::say_how_to_fetch(outs, &results_of(api), job);
             return Err(failure);
         }
     }
+
+    // The live outputs are flushed even if the result cannot be fetched.
     let result = api.results_of_ended(job).await;
     if let Some(streaming) = streaming {
         streaming.finish(result.as_ref().ok()).await?;
@@ -103,6 +110,16 @@ async fn until_ended(
     result.map(Some).map_err(|error| refused(&error))
 }
 
+fn follow_up_commands(api: &Api, job: JobId) -> String {
+    let gate = api.as_flag();
+    format!(
+        "  to watch it again: hyperscale watch {job}{gate}\n  \
+         to cancel it:      hyperscale cancel {job}{gate}"
+    )
+}
+
+/// Applies the script's own verdict and the baseline, and then shows the result and writes its
+/// files.
 async fn show(
     api: &Api,
     result: &mut JobResult,
@@ -123,6 +140,7 @@ async fn show(
 }
 
 /// The command that shows results of a gate.
+// RENAME: results_command
 pub(crate) fn results_of(api: &Api) -> String {
     format!("hyperscale results{}", api.as_flag())
 }
