@@ -1,6 +1,7 @@
 //! Tests of reading a test from the command line.
 
 use clap::Parser as _;
+use hyperscale_plan::Load;
 
 use super::*;
 use crate::commands::{Args, Command};

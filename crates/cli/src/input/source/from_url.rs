@@ -1,0 +1,151 @@
+//! Generates and compiles the test for `hyperscale run URL`, which repeats a single request.
+
+use std::path::Path;
+
+use hyperscale_plan::redact_credentials;
+use hyperscale_yaml::{Compiled, Diagnostic, Diagnostics, Severity};
+use serde_json::{Value, json};
+use url::Url;
+
+use super::load_flags::load_for_url;
+use super::settings::{TestKind, settings_from_flags};
+use super::test_file::{AUTH_VARIABLE, TestFile};
+use crate::exit::{Exit, Failure};
+use crate::flags::load::LoadArgs;
+use crate::input::basic_auth::AuthenticatedUrl;
+
+/// Generates a test with one request from a URL and flags, and compiles it.
+pub(super) fn compile_url(source: &str, args: &LoadArgs) -> Result<Compiled, Failure> {
+    let authenticated =
+        AuthenticatedUrl::of(source, args.auth.as_deref()).map_err(Failure::invalid)?;
+    let source = authenticated.url.as_str();
+
+    let mut test = generate_test(source, args)?;
+    if authenticated.token.is_some() {
+        add_basic_auth(&mut test)?;
+    }
+
+    // JSON is valid YAML, so the usual compiler can read it.
+    let mut file = TestFile::of_text(&test.to_string(), source, Path::new("."));
+    file.auth_token = authenticated.token;
+    let mut compiled = file.compile_with(&args.overrides(), args, flag_errors)?;
+
+    hide_generated_file(&mut compiled, source);
+    compiled.warnings.extend(untyped_body_warning(args));
+    Ok(compiled)
+}
+
+fn generate_test(source: &str, args: &LoadArgs) -> Result<Value, Failure> {
+    let url = Url::parse(source).map_err(|error| {
+        let shown = redact_credentials(source);
+        Failure::caused(Exit::Invalid, &format!("invalid URL `{shown}`"), &error)
+    })?;
+    let load = load_for_url(args)?;
+    let step = request_step(source, url.path(), args)?;
+
+    // The name includes the port, so that the history keeps the servers on one host apart.
+    let port = url.port().map_or_else(String::new, |port| format!(":{port}"));
+    let name = format!("{}{port}", url.host_str().unwrap_or("target"));
+
+    let mut test = settings_from_flags(TestKind::Url, args)?;
+    test["name"] = json!(name);
+    test["workflows"] = json!({ "main": { "load": load, "steps": [step] } });
+    Ok(test)
+}
+
+/// Builds the only step of the test. As in curl, a body makes `POST` the default method.
+fn request_step(url: &str, url_path: &str, args: &LoadArgs) -> Result<Value, Failure> {
+    let default_method = if args.body.is_some() { "POST" } else { "GET" };
+    let method = args.method.as_deref().unwrap_or(default_method).to_ascii_uppercase();
+    let mut step = json!({ "http": { "method": method, "url": url } });
+
+    // The name omits the host, which is in the test's name. A URL with placeholders keeps the default
+    // name, because parsing has percent-encoded them in `url_path`.
+    if !url.contains("${") {
+        step["name"] = json!(format!("{method} {url_path}"));
+    }
+    if let Some(body) = &args.body {
+        add_body(&mut step, body, &args.headers)?;
+    }
+    Ok(step)
+}
+
+/// Adds the value of `--body`, which is either `@FILE` or text. JSON text gets its content type.
+fn add_body(step: &mut Value, body: &str, headers: &[String]) -> Result<(), Failure> {
+    if let Some(path) = body.strip_prefix('@') {
+        std::fs::File::open(path).map_err(|error| {
+            Failure::caused(Exit::Invalid, &format!("cannot read the body from {path}"), &error)
+        })?;
+        step["file"] = json!(path);
+        return Ok(());
+    }
+
+    step["text"] = json!(body);
+    let is_json = matches!(serde_json::from_str(body), Ok(Value::Object(_) | Value::Array(_)));
+    let has_type =
+        headers.iter().any(|header| header.to_ascii_lowercase().starts_with("content-type"));
+    if is_json && !has_type {
+        step["headers"] = json!({ "content-type": "application/json" });
+    }
+    Ok(())
+}
+
+/// Sends the credentials as a secret, which keeps them out of the plan and of all results.
+fn add_basic_auth(test: &mut Value) -> Result<(), Failure> {
+    let header = &mut test["defaults"]["headers"]["authorization"];
+    if !header.is_null() {
+        let message =
+            "basic authentication and an `authorization` header exclude each other; use either";
+        return Err(Failure::invalid(message));
+    }
+
+    *header = json!("Basic ${secrets.basic_auth}");
+    test["secrets"] = json!({ "basic_auth": { "env": AUTH_VARIABLE } });
+    Ok(())
+}
+
+/// Removes all references to the generated test file, which the user has never seen.
+fn hide_generated_file(compiled: &mut Compiled, name: &str) {
+    compiled.plan.source = None;
+    compiled.files.remove(name);
+
+    // There is no file that could declare secrets.
+    compiled.warnings.retain(|warning| warning.link != Some("secrets"));
+    for warning in compiled.warnings.iter_mut().filter(|warning| !points_at_flag(warning)) {
+        warning.location = None;
+        warning.link = None;
+    }
+}
+
+/// Returns a warning if the body comes from a file, and no flag sets its content type.
+fn untyped_body_warning(args: &LoadArgs) -> Option<Diagnostic> {
+    let path = args.body.as_deref()?.strip_prefix('@')?;
+    let mut flags = args.headers.iter().chain(&args.sets);
+    let has_type = flags.any(|flag| flag.to_ascii_lowercase().contains("content-type"));
+
+    (!has_type).then(|| Diagnostic {
+        severity: Severity::Warning,
+        message: format!(
+            "{path} is sent without a content type; add one, such as \
+             -H 'content-type: application/json'"
+        ),
+        location: None,
+        notes: Vec::new(),
+        link: None,
+    })
+}
+
+/// Reports the errors of a test built from flags, without excerpts of its generated source.
+fn flag_errors(errors: &Diagnostics) -> Failure {
+    let messages: Vec<String> = errors
+        .items
+        .iter()
+        .map(|error| if points_at_flag(error) { error.to_string() } else { error.one_line() })
+        .collect();
+    Failure::invalid(messages.join("\n"))
+}
+
+/// Whether the diagnostic points at the value of `--set` or `--threshold`.
+fn points_at_flag(diagnostic: &Diagnostic) -> bool {
+    diagnostic.location.as_ref().is_some_and(|place| place.file.starts_with("--"))
+}

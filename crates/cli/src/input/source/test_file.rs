@@ -1,0 +1,122 @@
+//! Reads a YAML test, and passes it to the compiler with the overrides of the command line.
+
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+
+use hyperscale_loader::{Changes, LoadError, Purpose};
+use hyperscale_yaml::{Adjustments, Compiled, Diagnostics, FileRole, url_without_scheme};
+
+use crate::exit::Failure;
+use crate::flags::load::LoadArgs;
+
+/// Read limit. It exceeds the compiler's size limit, so that the compiler reports oversized files.
+const FILE_BYTES_READ: u64 = 2 << 20;
+
+/// The variable through which the compiler reads the credentials of a URL as a secret.
+pub(super) const AUTH_VARIABLE: &str = "BASIC_AUTH";
+
+/// A test file, or standard input.
+pub(crate) struct TestFile {
+    name: String,
+    pub(super) text: Vec<u8>,
+    /// The directory of its data files.
+    directory: PathBuf,
+    /// The value of [`AUTH_VARIABLE`], for a test that is generated from a URL.
+    pub(super) auth_token: Option<String>,
+}
+
+impl TestFile {
+    pub(super) fn of_text(text: &str, name: &str, directory: &Path) -> Self {
+        Self {
+            name: name.to_owned(),
+            text: text.into(),
+            directory: directory.to_owned(),
+            auth_token: None,
+        }
+    }
+
+    /// Reads a file; `-` is standard input.
+    pub(crate) fn read(source: &str) -> Result<Self, Failure> {
+        let mut text = Vec::new();
+        let (name, directory, read) = if source == "-" {
+            let read = std::io::stdin().take(FILE_BYTES_READ).read_to_end(&mut text);
+            ("standard input", Path::new("."), read)
+        } else {
+            let read = std::fs::File::open(source)
+                .and_then(|file| file.take(FILE_BYTES_READ).read_to_end(&mut text));
+            (source, Path::new(source).parent().unwrap_or(Path::new(".")), read)
+        };
+
+        read.map_err(|error| {
+            let hint = match (error.kind(), url_without_scheme(source)) {
+                (std::io::ErrorKind::NotFound, Some(url)) => format!("; for the URL write {url}"),
+                (std::io::ErrorKind::NotFound, None) => {
+                    "; for a URL write http://…, for a new test file `hyperscale new test.yaml`"
+                        .to_owned()
+                }
+                _ => String::new(),
+            };
+            let message = format!("cannot read the test file {name}: {error}{hint}");
+            Failure::invalid(message)
+        })?;
+        Ok(Self { name: name.to_owned(), text, directory: directory.to_owned(), auth_token: None })
+    }
+
+    /// Returns whether the file is a test, a library for other tests, or YAML of another tool.
+    pub(crate) fn role(&self, environment: Option<&str>) -> FileRole {
+        hyperscale_loader::file_role(&self.text, &self.name, &self.directory, environment)
+    }
+
+    pub(super) fn compile(&self, sets: &[String], args: &LoadArgs) -> Result<Compiled, Failure> {
+        self.compile_with(sets, args, file_errors)
+    }
+
+    /// Compiles the file with the `PATH=VALUE` overrides in `sets`, and with the flags that add
+    /// thresholds or select workflows. `to_failure` formats the errors of the compiler.
+    pub(super) fn compile_with(
+        &self,
+        sets: &[String],
+        args: &LoadArgs,
+        to_failure: fn(&Diagnostics) -> Failure,
+    ) -> Result<Compiled, Failure> {
+        let sets = split_overrides(sets)?;
+        let thresholds = args.added_thresholds();
+        let changes = Changes {
+            sets: &sets,
+            variable: self.auth_token.as_deref().map(|token| (AUTH_VARIABLE, token)),
+            adjustments: Adjustments {
+                thresholds: &thresholds,
+                replaces_thresholds: args.smoke,
+                workflows: &args.adjust.workflows,
+                may_lack_secrets: args.purpose == Purpose::Check,
+            },
+        };
+
+        let Self { text, name, directory, .. } = self;
+        hyperscale_loader::changed_test_file(
+            text,
+            name,
+            directory,
+            hyperscale_protocols::ALL,
+            changes,
+        )
+        .map_err(|error| match &error {
+            LoadError::Invalid(errors) => to_failure(errors),
+            LoadError::Certificate(_) => {
+                Failure::invalid(format!("the test is invalid\n\n{error}"))
+            }
+        })
+    }
+}
+
+fn split_overrides(sets: &[String]) -> Result<Vec<(String, String)>, Failure> {
+    let split = |set: &String| match set.split_once('=') {
+        Some((path, value)) => Ok((path.to_owned(), value.to_owned())),
+        None => Err(Failure::invalid(format!("--set `{set}` has no value; write path=value"))),
+    };
+    sets.iter().map(split).collect()
+}
+
+fn file_errors(errors: &Diagnostics) -> Failure {
+    Failure::invalid(format!("the test is invalid\n\n{errors}"))
+}
