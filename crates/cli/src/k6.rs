@@ -23,7 +23,8 @@ use crate::console::print::say;
 use crate::exit::{Exit, Failure};
 use crate::flags::load::{BehaviorArgs, LoadArgs, ScriptArgs};
 
-/// Compiles a script for `run` and `submit`. `piped` is its content, if it came from standard input.
+/// Compiles a script for `run` and `submit`. `piped` is its content, if it came from standard
+/// input.
 pub(crate) fn load_script(
     source: &str,
     piped: Option<Vec<u8>>,
@@ -193,7 +194,8 @@ fn flag_values(args: &LoadArgs) -> Result<Values, Failure> {
     }
 
     if args.smoke {
-        // These settings would replace the script's scenarios, but a smoke run must try all of them.
+        // These settings would replace the script's scenarios, but a smoke run must try all of
+        // them.
         let load_keys = ["vus", "duration", "iterations", "stages", "scenarios"];
         flags.retain(|key, _| !load_keys.contains(&key.as_str()));
     }

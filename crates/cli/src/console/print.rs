@@ -33,7 +33,8 @@ pub(crate) fn say(text: &str) {
     drop(writeln!(std::io::stderr(), "{}", for_terminal(text)));
 }
 
-/// Writes a line to standard error while a test runs. The full-screen view buffers it until it closes.
+/// Writes a line to standard error while a test runs. The full-screen view buffers it until it
+/// closes.
 pub(crate) fn log_line(text: &str) {
     // If standard error is closed, the error cannot be reported.
     drop(hyperscale_terminal::Log.write_all(format!("{}\n", for_terminal(text)).as_bytes()));

@@ -21,8 +21,8 @@ pub(crate) fn report(error: &clap::Error) -> ExitCode {
     if error.use_stderr() { Exit::Invalid.into() } else { ExitCode::SUCCESS }
 }
 
-/// Rewrites a command line that names a locustfile. As in Locust, `-H URL` then sets the host instead
-/// of a header. All words after `--` are passed to Locust.
+/// Rewrites a command line that names a locustfile. As in Locust, `-H URL` then sets the host
+/// instead of a header. All words after `--` are passed to Locust.
 pub(crate) fn translate_locust_flags(mut line: Vec<OsString>) -> Vec<OsString> {
     let separator = line.iter().position(|word| word == "--").unwrap_or(line.len());
     let takes_test = ["run", "submit", "capacity", "plan"].contains(&word_at(&line, 1));
@@ -44,7 +44,8 @@ pub(crate) fn translate_locust_flags(mut line: Vec<OsString>) -> Vec<OsString> {
     line
 }
 
-/// Whether an argument is a locustfile. A Python file that is sent as a request body does not count.
+/// Whether an argument is a locustfile. A Python file that is sent as a request body does not
+/// count.
 fn names_locustfile(line: &[OsString]) -> bool {
     line.iter().zip(line.iter().skip(1)).any(|(previous, word)| {
         previous != "--body" && previous != "-b" && word.to_str().is_some_and(is_locustfile)

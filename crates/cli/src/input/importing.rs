@@ -242,8 +242,8 @@ fn read_below(directory: &Path, path: &str) -> Option<Vec<u8>> {
     std::fs::read(file).ok()
 }
 
-/// Writes a test with its supporting files. It replaces `earlier`, the version that this command has
-/// written before, even without `--force`.
+/// Writes a test with its supporting files. It replaces `earlier`, the version that this command
+/// has written before, even without `--force`.
 fn write(
     imported: &Imported,
     flags: &ImportFlags,
@@ -279,7 +279,8 @@ struct NewFile<'a> {
     is_private: bool,
 }
 
-/// Lists the files of a test in the order of writing, so that Git ignores secrets before they exist.
+/// Lists the files of a test in the order of writing, so that Git ignores secrets before they
+/// exist.
 fn files_to_write<'a>(imported: &'a Imported, test_file: &Path) -> Vec<NewFile<'a>> {
     let directory = directory_of(test_file);
     let mut files = Vec::new();

@@ -167,7 +167,8 @@ impl Baseline {
         summary.not_compared = inconclusive_reason
             .map(|reason| format!("the run could not be compared with a baseline: {reason}"));
 
-        // A comparison can only lower the run's verdict, and `apply` returns whether it has done so.
+        // A comparison can only lower the run's verdict, and `apply` returns whether it has done
+        // so.
         let verdict = self.verdict(comparison.as_ref(), summary.not_compared.clone());
         let has_changed_verdict = verdict.as_ref().is_some_and(|verdict| verdict.apply(summary));
         summary.comparison.clone_from(&comparison);
@@ -184,7 +185,8 @@ impl Baseline {
         })
     }
 
-    /// Compares a result with the baseline file, or else with the baseline that its history chooses.
+    /// Compares a result with the baseline file, or else with the baseline that its history
+    /// chooses.
     async fn find_and_compare(
         &self,
         result: &JobResult,
@@ -202,7 +204,8 @@ impl Baseline {
                 Ok(Some(history)) => history
                     .compare(None, job, self.tolerance)
                     .map_err(|error| history::unreadable(&error))?,
-                // A strict comparison needs no error to fail the command, because it is inconclusive.
+                // A strict comparison needs no error to fail the command, because it is
+                // inconclusive.
                 Err(failure) if !self.is_strict() => return Err(failure),
                 // The cause was reported when the run opened the history.
                 Ok(None) | Err(_) => return Ok(Lookup::NoBaseline { reason: NO_HISTORY }),
@@ -215,8 +218,9 @@ impl Baseline {
         })
     }
 
-    /// A regression fails the run. A reason why it was `not_compared` makes it inconclusive, but only if
-    /// the comparison is strict, or is alarming, for example because the steps or the load differ.
+    /// A regression fails the run. A reason why it was `not_compared` makes it inconclusive, but
+    /// only if the comparison is strict, or is alarming, for example because the steps or the load
+    /// differ.
     fn verdict(
         &self,
         comparison: Option<&Comparison>,
@@ -244,7 +248,8 @@ impl BaselineFile {
         Ok(Self { name: path.display().to_string(), run: result_file::read(path)? })
     }
 
-    /// Refuses a baseline of another test, and warns if its run cannot give a conclusive comparison.
+    /// Refuses a baseline of another test, and warns if its run cannot give a conclusive
+    /// comparison.
     fn check_same_test(&self, plan: &Plan) -> Result<(), Failure> {
         let file = &self.name;
         let before = self.run.side().summary();

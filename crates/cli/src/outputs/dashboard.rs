@@ -104,8 +104,8 @@ fn warn_of_ignored_settings(variables: &mut Variables) {
     }
 }
 
-/// Finds an address that can be bound, preferring IPv4, so that a conflict shows before any load. The
-/// page binds it again once the job is known.
+/// Finds an address that can be bound, preferring IPv4, so that a conflict shows before any load.
+/// The page binds it again once the job is known.
 fn usable_address(host: &str, port: u16) -> io::Result<SocketAddr> {
     let mut addresses: Vec<_> = (host, port).to_socket_addrs()?.collect();
     addresses.sort_by_key(SocketAddr::is_ipv6);

@@ -25,8 +25,8 @@ impl From<&OutputArgs> for ViewOptions {
     }
 }
 
-/// Shows a result and writes its files. `results_command` is the command that shows it again, without the job
-/// ID.
+/// Shows a result and writes its files. `results_command` is the command that shows it again,
+/// without the job ID.
 pub(crate) fn show(
     script: Option<&Script>,
     result: &JobResult,
@@ -58,7 +58,8 @@ pub(crate) fn show(
     written.map(|()| exit)
 }
 
-/// Ends a script as `hyperscale run` does: with Hyperscale's summary, and then k6's or the script's own.
+/// Ends a script as `hyperscale run` does: with Hyperscale's summary, and then k6's or the script's
+/// own.
 fn show_both_summaries(
     script: &Script,
     result: &JobResult,

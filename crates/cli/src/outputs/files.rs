@@ -264,8 +264,8 @@ fn write_atomically(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
     written
 }
 
-/// Writes the outputs of a finished job and shows its summary. `results_command` is the command that shows
-/// the result again, without the job's ID, if it is kept.
+/// Writes the outputs of a finished job and shows its summary. `results_command` is the command
+/// that shows the result again, without the job's ID, if it is kept.
 pub(crate) fn finish(
     outs: &[Out],
     result: &JobResult,

@@ -16,8 +16,8 @@ use crate::outputs::row_paths;
 const VALUES_FLAG: &str = "--out saved=FOLDER";
 const FAILURES_FLAG: &str = "--out failures=FILE";
 
-/// Writes all files of rows, even if one of them fails. `results_command` is the command that shows the result
-/// again, without the job ID.
+/// Writes all files of rows, even if one of them fails. `results_command` is the command that shows
+/// the result again, without the job ID.
 pub(crate) fn write(
     outs: &[Out],
     result: &JobResult,

@@ -41,7 +41,8 @@ impl Streaming {
     pub(crate) fn start(outs: &[Out], api: &Api, job: JobId) -> Result<Option<Self>, Failure> {
         let mut streaming = Self::without_samples(outs, api, job)?;
 
-        // Workers write samples themselves, but `finish` must report their losses even without an export.
+        // Workers write samples themselves, but `finish` must report their losses even without an
+        // export.
         if Out::sampling(outs).next().is_some() {
             streaming.get_or_insert_default().has_samples = true;
         }
@@ -150,7 +151,8 @@ enum Next {
     Stop,
 }
 
-/// Subscribes to a job's metrics, and feeds them to the exporter for as long as the connection lasts.
+/// Subscribes to a job's metrics, and feeds them to the exporter for as long as the connection
+/// lasts.
 async fn follow_connection(api: &Api, job: JobId, exporter: &mut Exporter) -> Next {
     let mut stream = match api.charts(job).await {
         Ok(stream) => stream,

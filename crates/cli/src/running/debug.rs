@@ -77,8 +77,8 @@ pub(crate) struct Verification {
     pub(crate) requests: Vec<Replayed>,
 }
 
-/// Runs each workflow once, and shows only failed requests in full. The test fails if a request or a
-/// check fails, or if it sends nothing.
+/// Runs each workflow once, and shows only failed requests in full. The test fails if a request or
+/// a check fails, or if it sends nothing.
 pub(crate) async fn verify(
     mut compiled: Compiled,
     keeps_requests: bool,

@@ -236,8 +236,8 @@ async fn keep_interim(api: &Api, job: JobId, latest: &mut Option<JobResult>) -> 
             Err(_late) => tracing::debug!("no interim result in time"),
         }
 
-        // A large result should take at most about a tenth of the gate's time. Its cost is the faster of
-        // the last two requests, because a single slow response may be a stall.
+        // A large result should take at most about a tenth of the gate's time. Its cost is the
+        // faster of the last two requests, because a single slow response may be a stall.
         let took = began.elapsed();
         let cost = took.min(took_before);
         took_before = took;

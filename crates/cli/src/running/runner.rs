@@ -93,7 +93,8 @@ pub(crate) async fn run(
 // RENAME: RunOutcome
 pub(crate) struct Ended {
     pub(crate) result: Option<JobResult>,
-    /// The exit code of a locustfile's process, or `None` if that was lost. It is 0 for other tests.
+    /// The exit code of a locustfile's process, or `None` if that was lost. It is 0 for other
+    /// tests.
     pub(crate) locust_code: Option<u8>,
     /// The caller sets this, to choose the rules for the exit code.
     pub(crate) command: LocustCommand,

@@ -105,7 +105,8 @@ impl Searcher {
         }
     }
 
-    /// Imports the locustfile, if the test is one, in a new Python process. Each serves only one job.
+    /// Imports the locustfile, if the test is one, in a new Python process. Each serves only one
+    /// job.
     fn start_locust_process(&self) -> Result<Option<Attendant>, Failure> {
         let Some((path, args)) = &self.locustfile else { return Ok(None) };
         let locustfile = source::of(path, args)?.locustfile;
@@ -167,7 +168,8 @@ async fn watch_trial(
     let mut cancelled = None;
 
     loop {
-        // If the search is already ending, a further signal stops the trial without a graceful stop.
+        // If the search is already ending, a further signal stops the trial without a graceful
+        // stop.
         let is_ending = matches!(cancelled, Some(CancelReason::Ends(_)));
         let reason = tokio::select! {
             progress = follower.next() => match progress {

@@ -98,7 +98,8 @@ async fn run_session(number: usize, flags: &ImportFlags) -> Result<Verification,
     debug::verify(test, true).await
 }
 
-/// Writes the `new` version of a test if it differs. Returns whether more than its header has changed.
+/// Writes the `new` version of a test if it differs. Returns whether more than its header has
+/// changed.
 fn update_test(old: &Imported, new: &Imported, flags: &ImportFlags) -> Result<bool, Failure> {
     let has_changed =
         without_header(&new.text) != without_header(&old.text) || new.files != old.files;
@@ -144,8 +145,8 @@ fn report_success(report: &Report, flags: &ImportFlags) -> Exit {
     if flags.strict { Exit::ThresholdFailed } else { Exit::Passed }
 }
 
-/// Gives each request of a run its place in the input, and drops those that have none. `places` pairs
-/// step names with places, such as "entry 3".
+/// Gives each request of a run its place in the input, and drops those that have none. `places`
+/// pairs step names with places, such as "entry 3".
 ///
 /// Both lists have the same order, but an edited test can lack steps, have others, or number them
 /// differently.

@@ -59,8 +59,8 @@ fn request_step(url: &str, url_path: &str, args: &LoadArgs) -> Result<Value, Fai
     let method = args.method.as_deref().unwrap_or(default_method).to_ascii_uppercase();
     let mut step = json!({ "http": { "method": method, "url": url } });
 
-    // The name omits the host, which is in the test's name. A URL with placeholders keeps the default
-    // name, because parsing has percent-encoded them in `url_path`.
+    // The name omits the host, which is in the test's name. A URL with placeholders keeps the
+    // default name, because parsing has percent-encoded them in `url_path`.
     if !url.contains("${") {
         step["name"] = json!(format!("{method} {url_path}"));
     }

@@ -124,7 +124,8 @@ fn add_headers(settings: &mut Value, headers: &[(String, String)]) {
 
 /// Fails on the first flag that only a k6 script supports, so that none is silently ignored.
 fn refuse_script_flags(kind: TestKind, script: &ScriptArgs) -> Result<(), Failure> {
-    // The patterns are exhaustive, so that each new flag needs a decision. Those with `_` are allowed.
+    // The patterns are exhaustive, so that each new flag needs a decision. Those with `_` are
+    // allowed.
     let ScriptArgs {
         stages: _,
         tags: _,

@@ -35,8 +35,8 @@ pub(crate) fn parse(outs: &[String]) -> Result<Vec<Out>, Failure> {
     Ok(parsed)
 }
 
-/// Parses the values of `--out`, and adds the kinds and paths from the `outputs` of the file `test`.
-/// A flag replaces the test's output of the same kind.
+/// Parses the values of `--out`, and adds the kinds and paths from the `outputs` of the file
+/// `test`. A flag replaces the test's output of the same kind.
 // RENAME: parse_for_test
 pub(crate) fn parse_with(
     flags: &[String],

@@ -135,7 +135,8 @@ impl Printer {
 
     /// Formats each request with its response. There are several after redirects.
     fn exchanges(&self, entry: &RequestEntry) -> String {
-        // `entry.page` is the last response with only the text of its HTML. `--step` shows the markup.
+        // `entry.page` is the last response with only the text of its HTML. `--step` shows the
+        // markup.
         let page_text = if self.only.is_none() { entry.page.as_ref() } else { None };
 
         let mut text = String::new();
