@@ -169,7 +169,7 @@ fn start_log(settings: &Settings) -> Result<(), Failure> {
         Some(other) => (Format::Text, Some(other)),
     };
     let output = settings.text("logOutput").unwrap_or("stderr");
-    let mut k6_log = K6Log::new(format, output).map_err(usage)?;
+    let mut k6_log = K6Log::new(format, output).map_err(|error| usage(error.to_string()))?;
     k6_log.has_precise_times = settings.is_on("logNsTimestamps");
     k6_log.start();
 
