@@ -83,7 +83,7 @@ pub(crate) fn compile(
     let compiled = hyperscale_k6::compile(loaded, &pairs(sets, "--set")?);
     let (compiled, script) = compiled.map_err(|error| failure(dialect, error))?;
     hyperscale_net::check_client_certificate(&compiled.plan.net.tls, &compiled.secrets)
-        .map_err(|error| failure(dialect, CompileError::Options(error.to_string())))?;
+        .map_err(|error| invalid_script(dialect, Exit::Invalid, &error))?;
 
     // A refusal is fatal only in k6's dialect. Otherwise, it is printed as a warning.
     for notice in &script.notices {
@@ -233,6 +233,7 @@ fn equivalent_settings(args: &LoadArgs) -> Result<Values, Failure> {
     let stats =
         trend_stats.as_deref().map(|list| list.split(',').map(str::trim).collect::<Value>());
 
+    let dns = others.dns.as_deref().map(|dns| Form::Dns.of_variable(dns));
     let given = json!({
         "vus": args.vus,
         "duration": args.duration,

@@ -26,8 +26,13 @@ const SEARCH_RATE: f64 = 10.0;
 impl From<LoadError> for Failure {
     fn from(error: LoadError) -> Self {
         match error {
-            LoadError::Code(_) => Self::new(Exit::ScriptFailed, error.to_string()),
-            LoadError::Refused(_) | LoadError::Ended(_) => Self::invalid(error),
+            LoadError::Code(_) | LoadError::Crashed { .. } => {
+                Self::new(Exit::ScriptFailed, error.to_string())
+            }
+            LoadError::Refused(_)
+            | LoadError::Ended(_)
+            | LoadError::Spawn(_)
+            | LoadError::Io(_) => Self::invalid(error),
         }
     }
 }

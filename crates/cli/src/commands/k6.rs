@@ -145,8 +145,8 @@ fn read_settings(matches: &ArgMatches, script_use: ScriptUse) -> Result<Settings
 
 fn settings_failure(error: SettingsError) -> Failure {
     match error {
-        SettingsError::Usage(why) => usage(why),
-        SettingsError::Options(why) => Failure::new(Exit::Invalid, why),
+        SettingsError::Usage(cause) => usage(cause.to_string()),
+        SettingsError::Options(cause) => Failure::new(Exit::Invalid, cause.to_string()),
     }
 }
 

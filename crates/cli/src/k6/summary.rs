@@ -5,7 +5,8 @@ use std::path::Path;
 use std::rc::Rc;
 
 use hyperscale_k6::{
-    Dialect, HttpRequest, HttpResponse, Script, ScriptFailures, ScriptIo, SummaryOptions,
+    Dialect, HttpRequest, HttpResponse, Script, ScriptFailures, ScriptIo, SummaryError,
+    SummaryOptions,
 };
 use hyperscale_results::{JobResult, plain};
 
