@@ -99,7 +99,7 @@ impl Leader {
             name: "test.yaml",
             sets: &[],
             environment: &|_| None,
-            read_file: &|_, _| Err("no files here".to_owned()),
+            read_file: &|_, _| Err("no files here".into()),
             read_script: &hyperscale_yaml::no_scripts,
         };
         let compiled = compile(test.as_bytes(), &options);

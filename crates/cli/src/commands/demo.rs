@@ -77,8 +77,8 @@ fn compile_demo(url: &str, duration: String) -> Result<Compiled, Failure> {
         name: "demo.yaml",
         sets: &sets,
         environment: &|_| None,
-        read_file: &|_, _| Err("the demo has no other files".to_owned()),
-        read_script: &|_| Err("the demo has no scripts".to_owned()),
+        read_file: &|_, _| Err("the demo has no other files".into()),
+        read_script: &|_| Err("the demo has no scripts".into()),
     };
     compile(TEST.as_bytes(), &options)
         .map_err(|errors| Failure::new(Exit::Invalid, format!("the test is invalid\n\n{errors}")))

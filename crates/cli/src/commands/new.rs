@@ -109,7 +109,7 @@ mod tests {
                 name: template.name,
                 sets: &[],
                 environment: &|name| (name == "API_PASSWORD").then(|| "secret".to_owned()),
-                read_file: &|_, _| Err("no files here".to_owned()),
+                read_file: &|_, _| Err("no files here".into()),
                 read_script: &hyperscale_yaml::no_scripts,
             };
 

@@ -250,7 +250,7 @@ mod tests {
             name: "test.yaml",
             sets: &[],
             environment: &|_| None,
-            read_file: &|_, _| Err("no files here".to_owned()),
+            read_file: &|_, _| Err("no files here".into()),
             read_script: &hyperscale_yaml::no_scripts,
         };
         compile(text.as_bytes(), &options).unwrap_or_else(|error| panic!("{error}"))

@@ -32,7 +32,7 @@ pub(crate) fn plan(test: &str) -> hyperscale_plan::Plan {
         name: "webshop.yaml",
         sets: &[],
         environment: &|_| None,
-        read_file: &|_, _| Err("no files here".to_owned()),
+        read_file: &|_, _| Err("no files here".into()),
         read_script: &hyperscale_yaml::no_scripts,
     };
     compile(test.as_bytes(), &options).unwrap().plan

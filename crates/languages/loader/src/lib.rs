@@ -110,9 +110,8 @@ pub fn changed_test_file(
     changes: Changes<'_>,
 ) -> Result<Compiled, LoadError> {
     let Changes { sets, variable, adjustments } = changes;
-    let read_file = |path: &str, bytes_max| {
-        files::read_local(directory, path, bytes_max).map_err(|error| error.to_string())
-    };
+    let read_file =
+        |path: &str, bytes_max| files::read_local(directory, path, bytes_max).map_err(Into::into);
     let environment = &|name: &str| match variable {
         Some((known, value)) if known == name => Some(value.to_owned()),
         Some(_) | None => std::env::var(name).ok(),
@@ -127,7 +126,7 @@ pub fn changed_test_file(
         read_script: &|path| {
             let files = Files::local(protocols);
             hyperscale_k6::code(&directory.join(path), &files, environment, &hyperscale_k6::fetch)
-                .map_err(|error| error.to_string())
+                .map_err(Into::into)
         },
     };
 
@@ -141,9 +140,8 @@ pub fn changed_test_file(
 
 /// Returns whether a file in `directory` is a test in the chosen `environment`.
 pub fn file_role(text: &[u8], name: &str, directory: &Path, environment: Option<&str>) -> FileRole {
-    let read_file = |path: &str, bytes_max| {
-        files::read_local(directory, path, bytes_max).map_err(|error| error.to_string())
-    };
+    let read_file =
+        |path: &str, bytes_max| files::read_local(directory, path, bytes_max).map_err(Into::into);
     hyperscale_yaml::file_role(text, name, environment, &read_file)
 }
 

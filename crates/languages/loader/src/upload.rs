@@ -103,8 +103,7 @@ impl Upload {
             self.variables.get(name).cloned()
         };
         let read_file = &|path: &str, bytes_max: usize| {
-            read_uploaded(files, sent_paths, folder, path, bytes_max)
-                .map_err(|error| error.to_string())
+            read_uploaded(files, sent_paths, folder, path, bytes_max).map_err(Into::into)
         };
 
         let options = CompileOptions {
@@ -115,7 +114,7 @@ impl Upload {
             read_file,
             read_script: &|path| {
                 hyperscale_k6::code(&folder.join(path), files, environment, &no_fetch)
-                    .map_err(|error| error.to_string())
+                    .map_err(Into::into)
             },
         };
 

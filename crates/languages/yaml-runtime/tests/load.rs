@@ -625,7 +625,7 @@ fn compile_work(world: &World, text: &str) -> Work {
         "plugins/echo.py" => Ok(include_bytes!("../../../../examples/plugins/echo.py").to_vec()),
         "order.xml" => Ok(bodies::SOAP_TEMPLATE.into()),
         "echo.proto" => Ok(include_bytes!("../../../../examples/echo.proto").to_vec()),
-        _ => Err("there is no such file".to_owned()),
+        _ => Err("there is no such file".into()),
     };
     let options = CompileOptions {
         protocols: hyperscale_protocols::ALL,

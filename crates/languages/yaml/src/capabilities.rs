@@ -154,7 +154,7 @@ workflows:
             name: "test.yaml",
             sets: &[],
             environment: &|_| None,
-            read_file: &|path, _| Err(format!("no file {path}")),
+            read_file: &|path, _| Err(format!("no file {path}").into()),
             read_script: &no_scripts,
         };
         compile(test.as_bytes(), &options).unwrap().plan.needs

@@ -99,7 +99,9 @@ pub use adjustments::{Adjustments, compile_adjusted};
 pub use bandwidth::script_bandwidth_warnings;
 pub use condition::{ThresholdError, built_in_threshold};
 pub use file_role::{FileRole, file_role};
-pub use interface::{CompileOptions, Compiled, ReadFile, ReadScript, ScriptCode, no_scripts};
+pub use interface::{
+    CallerError, CompileOptions, Compiled, ReadFile, ReadScript, ScriptCode, no_scripts,
+};
 
 /// A test has several source texts, which a [`Span`] refers to by number. The test file is the
 /// first, followed by each `--set`, each included file, and each `--threshold`.

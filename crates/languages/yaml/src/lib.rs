@@ -18,7 +18,7 @@
 //!     name: "shop.yaml",
 //!     sets: &[],
 //!     environment: &|_| None,
-//!     read_file: &|_, _| Err("no files here".to_owned()),
+//!     read_file: &|_, _| Err("no files here".into()),
 //!     read_script: &hyperscale_yaml::no_scripts,
 //! };
 //! let text = b"workflows:\n  front:\n    load: { vus: 50, duration: 30 }\n    steps: [ { get: http://h/ } ]\n";
@@ -45,7 +45,7 @@ mod yaml;
 pub use capabilities::supported_capabilities;
 pub use compile::script_bandwidth_warnings;
 pub use compile::{
-    Adjustments, CompileOptions, Compiled, FileRole, ReadFile, ReadScript, ScriptCode,
+    Adjustments, CallerError, CompileOptions, Compiled, FileRole, ReadFile, ReadScript, ScriptCode,
     ThresholdError, built_in_threshold, check, compile, compile_adjusted, file_role, no_scripts,
 };
 pub use diagnostics::{DIAGNOSTICS_MAX, Diagnostic, Diagnostics, Location, Paint, Severity};

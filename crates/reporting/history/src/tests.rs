@@ -29,7 +29,7 @@ fn run_with(name: &str, minutes: u64, verdict: Verdict, series: Vec<SeriesPoint>
         name: "test.yaml",
         sets: &[],
         environment: &|_| None,
-        read_file: &|_, _| Err("no files here".to_owned()),
+        read_file: &|_, _| Err("no files here".into()),
         read_script: &hyperscale_yaml::no_scripts,
     };
     let plan = compile(test.as_bytes(), &options).unwrap().plan;

@@ -18,7 +18,7 @@ fn plan() -> Plan {
         name: "test.yaml",
         sets: &[],
         environment: &|_| None,
-        read_file: &|_, _| Err("no files here".to_owned()),
+        read_file: &|_, _| Err("no files here".into()),
         read_script: &hyperscale_yaml::no_scripts,
     };
     compile(TEST.as_bytes(), &options).unwrap_or_else(|error| panic!("{error}")).plan

@@ -7,7 +7,7 @@ mod commands;
 mod recordings;
 
 use hyperscale_import::{ImportError, Imported, Options, import};
-use hyperscale_yaml::{CompileOptions, ScriptCode, compile};
+use hyperscale_yaml::{CallerError, CompileOptions, ScriptCode, compile};
 
 const HAR: &str = include_str!("inputs/shop.har");
 const CURL: &str = include_str!("inputs/curl.txt");
@@ -36,7 +36,9 @@ fn imported(bytes: &[u8]) -> Result<Imported, ImportError> {
 fn compiles(imported: &Imported) -> Result<(), String> {
     let read_file = |path: &str, _| {
         let secret = imported.secrets.get(path).map(|it| it.clone().into_bytes());
-        secret.or_else(|| imported.files.get(path).cloned()).ok_or_else(|| format!("no {path}"))
+        secret
+            .or_else(|| imported.files.get(path).cloned())
+            .ok_or_else(|| CallerError::from(format!("no {path}")))
     };
     let read_script = |path: &str| {
         let bundle = read_file(path, 0)?;

@@ -48,7 +48,7 @@ pub(super) fn base_plan(
         name: "ext.hyperscale",
         sets,
         environment: &|name| std::env::var(name).ok(),
-        read_file: &|path, _| files.read(Path::new(path)).map_err(|error| error.to_string()),
+        read_file: &|path, _| files.read(Path::new(path)).map_err(Into::into),
         read_script: &no_scripts,
     };
     let compiled = compile_test(test.to_string().as_bytes(), &options);

@@ -103,7 +103,7 @@ fn no_plan_and_no_message_contains_the_password_of_a_proxy() {
             name: "test.yaml",
             sets: &[],
             environment: &environment,
-            read_file: &|_, _| Err("there is no such file".to_owned()),
+            read_file: &|_, _| Err("there is no such file".into()),
             read_script: &hyperscale_yaml::no_scripts,
         };
         compile(text.as_bytes(), &options)

@@ -106,7 +106,7 @@ fn no_secret_is_readable_in_any_output_of_the_engine() {
             name: "test.yaml",
             sets: &[],
             environment: &|_| Some(secret.clone()),
-            read_file: &|_, _| Err("there are no files".to_owned()),
+            read_file: &|_, _| Err("there are no files".into()),
             read_script: &hyperscale_yaml::no_scripts,
         };
         let compiled = compile(text.as_bytes(), &options).unwrap_or_else(|e| panic!("{e}"));

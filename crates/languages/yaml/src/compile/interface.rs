@@ -1,6 +1,7 @@
 //! What a caller gives to the compiler, and what it gets back.
 
 use std::collections::BTreeMap;
+use std::error::Error;
 
 use hyperscale_model::BlobHash;
 use hyperscale_plan::{Capabilities, Plan, Secrets};
@@ -26,10 +27,16 @@ pub struct CompileOptions<'a> {
 }
 
 /// Reads a file by the path written in the test. The second argument is the size limit in bytes.
-pub type ReadFile<'a> = &'a dyn Fn(&str, usize) -> Result<Vec<u8>, String>;
+pub type ReadFile<'a> = &'a dyn Fn(&str, usize) -> Result<Vec<u8>, CallerError>;
 
 /// Compiles a script by the path written in the test.
-pub type ReadScript<'a> = &'a dyn Fn(&str) -> Result<ScriptCode, String>;
+pub type ReadScript<'a> = &'a dyn Fn(&str) -> Result<ScriptCode, CallerError>;
+
+/// The caller's own error from a [`ReadFile`] or [`ReadScript`].
+///
+/// The compiler puts the error's message into a diagnostic without following its sources, so the
+/// message must state the cause. The error never leaves the calling thread.
+pub type CallerError = Box<dyn Error>;
 
 /// A compiled script.
 #[derive(Debug, Clone, Default)]
@@ -51,8 +58,8 @@ pub struct ScriptCode {
 /// # Errors
 ///
 /// Always fails.
-pub fn no_scripts(_: &str) -> Result<ScriptCode, String> {
-    Err("there is no script engine here".to_owned())
+pub fn no_scripts(_: &str) -> Result<ScriptCode, CallerError> {
+    Err("there is no script engine here".into())
 }
 
 /// A compiled test.

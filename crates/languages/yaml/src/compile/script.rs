@@ -71,9 +71,9 @@ impl<'n> Compiler<'n> {
             return Some(known.clone());
         }
 
-        let code = (self.options.read_script)(path).map_err(|why| {
+        let code = (self.options.read_script)(path).map_err(|error| {
             Draft::error(node.span, format!("cannot use the script {path}"))
-                .note(why)
+                .note(error.to_string())
                 .link("scripts")
         });
         let code = self.ok_or_report(code)?;

@@ -26,7 +26,7 @@ fn with_sets(text: &[u8], sets: &[(&str, &str)]) -> Result<Compiled, Diagnostics
                 "rows.jsonl" => Ok(b"1\n\n[2]\n".to_vec()),
                 "ca.pem" => Ok(b"-----BEGIN CERTIFICATE-----\n".to_vec()),
                 "body.bin" => Ok(vec![0, 159, 146, 150]),
-                _ => Err("there is no such file".to_owned()),
+                _ => Err("there is no such file".into()),
             },
             read_script: &|_| {
                 Ok(ScriptCode { functions: vec!["default".to_owned()], ..ScriptCode::default() })

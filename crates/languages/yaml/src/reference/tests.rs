@@ -54,7 +54,7 @@ fn compile_errors(test: &str) -> Vec<String> {
         name: "example.yaml",
         sets: &[],
         environment: &|name| (name != "BASE_URL").then(|| "0123456789abcdef".to_owned()),
-        read_file: &|path, _| fs::read(files.join(path)).map_err(|error| error.to_string()),
+        read_file: &|path, _| fs::read(files.join(path)).map_err(Into::into),
         read_script: &|_| Ok(script.clone()),
     };
 

@@ -35,8 +35,8 @@ fn compile_file(path: &Path) -> Result<Compiled, Diagnostics> {
                 .into_iter()
                 .find(|path| path.exists())
                 .ok_or("no such file")?;
-            let bytes = std::fs::read(file).map_err(|error| error.to_string())?;
-            if bytes.len() > max { Err("it is too large".to_owned()) } else { Ok(bytes) }
+            let bytes = std::fs::read(file)?;
+            if bytes.len() > max { Err("it is too large".into()) } else { Ok(bytes) }
         },
         read_script: &hyperscale_yaml::no_scripts,
     };

@@ -17,7 +17,7 @@ pub(crate) fn compiled(files: &[(&str, &str)], sets: &[(&str, &str)]) -> Result<
         environment: &|_| None,
         read_file: &|path, _| {
             let found = files.iter().find(|(name, _)| *name == path.replace("lib/../", ""));
-            found.map(|(_, text)| text.as_bytes().to_vec()).ok_or("no such file".to_owned())
+            found.map(|(_, text)| text.as_bytes().to_vec()).ok_or_else(|| "no such file".into())
         },
         read_script: &hyperscale_yaml::no_scripts,
     };

@@ -451,7 +451,7 @@ fn pro_03_forged_plans_crash_no_node() {
         name: "test.yaml",
         sets: &[],
         environment: &|_| None,
-        read_file: &|_, _| Err("no files here".to_owned()),
+        read_file: &|_, _| Err("no files here".into()),
         read_script: &hyperscale_yaml::no_scripts,
     };
     let compiled = hyperscale_yaml::compile(text.as_bytes(), &options).unwrap();
