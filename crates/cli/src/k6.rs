@@ -149,6 +149,10 @@ pub(crate) fn failure(dialect: Dialect, error: CompileError) -> Failure {
         (CompileError::Unreadable(_) | CompileError::Code(_), _) => Exit::ScriptFailed,
         (CompileError::Empty(_) | CompileError::Options(_), _) => Exit::Invalid,
     };
+    invalid_script(dialect, exit, &error)
+}
+
+fn invalid_script(dialect: Dialect, exit: Exit, error: &dyn std::error::Error) -> Failure {
     let separator = if dialect == Dialect::K6 { ": " } else { "\n\n" };
     Failure::new(exit, format!("the script is invalid{separator}{error}"))
 }
@@ -233,7 +237,6 @@ fn equivalent_settings(args: &LoadArgs) -> Result<Values, Failure> {
     let stats =
         trend_stats.as_deref().map(|list| list.split(',').map(str::trim).collect::<Value>());
 
-    let dns = others.dns.as_deref().map(|dns| Form::Dns.of_variable(dns));
     let given = json!({
         "vus": args.vus,
         "duration": args.duration,

@@ -26,10 +26,6 @@ pub enum PrepareError {
     /// A mistake that is specific to one protocol.
     #[error(transparent)]
     Protocol(Box<dyn Error + Send + Sync>),
-    // BRIDGE
-    /// A message from a protocol that has no error type.
-    #[error("{0}")]
-    Untyped(Box<str>),
 }
 
 const _: () = assert!(size_of::<PrepareError>() <= size_of::<String>());
@@ -95,27 +91,6 @@ impl From<ServerUrlError> for PrepareError {
     #[cold]
     fn from(error: ServerUrlError) -> Self {
         Self::Url(Box::new(error))
-    }
-}
-
-// BRIDGE
-impl From<String> for PrepareError {
-    fn from(message: String) -> Self {
-        Self::Untyped(message.into())
-    }
-}
-
-// BRIDGE
-impl From<&str> for PrepareError {
-    fn from(message: &str) -> Self {
-        Self::Untyped(message.into())
-    }
-}
-
-// BRIDGE
-impl From<PrepareError> for String {
-    fn from(error: PrepareError) -> Self {
-        error.to_string()
     }
 }
 
