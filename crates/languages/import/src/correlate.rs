@@ -8,7 +8,7 @@
 mod extraction;
 mod index;
 mod parts;
-mod proof;
+mod replays;
 mod response;
 mod sources;
 mod value;
@@ -21,7 +21,7 @@ use hyperscale_plan::limits::{JSON_PATHS_MAX, REGEXES_MAX};
 use self::extraction::Extraction;
 use self::index::Index;
 use self::parts::{each_value, values_of};
-use self::proof::{Proof, Source};
+use self::replays::{Proof, Source};
 use self::response::Response;
 use self::sources::{Search, hidden_field};
 use self::value::{RequestValue, entity};
