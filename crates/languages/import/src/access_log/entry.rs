@@ -99,7 +99,12 @@ pub(super) fn is_method(word: &str) -> bool {
 /// Returns the host in `user@host:port`, in lower case.
 pub(super) fn host_name(authority: &str) -> Option<String> {
     let host = authority.rsplit('@').next()?;
-    let name =
-        host.rsplit_once(':').filter(|_| !host.ends_with(']')).map_or(host, |(name, _)| name);
+    let name = match host.rsplit_once(':') {
+        // The colons within the brackets of an IPv6 address do not start a port.
+        Some((name, _port)) if !host.ends_with(']') => name,
+        _ => host,
+    };
+
+    // Logs write `-` for a missing host, and `_` is the usual name of nginx's default server.
     (!matches!(name, "" | "-" | "_")).then(|| name.to_ascii_lowercase())
 }

@@ -32,7 +32,8 @@ pub(super) struct Record<'a> {
     pub(super) text: &'a str,
 }
 
-/// Divides a file into records.
+/// Divides a file into records: into JSON values, which can span lines, if the whole file consists
+/// of them, and otherwise into lines.
 pub(super) fn records(file: &str) -> Box<dyn Iterator<Item = Record<'_>> + '_> {
     let values: Result<Vec<&RawValue>, _> =
         serde_json::Deserializer::from_str(file).into_iter::<&RawValue>().collect();
@@ -108,6 +109,8 @@ impl Payload {
             .filter_map(|pointer| object.pointer(pointer)?.as_str())
             .collect();
 
+        // A partial line is marked by CRI's tag, by a missing line end in Docker's own files, or by
+        // a member that Docker's drivers for Fluentd and journald add.
         let is_partial = match object.get("logtag").or_else(|| object.get("_p")) {
             Some(tag) => tag.as_str() == Some("P"),
             None if has_line_ends && object["stream"].is_string() => !text.ends_with('\n'),

@@ -91,6 +91,7 @@ static KNOWN_NAMES: LazyLock<BTreeMap<String, KnownName>> = LazyLock::new(|| {
 #[derive(Clone, Copy)]
 pub(super) struct KnownName {
     field: Field,
+    /// The position among the names of the field. The lowest is preferred.
     rank: usize,
 }
 
@@ -103,15 +104,24 @@ impl KnownName {
 /// The known fields of one line.
 #[derive(Default)]
 pub(super) struct Fields {
-    /// Sorted by preference: a server's fields precede those of the collectors that wrap them.
-    values: BTreeMap<(Field, Reverse<usize>, usize), String>,
+    values: BTreeMap<FieldKey, String>,
+}
+
+/// Sorts the values of each field by preference.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct FieldKey {
+    field: Field,
+    /// The innermost value comes first, because it is the server's and not a collector's.
+    wrappers: Reverse<usize>,
+    rank: usize,
 }
 
 impl Fields {
     /// `wrappers` is the number of collectors' objects around the field.
     pub(super) fn insert(&mut self, name: KnownName, wrappers: usize, value: &str) {
         if !matches!(value, "" | "-") {
-            self.values.insert((name.field, Reverse(wrappers), name.rank), value.to_owned());
+            let key = FieldKey { field: name.field, wrappers: Reverse(wrappers), rank: name.rank };
+            self.values.insert(key, value.to_owned());
         }
     }
 
@@ -161,9 +171,11 @@ impl Fields {
         }
 
         let path = self.all(Field::Path).find(is_target)?;
-        match self.first(Field::Query).filter(|_| !path.contains('?')) {
-            Some(query) => Some(format!("{path}?{}", query.trim_start_matches('?'))),
-            None => Some(path.to_owned()),
+        match self.first(Field::Query) {
+            Some(query) if !path.contains('?') => {
+                Some(format!("{path}?{}", query.trim_start_matches('?')))
+            }
+            _ => Some(path.to_owned()),
         }
     }
 
@@ -188,7 +200,7 @@ impl Fields {
     }
 
     fn all(&self, wanted: Field) -> impl Iterator<Item = &str> {
-        let matching = self.values.iter().filter(move |((field, ..), _)| *field == wanted);
+        let matching = self.values.iter().filter(move |(key, _)| key.field == wanted);
         matching.map(|(_, value)| value.as_str())
     }
 }

@@ -14,6 +14,7 @@ struct Around<'a, T> {
     after: &'a str,
 }
 
+/// A line, divided at its request. The quotes around the request belong to none of the parts.
 type QuotedLine<'a> = Around<'a, &'a str>;
 
 /// Returns `None` if the line has no request in quotes.
@@ -28,10 +29,12 @@ pub(super) fn parse(text: &str) -> Option<Result<Entry, LineError>> {
         return parse(&text.replace("\"\"", "\""));
     }
 
-    let entry = match find_bracketed_time(line.before) {
-        Some(time) => (haproxy(&line, &time).or_else(|| envoy(&line, &time)))
-            .map_or_else(|| common(&line, time.before, time.field), Ok),
-        None => aws_load_balancer(&line).map_or_else(|| with_bare_time(&line), Ok),
+    // The common format requires the fewest columns, so it is tried last.
+    let entry = if let Some(time) = find_bracketed_time(line.before) {
+        let proxy_entry = haproxy(&line, &time).or_else(|| envoy(&line, &time));
+        proxy_entry.map_or_else(|| common(&line, time.before, time.field), Ok)
+    } else {
+        aws_load_balancer(&line).map_or_else(|| with_bare_time(&line), Ok)
     };
     Some(entry)
 }
@@ -123,7 +126,7 @@ fn virtual_host(word: &str) -> Option<String> {
     let (_, ending) = name.rsplit_once('.')?;
 
     let is_host = ending.starts_with(char::is_alphabetic) || parse_ip(name).is_some();
-    host_name(name).filter(|_| is_host && port.parse::<u16>().is_ok())
+    if is_host && port.parse::<u16>().is_ok() { host_name(name) } else { None }
 }
 
 /// Parses `ADDRESS:PORT [TIME] FRONTEND BACKEND/SERVER 0/0/1/2/3 STATUS … "REQUEST"`.
@@ -149,6 +152,7 @@ fn haproxy(line: &QuotedLine<'_>, time: &Around<'_, Timestamp>) -> Option<Entry>
 fn envoy(line: &QuotedLine<'_>, time: &Around<'_, Timestamp>) -> Option<Entry> {
     let columns: Vec<&str> = words(line.after.split('"').next()?).take(4).collect();
     let [_status, flags, bytes_or_details, _] = columns[..] else { return None };
+    // The common format has the size of the response in this column.
     if flags.parse::<u64>().is_ok() {
         return None;
     }
@@ -158,7 +162,10 @@ fn envoy(line: &QuotedLine<'_>, time: &Around<'_, Timestamp>) -> Option<Entry> {
     let values: Vec<&str> = quoted_values(line.after).skip(usize::from(is_istio)).take(5).collect();
     let [forwarded_for, agent, _id, host, _upstream] = values[..] else { return None };
     let peer = line.after.rsplit('"').next()?.split_whitespace().nth(3);
-    let address = peer.filter(|_| is_istio && forwarded_for == "-").unwrap_or(forwarded_for);
+    let address = match peer {
+        Some(peer) if is_istio && forwarded_for == "-" => peer,
+        _ => forwarded_for,
+    };
 
     Some(Entry {
         format: "Envoy",

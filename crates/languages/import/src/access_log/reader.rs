@@ -66,6 +66,7 @@ impl<'a> LogReader<'a> {
         }
     }
 
+    /// Reads an object, which is either a server's own entry or a collector's wrapper around a line.
     fn read_json(&mut self, text: &str, depth: usize) {
         let Some(object) = json::parse_object(text) else {
             self.ready.push_back(Content::Unreadable(LineError::BrokenJson));
@@ -75,6 +76,7 @@ impl<'a> LogReader<'a> {
         let payload = Payload::of_json(&object, self.has_docker_line_ends);
         let content = match (json::entry(&object), payload) {
             _ if json::is_diagnostic(&object) => Content::Other,
+            // The members are incomplete, but the wrapped line may have the whole request.
             (Some(Err(_)), Some(payload)) if has_method(&payload.text) => {
                 return self.read_payload(payload, depth);
             }
@@ -86,6 +88,7 @@ impl<'a> LogReader<'a> {
         self.ready.push_back(content);
     }
 
+    /// Reads the text inside a wrapper, or keeps it until the rest of its line arrives.
     fn read_payload(&mut self, payload: Payload, depth: usize) {
         let key = (depth, payload.stream);
         let mut joined = self.partial_lines.remove(&key).unwrap_or_default();

@@ -74,6 +74,8 @@ impl Rows {
         let source = Yaml::map([("csv", Yaml::path(&file)), ("delimiter", Yaml::literal(","))]);
         test.data.push((test.names.unique(SOURCE, '_'), source));
 
+        // Each row runs the one step whose number it has. The URL `/` is temporary;
+        // `use_paths_of_rows` replaces it.
         let steps = patterns.iter().zip(1..).map(|((pattern, _), number)| {
             let mut request = pattern.request();
             request.set_url(&"/".into());
@@ -87,6 +89,7 @@ impl Rows {
         Ok(workflow)
     }
 
+    /// Returns the rows as CSV, ordered by their time in milliseconds since the first second.
     fn into_table(mut self, patterns: &[(Pattern, Traffic)]) -> String {
         // Servers write a line when its request ends, some with the time at which it began.
         self.rows.sort_by_key(|row| row.time);

@@ -38,6 +38,7 @@ impl Timestamp {
 
         let (seconds, fraction) = match whole.len() {
             0..=10 => (whole, fraction),
+            // Milliseconds, microseconds, or nanoseconds.
             13 | 16 | 19 => whole.split_at(10),
             _ => return None,
         };

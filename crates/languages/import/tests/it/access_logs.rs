@@ -99,6 +99,21 @@ proptest! {
 }
 
 #[test]
+fn without_a_replay_the_test_sends_the_mix_of_paths_at_the_average_rate() {
+    let log = r#"10.0.0.1 - - [01/May/2026:12:00:00 +0000] "GET /items/17 HTTP/1.1" 200 1
+10.0.0.1 - - [01/May/2026:12:00:10 +0000] "GET /items/18 HTTP/1.1" 200 1
+10.0.0.1 - - [01/May/2026:12:00:29 +0000] "GET /about HTTP/1.1" 200 1"#;
+
+    let found = import(log.as_bytes(), &Options { replay: None, ..REPLAY }).unwrap();
+
+    compiles(&found).unwrap();
+    for expected in ["rate: 6/m", "weight: 2", "${items.path}", "get: /about"] {
+        assert!(found.text.contains(expected), "{expected}:\n{}", found.text);
+    }
+    assert_eq!(found.files["test.files/1-items.csv"], b"path\n\"items/17\"\n\"items/18\"\n");
+}
+
+#[test]
 fn the_address_the_user_and_the_agent_decide_the_session() {
     let log = r#"[pod/a/web] 10.0.0.1 - - [01/May/2026:12:00:00 +0200] "GET / HTTP/1.1" 200 1 "-" "A"
 [pod/a/web] 10.0.0.2 - - [01/May/2026:12:00:00 +0200] "GET / HTTP/1.1" 200 1 "-" "A"
@@ -216,9 +231,11 @@ fn gzip_is_unpacked_and_other_compression_is_named() {
     let packed = hyperscale_protocol::decode::encode("gzip", LINE.as_bytes()).unwrap();
     let zstd = hyperscale_protocol::decode::encode("zstd", LINE.as_bytes()).unwrap();
 
-    assert_eq!(import(&packed.repeat(2), &REPLAY).unwrap(), replay(&LINE.repeat(2)));
-    assert!(
-        import(&packed[..packed.len() - 4], &REPLAY).unwrap_err().to_string().contains("cut off")
-    );
-    assert!(import(&zstd, &REPLAY).unwrap_err().to_string().contains("zstdcat"));
+    let concatenated = import(&packed.repeat(2), &REPLAY).unwrap();
+    let truncated = import(&packed[..packed.len() - 4], &REPLAY).unwrap_err();
+    let unsupported = import(&zstd, &REPLAY).unwrap_err();
+
+    assert_eq!(concatenated, replay(&LINE.repeat(2)));
+    assert!(truncated.to_string().contains("cut off"), "{truncated}");
+    assert!(unsupported.to_string().contains("zstdcat"), "{unsupported}");
 }
