@@ -58,7 +58,7 @@ pub use crate::accounts::Accounts;
 pub use crate::error::ImportError;
 use crate::error::ImportErrorKind;
 use crate::model::Test;
-pub use crate::recorder::Recorder;
+pub use crate::recorder::{BrowserSetupError, Recorder};
 pub use crate::recording::replayed::Replayed;
 pub use crate::report::{Count, Report};
 

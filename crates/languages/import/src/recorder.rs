@@ -11,65 +11,52 @@ use base64::engine::general_purpose::STANDARD;
 use hyperscale_model::calendar;
 use serde_json::{Value, json};
 
-/// The purpose of a command that awaits its response.
-#[derive(Debug)]
-enum Pending {
-    /// The response body of an entry, whose request is paused.
-    Body(usize, Value),
-    /// The cookies after the response of an entry.
-    Cookies(usize),
-    /// A session for the first page.
-    Session,
-    /// An error aborts the recording.
-    Setup,
-    /// The response is ignored: the page may have closed.
-    Nothing,
+/// The browser has rejected a command without which nothing can be recorded.
+#[derive(Debug, thiserror::Error)]
+#[error("{browser_message}")]
+pub struct BrowserSetupError {
+    browser_message: String,
 }
 
-/// The state of one recording. It does no IO.
+/// The state of one recording. It does no I/O: the caller passes the browser's messages to
+/// [`Self::on_message`], and sends the resulting [`Self::commands`].
 #[derive(Debug)]
 pub struct Recorder {
     /// The start URL, until the first page navigates to it.
     url: Option<String>,
+    /// The target IDs of the open tabs.
     pages: Vec<Value>,
+    /// The entries of the HAR file. Everything named `entry` is an index into this list.
     entries: Vec<Value>,
-    /// The entry and the start of each request that has no response yet.
-    open: BTreeMap<String, (usize, i64)>,
+    /// The requests that have no response yet, by the browser's request ID.
+    open: BTreeMap<String, OpenRequest>,
     /// Cookies already attributed to a response or a script, as `name=value`.
     cookies: BTreeSet<String>,
+    /// The commands that await their results, by command ID.
     pending: BTreeMap<u64, Pending>,
     next_id: u64,
     commands: Vec<Value>,
 }
 
-fn header<'a>(headers: &'a Value, name: &str) -> &'a str {
-    let is_named =
-        |it: &&Value| it["name"].as_str().is_some_and(|it| it.eq_ignore_ascii_case(name));
-    let found = headers.as_array().and_then(|all| all.iter().find(is_named));
-    found.and_then(|it| it["value"].as_str()).unwrap_or_default()
+#[derive(Debug)]
+struct OpenRequest {
+    entry: usize,
+    started_ms: i64,
 }
 
-fn request_of(request: &Value) -> Value {
-    let headers = request["headers"].as_object().into_iter().flatten();
-    let headers: Value =
-        headers.map(|(name, value)| json!({ "name": name, "value": value })).collect();
-    let parts = request["postDataEntries"].as_array().into_iter().flatten();
-    let parts = parts.filter_map(|part| STANDARD.decode(part["bytes"].as_str()?).ok());
-    let mut data = match String::from_utf8(parts.flatten().collect()) {
-        Ok(text) => json!({ "text": text }),
-        Err(bytes) => json!({ "text": STANDARD.encode(bytes.as_bytes()), "encoding": "base64" }),
-    };
-    data["mimeType"] = header(&headers, "content-type").into();
-    let mut entry =
-        json!({ "method": request["method"], "url": request["url"], "headers": headers });
-    if request["hasPostData"] == true {
-        entry["postData"] = data;
-        // The import detects a missing body by this header.
-        if let Some(headers) = entry["headers"].as_array_mut() {
-            headers.push(json!({ "name": "content-length", "value": "unknown" }));
-        }
-    }
-    entry
+/// The result that a command waits for.
+#[derive(Debug)]
+enum Pending {
+    /// The body of a response, which stays paused until then.
+    Body { entry: usize, request_id: String },
+    /// The browser's cookies after a response.
+    Cookies { entry: usize },
+    /// A DevTools session, through which the first page can be controlled.
+    Session,
+    /// Only a confirmation. An error aborts the recording.
+    Setup,
+    /// The result is ignored, even an error, because the page may have closed.
+    Nothing,
 }
 
 impl Recorder {
@@ -86,6 +73,7 @@ impl Recorder {
             next_id: 1,
             commands: Vec::new(),
         };
+
         let patterns = ["Request", "Response"].map(|stage| json!({ "requestStage": stage }));
         recorder.send("Fetch.enable", &json!({ "patterns": patterns }), Pending::Setup);
         recorder.send("Target.setDiscoverTargets", &json!({ "discover": true }), Pending::Setup);
@@ -119,7 +107,7 @@ impl Recorder {
     /// # Errors
     ///
     /// Returns the browser's error if a setup command fails.
-    pub fn on_message(&mut self, now: i64, message: &Value) -> Result<(), String> {
+    pub fn on_message(&mut self, now: i64, message: &Value) -> Result<(), BrowserSetupError> {
         let params = &message["params"];
         match message["method"].as_str() {
             Some("Fetch.requestPaused") => self.on_paused(now, params),
@@ -139,97 +127,130 @@ impl Recorder {
                 }
             }
             Some(_) => {}
-            None => return self.on_response(message),
+            None => return self.on_command_result(message),
         }
         Ok(())
     }
 
-    fn on_response(&mut self, message: &Value) -> Result<(), String> {
-        let pending = message["id"].as_u64().and_then(|id| self.pending.remove(&id));
-        let (result, error) = (&message["result"], message["error"]["message"].as_str());
-        match (pending, error) {
-            (Some(Pending::Setup | Pending::Session), Some(error)) => return Err(error.to_owned()),
-            (Some(Pending::Session), None) => {
-                let Some(url) = self.url.take() else { return Ok(()) };
-                // A blank page leaves the focus in the address bar, where a password would become a
-                // search.
-                for (method, params) in
-                    [("Page.bringToFront", json!({})), ("Page.navigate", json!({ "url": url }))]
-                {
-                    self.send(method, &params, Pending::Nothing);
-                    if let Some(command) = self.commands.last_mut() {
-                        command["sessionId"] = result["sessionId"].clone();
-                    }
-                }
-            }
-            (Some(Pending::Body(at, request)), _) => {
+    fn on_command_result(&mut self, message: &Value) -> Result<(), BrowserSetupError> {
+        let Some(pending) = message["id"].as_u64().and_then(|id| self.pending.remove(&id)) else {
+            return Ok(());
+        };
+        let result = &message["result"];
+        let error = message["error"]["message"].as_str();
+
+        if let Some(error) = error
+            && matches!(pending, Pending::Setup | Pending::Session)
+        {
+            return Err(BrowserSetupError { browser_message: error.to_owned() });
+        }
+
+        match pending {
+            Pending::Session => self.open_start_url(&result["sessionId"]),
+            Pending::Body { entry, request_id } => {
                 let encoding = if result["base64Encoded"] == true { "base64" } else { "" };
-                // With a size and no text, the import says that the body is missing.
+                // For a nonzero size without a text, the import reports that the body is missing.
                 let size = u8::from(error.is_some());
                 let content = json!({ "text": result["body"], "encoding": encoding, "size": size });
-                self.entries[at]["response"]["content"] = content;
-                self.send("Fetch.continueRequest", &request, Pending::Nothing);
+                self.entries[entry]["response"]["content"] = content;
+                self.resume_request(&request_id);
             }
-            // Without them, the import lists the cookies as older than the recording.
-            (Some(Pending::Cookies(at)), _) => self.on_cookies(at, &result["cookies"]),
-            (Some(Pending::Setup | Pending::Nothing) | None, _) => {}
+            // After an error, the import reports the cookies as older than the recording.
+            Pending::Cookies { entry } => self.add_set_cookie_headers(entry, &result["cookies"]),
+            Pending::Setup | Pending::Nothing => {}
         }
         Ok(())
     }
 
-    /// Attributes new cookies of the host to the response, except those that a script had set
-    /// before the request.
-    fn on_cookies(&mut self, at: usize, cookies: &Value) {
-        let request = &self.entries[at]["request"];
+    fn open_start_url(&mut self, session_id: &Value) {
+        let Some(url) = self.url.take() else { return };
+
+        // A blank page leaves the focus in the address bar, where a password would become a search.
+        self.send_to_page(session_id, "Page.bringToFront", &json!({}));
+        self.send_to_page(session_id, "Page.navigate", &json!({ "url": url }));
+    }
+
+    fn send_to_page(&mut self, session_id: &Value, method: &str, params: &Value) {
+        self.send(method, params, Pending::Nothing);
+        if let Some(command) = self.commands.last_mut() {
+            command["sessionId"] = session_id.clone();
+        }
+    }
+
+    /// Attributes the new cookies of the request's host to its response. `cookies` lists all
+    /// cookies that the browser has after that response.
+    fn add_set_cookie_headers(&mut self, entry: usize, cookies: &Value) {
+        let request = &self.entries[entry]["request"];
         let url = request["url"].as_str().and_then(|url| url::Url::parse(url).ok());
-        let host = format!(".{}", url.as_ref().and_then(url::Url::host_str).unwrap_or_default());
-        let sent = header(&request["headers"], "cookie").to_owned();
+        let host = url.as_ref().and_then(url::Url::host_str).unwrap_or_default();
+        let sent_cookies = header(&request["headers"], "cookie").to_owned();
+
         for cookie in cookies.as_array().into_iter().flatten() {
             let [name, value, domain] =
                 ["name", "value", "domain"].map(|key| cookie[key].as_str().unwrap_or_default());
+            if !is_in_domain(host, domain) {
+                continue;
+            }
+
             let pair = format!("{name}={value}");
-            let is_of_script = cookie["httpOnly"] != true && sent.split("; ").any(|it| it == pair);
-            if host.ends_with(&format!(".{}", domain.trim_start_matches('.')))
-                && self.cookies.insert(pair.clone())
-                && !is_of_script
-                && let Some(headers) = self.entries[at]["response"]["headers"].as_array_mut()
+            let is_new = self.cookies.insert(pair.clone());
+            // A new cookie that the request already had comes from a script, unless scripts have
+            // no access to it.
+            let is_from_script =
+                cookie["httpOnly"] != true && sent_cookies.split("; ").any(|sent| sent == pair);
+            if is_new
+                && !is_from_script
+                && let Some(headers) = self.entries[entry]["response"]["headers"].as_array_mut()
             {
                 headers.push(json!({ "name": "set-cookie", "value": pair }));
             }
         }
     }
 
-    fn on_paused(&mut self, now: i64, paused: &Value) {
-        let id = paused["requestId"].as_str().unwrap_or_default();
-        let (request, status) = (json!({ "requestId": id }), paused["responseStatusCode"].as_u64());
-        let kind = paused["resourceType"].as_str().unwrap_or_default().to_lowercase();
-        if status.is_none() && paused["responseErrorReason"].is_null() {
-            if self.has_begun() {
-                self.open.insert(id.to_owned(), (self.entries.len(), now));
-                self.entries.push(json!({
-                    "startedDateTime": calendar::format(now, "%FT%T.%LZ"),
-                    "_resourceType": kind,
-                    "request": request_of(&paused["request"]),
-                }));
-            }
-        } else if let (Some((at, started)), Some(status)) = (self.open.remove(id), status) {
-            let headers = &paused["responseHeaders"];
-            self.entries[at]["time"] = (now - started).into();
-            self.entries[at]["response"] = json!({ "status": status, "headers": headers });
-            self.send("Storage.getCookies", &json!({}), Pending::Cookies(at));
-            let media = header(headers, "content-type");
-            // A stream would never end.
-            let is_text = ["html", "json", "xml", "text/plain"].iter().any(|it| media.contains(it))
-                && !["ndjson", "stream"].iter().any(|it| media.contains(it));
-            if is_text && !(300..400).contains(&status) {
-                return self.send(
-                    "Fetch.getResponseBody",
-                    &request.clone(),
-                    Pending::Body(at, request),
-                );
+    /// Handles a request that the browser has paused. That happens twice: before the request is
+    /// sent, and when it gets a response or fails.
+    fn on_paused(&mut self, now: i64, event: &Value) {
+        let request_id = event["requestId"].as_str().unwrap_or_default();
+        let status = event["responseStatusCode"].as_u64();
+        let is_unsent = status.is_none() && event["responseErrorReason"].is_null();
+
+        if is_unsent {
+            self.record_request(now, request_id, event);
+        } else if let Some(OpenRequest { entry, started_ms }) = self.open.remove(request_id)
+            && let Some(status) = status
+        {
+            let headers = &event["responseHeaders"];
+            self.entries[entry]["time"] = (now - started_ms).into();
+            self.entries[entry]["response"] = json!({ "status": status, "headers": headers });
+            self.send("Storage.getCookies", &json!({}), Pending::Cookies { entry });
+
+            if needs_body(status, header(headers, "content-type")) {
+                // The request resumes when the body has arrived.
+                let pending = Pending::Body { entry, request_id: request_id.to_owned() };
+                self.send("Fetch.getResponseBody", &json!({ "requestId": request_id }), pending);
+                return;
             }
         }
-        self.send("Fetch.continueRequest", &request, Pending::Nothing);
+        self.resume_request(request_id);
+    }
+
+    fn record_request(&mut self, now: i64, request_id: &str, event: &Value) {
+        // Requests before the start URL are the browser's own.
+        if !self.has_begun() {
+            return;
+        }
+
+        let request = OpenRequest { entry: self.entries.len(), started_ms: now };
+        self.open.insert(request_id.to_owned(), request);
+        self.entries.push(json!({
+            "startedDateTime": calendar::format(now, "%FT%T.%LZ"),
+            "_resourceType": event["resourceType"].as_str().unwrap_or_default().to_lowercase(),
+            "request": har_request(&event["request"]),
+        }));
+    }
+
+    fn resume_request(&mut self, request_id: &str) {
+        self.send("Fetch.continueRequest", &json!({ "requestId": request_id }), Pending::Nothing);
     }
 
     /// Serializes the recording as HAR.
@@ -238,4 +259,57 @@ impl Recorder {
         let log = Value::from_iter([("entries", Value::Array(self.entries))]);
         Value::from_iter([("log", log)]).to_string().into_bytes()
     }
+}
+
+/// Returns the value of a header in a list of names and values, or an empty string.
+fn header<'a>(headers: &'a Value, wanted: &str) -> &'a str {
+    let mut headers = headers.as_array().into_iter().flatten();
+    let found = headers.find(|header| {
+        header["name"].as_str().is_some_and(|name| name.eq_ignore_ascii_case(wanted))
+    });
+    found.and_then(|header| header["value"].as_str()).unwrap_or_default()
+}
+
+/// Whether a host is a cookie's domain, or one of its subdomains.
+fn is_in_domain(host: &str, domain: &str) -> bool {
+    format!(".{host}").ends_with(&format!(".{}", domain.trim_start_matches('.')))
+}
+
+/// Whether a response has a body from which a test could capture values.
+fn needs_body(status: u64, content_type: &str) -> bool {
+    let is_text =
+        ["html", "json", "xml", "text/plain"].iter().any(|word| content_type.contains(word));
+    // A stream may never end, and the page would wait for it all that time.
+    let is_stream = ["ndjson", "stream"].iter().any(|word| content_type.contains(word));
+    is_text && !is_stream && !(300..400).contains(&status)
+}
+
+/// Converts a request from the form of the DevTools Protocol to that of HAR.
+fn har_request(request: &Value) -> Value {
+    let headers = request["headers"].as_object().into_iter().flatten();
+    let headers: Value =
+        headers.map(|(name, value)| json!({ "name": name, "value": value })).collect();
+    let mut converted =
+        json!({ "method": request["method"], "url": request["url"], "headers": headers });
+
+    if request["hasPostData"] == true {
+        converted["postData"] = har_post_data(request, header(&headers, "content-type"));
+        // The import detects a missing body by this header.
+        if let Some(headers) = converted["headers"].as_array_mut() {
+            headers.push(json!({ "name": "content-length", "value": "unknown" }));
+        }
+    }
+    converted
+}
+
+fn har_post_data(request: &Value, content_type: &str) -> Value {
+    let parts = request["postDataEntries"].as_array().into_iter().flatten();
+    let parts = parts.filter_map(|part| STANDARD.decode(part["bytes"].as_str()?).ok());
+
+    let mut data = match String::from_utf8(parts.flatten().collect()) {
+        Ok(text) => json!({ "text": text }),
+        Err(binary) => json!({ "text": STANDARD.encode(binary.as_bytes()), "encoding": "base64" }),
+    };
+    data["mimeType"] = content_type.into();
+    data
 }
