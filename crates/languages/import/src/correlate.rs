@@ -1,10 +1,21 @@
 //! Correlation: finds the values in a recording that the server issues, and captures them.
 //!
-//! Such a value appears in a response before any request. Each way to capture it runs on the
-//! recorded response with the engine's own code, and counts only if it returns the recorded value.
-//! The recording alone suffices for a random-looking value, a hidden field, or an ID with a fitting
-//! name. Any other is captured once a replay has shown another value in its place.
+//! Such a value appears in a response before a request sends it. For each value in a request
+//! ([`parts`]), the [`index`] names the earlier responses that contain it, and [`sources`] proposes
+//! ways to extract it. A response with such a way is a [`Source`]. Each source is tried with the
+//! engine's own code, and counts only if it returns the recorded value.
+//!
+//! A match can be a coincidence, so a source also needs evidence:
+//!
+//! - It is *likely* if the recording alone suffices: for a random-looking value, a hidden field, or
+//!   an ID with a fitting name.
+//! - Any other source is used once a *replay*, a verification run of the imported test, has found
+//!   another value there ([`replays`]).
+//! - For a *doubtful* source, coincidences are so common that a replay cannot confirm it.
+//!
+//! Requests, responses, and exchanges share one numbering, in the order of the recording.
 
+mod captures;
 mod extraction;
 mod index;
 mod parts;
@@ -13,295 +24,343 @@ mod response;
 mod sources;
 mod value;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use hyperscale_plan::CaptureFrom;
-use hyperscale_plan::limits::{JSON_PATHS_MAX, REGEXES_MAX};
 
-use self::extraction::Extraction;
+use self::captures::{Captures, Replacement};
+use self::extraction::{Extraction, Source};
 use self::index::Index;
-use self::parts::{each_value, values_of};
-use self::replays::{Proof, Source};
+use self::parts::{replace_values, values_of};
+use self::replays::Replays;
 use self::response::Response;
 use self::sources::{Search, hidden_field};
-use self::value::{RequestValue, entity};
-use crate::capture::{self, Capture, Otherwise};
-use crate::expression::{string_literal, stringified, variable};
+use self::value::{RequestValue, ValueKey};
+use crate::expression::string_literal;
 use crate::model::Test;
-use crate::names::{UsedNames, identifier, is_number, is_secret};
-use crate::recording::select::Exchange;
+use crate::names::{is_number, is_secret};
+use crate::recording::exchange::Exchange;
 use crate::request::Request;
 use crate::text::Slot;
 
-/// Patterns of each kind that are left for the checks of the test.
-const PATTERNS_SPARE: usize = 100;
-/// Maximum number of responses that have a value and are searched for it.
-const TRIES_MAX: usize = 4;
+/// Maximum number of responses that contribute sources for one value.
+const SOURCE_RESPONSES_MAX: usize = 4;
+/// Maximum number of pages whose hidden fields are sources for one value.
+const SOURCE_PAGES_MAX: usize = 2;
 /// A shorter number equals some ID by chance.
 const ID_DIGITS_MIN: usize = 3;
 /// Number of recent responses whose parsed bodies are kept.
-const TREES_MAX: usize = 20;
+const PARSED_BODIES_MAX: usize = 20;
 
-/// What is known about a value.
-#[derive(Clone, Default)]
-struct Origin {
-    /// Where responses have it, the best place first.
+/// Replaces the values that the server issued with variables, and adds the captures that set those
+/// variables. `requests` and `exchanges` correspond by index.
+pub(crate) fn correlate(exchanges: &[Exchange<'_>], requests: &mut [Request], test: &mut Test<'_>) {
+    find_password_fields(exchanges, test);
+
+    let replays = Replays::new(exchanges, test.options.sessions);
+    test.report.faults = replays.response_mismatches(exchanges);
+
+    let values: Vec<RequestValue> = requests.iter_mut().flat_map(values_of).collect();
+    let mut correlator = Correlator {
+        test,
+        exchanges,
+        responses: exchanges.iter().map(Response::recorded).collect(),
+        index: Index::new(exchanges, &values),
+        numeric_ids: numeric_ids(exchanges),
+        replays,
+        known: BTreeMap::new(),
+        captures: Captures::default(),
+    };
+    for (request_index, request) in requests.iter_mut().enumerate() {
+        correlator.correlate_request(request_index, request);
+        if let Some(old) = request_index.checked_sub(PARSED_BODIES_MAX) {
+            correlator.responses[old].free_parsed_body();
+        }
+    }
+    correlator.captures.add_to(requests);
+
+    test.report.faults.dedup();
+    for note in test.report.doubts.clone() {
+        test.report.note_difference("", &note);
+    }
+}
+
+/// Where a value comes from, and what the test sends in its place.
+#[derive(Clone)]
+struct Resolution {
+    /// The best source is first. A value without sources comes from the user or a script.
     sources: Vec<Source>,
-    /// If it is captured: its expression, and whether that is a number.
-    expr: Option<(String, bool)>,
+    /// `None` if the value is sent as recorded.
+    replacement: Option<Replacement>,
 }
 
 struct Correlator<'a, 'o> {
     test: &'a mut Test<'o>,
     exchanges: &'a [Exchange<'a>],
+    /// The recorded response of each exchange.
     responses: Vec<Response<'a>>,
     index: Index,
-    proof: Proof<'a>,
-    /// By [`RequestValue::key`]. One without sources comes from the user or a script.
-    known: BTreeMap<String, Origin>,
-    /// New captures, by the index of their request.
-    captures: BTreeMap<usize, Vec<Capture>>,
-    /// The distinct regular expressions, and the other patterns.
-    patterns: [BTreeSet<String>; 2],
-    names: UsedNames,
+    /// The result of [`numeric_ids`].
+    numeric_ids: BTreeMap<&'a str, usize>,
+    replays: Replays<'a>,
+    /// The values that have been sent before, and that can be recognized when they are sent again.
+    known: BTreeMap<ValueKey, Resolution>,
+    captures: Captures,
 }
 
 impl Correlator<'_, '_> {
-    /// Returns the expression, unless the test has too many patterns.
-    fn capture(&mut self, Source { at, extraction }: &Source) -> Option<(String, bool)> {
-        let is_regex = matches!(extraction.from, CaptureFrom::Regex(_));
-        let (patterns, most) = (
-            &mut self.patterns[usize::from(is_regex)],
-            if is_regex { REGEXES_MAX } else { JSON_PATHS_MAX },
-        );
-        if !patterns.contains(&extraction.words()) && patterns.len() + PATTERNS_SPARE >= most {
-            return None;
-        }
-        patterns.insert(extraction.words());
-        let (from, index) = (
-            capture::Source::Response(extraction.from.clone()),
-            (!extraction.is_first()).then_some("all"),
-        );
-        let all = self.captures.entry(*at).or_default();
-        let name = match all.iter().find(|it| it.from == from && it.index == index) {
-            Some(known) => known.name.clone(),
-            None => {
-                let name = self.names.unique(&identifier(&extraction.name), '_');
-                all.push(Capture { index, ..Capture::unchecked(&name, from, Otherwise::Fail) });
-                name
-            }
-        };
-        Some((extraction.expression(&variable(&name)), extraction.is_number))
-    }
+    /// Replaces each value of a request that can be captured, and reports suspicious other values.
+    fn correlate_request(&mut self, request_index: usize, request: &mut Request) {
+        let mut replaced_in_path = BTreeMap::<String, Resolution>::new();
 
-    fn sources(&self, wanted: &RequestValue, before: usize) -> Vec<Source> {
-        let of_response = |at: usize| {
-            let search =
-                Search { exchange: &self.exchanges[at], response: &self.responses[at], wanted };
-            let all = search.all(&self.index, at).into_iter();
-            all.map(|extraction| Source { at, extraction }).collect::<Vec<_>>()
-        };
-        let found = self.index.responses(wanted, before).into_iter().map(of_response);
-        let mut all: Vec<Source> =
-            found.filter(|it| !it.is_empty()).take(TRIES_MAX).flatten().collect();
-        all.sort_by_key(|it| !it.extraction.is_first());
-        all
-    }
+        replace_values(request, &mut |wanted| {
+            let resolution = match replaced_in_path.get(&wanted.value) {
+                // A field that is just called `id` repeats the equal ID in the path.
+                Some(in_path) if wanted.is_id() && !wanted.has_entity() => in_path.clone(),
+                _ => self.resolve(wanted, request_index),
+            };
 
-    /// Captures a value if there is a reason to.
-    fn origin(&mut self, wanted: &RequestValue, place: &str, sources: Vec<Source>) -> Origin {
-        let recorded = |it: &Source| &self.responses[it.at];
-        let usable = || sources.iter().filter(|it| !self.proof.refutes(it, recorded(it)));
-        let is_likely = |it: &&Source| it.extraction.is_likely;
-        let is_new = |it: &&Source| self.proof.shows_new(it, recorded(it), &wanted.value);
-        let proved = usable().filter(|it| !it.extraction.is_doubtful).find(is_new);
-        if let Some(Source { at, extraction }) = usable().find(is_new).filter(|_| proved.is_none())
-        {
-            let (value, from, of) =
-                (wanted.words(), extraction.words(), &self.exchanges[*at].place);
-            let what = format!(
-                "{value} is sent as recorded, but may be `{from}` of {of}, which has changed"
-            );
-            self.test.report.doubts.push(format!("{what} ({place})"));
-        }
-        let Some(best) =
-            proved.or_else(|| usable().find(is_likely)).or_else(|| sources.iter().find(is_likely))
-        else {
-            return Origin { sources, expr: None };
-        };
-        if !sources.iter().any(|it| it.extraction.is_likely) {
-            self.test.report.proved.push(format!("{} ({place})", wanted.words()));
-        }
-        if let Some(step) = self.proof.step_without(best) {
-            let from = best.extraction.words();
-            self.test
-                .report
-                .faults
-                .push(format!("{step}: `{from}` is empty, although the recording has a value"));
-        }
-        if self.proof.has_list_changed(best, recorded(best)) {
-            let what = "is taken by its position from a list that changes, so it can be that of another session";
-            self.test.report.doubts.push(format!("{} {what} ({place})", wanted.words()));
-        } else if best.extraction.of_list().is_some() && wanted.is_id() {
-            let what =
-                format!("{} is taken from a list, which other VUs can change", wanted.words());
-            self.test.report.remark(place, &what);
-        }
-        let expr = self.capture(best);
-        let full = || {
-            format!(
-                "{} is sent as recorded, because the test has too many patterns",
-                wanted.words()
-            )
-        };
-        self.test.report.count_element(place, expr.as_ref().map(drop).ok_or_else(full));
-        Origin { sources, expr }
-    }
+            let sources = &resolution.sources;
+            let failure = self.replays.stale_value(request_index, wanted, sources, &self.responses);
+            self.test.report.faults.extend(failure);
 
-    /// A cookie that the page's script copies into a request.
-    fn cookie(&self, wanted: &RequestValue, at: usize) -> Option<(String, bool)> {
-        let (name, is_encoded) =
-            self.index.cookie(&wanted.value, at).filter(|_| wanted.is_generated())?;
-        let cookie = format!("cookie({})", string_literal(&name));
-        Some((if is_encoded { format!("url_decode({cookie})") } else { cookie }, false))
-    }
-
-    fn find(&mut self, wanted: &RequestValue, at: usize) -> Origin {
-        let (key, place) = (wanted.key(), &self.exchanges[at].place);
-        let pages = self
-            .index
-            .pages_with(&wanted.name, at)
-            .filter(|_| matches!(wanted.slot, Slot::Form | Slot::Query));
-        let field = |at: usize| {
-            Some(Source {
-                at,
-                extraction: hidden_field(&self.responses[at], &wanted.name, &wanted.value)?,
-            })
-        };
-        let fields: Vec<Source> = pages.filter_map(field).take(2).collect();
-        // The ID of something that the session has created is not read from a list again.
-        let is_known = is_number(&wanted.value)
-            && wanted.is_id()
-            && self.known.get(&key).is_some_and(|it| it.expr.is_some());
-        if !fields.is_empty() && !is_known {
-            let origin = self.origin(wanted, place, fields);
-            if wanted.is_distinct() || (wanted.is_id() && !entity(&wanted.name).is_empty()) {
-                self.known.insert(key, origin.clone());
-            }
-            return origin;
-        }
-        let sources = match self.known.get(&key) {
-            Some(known) if known.expr.is_some() || known.sources.is_empty() => {
-                return known.clone();
-            }
-            Some(known) if !wanted.is_id() => return known.clone(),
-            _ => self.sources(wanted, at),
-        };
-        let mut origin = self.origin(wanted, place, sources);
-        origin.expr = origin.expr.or_else(|| self.cookie(wanted, at));
-        if !entity(&wanted.name).is_empty() || wanted.is_distinct() {
-            self.known.insert(key, origin.clone());
-        }
-        origin
-    }
-
-    /// Lists a value that stays as recorded, if it may be the server's.
-    fn note_fixed(&mut self, wanted: &RequestValue, at: usize, is_id_elsewhere: bool) {
-        let is_password = self.test.password_fields.contains(&wanted.name)
-            || (is_secret(&wanted.name) && wanted.name.to_lowercase().contains("pass"));
-        let why = match () {
-            () if is_password || !(wanted.is_generated() || is_id_elsewhere) => return,
-            () if is_id_elsewhere => "equals an ID of another name in a response",
-            () if let Some(of) = self.index.responses(wanted, at).first() => {
-                self.test.report.faults.extend(self.proof.fault_without_source((at, wanted), *of));
-                "is in a response, but no capture finds it"
-            }
-            () => "looks generated, but no response has it",
-        };
-        let what = format!("{} {why}; it is sent as recorded", wanted.words());
-        self.test.report.count_element(&self.exchanges[at].place, Err(what));
-    }
-
-    fn request(&mut self, at: usize, request: &mut Request, ids: &BTreeMap<&str, usize>) {
-        // A plain `id` beside the same ID in the path.
-        let mut in_path = BTreeMap::<String, Origin>::new();
-        each_value(request, &mut |wanted| {
-            let same = in_path
-                .get(&wanted.value)
-                .filter(|_| wanted.is_id() && entity(&wanted.name).is_empty());
-            let origin = same.cloned().unwrap_or_else(|| self.find(wanted, at));
-            self.test.report.faults.extend(self.proof.fault(
-                (at, wanted),
-                &origin.sources,
-                &self.responses,
-            ));
-            let Some((expr, is_number)) = origin.expr.clone() else {
-                let is_id_elsewhere = self.proof.is_empty()
-                    && ids.get(&*wanted.value).is_some_and(|first| *first < at);
-                self.note_fixed(wanted, at, is_id_elsewhere);
+            let Some(replacement) = &resolution.replacement else {
+                self.note_uncaptured(wanted, request_index);
                 return None;
             };
+            let expression = replacement.expression_for(wanted);
             if wanted.slot == Slot::Url {
-                in_path.insert(wanted.value.clone(), origin);
+                replaced_in_path.insert(wanted.value.clone(), resolution);
             }
-            Some(match wanted.slot {
-                Slot::JsonNumber if !is_number => format!("int({expr})"),
-                Slot::JsonText if is_number => stringified(&expr),
-                Slot::Url if wanted.is_encoded => format!("url_encode({expr})"),
-                _ => expr,
-            })
+            Some(expression)
         });
+    }
+
+    /// Decides where a value comes from. In order of precedence, that is a hidden field with the
+    /// same name, the decision for an earlier use of the value, any earlier response, or a cookie.
+    ///
+    /// The decision is remembered only if an equal value later means the same thing: if the value
+    /// is distinctive, as a token is, or if its name has an entity, as `post_id` has `post`.
+    fn resolve(&mut self, wanted: &RequestValue, request_index: usize) -> Resolution {
+        let place = &self.exchanges[request_index].place;
+        let key = wanted.key();
+        let known = self.known.get(&key);
+        let is_captured = known.is_some_and(|known| known.replacement.is_some());
+
+        // Each form is read anew, except for an ID that is already captured: the session may have
+        // created that item, and a page can list it among the items of other sessions.
+        let fields = self.hidden_field_sources(wanted, request_index);
+        let is_captured_id = is_captured && is_number(&wanted.value) && wanted.is_id();
+        if !fields.is_empty() && !is_captured_id {
+            let replacement = self.capture_best(wanted, place, &fields);
+            let resolution = Resolution { sources: fields, replacement };
+            if wanted.is_distinctive() || (wanted.is_id() && wanted.has_entity()) {
+                self.known.insert(key, resolution.clone());
+            }
+            return resolution;
+        }
+
+        // Only an ID whose sources lacked evidence is searched for again. If a value had no source
+        // at its first use, later responses merely echo it.
+        if let Some(known) = known
+            && (is_captured || known.sources.is_empty() || !wanted.is_id())
+        {
+            return known.clone();
+        }
+
+        let sources = self.find_sources(wanted, request_index);
+        let replacement = self
+            .capture_best(wanted, place, &sources)
+            .or_else(|| self.read_from_cookie(wanted, request_index));
+        let resolution = Resolution { sources, replacement };
+        if wanted.has_entity() || wanted.is_distinctive() {
+            self.known.insert(key, resolution.clone());
+        }
+        resolution
+    }
+
+    /// Returns the hidden fields of earlier pages that have the value and its name, latest first.
+    fn hidden_field_sources(&self, wanted: &RequestValue, request_index: usize) -> Vec<Source> {
+        if !matches!(wanted.slot, Slot::Form | Slot::Query) {
+            return Vec::new();
+        }
+
+        let pages = self.index.pages_with_hidden_field(&wanted.name, request_index);
+        let sources = pages.filter_map(|response_index| {
+            let page = &self.responses[response_index];
+            let extraction = hidden_field(page, &wanted.name, &wanted.value)?;
+            Some(Source { response_index, extraction })
+        });
+        sources.take(SOURCE_PAGES_MAX).collect()
+    }
+
+    /// Returns the sources of a value in the responses before a request, best first.
+    fn find_sources(&self, wanted: &RequestValue, request_index: usize) -> Vec<Source> {
+        let candidates = self.index.candidate_responses(wanted, request_index);
+        let by_response = candidates.into_iter().map(|response_index| {
+            let exchange = &self.exchanges[response_index];
+            let response = &self.responses[response_index];
+            Search { exchange, response, wanted }.sources(&self.index, response_index)
+        });
+        let mut sources: Vec<Source> = by_response
+            .filter(|sources| !sources.is_empty())
+            .take(SOURCE_RESPONSES_MAX)
+            .flatten()
+            .collect();
+
+        // The first match of a pattern does not depend on how many other matches a response has.
+        sources.sort_by_key(|source| !source.extraction.is_first_match());
+        sources
+    }
+
+    /// Captures a value from its best source, unless no source has evidence or the test is full.
+    /// `place` is the location of the request, for the report.
+    fn capture_best(
+        &mut self,
+        wanted: &RequestValue,
+        place: &str,
+        sources: &[Source],
+    ) -> Option<Replacement> {
+        let best = self.choose_source(wanted, place, sources)?;
+        let value = wanted.description();
+        let needed_replay = !sources.iter().any(|source| source.extraction.is_likely);
+        if needed_replay {
+            self.test.report.proved.push(format!("{value} ({place})"));
+        }
+        self.note_unreliable_source(wanted, place, best);
+
+        let replacement = self.captures.add(best);
+        if replacement.is_some() {
+            self.test.report.elements.add(true);
+        } else {
+            let note =
+                format!("{value} is sent as recorded, because the test has too many patterns");
+            self.test.report.count_untranslated_element(place, &note);
+        }
+        replacement
+    }
+
+    /// Returns the first source that a replay confirms, or else the first likely one.
+    fn choose_source<'s>(
+        &mut self,
+        wanted: &RequestValue,
+        place: &str,
+        sources: &'s [Source],
+    ) -> Option<&'s Source> {
+        let working = sources.iter().filter(|source| {
+            !self.replays.finds_nothing(source, &self.responses[source.response_index])
+        });
+        let mut changed = working.clone().filter(|source| {
+            let recorded = &self.responses[source.response_index];
+            self.replays.finds_new_value(source, recorded, &wanted.value)
+        });
+
+        if let Some(confirmed) = changed.clone().find(|source| !source.extraction.is_doubtful) {
+            return Some(confirmed);
+        }
+        if let Some(doubtful) = changed.next() {
+            self.test.report.doubts.push(format!(
+                "{} is sent as recorded, but may be `{}` of {}, which has changed ({place})",
+                wanted.description(),
+                doubtful.extraction.description(),
+                self.exchanges[doubtful.response_index].place,
+            ));
+        }
+
+        // A likely source that found nothing in the replay is the last resort.
+        working.chain(sources).find(|source| source.extraction.is_likely)
+    }
+
+    /// Reports the signs that the chosen source may give a wrong value when the test runs.
+    fn note_unreliable_source(&mut self, wanted: &RequestValue, place: &str, source: &Source) {
+        let report = &mut self.test.report;
+        if let Some(step) = self.replays.step_with_empty_value(source) {
+            let from = source.extraction.description();
+            let failure = format!("{step}: `{from}` is empty, although the recording has a value");
+            report.faults.push(failure);
+        }
+
+        let value = wanted.description();
+        if self.replays.has_list_changed(source, &self.responses[source.response_index]) {
+            report.doubts.push(format!(
+                "{value} is taken by its position from a list that changes, so it can be that of \
+                 another session ({place})"
+            ));
+        } else if source.extraction.whole_list().is_some() && wanted.is_id() {
+            let note = format!("{value} is taken from a list, which other VUs can change");
+            report.remark(place, &note);
+        }
+    }
+
+    /// Reads a value from the cookie jar, if the page's script has copied it from a cookie.
+    fn read_from_cookie(&self, wanted: &RequestValue, request_index: usize) -> Option<Replacement> {
+        let cookie = self.index.cookie_with_value(&wanted.value, request_index)?;
+        if !wanted.is_generated() {
+            return None;
+        }
+
+        let stored = format!("cookie({})", string_literal(&cookie.name));
+        let expression = if cookie.is_encoded { format!("url_decode({stored})") } else { stored };
+        Some(Replacement { expression, is_number: false })
+    }
+
+    /// Reports a value that is sent as recorded, if the server may have issued it.
+    fn note_uncaptured(&mut self, wanted: &RequestValue, request_index: usize) {
+        // A password can look generated, but it comes from the user.
+        let is_password = self.test.password_fields.contains(&wanted.name)
+            || (is_secret(&wanted.name) && wanted.name.to_lowercase().contains("pass"));
+        // This guess is needed only until a replay shows which IDs change.
+        let equals_earlier_id = self.replays.is_empty()
+            && self.numeric_ids.get(&*wanted.value).is_some_and(|first| *first < request_index);
+        if is_password || !(wanted.is_generated() || equals_earlier_id) {
+            return;
+        }
+
+        let candidates = self.index.candidate_responses(wanted, request_index);
+        let reason = if equals_earlier_id {
+            "equals an ID of another name in a response"
+        } else if let Some(&response_index) = candidates.first() {
+            let failure =
+                self.replays.stale_value_without_source(request_index, wanted, response_index);
+            self.test.report.faults.extend(failure);
+            "is in a response, but no capture finds it"
+        } else {
+            "looks generated, but no response has it"
+        };
+
+        let note = format!("{} {reason}; it is sent as recorded", wanted.description());
+        self.test.report.count_untranslated_element(&self.exchanges[request_index].place, &note);
     }
 }
 
-/// Numeric IDs in JSON responses, each with the index of the first response that contains it.
-fn numbered_ids<'a>(exchanges: &'a [Exchange<'_>]) -> BTreeMap<&'a str, usize> {
+/// Collects the names of the fields in which the recorded pages ask for a password.
+fn find_password_fields(exchanges: &[Exchange<'_>], test: &mut Test<'_>) {
+    let from = CaptureFrom::Xpath("//input[@type='password']/@name".to_owned());
+    let field_names = Extraction::new(from, "");
+
+    for exchange in exchanges {
+        if exchange.media_type().contains("html") && exchange.text.contains("password") {
+            let names = field_names.values(&Response::recorded(exchange));
+            test.password_fields.extend(names.into_iter().flatten());
+        }
+    }
+}
+
+/// Returns the numbers under JSON keys that end with `id` or `Id`, each with the index of the first
+/// response that contains it.
+fn numeric_ids<'a>(exchanges: &'a [Exchange<'_>]) -> BTreeMap<&'a str, usize> {
+    const KEY_END: &str = "d\":";
+
     let mut ids = BTreeMap::new();
-    for (at, exchange) in exchanges.iter().enumerate() {
-        for (end, _) in exchange.text.match_indices("d\":") {
-            let (key, rest) = exchange.text.split_at(end);
-            let rest = rest[3..].trim_start_matches([' ', '"']);
-            let number = &rest[..rest.bytes().take_while(u8::is_ascii_digit).count()];
-            if key.ends_with(['i', 'I']) && number.len() >= ID_DIGITS_MIN {
-                ids.entry(number).or_insert(at);
+    for (response_index, exchange) in exchanges.iter().enumerate() {
+        for (offset, _) in exchange.text.match_indices(KEY_END) {
+            let (before, rest) = exchange.text.split_at(offset);
+            let value = rest[KEY_END.len()..].trim_start_matches([' ', '"']);
+            let digits = value.bytes().take_while(u8::is_ascii_digit).count();
+            if before.ends_with(['i', 'I']) && digits >= ID_DIGITS_MIN {
+                ids.entry(&value[..digits]).or_insert(response_index);
             }
         }
     }
     ids
-}
-
-/// `requests` and `exchanges` correspond by index.
-pub(crate) fn correlate(exchanges: &[Exchange<'_>], requests: &mut [Request], test: &mut Test<'_>) {
-    let names =
-        Extraction::new(CaptureFrom::Xpath("//input[@type='password']/@name".to_owned()), "", true);
-    let pages = exchanges
-        .iter()
-        .filter(|it| it.media_type().contains("html") && it.text.contains("password"));
-    test.password_fields
-        .extend(pages.flat_map(|page| names.values(&Response::recorded(page))).flatten());
-    let all: Vec<RequestValue> = requests.iter_mut().flat_map(values_of).collect();
-    let (proof, ids) = (Proof::new(exchanges, test.options.sessions), numbered_ids(exchanges));
-    test.report.faults = proof.other_forms(exchanges);
-    let mut correlator = Correlator {
-        test,
-        exchanges,
-        responses: exchanges.iter().map(Response::recorded).collect(),
-        index: Index::new(exchanges, &all),
-        proof,
-        known: BTreeMap::new(),
-        captures: BTreeMap::new(),
-        patterns: Default::default(),
-        names: UsedNames::default(),
-    };
-    for (at, request) in requests.iter_mut().enumerate() {
-        correlator.request(at, request, &ids);
-        at.checked_sub(TREES_MAX)
-            .into_iter()
-            .for_each(|old| correlator.responses[old].forget_tree());
-    }
-    for (at, captures) in correlator.captures {
-        requests[at].captures.extend(captures);
-    }
-    test.report.faults.dedup();
-    test.report.doubts.clone().iter().for_each(|what| test.report.note_difference("", what));
 }

@@ -37,8 +37,8 @@ pub(crate) enum ImportErrorKind {
     #[error("it is {}, and only an access log can be replayed", format.words())]
     NotReplayable { format: Format },
 
-    #[error("{0}")]
-    Har(String), // BRIDGE
+    #[error(transparent)]
+    Har(crate::har::HarError),
 
     #[error("{0}")]
     Curl(String), // BRIDGE

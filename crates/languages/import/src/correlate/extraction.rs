@@ -1,10 +1,33 @@
-//! A way to get a value from a response. It can be tried on one, and written into a test.
+//! A way to get a value from a response, which can be tried at once and written into a test.
 
 use hyperscale_plan::CaptureFrom;
 
 use super::response::Response;
+use super::value::Encoding;
 use crate::expression::string_literal;
-use crate::text::percent_decoded;
+
+/// A recorded response that contains a value, with a way to extract that value.
+#[derive(Debug, Clone)]
+pub(super) struct Source {
+    pub(super) response_index: usize,
+    pub(super) extraction: Extraction,
+}
+
+/// Finds the matches of `from`, picks the one at `position`, and applies `transforms` to it.
+#[derive(Debug, Clone)]
+pub(super) struct Extraction {
+    pub(super) from: CaptureFrom,
+    pub(super) position: Position,
+    pub(super) transforms: Vec<Transform>,
+    /// Suggested name of the capture.
+    pub(super) name: String,
+    /// Whether the value is a JSON number, rather than a string.
+    pub(super) is_number: bool,
+    /// Set if the recording alone is evidence enough that the server issues the value.
+    pub(super) is_likely: bool,
+    /// Set if even a new value in a replay proves nothing, because a match by chance is common.
+    pub(super) is_doubtful: bool,
+}
 
 /// Which of several matches is the value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -13,122 +36,141 @@ pub(super) enum Position {
     Last,
 }
 
-/// A step from the match to the value.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Cut {
-    /// One of the parts between a separator.
-    Part(String, usize),
-    /// `url_decode` or `html_decode`.
-    Decode(&'static str),
-    Prefix(String),
-}
-
-#[derive(Debug, Clone, PartialEq)]
-pub(super) struct Extraction {
-    pub(super) from: CaptureFrom,
-    pub(super) position: Position,
-    pub(super) cuts: Vec<Cut>,
-    /// Suggested name of the capture.
-    pub(super) name: String,
-    pub(super) is_number: bool,
-    /// Set if the recording alone is evidence enough that the server issues the value.
-    pub(super) is_likely: bool,
-    /// Set if even a new value in a replay proves nothing, because a match by chance is common.
-    pub(super) is_doubtful: bool,
-}
-
 impl Extraction {
-    /// For the first match.
-    pub(super) fn new(from: CaptureFrom, name: &str, is_likely: bool) -> Self {
-        let (position, cuts) = (Position::At(0), Vec::new());
+    /// Returns an extraction of the first match, which is neither likely nor doubtful.
+    pub(super) fn new(from: CaptureFrom, name: &str) -> Self {
         Self {
             from,
-            position,
-            cuts,
+            position: Position::At(0),
+            transforms: Vec::new(),
             name: name.to_owned(),
             is_number: false,
-            is_likely,
+            is_likely: false,
             is_doubtful: false,
         }
     }
 
-    fn cut(&self, found: &str) -> Option<String> {
-        self.cuts.iter().try_fold(found.to_owned(), |text, cut| match cut {
-            Cut::Part(separator, at) => text.split(separator.as_str()).nth(*at).map(str::to_owned),
-            Cut::Decode("url_decode") => percent_decoded(&text),
-            Cut::Decode(_) => {
-                Some(text.replace("&#43;", "+").replace("&#61;", "=").replace("&#x2F;", "/"))
-            }
-            Cut::Prefix(start) => Some(format!("{start}{text}")),
-        })
-    }
-
-    /// The values of all matches.
+    /// Returns the value of each match, or `None` for a match on which a transform fails.
     pub(super) fn values(&self, response: &Response<'_>) -> Vec<Option<String>> {
-        response.matches(&self.from).iter().map(|it| self.cut(it)).collect()
+        response.matches(&self.from).iter().map(|matched| self.transformed(matched)).collect()
     }
 
+    /// Returns the value that a test would get from a response.
     pub(super) fn value(&self, response: &Response<'_>) -> Option<String> {
-        let all = response.matches(&self.from);
-        self.cut(match self.position {
-            Position::At(at) => all.get(at),
-            Position::Last => all.last(),
-        }?)
+        let matches = response.matches(&self.from);
+        let matched = match self.position {
+            Position::At(index) => matches.get(index)?,
+            Position::Last => matches.last()?,
+        };
+        self.transformed(matched)
     }
 
-    /// With the position of a value among its matches, if it is one.
-    pub(super) fn located(self, response: &Response<'_>, value: &str) -> Option<Self> {
-        let all = self.values(response);
-        let position = match all.iter().position(|it| it.as_deref() == Some(value))? {
+    fn transformed(&self, matched: &str) -> Option<String> {
+        let mut text = matched.to_owned();
+        for transform in &self.transforms {
+            text = transform.apply(&text)?;
+        }
+        Some(text)
+    }
+
+    /// Sets the position to a match that gives `value`. Returns `None` if no match does.
+    pub(super) fn positioned_at(self, response: &Response<'_>, value: &str) -> Option<Self> {
+        let values = self.values(response);
+        let position = match values.iter().position(|found| found.as_deref() == Some(value))? {
             0 => Position::At(0),
-            _ if all.last()?.as_deref() == Some(value) => Position::Last,
-            at => Position::At(at),
+            // An item that was just appended is the last one however long the list becomes.
+            _ if values.last()?.as_deref() == Some(value) => Position::Last,
+            index => Position::At(index),
         };
         Some(Self { position, ..self })
     }
 
-    pub(super) fn is_first(&self) -> bool {
+    pub(super) fn is_first_match(&self) -> bool {
         self.position == Position::At(0)
     }
 
-    /// If it takes the value by its position in a list: the same for all elements.
-    pub(super) fn of_list(&self) -> Option<Self> {
+    /// If the value is picked from a list by its position, returns an extraction whose
+    /// [`values`](Self::values) are the whole list: `$.items[*].id` for `$.items[2].id`.
+    pub(super) fn whole_list(&self) -> Option<Self> {
         let CaptureFrom::Json(path) = &self.from else {
-            return (!self.is_first()).then(|| self.clone());
+            return if self.is_first_match() { None } else { Some(self.clone()) };
         };
-        let is_index =
-            |(at, _): &(usize, _)| path[at + 1..].starts_with(|c: char| c.is_ascii_digit());
-        let (list, rest) = path.split_at(path.match_indices('[').find(is_index)?.0);
-        Some(Self {
-            from: CaptureFrom::Json(format!("{list}[*]{}", rest.split_once(']')?.1)),
-            ..self.clone()
-        })
+
+        // Brackets can also contain a quoted key.
+        let (bracket, _) = path
+            .match_indices('[')
+            .find(|(offset, _)| path[offset + 1..].starts_with(|c: char| c.is_ascii_digit()))?;
+        let (list, rest) = path.split_at(bracket);
+        let (_index, member) = rest.split_once(']')?;
+        Some(Self { from: CaptureFrom::Json(format!("{list}[*]{member}")), ..self.clone() })
     }
 
-    /// The expression for the value, given that for the capture.
+    /// Returns the expression for the value. The variable `captured` holds the first match if that
+    /// is the value, and otherwise the list of all matches.
     pub(super) fn expression(&self, captured: &str) -> String {
-        let found = match self.position {
+        let mut expression = match self.position {
             Position::At(0) => captured.to_owned(),
-            Position::At(at) => format!("{captured}[{at}]"),
+            Position::At(index) => format!("{captured}[{index}]"),
             Position::Last => format!("{captured}[size({captured}) - 1]"),
         };
-        self.cuts.iter().fold(found, |expr, cut| match cut {
-            Cut::Part(separator, at) => {
-                format!("{expr}.split({})[{at}]", string_literal(separator))
-            }
-            Cut::Decode(function) => format!("{function}({expr})"),
-            Cut::Prefix(start) => format!("{} + {expr}", string_literal(start)),
-        })
+        for transform in &self.transforms {
+            expression = transform.expression(&expression);
+        }
+        expression
     }
 
-    /// Its source, for a message.
-    pub(super) fn words(&self) -> String {
+    /// Returns the capture in the notation of a test file, for messages.
+    pub(super) fn description(&self) -> String {
         match &self.from {
-            CaptureFrom::Json(it) => format!("json: {it}"),
-            CaptureFrom::Css(it) => format!("css: {it}"),
-            CaptureFrom::Regex(it) => format!("regex: {it}"),
-            CaptureFrom::Header(it) => format!("header: {it}"),
+            CaptureFrom::Json(path) => format!("json: {path}"),
+            CaptureFrom::Css(selector) => format!("css: {selector}"),
+            CaptureFrom::Regex(pattern) => format!("regex: {pattern}"),
+            CaptureFrom::Header(name) => format!("header: {name}"),
             _ => "url: true".to_owned(),
+        }
+    }
+}
+
+/// A step from the matched text to the value.
+#[derive(Debug, Clone)]
+pub(super) enum Transform {
+    /// Splits the text, and keeps the part with this index.
+    Split {
+        separator: String,
+        index: usize,
+    },
+    Decode(Encoding),
+    Prepend(String),
+}
+
+impl Transform {
+    pub(super) fn before(separator: &str) -> Self {
+        Self::Split { separator: separator.to_owned(), index: 0 }
+    }
+
+    pub(super) fn after(separator: &str) -> Self {
+        Self::Split { separator: separator.to_owned(), index: 1 }
+    }
+
+    fn apply(&self, text: &str) -> Option<String> {
+        match self {
+            Self::Split { separator, index } => {
+                text.split(separator.as_str()).nth(*index).map(str::to_owned)
+            }
+            Self::Decode(encoding) => encoding.decode(text),
+            Self::Prepend(prefix) => Some(format!("{prefix}{text}")),
+        }
+    }
+
+    /// Returns an expression that does in a test what [`Self::apply`] does here.
+    fn expression(&self, input: &str) -> String {
+        match self {
+            Self::Split { separator, index } => {
+                format!("{input}.split({})[{index}]", string_literal(separator))
+            }
+            Self::Decode(Encoding::Url) => format!("url_decode({input})"),
+            Self::Decode(Encoding::Html) => format!("html_decode({input})"),
+            Self::Prepend(prefix) => format!("{} + {input}", string_literal(prefix)),
         }
     }
 }

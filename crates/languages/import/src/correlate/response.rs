@@ -14,76 +14,81 @@ use hyperscale_plan::expr::Value;
 use hyperscale_plan::{CaptureFrom, CaptureIndex};
 use hyperscale_protocol::KEPT_BYTES_MAX;
 
+use crate::recording::exchange::Exchange;
 use crate::recording::replayed::Replayed;
-use crate::recording::select::Exchange;
 
 #[derive(Default)]
 pub(super) struct Response<'a> {
     pub(super) status: u16,
-    /// After redirects.
+    /// The URL after redirects.
     pub(super) url: &'a str,
     pub(super) headers: Vec<(&'a str, &'a str)>,
     pub(super) text: Cow<'a, str>,
-    /// Whether its request may have created something.
-    pub(super) is_change: bool,
+    /// For a recording: whether the request may have created something.
+    pub(super) is_mutation: bool,
     /// For a replay: whether the checks of its step have passed.
     pub(super) has_passed: bool,
     json: OnceCell<Result<JsonIndex, BodyError>>,
     trees: Trees,
     /// The results of [`Self::matches`], by the text of the capture.
-    found: RefCell<BTreeMap<String, Rc<[String]>>>,
+    cached_matches: RefCell<BTreeMap<String, Rc<[String]>>>,
 }
 
 impl<'a> Response<'a> {
-    pub(super) fn recorded(it: &'a Exchange<'a>) -> Self {
-        let (headers, text) = (it.headers().collect(), Cow::Borrowed(&*it.text));
+    pub(super) fn recorded(exchange: &'a Exchange<'a>) -> Self {
         Self {
-            status: it.status(),
-            url: it.url(),
-            headers,
-            text,
-            is_change: it.is_change(),
+            status: exchange.status(),
+            url: exchange.url(),
+            headers: exchange.headers().collect(),
+            text: Cow::Borrowed(&exchange.text),
+            is_mutation: exchange.is_mutation(),
             ..Self::default()
         }
     }
 
-    pub(super) fn replayed(it: &'a Replayed) -> Self {
-        let headers = it.headers().collect();
+    pub(super) fn replayed(replayed: &'a Replayed) -> Self {
         Self {
-            status: it.status(),
-            url: &it.exchange.url,
-            headers,
-            text: it.text(),
-            has_passed: it.has_passed,
+            status: replayed.status(),
+            url: &replayed.exchange.url,
+            headers: replayed.headers().collect(),
+            text: replayed.text(),
+            has_passed: replayed.has_passed,
             ..Self::default()
         }
     }
 
     pub(super) fn header(&self, name: &str) -> Option<&'a str> {
-        self.headers.iter().find(|(known, _)| known.eq_ignore_ascii_case(name)).map(|it| it.1)
+        let (_, value) = self.headers.iter().find(|(known, _)| known.eq_ignore_ascii_case(name))?;
+        Some(value)
     }
 
+    /// Whether a text occurs in a header, the URL, or the body.
     pub(super) fn contains(&self, part: &str) -> bool {
-        self.headers.iter().map(|it| it.1).chain([self.url, &self.text]).any(|it| it.contains(part))
+        self.headers.iter().any(|(_, value)| value.contains(part))
+            || self.url.contains(part)
+            || self.text.contains(part)
     }
 
-    /// All matches of a capture, as text.
+    /// Returns all matches of a capture, as strings.
     pub(super) fn matches(&self, from: &CaptureFrom) -> Rc<[String]> {
-        let find = || {
-            // A pattern that does not compile finds nothing, so no test gets it.
-            let capture = CompiledCapture::new(from).ok();
-            match capture.and_then(|it| it.extract(self, CaptureIndex::All, &mut SplitMix::new(0)))
-            {
-                Some(Value::List(all)) => all.iter().map(Value::to_string).collect(),
-                other => other.iter().map(Value::to_string).collect(),
-            }
-        };
-        Rc::clone(self.found.borrow_mut().entry(format!("{from:?}")).or_insert_with(find))
+        let mut cache = self.cached_matches.borrow_mut();
+        Rc::clone(cache.entry(format!("{from:?}")).or_insert_with(|| self.run_capture(from)))
     }
 
-    /// Frees the parsed body, which is several times as large as its text.
-    pub(super) fn forget_tree(&mut self) {
-        (self.json, self.trees) = Default::default();
+    fn run_capture(&self, from: &CaptureFrom) -> Rc<[String]> {
+        // A pattern that does not compile finds nothing, so no test gets it.
+        let Ok(capture) = CompiledCapture::new(from) else { return Rc::default() };
+        match capture.extract(self, CaptureIndex::All, &mut SplitMix::new(0)) {
+            Some(Value::List(matches)) => matches.iter().map(Value::to_string).collect(),
+            other => other.iter().map(Value::to_string).collect(),
+        }
+    }
+
+    /// Frees the parsed body, which is several times as large as its text. The body is parsed
+    /// again if another capture needs it.
+    pub(super) fn free_parsed_body(&mut self) {
+        self.json = OnceCell::new();
+        self.trees = Trees::default();
     }
 }
 
@@ -141,7 +146,7 @@ impl ResponseFields for Response<'_> {
         &self.trees
     }
 
-    /// No capture of an import reads one.
+    /// No capture of an import reads a cookie.
     fn cookie(&self, _: &str) -> Option<Cow<'_, str>> {
         None
     }

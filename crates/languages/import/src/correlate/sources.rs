@@ -1,23 +1,36 @@
-//! Ways to extract a value from one recorded response, most stable first. Each is tried on it
-//! before it is returned.
+//! Finds the ways to extract a value from one recorded response.
+//!
+//! Each [`Extraction`] says how much its match means. If it is *likely*, the value is captured at
+//! once. Otherwise, a replay of the test must first show that the value changes. If it is
+//! *doubtful*, the match may so easily be a coincidence that a change only leads to a note.
+//!
+//! That depends on the value. A *distinctive* value, such as a token, does not match by chance. A
+//! *searchable* one is at least unusual enough for a full-text search, such as `4711`. An *amount*
+//! has a name such as `page` or `qty`. The *entity* of a name is its subject: `post` for `post_id`.
 
 use hyperscale_plan::CaptureFrom;
 
-use super::extraction::{Cut, Extraction};
-use super::index::{Index, Leaf, attribute};
+use super::extraction::{Extraction, Source, Transform};
+use super::index::{Index, Label, Leaf, attribute};
 use super::response::Response;
-use super::value::{RequestValue, entity, singular};
+use super::value::{Encoding, RequestValue, entity, has_digit, singular};
 use crate::names::{is_id_name, is_number, looks_random, numbered_word, path_summary, words};
-use crate::recording::select::Exchange;
+use crate::recording::exchange::Exchange;
 use crate::text::Slot;
 
-/// Length of the preceding context that anchors a regular expression.
-const CONTEXT_CHARS: usize = 24;
+/// The length at which the text before a value suffices to anchor a regular expression.
+const ANCHOR_BYTES: usize = 24;
+/// A word of this length is not used in an anchor.
+const LONG_WORD_BYTES: usize = ANCHOR_BYTES * 2;
+/// How much of the text before a value is examined for an anchor.
+const LOOKBEHIND_BYTES: usize = ANCHOR_BYTES * 4;
 /// Maximum number of occurrences of a value that are tried in one body.
 const OCCURRENCES_MAX: usize = 5;
 
 /// The last words of names whose values a server counts up.
 const COUNTERS: [&str; 7] = ["etag", "number", "rev", "revision", "seq", "sequence", "version"];
+/// JSON keys that do not say what they contain. The empty key stands for the top level.
+const WRAPPERS: [&str; 6] = ["", "data", "items", "results", "result", "content"];
 
 /// The search for one value in one response.
 pub(super) struct Search<'s> {
@@ -26,245 +39,326 @@ pub(super) struct Search<'s> {
     pub(super) wanted: &'s RequestValue,
 }
 
-/// The hidden field of a page that has a name and a value.
-pub(super) fn hidden_field(page: &Response<'_>, name: &str, value: &str) -> Option<Extraction> {
-    let from = CaptureFrom::Css(format!("input[type=hidden][name=\"{name}\"]"));
-    let found = Extraction::new(from, name, true).located(page, value)?;
-    // A word tells one of several forms from the others, wherever that form is next time.
-    let is_made_up = value.contains(|c: char| c.is_ascii_digit()) || looks_random(value);
-    (!name.contains(['"', '\\']) && (found.is_first() || is_made_up)).then_some(found)
-}
-
-/// The steps that cut out what follows a text in a URL.
-fn cuts_after(url: &str, before: &str) -> Option<Vec<Cut>> {
-    let rest = url.split(before).nth(1)?;
-    let end = rest.find(['/', '?', '&', ';', '#']);
-    let mut cuts = vec![Cut::Part(before.to_owned(), 1)];
-    cuts.extend(end.map(|end| Cut::Part(rest[end..=end].to_owned(), 0)));
-    cuts.extend(
-        rest[..end.unwrap_or(rest.len())].contains('%').then_some(Cut::Decode("url_decode")),
-    );
-    Some(cuts)
-}
-
-/// A regular expression anchored on the text before a value, up to any other generated value.
-fn after_context(text: &str, at: usize, spelled: &str) -> Option<String> {
-    let before = &text[text.floor_char_boundary(at.saturating_sub(CONTEXT_CHARS * 4))..at];
-    let line = before.rsplit(['\n', '\r']).next()?;
-    let is_word = |c: char| c.is_ascii_alphanumeric();
-    let made_up = line
-        .split_inclusive(|c| !is_word(c))
-        .rev()
-        .position(|it| it.contains(|c: char| c.is_ascii_digit()));
-    let kept: Vec<&str> =
-        line.split_inclusive(|c| !is_word(c)).rev().take(made_up.unwrap_or(usize::MAX)).collect();
-    let mut context = String::new();
-    for word in kept.into_iter().take_while(|word| word.len() < CONTEXT_CHARS * 2) {
-        if context.len() < CONTEXT_CHARS {
-            context.insert_str(0, word);
-        }
-    }
-    let class = match text[at + spelled.len()..].chars().next() {
-        Some(end) if is_word(end) || spelled.contains(end) => return None,
-        Some(end) if !end.is_whitespace() => format!("[^{}\\s]", regex::escape(&end.to_string())),
-        _ => "\\S".to_owned(),
-    };
-    Some(format!("{}({class}+)", regex::escape(context.trim_start())))
-        .filter(|_| !context.trim().is_empty() || text.trim() == spelled)
-}
-
 impl Search<'_> {
-    /// Names the value after its field, or after the preceding path segment.
-    fn name(&self) -> String {
-        let RequestValue { slot, name, .. } = self.wanted;
-        match slot {
-            Slot::Url | Slot::Body if looks_random(name) || entity(name).is_empty() => {
-                "value".to_owned()
-            }
-            Slot::Url | Slot::Body
-                if !is_id_name(name) && (*slot == Slot::Url || is_number(&self.wanted.value)) =>
-            {
-                format!("{}_id", singular(name))
-            }
-            _ => name.clone(),
+    /// Returns the extractions that give the value, from the most to the least stable kind.
+    pub(super) fn sources(&self, index: &Index, response_index: usize) -> Vec<Source> {
+        let leaves = index.leaves(self.wanted, response_index);
+        let labels = index.labels(self.wanted, response_index);
+        let fields = index.numeric_fields(self.wanted, response_index);
+
+        let mut candidates = Vec::new();
+        candidates.extend(leaves.iter().filter_map(|leaf| self.in_json(leaf)));
+        if self.exchange.is_redirected() {
+            candidates.extend(self.in_url(self.response.url, &CaptureFrom::Url, labels));
+        }
+        candidates.extend(self.in_headers(labels));
+        candidates.extend(fields.iter().filter_map(|name| self.in_numeric_field(name)));
+        candidates.extend(labels.iter().filter_map(|label| self.after_label(label)));
+        if self.wanted.is_searchable() {
+            candidates.extend(self.in_text());
+        }
+
+        let verified = candidates.into_iter().filter_map(|candidate| self.verify(candidate));
+        verified.map(|extraction| Source { response_index, extraction }).collect()
+    }
+
+    /// Tries a candidate on the response, and keeps it if one of its matches is the value.
+    fn verify(&self, candidate: Extraction) -> Option<Extraction> {
+        let mut extraction = candidate.positioned_at(self.response, &self.wanted.value)?;
+        // A later match, such as the third link, is usually the user's choice among permanent items.
+        if !extraction.is_first_match() && !self.wanted.is_distinctive() {
+            extraction.is_likely = false;
+        }
+        Some(extraction)
+    }
+
+    /// Names the value after its field, or after the preceding path segment or word.
+    fn variable_name(&self) -> String {
+        let RequestValue { slot, name, value, .. } = self.wanted;
+        if !matches!(slot, Slot::Url | Slot::Body) {
+            return name.clone();
+        }
+
+        if looks_random(name) || !self.wanted.has_entity() {
+            "value".to_owned()
+        } else if !is_id_name(name) && (*slot == Slot::Url || is_number(value)) {
+            format!("{}_id", singular(name))
+        } else {
+            name.clone()
         }
     }
 
-    /// Whether a value of JSON and a short value refer to the same kind of thing.
-    fn is_about(&self, leaf: &Leaf) -> bool {
-        const WRAPPERS: [&str; 6] = ["", "data", "items", "results", "result", "content"];
-        let path = url::Url::parse(self.exchange.first_url()).map(|url| path_summary(url.path()));
-        let theirs = match entity(&leaf.key) {
-            own if !own.is_empty() && own != "number" => vec![own],
-            _ if WRAPPERS.contains(&&*leaf.parent) => path
-                .unwrap_or_default()
-                .split(' ')
-                .chain([&*leaf.parent])
-                .map(entity)
-                .filter(|it| !it.is_empty())
-                .collect(),
-            _ => vec![entity(&leaf.parent)],
-        };
-        words(&leaf.key) == words(&self.wanted.name) || theirs.contains(&entity(&self.wanted.name))
-    }
-
+    /// Rates a JSON value that equals the wanted one, by how well their names fit. Returns `None`
+    /// if nothing suggests that the two are related.
     fn in_json(&self, leaf: &Leaf) -> Option<Extraction> {
-        let (wanted, is_about) = (self.wanted, self.is_about(leaf));
-        let name = if words(&leaf.key).len() > 1 || !is_id_name(&leaf.key) {
-            leaf.key.clone()
-        } else {
-            self.name()
-        };
-        let is_likely = wanted.is_distinct()
+        let wanted = self.wanted;
+        let key_words = words(&leaf.key);
+        let has_id_key = is_id_name(&leaf.key);
+        let is_same_entity = self.is_same_entity(leaf);
+
+        // A request can send an ID or a version under any name. This does not count for the
+        // elements of an array, where some element matches a small number by chance.
+        let has_counter_key = key_words.last().is_some_and(|word| COUNTERS.contains(&&**word));
+        let may_be_renamed =
+            (has_id_key || has_counter_key) && !wanted.is_amount() && !leaf.path.contains('[');
+
+        // The three levels of evidence, from the strongest to the weakest.
+        let is_likely = wanted.is_distinctive()
             || wanted.is_numbered_link()
-            || (is_about && is_id_name(&leaf.key) && wanted.is_id());
-        // An ID or a version can be sent under any name.
-        let is_counter = words(&leaf.key).last().is_some_and(|it| COUNTERS.contains(&&**it));
-        let may_be = (is_id_name(&leaf.key) || is_counter)
-            && !wanted.is_amount()
-            && !leaf.path.contains('[');
-        let is_long_id = wanted.is_searched() && is_id_name(&leaf.key);
-        let is_sure = is_likely
-            || is_long_id
-            || (is_about && !wanted.is_amount())
-            || (may_be && (wanted.is_id() || wanted.value.len() > 1));
-        let found = Extraction::new(CaptureFrom::Json(leaf.path.clone()), &name, is_likely);
-        (is_sure || may_be || is_about || wanted.is_searched()).then_some(Extraction {
+            || (is_same_entity && has_id_key && wanted.is_id());
+        let is_plausible = is_likely
+            || (wanted.is_searchable() && has_id_key)
+            || (is_same_entity && !wanted.is_amount())
+            || (may_be_renamed && (wanted.is_id() || wanted.value.len() > 1));
+        let is_possible =
+            is_plausible || may_be_renamed || is_same_entity || wanted.is_searchable();
+        if !is_possible {
+            return None;
+        }
+
+        // A plain `id` would be a poor name for a variable.
+        let is_plain_id = has_id_key && key_words.len() <= 1;
+        let name = if is_plain_id { self.variable_name() } else { leaf.key.clone() };
+        Some(Extraction {
             is_number: leaf.is_number,
-            is_doubtful: !is_sure,
-            ..found
+            is_likely,
+            is_doubtful: !is_plausible,
+            ..Extraction::new(CaptureFrom::Json(leaf.path.clone()), &name)
         })
     }
 
-    /// In the URL after redirects, or in the header `location`.
-    fn in_url(&self, url: &str, from: &CaptureFrom, labels: &[String]) -> Vec<Extraction> {
+    /// Whether a JSON value and the wanted value belong to the same kind of thing. For the JSON
+    /// value, that follows from its key, or else its parent's key, or else the request's path.
+    fn is_same_entity(&self, leaf: &Leaf) -> bool {
+        if words(&leaf.key) == words(&self.wanted.name) {
+            return true;
+        }
+
+        let wanted_entity = entity(&self.wanted.name);
+        let key_entity = entity(&leaf.key);
+        if !key_entity.is_empty() && key_entity != "number" {
+            return key_entity == wanted_entity;
+        }
+        if !WRAPPERS.contains(&&*leaf.parent) {
+            return entity(&leaf.parent) == wanted_entity;
+        }
+
+        let url = url::Url::parse(self.exchange.first_url());
+        let path_words = url.map(|url| path_summary(url.path())).unwrap_or_default();
+        let mut names = path_words.split(' ').chain([&*leaf.parent]);
+        !wanted_entity.is_empty() && names.any(|name| entity(name) == wanted_entity)
+    }
+
+    /// Proposes ways to cut the value out of the URL after redirects, or of the header `location`.
+    fn in_url(&self, url: &str, from: &CaptureFrom, labels: &[Label]) -> Vec<Extraction> {
         let wanted = self.wanted;
-        let named = format!("{}{}", wanted.name, if wanted.slot == Slot::Url { '/' } else { '=' });
-        let own = url.split_once(&wanted.value).filter(|_| wanted.is_searched()).and_then(
-            |(before, _)| {
-                let start =
-                    before.get(..before.len().checked_sub(1)?)?.rfind(['/', '?', '&', ';'])?;
-                Some(before[start + 1..].to_owned())
-                    .filter(|before| !looks_random(before) && !before.contains(['.', ':']))
-            },
-        );
-        let name = if *from == CaptureFrom::Url { "page" } else { "location" };
-        if !wanted.is_searched() && !is_number(&wanted.value) {
+        if !wanted.is_searchable() && !is_number(&wanted.value) {
             return Vec::new();
         }
-        let is_likely = wanted.is_distinct()
+
+        let prefixes = self.url_prefixes(url, labels);
+        let after_prefixes = prefixes.iter().filter_map(|prefix| segment_after(url, prefix));
+        let candidates = after_prefixes.chain(self.numbered_segment(url));
+
+        // A request such as a POST usually redirects to what it has created.
+        let is_likely = wanted.is_distinctive()
             || (is_number(&wanted.value) && wanted.is_id())
-            || self.exchange.is_change();
-        let with = |cuts| Extraction { cuts, ..Extraction::new(from.clone(), name, is_likely) };
-        let starts =
-            [named].into_iter().chain(labels.iter().cloned()).chain(own).filter(|it| it.len() > 1);
-        let numbered = numbered_word(&wanted.value)
-            .filter(|_| wanted.slot == Slot::Url && self.exchange.is_change());
-        let numbered = numbered.and_then(|(word, _)| {
-            let cuts = cuts_after(url, &format!("/{word}"))?;
-            Some(cuts.into_iter().chain([Cut::Prefix(word.to_owned())]).collect())
-        });
-        starts.filter_map(|before| cuts_after(url, &before)).chain(numbered).map(with).collect()
+            || self.exchange.is_mutation();
+        let name = if *from == CaptureFrom::Url { "page" } else { "location" };
+        let whole_url = Extraction { is_likely, ..Extraction::new(from.clone(), name) };
+        candidates.map(|transforms| Extraction { transforms, ..whole_url.clone() }).collect()
     }
 
-    fn in_head(&self, labels: &[String]) -> Vec<Extraction> {
-        let mut all = Vec::new();
-        if self.exchange.is_redirected() {
-            all = self.in_url(self.response.url, &CaptureFrom::Url, labels);
+    /// Returns the texts that may precede the value in a URL, such as `orders/` and `id=`.
+    fn url_prefixes(&self, url: &str, labels: &[Label]) -> Vec<String> {
+        let separator = if self.wanted.slot == Slot::Url { '/' } else { '=' };
+        let mut prefixes = vec![format!("{}{separator}", self.wanted.name)];
+        prefixes.extend(labels.iter().map(Label::text));
+        if self.wanted.is_searchable() {
+            prefixes.extend(stable_prefix(url, &self.wanted.value).map(str::to_owned));
         }
-        for (name, line) in self
-            .response
-            .headers
-            .iter()
-            .filter(|it| it.1.contains(&self.wanted.value) || it.1.contains('%'))
-        {
+
+        // A separator without a name identifies nothing.
+        prefixes.retain(|prefix| prefix.len() > 1);
+        prefixes
+    }
+
+    /// Finds the path segment of a newly created item, such as `issue12`, by its word.
+    fn numbered_segment(&self, url: &str) -> Option<Vec<Transform>> {
+        if self.wanted.slot != Slot::Url || !self.exchange.is_mutation() {
+            return None;
+        }
+
+        let (word, _number) = numbered_word(&self.wanted.value)?;
+        let mut transforms = segment_after(url, &format!("/{word}"))?;
+        transforms.push(Transform::Prepend(word.to_owned()));
+        Some(transforms)
+    }
+
+    /// Proposes the headers that may contain the value. Cookies are read from the cookie jar instead.
+    fn in_headers(&self, labels: &[Label]) -> Vec<Extraction> {
+        let wanted = self.wanted;
+        let mut candidates = Vec::new();
+
+        for &(name, text) in &self.response.headers {
+            let may_be_encoded = text.contains('%');
+            if !text.contains(&wanted.value) && !may_be_encoded {
+                continue;
+            }
+
             let name = name.to_ascii_lowercase();
             let from = CaptureFrom::Header(name.clone());
-            match &*name {
-                "location" => all.extend(self.in_url(line, &from, labels)),
-                "etag" if self.wanted.name == "if-match" => {
-                    all.push(Extraction::new(from, &name, true))
+            if name == "location" {
+                candidates.extend(self.in_url(text, &from, labels));
+            } else if name == "etag" && wanted.name == "if-match" {
+                candidates.push(Extraction { is_likely: true, ..Extraction::new(from, &name) });
+            } else if name != "set-cookie" && wanted.is_searchable() {
+                let mut candidate = self.text_match(from, &name);
+                if text != wanted.value {
+                    // The value may follow a scheme, as in `Bearer TOKEN`.
+                    candidate.transforms.push(Transform::after(" "));
                 }
-                _ if name != "set-cookie" && self.wanted.is_searched() => {
-                    let cuts = (*line != self.wanted.value).then(|| Cut::Part(" ".to_owned(), 1));
-                    let found = Extraction::new(from, &name, self.wanted.is_distinct());
-                    all.push(Extraction { cuts: cuts.into_iter().collect(), ..found });
-                }
-                _ => {}
+                candidates.push(candidate);
             }
         }
-        all
+        candidates
     }
 
-    /// Selects the element whose tag contains the value at byte offset `at`.
-    fn in_tag(&self, at: usize) -> Option<Extraction> {
-        let text = &*self.response.text;
-        let start = text[..at].rfind(['<', '>']).filter(|start| text[*start..].starts_with('<'))?;
-        let tag = &text[start + 1..at + text[at..].find('>')?];
-        let (element, name) = (tag.split_whitespace().next()?, attribute(tag, "name")?);
-        let from = CaptureFrom::Css(format!("{element}[name=\"{name}\"]"));
-        Some(Extraction::new(from, name, self.wanted.is_distinct()))
+    /// Proposes a hidden field that holds the wanted number under a name with the same entity.
+    fn in_numeric_field(&self, name: &str) -> Option<Extraction> {
+        let field = hidden_field(self.response, name, &self.wanted.value)?;
+        Some(Extraction { is_likely: is_id_name(name) && !entity(name).is_empty(), ..field })
     }
 
+    /// Proposes a regular expression for the number after a label such as `issues/`.
+    fn after_label(&self, label: &Label) -> Option<Extraction> {
+        if entity(&label.name).is_empty() {
+            return None;
+        }
+
+        let pattern = format!("\\b{}(\\d+)\\b", regex::escape(&label.text()).replace("\\-", "-"));
+        let introduces_id = is_id_name(&label.name)
+            || label.separator.ends_with('/')
+            || label.name == self.wanted.name;
+        Some(Extraction {
+            is_likely: self.wanted.is_id() && introduces_id,
+            is_doubtful: self.wanted.is_amount(),
+            ..Extraction::new(CaptureFrom::Regex(pattern), &self.variable_name())
+        })
+    }
+
+    /// Proposes CSS selectors, and then regular expressions, for the value's occurrences in the body.
     fn in_text(&self) -> Vec<Extraction> {
-        let (text, mut in_tags, mut others) = (&*self.response.text, Vec::new(), Vec::new());
-        for (spelled, decoder) in self.wanted.spellings() {
-            for (at, _) in text.match_indices(&spelled).take(OCCURRENCES_MAX) {
-                in_tags.extend(self.in_tag(at));
-                others.extend(after_context(text, at, &spelled).map(|pattern| Extraction {
-                    cuts:
-                        (!decoder.is_empty()).then_some(Cut::Decode(decoder)).into_iter().collect(),
-                    ..Extraction::new(
-                        CaptureFrom::Regex(pattern),
-                        &self.name(),
-                        self.wanted.is_distinct(),
-                    )
-                }));
+        let text = &*self.response.text;
+        // Users choose dates and codes that a page shows too.
+        let is_doubtful = !self.wanted.is_distinctive() && !is_number(&self.wanted.value);
+
+        let mut selectors = Vec::new();
+        let mut regexes = Vec::new();
+        for spelling in self.wanted.spellings() {
+            for (offset, matched) in text.match_indices(&spelling.text).take(OCCURRENCES_MAX) {
+                selectors.extend(self.in_tag(offset));
+                if let Some(pattern) = anchored_pattern(text, offset, matched) {
+                    regexes.push(Extraction {
+                        transforms: spelling.encoding.map(Transform::Decode).into_iter().collect(),
+                        is_doubtful,
+                        ..self.text_match(CaptureFrom::Regex(pattern), &self.variable_name())
+                    });
+                }
             }
         }
-        // Users choose dates and codes that a page shows too.
-        let is_doubtful = !self.wanted.is_distinct() && !is_number(&self.wanted.value);
-        in_tags.extend(others.into_iter().map(|it| Extraction { is_doubtful, ..it }));
-        in_tags
+        selectors.into_iter().chain(regexes).collect()
     }
 
-    /// All ways. Those whose first match is the value come first.
-    pub(super) fn all(&self, index: &Index, at: usize) -> Vec<Extraction> {
-        let (wanted, labels) = (self.wanted, index.labels(self.wanted, at));
-        let mut all: Vec<Extraction> =
-            index.leaves(wanted, at).iter().filter_map(|it| self.in_json(it)).collect();
-        all.extend(self.in_head(
-            &labels.iter().map(|it| format!("{}{}", it.name, it.signs)).collect::<Vec<_>>(),
-        ));
-        let fields = index.numbered_fields(wanted, at).iter();
-        let fields = fields.filter_map(|name| hidden_field(self.response, name, &wanted.value));
-        all.extend(fields.map(|it| Extraction {
-            is_likely: is_id_name(&it.name) && !entity(&it.name).is_empty(),
-            ..it
-        }));
-        all.extend(labels.iter().filter(|it| !entity(&it.name).is_empty()).map(|it| {
-            let pattern = format!(
-                "\\b{}(\\d+)\\b",
-                regex::escape(&format!("{}{}", it.name, it.signs)).replace("\\-", "-")
-            );
-            let is_likely = wanted.is_id()
-                && (is_id_name(&it.name) || it.signs.ends_with('/') || it.name == wanted.name);
-            let found = Extraction::new(CaptureFrom::Regex(pattern), &self.name(), is_likely);
-            Extraction { is_doubtful: wanted.is_amount(), ..found }
-        }));
-        if wanted.is_searched() {
-            all.extend(self.in_text());
-        }
-        let located = |it: Extraction| {
-            let it = it.located(self.response, &wanted.value)?;
-            // A later link is the user's choice among permanent items.
-            Some(Extraction {
-                is_likely: it.is_likely && (it.is_first() || wanted.is_distinct()),
-                ..it
-            })
-        };
-        let mut all: Vec<Extraction> = all.into_iter().filter_map(located).collect();
-        all.sort_by_key(|it| !it.is_first());
-        all
+    /// Selects an element by its `name`, if the byte at `offset` lies within that element's tag.
+    fn in_tag(&self, offset: usize) -> Option<Extraction> {
+        let text = &*self.response.text;
+        let start = text[..offset].rfind(['<', '>'])?;
+        let end = offset + text[offset..].find('>')?;
+        let tag = text[start..end].strip_prefix('<')?;
+
+        let element = tag.split_whitespace().next()?;
+        let name = attribute(tag, "name")?;
+        Some(self.text_match(CaptureFrom::Css(format!("{element}[name=\"{name}\"]")), name))
     }
+
+    /// Returns an extraction for which the only evidence is that the text is equal.
+    fn text_match(&self, from: CaptureFrom, name: &str) -> Extraction {
+        Extraction { is_likely: self.wanted.is_distinctive(), ..Extraction::new(from, name) }
+    }
+}
+
+/// Returns a likely extraction for the hidden field of a page that has this name and value.
+pub(super) fn hidden_field(page: &Response<'_>, name: &str, value: &str) -> Option<Extraction> {
+    // These characters would need escapes in the selector.
+    if name.contains(['"', '\\']) {
+        return None;
+    }
+    let from = CaptureFrom::Css(format!("input[type=hidden][name=\"{name}\"]"));
+    let field = Extraction::new(from, name).positioned_at(page, value)?;
+
+    // A plain word in a later form, such as `action=delete`, says which form the user chose. It
+    // must stay the same even if the forms change their order.
+    let may_be_issued = field.is_first_match() || has_digit(value) || looks_random(value);
+    may_be_issued.then_some(Extraction { is_likely: true, ..field })
+}
+
+/// Returns the segment or the parameter name before a value in a URL, with its separator, unless
+/// it looks like a token or a host. Those can differ when the test runs.
+fn stable_prefix<'u>(url: &'u str, value: &str) -> Option<&'u str> {
+    let (before, _) = url.split_once(value)?;
+    let before_separator = before.get(..before.len().checked_sub(1)?)?;
+    let prefix = &before[before_separator.rfind(['/', '?', '&', ';'])? + 1..];
+    (!looks_random(prefix) && !prefix.contains(['.', ':'])).then_some(prefix)
+}
+
+/// Returns the transforms that cut the segment or the parameter value after `prefix` out of a URL.
+fn segment_after(url: &str, prefix: &str) -> Option<Vec<Transform>> {
+    let mut segment = url.split(prefix).nth(1)?;
+    let mut transforms = vec![Transform::after(prefix)];
+
+    if let Some(end) = segment.find(['/', '?', '&', ';', '#']) {
+        transforms.push(Transform::before(&segment[end..=end]));
+        segment = &segment[..end];
+    }
+    if segment.contains('%') {
+        transforms.push(Transform::Decode(Encoding::Url));
+    }
+    Some(transforms)
+}
+
+/// Returns a regular expression that finds the value at `offset` by the text before it and the
+/// character after it, such as `token="([^"\s]+)`.
+fn anchored_pattern(text: &str, offset: usize, value: &str) -> Option<String> {
+    let value_class = match text[offset + value.len()..].chars().next() {
+        // Such a character cannot mark the end of the value.
+        Some(next) if next.is_ascii_alphanumeric() || value.contains(next) => return None,
+        Some(next) if !next.is_whitespace() => {
+            format!("[^{}\\s]", regex::escape(&next.to_string()))
+        }
+        _ => "\\S".to_owned(),
+    };
+
+    // Only a value that is the whole body needs no anchor.
+    let anchor = anchor_before(text, offset);
+    if anchor.is_empty() && text.trim() != value {
+        return None;
+    }
+    Some(format!("{}({value_class}+)", regex::escape(anchor)))
+}
+
+/// Returns the last words of the line before `offset`, as far back as they look constant.
+fn anchor_before(text: &str, offset: usize) -> &str {
+    let before = &text[text.floor_char_boundary(offset.saturating_sub(LOOKBEHIND_BYTES))..offset];
+    let line = before.rsplit(['\n', '\r']).next().unwrap_or_default();
+
+    let mut length = 0;
+    for word in line.split_inclusive(|c: char| !c.is_ascii_alphanumeric()).rev() {
+        let may_be_generated = has_digit(word) || word.len() >= LONG_WORD_BYTES;
+        if may_be_generated || length >= ANCHOR_BYTES {
+            break;
+        }
+        length += word.len();
+    }
+    line[line.len() - length..].trim_start()
 }

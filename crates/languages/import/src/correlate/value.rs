@@ -1,99 +1,112 @@
-//! The values that a request sends.
+//! A value that a request sends, and what its name and its form suggest about it.
 
 use crate::names::{is_id_name, is_number, is_token_name, looks_random, numbered_word, words};
-use crate::text::Slot;
+use crate::text::{Slot, percent_decoded};
+
+/// From this length on, hexadecimal digits are taken for a hash or a token.
+const HEX_DIGITS_MIN: usize = 10;
+/// Minimum length of a token or a code.
+const TOKEN_BYTES_MIN: usize = 6;
+/// From this length on, two numbers are unlikely to be equal by chance.
+const DISTINCTIVE_DIGITS_MIN: usize = 9;
+/// A shorter number occurs in almost any text.
+const SEARCHABLE_DIGITS_MIN: usize = 3;
+
+/// The last words of names whose values count or measure something.
+const AMOUNTS: &str = "amount count day height hour length limit max min minute month offset page \
+    paged price qty quantity rating second size skip start step timeout total top width year";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct RequestValue {
+    /// Where the request has the value. [`Slot::Body`] also stands for a word in any longer text.
     pub(super) slot: Slot,
-    /// The name of its field; in a path, the segment before it.
+    /// The name of the field or, in a path or a longer text, the segment or word before the value.
     pub(super) name: String,
     pub(super) value: String,
     /// True for a path segment that was percent-encoded.
     pub(super) is_encoded: bool,
 }
 
-pub(super) fn singular(word: &str) -> String {
-    let word = words(word).concat();
-    word.strip_suffix("ies")
-        .map_or_else(|| word.trim_end_matches('s').to_owned(), |stem| format!("{stem}y"))
-}
-
-/// The kind of thing that a name is about: `post` for `posts`, `post_ID` and `data-post-id`.
-pub(super) fn entity(name: &str) -> String {
-    let all = words(name);
-    let last = all.iter().rfind(|it| !is_id_name(it) && !is_number(it));
-    last.map(|it| singular(it)).unwrap_or_default()
-}
-
-pub(super) fn is_link(text: &str) -> bool {
-    (text.starts_with('/') || text.starts_with("http")) && !text.contains(char::is_whitespace)
-}
-
 impl RequestValue {
-    /// Identity of the value. Short values are equal only if they are about the same thing.
-    pub(super) fn key(&self) -> String {
-        match self.is_distinct() {
-            true => self.value.clone(),
-            false => format!("{}\n{}", entity(&self.name), self.value),
+    pub(super) fn key(&self) -> ValueKey {
+        if self.is_distinctive() {
+            ValueKey { entity: None, value: self.value.clone() }
+        } else {
+            ValueKey::named(&self.name, &self.value)
         }
     }
 
-    /// Whether its name or its form says that a server has made it up.
+    /// Whether the name says what kind of thing the value belongs to. A plain `id` does not.
+    pub(super) fn has_entity(&self) -> bool {
+        !entity(&self.name).is_empty()
+    }
+
+    /// Whether the name or the form of the value suggests that a program has generated it.
     pub(super) fn is_generated(&self) -> bool {
-        let is_hex = self.value.len() >= 10 && self.value.bytes().all(|it| it.is_ascii_hexdigit());
-        let is_word = |it: &str| it.len() >= 3 && it.bytes().all(|it| it.is_ascii_lowercase());
-        let is_path = self.value.starts_with('/') && self.value.split('/').any(is_word);
-        (looks_random(&self.value) && !is_path)
-            || (is_hex && !is_number(&self.value))
-            || (self.slot != Slot::Url && is_token_name(&self.name) && self.value.len() >= 6)
+        let value = &self.value;
+        let is_hex =
+            value.len() >= HEX_DIGITS_MIN && value.bytes().all(|byte| byte.is_ascii_hexdigit());
+        // Base64 can start with a slash too, but rarely has words between its slashes.
+        let is_path = value.starts_with('/') && value.split('/').any(is_lowercase_word);
+
+        (looks_random(value) && !is_path)
+            || (is_hex && !is_number(value))
+            || (self.slot != Slot::Url
+                && is_token_name(&self.name)
+                && value.len() >= TOKEN_BYTES_MIN)
     }
 
     /// Whether an accidental match with another value is unlikely.
-    pub(super) fn is_distinct(&self) -> bool {
-        self.is_generated() || (is_number(&self.value) && self.value.len() >= 9)
+    pub(super) fn is_distinctive(&self) -> bool {
+        self.is_generated()
+            || (is_number(&self.value) && self.value.len() >= DISTINCTIVE_DIGITS_MIN)
     }
 
-    /// Whether its place or name says that it identifies something.
+    /// Whether the value's place or name says that it identifies something.
     pub(super) fn is_id(&self) -> bool {
-        (self.slot == Slot::Url && !entity(&self.name).is_empty()) || is_id_name(&self.name)
+        (self.slot == Slot::Url && self.has_entity()) || is_id_name(&self.name)
     }
 
-    /// Whether its name says that it counts or measures, so it equals an ID only by chance.
+    /// Whether the name says that the value counts or measures, so it equals an ID only by chance.
     pub(super) fn is_amount(&self) -> bool {
-        const AMOUNTS: &str = "amount count day height hour length limit max min minute month offset page \
-            paged price qty quantity rating second size skip start step timeout total top width year";
-        words(&self.name).last().is_some_and(|last| AMOUNTS.split(' ').any(|it| it == last))
+        words(&self.name).last().is_some_and(|last| AMOUNTS.split(' ').any(|word| word == last))
     }
 
-    /// Whether it is a link with an ID.
+    /// Whether the value is a link with a numeric ID.
     pub(super) fn is_numbered_link(&self) -> bool {
         is_link(&self.value) && self.value.split(['/', '?', '#']).any(is_number)
     }
 
-    /// Whether responses are searched for it as text. Short numbers are found by their names.
-    pub(super) fn is_searched(&self) -> bool {
-        let has_digit = self.value.contains(|c: char| c.is_ascii_digit());
-        self.is_distinct()
+    /// Whether the value is unusual enough for a full-text search of the responses. Other values
+    /// are found only in JSON, in hidden fields, and after a fitting name.
+    pub(super) fn is_searchable(&self) -> bool {
+        let value = &self.value;
+        self.is_distinctive()
             || self.name == "if-match"
-            || (self.value.len() >= 6 && has_digit)
-            || (self.value.len() >= 3 && is_number(&self.value) && !self.is_amount())
-            || numbered_word(&self.value).is_some()
+            || (value.len() >= TOKEN_BYTES_MIN && has_digit(value))
+            || (value.len() >= SEARCHABLE_DIGITS_MIN && is_number(value) && !self.is_amount())
+            || numbered_word(value).is_some()
     }
 
-    /// Possible encodings of the value in a response, each with its decoding function.
-    pub(super) fn spellings(&self) -> Vec<(String, &'static str)> {
-        let encoded = url::form_urlencoded::byte_serialize(self.value.as_bytes()).collect();
-        let in_html = self.value.replace('+', "&#43;").replace('=', "&#61;").replace('/', "&#x2F;");
-        let mut all =
-            vec![(self.value.clone(), ""), (encoded, "url_decode"), (in_html, "html_decode")];
-        all.retain(|(spelled, decoder)| {
-            decoder.is_empty() || (*spelled != self.value && !self.value.contains(' '))
-        });
-        all
+    /// Returns the forms in which a response may contain the value, beginning with the plain one.
+    pub(super) fn spellings(&self) -> Vec<Spelling> {
+        let mut spellings = vec![Spelling { text: self.value.clone(), encoding: None }];
+        // A space would be encoded as `+`, which percent-decoding does not restore.
+        if self.value.contains(' ') {
+            return spellings;
+        }
+
+        for encoding in [Encoding::Url, Encoding::Html] {
+            let text = encoding.encode(&self.value);
+            if text != self.value {
+                spellings.push(Spelling { text, encoding: Some(encoding) });
+            }
+        }
+        spellings
     }
 
-    pub(super) fn words(&self) -> String {
+    /// Describes the value for a message. The value itself is not shown, as it may be a secret.
+    pub(super) fn description(&self) -> String {
         match self.slot {
             Slot::Url if is_number(&self.value) => format!("the number after `{}`", self.name),
             Slot::Url => "a part of the URL".to_owned(),
@@ -104,4 +117,78 @@ impl RequestValue {
             _ => format!("the value of `{}`", self.name),
         }
     }
+}
+
+/// The identity of a value: post 7 and user 7 differ, but a token is the same under any name.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct ValueKey {
+    /// `None` for a distinctive value.
+    entity: Option<String>,
+    value: String,
+}
+
+impl ValueKey {
+    /// Returns the key of a value that is meaningful only together with its name.
+    pub(super) fn named(name: &str, value: &str) -> Self {
+        Self { entity: Some(entity(name)), value: value.to_owned() }
+    }
+}
+
+/// A value as a response may write it.
+pub(super) struct Spelling {
+    pub(super) text: String,
+    pub(super) encoding: Option<Encoding>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Encoding {
+    Url,
+    /// Character references for the three punctuation marks of Base64.
+    Html,
+}
+
+impl Encoding {
+    fn encode(self, text: &str) -> String {
+        match self {
+            Self::Url => url::form_urlencoded::byte_serialize(text.as_bytes()).collect(),
+            Self::Html => text.replace('+', "&#43;").replace('=', "&#61;").replace('/', "&#x2F;"),
+        }
+    }
+
+    pub(super) fn decode(self, text: &str) -> Option<String> {
+        match self {
+            Self::Url => percent_decoded(text),
+            Self::Html => {
+                Some(text.replace("&#43;", "+").replace("&#61;", "=").replace("&#x2F;", "/"))
+            }
+        }
+    }
+}
+
+/// Returns the kind of thing that a name is about: `post` for `posts`, `post_ID` and
+/// `data-post-id`. The result is empty for a name such as `id`.
+pub(super) fn entity(name: &str) -> String {
+    let words = words(name);
+    let noun = words.iter().rfind(|word| !is_id_name(word) && !is_number(word));
+    noun.map(|noun| singular(noun)).unwrap_or_default()
+}
+
+pub(super) fn singular(word: &str) -> String {
+    let word = words(word).concat();
+    match word.strip_suffix("ies") {
+        Some(stem) => format!("{stem}y"),
+        None => word.trim_end_matches('s').to_owned(),
+    }
+}
+
+pub(super) fn is_link(text: &str) -> bool {
+    (text.starts_with('/') || text.starts_with("http")) && !text.contains(char::is_whitespace)
+}
+
+pub(super) fn has_digit(text: &str) -> bool {
+    text.contains(|c: char| c.is_ascii_digit())
+}
+
+fn is_lowercase_word(text: &str) -> bool {
+    text.len() >= 3 && text.bytes().all(|byte| byte.is_ascii_lowercase())
 }

@@ -31,6 +31,7 @@ impl PartialEq<&str> for NullableStr<'_> {
     }
 }
 
+/// Reads `null` as the default value.
 fn or_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
     from: D,
 ) -> Result<T, D::Error> {
@@ -51,7 +52,7 @@ pub(crate) struct Log<'a> {
     pub(crate) entries: Vec<Entry<'a>>,
 }
 
-/// A header, or a field of a form.
+/// A header, a cookie, a field of a form, or the name of the tool that made the recording.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase", bound(deserialize = "'de: 'a"))]
 pub(crate) struct Pair<'a> {
@@ -61,12 +62,13 @@ pub(crate) struct Pair<'a> {
     pub(crate) content_type: Option<Box<str>>,
 }
 
+/// One request with its response.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase", bound(deserialize = "'de: 'a"))]
 pub(crate) struct Entry<'a> {
     #[serde(default)]
     pub(crate) started_date_time: NullableStr<'a>,
-    /// In milliseconds.
+    /// The duration of the request and its response, in milliseconds.
     #[serde(default, deserialize_with = "or_default")]
     pub(crate) time: f64,
     pub(crate) request: Sent<'a>,
@@ -84,6 +86,7 @@ pub(crate) struct Entry<'a> {
     pub(crate) messages: Vec<Message<'a>>,
 }
 
+/// A recorded request.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase", bound(deserialize = "'de: 'a"))]
 pub(crate) struct Sent<'a> {
@@ -95,6 +98,7 @@ pub(crate) struct Sent<'a> {
     pub(crate) post_data: Option<PostData<'a>>,
 }
 
+/// A request's body, as a text or as a list of fields.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase", bound(deserialize = "'de: 'a"))]
 pub(crate) struct PostData<'a> {
@@ -105,6 +109,7 @@ pub(crate) struct PostData<'a> {
     pub(crate) params: Vec<Pair<'a>>,
 }
 
+/// A recorded response. Its status is below 100 if the request got none.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, bound(deserialize = "'de: 'a"))]
 pub(crate) struct Received<'a> {
@@ -120,6 +125,7 @@ pub(crate) struct Received<'a> {
     pub(crate) redirect_url: NullableStr<'a>,
 }
 
+/// A response's body.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase", bound(deserialize = "'de: 'a"))]
 pub(crate) struct Content<'a> {
@@ -130,6 +136,7 @@ pub(crate) struct Content<'a> {
     pub(crate) encoding: NullableStr<'a>,
 }
 
+/// A WebSocket message.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, bound(deserialize = "'de: 'a"))]
 pub(crate) struct Message<'a> {
@@ -139,7 +146,7 @@ pub(crate) struct Message<'a> {
     pub(crate) data: NullableStr<'a>,
 }
 
-fn named<'h>(headers: &'h [Pair<'_>], name: &str) -> Option<&'h str> {
+fn find_header<'h>(headers: &'h [Pair<'_>], name: &str) -> Option<&'h str> {
     headers
         .iter()
         .find(|header| header.name.eq_ignore_ascii_case(name))
@@ -147,60 +154,68 @@ fn named<'h>(headers: &'h [Pair<'_>], name: &str) -> Option<&'h str> {
 }
 
 impl Entry<'_> {
-    /// Whether the browser has answered it without the server.
+    /// Whether the browser took the response from its cache.
     pub(crate) fn is_cached(&self) -> bool {
         self.from_cache.is_string() || self.from_cache == true || self.fetch_type.ends_with("Cache")
     }
 
-    /// What the browser wanted: `document` for a page. Only Chrome has a field for it.
+    /// Whether the browser has requested a top-level page.
+    pub(crate) fn is_navigation(&self) -> bool {
+        self.purpose() == "document"
+    }
+
+    /// Returns what the browser needed the response for, such as `document`, `frame`, or `image`,
+    /// or an empty string if that is unknown. Only Chrome records this, as the resource type. For
+    /// other tools, it is derived from the headers.
     pub(crate) fn purpose(&self) -> &str {
-        let accept = self.request.header("accept");
         match self.request.header("sec-fetch-dest") {
+            // The resource type does not tell frames from top-level pages.
             Some("iframe" | "frame") => "frame",
             _ if !self.resource_type.is_empty() => &self.resource_type,
             Some("empty") => "fetch",
             Some("style") => "stylesheet",
             Some(other) => other,
-            None if accept.is_some_and(|it| it.starts_with("text/html"))
-                && self.request.header("x-requested-with").is_none() =>
-            {
-                "document"
-            }
-            None if accept.is_none()
-                && self.response.media_type().contains("html")
-                && (self.request.method == "GET" || !self.response.content.text.is_empty()) =>
-            {
-                "document"
-            }
+            None if self.looks_like_navigation() => "document",
             None => "",
         }
+    }
+
+    fn looks_like_navigation(&self) -> bool {
+        if let Some(accept) = self.request.header("accept") {
+            let is_from_script = self.request.header("x-requested-with").is_some();
+            return accept.starts_with("text/html") && !is_from_script;
+        }
+        self.response.media_type().contains("html")
+            && (self.request.method == "GET" || !self.response.content.text.is_empty())
     }
 }
 
 impl Sent<'_> {
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
-        named(&self.headers, name)
+        find_header(&self.headers, name)
     }
 }
 
 impl Received<'_> {
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
-        named(&self.headers, name)
+        find_header(&self.headers, name)
     }
 
-    /// The names and values of the cookies that it sets. Safari joins their headers with commas,
-    /// which dates have too, so its list counts as well.
+    /// Returns the names and values of the cookies that the response sets, possibly twice.
+    ///
+    /// Safari joins `set-cookie` headers with commas, which also occur in dates. Such a header gives
+    /// only its first cookie, so the recording's own list of cookies is used as well.
     pub(crate) fn cookies(&self) -> impl Iterator<Item = (&str, &str)> {
         let headers =
             self.headers.iter().filter(|header| header.name.eq_ignore_ascii_case("set-cookie"));
         let pairs = headers
             .flat_map(|header| header.value.lines())
             .filter_map(|line| line.split(';').next()?.split_once('='));
-        let listed = self.cookies.iter().map(|it| (&*it.name, &*it.value));
+        let listed = self.cookies.iter().map(|cookie| (&*cookie.name, &*cookie.value));
         pairs.map(|(name, value)| (name.trim(), value.trim())).chain(listed)
     }
 
-    /// In lower case, without parameters.
+    /// Returns the content type in lower case, without parameters.
     pub(crate) fn media_type(&self) -> String {
         let written = self.header("content-type").unwrap_or(&self.content.mime_type);
         written.split(';').next().unwrap_or_default().trim().to_ascii_lowercase()
