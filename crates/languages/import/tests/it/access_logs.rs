@@ -107,10 +107,10 @@ fn without_a_replay_the_test_sends_the_mix_of_paths_at_the_average_rate() {
     let found = import(log.as_bytes(), &Options { replay: None, ..REPLAY }).unwrap();
 
     compiles(&found).unwrap();
-    for expected in ["rate: 6/m", "weight: 2", "${items.path}", "get: /about"] {
+    for expected in ["rate: 6/m", "weight: 2", "${items_id.path}", "get: /about"] {
         assert!(found.text.contains(expected), "{expected}:\n{}", found.text);
     }
-    assert_eq!(found.files["test.files/1-items.csv"], b"path\n\"items/17\"\n\"items/18\"\n");
+    assert_eq!(found.files["test.files/1-items_id.csv"], b"path\n\"items/17\"\n\"items/18\"\n");
 }
 
 #[test]
