@@ -1,12 +1,25 @@
-//! curl commands, handwritten or copied from a browser, for a POSIX shell, `cmd.exe` or PowerShell.
+//! Reads curl commands, handwritten or copied from a browser.
+//!
+//! The input is a script for a POSIX shell, `cmd.exe`, or PowerShell, and is read in two stages:
+//!
+//! 1. `shell` recognizes the shell. Its parser (`posix`, `cmd`, or `powershell`) resolves quotes
+//!    and variables, and gives a list of [`Command`]s.
+//! 2. The commands become steps. For a curl command, `options` parses the arguments, and `transfer`
+//!    builds the requests. A [`Transfer`] is one set of options with its URLs; a command has
+//!    several if it uses `--next`.
 
-mod body;
 mod cmd;
+mod command;
 mod connection;
+mod context;
+mod cookies;
+mod error;
+mod form;
 mod glob;
 mod options;
 mod posix;
 mod powershell;
+mod scanner;
 mod shell;
 mod transfer;
 
@@ -14,191 +27,219 @@ use std::collections::BTreeMap;
 
 use hyperscale_plan::CaptureFrom;
 
-use self::body::Files;
-use self::shell::{Command, Script, Shell};
+use self::command::{ASSIGNMENT_PROGRAM, Command, OutputVariable};
+use self::context::CommandContext;
+use self::cookies::CookieJar;
+use self::error::CommandError;
+pub(crate) use self::error::CurlError;
+use self::options::{CurlOption, seconds_as_millis};
+use self::scanner::Scanner;
+use self::shell::Shell;
 use self::transfer::Transfer;
-use crate::capture::{Capture, Otherwise};
+use crate::capture::{Capture, Otherwise, UnsupportedPattern};
 use crate::model::{Test, Workflow};
+use crate::report::Report;
 use crate::step::{Step, each_step};
-use crate::text::Text;
 use crate::yaml::Yaml;
 
-/// Commands that change nothing that curl sends.
-const HARMLESS: [&str; 7] = ["", "echo", "@echo", "printf", "set", "pause", "Write-Host"];
+/// Programs and cmdlets that send a request.
+const HTTP_CLIENTS: [&str; 6] =
+    ["curl", "curl.exe", "invoke-webrequest", "invoke-restmethod", "iwr", "irm"];
 
-/// Words that change which commands run.
-const CONTROL: [&str; 13] = [
+/// Programs that change nothing that curl sends. The empty name is that of an empty command.
+const HARMLESS_PROGRAMS: [&str; 7] = ["", "echo", "@echo", "printf", "set", "pause", "Write-Host"];
+
+/// Keywords that change which commands run.
+const CONTROL_KEYWORDS: [&str; 13] = [
     "case", "do", "done", "elif", "else", "exit", "fi", "for", "function", "if", "then", "until",
     "while",
 ];
 
 /// Whether a line has a command that sends a request.
 pub(crate) fn is_command(line: &str) -> bool {
-    let programs = ["curl", "curl.exe", "invoke-webrequest", "invoke-restmethod", "iwr", "irm"];
-    line.split(['(', '|', '`', ';', '&', '=']).any(|part| {
-        let first = part.trim_start_matches(['$', ' ', '\t']).split_whitespace().next();
-        first
-            .and_then(|it| it.rsplit('/').next())
-            .is_some_and(|it| programs.iter().any(|name| name.eq_ignore_ascii_case(it)))
+    line.split(['(', '|', '`', ';', '&', '=']).any(|command| {
+        let without_prompt = command.trim_start_matches(['$', ' ', '\t']);
+        let path = without_prompt.split_whitespace().next().unwrap_or_default();
+        let program = path.rsplit('/').next().unwrap_or_default();
+        HTTP_CLIENTS.iter().any(|client| client.eq_ignore_ascii_case(program))
     })
 }
 
-/// The jar of a VU, which stands for one cookie file.
-#[derive(Default)]
-struct Jar {
-    file: Option<String>,
-    is_used: bool,
-    /// Set if it can have cookies that were not written to the file.
-    is_ahead: bool,
+/// Adds a workflow that runs each command of the script once.
+pub(crate) fn read(text: &str, test: &mut Test<'_>) -> Result<(), CurlError> {
+    let commands = parse_script(text, test)?;
+
+    let mut reader = Reader::default();
+    for (index, command) in commands.iter().enumerate() {
+        reader.add_command(test, command, &commands[..index]);
+    }
+    reader.note_partly_used_settings(&mut test.report);
+    if !reader.jar.is_used() {
+        disable_cookies_by_default(test, &mut reader.steps);
+    }
+
+    test.workflows.push(Workflow::single_iteration("main", reader.steps));
+    // curl follows redirects and asks for compression only if an option says so.
+    test.http.extend([("redirects", Yaml::plain(0)), ("compression", Yaml::plain(false))]);
+    Ok(())
 }
 
+fn parse_script(text: &str, test: &mut Test<'_>) -> Result<Vec<Command>, CurlError> {
+    let text = text.replace("\r\n", "\n");
+    let mut scanner = Scanner::new(test, &text);
+
+    match Shell::detect(&text) {
+        Shell::Posix => scanner.read_posix_script()?,
+        Shell::Cmd => cmd::read_script(&mut scanner),
+        Shell::Pwsh => powershell::read_script(&mut scanner)?,
+    }
+    Ok(scanner.commands)
+}
+
+/// Turns commands into steps.
 #[derive(Default)]
 struct Reader {
     steps: Vec<Step>,
-    jar: Jar,
-    transfers: usize,
-    /// How many of them set each key of `defaults`.
-    shared: BTreeMap<&'static str, usize>,
+    jar: CookieJar,
+    transfer_count: usize,
+    /// For each setting that applies to the whole test, the number of transfers that ask for it.
+    transfers_by_setting: BTreeMap<&'static str, usize>,
 }
 
 impl Reader {
-    /// Prepares the jar. Returns false if the transfer keeps no cookies.
-    fn open_jar(&mut self, files: &mut Files<'_, '_>, transfer: &Transfer) -> bool {
-        let (read, written) = &transfer.jars;
-        if read.is_empty() && written.is_none() {
-            return false;
+    /// Adds the steps for a command, or notes that it is not translated.
+    fn add_command(&mut self, test: &mut Test<'_>, command: &Command, earlier: &[Command]) {
+        let place = &format!("line {}", command.line);
+        let argument = command.words.get(1);
+
+        match command.program() {
+            "curl" => {
+                let stdin = command.stdin.as_ref();
+                let mut context = CommandContext { test, place, stdin, earlier_commands: earlier };
+                if let Err(error) = self.add_curl_command(&mut context, command) {
+                    test.report.leave_out_request(place, &error.to_string());
+                }
+            }
+            ASSIGNMENT_PROGRAM if let Some(output) = &command.output_variable => {
+                if let Some(value) = argument {
+                    let variable = output.name.clone();
+                    self.steps.push(Step::Set { variable, value: value.expression() });
+                }
+            }
+            "sleep" | "Start-Sleep"
+                if let Some(seconds) = argument
+                    && let Some(millis) = seconds_as_millis(seconds.literal_prefix()) =>
+            {
+                self.steps.push(Step::Plain { action: "pause", value: Yaml::millis(millis) });
+            }
+            // A curl command that sends the file looks up its content in the earlier commands.
+            "cat" if command.output_file.is_some() => {}
+            _ => note_other_command(&mut test.report, place, command),
         }
-        let is_known = self.jar.file.as_ref().is_some_and(|file| read.contains(file));
-        let is_new = |file: &String| {
-            file.is_empty()
-                || (Some(file) == written.as_ref()
-                    && (files.test.options.read_file)(file).is_none()
-                    && self.jar.file.is_none())
-        };
-        if read.iter().any(|file| Some(file) != self.jar.file.as_ref() && !is_new(file)) {
-            files
-                .test
-                .report
-                .note_difference(files.place, "only the cookie file that was written last is read");
-        } else if is_known && self.jar.is_ahead {
-            files.test.report.note_difference(
-                files.place,
-                "the cookies of earlier commands without --cookie-jar are sent too",
-            );
-        }
-        if !is_known && self.jar.is_used {
-            self.steps.push(Step::Plain { action: "clear", value: Yaml::plain("cookies") });
-        }
-        let file = written.clone().or(self.jar.file.take().filter(|_| is_known));
-        self.jar = Jar { file, is_used: true, is_ahead: written.is_none() };
-        true
     }
 
-    fn curl(&mut self, files: &mut Files<'_, '_>, command: &Command) -> Result<(), String> {
+    /// Adds the requests of a curl command. If the script stores the command's output in a
+    /// variable, the last request captures it.
+    fn add_curl_command(
+        &mut self,
+        context: &mut CommandContext<'_, '_>,
+        command: &Command,
+    ) -> Result<(), CommandError> {
         let options = options::parse(command.words[1..].to_vec())?;
-        if let Some(it) = options.iter().find(|it| {
-            it.name.ends_with("unix-socket") || ["help", "version", "manual"].contains(&it.name)
-        }) {
-            return Err(format!("--{} sends nothing over the network", it.name));
+        if let Some(option) = options.iter().find(|option| prevents_network_request(option)) {
+            return Err(CommandError::NoNetworkRequest { option: option.name });
         }
-        let (first, mut has_next) = (self.steps.len(), false);
-        for options in options.split(|it| it.name == "next") {
-            let mut transfer = Transfer::new(files, options.to_vec());
-            if has_next && transfer.jars != (Vec::new(), None) {
-                files.test.report.note_difference(
-                    files.place,
-                    "after --next, cookies are read as in a new command",
-                );
+
+        let first_step = self.steps.len();
+        for (index, options) in options.split(|option| option.name == "next").enumerate() {
+            let transfer = Transfer::new(context, options.to_vec());
+            if index > 0 && !transfer.cookie_files.is_empty() {
+                context.note_difference("after --next, cookies are read as in a new command");
             }
-            let has_jar = self.open_jar(files, &transfer);
-            (self.transfers, has_next) = (self.transfers + 1, true);
-            transfer.shared.iter().for_each(|key| *self.shared.entry(key).or_default() += 1);
-            for mut request in transfer.requests(files) {
-                request.keys.extend((!has_jar).then(|| ("cookies", Yaml::plain(false))));
-                self.steps.extend(files.test.admit_request(request).map(Step::from));
-            }
+            self.add_transfer(context, transfer);
         }
-        if let Some((name, path)) = &command.output
-            && let Some(request) = self.steps[first..].last_mut().and_then(Step::http_request)
+
+        if let Some(output) = &command.output_variable
+            && let Some(request) = self.steps[first_step..].last_mut().and_then(Step::http_request)
         {
-            request.captures.push(match path {
-                Some(path) => Capture::new(name, CaptureFrom::Json(path.clone()))?,
-                None => Capture::value(name, "body.trim()".to_owned(), Otherwise::Fail),
-            });
+            request.captures.push(output_capture(output)?);
         }
         Ok(())
     }
 
-    fn command(&mut self, test: &mut Test<'_>, command: &Command, earlier: &[Command]) {
-        let place = &format!("line {}", command.line);
-        let argument = command.words.get(1);
-        match (command.program(), &command.output) {
-            ("curl", _) => {
-                let files = &mut Files { test, place, input: command.input.as_ref(), earlier };
-                if let Err(why) = self.curl(files, command) {
-                    test.report.leave_out_request(place, &why);
-                }
+    fn add_transfer(&mut self, context: &mut CommandContext<'_, '_>, transfer: Transfer) {
+        // curl stores cookies only if it is given a cookie file.
+        let stores_cookies = !transfer.cookie_files.is_empty();
+        if stores_cookies {
+            self.steps.extend(self.jar.open(context, &transfer.cookie_files));
+        }
+
+        self.transfer_count += 1;
+        for key in &transfer.shared_settings {
+            *self.transfers_by_setting.entry(key).or_default() += 1;
+        }
+
+        for mut request in transfer.into_requests(context) {
+            if !stores_cookies {
+                request.keys.push(("cookies", Yaml::plain(false)));
             }
-            ("=", Some((name, _))) => {
-                self.steps.extend(
-                    argument.map(|it| Step::Set { variable: name.clone(), value: it.expression() }),
-                );
+            self.steps.extend(context.test.admit_request(request).map(Step::from));
+        }
+    }
+
+    /// Notes the settings that apply to the whole test although some transfers lack them.
+    fn note_partly_used_settings(&self, report: &mut Report) {
+        for (&key, &count) in &self.transfers_by_setting {
+            if count >= self.transfer_count {
+                continue;
             }
-            ("sleep" | "Start-Sleep", _)
-                if let Some(time) =
-                    argument.map(Text::literal_prefix).and_then(connection::millis) =>
-            {
-                self.steps.push(Step::Plain { action: "pause", value: Yaml::millis(time) });
+
+            let message =
+                format!("`{key}` applies to all requests, although only some commands set it");
+            match key {
+                "proxy" => report.note_target("", &message),
+                "connect_timeout" | "dns" | "version" => report.remark("", &message),
+                _ => report.note_difference("", &message),
             }
-            ("cat", _) if command.writes.is_some() => {}
-            (program, _) if CONTROL.contains(&program) || program.ends_with("()") => {
-                let what = "loops, conditions, functions, and `exit` are not translated: each command on a line of its own runs once";
-                test.report.count_element(place, Err(what.to_owned()));
-            }
-            (program, _)
-                if HARMLESS.contains(&program)
-                    && command.words.first().is_none_or(|it| it.as_literal().is_some()) => {}
-            _ => test
-                .report
-                .count_element(place, Err("a command that is not curl is left out".to_owned())),
         }
     }
 }
 
-pub(crate) fn read(text: &str, test: &mut Test<'_>) -> Result<(), String> {
-    let text = text.replace("\r\n", "\n");
-    let mut script = Script {
-        test,
-        rest: &text,
-        line: 1,
-        values: BTreeMap::new(),
-        arrays: BTreeMap::new(),
-        commands: Vec::new(),
-    };
-    match Shell::of(&text) {
-        Shell::Posix => script.read_posix()?,
-        Shell::Cmd => script.read_cmd(),
-        Shell::Pwsh => script.read_powershell()?,
+fn prevents_network_request(option: &CurlOption) -> bool {
+    option.name.ends_with("unix-socket") || matches!(option.name, "help" | "version" | "manual")
+}
+
+fn output_capture(output: &OutputVariable) -> Result<Capture, UnsupportedPattern> {
+    match &output.json_path {
+        Some(path) => Capture::new(&output.name, CaptureFrom::Json(path.clone())),
+        // The shell removes the line breaks at the end of the output.
+        None => Ok(Capture::value(&output.name, "body.trim()".to_owned(), Otherwise::Fail)),
     }
-    let (commands, mut reader) = (script.commands, Reader::default());
-    commands.iter().enumerate().for_each(|(at, it)| reader.command(test, it, &commands[..at]));
-    for (key, _) in reader.shared.iter().filter(|(_, count)| **count < reader.transfers) {
-        let what = format!("`{key}` applies to all requests, although only some commands set it");
-        match *key {
-            "proxy" => test.report.note_target("", &what),
-            "connect_timeout" | "dns" | "version" => test.report.remark("", &what),
-            _ => test.report.note_difference("", &what),
+}
+
+/// Notes a command that has no step, unless it cannot affect any request.
+fn note_other_command(report: &mut Report, place: &str, command: &Command) {
+    let program = command.program();
+    let defines_function = program.ends_with("()");
+    if CONTROL_KEYWORDS.contains(&program) || defines_function {
+        let message = "loops, conditions, functions, and `exit` are not translated: each command \
+            on a line of its own runs once";
+        report.count_untranslated_element(place, message);
+        return;
+    }
+
+    let is_program_variable = command.words.first().is_some_and(|word| word.as_literal().is_none());
+    if is_program_variable || !HARMLESS_PROGRAMS.contains(&program) {
+        report.count_untranslated_element(place, "a command that is not curl is left out");
+    }
+}
+
+/// Replaces the `cookies: false` of every request with one default.
+fn disable_cookies_by_default(test: &mut Test<'_>, steps: &mut [Step]) {
+    test.http.push(("cookies", Yaml::plain(false)));
+    each_step(steps, &mut |step| {
+        if let Some(request) = step.http_request() {
+            request.keys.retain(|(key, _)| *key != "cookies");
         }
-    }
-    if !reader.jar.is_used {
-        test.http.push(("cookies", Yaml::plain(false)));
-        each_step(&mut reader.steps, &mut |step| {
-            step.http_request()
-                .into_iter()
-                .for_each(|it| it.keys.retain(|(key, _)| *key != "cookies"));
-        });
-    }
-    test.workflows.push(Workflow::single_iteration("main", reader.steps));
-    test.http.extend([("redirects", Yaml::plain(0)), ("compression", Yaml::plain(false))]);
-    Ok(())
+    });
 }

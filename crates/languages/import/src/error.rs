@@ -40,8 +40,8 @@ pub(crate) enum ImportErrorKind {
     #[error("{0}")]
     Har(String), // BRIDGE
 
-    #[error("{0}")]
-    Curl(String), // BRIDGE
+    #[error(transparent)]
+    Curl(crate::curl::CurlError),
 
     #[error("{0}")]
     OpenApi(String), // BRIDGE

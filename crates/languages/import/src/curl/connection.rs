@@ -1,76 +1,139 @@
-//! The options for connections. A test has one set of them, for all its requests.
+//! Translates the options for connections: TLS, the HTTP version, proxies, and name resolution.
+//!
+//! curl takes them for each command, but a test has one set of them under `defaults`, which all its
+//! requests share.
 
-use super::body::Files;
+use std::net::IpAddr;
+
+use super::context::CommandContext;
+use super::options::nonzero_millis;
 use crate::model::Test;
+use crate::secrets;
 use crate::text::Text;
-use crate::yaml::Yaml;
+use crate::yaml::{Settings, Yaml};
 
-/// A time in seconds, as milliseconds.
-pub(super) fn millis(seconds: &str) -> Option<u64> {
-    let time = std::time::Duration::try_from_secs_f64(seconds.parse().ok()?).ok()?;
-    u64::try_from(time.as_millis()).ok().filter(|it| *it <= 86_400_000)
+/// The value of `--resolve`.
+pub(super) struct StaticHost {
+    /// A name in lower case, or `*` for all hosts.
+    host: String,
+    port: u16,
+    pub(super) addresses: Yaml,
 }
 
-/// The addresses of `--resolve`, by host and port.
-pub(super) fn static_host(value: &str) -> Option<(String, u16, Yaml)> {
-    let mut parts = value.trim_start_matches('+').splitn(3, ':');
-    let (host, port) = (parts.next()?.to_lowercase(), parts.next()?.parse().ok()?);
-    let address = |it: &str| {
-        let address: std::net::IpAddr = it.trim_matches(['[', ']']).parse().ok()?;
-        Some(Yaml::Text(address.to_string()))
-    };
-    Some((host, port, Yaml::List(parts.next()?.split(',').map(address).collect::<Option<_>>()?)))
+impl StaticHost {
+    /// Parses `[+]HOST:PORT:ADDRESS[,ADDRESS]…`.
+    pub(super) fn parse(value: &str) -> Option<Self> {
+        let (host, rest) = value.trim_start_matches('+').split_once(':')?;
+        let (port, address_list) = rest.split_once(':')?;
+
+        let mut addresses = Vec::new();
+        for address in address_list.split(',') {
+            let address: IpAddr = address.trim_matches(['[', ']']).parse().ok()?;
+            addresses.push(Yaml::Text(address.to_string()));
+        }
+
+        let port = port.parse().ok()?;
+        Some(Self { host: host.to_lowercase(), port, addresses: Yaml::List(addresses) })
+    }
+
+    pub(super) fn applies_to(&self, host: &str, port: Option<u16>) -> bool {
+        (self.host == host || self.host == "*") && Some(self.port) == port
+    }
 }
 
-/// Translates an option into a key of `defaults`, and returns its name. `None` for other options.
-pub(super) fn share(files: &mut Files<'_, '_>, name: &str, value: &Text) -> Option<&'static str> {
-    type Section<'o> = for<'t> fn(&'t mut Test<'o>) -> &'t mut Vec<(&'static str, Yaml)>;
-    let [http, net, tls]: [Section<'_>; 3] =
-        [|it| &mut it.http, |it| &mut it.net, |it| &mut it.tls];
-    let (fixed, text) = (value.as_literal()?, |it: &str| Yaml::Text(it.to_owned()));
-    let pem = |files: &mut Files<'_, '_>| {
-        files.text(fixed)?.as_literal().filter(|it| it.contains("-----BEGIN ")).map(str::to_owned)
-    };
-    let (section, key, value) = match name {
-        "insecure" => (tls, "insecure", Yaml::plain(true)),
-        "tlsv1.3" => (tls, "min", text("1.3")),
-        "tls-max" if fixed == "1.2" || fixed == "1.3" => (tls, "max", text(fixed)),
-        "cacert" | "cert" => {
-            let content = pem(files).filter(|it| !it.contains("PRIVATE KEY"))?.into_bytes();
-            let known =
-                files.test.files.iter().find(|(_, it)| **it == content).map(|it| it.0.clone());
-            let path = known.unwrap_or_else(|| files.test.add_file(fixed, content));
-            (tls, if name == "cert" { "cert" } else { "ca" }, Yaml::path(&path))
-        }
-        "key" => {
-            let content = pem(files)?;
-            (
-                tls,
-                "key",
-                text(
-                    &Text::placeholder(files.test.declare_secret("client_key", Some(&content)))
-                        .to_template(),
-                ),
-            )
-        }
-        "http1.1" => (http, "version", text("1.1")),
-        "http2" => (http, "version", text("auto")),
-        "http2-prior-knowledge" => (http, "version", text("2")),
-        "http3-only" => (http, "version", text("3")),
-        "connect-timeout" => {
-            (http, "connect_timeout", Yaml::millis(millis(fixed).filter(|it| *it > 0)?))
-        }
-        "ipv4" | "ipv6" => (net, "dns", Yaml::map([("family", text(&name[2..]))])),
-        "proxy" => {
-            let url =
-                if fixed.contains("://") { fixed.to_owned() } else { format!("http://{fixed}") };
-            url::Url::parse(&url)
-                .ok()
-                .filter(|it| ["http", "socks5"].contains(&it.scheme()) && it.port().is_some())?;
-            (net, "proxy", text(&crate::secrets::extract_from_text(files.test, &url).to_template()))
-        }
+/// A key with its value, for one of the sections under `defaults`.
+struct Setting {
+    section: for<'t> fn(&'t mut Test<'_>) -> &'t mut Settings,
+    key: &'static str,
+    value: Yaml,
+}
+
+impl Setting {
+    fn http(key: &'static str, value: Yaml) -> Self {
+        Self { section: |test| &mut test.http, key, value }
+    }
+
+    fn net(key: &'static str, value: Yaml) -> Self {
+        Self { section: |test| &mut test.net, key, value }
+    }
+
+    fn tls(key: &'static str, value: Yaml) -> Self {
+        Self { section: |test| &mut test.tls, key, value }
+    }
+}
+
+/// Adds the setting for an option to the test's defaults, and returns its key. Returns `None` if
+/// the option is of another kind, or if a test cannot express its value.
+pub(super) fn add_shared_setting(
+    context: &mut CommandContext<'_, '_>,
+    option: &str,
+    value: &Text,
+) -> Option<&'static str> {
+    let value = value.as_literal()?;
+    let setting = match option {
+        "insecure" => Setting::tls("insecure", Yaml::plain(true)),
+        "tlsv1.3" => Setting::tls("min", string("1.3")),
+        "tls-max" if matches!(value, "1.2" | "1.3") => Setting::tls("max", string(value)),
+        "cacert" => Setting::tls("ca", copy_certificate(context, value)?),
+        "cert" => Setting::tls("cert", copy_certificate(context, value)?),
+        "key" => Setting::tls("key", private_key_secret(context, value)?),
+
+        "http1.1" => Setting::http("version", string("1.1")),
+        "http2" => Setting::http("version", string("auto")),
+        "http2-prior-knowledge" => Setting::http("version", string("2")),
+        "http3-only" => Setting::http("version", string("3")),
+        "connect-timeout" => Setting::http("connect_timeout", Yaml::millis(nonzero_millis(value)?)),
+
+        "ipv4" => Setting::net("dns", Yaml::map([("family", string("v4"))])),
+        "ipv6" => Setting::net("dns", Yaml::map([("family", string("v6"))])),
+        "proxy" => Setting::net("proxy", proxy_url(context.test, value)?),
         _ => return None,
     };
-    files.test.share_setting(files.place, key, value, section);
-    Some(key)
+
+    context.test.share_setting(context.place, setting.key, setting.value, setting.section);
+    Some(setting.key)
+}
+
+fn string(text: &str) -> Yaml {
+    Yaml::Text(text.to_owned())
+}
+
+/// Copies a certificate to the test's supporting files, and returns its path. A file that also has
+/// a private key is rejected, because supporting files are not kept secret.
+fn copy_certificate(context: &mut CommandContext<'_, '_>, file: &str) -> Option<Yaml> {
+    let pem = read_pem(context, file)?;
+    if pem.contains("PRIVATE KEY") {
+        return None;
+    }
+
+    // Commands with the same certificate must get the same path, or their settings would disagree.
+    let existing = context.test.files.iter().find(|(_, content)| *content == pem.as_bytes());
+    let path = match existing {
+        Some((path, _)) => path.clone(),
+        None => context.test.add_file(file, pem.into_bytes()),
+    };
+    Some(Yaml::path(&path))
+}
+
+fn private_key_secret(context: &mut CommandContext<'_, '_>, file: &str) -> Option<Yaml> {
+    let pem = read_pem(context, file)?;
+    let secret = context.test.declare_secret("client_key", Some(&pem));
+    Some(Yaml::Text(Text::placeholder(secret).to_template()))
+}
+
+fn read_pem(context: &mut CommandContext<'_, '_>, file: &str) -> Option<String> {
+    let text = context.read_text(file)?;
+    text.as_literal().filter(|content| content.contains("-----BEGIN ")).map(str::to_owned)
+}
+
+/// Returns the URL of a proxy, with its credentials moved into secrets.
+fn proxy_url(test: &mut Test<'_>, proxy: &str) -> Option<Yaml> {
+    let url = if proxy.contains("://") { proxy.to_owned() } else { format!("http://{proxy}") };
+
+    // The port is required, because curl's default of 1080 is not that of an HTTP URL.
+    let parsed = url::Url::parse(&url).ok()?;
+    if !matches!(parsed.scheme(), "http" | "socks5") || parsed.port().is_none() {
+        return None;
+    }
+    Some(Yaml::Text(secrets::extract_from_text(test, &url).to_template()))
 }

@@ -1,78 +1,106 @@
-//! The sets and ranges with which one URL stands for several: `/{a,b}/[1-3]`.
+//! Expands the sets and ranges with which one URL stands for several: `/{a,b}/[1-3]`.
+//!
+//! All functions return `None` for a pattern that curl rejects.
+
+use std::net::Ipv6Addr;
+use std::str::Chars;
 
 use crate::model::REQUESTS_MAX;
 use crate::text::{Piece, Text};
 
-/// The values of `1-10`, `01-10:3` or `a-f`.
-fn range(inside: &str) -> Option<Vec<String>> {
-    let (ends, step) = inside.split_once(':').unwrap_or((inside, "1"));
-    let ((first, last), step) = (ends.split_once('-')?, step.parse().ok().filter(|it| *it > 0)?);
-    let all: Vec<String> = match (first.as_bytes(), last.as_bytes()) {
-        ([from], [to]) if from.is_ascii_alphabetic() && to.is_ascii_alphabetic() => {
-            (*from..=*to).step_by(step).map(|it| char::from(it).into()).collect()
+/// Returns the URLs in the order in which curl requests them. Also returns `None` if there are more
+/// than a test can have requests.
+pub(super) fn expand(pattern: &Text) -> Option<Vec<Text>> {
+    let mut urls = vec![Text::default()];
+
+    for piece in pattern.pieces() {
+        let Piece::Literal(literal) = piece else {
+            for url in &mut urls {
+                url.push(piece.clone());
+            }
+            continue;
+        };
+
+        let mut chars = literal.chars();
+        while !chars.as_str().is_empty() {
+            let alternatives = read_alternatives(&mut chars)?;
+            if urls.len() * alternatives.len() > REQUESTS_MAX {
+                return None;
+            }
+            urls = combine(urls, &alternatives);
+        }
+    }
+    Some(urls)
+}
+
+/// Returns each prefix followed by each alternative.
+fn combine(mut prefixes: Vec<Text>, alternatives: &[String]) -> Vec<Text> {
+    // This is the case for every plain character, so it must not copy the prefixes.
+    if let [only] = alternatives {
+        for prefix in &mut prefixes {
+            prefix.push_str(only);
+        }
+        return prefixes;
+    }
+
+    let mut combined = Vec::new();
+    for prefix in &prefixes {
+        for alternative in alternatives {
+            combined.push(prefix.clone().and(alternative.as_str()));
+        }
+    }
+    combined
+}
+
+/// Reads a character, a set, or a range, and returns the texts that it stands for.
+fn read_alternatives(chars: &mut Chars<'_>) -> Option<Vec<String>> {
+    match chars.next()? {
+        '\\' if chars.as_str().starts_with(['[', ']', '{', '}']) => {
+            Some(vec![chars.next()?.into()])
+        }
+        '[' => {
+            let (inside, after) = chars.as_str().split_once(']')?;
+            *chars = after.chars();
+
+            let is_literal = inside.is_empty() || inside.parse::<Ipv6Addr>().is_ok();
+            if is_literal { Some(vec![format!("[{inside}]")]) } else { expand_range(inside) }
+        }
+        '{' => read_set(chars),
+        ']' | '}' => None,
+        c => Some(vec![c.into()]),
+    }
+}
+
+/// Reads the `a,b}` after an opening brace. A set can be neither empty nor nested.
+fn read_set(chars: &mut Chars<'_>) -> Option<Vec<String>> {
+    let mut members = vec![String::new()];
+    loop {
+        match chars.next()? {
+            '}' if members != [""] => return Some(members),
+            '{' | '}' | '[' | ']' => return None,
+            ',' => members.push(String::new()),
+            '\\' => members.last_mut()?.push(chars.next()?),
+            c => members.last_mut()?.push(c),
+        }
+    }
+}
+
+/// Returns the values of a range such as `1-10`, `a-f`, or, with padding and a step, `01-10:3`.
+fn expand_range(range: &str) -> Option<Vec<String>> {
+    let (bounds, step) = range.split_once(':').unwrap_or((range, "1"));
+    let (first, last) = bounds.split_once('-')?;
+    let step = step.parse().ok().filter(|step| *step > 0)?;
+
+    let values: Vec<String> = match (first.as_bytes(), last.as_bytes()) {
+        (&[first], &[last]) if first.is_ascii_alphabetic() && last.is_ascii_alphabetic() => {
+            (first..=last).step_by(step).map(|letter| char::from(letter).into()).collect()
         }
         _ => {
             let width = if first.starts_with('0') { first.len() } else { 0 };
             let numbers = (first.parse::<u64>().ok()?..=last.parse().ok()?).step_by(step);
-            numbers.take(REQUESTS_MAX + 1).map(|it| format!("{it:0width$}")).collect()
+            // One value beyond the limit is enough for `expand` to reject a huge range.
+            numbers.take(REQUESTS_MAX + 1).map(|number| format!("{number:0width$}")).collect()
         }
     };
-    (!all.is_empty()).then_some(all)
-}
-
-/// Takes a character, a set, or a range from the start of a text.
-fn choices(rest: &mut &str) -> Option<Vec<String>> {
-    let mut chars = rest.chars();
-    let all = match chars.next()? {
-        '\\' if chars.as_str().starts_with(['[', ']', '{', '}']) => vec![chars.next()?.into()],
-        '[' => {
-            let (inside, after) = chars.as_str().split_once(']')?;
-            chars = after.chars();
-            match inside.is_empty() || inside.parse::<std::net::Ipv6Addr>().is_ok() {
-                true => vec![format!("[{inside}]")],
-                false => range(inside)?,
-            }
-        }
-        '{' => {
-            let mut all = vec![String::new()];
-            loop {
-                match chars.next()? {
-                    '}' if all != [""] => break all,
-                    '{' | '}' | '[' | ']' => return None,
-                    ',' => all.push(String::new()),
-                    '\\' => all.last_mut()?.push(chars.next()?),
-                    c => all.last_mut()?.push(c),
-                }
-            }
-        }
-        ']' | '}' => return None,
-        c => vec![c.into()],
-    };
-    *rest = chars.as_str();
-    Some(all)
-}
-
-/// `None` for a pattern that curl refuses, or with more URLs than a test has requests.
-pub(super) fn expand(url: &Text) -> Option<Vec<Text>> {
-    let mut all = vec![Text::default()];
-    for piece in url.pieces() {
-        let Piece::Literal(fixed) = piece else {
-            all.iter_mut().for_each(|it| it.push(piece.clone()));
-            continue;
-        };
-        let mut rest = fixed.as_str();
-        while !rest.is_empty() {
-            match &choices(&mut rest)?[..] {
-                [one] => all.iter_mut().for_each(|it| it.push_str(one)),
-                many if many.len() * all.len() > REQUESTS_MAX => return None,
-                many => {
-                    let with_each = |it: &Text| -> Vec<Text> {
-                        many.iter().map(|choice| it.clone().and(choice.as_str())).collect()
-                    };
-                    all = all.iter().flat_map(with_each).collect();
-                }
-            }
-        }
-    }
-    Some(all)
+    (!values.is_empty()).then_some(values)
 }

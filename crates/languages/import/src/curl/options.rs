@@ -1,5 +1,10 @@
-//! The options of curl 7.88 to 8.23, as `curl --help all` lists them.
+//! Parses the arguments of a curl command.
+//!
+//! The tables have the options of curl 7.88 to 8.23, as `curl --help all` lists them.
 
+use std::time::Duration;
+
+use super::error::CommandError;
 use crate::text::Text;
 
 /// Options that take a value. A letter after a colon is the short form.
@@ -23,7 +28,7 @@ const WITH_VALUE: &str = "abstract-unix-socket alt-svc aws-sigv4 cacert capath c
     tls13-ciphers tlsauthtype tlspassword tlsuser trace trace-ascii trace-config unix-socket \
     upload-file:T upload-flags url url-query user:u user-agent:A variable vlan-priority write-out:w";
 
-/// The others, without the `no-` that turns one off.
+/// Options that take no value, in the same format. The prefix `no-` turns such an option off.
 const SWITCHES: &str = "alpn anyauth append:a basic buffer:N ca-native cert-status clobber \
     compressed compressed-ssh create-dirs crlf digest disable:q disable-eprt disable-epsv \
     disallow-username-in-url doh-cert-status doh-insecure dump-ca-embed fail:f fail-early \
@@ -56,83 +61,144 @@ const HARMLESS: &str = "buffer ca-native clobber create-dirs create-file-mode di
 const ROUTING: &str = "alt-svc config connect-to dns-servers doh-url hsts ipfs-gateway noproxy \
     preproxy proto-default proxy1.0 socks4 socks4a socks5 socks5-hostname";
 
+/// The longest pause or timeout that is translated: one day.
+const MILLIS_MAX: u64 = 86_400_000;
+
+/// An option that a command has. A URL is represented as the option `url`.
+#[derive(Debug, Clone)]
+pub(super) struct CurlOption {
+    /// The full long name, without `--` and `no-`.
+    pub(super) name: &'static str,
+    /// The value is empty for a switch.
+    pub(super) value: Text,
+    /// Whether the option was written with `--no-`.
+    pub(super) is_negated: bool,
+}
+
+/// Parses the words after `curl`. An unknown option fails the whole command, as it does in curl,
+/// because the next word could be either its value or a URL.
+pub(super) fn parse(words: Vec<Text>) -> Result<Vec<CurlOption>, CommandError> {
+    let mut parser = OptionParser { words: words.into_iter(), options: Vec::new() };
+    let mut only_urls_follow = false;
+
+    while let Some(word) = parser.words.next() {
+        if only_urls_follow || !word.literal_prefix().starts_with('-') {
+            parser.options.push(CurlOption { name: "url", value: word, is_negated: false });
+        } else if word.as_literal() == Some("--") {
+            only_urls_follow = true;
+        } else if word.literal_prefix().starts_with("--") {
+            parser.add_long_option(&word)?;
+        } else {
+            parser.add_short_options(&word)?;
+        }
+    }
+    Ok(parser.options)
+}
+
 pub(super) fn is_harmless(name: &str) -> bool {
-    HARMLESS.split(' ').any(|it| it == name)
+    HARMLESS.split(' ').any(|harmless| harmless == name)
 }
 
 pub(super) fn is_routing(name: &str) -> bool {
-    ROUTING.split(' ').any(|it| it == name)
+    ROUTING.split(' ').any(|routing| routing == name)
 }
 
-#[derive(Debug, Clone, Copy)]
-struct Known {
-    name: &'static str,
-    letter: &'static str,
-    has_value: bool,
+/// Parses a number of seconds, which may have a fraction.
+pub(super) fn seconds_as_millis(seconds: &str) -> Option<u64> {
+    let duration = Duration::try_from_secs_f64(seconds.parse().ok()?).ok()?;
+    u64::try_from(duration.as_millis()).ok().filter(|millis| *millis <= MILLIS_MAX)
 }
 
-fn all() -> impl Iterator<Item = Known> {
-    [(WITH_VALUE, true), (SWITCHES, false)].into_iter().flat_map(|(table, has_value)| {
-        table.split(' ').map(move |entry| {
-            let (name, letter) = entry.split_once(':').unwrap_or((entry, ""));
-            Known { name, letter, has_value }
-        })
-    })
+/// Parses the seconds of a timeout or a delay. Returns `None` for 0, which selects curl's default.
+pub(super) fn nonzero_millis(seconds: &str) -> Option<u64> {
+    seconds_as_millis(seconds).filter(|millis| *millis > 0)
 }
 
-/// The option with this name, or the only one that begins with it.
-fn named(name: &str) -> Option<Known> {
-    let mut longer = all().filter(|it| it.name.starts_with(name));
-    all().find(|it| it.name == name).or_else(|| longer.next().filter(|_| longer.next().is_none()))
+struct OptionParser {
+    /// The words that have not been parsed yet.
+    words: std::vec::IntoIter<Text>,
+    options: Vec<CurlOption>,
 }
 
-/// An option of a command by its long name. A URL is the value of `url`.
-#[derive(Debug, Clone)]
-pub(super) struct Given {
-    pub(super) name: &'static str,
-    pub(super) value: Text,
-    /// Unset after `--no-`.
-    pub(super) is_on: bool,
-}
+impl OptionParser {
+    /// Parses `--name`, `--no-name`, or `--name=value`.
+    fn add_long_option(&mut self, word: &Text) -> Result<(), CommandError> {
+        let (name, attached_value) = word.skip_bytes("--".len()).split_once('=');
+        let name = name.literal_prefix();
+        if name.starts_with("expand-") {
+            return Err(CommandError::ExpandsVariables { option: name.to_owned() });
+        }
 
-/// Fails where curl does, because the meaning of the following words is unknown.
-pub(super) fn parse(words: Vec<Text>) -> Result<Vec<Given>, String> {
-    let (mut words, mut given, mut has_options) = (words.into_iter(), Vec::new(), true);
-    while let Some(word) = words.next() {
-        let start = word.literal_prefix();
-        let mut add = |known: Known, attached: Option<Text>, is_on| {
-            let value = match known.has_value {
-                true => attached.or_else(|| words.next()),
-                false => Some(Text::default()),
-            };
-            let value = value.ok_or_else(|| format!("--{} lacks its value", known.name))?;
-            given.push(Given { name: known.name, value, is_on });
-            Ok::<(), String>(())
-        };
-        if !has_options || !start.starts_with('-') {
-            add(Known { name: "url", letter: "", has_value: true }, Some(word), true)?;
-        } else if word.as_literal() == Some("--") {
-            has_options = false;
-        } else if start.starts_with("--") {
-            let (name, attached) = word.skip_bytes(2).split_once('=');
-            let (name, unknown) = (name.literal_prefix(), || {
-                format!("curl has no option --{}", name.literal_prefix())
-            });
-            if name.starts_with("expand-") {
-                return Err(format!("--{name} is not translated"));
-            }
-            let known = named(name.strip_prefix("no-").unwrap_or(name)).ok_or_else(unknown)?;
-            add(known, attached, !name.starts_with("no-"))?;
-        } else {
-            for (at, letter) in start.char_indices().skip(1) {
-                let known = all().find(|it| it.letter.starts_with(letter));
-                let known = known.ok_or_else(|| format!("curl has no option -{letter}"))?;
-                add(known, Some(word.skip_bytes(at + 1)).filter(|rest| !rest.is_empty()), true)?;
-                if known.has_value {
-                    break;
-                }
+        let definition = Definition::by_name(name.strip_prefix("no-").unwrap_or(name))
+            .ok_or_else(|| CommandError::UnknownLongOption { name: name.to_owned() })?;
+        let value = self.take_value(definition, attached_value)?;
+
+        let is_negated = name.starts_with("no-");
+        self.options.push(CurlOption { name: definition.name, value, is_negated });
+        Ok(())
+    }
+
+    /// Parses a word such as `-sSL` or `-sXPOST`. The first option that takes a value gets the rest
+    /// of the word.
+    fn add_short_options(&mut self, word: &Text) -> Result<(), CommandError> {
+        for (index, letter) in word.literal_prefix().char_indices().skip(1) {
+            let definition =
+                Definition::by_letter(letter).ok_or(CommandError::UnknownShortOption { letter })?;
+            let rest = word.skip_bytes(index + letter.len_utf8());
+            let value = self.take_value(definition, (!rest.is_empty()).then_some(rest))?;
+
+            self.options.push(CurlOption { name: definition.name, value, is_negated: false });
+            if definition.takes_value {
+                break;
             }
         }
+        Ok(())
     }
-    Ok(given)
+
+    /// Returns the value from the option's own word, or else takes the next word.
+    fn take_value(
+        &mut self,
+        definition: Definition,
+        attached_value: Option<Text>,
+    ) -> Result<Text, CommandError> {
+        if !definition.takes_value {
+            return Ok(Text::default());
+        }
+        let value = attached_value.or_else(|| self.words.next());
+        value.ok_or(CommandError::MissingValue { option: definition.name })
+    }
+}
+
+/// An entry of [`WITH_VALUE`] or [`SWITCHES`].
+#[derive(Clone, Copy)]
+struct Definition {
+    name: &'static str,
+    letter: Option<char>,
+    takes_value: bool,
+}
+
+impl Definition {
+    fn all() -> impl Iterator<Item = Self> {
+        [(WITH_VALUE, true), (SWITCHES, false)].into_iter().flat_map(|(table, takes_value)| {
+            table.split(' ').map(move |entry| {
+                let (name, letter) = entry.split_once(':').unwrap_or((entry, ""));
+                Self { name, letter: letter.chars().next(), takes_value }
+            })
+        })
+    }
+
+    fn by_letter(letter: char) -> Option<Self> {
+        Self::all().find(|option| option.letter == Some(letter))
+    }
+
+    /// Finds an option by its name, or by an abbreviation that fits no other option.
+    fn by_name(name: &str) -> Option<Self> {
+        if let Some(exact) = Self::all().find(|option| option.name == name) {
+            return Some(exact);
+        }
+
+        let mut candidates = Self::all().filter(|option| option.name.starts_with(name));
+        let first = candidates.next()?;
+        candidates.next().is_none().then_some(first)
+    }
 }
