@@ -46,8 +46,8 @@ pub(crate) enum ImportErrorKind {
     #[error("{0}")]
     OpenApi(String), // BRIDGE
 
-    #[error("{0}")]
-    Postman(String), // BRIDGE
+    #[error(transparent)]
+    Postman(crate::postman::PostmanError),
 
     #[error("{0}")]
     JMeter(String), // BRIDGE

@@ -1,324 +1,279 @@
-//! Scripts that expressions cannot replace become `script` steps, which run in `sandbox.js`.
+//! Makes the test run the scripts that cannot be translated into expressions.
+//!
+//! The test gets two files. `sandbox.js` imitates Postman's API, and `scripts.cjs` has a function
+//! for each distinct list of scripts. A `script` step calls such a function with everything that
+//! the scripts read (`Input` in `sandbox.js`). The function returns `{ variables, headers }`, and
+//! further steps copy those values into the variables of the test.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::LazyLock;
 
-use regex::Regex;
-
-use super::scope::{Access, scope_of};
+use super::collection::Phase;
+use super::scope::AccessKind;
+use super::template::variable_names;
+use super::usage::{ApiUsage, HeaderChange};
 use crate::capture::{Capture, Otherwise};
 use crate::expression::{optional_variable, string_literal, variable};
 use crate::json_template::JsonTemplate;
 use crate::model::Test;
 use crate::names::{UsedNames, identifier};
+use crate::origin::note_other_origin;
 use crate::request::Request;
 use crate::step::Step;
 use crate::text::Text;
 use crate::yaml::is_valid_key;
 
-/// A dotted name, with the arguments after it as far as they are literal: a string, or the `key` of
-/// an object. Strings match by themselves, so that no name is found within one.
-static NAME: LazyLock<Option<Regex>> = LazyLock::new(|| {
-    let argument = r#"\(\s*(?:\{\s*['"]?key['"]?\s*:\s*)?['"`]([^'"`\\\n$]*)['"`]\s*(?:\)|,\s*(['"`][^'"`]*\{\{)?)"#;
-    let strings = r#"'(?:[^'\\\n]|\\.)*'|"(?:[^"\\\n]|\\.)*""#;
-    let comments = r"//[^\n]*|(?s:/\*.*?\*/)|\\.";
-    Regex::new(&format!(r"{comments}|{strings}|(\.?[\w$]+(?:\s*\.[\w$]+)*)(?:{argument})?")).ok()
-});
+/// The variable that carries a response to the `script` step. The line break, which the test file
+/// does not show, keeps it apart from a variable of the collection with the same name.
+const RESPONSE_VARIABLE: &str = "response\n";
+/// The variable that receives the result of a `script` step.
+const RESULT_VARIABLE: &str = "result\n";
+/// The expression for the response, in the shape of `Received` in `sandbox.js`.
+const RESPONSE_EXPRESSION: &str =
+    "{ code: status, headers: headers(), body: body, time: double(latency) * 1000 }";
 
-/// What `sandbox.js` has, apart from variables. A name stands for all that begin with it.
-const PRESENT: &str = "pm.test pm.expect pm.sendRequest pm.info.iteration pm.info.requestName \
-    pm.response.code pm.response.status pm.response.responseTime pm.response.json pm.response.text \
-    pm.response.headers.get pm.response.headers.has pm.response.to pm.request.method \
-    pm.request.name pm.request.body.raw pm.request.body.toString pm.request.headers.get \
-    pm.request.headers.has pm.request.url.toString pm.request.url.getPath \
-    pm.request.url.getPathWithQuery pm.request.url.getQueryString postman.getResponseHeader \
-    CryptoJS.enc.Hex CryptoJS.enc.Base64 CryptoJS.enc.Utf8 CryptoJS.MD5 CryptoJS.SHA1 \
-    CryptoJS.SHA256 CryptoJS.SHA384 CryptoJS.SHA512 CryptoJS.HmacMD5 CryptoJS.HmacSHA1 \
-    CryptoJS.HmacSHA256 CryptoJS.HmacSHA384 CryptoJS.HmacSHA512";
-/// The globals of Postman of which it has only parts, or nothing.
-const GLOBALS: &str = "pm postman CryptoJS _ require xml2Json tv4 cheerio Buffer responseHeaders \
-    responseCookies iteration setTimeout setInterval await async eval";
-/// Assertions and methods that it lacks.
-const ABSENT: [&str; 8] = [
-    "jsonSchema",
-    "jsonBody",
-    "cookie",
-    "rateLimited",
-    "responseTime.",
-    "responseSize",
-    "formdata",
-    "responseBody.has",
-];
-/// The dynamic variables that it has.
-const DYNAMIC: [&str; 5] = ["$guid", "$randomUUID", "$timestamp", "$isoTimestamp", "$randomInt"];
-
-/// What a script needs from outside, and what it changes there.
-#[derive(Debug, Default)]
-pub(super) struct Uses {
-    pub(super) accesses: Vec<(String, Access, usize)>,
-    read: BTreeSet<String>,
-    cookies: BTreeSet<String>,
-    /// Headers that it adds, each with whether it replaces others.
-    headers: BTreeMap<String, bool>,
-    reads_request: bool,
-    sends: bool,
-    /// The first thing that the sandbox lacks.
-    pub(super) lacks: Option<String>,
+/// The file `scripts.cjs`, while it is being written.
+#[derive(Default)]
+pub(super) struct Sandbox {
+    /// `None` until a script needs the file.
+    path: Option<String>,
+    code: String,
+    function_names: UsedNames,
+    /// The name of each function, by its scripts. The requests of a folder often share one.
+    functions: BTreeMap<String, String>,
 }
 
-fn names_in(template: &str) -> impl Iterator<Item = &str> {
-    template.split("{{").skip(1).filter_map(|it| Some(it.split_once("}}")?.0))
-}
-
-impl Uses {
-    /// Returns false if the sandbox lacks the name. `is_statement` is set at the start of a line.
-    fn add(&mut self, name: &str, literal: Option<&str>, is_statement: bool) -> bool {
-        let access = [Access::Get, Access::Set, Access::Unset]
-            .into_iter()
-            .find_map(|it| Some((it, scope_of(name, it)?)));
-        let (first, rest) = name.split_once('.').unwrap_or((name, ""));
-        self.reads_request |= name.starts_with("pm.request") || name == "pm.info.requestName";
-        self.sends |= name == "pm.sendRequest";
-        match (name, literal.filter(|it| is_valid_key(it))) {
-            (_, Some(key))
-                if let Some((access, scope)) =
-                    access.filter(|_| !name.contains("iterationData")) =>
-            {
-                self.accesses.push((key.to_owned(), access, scope));
-            }
-            ("pm.cookies.get" | "pm.cookies.has", Some(key)) => {
-                _ = self.cookies.insert(key.to_owned())
-            }
-            ("pm.request.headers.add" | "pm.request.headers.upsert", Some(key)) if is_statement => {
-                return self.headers.insert(key.to_owned(), name.ends_with("upsert")).is_none();
-            }
-            ("pm.variables.replaceIn" | "pm.environment.replaceIn", _) => {}
-            _ if first == "environment" || first == "globals" => {
-                self.read.extend(rest.split('.').next().map(str::to_owned));
-                return !rest.is_empty();
-            }
-            _ if first == "request" => {
-                return rest.is_empty()
-                    || !["url", "data", "headers", "method", "name"].contains(&rest);
-            }
-            _ if (name.contains(".to.") || first == "responseBody")
-                && ABSENT.iter().any(|it| name.contains(it)) =>
-            {
-                return false;
-            }
-            _ if GLOBALS.split(' ').any(|it| it == first) => {
-                let is_below = |known: &str| {
-                    name.strip_prefix(known).is_some_and(|it| it.is_empty() || it.starts_with('.'))
-                };
-                return PRESENT.split(' ').any(is_below);
-            }
-            _ => return name != "formdata",
+impl Sandbox {
+    /// Returns a `script` step, followed by the steps that apply its result. The request gets a
+    /// capture of its response, or the headers that the scripts add.
+    pub(super) fn add_call(
+        &mut self,
+        test: &mut Test<'_>,
+        request: &mut Request,
+        call: &SandboxCall<'_>,
+    ) -> Vec<Step> {
+        if call.usage.sends_requests {
+            let message = "`pm.sendRequest` goes to its own URL, whatever the target is";
+            note_other_origin(test, &request.place, message);
         }
-        true
+
+        let mut steps = vec![self.script_step(test, request, call)];
+        match call.phase {
+            Phase::BeforeRequest => {
+                for (header, change) in &call.usage.headers {
+                    steps.push(add_header_from_result(test, request, header, *change));
+                }
+            }
+            Phase::AfterResponse => {
+                let response = RESPONSE_EXPRESSION.to_owned();
+                request.captures.push(Capture::value(RESPONSE_VARIABLE, response, Otherwise::Null));
+            }
+        }
+
+        for name in call.written_variables() {
+            // The script may skip its assignment. A variable without an initial value is then
+            // still unset after this step, as if it had been removed.
+            if !test.variables.contains_key(name) {
+                test.removed_variables.insert(name.to_owned());
+            }
+            let value = result_entry("variables", name);
+            steps.push(Step::Set { variable: name.to_owned(), value });
+        }
+        steps
     }
 
-    pub(super) fn of(scripts: &[String]) -> Self {
-        let mut uses = Self::default();
-        for code in scripts {
-            for found in NAME.iter().flat_map(|it| it.captures_iter(code)) {
-                let Some(dotted) = found.get(1) else { continue };
-                let name: String = dotted.as_str().split_whitespace().collect();
-                let is_statement =
-                    code[..dotted.start()].chars().next_back().is_none_or(|c| c == '\n');
-                // Postman resolves a variable within a value each time that it is sent.
-                let holds_variable =
-                    found.get(3).is_some() && scope_of(&name, Access::Set).is_some();
-                let after = code[dotted.end()..].trim_start().trim_start_matches('+');
-                let is_assigned =
-                    name.starts_with("pm.") && after.starts_with('=') && !after.starts_with("==");
-                if is_assigned
-                    || !uses.add(&name, found.get(2).map(|it| it.as_str()), is_statement)
-                    || holds_variable
-                {
-                    uses.lacks.get_or_insert(name);
-                }
-            }
-            for name in
-                names_in(code).filter(|_| code.contains("replaceIn") || !uses.headers.is_empty())
-            {
-                match name.starts_with('$') {
-                    true if DYNAMIC.contains(&name) => {}
-                    true => _ = uses.lacks.get_or_insert_with(|| name.to_owned()),
-                    false => _ = uses.read.insert(name.to_owned()),
-                }
-            }
+    /// Stores the finished `scripts.cjs` in the test, if any step uses it.
+    pub(super) fn write_scripts(self, test: &mut Test<'_>) {
+        if let Some(path) = self.path {
+            test.files.insert(path, self.code.into_bytes());
         }
-        uses
+    }
+
+    fn script_step(
+        &mut self,
+        test: &mut Test<'_>,
+        request: &Request,
+        call: &SandboxCall<'_>,
+    ) -> Step {
+        let name = match call.phase {
+            Phase::BeforeRequest => format!("before {}", request.name),
+            Phase::AfterResponse => format!("after {}", request.name),
+        };
+
+        let file = self.ensure_files(test);
+        let function = self.ensure_function(&name, &call.scripts);
+        let argument = call.input(test, request);
+        Step::Script { name, file, function, argument, into: RESULT_VARIABLE.to_owned() }
+    }
+
+    /// Adds both files to the test on the first call. Returns the path of `scripts.cjs`.
+    fn ensure_files(&mut self, test: &mut Test<'_>) -> String {
+        if let Some(path) = &self.path {
+            return path.clone();
+        }
+
+        let sandbox_path = test.add_file("sandbox.js", include_bytes!("sandbox.js").into());
+        let sandbox = sandbox_path.rsplit('/').next().unwrap_or_default();
+        self.code = format!(
+            "// The scripts of the collection.\nconst {{ run }} = require('./{sandbox}');\n"
+        );
+
+        // The sandbox records Postman's tests as checks, which do not fail a request.
+        test.thresholds.push("checks > 99%");
+
+        let path = test.add_file("scripts.cjs", Vec::new());
+        test.report.remark(&path, "scripts are copied as they are, with any secrets in them");
+        self.path = Some(path.clone());
+        path
+    }
+
+    /// Returns the name of the function that runs the scripts. A new one is named after its step.
+    fn ensure_function(&mut self, step_name: &str, scripts: &[String]) -> String {
+        let wrapped: Vec<String> =
+            scripts.iter().map(|code| format!("function () {{\n{code}\n}}")).collect();
+        let arguments = wrapped.join(", ");
+        if let Some(name) = self.functions.get(&arguments) {
+            return name.clone();
+        }
+
+        let name = self.function_names.unique(&identifier(step_name), '_');
+        self.code.push_str(&format!("\nexports.{name} = (input) => run(input, {arguments});\n"));
+        self.functions.insert(arguments, name.clone());
+        name
     }
 }
 
-/// The request as the collection has it, with its `{{variables}}`.
-pub(super) struct Written {
+/// The scripts that run together before or after one request.
+pub(super) struct SandboxCall<'a> {
+    pub(super) scripts: Vec<String>,
+    pub(super) phase: Phase,
+    pub(super) usage: ApiUsage,
+    pub(super) raw_request: &'a RawRequest,
+    /// The variables that any script of the collection changes.
+    pub(super) changed_variables: &'a BTreeSet<String>,
+}
+
+impl SandboxCall<'_> {
+    /// Returns the argument of the `script` step.
+    fn input(&self, test: &Test<'_>, request: &Request) -> JsonTemplate {
+        let mut input = vec![("iteration", JsonTemplate::Typed("vu.iteration".to_owned()))];
+        if self.usage.reads_request {
+            input.push(("request", self.raw_request.to_json(request)));
+        }
+
+        let names = self.used_variables().into_iter();
+        let variables = names.map(|name| (name, self.variable_value(test, name)));
+        input.push(("variables", object(variables.collect())));
+
+        if !self.usage.cookies.is_empty() {
+            let cookies = self.usage.cookies.iter().map(|name| {
+                (name.as_str(), JsonTemplate::Typed(format!("cookie({})", string_literal(name))))
+            });
+            input.push(("cookies", object(cookies.collect())));
+        }
+        if self.phase == Phase::AfterResponse {
+            input.push(("response", JsonTemplate::Typed(variable(RESPONSE_VARIABLE))));
+        }
+        object(input)
+    }
+
+    /// Returns the variables that the scripts read or write, also indirectly through the request.
+    fn used_variables(&self) -> BTreeSet<&str> {
+        let mut names: BTreeSet<&str> =
+            self.usage.other_variables.iter().map(String::as_str).collect();
+        if self.usage.reads_request {
+            names.extend(self.raw_request.variables());
+        }
+        names.retain(|name| is_valid_key(name));
+
+        names.extend(self.usage.accesses.iter().map(|access| access.name.as_str()));
+        names
+    }
+
+    fn written_variables(&self) -> BTreeSet<&str> {
+        let writes = self.usage.accesses.iter().filter(|access| access.kind != AccessKind::Get);
+        writes.map(|access| access.name.as_str()).collect()
+    }
+
+    fn variable_value(&self, test: &Test<'_>, name: &str) -> JsonTemplate {
+        if test.variables.contains_key(name) || self.changed_variables.contains(name) {
+            return JsonTemplate::Typed(variable(name));
+        }
+
+        // Only the user can give this variable a value. The sandbox takes `{{name}}` to mean unset.
+        let value = optional_variable(name);
+        let unset = string_literal(&test.unset_variable_text(name));
+        JsonTemplate::Typed(format!("{value} == null ? {unset} : {value}"))
+    }
+}
+
+/// A request as the collection has it, with its `{{variables}}`. Scripts see it as `pm.request`.
+pub(super) struct RawRequest {
     pub(super) url: String,
+    /// The name and the value of each header.
     pub(super) headers: Vec<(String, String)>,
     pub(super) body: Option<String>,
 }
 
-/// The file with the scripts of a collection.
-#[derive(Default)]
-pub(super) struct Sandbox {
-    /// The variables that any script changes.
-    pub(super) changed: BTreeSet<String>,
-    path: Option<String>,
-    code: String,
-    names: UsedNames,
-    /// The functions that are written already, by their code.
-    known: BTreeMap<String, String>,
+impl RawRequest {
+    /// Returns the names of its variables, except for generated ones such as `$guid`.
+    fn variables(&self) -> impl Iterator<Item = &str> {
+        let header_values = self.headers.iter().map(|(_, value)| value);
+        let texts = header_values.chain([&self.url]).chain(&self.body);
+        texts.flat_map(|text| variable_names(text)).filter(|name| !name.starts_with('$'))
+    }
+
+    /// Returns the request in the shape of `Sent` in `sandbox.js`.
+    fn to_json(&self, translated: &Request) -> JsonTemplate {
+        let mut headers = BTreeMap::new();
+        for (name, value) in &self.headers {
+            if is_valid_key(name) {
+                headers.insert(name.as_str(), string(value));
+            }
+        }
+
+        let mut members = vec![
+            ("name", string(&translated.name)),
+            ("method", string(&translated.method)),
+            ("url", string(&self.url)),
+            ("headers", object(headers.into_iter().collect())),
+        ];
+        if let Some(body) = &self.body {
+            members.push(("body", string(body)));
+        }
+        object(members)
+    }
 }
 
-impl Sandbox {
-    /// The path of the file, and the name of the function that runs the scripts.
-    fn function(
-        &mut self,
-        test: &mut Test<'_>,
-        name: &str,
-        scripts: &[String],
-    ) -> (String, String) {
-        let path = self.path.get_or_insert_with(|| {
-            let sandbox = test.add_file("sandbox.js", include_bytes!("sandbox.js").into());
-            let sandbox = sandbox.rsplit('/').next().unwrap_or_default();
-            self.code = format!(
-                "// The scripts of the collection.\nconst {{ run }} = require('./{sandbox}');\n"
-            );
-            test.thresholds.push("checks > 99%");
-            let path = test.add_file("scripts.cjs", Vec::new());
-            test.report.remark(&path, "scripts are copied as they are, with any secrets in them");
-            path
-        });
-        let all: Vec<String> =
-            scripts.iter().map(|code| format!("function () {{\n{code}\n}}")).collect();
-        let function = self.known.entry(all.join(", ")).or_insert_with_key(|all| {
-            let name = self.names.unique(&identifier(name), '_');
-            self.code.push_str(&format!("\nexports.{name} = (input) => run(input, {all});\n"));
-            name
-        });
-        (path.clone(), function.clone())
+/// Makes the request send a header that a script adds. The header reads a variable of its own, and
+/// the returned step sets that variable from the script's result.
+fn add_header_from_result(
+    test: &mut Test<'_>,
+    request: &mut Request,
+    header: &str,
+    change: HeaderChange,
+) -> Step {
+    if change == HeaderChange::Replace {
+        request.remove_header(header);
     }
+    let header_variable = format!("{header}\n");
+    let added = request.add_header(header, Text::placeholder(variable(&header_variable)));
+    test.report.count_element(&request.place, added);
 
-    /// The steps that run scripts before or after a request.
-    pub(super) fn steps(
-        &mut self,
-        test: &mut Test<'_>,
-        (request, written): (&mut Request, &Written),
-        (scripts, mut uses): (&[String], Uses),
-        is_before: bool,
-    ) -> Vec<Step> {
-        let (typed, fixed) = (JsonTemplate::Typed, |text: &str| JsonTemplate::Text(text.into()));
-        let map = |all: Vec<(&str, JsonTemplate)>| {
-            JsonTemplate::Map(all.into_iter().map(|(key, it)| (key.to_owned(), it)).collect())
-        };
-        let mut argument = vec![("iteration", typed("vu.iteration".to_owned()))];
-        if uses.reads_request {
-            let texts =
-                written.headers.iter().map(|(_, it)| it).chain([&written.url]).chain(&written.body);
-            uses.read.extend(
-                texts
-                    .flat_map(|it| names_in(it))
-                    .filter(|it| !it.starts_with('$'))
-                    .map(str::to_owned),
-            );
-            let headers: BTreeMap<&str, JsonTemplate> = written
-                .headers
-                .iter()
-                .filter(|it| is_valid_key(&it.0))
-                .map(|(name, it)| (&**name, fixed(it)))
-                .collect();
-            let mut keys = vec![
-                ("name", fixed(&request.name)),
-                ("method", fixed(&request.method)),
-                ("url", fixed(&written.url)),
-            ];
-            keys.push(("headers", map(headers.into_iter().collect())));
-            keys.extend(written.body.as_deref().map(|it| ("body", fixed(it))));
-            argument.push(("request", map(keys)));
-        }
-        let mut variables: BTreeMap<&str, bool> =
-            uses.read.iter().filter(|it| is_valid_key(it)).map(|it| (&**it, false)).collect();
-        for (name, access, _) in &uses.accesses {
-            *variables.entry(name).or_default() |= *access != Access::Get;
-        }
-        // The script may leave them without a value.
-        let unknown = variables
-            .iter()
-            .filter(|(name, is_set)| **is_set && !test.variables.contains_key(**name));
-        test.removed_variables.extend(unknown.map(|(name, _)| (*name).to_owned()));
-        let value =
-            |name: &str| match test.variables.contains_key(name) || self.changed.contains(name) {
-                true => typed(variable(name)),
-                false => {
-                    let (own, none) =
-                        (optional_variable(name), string_literal(&test.unset_variable_text(name)));
-                    typed(format!("{own} == null ? {none} : {own}"))
-                }
-            };
-        argument
-            .push(("variables", map(variables.keys().map(|name| (*name, value(name))).collect())));
-        if !uses.cookies.is_empty() {
-            argument.push((
-                "cookies",
-                map(uses
-                    .cookies
-                    .iter()
-                    .map(|it| (&**it, typed(format!("cookie({})", string_literal(it)))))
-                    .collect()),
-            ));
-        }
-        let (response, result) = ("response\n", "result\n");
-        if !is_before {
-            let all =
-                "{ code: status, headers: headers(), body: body, time: double(latency) * 1000 }";
-            request.captures.push(Capture::value(response, all.to_owned(), Otherwise::Null));
-            argument.push(("response", typed(variable(response))));
-        }
-        if uses.sends {
-            crate::origin::note_other_origin(
-                test,
-                &request.place,
-                "`pm.sendRequest` goes to its own URL, whatever the target is",
-            );
-        }
-        let name = format!("{} {}", if is_before { "before" } else { "after" }, request.name);
-        let (file, function) = self.function(test, &name, scripts);
-        let member =
-            |of: &str, name: &str| format!("{}.{of}[{}]", variable(result), string_literal(name));
-        let mut steps = vec![Step::Script {
-            name,
-            file,
-            function,
-            argument: map(argument),
-            into: result.to_owned(),
-        }];
-        for (header, replaces) in uses.headers.iter().filter(|_| is_before) {
-            if *replaces {
-                request.remove_header(header);
-            }
-            // A request reads a map as JavaScript's text of it.
-            let (own, all) = (format!("{header}\n"), variable(result));
-            steps.push(Step::Set {
-                variable: own.clone(),
-                value: format!(
-                    "{} in {all}.headers ? {} : \"\"",
-                    string_literal(header),
-                    member("headers", header)
-                ),
-            });
-            let added = request.add_header(header, Text::placeholder(variable(&own)));
-            test.report.count_element(&request.place, added);
-        }
-        let sets = variables.iter().filter(|(_, is_set)| **is_set).map(|(name, _)| Step::Set {
-            variable: (*name).to_owned(),
-            value: member("variables", name),
-        });
-        steps.extend(sets);
-        steps
-    }
+    // The result lacks the header if the script has thrown before adding it.
+    let is_present = format!("{} in {}.headers", string_literal(header), variable(RESULT_VARIABLE));
+    let value = format!("{is_present} ? {} : \"\"", result_entry("headers", header));
+    Step::Set { variable: header_variable, value }
+}
 
-    pub(super) fn write(self, test: &mut Test<'_>) {
-        test.files.extend(self.path.map(|path| (path, self.code.into_bytes())));
-    }
+/// Returns the expression for an entry of the result's `variables` or `headers`.
+fn result_entry(map: &str, name: &str) -> String {
+    format!("{}.{map}[{}]", variable(RESULT_VARIABLE), string_literal(name))
+}
+
+fn string(literal: &str) -> JsonTemplate {
+    JsonTemplate::Text(literal.into())
+}
+
+fn object(members: Vec<(&str, JsonTemplate)>) -> JsonTemplate {
+    JsonTemplate::Map(members.into_iter().map(|(key, value)| (key.to_owned(), value)).collect())
 }

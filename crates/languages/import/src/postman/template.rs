@@ -1,4 +1,7 @@
-//! Text with Postman's `{{variables}}`.
+//! Parses text with Postman's `{{variables}}`.
+//!
+//! A name that starts with `$` is a *dynamic variable*, for which Postman generates a new value at
+//! each use.
 
 use std::sync::LazyLock;
 
@@ -8,19 +11,82 @@ use crate::expression::variable;
 use crate::report::Report;
 use crate::text::{Piece, Text};
 
-/// The expression for one of Postman's dynamic variables.
-fn dynamic(name: &str) -> Option<String> {
-    let kind = match name {
-        "$guid" | "$randomUUID" => return Some("uuid()".to_owned()),
-        "$timestamp" => return Some("(now / 1000)".to_owned()),
-        "$isoTimestamp" => return Some("time_format(now, \"%FT%T.%LZ\")".to_owned()),
-        "$randomInt" => return Some("random_int(0, 1000)".to_owned()),
-        "$randomBoolean" => return Some("pick([true, false])".to_owned()),
-        "$randomAlphaNumeric" => return Some("random_string(1)".to_owned()),
-        "$randomPassword" => return Some("random_string(15)".to_owned()),
-        "$randomIP" => {
-            return Some(format!("({})", ["string(random_int(1, 254))"; 4].join(" + \".\" + ")));
+/// Turns each variable into a placeholder, and counts the dynamic ones in the report.
+pub(super) fn parse_template(template: &str, place: &str, report: &mut Report) -> Text {
+    let mut text = Text::default();
+    let mut rest = template;
+
+    while let Some((before, after)) = rest.split_once("}}") {
+        match before.rsplit_once("{{") {
+            Some((literal, name)) if !name.is_empty() && !name.contains(['{', '}', '\n']) => {
+                text.push_str(literal);
+                text.push(Piece::Placeholder(variable_expression(name, place, report)));
+            }
+            // The braces belong to the text, which may be JSON.
+            _ => text = text.and(before).and("}}"),
         }
+        rest = after;
+    }
+    text.and(rest)
+}
+
+/// Returns the names of the variables in a text.
+pub(super) fn variable_names(template: &str) -> impl Iterator<Item = &str> {
+    let after_openings = template.split("{{").skip(1);
+    after_openings.filter_map(|text| text.split_once("}}")).map(|(name, _)| name)
+}
+
+/// A reference to a variable whose name contains another variable.
+pub(super) struct NestedReference<'t> {
+    /// For example, `{{url_{{stage}}}}`.
+    pub(super) with_braces: &'t str,
+    /// For example, `url_{{stage}}`.
+    pub(super) name: &'t str,
+}
+
+pub(super) fn nested_references(text: &str) -> Vec<NestedReference<'_>> {
+    static NESTED: LazyLock<Option<Regex>> =
+        LazyLock::new(|| Regex::new(r#"\{\{((?:[^{}"]*\{\{[^{}]+\}\})+[^{}"]*)\}\}"#).ok());
+
+    let matches = NESTED.iter().flat_map(|regex| regex.captures_iter(text));
+    let references = matches.map(|captures| {
+        let (with_braces, [name]) = captures.extract();
+        NestedReference { with_braces, name }
+    });
+    references.collect()
+}
+
+fn variable_expression(name: &str, place: &str, report: &mut Report) -> String {
+    if let Some(expr) = dynamic_expression(name) {
+        report.elements.add(true);
+        return expr;
+    }
+
+    if name.starts_with('$') {
+        let message = format!("the dynamic variable `{name}` is not translated");
+        report.count_untranslated_element(place, &message);
+    }
+    variable(name)
+}
+
+/// Returns the expression that generates the values of a dynamic variable.
+fn dynamic_expression(name: &str) -> Option<String> {
+    Some(match name {
+        "$guid" | "$randomUUID" => "uuid()".to_owned(),
+        "$timestamp" => "(now / 1000)".to_owned(),
+        "$isoTimestamp" => "time_format(now, \"%FT%T.%LZ\")".to_owned(),
+        "$randomInt" => "random_int(0, 1000)".to_owned(),
+        "$randomBoolean" => "pick([true, false])".to_owned(),
+        "$randomAlphaNumeric" => "random_string(1)".to_owned(),
+        "$randomPassword" => "random_string(15)".to_owned(),
+        "$randomIP" => format!("({})", ["string(random_int(1, 254))"; 4].join(" + \".\" + ")),
+        _ => format!("fake(\"{}\")", fake_kind(name)?),
+    })
+}
+
+/// Returns the argument of the function `fake` that comes closest to a dynamic variable.
+fn fake_kind(name: &str) -> Option<&'static str> {
+    Some(match name {
         "$randomFirstName" => "first_name",
         "$randomLastName" => "last_name",
         "$randomFullName" => "name",
@@ -37,44 +103,10 @@ fn dynamic(name: &str) -> Option<String> {
         "$randomLoremParagraph"
         | "$randomLoremText"
         | "$randomLoremSentences"
-        | "$randomPhrase" => "sentence",
-        "$randomLoremSentence" | "$randomWords" | "$randomLoremWords" => "sentence",
+        | "$randomPhrase"
+        | "$randomLoremSentence"
+        | "$randomWords"
+        | "$randomLoremWords" => "sentence",
         _ => return None,
-    };
-    Some(format!("fake(\"{kind}\")"))
-}
-
-pub(super) fn template(mut rest: &str, place: &str, report: &mut Report) -> Text {
-    let mut text = Text::default();
-    while let Some((before, after)) = rest.split_once("}}") {
-        rest = after;
-        let Some((fixed, name)) = before
-            .rsplit_once("{{")
-            .filter(|(_, name)| !name.is_empty() && !name.contains(['{', '}', '\n']))
-        else {
-            text = text.and(before).and("}}");
-            continue;
-        };
-        let known = dynamic(name);
-        if name.starts_with('$') {
-            report.count_element(
-                place,
-                known
-                    .as_ref()
-                    .map(drop)
-                    .ok_or_else(|| format!("the dynamic variable `{name}` is not translated")),
-            );
-        }
-        text.push_str(fixed);
-        text.push(Piece::Placeholder(known.unwrap_or_else(|| variable(name))));
-    }
-    text.and(rest)
-}
-
-/// The variables whose name has a variable, such as `{{a{{index}}}}`, each with that name.
-pub(super) fn nested(text: &str) -> Vec<(&str, &str)> {
-    static NESTED: LazyLock<Option<Regex>> =
-        LazyLock::new(|| Regex::new(r#"\{\{((?:[^{}"]*\{\{[^{}]+\}\})+[^{}"]*)\}\}"#).ok());
-    let all = NESTED.iter().flat_map(|it| it.captures_iter(text));
-    all.map(|found| found.extract()).map(|(whole, [name])| (whole, name)).collect()
+    })
 }

@@ -1,0 +1,205 @@
+//! Turns a request of a collection, with its settings and its scripts, into steps.
+
+use serde_json::Value;
+
+use super::collection::{Phase, enabled_entries, text_of};
+use super::sandbox::{RawRequest, SandboxCall};
+use super::scope::record_accesses;
+use super::url::url_text;
+use super::usage::ApiUsage;
+use super::{Inherited, Reader, script};
+use crate::expression::reads_status;
+use crate::request::Request;
+use crate::step::Step;
+use crate::yaml::Yaml;
+
+/// Methods whose body Postman sends only with the setting `disableBodyPruning`.
+const METHODS_WITHOUT_BODY: [&str; 5] = ["GET", "HEAD", "COPY", "PURGE", "UNLOCK"];
+/// The most redirects that a test can follow.
+const REDIRECTS_MAX: usize = hyperscale_protocol_http::REDIRECTS_MAX as usize;
+/// Pieces of code which show that a script tests the status of the response.
+const STATUS_TESTS: [&str; 3] = ["to.have.status", "response.code", "responseCode"];
+
+impl Reader<'_, '_> {
+    /// Returns the request's step between the steps for its scripts, or nothing if a test cannot
+    /// send the request. `inherited` has the scripts and settings of the item and of its folders.
+    pub(super) fn read_request(&mut self, item: &Value, inherited: &Inherited<'_>) -> Vec<Step> {
+        let definition = &item["request"];
+        self.note_unknown_keys(definition);
+
+        let raw = raw_request(definition);
+        let mut request = self.build_request(definition, &raw.url, inherited);
+        request.name = item["name"].as_str().unwrap_or("request").to_owned();
+        let Some(mut request) = self.test.admit_request(request) else { return Vec::new() };
+
+        let mut steps = self.add_scripts(&mut request, &raw, inherited, Phase::BeforeRequest);
+        let steps_after = self.add_scripts(&mut request, &raw, inherited, Phase::AfterResponse);
+
+        // Authentication follows the scripts, because it replaces a header that they may have set.
+        if let Some(auth) = own_auth(definition).or(inherited.auth) {
+            let result = self.set_auth(&mut request, auth);
+            self.test.report.count_element(&self.place, result);
+        }
+
+        // A request fails with a status of 400 or more, unless one of its checks reads the status.
+        // That rule must be off if JavaScript tests the status, and must stay on if all such checks
+        // may be skipped.
+        let runs_javascript = steps_after.iter().any(|step| matches!(step, Step::Script { .. }));
+        if runs_javascript && scripts_test_status(inherited) {
+            request.checks.push("status >= 100".to_owned().into());
+        } else if has_only_conditional_status_checks(&request) {
+            request.checks.push("status < 400".to_owned().into());
+        }
+
+        steps.push(request.into());
+        steps.extend(steps_after);
+        steps
+    }
+
+    /// Translates the method, the URL, the headers, the settings, and the body.
+    fn build_request(
+        &mut self,
+        definition: &Value,
+        url: &str,
+        inherited: &Inherited<'_>,
+    ) -> Request {
+        let method = definition["method"].as_str().unwrap_or("GET");
+        let mut request = self.test.verbatim_request(&self.place, method);
+        request.set_url(&self.translate_text(url));
+        self.add_headers(&mut request, &definition["header"]);
+
+        let mut sends_body = !METHODS_WITHOUT_BODY.contains(&request.method.as_str());
+        for (&name, &value) in &inherited.settings {
+            if name == "disableBodyPruning" {
+                sends_body |= value == true;
+            } else {
+                self.apply_setting(&mut request, name, value);
+            }
+        }
+
+        if sends_body {
+            self.set_body(&mut request, &definition["body"]);
+        }
+        request
+    }
+
+    fn add_headers(&mut self, request: &mut Request, headers: &Value) {
+        if headers.as_str().is_some_and(|text| !text.is_empty()) {
+            self.note_difference("left out: headers that are one text");
+        }
+
+        for (name, entry) in enabled_entries(headers) {
+            if let Some((name, value)) = self.translate_field(&name, entry)
+                && let Err(error) = request.add_header(&name, value)
+            {
+                self.note_difference(&error.to_string());
+            }
+        }
+
+        // Postman adds this header by default.
+        if request.header("cache-control").is_none() {
+            request.headers.push(("cache-control".to_owned(), "no-cache".into()));
+        }
+    }
+
+    /// Applies a key of `protocolProfileBehavior`. The keys come in alphabetical order, so
+    /// `maxRedirects` can see that `followRedirects` has turned redirects off.
+    fn apply_setting(&mut self, request: &mut Request, name: &str, value: &Value) {
+        match name {
+            "followRedirects" => request.redirects = (value == false).then_some(0),
+            "maxRedirects" if let Some(Ok(limit)) = value.as_u64().map(usize::try_from) => {
+                request.redirects.get_or_insert(limit.min(REDIRECTS_MAX));
+            }
+            "disableCookies" if value == true => request.keys.push(("cookies", Yaml::plain(false))),
+            "strictSSL" if value == false => {
+                let insecure = Yaml::plain(true);
+                self.test.share_setting(&self.place, "insecure", insecure, |test| &mut test.tls);
+                self.note_difference("no request of the test verifies certificates");
+            }
+            _ if is_default_setting(name, value) => {}
+            _ => {
+                let message = format!("the setting `{name}` is not translated");
+                self.test.report.count_untranslated_element(&self.place, &message);
+            }
+        }
+    }
+
+    /// Translates the scripts of one phase. Adds checks, captures, and headers to the request, and
+    /// returns any further steps.
+    ///
+    /// Expressions are faster and easier to read than JavaScript, so they are tried first. If some
+    /// statement has no expression, all scripts of the phase run as JavaScript in the sandbox, an
+    /// imitation of Postman's API. If the sandbox cannot run them, the partial translation is used.
+    fn add_scripts(
+        &mut self,
+        request: &mut Request,
+        raw_request: &RawRequest,
+        inherited: &Inherited<'_>,
+        phase: Phase,
+    ) -> Vec<Step> {
+        let in_phase = inherited.scripts.iter().filter(|script| script.phase == phase);
+        let scripts: Vec<String> = in_phase.map(|script| script.code.clone()).collect();
+        let changed_variables = &self.changed_variables;
+
+        let translation = script::translate(self.test, changed_variables, request, &scripts, phase);
+        if translation.is_complete() {
+            return translation.apply(self.test, request);
+        }
+
+        let usage = ApiUsage::scan(&scripts);
+        if let Some(name) = &usage.first_unsupported {
+            let message = format!("a script is translated only in part, because it uses `{name}`");
+            self.test.report.note_difference(&self.place, &message);
+        }
+        if usage.first_unsupported.is_some() || translation.has_unparsable_script() {
+            return translation.apply(self.test, request);
+        }
+
+        record_accesses(self.test, &self.place, &usage.accesses);
+        self.test.report.elements.add(true);
+        let call = SandboxCall { scripts, phase, usage, raw_request, changed_variables };
+        self.sandbox.add_call(self.test, request, &call)
+    }
+}
+
+fn raw_request(definition: &Value) -> RawRequest {
+    let headers = enabled_entries(&definition["header"]);
+    RawRequest {
+        // A request can consist of just its URL.
+        url: url_text(definition.get("url").unwrap_or(definition)),
+        headers: headers.map(|(name, entry)| (name, text_of(&entry["value"]))).collect(),
+        body: definition["body"]["raw"].as_str().map(str::to_owned),
+    }
+}
+
+fn own_auth(definition: &Value) -> Option<&Value> {
+    definition.get("auth").filter(|auth| auth.is_object() && auth["type"] != "inherit")
+}
+
+/// Whether a setting asks for what a test does anyway.
+fn is_default_setting(name: &str, value: &Value) -> bool {
+    match value {
+        Value::Bool(is_on) if name == "strictSSL" => *is_on,
+        Value::Bool(is_on) => !is_on,
+        // A setting such as `disabledSystemHeaders` is a set of switches.
+        Value::Object(switches) => switches.values().all(|is_on| is_on == false),
+        _ => false,
+    }
+}
+
+fn scripts_test_status(inherited: &Inherited<'_>) -> bool {
+    inherited.scripts.iter().any(|script| {
+        script.phase == Phase::AfterResponse
+            && STATUS_TESTS.iter().any(|piece| script.code.contains(piece))
+    })
+}
+
+/// Whether checks read the status, and all of them come from within an `if` of a script. Such a
+/// check has the form `!(condition) || assertion`.
+fn has_only_conditional_status_checks(request: &Request) -> bool {
+    let conditions = request.checks.iter().map(|check| check.condition.as_str());
+    let on_status: Vec<&str> = conditions.filter(|condition| reads_status(condition)).collect();
+
+    !on_status.is_empty()
+        && on_status.iter().all(|condition| condition.starts_with("!(") && condition.contains("||"))
+}
