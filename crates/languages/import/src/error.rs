@@ -40,14 +40,14 @@ pub(crate) enum ImportErrorKind {
     #[error(transparent)]
     Har(crate::har::HarError),
 
-    #[error("{0}")]
-    Curl(String), // BRIDGE
+    #[error(transparent)]
+    Curl(crate::curl::CurlError),
 
     #[error("{0}")]
     OpenApi(String), // BRIDGE
 
-    #[error("{0}")]
-    Postman(String), // BRIDGE
+    #[error(transparent)]
+    Postman(crate::postman::PostmanError),
 
     #[error("{0}")]
     JMeter(String), // BRIDGE
