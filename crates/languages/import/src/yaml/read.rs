@@ -115,14 +115,33 @@ impl OpenCollection {
             (_, None, Value::String(key)) => self.pending_key = Some(key),
             // A JSON key is always a string, even a status code such as `200`.
             (_, None, key) => self.pending_key = Some(key.to_string()),
-            // The merge key adds the entries that the mapping does not have itself.
-            (Value::Object(members), Some(key), Value::Object(merged)) if key == "<<" => {
-                for (key, value) in merged {
-                    members.entry(key).or_insert(value);
-                }
+            (Value::Object(members), Some(key), source) if key == "<<" && is_mergeable(&source) => {
+                merge_entries(members, source);
             }
             (mapping, Some(key), value) => mapping[key] = value,
         }
+    }
+}
+
+/// Whether a value is a mapping or a list of mappings, as the merge key `<<` requires.
+fn is_mergeable(value: &Value) -> bool {
+    value.is_object() || value.as_array().is_some_and(|items| items.iter().all(Value::is_object))
+}
+
+/// Adds the entries that a mapping does not have yet. So in a list, earlier mappings win.
+fn merge_entries(members: &mut Map<String, Value>, source: Value) {
+    match source {
+        Value::Object(entries) => {
+            for (key, value) in entries {
+                members.entry(key).or_insert(value);
+            }
+        }
+        Value::Array(mappings) => {
+            for mapping in mappings {
+                merge_entries(members, mapping);
+            }
+        }
+        _ => {}
     }
 }
 
@@ -171,5 +190,23 @@ fn scalar(text: &str, style: ScalarStyle) -> Value {
     match text {
         "" | "~" => Value::Null,
         _ => serde_json::from_str(text).unwrap_or_else(|_| text.into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn own_keys_and_earlier_mappings_win_when_a_list_is_merged() {
+        let text = "
+first: &first { a: 1, b: 1 }
+second: &second { b: 2, c: 2, d: 2 }
+merged: { a: 0, <<: [*first, *second], d: 0 }
+";
+
+        let document = parse(text).unwrap();
+
+        assert_eq!(document["merged"], serde_json::json!({ "a": 0, "b": 1, "c": 2, "d": 0 }));
     }
 }
