@@ -99,7 +99,7 @@ impl JsonTemplate {
             }
 
             // All occurrences are replaced at once, so a repeated string is found only once.
-            let updated = replace_literal(&text, &old_quoted, &Text::from("\"").and(new).and("\""));
+            let updated = replace_values(&text, &old_quoted, &Text::from("\"").and(new).and("\""));
             let is_first_occurrence = replaced.insert(old_quoted);
             if is_first_occurrence && updated == text {
                 return None;
@@ -235,11 +235,17 @@ fn visit_members(members: &mut [(String, JsonTemplate)], visit: &mut TextVisitor
     }
 }
 
-/// Replaces all occurrences of `old` in the literal pieces of a text.
-fn replace_literal(text: &Text, old: &str, new: &Text) -> Text {
+/// Replaces a quoted string in the literal pieces of a JSON text, except where it is a key.
+fn replace_values(text: &Text, old: &str, new: &Text) -> Text {
     text.map_literals(|literal| {
-        let parts = literal.split(old).map(Text::from);
-        parts.reduce(|joined, next| joined.and(new.clone()).and(next)).unwrap_or_default()
+        let mut parts = literal.split(old);
+        let mut result = Text::from(parts.next().unwrap_or_default());
+        for following in parts {
+            let is_key = following.trim_start().starts_with(':');
+            let string = if is_key { Text::from(old) } else { new.clone() };
+            result = result.and(string).and(following);
+        }
+        result
     })
 }
 

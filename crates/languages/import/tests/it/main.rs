@@ -360,3 +360,11 @@ paths:
     );
     check(&api, &["url_encode(secrets.token)"], &[key]);
 }
+
+#[test]
+fn a_json_key_that_equals_a_secret_is_kept() {
+    let body = r#"{"password" : "password"}"#;
+    let command = format!("curl http://a.example/ -H 'content-type: application/json' -d '{body}'");
+
+    check(&command, &[r#"{"password" : "${secrets.password}"}"#], &[]);
+}
