@@ -76,15 +76,25 @@ fn with_common_keys(step: Mapping, request: &Request) -> Mapping {
         .with("capture", Yaml::map(captures))
 }
 
-/// Returns the value of `websocket` for each step of a connection: connect, send, and close.
-pub(super) fn websocket_actions(request: &Request, messages: &[Text]) -> Vec<Yaml> {
+/// Returns the steps of a WebSocket connection: connect, send, and close. `new_step` provides the
+/// first keys of each step.
+pub(super) fn websocket_steps(
+    request: &Request,
+    messages: &[Text],
+    mut new_step: impl FnMut() -> Mapping,
+) -> Vec<Yaml> {
     let connect = Mapping::of("connect", render_text(&url_with_query(request)))
         .with("headers", render_fields(&request.headers));
+    let handshake = new_step()
+        .with("websocket", connect.into_map())
+        .with("auth", request.auth.as_ref().map(render_auth));
 
-    let mut actions = vec![connect.into_map()];
-    actions.extend(messages.iter().map(|message| Yaml::map([("send", render_text(message))])));
-    actions.push(Yaml::map([("close", Yaml::plain(true))]));
-    actions
+    let mut steps = vec![handshake];
+    for message in messages {
+        steps.push(new_step().with("websocket", Yaml::map([("send", render_text(message))])));
+    }
+    steps.push(new_step().with("websocket", Yaml::map([("close", Yaml::plain(true))])));
+    steps.into_iter().map(Mapping::into_block).collect()
 }
 
 /// Puts the query parameters of a request back into its URL.

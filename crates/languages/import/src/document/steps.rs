@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use hyperscale_plan::limits::WHILE_MAX;
 
-use super::keys::{render_expression, render_json, websocket_actions, with_request, with_sql};
+use super::keys::{render_expression, render_json, websocket_steps, with_request, with_sql};
 use super::mapping::Mapping;
 use crate::masking::masked;
 use crate::names::{UsedNames, identifier, label};
@@ -194,10 +194,7 @@ impl StepWriter {
             Step::Request(request) => Some(with_request(self.name_key(step, scope), request)),
             Step::Sql { request, sql } => Some(with_sql(self.name_key(step, scope), request, sql)),
             Step::WebSocket { request, messages } => {
-                return websocket_actions(request, messages)
-                    .into_iter()
-                    .map(|action| self.name_key(step, scope).with("websocket", action).into_block())
-                    .collect();
+                return websocket_steps(request, messages, || self.name_key(step, scope));
             }
             Step::Script { file, function, argument, into, .. } => {
                 let script = Mapping::of("file", Yaml::path(file))

@@ -252,3 +252,15 @@ fn an_id_from_a_list_that_grows_is_a_doubt_and_an_empty_token_a_fault() {
         ["step 1: `json: $.ticket` is empty, although the recording has a value"]
     );
 }
+
+#[test]
+fn a_websocket_keeps_its_bearer_token() {
+    let header = json!({ "name": "Authorization", "value": "Bearer abcdefgh12345678" });
+    let handshake = json!({
+        "request": { "method": "GET", "url": "ws://a.example/chat", "headers": [header] },
+        "response": { "status": 101 },
+    });
+    let recording = json!({ "log": { "entries": [handshake] } }).to_string();
+
+    check(&recording, &["connect:", "bearer:", "${secrets.token}"], &["abcdefgh"]);
+}
