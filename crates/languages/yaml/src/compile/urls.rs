@@ -58,7 +58,24 @@ impl Compiler<'_> {
                 .note("write it in the steps, as in `get: /products?key=1` or with `query`");
             self.collector.push_once(draft.link("the-file"));
         } else {
+            self.warn_of_invalid_final_port(&target, node.span, "the target");
             self.target = Some(target.trim_end_matches('/').to_owned());
+        }
+    }
+
+    /// Checks the port at the very end of a complete URL, which [`check_absolute_url`] skips. This
+    /// is only a warning, because a test that never requests the URL can still run.
+    fn warn_of_invalid_final_port(&mut self, url: &str, span: Span, subject: &str) {
+        if let Some((_, authority)) = url.split_once("://")
+            && !authority.contains(['/', '?', '#'])
+            && let Some(port) = port_of(authority)
+            && !port.is_empty()
+            && port.parse::<u16>().is_err()
+        {
+            let error = UrlError::InvalidPort(port.to_owned());
+            let draft = Draft::warning(span, format!("{subject} {error}"))
+                .note("requests to this address will fail; write a port number up to 65535");
+            self.collector.push_once(draft);
         }
     }
 
@@ -82,6 +99,9 @@ impl Compiler<'_> {
             return None;
         }
 
+        if !is_relative && let Some(complete) = url.as_literal() {
+            self.warn_of_invalid_final_port(complete, node.span, "the URL");
+        }
         for piece in url.0.iter().skip(1) {
             if let Piece::Text(text) = piece
                 && let Err(error) = check_characters(text)

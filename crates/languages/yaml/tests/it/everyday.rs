@@ -98,3 +98,24 @@ workflows:
 
     assert_eq!(result.err(), None);
 }
+
+#[test]
+fn an_invalid_port_at_the_end_of_a_url_gets_a_warning() {
+    let cases = [
+        ("http://h:abc", "/", true),
+        ("http://h", "http://h:65536", true),
+        ("http://h:", "http://[::1]", false),
+        ("http://h:80", "http://h:${vu}", false),
+    ];
+    for (target, url, is_invalid) in cases {
+        let text = format!(
+            "target: '{target}'\nworkflows: {{ w: {{ load: once, steps: [{{ get: '{url}' }}] }} }}"
+        );
+
+        let warnings = compiled(&[("t.yaml", &text)], &[]).unwrap().warnings;
+
+        let has_warning =
+            warnings.iter().any(|warning| warning.to_string().contains("invalid port"));
+        assert_eq!(has_warning, is_invalid, "{text}");
+    }
+}
