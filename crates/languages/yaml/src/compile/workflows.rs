@@ -198,6 +198,7 @@ impl<'n> Compiler<'n> {
         ancestors: &BTreeSet<WorkflowIndex>,
     ) {
         self.runtime.locals.clone_from(&current.locals);
+        self.uncaptured_locals.clear();
         self.runtime.published.clear();
         self.runtime.unreachable.clear();
 

@@ -119,3 +119,26 @@ fn an_invalid_port_at_the_end_of_a_url_gets_a_warning() {
         assert_eq!(has_warning, is_invalid, "{text}");
     }
 }
+
+#[test]
+fn a_variable_of_an_earlier_workflow_does_not_change_the_base_of_a_link() {
+    let text = "
+target: http://h/api
+workflows:
+  first:
+    load: once
+    steps:
+      - set: { NAME: vu }
+      - get: /${NAME}
+  second:
+    load: { vus: 1, iterations: 2 }
+    steps:
+      - { get: '${link}', when: iteration > 0 }
+      - { get: /, capture: { link: { header: location } } }
+";
+
+    let same_name = compiled(&[("t.yaml", &text.replace("NAME", "link"))], &[]).unwrap();
+    let other_name = compiled(&[("t.yaml", &text.replace("NAME", "other"))], &[]).unwrap();
+
+    assert_eq!(same_name.plan.workflows[1].steps, other_name.plan.workflows[1].steps);
+}
