@@ -231,6 +231,10 @@ const IN_STEP: AdviceTable = &[
     (&["socket.io", "socket_io", "emit"], "write `socketio`"),
     (&["ws"], "write `websocket`"),
     (
+        &["sse", "eventsource", "event_source"],
+        "add `events` to a request, as in `{ get: /stream, events: { count: 10 } }`",
+    ),
+    (
         &["feed", "feeder"],
         "write `data` at the top level, and `${name.column}` where a value belongs",
     ),

@@ -142,3 +142,10 @@ workflows:
 
     assert_eq!(same_name.plan.workflows[1].steps, other_name.plan.workflows[1].steps);
 }
+
+#[test]
+fn an_sse_step_is_pointed_to_events() {
+    let error = test_with("", "{ sse: /stream }").map(drop).unwrap_err();
+
+    assert!(error.contains("add `events` to a request"), "{error}");
+}
