@@ -10,6 +10,7 @@ use hyperscale_loader::Test;
 use hyperscale_locust::{Invocation, LoadError, Locustfile, Order};
 
 use crate::console::print::{Display, print, say};
+use crate::console::style::disables_colors;
 use crate::exit::{Exit, Failure};
 use crate::flags::gate::GateArgs;
 use crate::flags::platform::PlatformArgs;
@@ -157,7 +158,7 @@ async fn run(
     let outs = row_paths::outputs_for(&args.outs, &mut test.compiled, "")?;
 
     // Locust prints the progress itself.
-    let is_colorless = std::env::var_os("NO_COLOR").is_some();
+    let is_colorless = disables_colors(std::env::var_os("NO_COLOR").as_deref());
     let view = ViewOptions { display: Display::Quiet, is_stdout_taken: true, is_colorless };
 
     if args.platform.on.is_some() || args.gate.gate.is_empty() {

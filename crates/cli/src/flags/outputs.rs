@@ -6,6 +6,7 @@ use clap::builder::FalseyValueParser;
 use hyperscale_results::compare::{MismatchKind, Tolerance};
 
 use crate::console::print::Display;
+use crate::console::style::disables_colors;
 use crate::flags::values::ValueError;
 
 /// Flags for results.
@@ -77,6 +78,6 @@ impl OutputArgs {
 
     /// Whether colors are disabled by the flag or by <https://no-color.org>.
     pub(crate) fn is_colorless(&self) -> bool {
-        self.no_color || std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty())
+        self.no_color || disables_colors(std::env::var_os("NO_COLOR").as_deref())
     }
 }

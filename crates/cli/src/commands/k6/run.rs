@@ -85,6 +85,7 @@ fn view_options(settings: &Settings) -> ViewOptions {
     ViewOptions {
         display: if is_text && !settings.is_on("quiet") { Display::Lines } else { Display::Quiet },
         is_stdout_taken: false,
+        // As in k6, even an empty value disables colors.
         is_colorless: std::env::var_os("NO_COLOR").is_some(),
     }
 }
