@@ -124,9 +124,18 @@ fn parse_url(args: &PingArgs) -> Result<Url, Failure> {
     })?;
 
     if url.host_str().is_none_or(str::is_empty) {
-        return Err(Failure::new(Exit::Invalid, format!("the URL `{}` has no host", args.url)));
+        let message = format!("the URL `{}` has no host", redact_credentials(&args.url));
+        return Err(Failure::new(Exit::Invalid, message));
     }
     Ok(url)
+}
+
+/// Returns a URL for display, with asterisks in place of its password.
+fn mask_password(url: &Url) -> String {
+    match url.password() {
+        Some(password) => url.as_str().replacen(&format!(":{password}@"), ":********@", 1),
+        None => url.to_string(),
+    }
 }
 
 /// Removes control characters, so that a server's text cannot control the terminal.

@@ -15,7 +15,7 @@ use hyperscale_results::duration;
 use super::hop::{Hop, PhaseError};
 use super::request::{PingRequest, head_lines, mask_credentials, redirect_request};
 use super::tls::tls_details;
-use super::{PingArgs, now, plain_text};
+use super::{PingArgs, mask_password, now, plain_text};
 use crate::running::reach::tls_hint;
 
 /// Only the size of the body is shown.
@@ -24,7 +24,7 @@ const BODY_BYTES_KEPT: usize = 0;
 /// Sends one request. If a phase fails, the hop has the error and the results of earlier phases.
 pub(super) async fn send(request: &PingRequest, args: &PingArgs) -> Hop {
     let mut hop =
-        Hop { method: request.method.clone(), url: request.url.to_string(), ..Hop::default() };
+        Hop { method: request.method.clone(), url: mask_password(&request.url), ..Hop::default() };
     hop.failure = run_phases(request, args, &mut hop).await.err();
     hop
 }

@@ -12,14 +12,14 @@ use tokio::task::LocalSet;
 use url::Url;
 
 use super::hop::{Hop, PhaseError};
-use super::{PingArgs, now, plain_text};
+use super::{PingArgs, mask_password, now, plain_text};
 
 /// How much of a response is shown.
 const SHOWN_BYTES: usize = 1 << 10;
 
 pub(super) async fn ping(url: &Url, call: Rc<dyn AnyCall>, args: &PingArgs) -> Hop {
     let redacted_url = match url.password() {
-        Some(password) => url.as_str().replacen(&format!(":{password}@"), ":********@", 1),
+        Some(_) => mask_password(url),
         None => redact_credentials(url.as_str()),
     };
     let mut hop = Hop { method: "PING".to_owned(), url: redacted_url, ..Hop::default() };

@@ -122,3 +122,13 @@ fn png_04_invalid_requests_are_refused_before_anything_is_sent() {
         assert!(parse_url(&args).and_then(|url| first_request(url, &args)).is_err(), "{line:?}");
     }
 }
+
+#[tokio::test]
+async fn the_password_of_an_http_url_is_masked() {
+    let address = target(false).await;
+
+    let hop = hop_of(&[&format!("http://ann:s3cret@{address}/json")]).await;
+
+    assert_eq!(hop.url, format!("http://ann:********@{address}/json"));
+    assert!(!hop_text(&hop).contains("s3cret"));
+}
