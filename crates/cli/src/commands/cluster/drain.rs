@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use hyperscale_api::{NodeRef, NodeView};
-use hyperscale_client::Api;
+use hyperscale_client::{Api, ApiError};
 use hyperscale_model::NodeId;
 use tokio::time::Instant;
 
 use super::POLL_INTERVAL;
-use super::voters::ambiguous_name_message;
+use super::voters::{ambiguous_name_message, fetch_cluster};
 use crate::console::print::print;
 use crate::exit::{Exit, Failure};
 use crate::flags::gate::ListArgs;
@@ -56,24 +56,30 @@ pub(super) async fn drain(args: DrainArgs) -> Result<Exit, Failure> {
         Err(_name) => resolve_name(&api, &node).await?,
     };
 
+    let is_responding_gate = fetch_cluster(&api).await?.gate == node;
+
     let deadline = Instant::now() + within;
     let mut next_request = Instant::now();
-    // Once the gate has accepted a request, its errors are expected: it may be the node that leaves.
+    // Once the gate has accepted a request, its errors are tolerated until the deadline.
     let mut is_accepted = false;
     loop {
         let now = Instant::now();
         let nodes: Result<Vec<NodeView>, _> = api.get("/nodes").await;
-        let is_listed = match &nodes {
+        let may_be_present = match &nodes {
             Ok(nodes) => nodes.iter().any(|view| view.node == node),
-            Err(_) if is_accepted => false,
+            Err(error) if is_accepted => !shows_departure(error, is_responding_gate),
             Err(error) => return Err(refused(error)),
         };
 
-        if is_accepted && !is_listed {
+        if is_accepted && !may_be_present {
             print(&format!("{node} has left"))?;
             return Ok(Exit::Passed);
         }
         if now >= deadline {
+            if let Err(error) = &nodes {
+                let context = format!("cannot confirm that {node} is gone");
+                return Err(Failure::caused(Exit::Refused, &context, error));
+            }
             print(&format!("{node} has not left yet"))?;
             return Ok(Exit::Refused);
         }
@@ -87,5 +93,28 @@ pub(super) async fn drain(args: DrainArgs) -> Result<Exit, Failure> {
             next_request = now + RESEND_INTERVAL;
         }
         tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Whether an error means that the drained node has left. A gate cannot report its own departure,
+/// so a lost connection is the only sign of it. No error says anything about another node.
+const fn shows_departure(error: &ApiError, is_responding_gate: bool) -> bool {
+    is_responding_gate && matches!(error, ApiError::Unreachable { .. } | ApiError::Broken(_))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_lost_connection_to_the_drained_gate_shows_that_it_has_left() {
+        let unreachable = ApiError::Unreachable {
+            address: "127.0.0.1:7780".to_owned(),
+            source: std::io::ErrorKind::ConnectionRefused.into(),
+        };
+
+        assert!(shows_departure(&unreachable, true));
+        assert!(!shows_departure(&unreachable, false));
+        assert!(!shows_departure(&ApiError::Silent, true));
     }
 }
