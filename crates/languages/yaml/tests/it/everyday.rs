@@ -105,7 +105,7 @@ fn an_invalid_port_at_the_end_of_a_url_gets_a_warning() {
         ("http://h:abc", "/", true),
         ("http://h", "http://h:65536", true),
         ("http://h:", "http://[::1]", false),
-        ("http://h:80", "http://h:${vu}", false),
+        ("http://h:80", "http://h:${vu.id}", false),
     ];
     for (target, url, is_invalid) in cases {
         let text = format!(
@@ -128,12 +128,12 @@ workflows:
   first:
     load: once
     steps:
-      - set: { NAME: vu }
+      - set: { NAME: vu.id }
       - get: /${NAME}
   second:
     load: { vus: 1, iterations: 2 }
     steps:
-      - { get: '${link}', when: iteration > 0 }
+      - { get: '${link}', when: vu.iteration > 0 }
       - { get: /, capture: { link: { header: location } } }
 ";
 
