@@ -233,7 +233,6 @@ fn equivalent_settings(args: &LoadArgs) -> Result<Values, Failure> {
     let stats =
         trend_stats.as_deref().map(|list| list.split(',').map(str::trim).collect::<Value>());
 
-    let dns = others.dns.as_deref().map(|dns| Form::Dns.of_variable(dns));
     let given = json!({
         "vus": args.vus,
         "duration": args.duration,
