@@ -98,3 +98,54 @@ workflows:
 
     assert_eq!(result.err(), None);
 }
+
+#[test]
+fn an_invalid_port_at_the_end_of_a_url_gets_a_warning() {
+    let cases = [
+        ("http://h:abc", "/", true),
+        ("http://h", "http://h:65536", true),
+        ("http://h:", "http://[::1]", false),
+        ("http://h:80", "http://h:${vu.id}", false),
+    ];
+    for (target, url, is_invalid) in cases {
+        let text = format!(
+            "target: '{target}'\nworkflows: {{ w: {{ load: once, steps: [{{ get: '{url}' }}] }} }}"
+        );
+
+        let warnings = compiled(&[("t.yaml", &text)], &[]).unwrap().warnings;
+
+        let has_warning =
+            warnings.iter().any(|warning| warning.to_string().contains("invalid port"));
+        assert_eq!(has_warning, is_invalid, "{text}");
+    }
+}
+
+#[test]
+fn a_variable_of_an_earlier_workflow_does_not_change_the_base_of_a_link() {
+    let text = "
+target: http://h/api
+workflows:
+  first:
+    load: once
+    steps:
+      - set: { NAME: vu.id }
+      - get: /${NAME}
+  second:
+    load: { vus: 1, iterations: 2 }
+    steps:
+      - { get: '${link}', when: vu.iteration > 0 }
+      - { get: /, capture: { link: { header: location } } }
+";
+
+    let same_name = compiled(&[("t.yaml", &text.replace("NAME", "link"))], &[]).unwrap();
+    let other_name = compiled(&[("t.yaml", &text.replace("NAME", "other"))], &[]).unwrap();
+
+    assert_eq!(same_name.plan.workflows[1].steps, other_name.plan.workflows[1].steps);
+}
+
+#[test]
+fn an_sse_step_is_pointed_to_events() {
+    let error = test_with("", "{ sse: /stream }").map(drop).unwrap_err();
+
+    assert!(error.contains("add `events` to a request"), "{error}");
+}
