@@ -43,8 +43,8 @@ pub(crate) enum ImportErrorKind {
     #[error("{0}")]
     Curl(String), // BRIDGE
 
-    #[error("{0}")]
-    OpenApi(String), // BRIDGE
+    #[error(transparent)]
+    OpenApi(crate::openapi::OpenApiError),
 
     #[error("{0}")]
     Postman(String), // BRIDGE

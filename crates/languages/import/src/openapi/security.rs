@@ -1,115 +1,164 @@
-//! The security schemes of an API as credentials of requests.
+//! Gives requests the credentials that the security schemes of an API ask for.
+//!
+//! A document has no values for them, so they become secrets and environment variables that the
+//! user fills in. Only a bearer token can also come from OAuth 2.0, or from an earlier login.
 
 use serde_json::Value;
 
-use super::{Reader, items, members};
-use crate::request::{Auth, Request};
+use super::Reader;
+use super::operation::{Operation, Phase};
+use super::spec::{Spec, items, members};
+use crate::request::{Auth, HeaderError, Request};
 use crate::text::Text;
 
-/// Whether a path is the token endpoint of a flow that a test can use.
-pub(super) fn gives_tokens(root: &Value, path: &str) -> bool {
-    let exists = |flow: &Value| {
-        flow["tokenUrl"]
-            .as_str()
-            .is_some_and(|url| url.strip_prefix('/').unwrap_or(url) == path.trim_start_matches('/'))
-    };
-    members(&root["components"]["securitySchemes"]).any(|(_, scheme)| {
-        ["password", "clientCredentials"].iter().any(|it| exists(&scheme["flows"][it]))
-    })
+/// An OAuth 2.0 flow that needs no browser, so that a test can fetch its tokens.
+struct Flow {
+    /// The flow's name in OpenAPI 3.
+    name: &'static str,
+    name_in_version_2: &'static str,
+    /// The keys of the two credentials in a test file.
+    identity_key: &'static str,
+    secret_key: &'static str,
+}
+
+/// The supported flows, in the order of preference.
+const FLOWS: [Flow; 2] = [
+    Flow {
+        name: "password",
+        name_in_version_2: "password",
+        identity_key: "user",
+        secret_key: "password",
+    },
+    Flow {
+        name: "clientCredentials",
+        name_in_version_2: "application",
+        identity_key: "client_id",
+        secret_key: "client_secret",
+    },
+];
+
+impl Flow {
+    /// Returns the object with the flow's `tokenUrl`, if a scheme offers this flow.
+    fn settings_in<'d>(&self, scheme: &'d Value) -> Option<&'d Value> {
+        let in_version_2 = (scheme["flow"] == self.name_in_version_2).then_some(scheme);
+        scheme["flows"].get(self.name).or(in_version_2)
+    }
+}
+
+/// The reason why a request lacks the credentials for a scheme.
+#[derive(Debug, thiserror::Error)]
+enum SecurityError {
+    #[error(transparent)]
+    Header(#[from] HeaderError),
+    #[error("the security scheme `{name}` is not translated")]
+    UnsupportedScheme { name: String },
+}
+
+/// Whether a path is the token endpoint of a supported flow, which the test calls by itself.
+pub(super) fn is_token_endpoint(spec: Spec<'_>, path: &str) -> bool {
+    let path = path.trim_start_matches('/');
+    members(&spec.root["components"]["securitySchemes"])
+        .flat_map(|(_, scheme)| FLOWS.map(|flow| &scheme["flows"][flow.name]["tokenUrl"]))
+        .filter_map(Value::as_str)
+        .any(|url| url.strip_prefix('/').unwrap_or(url) == path)
 }
 
 impl Reader<'_, '_, '_> {
-    fn oauth2(&mut self, scheme: &Value, scopes: &Value) -> Option<Auth> {
-        let flow = |new: &str, old: &str| {
-            scheme["flows"].get(new).or(Some(scheme).filter(|it| it["flow"] == old))
-        };
-        let (flow, [plain, secret]) = match flow("password", "password") {
-            Some(flow) => (flow, ["user", "password"]),
-            None => (flow("clientCredentials", "application")?, ["client_id", "client_secret"]),
-        };
-        let url = flow["tokenUrl"].as_str().filter(|url| !url.contains([' ', '{']))?;
-        let is_whole = url.starts_with('/') || url.contains("://");
-        let mut keys = vec![
-            ("token_url", Text::from(if is_whole { "" } else { "/" }).and(url)),
-            (plain, Text::placeholder(self.test.declare_env(plain, None))),
-            (secret, Text::placeholder(self.test.declare_secret(secret, None))),
-        ];
-        let scope: Vec<&str> = items(scopes).filter_map(Value::as_str).collect();
-        keys.extend((!scope.is_empty()).then(|| ("scope", scope.join(" ").as_str().into())));
-        Some(Auth::Scheme { name: "oauth2", keys })
+    /// Applies all schemes of the first security requirement. The others are alternatives.
+    pub(super) fn add_credentials(&mut self, request: &mut Request, operation: &Operation<'_>) {
+        for (name, scopes) in members(&operation.setting("security")[0]) {
+            let result = self.apply_scheme(request, name, scopes);
+            self.test.report.count_element(&request.place, result);
+        }
+
+        // A requirement for the whole document also covers the login, which has no token yet.
+        let precedes_token = matches!(operation.phase(), Phase::SignUp | Phase::Login);
+        if precedes_token && matches!(request.auth, Some(Auth::Bearer(_))) {
+            request.auth = None;
+        }
     }
 
-    fn add_scheme(
+    fn apply_scheme(
         &mut self,
         request: &mut Request,
         name: &str,
         scopes: &Value,
-    ) -> Result<(), String> {
-        let root = self.api.0;
-        let scheme = self.api.resolve(
-            root["components"]["securitySchemes"]
-                .get(name)
-                .unwrap_or(&root["securityDefinitions"][name]),
-        );
-        let kind = scheme["scheme"]
-            .as_str()
-            .or(scheme["type"].as_str())
-            .unwrap_or_default()
-            .to_lowercase();
-        let field = scheme["name"].as_str().unwrap_or(name);
-        match &*kind {
-            "basic" | "digest" => {
-                let (user, password) = (
-                    self.test.declare_env("user", None),
-                    self.test.declare_secret("password", None),
-                );
-                let kind = if kind == "basic" { "basic" } else { "digest" };
-                request.auth = Some(Auth::password(
-                    kind,
-                    Text::placeholder(user),
-                    Text::placeholder(password),
-                ));
-            }
-            "apikey" => {
-                let key = Text::placeholder(self.test.declare_secret(name, None));
-                match scheme["in"].as_str() {
-                    Some("query") => {
-                        request.query.retain(|(known, _)| known != field);
-                        request.query.push((field.to_owned(), key));
-                    }
-                    Some("cookie") => {
-                        request.add_header("cookie", Text::from(field).and("=").and(key))?
-                    }
-                    _ => {
-                        request.remove_header(field);
-                        request.add_header(field, key)?;
-                    }
-                }
-            }
+    ) -> Result<(), SecurityError> {
+        let root = self.spec.root;
+        let in_version_3 = root["components"]["securitySchemes"].get(name);
+        let scheme = self.spec.resolve(in_version_3.unwrap_or(&root["securityDefinitions"][name]));
+
+        // The type `http` has the actual kind in `scheme`.
+        let kind = scheme["scheme"].as_str().or(scheme["type"].as_str()).unwrap_or_default();
+        match kind.to_lowercase().as_str() {
+            "basic" => request.auth = Some(self.password_auth("basic")),
+            "digest" => request.auth = Some(self.password_auth("digest")),
+            "apikey" => self.add_api_key(request, name, scheme)?,
             "bearer" | "oauth2" | "openidconnect" => {
-                let fetched = self.oauth2(scheme, scopes);
-                request.auth = fetched.or_else(|| {
-                    let token =
-                        self.token().unwrap_or_else(|| self.test.declare_secret("token", None));
-                    Some(Auth::Bearer(Text::placeholder(token)))
-                });
+                let oauth2 = self.oauth2_auth(scheme, scopes);
+                request.auth = Some(oauth2.unwrap_or_else(|| self.bearer_auth()));
             }
-            _ => return Err(format!("the security scheme `{name}` is not translated")),
+            _ => return Err(SecurityError::UnsupportedScheme { name: name.to_owned() }),
         }
         Ok(())
     }
 
-    /// Applies the first security requirement. A login needs no token.
-    pub(super) fn authorize(
+    fn password_auth(&mut self, scheme: &'static str) -> Auth {
+        let user = Text::placeholder(self.test.declare_env("user", None));
+        let password = Text::placeholder(self.test.declare_secret("password", None));
+        Auth::password(scheme, user, password)
+    }
+
+    /// Adds an API key. It replaces the example of a query parameter or a header of the same name.
+    fn add_api_key(
         &mut self,
         request: &mut Request,
-        requirements: &Value,
-        is_login: bool,
-    ) {
-        for (name, scopes) in members(&requirements[0]) {
-            let result = self.add_scheme(request, name, scopes);
-            self.test.report.count_element(&request.place, result);
+        scheme_name: &str,
+        scheme: &Value,
+    ) -> Result<(), HeaderError> {
+        let field = scheme["name"].as_str().unwrap_or(scheme_name);
+        let key = Text::placeholder(self.test.declare_secret(scheme_name, None));
+
+        match scheme["in"].as_str() {
+            Some("query") => {
+                request.query.retain(|(name, _)| name != field);
+                request.query.push((field.to_owned(), key));
+                Ok(())
+            }
+            Some("cookie") => request.add_header("cookie", Text::from(field).and("=").and(key)),
+            _ => {
+                request.remove_header(field);
+                request.add_header(field, key)
+            }
         }
-        request.auth.take_if(|auth| is_login && matches!(auth, Auth::Bearer(_)));
+    }
+
+    /// Returns the settings with which the test fetches tokens, if the scheme has a usable flow.
+    fn oauth2_auth(&mut self, scheme: &Value, scopes: &Value) -> Option<Auth> {
+        let flow = FLOWS.iter().find(|flow| flow.settings_in(scheme).is_some())?;
+        let url = flow.settings_in(scheme)?["tokenUrl"].as_str()?;
+        let is_template_or_prose = url.contains([' ', '{']);
+        if is_template_or_prose {
+            return None;
+        }
+
+        let is_absolute = url.starts_with('/') || url.contains("://");
+        let mut keys = vec![
+            ("token_url", if is_absolute { url.into() } else { Text::from("/").and(url) }),
+            (flow.identity_key, Text::placeholder(self.test.declare_env(flow.identity_key, None))),
+            (flow.secret_key, Text::placeholder(self.test.declare_secret(flow.secret_key, None))),
+        ];
+
+        let scopes: Vec<&str> = items(scopes).filter_map(Value::as_str).collect();
+        if !scopes.is_empty() {
+            keys.push(("scope", scopes.join(" ").as_str().into()));
+        }
+        Some(Auth::Scheme { name: "oauth2", keys })
+    }
+
+    fn bearer_auth(&mut self) -> Auth {
+        let from_login = self.history.capture_token();
+        let token = from_login.unwrap_or_else(|| self.test.declare_secret("token", None));
+        Auth::Bearer(Text::placeholder(token))
     }
 }
