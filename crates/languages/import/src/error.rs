@@ -49,8 +49,8 @@ pub(crate) enum ImportErrorKind {
     #[error("{0}")]
     Postman(String), // BRIDGE
 
-    #[error("{0}")]
-    JMeter(String), // BRIDGE
+    #[error(transparent)]
+    JMeter(crate::jmeter::JMeterError),
 
     #[error(transparent)]
     AccessLog(ReplayTooLarge),

@@ -1,8 +1,18 @@
-//! Assertions as checks.
+//! Translates assertions into the checks of a request.
+//!
+//! The two tools treat the status differently. In JMeter, a status of 400 or above fails a sampler
+//! unless an assertion has "Ignore Status". In a test, it fails a request unless any check reads
+//! the status. [`Reader::finish_checks`] makes up for that difference.
 
-use super::pattern::{json_path, regex, whole};
-use super::tree::Element;
-use super::{LAST_OK, Reader};
+mod response;
+
+use hyperscale_expr::{InvalidPattern, PatternKind};
+
+use super::apply_to::{ApplyTo, ApplyToError};
+use super::constant::PropertyError;
+use super::pattern::{PatternError, anchored, translate_json_path, translate_regex};
+use super::tree::{Element, UnsupportedElement};
+use super::{LAST_SAMPLE_OK, Reader};
 use crate::capture::{Capture, Check, Otherwise};
 use crate::expression::{
     negated, reads_status, reads_variable, string_literal, without_parentheses,
@@ -10,214 +20,200 @@ use crate::expression::{
 use crate::request::Request;
 use crate::text::Text;
 
-/// Bits of the type of a Response Assertion.
-const CONTAINS: u64 = 2;
-const NOT: u64 = 4;
-const EQUALS: u64 = 8;
-const SUBSTRING: u64 = 16;
-const OR: u64 = 32;
-
-/// A check on the status replaces the rule that 400 and above fail.
+/// The check for "Ignore Status". It reads the status, and accepts every response.
 const ANY_STATUS: &str = "status > 0";
-const GOOD_STATUS: &str = "status < 400";
+const SUCCESSFUL_STATUS: &str = "status < 400";
+
+/// The protocol of a sampler, which decides what a successful status is.
+#[derive(Clone, Copy)]
+pub(super) enum Protocol {
+    Http,
+    Sql,
+}
+
+/// The reason why an assertion is not translated.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum AssertionError {
+    #[error(transparent)]
+    Unsupported(#[from] UnsupportedElement),
+    #[error(transparent)]
+    Property(#[from] PropertyError),
+    #[error(transparent)]
+    ApplyTo(#[from] ApplyToError),
+    #[error(transparent)]
+    Pattern(#[from] PatternError),
+    #[error(transparent)]
+    XPath(InvalidPattern),
+    #[error("an assertion on `{field}` is not translated")]
+    UnsupportedField { field: String },
+    #[error("a {kind} of a variable is not translated")]
+    AppliedToVariable { kind: String },
+}
 
 impl Reader<'_, '_, '_> {
-    fn response_assertion(
+    /// Adds the check for an assertion to a request, which must already have its captures.
+    pub(super) fn add_assertion(
         &mut self,
-        element: &Element,
+        assertion: &Element,
         request: &mut Request,
-    ) -> Result<String, String> {
-        let kind = Some(self.amount(element, "Assertion.test_type")?)
-            .filter(|it| *it > 0)
-            .unwrap_or(CONTAINS);
-        let field = element.text("Assertion.test_field").trim_start_matches("Assertion.");
-        let subject = match (self.scoped(element, "Assertion.scope", request)?, field) {
-            (Some(variable), _) => variable,
-            (None, "response_data") => "body".to_owned(),
-            (None, "response_code") => "string(status)".to_owned(),
-            (None, "response_headers") => "headers()".to_owned(),
-            (None, "response_message") => {
-                "headers().groups(\"^[^ ]+ [0-9]+ ?(.*)\")[0][1]".to_owned()
-            }
-            (None, "sample_label" | "") => "url".to_owned(),
-            (None, other) => return Err(format!("an assertion on `{other}` is not translated")),
-        };
-        let (mut all, mut accepts_nothing) = (Vec::new(), false);
-        // The misspelling is JMeter's.
-        for written in element.list("Asserion.test_strings").map(Element::own_text) {
-            let text = self.text(written, element);
-            let is_literal =
-                text.as_literal().is_some_and(|it| regex::escape(it) == it.replace('-', "\\-"));
-            let is_whole = kind & (CONTAINS | SUBSTRING) == 0;
-            let (condition, pattern) = match () {
-                () if subject == "string(status)"
-                    && written.len() == 3
-                    && written.parse::<u16>().is_ok_and(|it| it > 99) =>
-                {
-                    (format!("status == {written}"), None)
-                }
-                () if kind & EQUALS != 0 || (is_whole && is_literal) => {
-                    (format!("{subject} == {}", text.string_expression()), None)
-                }
-                () if kind & SUBSTRING != 0 || is_literal => {
-                    (format!("{subject}.contains({})", text.string_expression()), None)
-                }
-                () => {
-                    let pattern = if is_whole { whole(regex(&text)?) } else { regex(&text)? };
-                    (format!("{subject}.matches({})", pattern.string_expression()), Some(pattern))
-                }
-            };
-            accepts_nothing |= match pattern.as_ref().map_or(text.as_literal(), Text::as_literal) {
-                Some(it) if pattern.is_some() => {
-                    regex::Regex::new(it).is_ok_and(|it| it.is_match(""))
-                }
-                Some(it) => it.is_empty(),
-                None => true,
-            };
-            all.push(if kind & NOT != 0 { format!("!({condition})") } else { condition });
-        }
-        if element.is("Assertion.assume_success") {
-            self.test.report.remark(
-                &element.place(),
-                "without a response, a request fails despite \"Ignore Status\"",
-            );
-            // This also takes back the failures of earlier assertions.
-            request.checks = vec![ANY_STATUS.to_owned().into()];
-        }
-        let condition = all.join(if kind & OR != 0 { " || " } else { " && " });
-        // An empty text fails any assertion but a negated one.
-        Ok(match (kind & NOT != 0, condition.is_empty()) {
-            (true, true) => condition,
-            (false, true) => format!("{subject} != \"\""),
-            _ if !accepts_nothing => condition,
-            (true, false) => format!("{subject} == \"\" || {condition}"),
-            (false, false) => format!("{subject} != \"\" && ({condition})"),
-        })
+    ) -> Result<(), AssertionError> {
+        let Some(condition) = self.assertion_condition(assertion, request)? else { return Ok(()) };
+
+        // JMeter runs extractors before assertions, but checks run before captures by default.
+        let is_after_capture =
+            request.captures.iter().any(|capture| reads_variable(&condition, &capture.name));
+        request.checks.push(Check { name: None, condition, is_after_capture });
+        Ok(())
     }
 
-    fn json_assertion(&mut self, element: &Element) -> Result<String, String> {
-        let path = string_literal(&json_path(&self.constant(element, "JSON_PATH")?)?);
-        let expected = self.property(element, "EXPECTED_VALUE");
-        let (is_regex, expects_null) =
-            (element.text("ISREGEX") != "false", element.is("EXPECT_NULL"));
-        let has = |value: &str| format!("json_has({path}, {value})");
-        let equal = match expected.as_literal() {
-            _ if is_regex => {
-                format!("json_matches({path}, {})", whole(regex(&expected)?).string_expression())
+    /// Returns the condition under which an assertion passes, or `None` if it always does. Only a
+    /// Response Assertion can be applied to a variable instead of the response.
+    fn assertion_condition(
+        &mut self,
+        assertion: &Element,
+        request: &mut Request,
+    ) -> Result<Option<String>, AssertionError> {
+        let kind = assertion.kind();
+        if kind == "ResponseAssertion" {
+            return self.response_assertion(assertion, request);
+        }
+        if self.read_apply_to(assertion, "Assertion.scope", request)? != ApplyTo::Response {
+            return Err(AssertionError::AppliedToVariable { kind: kind.to_owned() });
+        }
+
+        match kind {
+            "JSONPathAssertion" => self.json_assertion(assertion).map(Some),
+            "SizeAssertion" => self.size_assertion(assertion).map(Some),
+            "XPathAssertion" => self.xpath_assertion(assertion).map(Some),
+            "DurationAssertion" => {
+                // A duration of 0 means no limit.
+                let millis = self.unsigned_property(assertion, "DurationAssertion.duration")?;
+                Ok((millis > 0).then(|| format!("latency <= {millis}ms")))
             }
-            Some(text) if serde_json::from_str::<serde_json::Value>(text).is_ok() => {
-                has(text.trim())
-            }
-            Some(text) => has(&string_literal(text.trim())),
-            None => {
-                let text = expected.string_expression();
-                has(&format!(
-                    "{text}.matches(\"^(-?[1-9][0-9]*|0|true|false)$\") ? json_decode({text}) : {text}"
-                ))
-            }
-        };
-        let condition = match () {
-            () if !element.is("JSONVALIDATION") => format!("json_matches({path}, \"\")"),
-            () if expects_null && expected.is_empty() => has("null"),
-            () if expects_null => format!("({} || {equal})", has("null")),
-            () => equal,
-        };
-        // A body that is not JSON has no such value.
-        let is_other = "!body.matches(\"^\\\\s*[\\\\[{]\")";
-        Ok(if element.is("INVERT") {
-            format!("body != \"\" && ({is_other} || {})", negated(&condition))
+            _ => Err(UnsupportedElement::new(assertion).into()),
+        }
+    }
+
+    /// Translates a JSON Assertion: a path must exist and, optionally, have a certain value.
+    fn json_assertion(&mut self, assertion: &Element) -> Result<String, AssertionError> {
+        let path = self.constant_property(assertion, "JSON_PATH")?;
+        let path = string_literal(&translate_json_path(&path)?);
+        let expected = self.template_property(assertion, "EXPECTED_VALUE");
+        let is_regex = assertion.text("ISREGEX") != "false";
+        let expects_null = assertion.is_true("EXPECT_NULL");
+        let asserts_value = assertion.is_true("JSONVALIDATION");
+
+        let is_null = format!("json_has({path}, null)");
+        let is_expected = if is_regex {
+            let pattern = anchored(translate_regex(&expected)?);
+            format!("json_matches({path}, {})", pattern.string_expression())
         } else {
-            condition
-        })
-    }
-
-    fn condition_of(&mut self, element: &Element, request: &mut Request) -> Result<String, String> {
-        if element.kind() == "ResponseAssertion" {
-            return self.response_assertion(element, request);
-        }
-        if self.scoped(element, "Assertion.scope", request)?.is_some() {
-            return Err(format!("a {} of a variable is not translated", element.kind()));
-        }
-        Ok(match element.kind() {
-            "JSONPathAssertion" => self.json_assertion(element)?,
-            "DurationAssertion" => match self.amount(element, "DurationAssertion.duration")? {
-                0 => String::new(),
-                millis => format!("latency <= {millis}ms"),
-            },
-            "SizeAssertion"
-                if element.text("Assertion.test_field") == "SizeAssertion.response_data" =>
-            {
-                let signs = ["==", "==", "!=", ">", "<", ">=", "<="];
-                let at =
-                    usize::try_from(self.amount(element, "SizeAssertion.operator")?).unwrap_or(0);
-                format!(
-                    "size(bytes(body)) {} {}",
-                    signs.get(at).unwrap_or(&"=="),
-                    self.amount(element, "SizeAssertion.size")?
-                )
-            }
-            "XPathAssertion" => {
-                element.text("XPath.tolerant");
-                let path = self.constant(element, "XPath.xpath")?;
-                hyperscale_expr::PatternKind::XPath
-                    .check(&path)
-                    .map_err(|error| error.to_string())?;
-                format!(
-                    "xpath({}) {} null",
-                    string_literal(&path),
-                    if element.is("XPath.negate") { "==" } else { "!=" }
-                )
-            }
-            kind => return Err(format!("a {kind} is not translated")),
-        })
-    }
-
-    /// Adds the check of an assertion to a request; `None` for any other element.
-    pub(super) fn assertion(
-        &mut self,
-        element: &Element,
-        request: &mut Request,
-    ) -> Option<Result<(), String>> {
-        element.kind().ends_with("Assertion").then(|| {
-            let condition = self.condition_of(element, request)?;
-            // Extractors run before assertions.
-            let is_after_capture =
-                request.captures.iter().any(|it| reads_variable(&condition, &it.name));
-            request.checks.extend(
-                (!condition.is_empty()).then(|| Check { is_after_capture, ..condition.into() }),
-            );
-            Ok(())
-        })
-    }
-
-    /// Makes the checks of a request fail for the statuses that fail in JMeter, and records the
-    /// result if the plan reads it.
-    pub(super) fn conclude(&self, request: &mut Request, is_http: bool) {
-        let ignores_status = request.checks.iter().any(|it| it.condition == ANY_STATUS);
-        request.checks.retain(|it| it.condition != ANY_STATUS);
-        let is_good = |it: &Check| {
-            it.condition
-                .strip_prefix("status == ")
-                .and_then(|it| it.parse::<u16>().ok())
-                .is_some_and(|it| it < 400)
+            format!("json_has({path}, {})", json_value(&expected))
         };
-        let reads = request.checks.iter().any(|it| reads_status(&it.condition));
-        let is_decided = request.checks.iter().any(is_good);
-        match (ignores_status, reads) {
-            (true, false) => request.checks.push(ANY_STATUS.to_owned().into()),
-            (false, true) if !is_decided => request.checks.push(GOOD_STATUS.to_owned().into()),
-            _ => {}
+
+        let condition = if !asserts_value {
+            // The empty pattern matches any value that exists.
+            format!("json_matches({path}, \"\")")
+        } else if !expects_null {
+            is_expected
+        } else if expected.is_empty() {
+            is_null
+        } else {
+            format!("({is_null} || {is_expected})")
+        };
+        if !assertion.is_true("INVERT") {
+            return Ok(condition);
         }
-        if self.mentioned.contains(LAST_OK) {
-            let status = (!ignores_status && !reads)
-                .then(|| if is_http { GOOD_STATUS } else { "status == 0" }.to_owned());
-            let all: Vec<String> = request
-                .checks
-                .iter()
-                .map(|it| format!("({})", without_parentheses(&it.condition)))
-                .chain(status)
-                .collect();
-            request.captures.push(Capture::value(LAST_OK, all.join(" && "), Otherwise::False));
+
+        // In JMeter, an inverted assertion passes for a body that is not JSON, unless it is empty.
+        let is_not_json = r#"!body.matches("^\\s*[\\[{]")"#;
+        Ok(format!("body != \"\" && ({is_not_json} || {})", negated(&condition)))
+    }
+
+    /// Translates a Size Assertion, but only if it measures the body.
+    fn size_assertion(&mut self, assertion: &Element) -> Result<String, AssertionError> {
+        if assertion.text("Assertion.test_field") != "SizeAssertion.response_data" {
+            return Err(UnsupportedElement::new(assertion).into());
+        }
+
+        let operator = match self.unsigned_property(assertion, "SizeAssertion.operator")? {
+            2 => "!=",
+            3 => ">",
+            4 => "<",
+            5 => ">=",
+            6 => "<=",
+            _ => "==",
+        };
+        let size = self.unsigned_property(assertion, "SizeAssertion.size")?;
+        Ok(format!("size(bytes(body)) {operator} {size}"))
+    }
+
+    fn xpath_assertion(&mut self, assertion: &Element) -> Result<String, AssertionError> {
+        // The test chooses its parser by the response.
+        assertion.mark_read("XPath.tolerant");
+        let path = self.constant_property(assertion, "XPath.xpath")?;
+        PatternKind::XPath.check(&path).map_err(AssertionError::XPath)?;
+
+        let operator = if assertion.is_true("XPath.negate") { "==" } else { "!=" };
+        Ok(format!("xpath({}) {operator} null", string_literal(&path)))
+    }
+
+    /// Makes a request fail for the same statuses as in JMeter, once it has all its assertions. If
+    /// the plan reads whether the last sampler succeeded, this also captures that result.
+    pub(super) fn finish_checks(&self, request: &mut Request, protocol: Protocol) {
+        let checks = &mut request.checks;
+        let ignores_status = checks.iter().any(|check| check.condition == ANY_STATUS);
+        checks.retain(|check| check.condition != ANY_STATUS);
+
+        // `ANY_STATUS` is needed only if no other check turns the default rule off. If a check
+        // turns it off without "Ignore Status", the rule is spelled out.
+        let has_status_check = checks.iter().any(|check| reads_status(&check.condition));
+        if ignores_status && !has_status_check {
+            checks.push(ANY_STATUS.to_owned().into());
+        }
+        if !ignores_status && has_status_check && !checks.iter().any(requires_successful_status) {
+            checks.push(SUCCESSFUL_STATUS.to_owned().into());
+        }
+
+        if self.read_variables.contains(LAST_SAMPLE_OK) {
+            let succeeded = success_condition(checks, protocol);
+            request.captures.push(Capture::value(LAST_SAMPLE_OK, succeeded, Otherwise::False));
         }
     }
+}
+
+/// Returns an expression for an expected value, which counts as JSON if it looks like JSON.
+fn json_value(expected: &Text) -> String {
+    match expected.as_literal() {
+        Some(json) if serde_json::from_str::<serde_json::Value>(json).is_ok() => {
+            json.trim().to_owned()
+        }
+        Some(text) => string_literal(text.trim()),
+        None => {
+            let text = expected.string_expression();
+            let is_json = format!("{text}.matches(\"^(-?[1-9][0-9]*|0|true|false)$\")");
+            format!("{is_json} ? json_decode({text}) : {text}")
+        }
+    }
+}
+
+/// Whether a check accepts just one status, which is below 400.
+fn requires_successful_status(check: &Check) -> bool {
+    let status = check.condition.strip_prefix("status == ");
+    matches!(status.map(str::parse::<u16>), Some(Ok(..400)))
+}
+
+/// Returns the condition under which a request with these checks succeeds.
+fn success_condition(checks: &[Check], protocol: Protocol) -> String {
+    let mut conditions: Vec<String> =
+        checks.iter().map(|check| format!("({})", without_parentheses(&check.condition))).collect();
+
+    if !checks.iter().any(|check| reads_status(&check.condition)) {
+        let default_rule = match protocol {
+            Protocol::Http => SUCCESSFUL_STATUS,
+            Protocol::Sql => "status == 0",
+        };
+        conditions.push(default_rule.to_owned());
+    }
+    conditions.join(" && ")
 }

@@ -1,7 +1,15 @@
-//! JDBC samplers as `sql` steps. JMeter pastes variables into a statement; a step binds them.
+//! Translates JDBC samplers into `sql` steps.
 
+mod statement;
+
+use self::statement::{Dialect, Statement, StatementBuilder, StatementError, typed_value};
+use super::Reader;
+use super::assertion::Protocol;
+use super::constant::PropertyError;
+use super::extractor::TextExtractor;
+use super::match_list::list_variable;
+use super::scope::Scope;
 use super::tree::Element;
-use super::{Reader, Scope};
 use crate::capture::{Capture, Otherwise};
 use crate::expression::string_literal;
 use crate::json_template::JsonTemplate;
@@ -9,223 +17,221 @@ use crate::request::Request;
 use crate::step::{Sql, Step};
 use crate::text::{Piece, Text};
 
-/// Builds a statement whose values are parameters.
-#[derive(Default)]
-struct Statement {
-    is_postgres: bool,
-    query: String,
-    params: Vec<JsonTemplate>,
-    /// The string that is open.
-    string: Option<Text>,
+/// Properties that tune JMeter's driver and connection pool, neither of which a test has.
+const POOL_PROPERTIES: [&str; 8] = [
+    "checkQuery",
+    "connectionAge",
+    "driver",
+    "keepAlive",
+    "poolPreparedStatements",
+    "preinit",
+    "timeout",
+    "trimInterval",
+];
+/// A longer timeout is cut to one day.
+const TIMEOUT_SECONDS_MAX: u64 = 86_400;
+
+/// The keys `url`, `user`, and `password` of an `sql` step.
+type Connection = Vec<(&'static str, Text)>;
+
+/// The reason why a JDBC sampler is left out.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum JdbcError {
+    #[error(transparent)]
+    Property(#[from] PropertyError),
+    #[error(transparent)]
+    Statement(#[from] StatementError),
+    #[error("the plan lacks its connection")]
+    MissingConnection,
+    #[error("its database is neither PostgreSQL nor MySQL")]
+    UnsupportedDatabase,
+    #[error("a query of the type `{query_type}` is not translated")]
+    UnsupportedQueryType { query_type: String },
+    #[error("a variable takes a column without a name")]
+    UnnamedColumn,
 }
 
-impl Statement {
-    fn bind(&mut self, value: JsonTemplate) {
-        self.params.push(value);
-        self.query +=
-            &if self.is_postgres { format!("${}", self.params.len()) } else { "?".to_owned() };
-    }
-
-    fn add_fixed(
+impl Reader<'_, '_, '_> {
+    /// Returns the step for a sampler. Its [`Request`] holds only what all protocols share: the
+    /// name, the timeout, the captures, and the checks.
+    pub(super) fn jdbc_sampler(
         &mut self,
-        text: &str,
-        arguments: &mut impl Iterator<Item = JsonTemplate>,
-    ) -> Result<(), String> {
-        let mut chars = text.chars().peekable();
-        while let Some(c) = chars.next() {
-            match (c, self.string.take()) {
-                ('\'', None) => self.string = Some(Text::default()),
-                ('\'', Some(string)) if chars.next_if_eq(&'\'').is_none() => {
-                    match string.as_literal() {
-                        Some(fixed) => self.query += &format!("'{}'", fixed.replace('\'', "''")),
-                        None => self.bind(JsonTemplate::Text(string)),
-                    }
-                }
-                (_, Some(mut string)) => {
-                    string.push_char(c);
-                    self.string = Some(string);
-                }
-                ('?', None) => {
-                    self.bind(arguments.next().ok_or("its statement has more `?` than values")?)
-                }
-                _ => self.query.push(c),
-            }
-        }
-        Ok(())
-    }
+        sampler: &Element,
+        scope: &Scope<'_>,
+    ) -> Result<Step, JdbcError> {
+        let connection = self.read_connection(sampler)?;
+        let statement = self.read_statement(sampler, dialect(&connection))?;
 
-    fn add_value(&mut self, expr: &str) -> Result<(), String> {
-        if let Some(string) = &mut self.string {
-            string.push(Piece::Placeholder(expr.to_owned()));
-            return Ok(());
-        }
-        let before = self.query.trim_end().to_lowercase();
-        let is_value = before.ends_with(['=', '<', '>', '(', ',', '+', '-', '*', '/'])
-            || (self.query.ends_with(char::is_whitespace)
-                && ["limit", "offset", "between", "and"].iter().any(|it| before.ends_with(it)));
-        is_value
-            .then(|| self.bind(number(&Text::placeholder(expr.to_owned()))))
-            .ok_or("a variable in its statement is not a value".to_owned())
-    }
-}
-
-fn number(text: &Text) -> JsonTemplate {
-    JsonTemplate::Typed(format!("json_decode({})", text.string_expression()))
-}
-
-/// The names of the columns of a `SELECT`, as far as it spells them.
-fn columns(query: &str, is_postgres: bool) -> Vec<Option<String>> {
-    let lower = query.to_ascii_lowercase().replace(|c: char| c.is_ascii_whitespace(), " ");
-    let Some(start) = lower.find("select ").map(|at| at + "select ".len()) else {
-        return Vec::new();
-    };
-    let list = &(if is_postgres { &lower } else { query })
-        [start..lower.find(" from ").unwrap_or(lower.len()).max(start)];
-    let mut depth = 0;
-    let items = list.split(|c| {
-        depth += i32::from(c == '(') - i32::from(c == ')');
-        c == ',' && depth == 0
-    });
-    let name =
-        |item: &str| item.trim().trim_end_matches(';').rsplit([' ', '.']).next().map(str::to_owned);
-    items
-        .map(|it| name(it).filter(|it| it.chars().all(|c| c.is_alphanumeric() || c == '_')))
-        .collect()
-}
-
-impl<'e> Reader<'_, '_, 'e> {
-    fn connection(&mut self, sampler: &Element) -> Result<Vec<(&'static str, Text)>, String> {
-        const OF_POOL: [&str; 11] = [
-            "checkQuery",
-            "connectionAge",
-            "driver",
-            "keepAlive",
-            "poolMax",
-            "poolPreparedStatements",
-            "preinit",
-            "timeout",
-            "trimInterval",
-            "dataSource",
-            "autocommit",
-        ];
-        let (name, mut source) = (sampler.text("dataSource"), None);
-        self.plan.each_enabled(&mut |it| {
-            source = source.or(Some(it)
-                .filter(|it| it.kind() == "JDBCDataSource" && it.text("dataSource") == name));
-        });
-        let source: &Element = source.ok_or("the plan lacks its connection")?;
-        OF_POOL.iter().for_each(|it| _ = source.text(it));
-        if source.text("autocommit") == "false" {
-            self.note(source, "each statement is committed at once; add a step with `BEGIN`");
-        }
-        if !["", "0"].contains(&source.text("poolMax")) {
-            self.note(source, "each VU has its own connection, instead of one from a pool");
-        }
-        if !["", "DEFAULT"].contains(&source.text("transactionIsolation")) {
-            self.note(source, "the isolation level is the server's default");
-        }
-        let url = self.constant(source, "dbUrl")?;
-        let (url, settings) = url.trim().split_once('?').unwrap_or((url.trim(), ""));
-        if !settings.is_empty() {
-            self.note(source, "the settings in a JDBC URL are left out");
-        }
-        let schemes = [
-            ("jdbc:postgresql:", "postgres:"),
-            ("jdbc:mysql:", "mysql:"),
-            ("jdbc:mariadb:", "mysql:"),
-        ];
-        let url = schemes
-            .iter()
-            .find_map(|(theirs, ours)| Some(format!("{ours}{}", url.strip_prefix(theirs)?)));
-        let url = url.filter(|it| url::Url::parse(it).is_ok_and(|it| it.has_host()));
-        let url = url.ok_or("its database is neither PostgreSQL nor MySQL")?;
-        if self.test.options.target.is_some() {
-            self.test.report.note_target(
-                &url,
-                "queries go to the database of the plan, whatever the target is",
-            );
-        }
-        let keys = [
-            ("url", url.as_str().into()),
-            ("user", self.property(source, "username")),
-            ("password", self.property(source, "password")),
-        ];
-        Ok(keys.into_iter().filter(|it| !it.1.is_empty()).collect())
-    }
-
-    pub(super) fn query(
-        &mut self,
-        sampler: &'e Element,
-        scope: &Scope<'e>,
-    ) -> Result<Vec<Step>, String> {
-        let connection = self.connection(sampler)?;
-        let is_postgres =
-            connection.iter().any(|it| it.1.literal_prefix().starts_with("postgres:"));
-        let text = match (sampler.text("queryType"), self.property(sampler, "query")) {
-            (word @ ("Commit" | "Rollback"), _) => word.to_uppercase().as_str().into(),
-            (kind, text)
-                if kind.ends_with("Select Statement") || kind.ends_with("Update Statement") =>
-            {
-                text
-            }
-            (kind, _) => return Err(format!("a query of the type `{kind}` is not translated")),
-        };
-        let types = sampler.text("queryArgumentsTypes").split(',').map(str::trim);
-        let values = self.property(sampler, "queryArguments").split(',', usize::MAX);
-        let mut arguments = values.into_iter().zip(types).map(|(value, kind)| match () {
-            () if value.as_literal() == Some("]NULL[") => JsonTemplate::Plain("null".to_owned()),
-            () if ["INT", "DOUBLE", "FLOAT", "REAL", "BOOLEAN"]
-                .iter()
-                .any(|it| kind.contains(it)) =>
-            {
-                number(&value)
-            }
-            () => JsonTemplate::Text(Text::placeholder(value.string_expression())),
-        });
-        let mut statement = Statement { is_postgres, ..Statement::default() };
-        for piece in text.pieces() {
-            let constant = self.value_of(&[piece.clone()].into_iter().collect());
-            match (piece, constant) {
-                (Piece::Literal(text), _) => statement.add_fixed(text, &mut arguments)?,
-                (_, Some(text)) if statement.string.is_none() => {
-                    statement.add_fixed(&text, &mut arguments)?
-                }
-                (Piece::Placeholder(expr), _) => statement.add_value(expr)?,
-            }
-        }
-        let Statement { query, params, string: None, .. } = statement else {
-            return Err("a string in its statement is not closed".to_owned());
-        };
         let mut request = Request::new(&sampler.place(), "");
-        sampler.attribute("testname").clone_into(&mut request.name);
-        request.timeout_ms =
-            Some(self.amount(sampler, "queryTimeout")?.min(86_400) * 1_000).filter(|it| *it > 0);
-        let columns = columns(&query, is_postgres);
-        for (at, name) in sampler
-            .text("variableNames")
-            .split(',')
-            .map(str::trim)
-            .enumerate()
-            .filter(|it| !it.1.is_empty())
-        {
-            let column = columns
-                .get(at)
-                .cloned()
-                .flatten()
-                .ok_or("a variable takes a column without a name")?;
-            let values = format!(
-                "json({})",
-                string_literal(&format!("$.rows[*][{}]", string_literal(&column)))
-            );
-            request.captures.push(Capture::value(&self.whole_list(name), values, Otherwise::Keep));
+        request.name = sampler.name().to_owned();
+        let timeout = self.unsigned_property(sampler, "queryTimeout")?;
+        if timeout > 0 {
+            request.timeout_ms = Some(timeout.min(TIMEOUT_SECONDS_MAX) * 1_000);
         }
-        if scope.in_order().any(|it| {
-            it.kind().ends_with("Assertion") || super::extractor::prefix(it.kind()).is_some()
-        }) {
-            self.note(sampler, "assertions and extractors read the rows as JSON, not as a table");
+        request.captures = self.column_captures(sampler, &statement)?;
+
+        let reads_text =
+            |element: &Element| element.is_assertion() || TextExtractor::of(element).is_some();
+        if scope.outermost_first().any(reads_text) {
+            let message = "assertions and extractors read the rows as JSON, not as a table";
+            self.note_difference(sampler, message);
         }
-        self.process(&mut request, scope, false);
+        self.add_captures_and_checks(&mut request, scope, Protocol::Sql);
+
         self.test.report.requests.add(true);
-        Ok(vec![Step::Sql { request: request.into(), sql: Sql { connection, query, params } }])
+        let sql = Sql { connection, query: statement.query, params: statement.params };
+        Ok(Step::Sql { request: request.into(), sql })
+    }
+
+    /// Translates the JDBC Connection Configuration that a sampler names, wherever it is.
+    fn read_connection(&mut self, sampler: &Element) -> Result<Connection, JdbcError> {
+        let name = sampler.text("dataSource");
+        let mut pools = self.plan.enabled_subtree();
+        pools.retain(|pool| pool.kind() == "JDBCDataSource" && pool.text("dataSource") == name);
+        let pool = pools.first().ok_or(JdbcError::MissingConnection)?;
+        self.note_pool_differences(pool);
+
+        let mut connection = vec![
+            ("url", Text::from(self.read_database_url(pool)?.as_str())),
+            ("user", self.template_property(pool, "username")),
+            ("password", self.template_property(pool, "password")),
+        ];
+        connection.retain(|(_, value)| !value.is_empty());
+        Ok(connection)
+    }
+
+    fn note_pool_differences(&mut self, pool: &Element) {
+        for property in POOL_PROPERTIES {
+            pool.mark_read(property);
+        }
+
+        if pool.text("autocommit") == "false" {
+            let message = "each statement is committed at once; add a step with `BEGIN`";
+            self.note_difference(pool, message);
+        }
+        // With a maximum of 0, JMeter also gives each thread its own connection.
+        if !matches!(pool.text("poolMax"), "" | "0") {
+            let message = "each VU has its own connection, instead of one from a pool";
+            self.note_difference(pool, message);
+        }
+        if !matches!(pool.text("transactionIsolation"), "" | "DEFAULT") {
+            self.note_difference(pool, "the isolation level is the server's default");
+        }
+    }
+
+    fn read_database_url(&mut self, pool: &Element) -> Result<String, JdbcError> {
+        let written = self.constant_property(pool, "dbUrl")?;
+        let written = written.trim();
+        let (jdbc_url, settings) = written.split_once('?').unwrap_or((written, ""));
+        if !settings.is_empty() {
+            self.note_difference(pool, "the settings in a JDBC URL are left out");
+        }
+
+        let url = translate_url(jdbc_url).ok_or(JdbcError::UnsupportedDatabase)?;
+        if self.test.options.target.is_some() {
+            let message = "queries go to the database of the plan, whatever the target is";
+            self.test.report.note_target(&url, message);
+        }
+        Ok(url)
+    }
+
+    /// Translates a sampler's SQL. JMeter pastes variables into it, but a step must bind them.
+    fn read_statement(
+        &mut self,
+        sampler: &Element,
+        dialect: Dialect,
+    ) -> Result<Statement, JdbcError> {
+        let sql = self.read_sql(sampler)?;
+        let mut builder = StatementBuilder::new(dialect, self.read_query_arguments(sampler));
+
+        for piece in sql.pieces() {
+            match piece {
+                Piece::Literal(literal) => builder.push_sql(literal)?,
+                Piece::Placeholder(expr) => match self.constant_piece(piece) {
+                    // Outside a string, a constant can be any part of the SQL, such as a table.
+                    Some(constant) if !builder.is_in_string() => builder.push_sql(&constant)?,
+                    _ => builder.push_placeholder(expr)?,
+                },
+            }
+        }
+        Ok(builder.finish()?)
+    }
+
+    fn read_sql(&mut self, sampler: &Element) -> Result<Text, JdbcError> {
+        let query_type = sampler.text("queryType");
+        let query = self.template_property(sampler, "query");
+
+        match query_type {
+            "Commit" => Ok("COMMIT".into()),
+            "Rollback" => Ok("ROLLBACK".into()),
+            // These two also have a variant that starts with "Prepared".
+            _ if query_type.ends_with("Select Statement") => Ok(query),
+            _ if query_type.ends_with("Update Statement") => Ok(query),
+            _ => Err(JdbcError::UnsupportedQueryType { query_type: query_type.to_owned() }),
+        }
+    }
+
+    /// Returns the values for the `?` in a prepared statement.
+    fn read_query_arguments(&mut self, sampler: &Element) -> Vec<JsonTemplate> {
+        let sql_types = sampler.text("queryArgumentsTypes").split(',');
+        let values = self.template_property(sampler, "queryArguments").split(',', usize::MAX);
+        values.iter().zip(sql_types).map(|(value, sql_type)| argument(value, sql_type)).collect()
+    }
+
+    /// Captures the list of values in each column that has a variable. JMeter assigns the variables
+    /// by position, but the rows of a response are JSON objects, so the column's name is needed.
+    fn column_captures(
+        &mut self,
+        sampler: &Element,
+        statement: &Statement,
+    ) -> Result<Vec<Capture>, JdbcError> {
+        let columns = statement.column_names();
+        let mut captures = Vec::new();
+
+        for (position, name) in sampler.text("variableNames").split(',').map(str::trim).enumerate()
+        {
+            if name.is_empty() {
+                continue;
+            }
+            let Some(Some(column)) = columns.get(position) else {
+                return Err(JdbcError::UnnamedColumn);
+            };
+
+            let list = list_variable(name);
+            self.set_initial_value(&list, "null");
+            let path = format!("$.rows[*][{}]", string_literal(column));
+            let values = format!("json({})", string_literal(&path));
+            captures.push(Capture::value(&list, values, Otherwise::Keep));
+        }
+        Ok(captures)
+    }
+}
+
+fn translate_url(jdbc_url: &str) -> Option<String> {
+    let url = match jdbc_url.strip_prefix("jdbc:")?.split_once(':')? {
+        ("postgresql", rest) => format!("postgres:{rest}"),
+        ("mysql" | "mariadb", rest) => format!("mysql:{rest}"),
+        _ => return None,
+    };
+    let has_host = url::Url::parse(&url).is_ok_and(|parsed| parsed.has_host());
+    has_host.then_some(url)
+}
+
+fn dialect(connection: &Connection) -> Dialect {
+    let is_postgres =
+        connection.iter().any(|(_, value)| value.literal_prefix().starts_with("postgres:"));
+    if is_postgres { Dialect::Postgres } else { Dialect::MySql }
+}
+
+fn argument(value: &Text, sql_type: &str) -> JsonTemplate {
+    const JMETER_NULL: &str = "]NULL[";
+    const NON_TEXT_TYPES: [&str; 5] = ["INT", "DOUBLE", "FLOAT", "REAL", "BOOLEAN"];
+
+    if value.as_literal() == Some(JMETER_NULL) {
+        JsonTemplate::Plain("null".to_owned())
+    } else if NON_TEXT_TYPES.iter().any(|name| sql_type.contains(name)) {
+        typed_value(value)
+    } else {
+        JsonTemplate::Text(Text::placeholder(value.string_expression()))
     }
 }

@@ -1,100 +1,138 @@
-//! JMeter's dialects of regular expressions and of JSONPath.
+//! Translates JMeter's dialects of regular expressions and of JSONPath into those of the engine.
 
-use hyperscale_expr::PatternKind;
+use hyperscale_expr::{InvalidPattern, PatternKind};
 
 use crate::expression::double_quoted;
 use crate::text::Text;
 
-/// Translates a Perl pattern. There, braces are literal unless they form a quantifier, any sign can
-/// be escaped, and classes do not nest.
-fn translated(perl: &str) -> String {
-    let (mut out, mut rest, mut class_start) = (String::new(), perl, None);
-    while let Some(c) = rest.chars().next() {
-        rest = &rest[c.len_utf8()..];
-        let counts = rest.split_once('}').map(|it| it.0).filter(|it| {
-            it.starts_with(|c: char| c.is_ascii_digit())
-                && it.bytes().all(|it| it.is_ascii_digit() || it == b',')
-        });
-        match (c, class_start) {
-            ('\\', _) => {
-                let next = rest.chars().next();
-                rest = &rest[next.map_or(0, char::len_utf8)..];
-                out.extend(next.filter(|it| it.is_ascii() && !"<>".contains(*it)).map(|_| '\\'));
-                out.extend(next);
-            }
-            ('[', None) => {
-                out.push(c);
-                class_start = Some(out.len() + usize::from(rest.starts_with('^')));
-            }
-            (']', Some(start)) if start < out.len() => {
-                out.push(c);
-                class_start = None;
-            }
-            ('{', None) if let Some(counts) = counts => {
-                out.extend(["{", counts, "}"]);
-                rest = &rest[counts.len() + 1..];
-            }
-            ('{' | '}', _) | ('[' | '&' | '~', Some(_)) => out.extend(['\\', c]),
-            _ => out.push(c),
-        }
-    }
-    out
+/// A pattern that the engine rejects even after its translation.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum PatternError {
+    #[error("a pattern is not supported: {0}")]
+    Regex(#[source] InvalidPattern),
+    #[error("a path is not supported: {0}")]
+    JsonPath(#[source] InvalidPattern),
 }
 
-/// A pattern, with the variables in it. Fails if the engine does not support it.
-pub(super) fn regex(perl: &Text) -> Result<Text, String> {
-    let pattern = perl.map_literals(|it| translated(it).as_str().into());
-    let Some(fixed) = pattern.as_literal() else { return Ok(pattern) };
-    PatternKind::Regex.check(fixed).map_err(|why| format!("a pattern is not supported: {why}"))?;
+/// Translates a regular expression. It can be validated only if it has no variables.
+pub(super) fn translate_regex(perl: &Text) -> Result<Text, PatternError> {
+    let pattern = perl.map_literals(|literal| adjust_escapes(literal).as_str().into());
+    if let Some(literal) = pattern.as_literal() {
+        PatternKind::Regex.check(literal).map_err(PatternError::Regex)?;
+    }
     Ok(pattern)
 }
 
-/// A pattern that must match all of a text.
-pub(super) fn whole(pattern: Text) -> Text {
+/// Returns a regular expression that must match all of a text.
+pub(super) fn anchored(pattern: Text) -> Text {
     Text::from("^(?:").and(pattern).and(")$")
 }
 
-/// Translates a path of Jayway's library, which needs no `$`, and has any character in a name.
-pub(super) fn json_path(written: &str) -> Result<String, String> {
-    let written = written.trim();
-    let mut rest = match written.strip_prefix('$') {
-        Some(rest) => rest.to_owned(),
-        None => format!(".{written}"),
-    };
-    let mut path = "$".to_owned();
-    while let Some(after) = rest.strip_prefix('.') {
-        let is_deep = after.starts_with('.');
-        let after = after.trim_start_matches('.');
-        let (name, after) = after.split_at(after.find(['.', '[']).unwrap_or(after.len()));
-        let is_word = name == "*"
-            || name.ends_with(')')
-            || (!name.starts_with(char::is_numeric)
-                && name.chars().all(|c| c.is_alphanumeric() || c == '_'));
-        path.push_str(match () {
-            () if is_deep => "..",
-            () if is_word && !name.is_empty() => ".",
-            () => "",
-        });
-        path.push_str(&if is_word {
-            name.to_owned()
-        } else {
-            format!("[{}]", double_quoted(name))
-        });
-        let mut depth = 0;
-        let brackets = after.find(|c| {
-            depth += i32::from(c == '[') - i32::from(c == ']');
-            c == '.' && depth == 0
-        });
-        let (brackets, after) = after.split_at(brackets.unwrap_or(after.len()));
-        path.push_str(brackets);
-        rest = after.to_owned();
+/// Adds and removes backslashes where JMeter's Perl syntax differs from the engine's:
+///
+/// - In Perl, braces are literal unless they form a quantifier.
+/// - In Perl, `[`, `&`, and `~` are literal in a class. The engine nests and combines classes.
+/// - In Perl, any symbol can be escaped. The engine reads `\<` and `\>` as word boundaries, and
+///   rejects escapes of characters outside ASCII.
+fn adjust_escapes(perl: &str) -> String {
+    let mut pattern = String::new();
+    // Inside a class, this is the position of its first member in `pattern`.
+    let mut class_start = None;
+
+    let mut chars = perl.chars();
+    while let Some(c) = chars.next() {
+        let rest = chars.as_str();
+        match (c, class_start) {
+            ('\\', _) => {
+                let Some(escaped) = chars.next() else { break };
+                if escaped.is_ascii() && !matches!(escaped, '<' | '>') {
+                    pattern.push('\\');
+                }
+                pattern.push(escaped);
+            }
+
+            ('[', None) => {
+                pattern.push(c);
+                class_start = Some(pattern.len() + usize::from(rest.starts_with('^')));
+            }
+            // As the first member of a class, `]` is literal.
+            (']', Some(start)) if start < pattern.len() => {
+                pattern.push(c);
+                class_start = None;
+            }
+
+            ('{', None) if let Some(bounds) = quantifier_bounds(rest) => {
+                pattern.extend(["{", bounds, "}"]);
+                chars = rest[bounds.len() + "}".len()..].chars();
+            }
+            ('{' | '}', _) | ('[' | '&' | '~', Some(_)) => pattern.extend(['\\', c]),
+            _ => pattern.push(c),
+        }
     }
-    path.push_str(&rest);
-    PatternKind::Json.check(&path).map_err(|why| format!("a path is not supported: {why}"))?;
+    pattern
+}
+
+/// Returns the bounds, such as `2,5`, if the text after a `{` continues a quantifier.
+fn quantifier_bounds(after_brace: &str) -> Option<&str> {
+    let (bounds, _) = after_brace.split_once('}')?;
+    let is_quantifier = bounds.starts_with(|c: char| c.is_ascii_digit())
+        && bounds.bytes().all(|byte| byte.is_ascii_digit() || byte == b',');
+    is_quantifier.then_some(bounds)
+}
+
+/// Translates a path for Jayway JsonPath, which JMeter uses. That library needs no leading `$`, and
+/// allows any name after a dot, so `user.first-name` becomes `$.user["first-name"]`.
+pub(super) fn translate_json_path(written: &str) -> Result<String, PatternError> {
+    let written = written.trim();
+    let segments = written.strip_prefix('$').map_or_else(|| format!(".{written}"), str::to_owned);
+
+    // A segment consists of dots, a name, and any brackets, such as `..items[0]`.
+    let mut path = String::from("$");
+    let mut rest = segments.as_str();
+    while rest.starts_with('.') {
+        let is_recursive = rest.starts_with("..");
+        let segment = rest.trim_start_matches('.');
+        let (name, after_name) =
+            segment.split_at(segment.find(['.', '[']).unwrap_or(segment.len()));
+        let (brackets, after_segment) = after_name.split_at(segment_end(after_name));
+
+        // A single dot must not precede a bracket.
+        if is_recursive {
+            path.push_str("..");
+        } else if !name.is_empty() && !needs_quotes(name) {
+            path.push('.');
+        }
+        if needs_quotes(name) {
+            path.push_str(&format!("[{}]", double_quoted(name)));
+        } else {
+            path.push_str(name);
+        }
+        path.push_str(brackets);
+        rest = after_segment;
+    }
+    path.push_str(rest);
+
+    PatternKind::Json.check(&path).map_err(PatternError::JsonPath)?;
     Ok(path)
 }
 
-/// Whether a path finds at most one value.
-pub(super) fn is_definite(path: &str) -> bool {
-    hyperscale_expr::JsonPath::new(path).is_ok_and(|it| it.is_singular())
+fn needs_quotes(name: &str) -> bool {
+    let is_wildcard_or_call = name == "*" || name.ends_with(')');
+    let is_identifier = !name.starts_with(char::is_numeric)
+        && name.chars().all(|c| c.is_alphanumeric() || c == '_');
+    !is_wildcard_or_call && !is_identifier
+}
+
+/// Returns the position of the first dot outside brackets, or else the end of the text.
+fn segment_end(text: &str) -> usize {
+    let mut depth = 0;
+    for (index, c) in text.char_indices() {
+        match c {
+            '[' => depth += 1,
+            ']' => depth -= 1,
+            '.' if depth == 0 => return index,
+            _ => {}
+        }
+    }
+    text.len()
 }

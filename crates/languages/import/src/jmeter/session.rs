@@ -1,18 +1,53 @@
-//! The managers of cookies, the cache, credentials, and host names.
+//! The state of JMeter's HTTP client: its Cookie, Cache, Authorization, and DNS Cache Managers.
 
 use std::net::IpAddr;
 
+use url::Url;
+
+use super::Reader;
+use super::scope::Scope;
 use super::tree::Element;
-use super::{Reader, Scope};
 use crate::request::{Auth, Request};
 use crate::step::Step;
-use crate::text::{Piece, Text};
+use crate::text::Text;
 use crate::yaml::Yaml;
 
+/// A kind of manager whose content can be cleared at the start of each iteration.
+struct Clearable {
+    kind: &'static str,
+    /// The name of the content in a `clear` step.
+    keyword: &'static str,
+    /// The property that clears the content in each iteration.
+    each_iteration: &'static str,
+    /// The property that leaves the decision to the group's "Same user on each iteration".
+    controlled_by_group: &'static str,
+}
+
+const CLEARABLES: [Clearable; 2] = [
+    Clearable {
+        kind: "CookieManager",
+        keyword: "cookies",
+        each_iteration: "CookieManager.clearEachIteration",
+        controlled_by_group: "CookieManager.controlledByThreadGroup",
+    },
+    Clearable {
+        kind: "CacheManager",
+        keyword: "cache",
+        each_iteration: "clearEachIteration",
+        controlled_by_group: "CacheManager.controlledByThread",
+    },
+];
+
+/// A row in the static host table of a DNS Cache Manager.
+struct StaticHost {
+    name: String,
+    addresses: Yaml,
+}
+
 impl<'e> Reader<'_, '_, 'e> {
-    /// The settings that JMeter has without any element.
-    pub(super) fn set_defaults(&mut self) {
-        let cookies = if self.has_cookies { "per-vu" } else { "false" };
+    /// Makes the test's HTTP client behave as JMeter's does when no element configures it.
+    pub(super) fn set_client_defaults(&mut self) {
+        let cookies = if self.has_cookie_manager { "per-vu" } else { "false" };
         let http = [
             ("like", "jmeter"),
             ("version", "\"1.1\""),
@@ -21,175 +56,222 @@ impl<'e> Reader<'_, '_, 'e> {
             ("redirects", "20"),
         ];
         self.test.http.extend(http.map(|(key, value)| (key, Yaml::plain(value))));
+
+        // JMeter waits for a response without a limit.
         self.test.defaults.push(("timeout", Yaml::plain("10m")));
     }
 
-    /// The step with which an iteration forgets what its managers say.
-    pub(super) fn clearing(&mut self) -> Option<Step> {
-        let mut parts = Vec::new();
-        for (kind, part, each, by_group) in [
-            (
-                "CookieManager",
-                "cookies",
-                "CookieManager.clearEachIteration",
-                "CookieManager.controlledByThreadGroup",
-            ),
-            ("CacheManager", "cache", "clearEachIteration", "CacheManager.controlledByThread"),
-        ] {
-            let all: Vec<&Element> =
-                self.group.managers.iter().copied().filter(|it| it.kind() == kind).collect();
-            if let [_, second, ..] = all[..] {
-                self.note(second, &format!("the samplers of a thread group share one {kind}"));
-            }
-            let clears = |it: &&Element| match (it.is(each), it.is(by_group)) {
-                (_, true) => self.group.is_new_user,
-                (each, false) => each,
-            };
-            parts.extend((all.iter().filter(|it| clears(it)).count() > 0).then_some(part));
-        }
-        parts.extend(self.group.is_new_user.then_some("connections"));
-        (!parts.is_empty()).then(|| Step::Plain {
-            action: "clear",
-            value: Yaml::List(parts.into_iter().map(Yaml::plain).collect()),
-        })
-    }
-
-    /// The manager of a kind that applies: each replaces the one before, so the farthest does.
-    fn manager(&mut self, kind: &'static str, scope: &Scope<'e>) -> Option<&'e Element> {
-        let all: Vec<&Element> = scope.nearest(kind).collect();
-        let (manager, replaced) = all.split_last()?;
-        replaced.iter().for_each(|it| it.ignore());
-        if !self.group.managers.iter().any(|it| std::ptr::eq(*it, *manager)) {
-            self.group.managers.push(manager);
-        }
-        Some(manager)
-    }
-
-    /// The start of a URL, as far as it is known before the test runs.
-    fn known_start(&self, request: &Request) -> String {
-        let pieces = request.fallback_origin.as_ref().unwrap_or(&request.url).pieces().iter();
-        pieces
-            .map_while(|piece: &Piece| self.value_of(&[piece.clone()].into_iter().collect()))
-            .collect()
-    }
-
-    fn use_cookies(&mut self, request: &mut Request, scope: &Scope<'e>) {
-        let manager = self
-            .manager("CookieManager", scope)
-            .filter(|it| it.text("CookieManager.policy") != "ignoreCookies");
-        let Some(manager) = manager else {
-            return request.keys.extend(self.has_cookies.then(|| ("cookies", Yaml::plain(false))));
-        };
-        if request.header("cookie").is_some() {
-            self.note(
-                manager,
-                "a `cookie` header is sent with the cookies of the jar, which replace it in JMeter",
-            );
-        }
-        // A request whose host is known only at run time gets all cookies of the plan.
-        let url = url::Url::parse(&self.known_start(request)).ok();
-        let mut own = Vec::new();
-        for cookie in manager.list("CookieManager.cookies") {
-            let [domain, path] = ["domain", "path"]
-                .map(|it| self.constant(cookie, &format!("Cookie.{it}")).unwrap_or_default());
-            let (value, is_secure) =
-                (self.text(cookie.text("Cookie.value"), manager), cookie.is("Cookie.secure"));
-            let fits = |url: &url::Url| {
-                url.host_str().is_some_and(|it| it.ends_with(domain.trim_start_matches('.')))
-                    && url.path().starts_with(&path)
-                    && (!is_secure || url.scheme() == "https")
-            };
-            if !value.is_empty() && url.as_ref().is_none_or(fits) {
-                own.push(Text::from(cookie.attribute("testname")).and("=").and(value));
+    /// Returns the step that clears cookies, cache, or connections at the start of an iteration.
+    /// The samplers of the group must have been translated, so that their managers are known.
+    pub(super) fn clear_session_step(&mut self) -> Option<Step> {
+        let mut cleared = Vec::new();
+        for clearable in &CLEARABLES {
+            if self.is_cleared_each_iteration(clearable) {
+                cleared.push(Yaml::plain(clearable.keyword));
             }
         }
-        if !own.is_empty() {
-            self.test.report.remark(
-                &manager.place(),
-                "cookies of the plan are a header, which no response replaces",
-            );
-            request.headers.push(("cookie".to_owned(), Text::joined(own, "; ")));
+        if self.group.is_new_user_per_iteration {
+            cleared.push(Yaml::plain("connections"));
         }
+
+        if cleared.is_empty() {
+            return None;
+        }
+        Some(Step::Plain { action: "clear", value: Yaml::List(cleared) })
     }
 
-    fn use_credentials(&mut self, request: &mut Request, scope: &Scope<'e>) {
-        let Some(manager) = self.manager("AuthManager", scope) else { return };
-        // The credentials of a plan are the same in each iteration.
-        manager.text("AuthManager.clearEachIteration");
-        manager.text("AuthManager.controlledByThreadGroup");
-        let start = self.known_start(request);
-        for entry in manager.list("AuthManager.auth_list") {
-            let [url, user, password] = ["url", "username", "password"]
-                .map(|it| self.text(entry.text(&format!("Authorization.{it}")), manager));
-            let kind = match entry.text("Authorization.mechanism") {
-                "" | "BASIC" | "BASIC_DIGEST" => Some("basic"),
-                "DIGEST" => Some("digest"),
-                _ => None,
-            };
-            match kind.zip(self.value_of(&url)) {
-                Some((kind, url))
-                    if start.starts_with(&url) && request.header("authorization").is_none() =>
-                {
-                    request.auth.get_or_insert(Auth::password(kind, user, password));
-                }
-                Some(_) => {}
-                None => self.note(
-                    manager,
-                    "credentials for Kerberos, or for a URL that varies, are left out",
-                ),
-            }
+    /// A VU has one cookie jar and one cache, which is cleared if any manager asks for that.
+    fn is_cleared_each_iteration(&mut self, clearable: &Clearable) -> bool {
+        let mut managers = self.group.managers.clone();
+        managers.retain(|manager| manager.kind() == clearable.kind);
+        if let Some(second) = managers.get(1) {
+            let message = format!("the samplers of a thread group share one {}", clearable.kind);
+            self.note_difference(second, &message);
         }
+
+        // Both properties of all managers are read, so that none is reported as untranslated.
+        let mut is_cleared = false;
+        for manager in managers {
+            let own_choice = manager.is_true(clearable.each_iteration);
+            let follows_group = manager.is_true(clearable.controlled_by_group);
+            is_cleared |=
+                if follows_group { self.group.is_new_user_per_iteration } else { own_choice };
+        }
+        is_cleared
     }
 
-    fn use_hosts(&mut self, request: &Request, scope: &Scope<'e>) {
-        let mut hosts = Vec::new();
-        if let Some(manager) = self.manager("DNSCacheManager", scope) {
-            for host in manager.list("DNSCacheManager.hosts") {
-                let [name, addresses] = ["Name", "Address"]
-                    .map(|it| self.constant(host, &format!("StaticHost.{it}")).unwrap_or_default());
-                let all: Result<Vec<IpAddr>, _> =
-                    addresses.split(',').map(|it| it.trim().parse()).collect();
-                match all.ok().filter(|_| url::Host::parse(&name).is_ok()) {
-                    Some(all) => hosts.push((name.to_lowercase(), Yaml::List(all.iter().map(|it| Yaml::literal(&it.to_string())).collect()))),
-                    None => self.test.report.note_target(
-                        &format!("{name}, {}", manager.place()),
-                        "a static host that is not an IP address is left out, so its own name gets the load; set `defaults.net.resolve`",
-                    ),
-                }
-            }
-        }
-        let Some(host) = url::Url::parse(&self.known_start(request))
-            .ok()
-            .and_then(|it| it.host_str().map(str::to_owned))
-        else {
-            return hosts.into_iter().for_each(|(name, to)| {
-                self.test.set_host_addresses(&request.place, name, Some(to))
-            });
-        };
-        if hosts.iter().all(|(name, _)| *name != host) {
-            self.test.set_host_addresses(&request.place, host, None);
-        }
-        hosts
-            .into_iter()
-            .for_each(|(name, to)| self.test.set_host_addresses(&request.place, name, Some(to)));
-    }
-
-    /// Applies the managers in the scope of a sampler. Returns a step that must precede it.
-    pub(super) fn use_managers(
+    /// Applies the managers of a scope to a request. Returns a step that must precede the request.
+    pub(super) fn apply_managers(
         &mut self,
         request: &mut Request,
         scope: &Scope<'e>,
     ) -> Option<Step> {
-        self.use_cookies(request, scope);
-        self.use_credentials(request, scope);
-        self.use_hosts(request, scope);
-        let Some(cache) = self.manager("CacheManager", scope) else {
-            return request
-                .has_resources
-                .then(|| Step::Plain { action: "clear", value: Yaml::plain("cache") });
+        self.apply_cookie_manager(request, scope);
+        self.apply_authorization_manager(request, scope);
+        self.apply_dns_manager(request, scope);
+        self.apply_cache_manager(request, scope)
+    }
+
+    /// Returns the manager of a kind that applies, and records that the group uses it. JMeter goes
+    /// from the nearest manager outward, and each replaces the one before, so the farthest wins.
+    fn effective_manager(&mut self, kind: &'static str, scope: &Scope<'e>) -> Option<&'e Element> {
+        let mut managers: Vec<&Element> = scope.nearest_first(kind).collect();
+        let farthest = managers.pop()?;
+        for replaced in managers {
+            replaced.mark_subtree_read();
+        }
+
+        if !self.group.managers.iter().any(|known| std::ptr::eq(*known, farthest)) {
+            self.group.managers.push(farthest);
+        }
+        Some(farthest)
+    }
+
+    /// Returns the start of a request's URL, as far as it is known before the test runs.
+    fn constant_url_prefix(&self, request: &Request) -> String {
+        let url = request.fallback_origin.as_ref().unwrap_or(&request.url);
+        url.pieces().iter().map_while(|piece| self.constant_piece(piece)).collect()
+    }
+
+    /// Adds the manager's user-defined cookies as a header, or turns cookies off without a manager.
+    fn apply_cookie_manager(&mut self, request: &mut Request, scope: &Scope<'e>) {
+        let manager = self
+            .effective_manager("CookieManager", scope)
+            .filter(|manager| manager.text("CookieManager.policy") != "ignoreCookies");
+        let Some(manager) = manager else {
+            // A manager anywhere in the plan has turned cookies on for the whole test.
+            if self.has_cookie_manager {
+                request.keys.push(("cookies", Yaml::plain(false)));
+            }
+            return;
         };
-        let mode = Yaml::plain(if cache.is("useExpires") { "true" } else { "revalidate" });
-        request.keys.extend((request.method == "GET").then_some(("cache", mode)));
+
+        if request.header("cookie").is_some() {
+            let message =
+                "a `cookie` header is sent with the cookies of the jar, which replace it in JMeter";
+            self.note_difference(manager, message);
+        }
+
+        let cookies = self.user_defined_cookies(manager, request);
+        if !cookies.is_empty() {
+            self.remark(manager, "cookies of the plan are a header, which no response replaces");
+            request.headers.push(("cookie".to_owned(), Text::joined(cookies, "; ")));
+        }
+    }
+
+    /// Returns `name=value` for each cookie of a manager that applies to a request. A host, domain,
+    /// or cookie path that is known only at run time is assumed to match.
+    fn user_defined_cookies(&mut self, manager: &Element, request: &Request) -> Vec<Text> {
+        let url = Url::parse(&self.constant_url_prefix(request)).ok();
+        let mut pairs = Vec::new();
+
+        for cookie in manager.list("CookieManager.cookies") {
+            let domain = self.constant_property(cookie, "Cookie.domain").unwrap_or_default();
+            let path = self.constant_property(cookie, "Cookie.path").unwrap_or_default();
+            let value = self.template(cookie.text("Cookie.value"), manager);
+            let is_secure = cookie.is_true("Cookie.secure");
+
+            let applies = url.as_ref().is_none_or(|url| {
+                url.host_str().is_some_and(|host| host.ends_with(domain.trim_start_matches('.')))
+                    && url.path().starts_with(&path)
+                    && (!is_secure || url.scheme() == "https")
+            });
+            if applies && !value.is_empty() {
+                pairs.push(Text::from(cookie.name()).and("=").and(value));
+            }
+        }
+        pairs
+    }
+
+    /// Gives a request without credentials those of the first entry whose base URL matches.
+    fn apply_authorization_manager(&mut self, request: &mut Request, scope: &Scope<'e>) {
+        let Some(manager) = self.effective_manager("AuthManager", scope) else { return };
+        // Clearing has no effect, because the credentials are the same in each iteration.
+        manager.mark_read("AuthManager.clearEachIteration");
+        manager.mark_read("AuthManager.controlledByThreadGroup");
+
+        let url = self.constant_url_prefix(request);
+        for entry in manager.list("AuthManager.auth_list") {
+            let base_url = self.template(entry.text("Authorization.url"), manager);
+            let user = self.template(entry.text("Authorization.username"), manager);
+            let password = self.template(entry.text("Authorization.password"), manager);
+            let scheme = match entry.text("Authorization.mechanism") {
+                "" | "BASIC" | "BASIC_DIGEST" => Some("basic"),
+                "DIGEST" => Some("digest"),
+                _ => None,
+            };
+
+            let Some((scheme, base_url)) = scheme.zip(self.constant_value(&base_url)) else {
+                let message = "credentials for Kerberos, or for a URL that varies, are left out";
+                self.note_difference(manager, message);
+                continue;
+            };
+            if url.starts_with(&base_url) && request.header("authorization").is_none() {
+                request.auth.get_or_insert(Auth::password(scheme, user, password));
+            }
+        }
+    }
+
+    /// Adds static hosts to the test, which has one table of them for all requests.
+    fn apply_dns_manager(&mut self, request: &Request, scope: &Scope<'e>) {
+        let static_hosts = match self.effective_manager("DNSCacheManager", scope) {
+            Some(manager) => self.read_static_hosts(manager),
+            None => Vec::new(),
+        };
+
+        // The use of DNS is recorded too, so that a conflict with another scope is reported.
+        if let Ok(url) = Url::parse(&self.constant_url_prefix(request))
+            && let Some(name) = url.host_str()
+            && static_hosts.iter().all(|host| host.name != name)
+        {
+            self.test.set_host_addresses(&request.place, name.to_owned(), None);
+        }
+        for host in static_hosts {
+            self.test.set_host_addresses(&request.place, host.name, Some(host.addresses));
+        }
+    }
+
+    fn read_static_hosts(&mut self, manager: &Element) -> Vec<StaticHost> {
+        let mut hosts = Vec::new();
+        for row in manager.list("DNSCacheManager.hosts") {
+            // A value that is not constant becomes empty, and is reported below as invalid.
+            let name = self.constant_property(row, "StaticHost.Name").unwrap_or_default();
+            let addresses = self.constant_property(row, "StaticHost.Address").unwrap_or_default();
+
+            if let Some(addresses) = parse_addresses(&addresses)
+                && url::Host::parse(&name).is_ok()
+            {
+                hosts.push(StaticHost { name: name.to_lowercase(), addresses });
+            } else {
+                let message = "a static host that is not an IP address is left out, so its own \
+                               name gets the load; set `defaults.net.resolve`";
+                self.test.report.note_target(&format!("{name}, {}", manager.place()), message);
+            }
+        }
+        hosts
+    }
+
+    fn apply_cache_manager(&mut self, request: &mut Request, scope: &Scope<'e>) -> Option<Step> {
+        let Some(manager) = self.effective_manager("CacheManager", scope) else {
+            // The test would cache the resources of a page, which JMeter loads each time.
+            let clear_cache = Step::Plain { action: "clear", value: Yaml::plain("cache") };
+            return request.has_resources.then_some(clear_cache);
+        };
+
+        let mode = if manager.is_true("useExpires") { "true" } else { "revalidate" };
+        if request.method == "GET" {
+            request.keys.push(("cache", Yaml::plain(mode)));
+        }
         None
     }
+}
+
+/// Parses IP addresses that are separated by commas.
+fn parse_addresses(list: &str) -> Option<Yaml> {
+    let mut addresses = Vec::new();
+    for written in list.split(',') {
+        let address: IpAddr = written.trim().parse().ok()?;
+        addresses.push(Yaml::literal(&address.to_string()));
+    }
+    Some(Yaml::List(addresses))
 }

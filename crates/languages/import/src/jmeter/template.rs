@@ -1,31 +1,144 @@
-//! Text with JMeter's `${variables}` and `${__functions()}`.
+//! Translates text with JMeter's `${variables}` and `${__functions()}` into a [`Text`], which has a
+//! placeholder with an expression for each of them.
 
 use super::Reader;
+use super::function::Call;
 use super::tree::Element;
-use crate::expression::{VARIABLE_END, VARIABLE_START};
+use crate::expression::{variable, variables_in};
 use crate::model::UNKNOWN_VALUE;
 use crate::text::{Piece, Text};
 
-/// Maximum nesting of functions and variables that is resolved.
+/// Maximum nesting of function calls. Deeper arguments stay literal text.
 const DEPTH_MAX: usize = 8;
 
-/// The arguments of a function, and the text after its `)`.
-fn arguments(text: &str) -> Option<(Vec<&str>, &str)> {
-    let (mut all, mut start, mut chars) = (Vec::new(), 0, text.char_indices());
-    let (mut functions, mut brackets) = (0usize, 0usize);
-    while let Some((at, c)) = chars.next() {
+impl Reader<'_, '_, '_> {
+    /// Translates a property that may contain variables and functions.
+    pub(super) fn template_property(&mut self, element: &Element, name: &str) -> Text {
+        self.template(element.text(name), element)
+    }
+
+    /// Translates text from the plan. Notes are reported for `element`, and functions that set a
+    /// variable add to the pending steps.
+    pub(super) fn template(&mut self, written: &str, element: &Element) -> Text {
+        // In JMeter, a backslash escapes only in a property that has a variable or a function.
+        // Any other property stays as it is written.
+        if !written.contains("${") {
+            return written.into();
+        }
+
+        let text = self.nested_template(written, element, 0);
+        let has_variable_or_function = text.as_literal().is_none() || written.contains("${__");
+        if has_variable_or_function { text } else { written.into() }
+    }
+
+    /// Translates text that is inside `depth` function calls, and resolves its escapes.
+    pub(super) fn nested_template(
+        &mut self,
+        written: &str,
+        element: &Element,
+        depth: usize,
+    ) -> Text {
+        if depth >= DEPTH_MAX {
+            return written.into();
+        }
+
+        let mut text = Text::default();
+        let mut rest = written;
+        while let Some(special) = rest.find(['\\', '$']) {
+            text.push_str(&rest[..special]);
+            rest = &rest[special..];
+
+            if let Some(call) = WrittenCall::parse(rest) {
+                text = text.and(self.expand_call(&call, element, depth));
+                rest = call.rest;
+            } else if let Some(reference) = rest.strip_prefix("${")
+                && let Some((name, after)) = reference.split_once('}')
+            {
+                text.push(Piece::Placeholder(self.variable_expression(name)));
+                rest = after;
+            } else {
+                // This is one literal character: an escaped one, or a lone `\` or `$`.
+                if rest.starts_with('\\') && rest[1..].starts_with(['\\', '$', ',']) {
+                    rest = &rest[1..];
+                }
+                text.push_str(&rest[..1]);
+                rest = &rest[1..];
+            }
+        }
+        text.and(rest)
+    }
+
+    /// Returns the value of a call, or a marker for the user if the call cannot be translated.
+    fn expand_call(&mut self, written: &WrittenCall<'_>, element: &Element, depth: usize) -> Text {
+        let name = written.name;
+        let mut arguments = Vec::new();
+        for argument in &written.arguments {
+            arguments.push(self.nested_template(argument, element, depth + 1));
+        }
+        if let Some(value) = self.translate_call(&Call { name, arguments, element }) {
+            return value;
+        }
+
+        let message =
+            format!("the function `{name}` is not translated; `CHANGE-ME` stands for its value");
+        self.note_difference(element, &message);
+        UNKNOWN_VALUE.into()
+    }
+}
+
+/// A function call as the plan has it: `${__name(a,b)}` or `${__name}`.
+pub(super) struct WrittenCall<'w> {
+    /// The name, with its underscores.
+    pub(super) name: &'w str,
+    pub(super) arguments: Vec<&'w str>,
+    /// The text after the call.
+    pub(super) rest: &'w str,
+}
+
+impl<'w> WrittenCall<'w> {
+    /// Parses the call at the start of a text, if there is one.
+    pub(super) fn parse(text: &'w str) -> Option<Self> {
+        let inner = text.strip_prefix("${")?.trim_start();
+        // Names such as `__jm__Loop__idx` are JMeter's own variables.
+        if !inner.starts_with("__") || inner.starts_with("__jm") {
+            return None;
+        }
+
+        let (name, after_name) = inner.split_at(inner.find(['(', '}'])?);
+        let (arguments, after_arguments) = match after_name.strip_prefix('(') {
+            Some(list) => split_arguments(list)?,
+            None => (Vec::new(), after_name),
+        };
+        let rest = after_arguments.trim_start().strip_prefix('}')?;
+        Some(Self { name: name.trim(), arguments, rest })
+    }
+}
+
+/// Splits the text after a call's `(` into the arguments and the text after the matching `)`.
+///
+/// As in JMeter, a comma separates arguments even inside further parentheses. Only a backslash or
+/// a nested `${…}` protects it.
+fn split_arguments(text: &str) -> Option<(Vec<&str>, &str)> {
+    let mut arguments = Vec::new();
+    let mut argument_start = 0;
+    let mut open_references = 0_usize;
+    let mut open_parentheses = 0_usize;
+
+    let mut chars = text.char_indices();
+    while let Some((index, c)) = chars.next() {
         match c {
             '\\' => _ = chars.next(),
-            '{' if text[..at].ends_with('$') => functions += 1,
-            '}' => functions = functions.saturating_sub(1),
-            _ if functions > 0 => {}
-            '(' => brackets += 1,
-            ')' if brackets > 0 => brackets -= 1,
+            '{' if text[..index].ends_with('$') => open_references += 1,
+            '}' => open_references = open_references.saturating_sub(1),
+            _ if open_references > 0 => {}
+
+            '(' => open_parentheses += 1,
+            ')' if open_parentheses > 0 => open_parentheses -= 1,
             ',' | ')' => {
-                all.push(&text[start..at]);
-                start = at + 1;
+                arguments.push(&text[argument_start..index]);
+                argument_start = index + 1;
                 if c == ')' {
-                    return Some((all, &text[start..]));
+                    return Some((arguments, &text[argument_start..]));
                 }
             }
             _ => {}
@@ -34,121 +147,18 @@ fn arguments(text: &str) -> Option<(Vec<&str>, &str)> {
     None
 }
 
-/// The name and the arguments of the function with which a text begins, and the text after it.
-pub(super) fn call(text: &str) -> Option<(&str, Vec<&str>, &str)> {
-    let inner = text.strip_prefix("${").filter(|it| it.trim_start().starts_with("__"))?;
-    let (name, rest) = inner.split_at(inner.find(['(', '}'])?);
-    let (arguments, rest) = rest.strip_prefix('(').map_or(Some((Vec::new(), rest)), arguments)?;
-    Some((name.trim(), arguments, rest.trim_start().strip_prefix('}')?))
-        .filter(|it| !it.0.starts_with("__jm"))
+/// Whether a text may have another value each time that it is evaluated.
+pub(super) fn is_volatile(text: &Text) -> bool {
+    const VOLATILE_CALLS: [&str; 5] = ["uuid(", "random_", "now", "pick(", "sequence("];
+    text.placeholders().any(|expr| VOLATILE_CALLS.iter().any(|call| expr.contains(call)))
 }
 
-impl Reader<'_, '_, '_> {
-    pub(super) fn nested(&mut self, mut rest: &str, element: &Element, depth: usize) -> Text {
-        let mut text = Text::default();
-        while let Some(at) = rest.find(['\\', '$']).filter(|_| depth < DEPTH_MAX) {
-            text.push_str(&rest[..at]);
-            rest = &rest[at..];
-            if let Some((name, written, after)) = call(rest) {
-                let given: Vec<Text> =
-                    written.iter().map(|it| self.nested(it, element, depth + 1)).collect();
-                let known = self.function(name, &given, element);
-                text = text.and(known.unwrap_or_else(|| {
-                    let what = "is not translated; `CHANGE-ME` stands for its value";
-                    self.note(element, &format!("the function `{name}` {what}"));
-                    UNKNOWN_VALUE.into()
-                }));
-                rest = after;
-            } else if let Some((name, after)) =
-                rest.strip_prefix("${").and_then(|it| it.split_once('}'))
-            {
-                text.push(Piece::Placeholder(self.variable(name)));
-                rest = after;
-            } else {
-                let is_escape = rest.starts_with('\\') && rest[1..].starts_with(['\\', '$', ',']);
-                rest = &rest[usize::from(is_escape)..];
-                text.push_str(&rest[..1]);
-                rest = &rest[1..];
-            }
-        }
-        text.and(rest)
-    }
+/// Whether the expression of a placeholder is known to give an integer.
+pub(super) fn is_integer(expr: &str) -> bool {
+    ["random_int(", "size(", "vu."].iter().any(|start| expr.starts_with(start))
+}
 
-    /// A backslash escapes only in a property that has a variable or a function.
-    pub(super) fn text(&mut self, written: &str, element: &Element) -> Text {
-        if !written.contains("${") {
-            return written.into();
-        }
-        let text = self.nested(written, element, 0);
-        if text.as_literal().is_some() && !written.contains("${__") { written.into() } else { text }
-    }
-
-    pub(super) fn property(&mut self, element: &Element, name: &str) -> Text {
-        self.text(element.text(name), element)
-    }
-
-    fn value_within(&self, text: &Text, left: &mut usize) -> Option<String> {
-        let piece = |piece: &Piece| {
-            *left = left.checked_sub(1)?;
-            let expr = match piece {
-                Piece::Literal(fixed) => return Some(fixed.clone()),
-                Piece::Placeholder(expr) => expr,
-            };
-            if let Some(name) = expr.strip_prefix("env.") {
-                return self.test.env_default(name).map(str::to_owned);
-            }
-            let name = expr.strip_prefix(VARIABLE_START)?.strip_suffix(VARIABLE_END)?;
-            let value = self.test.variables.get(name).filter(|_| !self.assigned.contains(name))?;
-            self.value_within(value, left)
-        };
-        text.pieces()
-            .iter()
-            .map(piece)
-            .collect::<Option<String>>()
-            .filter(|it| !it.contains(UNKNOWN_VALUE))
-    }
-
-    /// The value of text whose variables are constants, or properties with defaults.
-    pub(super) fn value_of(&self, text: &Text) -> Option<String> {
-        self.value_within(text, &mut 100)
-    }
-
-    /// A property that must be known before the test runs.
-    pub(super) fn constant(&mut self, element: &Element, name: &str) -> Result<String, String> {
-        let text = self.property(element, name);
-        if text.expression().contains("env.") {
-            self.test.report.remark(&element.place(), "a property counts with its default");
-        }
-        self.value_of(&text).ok_or_else(|| format!("`{name}` is not known before the test runs"))
-    }
-
-    /// A property that is a whole number; 0 if it is empty.
-    pub(super) fn number(&mut self, element: &Element, name: &str) -> Result<i64, String> {
-        let value = self.constant(element, name)?;
-        let digits = value.trim().split('.').next().filter(|it| !it.is_empty()).unwrap_or("0");
-        digits.parse().map_err(|_kind| format!("`{name}` is not a number"))
-    }
-
-    /// Like [`Self::number`], for an amount. A negative one counts as 0.
-    pub(super) fn amount(&mut self, element: &Element, name: &str) -> Result<u64, String> {
-        self.number(element, name).map(|it| it.clamp(0, i32::MAX.into()).unsigned_abs())
-    }
-
-    /// An expression for a whole number. JMeter reads other text as 0.
-    pub(super) fn whole(&self, text: &Text) -> String {
-        if let Some(value) = self.value_of(text) {
-            return value.trim().parse::<i64>().unwrap_or(0).to_string();
-        }
-        match text.pieces() {
-            [Piece::Placeholder(expr)]
-                if ["random_int(", "size(", "vu."].iter().any(|it| expr.starts_with(it)) =>
-            {
-                expr.clone()
-            }
-            _ => format!(
-                "({it}.matches(\"^-?[0-9]+$\") ? int({it}) : 0)",
-                it = text.string_expression()
-            ),
-        }
-    }
+/// Returns the variable's name if an expression is nothing but a reference to a variable.
+pub(super) fn sole_variable(expr: &str) -> Option<String> {
+    variables_in(expr).next().filter(|name| expr == variable(name))
 }

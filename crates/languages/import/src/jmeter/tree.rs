@@ -1,270 +1,238 @@
-//! The XML of a plan as a tree. JMeter stores an element's children in the `hashTree` after it.
+//! A plan as a tree of elements, which remembers the properties that have been read.
+//!
+//! After the translation, each property of a used element that was never read is reported. That
+//! way, a setting that the importer does not know cannot get lost silently.
+
+mod xml;
 
 use std::cell::Cell;
-use std::collections::BTreeSet;
 
-use quick_xml::events::Event;
-use quick_xml::{Reader, escape};
+pub(super) use self::xml::{XmlError, parse};
 
-const DEPTH_MAX: usize = 200;
-
+/// An XML element: an element of the plan, such as a sampler, or one of its properties.
 #[derive(Debug, Default)]
 pub(super) struct Element {
     tag: String,
     attributes: Vec<(String, String)>,
     text: String,
     line: usize,
+    /// The XML elements inside this one. For a collection, these are its items.
     properties: Vec<Element>,
+    /// The elements below this one, as JMeter's GUI shows them.
     pub(super) children: Vec<Element>,
-    /// Set on a value that was read, and on an element or property that is accounted for as a whole.
+    /// Set if neither this value nor any property inside it needs to be reported as unread.
     is_read: Cell<bool>,
-    /// Set on an element that the test uses.
-    is_visited: Cell<bool>,
+    /// Set on an element that the translation has reached.
+    is_used: Cell<bool>,
 }
 
+/// A property that has text, and no further properties inside it.
+pub(super) struct LeafProperty<'e> {
+    pub(super) name: &'e str,
+    pub(super) text: &'e str,
+    is_read: bool,
+}
+
+/// An element of a kind for which the importer has no translation.
+#[derive(Debug, thiserror::Error)]
+#[error("a {kind} is not translated")]
+pub(super) struct UnsupportedElement {
+    kind: String,
+}
+
+impl UnsupportedElement {
+    pub(super) fn new(element: &Element) -> Self {
+        Self { kind: element.kind().to_owned() }
+    }
+}
+
+/// What an element is.
 impl Element {
-    /// Its class without the package.
+    /// Returns the element's Java class without the package, such as `LoopController`.
     pub(super) fn kind(&self) -> &str {
         self.tag.rsplit('.').next().unwrap_or_default()
     }
 
-    pub(super) fn attribute(&self, name: &str) -> &str {
+    /// Returns the name that the user has given the element.
+    pub(super) fn name(&self) -> &str {
+        self.attribute("testname")
+    }
+
+    /// Returns the element's location, for the report.
+    pub(super) fn place(&self) -> String {
+        format!("\"{}\", line {}", self.name(), self.line)
+    }
+
+    fn attribute(&self, name: &str) -> &str {
         self.attributes.iter().find(|(known, _)| known == name).map_or("", |(_, value)| value)
     }
 
-    pub(super) fn place(&self) -> String {
-        format!("\"{}\", line {}", self.attribute("testname"), self.line)
-    }
-
-    pub(super) fn is_http(&self) -> bool {
+    pub(super) fn is_http_sampler(&self) -> bool {
         self.kind().starts_with("HTTPSampler")
     }
 
+    /// Whether this is an HTTP Request Defaults element. Other protocols use the same class.
     pub(super) fn is_http_defaults(&self) -> bool {
-        let has_setting = self.properties.iter().any(|it| it.attribute("name").starts_with("HTTP"));
+        let has_http_property =
+            self.properties.iter().any(|property| property.attribute("name").starts_with("HTTP"));
         self.kind() == "ConfigTestElement"
-            && (self.attribute("guiclass").contains("Http") || has_setting)
+            && (self.attribute("guiclass").contains("Http") || has_http_property)
     }
 
     pub(super) fn is_controller(&self) -> bool {
         self.kind().ends_with("Controller")
-            || ["InterleaveControl", "RunTime"].contains(&self.kind())
+            || matches!(self.kind(), "InterleaveControl" | "RunTime")
     }
 
-    /// Whether it is a controller or a sampler.
+    /// Whether this is a controller or a sampler, which runs at its position in the plan.
     pub(super) fn is_step(&self) -> bool {
         self.is_controller() || self.kind().contains("Sampler") || self.kind() == "TestAction"
+    }
+
+    pub(super) fn is_assertion(&self) -> bool {
+        self.kind().ends_with("Assertion")
+    }
+
+    pub(super) fn is_timer(&self) -> bool {
+        self.kind().ends_with("Timer")
     }
 
     pub(super) fn is_disabled(&self) -> bool {
         self.attribute("enabled") == "false"
     }
 
-    /// Whether it is a script without a statement.
-    pub(super) fn has_only_comments(&self) -> bool {
+    /// Whether this is a script with nothing but comments.
+    pub(super) fn is_empty_script(&self) -> bool {
         let is_comment = |line: &str| line.trim().is_empty() || line.trim().starts_with("//");
-        self.property("script").is_some_and(|it| it.text.lines().all(is_comment))
+        self.property("script").is_some_and(|script| script.text.lines().all(is_comment))
             && self.text("filename").is_empty()
     }
 
-    /// Whether a plan is from before JMeter 5.6, which made UTF-8 the default for bodies.
-    pub(super) fn is_before_utf8(&self) -> bool {
-        let parts =
-            self.attribute("jmeter").split(['.', ' ', '-']).map_while(|it| it.parse::<u32>().ok());
-        parts.take(2).collect::<Vec<_>>() < vec![5, 6]
+    /// Whether this plan is from before JMeter 5.6, which made UTF-8 the default for bodies.
+    pub(super) fn defaults_to_latin1(&self) -> bool {
+        let parts = self.attribute("jmeter").split(['.', ' ', '-']);
+        let version: Vec<u32> = parts.map_while(|part| part.parse().ok()).take(2).collect();
+        version < vec![5, 6]
     }
 
-    /// Whether the subtree contains an enabled sampler that a test can have.
-    pub(super) fn sends(&self) -> bool {
-        let mut sends = false;
-        self.each_enabled(&mut |it| sends |= it.is_http() || it.kind() == "JDBCSampler");
-        sends
+    /// Whether the subtree contains an enabled sampler of a supported protocol.
+    pub(super) fn has_enabled_requests(&self) -> bool {
+        let elements = self.enabled_subtree();
+        elements.iter().any(|element| element.is_http_sampler() || element.kind() == "JDBCSampler")
     }
 
-    /// Visits itself and the elements below it, as far as they can run. A Module Controller can run
-    /// a fragment that is switched off.
-    pub(super) fn each_enabled<'e>(&'e self, visit: &mut dyn FnMut(&'e Self)) {
-        if !self.is_disabled() || self.kind() == "TestFragmentController" {
-            visit(self);
-            self.children.iter().for_each(|child| child.each_enabled(visit));
+    /// Returns this element and all below it that can run, in the order of the plan.
+    pub(super) fn enabled_subtree(&self) -> Vec<&Self> {
+        let mut elements = Vec::new();
+        let mut stack = vec![self];
+        while let Some(element) = stack.pop() {
+            // A Module Controller can run a fragment that is disabled.
+            if !element.is_disabled() || element.kind() == "TestFragmentController" {
+                elements.push(element);
+                stack.extend(element.children.iter().rev());
+            }
+        }
+        elements
+    }
+}
+
+/// Access to properties.
+impl Element {
+    /// Finds a property, without marking it as read.
+    pub(super) fn property(&self, name: &str) -> Option<&Self> {
+        let mut entries = self.properties.iter().map(Self::name_and_value);
+        entries.find(|(known, _)| *known == name).map(|(_, value)| value)
+    }
+
+    /// A property is written either as `<stringProp name="a">1</stringProp>`, or as
+    /// `<doubleProp><name>a</name><value>1</value></doubleProp>`.
+    fn name_and_value(&self) -> (&str, &Self) {
+        let inner = |tag: &str| self.properties.iter().find(|inner| inner.tag == tag);
+        match (inner("name"), inner("value")) {
+            (Some(name), Some(value)) => (&name.text, value),
+            _ => (self.attribute("name"), self),
         }
     }
 
-    /// The name and the value of a property, in either of its forms.
-    fn entry(&self) -> (&str, &Self) {
-        let child = |tag: &str| self.properties.iter().find(|it| it.tag == tag);
-        child("name")
-            .zip(child("value"))
-            .map_or((self.attribute("name"), self), |(name, value)| (&name.text, value))
-    }
-
-    pub(super) fn property(&self, name: &str) -> Option<&Self> {
-        self.properties.iter().map(Self::entry).find(|it| it.0 == name).map(|it| it.1)
-    }
-
+    /// Returns the text of this property, and marks it as read unless it contains others.
     pub(super) fn own_text(&self) -> &str {
-        self.is_read.set(self.is_read.get() || self.properties.is_empty());
+        if self.properties.is_empty() {
+            self.is_read.set(true);
+        }
         &self.text
     }
 
-    /// The value of a property; empty if it has none.
+    /// Returns the text of a property, and marks it as read. A missing property is empty.
     pub(super) fn text(&self, name: &str) -> &str {
         self.property(name).map_or("", Self::own_text)
     }
 
-    pub(super) fn is(&self, name: &str) -> bool {
+    pub(super) fn is_true(&self, name: &str) -> bool {
         self.text(name) == "true"
     }
 
-    /// The items of a collection.
+    /// Returns the items of this collection.
     pub(super) fn items(&self) -> impl Iterator<Item = &Self> {
         self.properties.iter()
     }
 
-    /// The items of a property that is a collection.
+    /// Returns the items of a property that is a collection.
     pub(super) fn list(&self, name: &str) -> impl Iterator<Item = &Self> + use<'_> {
         self.property(name).into_iter().flat_map(Self::items)
     }
 
-    /// Its arguments with their names.
+    /// Returns the rows of a table of variables or HTTP parameters, each with its name.
     pub(super) fn arguments(&self) -> impl Iterator<Item = (&str, &Self)> {
-        self.list("Arguments.arguments").map(|it| (it.text("Argument.name"), it))
+        self.list("Arguments.arguments").map(|argument| (argument.text("Argument.name"), argument))
     }
 
-    /// Marks it as used. Returns whether it was not yet.
-    pub(super) fn visit(&self) -> bool {
-        !self.is_visited.replace(true)
+    /// Returns the element's properties at any depth, without marking them as read.
+    pub(super) fn leaf_properties(&self) -> Vec<LeafProperty<'_>> {
+        let mut leaves = Vec::new();
+        self.collect_leaves(self.is_read.get(), &mut leaves);
+        leaves
     }
 
-    /// Accounts for its own properties.
-    pub(super) fn ignore_own(&self) {
-        self.is_read.set(true);
-    }
-
-    /// Accounts for its properties, and for those of the elements below it.
-    pub(super) fn ignore(&self) {
-        self.ignore_own();
-        self.children.iter().for_each(Self::ignore);
-    }
-
-    /// Visits the values of its properties with their names, unless `skips` says otherwise.
-    fn each_value<'e>(&'e self, skips: fn(&Self) -> bool, visit: &mut dyn FnMut(&'e str, &'e str)) {
-        for (name, value) in self.properties.iter().map(Self::entry).filter(|it| !skips(it.1)) {
+    fn collect_leaves<'e>(&'e self, is_parent_read: bool, leaves: &mut Vec<LeafProperty<'e>>) {
+        for (name, value) in self.properties.iter().map(Self::name_and_value) {
+            let is_read = is_parent_read || value.is_read.get();
             if value.properties.is_empty() {
-                visit(name, &value.text);
+                leaves.push(LeafProperty { name, text: &value.text, is_read });
+            } else {
+                value.collect_leaves(is_read, leaves);
             }
-            value.each_value(skips, visit);
-        }
-    }
-
-    /// The properties of a used element that nothing has read.
-    pub(super) fn unread(&self) -> Vec<(&str, &str)> {
-        let mut all = Vec::new();
-        if self.is_visited.get() && !self.is_read.get() {
-            self.each_value(|it| it.is_read.get(), &mut |name, value| all.push((name, value)));
-        }
-        all
-    }
-
-    /// The texts of its properties that have variables or functions.
-    pub(super) fn templates(&self) -> Vec<&str> {
-        let mut all = Vec::new();
-        self.each_value(|_| false, &mut |_, value| {
-            all.extend(value.contains("${").then_some(value))
-        });
-        all
-    }
-
-    /// The names of the variables that the subtree reads.
-    pub(super) fn mentioned(&self) -> BTreeSet<String> {
-        let mut all = BTreeSet::new();
-        self.each_enabled(&mut |element| {
-            element.each_value(|_| false, &mut |name, text| {
-                let starts = text.split("${").skip(1).chain(text.split("vars.get(").skip(1));
-                let names = starts.filter_map(|it| {
-                    it.trim_start_matches(['"', '\'']).split(['}', '"', '\'']).next()
-                });
-                all.extend(
-                    names.chain((name == "Scope.variable").then_some(text)).map(str::to_owned),
-                );
-            });
-        });
-        all
-    }
-
-    fn add(&mut self, mut inner: Self) {
-        match self
-            .properties
-            .last_mut()
-            .filter(|_| inner.tag == "hashTree" && self.tag == "hashTree")
-        {
-            Some(before) => before.children.append(&mut inner.properties),
-            None => self.properties.push(inner),
         }
     }
 }
 
-/// The elements at the top of a plan.
-pub(super) fn parse(text: &str) -> Result<Vec<Element>, String> {
-    let mut reader = Reader::from_str(text);
-    reader.config_mut().expand_empty_elements = true;
-    let (mut open, mut line, mut counted) = (Vec::<Element>::new(), 1, 0);
-    loop {
-        let event = reader.read_event();
-        let position =
-            usize::try_from(reader.buffer_position()).unwrap_or(0).clamp(counted, text.len());
-        line += text.as_bytes()[counted..position].split(|byte| *byte == b'\n').count() - 1;
-        counted = position;
-        let broken =
-            |why: &dyn std::fmt::Display| format!("its XML is broken in line {line}: {why}");
-        let event = event.map_err(|error| broken(&error))?;
-        let plain = |bytes: &[u8]| {
-            escape::unescape(&String::from_utf8_lossy(bytes))
-                .map(String::from)
-                .map_err(|error| broken(&error))
-        };
-        let content = match &event {
-            Event::Start(_) if open.len() >= DEPTH_MAX => {
-                return Err(broken(&"it is nested too deeply"));
-            }
-            Event::Start(start) => {
-                let attributes = start.attributes().map(|it| {
-                    let it = it.map_err(|error| broken(&error))?;
-                    Ok((plain(it.key.as_ref())?, plain(&it.value)?))
-                });
-                let attributes = attributes.collect::<Result<_, String>>()?;
-                open.push(Element {
-                    tag: plain(start.name().as_ref())?,
-                    attributes,
-                    line,
-                    ..Element::default()
-                });
-                continue;
-            }
-            Event::End(_) => {
-                let closed = open.pop().unwrap_or_default();
-                match open.last_mut() {
-                    Some(around) => around.add(closed),
-                    None => {
-                        let all = closed.properties.into_iter().flat_map(|tree| tree.properties);
-                        // Each gets the version of JMeter, which the root has.
-                        let versioned = all.map(|mut it| {
-                            it.attributes.extend_from_slice(&closed.attributes);
-                            it
-                        });
-                        return Ok(versioned.collect());
-                    }
-                }
-                continue;
-            }
-            // XML 1.0, section 2.11.
-            Event::Text(_) | Event::CData(_) => {
-                String::from_utf8_lossy(&event).replace("\r\n", "\n")
-            }
-            Event::GeneralRef(name) => plain(&[b"&", &name[..], b";"].concat())?,
-            Event::Eof => return Err(broken(&"it is cut off")),
-            _ => continue,
-        };
-        open.last_mut().into_iter().for_each(|element| element.text.push_str(&content));
+/// The record of what the translation has handled.
+impl Element {
+    /// Marks the element as used, and returns whether this is its first use.
+    pub(super) fn mark_used(&self) -> bool {
+        !self.is_used.replace(true)
+    }
+
+    /// Keeps a property whose value does not matter from being reported as untranslated.
+    pub(super) fn mark_read(&self, name: &str) {
+        self.text(name);
+    }
+
+    /// Marks all properties of this element as read.
+    pub(super) fn mark_all_read(&self) {
+        self.is_read.set(true);
+    }
+
+    /// Marks all properties of this element, and of the elements below it, as read.
+    pub(super) fn mark_subtree_read(&self) {
+        self.mark_all_read();
+        self.children.iter().for_each(Self::mark_subtree_read);
+    }
+
+    /// Returns the properties that nothing has read. An unused element has none.
+    pub(super) fn unread_properties(&self) -> Vec<LeafProperty<'_>> {
+        if !self.is_used.get() {
+            return Vec::new();
+        }
+        self.leaf_properties().into_iter().filter(|property| !property.is_read).collect()
     }
 }

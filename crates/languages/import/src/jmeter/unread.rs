@@ -1,10 +1,10 @@
-//! Lists the properties that nothing has read, unless they have their default or no effect.
+//! Reports the properties that the translation has not read, and that could matter.
 
-use super::tree::Element;
+use super::tree::{Element, LeafProperty};
 use crate::report::Report;
 
 /// Properties that change nothing about requests or results.
-const INERT: [&str; 25] = [
+const WITHOUT_EFFECT: [&str; 25] = [
     "Argument.desc",
     "Argument.metadata",
     "Assertion.custom_message",
@@ -32,7 +32,7 @@ const INERT: [&str; 25] = [
     "maxSize",
 ];
 
-/// Defaults other than nothing, `false`, and 0.
+/// The properties whose default is not empty, `false`, or 0, each with its default.
 const DEFAULTS: [(&str, &str); 7] = [
     ("CookieManager.policy", "standard"),
     ("HTTPSampler.implementation", "HttpClient4"),
@@ -43,20 +43,24 @@ const DEFAULTS: [(&str, &str); 7] = [
     ("resultSetHandler", "Store as String"),
 ];
 
-pub(super) fn list(plan: &Element, report: &mut Report) {
-    plan.each_enabled(&mut |element| {
-        for (name, value) in element.unread() {
-            if ["", "false", "0"].contains(&value.trim())
-                || INERT.contains(&name)
-                || DEFAULTS.contains(&(name, value))
-            {
+pub(super) fn report_unread_properties(plan: &Element, report: &mut Report) {
+    for element in plan.enabled_subtree() {
+        for LeafProperty { name, text, .. } in element.unread_properties() {
+            if WITHOUT_EFFECT.contains(&name) || is_default(name, text) {
                 continue;
             }
-            let what = format!("the property `{name}` is not translated");
-            match name.contains("proxy") || name.starts_with("DNS") {
-                true => report.note_target(&element.place(), &what),
-                false => report.note_difference(&element.place(), &what),
+
+            let message = format!("the property `{name}` is not translated");
+            let may_change_target = name.contains("proxy") || name.starts_with("DNS");
+            if may_change_target {
+                report.note_target(&element.place(), &message);
+            } else {
+                report.note_difference(&element.place(), &message);
             }
         }
-    });
+    }
+}
+
+fn is_default(name: &str, value: &str) -> bool {
+    matches!(value.trim(), "" | "false" | "0") || DEFAULTS.contains(&(name, value))
 }
