@@ -43,14 +43,14 @@ pub(crate) enum ImportErrorKind {
     #[error(transparent)]
     Curl(crate::curl::CurlError),
 
-    #[error("{0}")]
-    OpenApi(String), // BRIDGE
+    #[error(transparent)]
+    OpenApi(crate::openapi::OpenApiError),
 
     #[error(transparent)]
     Postman(crate::postman::PostmanError),
 
-    #[error("{0}")]
-    JMeter(String), // BRIDGE
+    #[error(transparent)]
+    JMeter(crate::jmeter::JMeterError),
 
     #[error(transparent)]
     AccessLog(ReplayTooLarge),
