@@ -20,7 +20,6 @@
 
 mod access_log;
 mod accounts;
-mod bridge; // BRIDGE
 mod capture;
 mod compression;
 mod correlate;
