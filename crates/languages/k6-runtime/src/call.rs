@@ -20,12 +20,12 @@ use hyperscale_script::{Ask, Host, Next, Place, Reply, Tags, Thrown, ThrownCause
 use tokio::task::coop::consume_budget;
 use tokio::task::yield_now;
 
-use crate::calls::call_protocol;
 use crate::cookies::use_cookies;
 use crate::host::{ScriptVu, VuHost};
 use crate::http::{Origin, TagSource, send_requests};
 use crate::op::{ScriptOp, record_vus_max};
 use crate::operations::{Open, Operations, poll_alongside, wait_for_event};
+use crate::protocol_call::call_protocol;
 
 /// A `setup()` makes progress if one of its requests has ended within this time.
 const SETUP_SILENCE: Duration = Duration::from_secs(10);

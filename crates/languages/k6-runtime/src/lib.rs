@@ -4,21 +4,21 @@
 //! [`K6Runtime`] runs whole scripts. It is also the language of `script` steps in YAML tests.
 
 mod call;
-mod calls;
 mod cookies;
 mod host;
 mod http;
 mod http_metrics;
 mod metadata;
 mod meters;
-mod numbers;
 mod op;
 mod operations;
+mod protocol_call;
 mod request_cache;
 mod runtime;
 mod samples;
 mod script_steps;
 mod source;
 mod urls;
+mod vu_numbers;
 
 pub use crate::runtime::K6Runtime;

@@ -10,8 +10,8 @@ use hyperscale_plan::expr::{Expr, Var};
 use hyperscale_plan::{Action, JsonTemplate, Load, LoadKind, ScriptPart, ScriptStep, Workflow};
 use hyperscale_runtime_support::K6Metric;
 
-use crate::numbers::{Numbers, Vus};
 use crate::source::{Source, Sources};
+use crate::vu_numbers::{Numbers, Vus};
 
 /// A call of a script function, with its loaded source and its argument.
 pub(crate) struct ScriptOp {

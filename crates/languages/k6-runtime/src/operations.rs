@@ -18,10 +18,10 @@ use hyperscale_net::clock;
 use hyperscale_protocol::{Feed, FeedPart, connection_of};
 use hyperscale_script::{CallTags, Operation, ProtocolAsk, Reply, StreamAsk, StreamPart, Wait};
 
-use crate::calls::call_protocol;
 use crate::host::VuHost;
 use crate::http::{Origin, TagSource, send_requests};
 use crate::op::ScriptOp;
+use crate::protocol_call::call_protocol;
 
 /// Maximum number of concurrent operations per VU. Further ones are queued.
 const RUNNING_MAX: usize = 1_000;
