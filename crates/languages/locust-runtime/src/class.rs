@@ -20,13 +20,16 @@ const LABELS_MAX: usize = 4 * PartKey::MAX;
 
 /// The way that a request took.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Path {
+pub(crate) enum RequestPath {
+    /// The engine sent it, and it skipped the preparation by the library `requests`.
     Direct,
+    /// The engine sent it after that preparation.
     Prepared,
+    /// Python sent and timed it.
     Python,
 }
 
-pub(crate) struct Class {
+pub(crate) struct UserClass {
     pub(crate) run: Rc<Run>,
     pub(crate) name: String,
     /// Its users that have not ended in Python.
@@ -37,12 +40,13 @@ pub(crate) struct Class {
     /// The steps of the names that thresholds select.
     named: Vec<(String, StepIndex)>,
     labels: RefCell<HashMap<Vec<u8>, (StepIndex, StepPartIndex)>>,
+    /// The request counters, in the order of [`RequestPath`].
     paths: [SeriesIndex; 3],
     /// By the index of a part.
     timed_in_python: RefCell<HashMap<usize, SeriesIndex>>,
 }
 
-impl Class {
+impl UserClass {
     pub(crate) fn new(run: &Rc<Run>, task: &LocustStep) -> Self {
         let steps = run.plan().steps.iter().zip((0..).map(StepIndex));
         let named = (steps.filter(|(step, _)| step.workflow == run.work.workflow()))
@@ -56,21 +60,25 @@ impl Class {
             named: named.collect(),
             labels: RefCell::default(),
             paths: ["direct", "prepared", "python"]
-                .map(|it| counter(run, LOCUST_REQUESTS, ("path", it))),
+                .map(|path| counter(run, LOCUST_REQUESTS, ("path", path))),
             timed_in_python: RefCell::default(),
         }
     }
 
-    /// The step and the part under which the requests of a label count.
+    /// The step and the part under which the requests of a label count. A label is a request's type
+    /// and name in Locust, with a zero byte between them.
     pub(crate) fn part(&self, label: &[u8]) -> (StepIndex, StepPartIndex) {
         let mut labels = self.labels.borrow_mut();
         if let Some(known) = labels.get(label) {
             return *known;
         }
+
         let text = String::from_utf8_lossy(label);
         let name = text.split_once('\0').map_or("", |(_, name)| name);
-        let step = self.named.iter().find(|(known, _)| known == name).map_or(self.step, |it| it.1);
+        let named_step = self.named.iter().find(|(known, _)| known == name);
+        let step = named_step.map_or(self.step, |(_, step)| *step);
         let part = self.run.recorder.borrow_mut().part(step, &self.printable(&text));
+
         if labels.len() < LABELS_MAX {
             labels.insert(label.to_vec(), (step, part));
         }
@@ -79,14 +87,10 @@ impl Class {
 
     fn printable(&self, text: &str) -> String {
         let masked = self.run.work.secrets.mask_name(text);
-        masked
-            .chars()
-            .map(|it| if it.is_control() { ' ' } else { it })
-            .take(NAME_CHARS_MAX)
-            .collect()
+        masked.chars().map(|c| if c.is_control() { ' ' } else { c }).take(NAME_CHARS_MAX).collect()
     }
 
-    pub(crate) fn count_path(&self, path: Path) {
+    pub(crate) fn count_path(&self, path: RequestPath) {
         self.run.record(Some(self.paths[path as usize]), 1.0);
     }
 
@@ -96,16 +100,19 @@ impl Class {
             counter(&self.run, TIMED_IN_PYTHON, ("request", &name))
         });
         self.run.record(Some(series), 1.0);
-        self.count_path(Path::Python);
+        self.count_path(RequestPath::Python);
     }
 
     pub(crate) fn count_exception(&self, text: &str) {
-        let (run, metric, text) = (&self.run, FlowMetric::IterationFailures, self.printable(text));
+        let run = &self.run;
+        let metric = FlowMetric::IterationFailures;
+        let text = self.printable(text);
         let series =
             flow_series(&run.work, run.workflow(), &mut run.recorder.borrow_mut(), metric, &text);
         run.record(Some(series), 1.0);
     }
 
+    /// Counts a task that had waited for `time`, outside any request, when its user was stopped.
     pub(crate) fn count_stuck(&self, time: Duration, warning: &str) {
         let run = &self.run;
         run.record(Some(counter(run, STUCK_TASKS, ("workflow", &run.workflow().name))), 1.0);
@@ -121,7 +128,7 @@ impl Class {
     pub(crate) fn note_end(&self) {
         let run = &self.run;
         let Some(now) = run.clock.job_time(clock::now()) else { return };
-        let key = key(USERS_ENDED, ("workflow", &run.workflow().name));
+        let key = series_key(USERS_ENDED, ("workflow", &run.workflow().name));
         let series = run.recorder.borrow_mut().series(key, MetricKind::Gauge);
         run.record(Some(series), now.as_secs_f64());
     }
@@ -134,10 +141,10 @@ impl Class {
 }
 
 fn counter(run: &Run, metric: &str, tag: (&str, &str)) -> SeriesIndex {
-    run.recorder.borrow_mut().series(key(metric, tag), MetricKind::Counter)
+    run.recorder.borrow_mut().series(series_key(metric, tag), MetricKind::Counter)
 }
 
-fn key(metric: &str, tag: (&str, &str)) -> SeriesKey {
+fn series_key(metric: &str, tag: (&str, &str)) -> SeriesKey {
     SeriesKey {
         metric: metric.to_owned(),
         tags: [tag].into_iter().collect(),

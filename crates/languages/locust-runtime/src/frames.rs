@@ -10,22 +10,29 @@ const HEADER_BYTES: usize = 9;
 /// Longer times count as this, so that adding them cannot overflow.
 const TIME_MAX_S: f64 = 365.0 * 86_400.0;
 
-/// The kinds of frames to Python.
+/// The kinds of frames to Python. The position of a variant is its number in a frame.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Down {
+pub(crate) enum ToPython {
+    /// A user class has joined the process.
     Join,
+    /// Creates a user, and runs its `on_start`.
     Start,
+    /// Lets a user run its next task.
     Grant,
+    /// Stops a user.
     Stop,
+    /// The result of a request that the engine has sent.
     Response,
     Ping,
-    Letter,
+    /// A message from Locust's master.
+    CoordinatorMessage,
+    /// The load of all classes has ended.
     End,
 }
 
 /// A frame from Python.
 #[derive(Debug)]
-pub(crate) enum Up<'a> {
+pub(crate) enum FromPython<'a> {
     /// The listeners of `test_start` have run.
     Ready,
     Request(Request<'a>),
@@ -35,7 +42,7 @@ pub(crate) enum Up<'a> {
     /// A user has finished `on_start` or a task, and wants to wait for this time.
     Done(Duration),
     /// A user has ended.
-    Gone(Leaving),
+    Gone(UserExit),
     /// A user's code has raised an exception.
     Exception(Cow<'a, str>),
     /// A user has closed the connections of this pool.
@@ -45,9 +52,10 @@ pub(crate) enum Up<'a> {
         now: Duration,
         idle: Duration,
     },
-    /// Declares the authorities (PEM) that requests with this number trust; any if it is empty.
+    /// Declares the CAs (PEM) that requests with this number trust; any if it is empty.
     Trust(Cow<'a, str>),
-    Letter(&'a [u8]),
+    /// A message to Locust's master.
+    CoordinatorMessage(&'a [u8]),
     Warning(Cow<'a, str>),
     /// The file has asked to end the test.
     Quit(Cow<'a, str>),
@@ -57,26 +65,31 @@ pub(crate) enum Up<'a> {
     Unfit(Cow<'a, str>),
     /// The listeners of `test_stop` have run.
     Ended,
-    /// A task was cut during an overdue wait that no request covers.
+    /// A task was interrupted during an overdue wait that no request covers.
     Stuck(Duration, Cow<'a, str>),
 }
 
 /// How a user has ended.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Leaving {
+pub(crate) struct UserExit {
     pub(crate) has_failed: bool,
     /// Whether its last task has sent a request. `on_start` and `on_stop` do not count.
     pub(crate) has_sent: bool,
 }
 
+/// An HTTP request that Python has serialized, for the engine to send.
 #[derive(Debug)]
 pub(crate) struct Request<'a> {
     pub(crate) user: u32,
+    /// The connection pool of the user's session.
     pub(crate) pool: u32,
+    /// The number of a [`FromPython::Trust`] frame.
     pub(crate) trust: u32,
     /// Whether it has skipped the preparation by the library `requests`.
     pub(crate) is_direct: bool,
+    /// The timeout for connecting.
     pub(crate) connect: Duration,
+    /// The longest time in which no byte is transferred.
     pub(crate) silence: Duration,
     /// Type and name in Locust, with a zero byte between them.
     pub(crate) label: &'a [u8],
@@ -85,6 +98,7 @@ pub(crate) struct Request<'a> {
     pub(crate) body: &'a [u8],
 }
 
+/// The result of a request according to the locustfile.
 #[derive(Debug)]
 pub(crate) enum Verdict<'a> {
     /// No event has fired, so the engine's outcome counts.
@@ -100,11 +114,12 @@ pub(crate) enum Verdict<'a> {
 /// A request that Python has sent and timed.
 #[derive(Debug)]
 pub(crate) struct Sample<'a> {
-    pub(crate) took: Option<Duration>,
+    pub(crate) duration: Option<Duration>,
     pub(crate) status: u16,
     pub(crate) bytes: u64,
     pub(crate) retries: u32,
-    pub(crate) outcome: &'a [u8],
+    /// The final outcome, and then that of each failed attempt: `ok,http_5xx 503`.
+    pub(crate) outcomes: &'a [u8],
     pub(crate) label: &'a [u8],
     pub(crate) message: Cow<'a, str>,
 }
@@ -114,7 +129,7 @@ pub(crate) fn length(bytes: usize) -> [u8; 4] {
     u32::try_from(bytes).unwrap_or(u32::MAX).to_le_bytes()
 }
 
-pub(crate) fn write(out: &mut Vec<u8>, kind: Down, number: u32, parts: &[&[u8]]) {
+pub(crate) fn write(out: &mut Vec<u8>, kind: ToPython, number: u32, parts: &[&[u8]]) {
     out.extend(length(parts.iter().map(|part| part.len()).sum()));
     out.push(kind as u8);
     out.extend(number.to_le_bytes());
@@ -123,45 +138,61 @@ pub(crate) fn write(out: &mut Vec<u8>, kind: Down, number: u32, parts: &[&[u8]])
 
 /// The size, the number, and the content of the first frame, once it is complete. The content is
 /// `None` if it is invalid.
-pub(crate) fn read(bytes: &[u8]) -> Option<(usize, u32, Option<Up<'_>>)> {
+pub(crate) fn read(bytes: &[u8]) -> Option<(usize, u32, Option<FromPython<'_>>)> {
     let mut reader = Reader(bytes);
-    let (length, kind, number) = (reader.u32()?, reader.u8()?, reader.u32()?);
+    let length = reader.u32()?;
+    let kind = reader.u8()?;
+    let number = reader.u32()?;
     let payload = reader.take(length)?;
     Some((HEADER_BYTES + payload.len(), number, Reader(payload).frame(kind)))
 }
 
+/// The unread bytes. Each method returns `None` if they are too few or invalid.
 struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
-    fn frame(mut self, kind: u8) -> Option<Up<'a>> {
+    fn frame(mut self, kind: u8) -> Option<FromPython<'a>> {
         Some(match kind {
-            0 => Up::Ready,
-            1 => Up::Request(self.request()?),
-            2 => Up::Verdict(self.verdict()?),
-            3 => Up::Sample(self.sample()?),
-            4 => Up::Done(self.time()?.unwrap_or_default()),
-            5 => Up::Gone(Leaving { has_failed: self.u8()? != 0, has_sent: self.u8()? != 0 }),
-            6 => Up::Exception(self.text()),
-            7 => Up::Close(self.u32()?),
-            8 => Up::Pong { now: self.time()??, idle: self.time()?? },
-            9 => Up::Trust(self.text()),
-            10 => Up::Letter(self.0),
-            11 => Up::Warning(self.text()),
-            12 => Up::Quit(self.text()),
-            13 => Up::Failed(self.text()),
-            14 => Up::Unfit(self.text()),
-            15 => Up::Ended,
-            16 => Up::Stuck(self.time()??, self.text()),
+            0 => FromPython::Ready,
+            1 => FromPython::Request(self.request()?),
+            2 => FromPython::Verdict(self.verdict()?),
+            3 => FromPython::Sample(self.sample()?),
+            4 => FromPython::Done(self.time()?.unwrap_or_default()),
+            5 => FromPython::Gone(UserExit {
+                has_failed: self.u8()? != 0,
+                has_sent: self.u8()? != 0,
+            }),
+            6 => FromPython::Exception(self.text()),
+            7 => FromPython::Close(self.u32()?),
+            8 => FromPython::Pong { now: self.time()??, idle: self.time()?? },
+            9 => FromPython::Trust(self.text()),
+            10 => FromPython::CoordinatorMessage(self.0),
+            11 => FromPython::Warning(self.text()),
+            12 => FromPython::Quit(self.text()),
+            13 => FromPython::Failed(self.text()),
+            14 => FromPython::Unfit(self.text()),
+            15 => FromPython::Ended,
+            16 => FromPython::Stuck(self.time()??, self.text()),
             _ => return None,
         })
     }
 
     fn request(mut self) -> Option<Request<'a>> {
-        let (user, pool, trust, is_direct) =
-            (self.u32()?, self.u32()?, self.u32()?, self.u8()? != 0);
-        let (connect, silence) = (self.time()??, self.time()??);
-        let (label, url, head) = (self.u32()?, self.u32()?, self.u32()?);
-        let (label, url, head) = (self.take(label)?, self.take(url)?, self.take(head)?);
+        let user = self.u32()?;
+        let pool = self.u32()?;
+        let trust = self.u32()?;
+        let is_direct = self.u8()? != 0;
+        let connect = self.time()??;
+        let silence = self.time()??;
+
+        // The lengths precede all fields of variable size. The body is the rest of the payload.
+        let label_length = self.u32()?;
+        let url_length = self.u32()?;
+        let head_length = self.u32()?;
+        let label = self.take(label_length)?;
+        let url = self.take(url_length)?;
+        let head = self.take(head_length)?;
+
         Some(Request {
             user,
             pool,
@@ -177,8 +208,9 @@ impl<'a> Reader<'a> {
     }
 
     fn verdict(mut self) -> Option<Verdict<'a>> {
-        let (kind, label) = (self.u8()?, self.u32()?);
-        let label = self.take(label)?;
+        let kind = self.u8()?;
+        let label_length = self.u32()?;
+        let label = self.take(label_length)?;
         Some(match kind {
             0 => Verdict::Unjudged,
             1 => Verdict::Replaced,
@@ -190,11 +222,16 @@ impl<'a> Reader<'a> {
     }
 
     fn sample(mut self) -> Option<Sample<'a>> {
-        let (took, status) = (self.time()?, u16::from_le_bytes(self.array()?));
-        let (bytes, retries) = (self.u32()?.into(), self.u32()?);
-        let (outcome, label) = (self.u32()?, self.u32()?);
-        let (outcome, label) = (self.take(outcome)?, self.take(label)?);
-        Some(Sample { took, status, bytes, retries, outcome, label, message: self.text() })
+        let duration = self.time()?;
+        let status = u16::from_le_bytes(self.array()?);
+        let bytes = self.u32()?.into();
+        let retries = self.u32()?;
+
+        let outcomes_length = self.u32()?;
+        let label_length = self.u32()?;
+        let outcomes = self.take(outcomes_length)?;
+        let label = self.take(label_length)?;
+        Some(Sample { duration, status, bytes, retries, outcomes, label, message: self.text() })
     }
 
     fn take(&mut self, length: u32) -> Option<&'a [u8]> {
@@ -213,12 +250,13 @@ impl<'a> Reader<'a> {
         self.array().map(u32::from_le_bytes)
     }
 
-    /// Not a number stands for no time.
+    /// Reads an optional time. Python sends NaN for none, which gives `Some(None)`.
     fn time(&mut self) -> Option<Option<Duration>> {
         let seconds = f64::from_le_bytes(self.array()?);
         Some(Duration::try_from_secs_f64(seconds.clamp(0.0, TIME_MAX_S)).ok())
     }
 
+    /// The rest of the payload.
     fn text(&self) -> Cow<'a, str> {
         String::from_utf8_lossy(self.0)
     }

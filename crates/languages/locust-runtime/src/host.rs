@@ -10,15 +10,16 @@ use hyperscale_engine::{DeclaredWait, Stop};
 use hyperscale_locust::{Place, Process};
 use hyperscale_model::Abort;
 use hyperscale_net::clock;
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::sync::Notify;
 
-use crate::class::Class;
-use crate::frames::{Down, Up};
-use crate::pulse::{Pulse, Reading};
+use crate::class::UserClass;
+use crate::frames::{FromPython, Request, Sample, ToPython, UserExit};
+use crate::pulse::{ClockReading, PingTracker};
 use crate::requests::{Requests, count_sample};
 use crate::user::{TaskEnd, User};
 
+/// The phases of a process, in their order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Phase {
     /// It installs packages, imports the file, or runs the listeners of the start.
@@ -31,39 +32,36 @@ pub(crate) enum Phase {
     Ended,
 }
 
-pub(crate) struct Host {
+pub(crate) struct PythonHost {
     pub(crate) process: Arc<Process>,
     pub(crate) place: Place,
     pub(crate) requests: Rc<Requests>,
-    pub(crate) pulse: RefCell<Pulse>,
+    pub(crate) pings: RefCell<PingTracker>,
     /// The reason why the test cannot run on this worker.
-    pub(crate) unfit: RefCell<Option<String>>,
+    pub(crate) unfit_reason: RefCell<Option<String>>,
     /// The number of classes that have joined so far.
     pub(crate) joined: Cell<usize>,
     phase: Cell<Phase>,
-    classes: RefCell<Vec<Rc<Class>>>,
+    classes: RefCell<Vec<Rc<UserClass>>>,
     users: RefCell<HashMap<u32, Rc<User>>>,
     last_user: Cell<u32>,
     changed: Notify,
 }
 
-impl Host {
+impl PythonHost {
     pub(crate) fn new(process: Arc<Process>, place: Place) -> Self {
-        let (requests, pulse, unfit, joined, classes, users, last_user, changed) =
-            Default::default();
-        let phase = Cell::new(Phase::Starting);
         Self {
             process,
             place,
-            requests,
-            pulse,
-            unfit,
-            joined,
-            phase,
-            classes,
-            users,
-            last_user,
-            changed,
+            requests: Rc::default(),
+            pings: RefCell::default(),
+            unfit_reason: RefCell::default(),
+            joined: Cell::new(0),
+            phase: Cell::new(Phase::Starting),
+            classes: RefCell::default(),
+            users: RefCell::default(),
+            last_user: Cell::new(0),
+            changed: Notify::new(),
         }
     }
 
@@ -71,14 +69,15 @@ impl Host {
         self.phase.get()
     }
 
+    /// Moves on to a later phase. A process never returns to an earlier one.
     pub(crate) fn advance(&self, to: Phase) {
         self.phase.set(self.phase().max(to));
         self.changed.notify_waiters();
     }
 
-    /// Waits until the condition holds, or the process has ended. It is checked on each change of
-    /// the phase, when a user ends, and on each beat of the supervisor.
-    pub(crate) async fn until(&self, condition: impl Fn() -> bool) {
+    /// Waits until the condition is true, or the process has ended. It is checked on each change of
+    /// the phase, when a user ends, and on each tick of the supervisor.
+    pub(crate) async fn wait_until(&self, condition: impl Fn() -> bool) {
         loop {
             let changed = pin!(self.changed.notified());
             if self.phase() == Phase::Ended || condition() {
@@ -92,51 +91,56 @@ impl Host {
         self.changed.notify_waiters();
     }
 
-    pub(crate) fn send(&self, kind: Down, number: u32, payload: &[u8]) {
+    /// Sends a frame about the user with this `number`, or about the whole process if it is 0.
+    pub(crate) fn send(&self, kind: ToPython, number: u32, payload: &[u8]) {
         self.requests.link.send(kind, number, &[payload]);
     }
 
-    pub(crate) fn classes(&self) -> Vec<Rc<Class>> {
+    pub(crate) fn classes(&self) -> Vec<Rc<UserClass>> {
         self.classes.borrow().clone()
     }
 
-    /// The class that counts what belongs to no user, and carries the letters.
-    pub(crate) fn first_class(&self) -> Option<Rc<Class>> {
+    /// The class that counts what belongs to no user, and carries the coordinator's messages.
+    pub(crate) fn first_class(&self) -> Option<Rc<UserClass>> {
         self.classes.borrow().first().cloned()
     }
 
-    pub(crate) fn join(&self, class: &Rc<Class>) {
+    pub(crate) fn join(&self, class: &Rc<UserClass>) {
         self.classes.borrow_mut().push(Rc::clone(class));
         self.joined.update(|joined| joined + 1);
-        let run = &class.run;
-        // The coordinator knows from these that all processes have come.
-        let shares = run.plan().workflows.iter().filter_map(|workflow| {
-            let (name, vus) = (&workflow.locust()?.class, u64::from(workflow.load.vus_max()));
-            Some(json!([name, if *name == class.name { run.slice.count(vus) } else { 0 }, vus]))
-        });
-        self.send(Down::Join, 0, shares.collect::<serde_json::Value>().to_string().as_bytes());
+
+        // The frame lists each class with the VUs that join here and its VUs in the whole test. The
+        // coordinator adds these up to know when all processes have started.
+        let mut vu_counts = Vec::new();
+        for workflow in &class.run.plan().workflows {
+            let Some(task) = workflow.locust() else { continue };
+            let total = u64::from(workflow.load.vus_max());
+            let joining = if task.class == class.name { class.run.slice.count(total) } else { 0 };
+            vu_counts.push(json!([task.class, joining, total]));
+        }
+        self.send(ToPython::Join, 0, Value::Array(vu_counts).to_string().as_bytes());
     }
 
-    pub(crate) fn leave(&self, class: &Rc<Class>) {
+    pub(crate) fn leave(&self, class: &Rc<UserClass>) {
         self.classes.borrow_mut().retain(|other| !Rc::ptr_eq(other, class));
         self.users.borrow_mut().retain(|_, user| !Rc::ptr_eq(&user.class, class));
     }
 
-    pub(crate) fn start_user(&self, class: &Rc<Class>, wait: DeclaredWait) -> Rc<User> {
+    pub(crate) fn start_user(&self, class: &Rc<UserClass>, wait: DeclaredWait) -> Rc<User> {
         self.advance(Phase::Running);
         self.last_user.update(|last| last.checked_add(1).unwrap_or(1));
         let user = Rc::new(User::new(self.last_user.get(), Rc::clone(class), wait));
         self.users.borrow_mut().insert(user.number, Rc::clone(&user));
         class.users.update(|users| users + 1);
-        self.send(Down::Start, user.number, class.name.as_bytes());
+        self.send(ToPython::Start, user.number, class.name.as_bytes());
         user
     }
 
     /// Asks how far the process is behind, and tells it the time of the load.
-    pub(crate) fn ping(&self, class: &Class) {
+    pub(crate) fn ping(&self, class: &UserClass) {
         let now = clock::now();
-        self.pulse.borrow_mut().on_ping(now);
-        self.send(Down::Ping, 0, &class.run.clock.load_time(now).as_secs_f64().to_le_bytes());
+        self.pings.borrow_mut().on_ping(now);
+        self.send(ToPython::Ping, 0, &class.run.clock.load_time(now).as_secs_f64().to_le_bytes());
     }
 
     /// Kills the process, and fails the job.
@@ -150,59 +154,96 @@ impl Host {
         self.classes().iter().for_each(|class| class.run.abort(abort, message.to_owned(), stop));
     }
 
-    pub(crate) fn on_frame(&self, number: u32, frame: Up<'_>) {
-        let user = |number| self.users.borrow().get(&number).cloned();
-        let class = || user(number).map(|it| Rc::clone(&it.class)).or_else(|| self.first_class());
+    /// Handles a frame from Python. `number` identifies the request in `Request` and `Verdict`, the
+    /// CAs in `Trust`, and the user in other frames.
+    pub(crate) fn on_frame(&self, number: u32, frame: FromPython<'_>) {
         match frame {
-            Up::Request(request) => {
-                // A user is unknown if its class has given up on it. It then sends nothing more.
-                user(request.user)
-                    .into_iter()
-                    .for_each(|it| self.requests.send(number, it, &request));
+            FromPython::Request(request) => self.on_request(number, &request),
+            FromPython::Verdict(verdict) => self.requests.apply_verdict(number, verdict),
+            FromPython::Sample(sample) => self.on_sample(number, sample),
+            FromPython::Trust(ca_pem) => {
+                self.with_class(number, |class| self.requests.add_trust(number, class, &ca_pem));
             }
-            Up::Verdict(verdict) => self.requests.settle(number, verdict),
-            Up::Sample(sample) => {
-                user(number).iter().for_each(|it| it.has_requested.set(true));
-                if let Some(class) = class() {
-                    count_sample(&class, user(number).as_deref(), sample);
-                }
+            FromPython::Close(pool) => self.with_user(number, |user| user.close_pool(pool)),
+
+            FromPython::Done(wait) => {
+                self.with_user(number, |user| user.on_end(TaskEnd::Done(wait)))
             }
-            Up::Done(wait) => user(number).iter().for_each(|it| it.on_end(TaskEnd::Done(wait))),
-            Up::Gone(leaving) => {
-                let Some(user) = self.users.borrow_mut().remove(&number) else { return };
-                user.class.users.update(|users| users - 1);
-                user.on_end(TaskEnd::Gone(leaving));
-                self.wake();
+            FromPython::Gone(exit) => self.on_user_gone(number, exit),
+            FromPython::Exception(text) => {
+                self.with_user(number, |user| user.problems.borrow_mut().has_raised = true);
+                self.with_class(number, |class| class.count_exception(&text));
             }
-            Up::Exception(text) => {
-                user(number).iter().for_each(|it| it.troubles.borrow_mut().has_raised = true);
-                class().iter().for_each(|class| class.count_exception(&text));
+            FromPython::Stuck(time, text) => {
+                self.with_class(number, |class| class.count_stuck(time, &text))
             }
-            Up::Close(pool) => user(number).iter().for_each(|user| user.close_pool(pool)),
-            Up::Pong { now, idle } => {
-                let lag = self.pulse.borrow_mut().on_pong(clock::now(), Reading { now, idle });
-                if let Some(class) = class().filter(|_| self.phase() == Phase::Running) {
-                    class.run.recorder.borrow_mut().lag(lag);
-                }
+            FromPython::Warning(text) => self.with_class(number, |class| class.warn(&text)),
+
+            FromPython::Pong { now, idle } => self.on_pong(number, ClockReading { now, idle }),
+            FromPython::CoordinatorMessage(bytes) => {
+                self.with_class(number, |class| class.run.send_to_coordinator(bytes.to_vec()));
             }
-            Up::Trust(pem) => {
-                class().iter().for_each(|it| self.requests.add_trust(number, it, &pem))
-            }
-            Up::Letter(bytes) => {
-                class().iter().for_each(|it| it.run.send_to_coordinator(bytes.to_vec()))
-            }
-            Up::Warning(text) => class().iter().for_each(|class| class.warn(&text)),
-            Up::Stuck(time, text) => {
-                class().iter().for_each(|class| class.count_stuck(time, &text))
-            }
-            Up::Quit(why) => self.abort(Abort::Script, &why, Stop::Graceful),
-            Up::Failed(why) => self.abort(Abort::InitFailed, &why, Stop::Graceful),
-            Up::Unfit(why) => {
-                self.unfit.replace(Some(why.into()));
+
+            FromPython::Ready => self.advance(Phase::Ready),
+            FromPython::Ended => self.advance(Phase::Ended),
+            FromPython::Quit(reason) => self.abort(Abort::Script, &reason, Stop::Graceful),
+            FromPython::Failed(reason) => self.abort(Abort::InitFailed, &reason, Stop::Graceful),
+            // This does not abort the job, because another worker may be able to run it.
+            FromPython::Unfit(reason) => {
+                self.unfit_reason.replace(Some(reason.into()));
                 self.advance(Phase::Ended);
             }
-            Up::Ready => self.advance(Phase::Ready),
-            Up::Ended => self.advance(Phase::Ended),
+        }
+    }
+
+    fn on_request(&self, number: u32, request: &Request<'_>) {
+        // A user is unknown if its class has given up on it. It then sends nothing more.
+        if let Some(user) = self.user(request.user) {
+            self.requests.send(number, user, request);
+        }
+    }
+
+    /// Counts a request that Python has sent with a client of its own.
+    fn on_sample(&self, number: u32, sample: Sample<'_>) {
+        if let Some(user) = self.user(number) {
+            user.has_requested.set(true);
+            count_sample(&user.class, Some(&user), sample);
+        } else if let Some(class) = self.first_class() {
+            count_sample(&class, None, sample);
+        }
+    }
+
+    fn on_user_gone(&self, number: u32, exit: UserExit) {
+        let Some(user) = self.users.borrow_mut().remove(&number) else { return };
+        user.class.users.update(|users| users - 1);
+        user.on_end(TaskEnd::Gone(exit));
+        self.wake();
+    }
+
+    /// During the load, the time for which a ping has waited is the lag of the load generator.
+    fn on_pong(&self, number: u32, reading: ClockReading) {
+        let lag = self.pings.borrow_mut().on_pong(clock::now(), reading);
+        if self.phase() == Phase::Running {
+            self.with_class(number, |class| class.run.recorder.borrow_mut().lag(lag));
+        }
+    }
+
+    fn user(&self, number: u32) -> Option<Rc<User>> {
+        self.users.borrow().get(&number).cloned()
+    }
+
+    fn with_user(&self, number: u32, action: impl FnOnce(&User)) {
+        if let Some(user) = self.user(number) {
+            action(&user);
+        }
+    }
+
+    /// Acts on the class of a user, or on the first class if there is no such user.
+    fn with_class(&self, number: u32, action: impl FnOnce(&UserClass)) {
+        if let Some(user) = self.user(number) {
+            action(&user.class);
+        } else if let Some(class) = self.first_class() {
+            action(&class);
         }
     }
 }

@@ -6,7 +6,7 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::net::unix::OwnedWriteHalf;
 use tokio::sync::Notify;
 
-use crate::frames::{self, Down};
+use crate::frames::{self, ToPython};
 
 /// The capacity that a buffer keeps after a large body.
 pub(crate) const BUFFER_BYTES: usize = 256 << 10;
@@ -19,7 +19,7 @@ pub(crate) struct Link {
 }
 
 impl Link {
-    pub(crate) fn send(&self, kind: Down, number: u32, parts: &[&[u8]]) {
+    pub(crate) fn send(&self, kind: ToPython, number: u32, parts: &[&[u8]]) {
         frames::write(&mut self.unsent.borrow_mut(), kind, number, parts);
         self.has_unsent.notify_one();
     }

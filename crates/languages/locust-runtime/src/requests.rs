@@ -1,4 +1,8 @@
 //! Sends the requests of one Python process, and counts each when its event has fired.
+//!
+//! A locustfile can still rename or fail a request after it has seen the response. So a request
+//! stays open until Python sends its [`Verdict`]. The engine's [`DeferredRequest`] is counted when
+//! it is dropped, with the name and the result that it has at that time.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -14,10 +18,10 @@ use hyperscale_runtime_support::sample_call;
 use tokio::sync::oneshot;
 use tokio::task::spawn_local;
 
-use crate::class::{Class, Path};
-use crate::frames::{self, Down, Request, Sample, Verdict};
+use crate::class::{RequestPath, UserClass};
+use crate::frames::{self, Request, Sample, ToPython, Verdict};
 use crate::link::Link;
-use crate::user::User;
+use crate::user::{PoolKey, User};
 
 /// The ends of an exchange that Python tells apart, as in `frames.py`.
 #[derive(Debug, Clone, Copy)]
@@ -36,125 +40,178 @@ enum Ending {
     Malformed,
 }
 
-struct Open {
+struct OpenRequest {
     user: Rc<User>,
-    path: Path,
+    path: RequestPath,
     state: State,
 }
 
 enum State {
     /// A message times the exchange out, and a drop cancels it.
     Sending(oneshot::Sender<()>),
-    Answered(Box<DeferredRequest>),
+    /// The exchange has ended, and Python has its response or its failure.
+    Responded(Box<DeferredRequest>),
+}
+
+/// The content of a response frame.
+struct Response<'a> {
+    duration: Duration,
+    ending: Ending,
+    /// 0 if no status has arrived.
+    status: u16,
+    head: &'a [u8],
+    body: &'a [u8],
+    error: &'a str,
+}
+
+impl Response<'_> {
+    const DECLINED: Self = Self {
+        duration: Duration::ZERO,
+        ending: Ending::Declined,
+        status: 0,
+        head: &[],
+        body: &[],
+        error: "",
+    };
 }
 
 #[derive(Default)]
 pub(crate) struct Requests {
     pub(crate) link: Link,
-    open: RefCell<BTreeMap<u32, Open>>,
-    trusts: RefCell<BTreeMap<u32, Rc<Protocols>>>,
+    /// By the number that Python gave the request.
+    open: RefCell<BTreeMap<u32, OpenRequest>>,
+    /// Clients that trust other CAs than the default ones, by the number that Python gave the CAs.
+    clients_by_trust: RefCell<BTreeMap<u32, Rc<Protocols>>>,
 }
 
 impl Requests {
-    pub(crate) fn add_trust(&self, number: u32, class: &Class, authorities: &str) {
-        let authorities = (!authorities.is_empty()).then(|| authorities.to_owned());
-        self.trusts.borrow_mut().insert(number, class.run.protocols.trusting(authorities).into());
+    pub(crate) fn add_trust(&self, number: u32, class: &UserClass, ca_pem: &str) {
+        let ca_pem = (!ca_pem.is_empty()).then(|| ca_pem.to_owned());
+        self.clients_by_trust
+            .borrow_mut()
+            .insert(number, class.run.protocols.trusting(ca_pem).into());
     }
 
-    /// Sends a request. If its number is open already, it follows a redirect or a challenge.
+    /// Sends a request in a task of its own, which then passes the response to Python.
     pub(crate) fn send(self: &Rc<Self>, number: u32, user: Rc<User>, request: &Request<'_>) {
         let Ok(address) = Address::parse(&String::from_utf8_lossy(request.url)) else {
-            return self.respond(number, Duration::ZERO, Ending::Declined, 0, [&[]; 3]);
+            return self.respond(number, &Response::DECLINED);
         };
         user.has_requested.set(true);
         let ready = Ready::verbatim(address, request.head, request.body);
-        let (class, earlier) = (Rc::clone(&user.class), self.open.borrow_mut().remove(&number));
-        let mut call = match earlier {
-            Some(Open { state: State::Answered(call), .. }) => call,
-            _ => DeferredRequest::begin(
-                &class.run,
-                class.part(request.label),
-                sample_call,
-                Some(&user.wait),
-            )
-            .into(),
-        };
-        let trusted = self.trusts.borrow().get(&request.trust).cloned();
-        let timeouts = Timeouts { connect: request.connect, silence: request.silence };
-        let (requests, pool) = (Rc::clone(self), (request.pool, request.trust));
+        let mut call = self.begin_or_continue(number, &user, request.label);
+
         let (interrupt, interrupted) = oneshot::channel();
-        let path = if request.is_direct { Path::Direct } else { Path::Prepared };
-        let open = Open { user: Rc::clone(&user), path, state: State::Sending(interrupt) };
+        let path = if request.is_direct { RequestPath::Direct } else { RequestPath::Prepared };
+        let open = OpenRequest { user: Rc::clone(&user), path, state: State::Sending(interrupt) };
         self.open.borrow_mut().insert(number, open);
 
+        let requests = Rc::clone(self);
+        let trusted = self.clients_by_trust.borrow().get(&request.trust).cloned();
+        let pool = PoolKey { pool: request.pool, trust: request.trust };
+        let timeouts = Timeouts { connect: request.connect, silence: request.silence };
         spawn_local(async move {
             let protocols = trusted.as_deref().unwrap_or(&user.class.run.protocols);
             let mut connections = user.take_connections(pool);
-            let (took, failure) = tokio::select! {
+            let (duration, failure) = tokio::select! {
                 biased;
-                how = interrupted => return how.into_iter().for_each(|()| call.time_out()),
+                signal = interrupted => {
+                    // If the sender was only dropped, the request counts as cancelled.
+                    if signal.is_ok() {
+                        call.time_out();
+                    }
+                    return;
+                }
                 end = call.exchange(protocols, &mut connections, ready, timeouts) => end,
             };
             user.keep_connections(pool, connections);
-            requests.on_exchanged(number, &user, call, took, failure);
+            requests.on_exchanged(number, &user, call, duration, failure);
         });
     }
 
+    /// Python reuses the number of a request to follow a redirect or an authentication challenge.
+    /// All such exchanges count as one request.
+    fn begin_or_continue(&self, number: u32, user: &User, label: &[u8]) -> Box<DeferredRequest> {
+        let earlier = self.open.borrow_mut().remove(&number);
+        if let Some(OpenRequest { state: State::Responded(call), .. }) = earlier {
+            return call;
+        }
+
+        let class = &user.class;
+        Box::new(DeferredRequest::begin(
+            &class.run,
+            class.part(label),
+            sample_call,
+            Some(&user.wait),
+        ))
+    }
+
+    /// Passes the result of an exchange to Python, and keeps the request for its verdict.
     fn on_exchanged(
         &self,
         number: u32,
         user: &User,
         call: Box<DeferredRequest>,
-        took: Duration,
+        duration: Duration,
         failure: Option<Failure>,
     ) {
-        let (kept, mut troubles) = (&call.response, user.troubles.borrow_mut());
-        troubles.unsent = troubles.unsent.or(call.unsent());
-        let (ending, message) = match &failure {
+        let mut problems = user.problems.borrow_mut();
+        problems.unsent = problems.unsent.or(call.unsent());
+
+        let kept = &call.response;
+        let (ending, error) = match &failure {
             Some(failure) => (ending_of(failure), failure.message.as_str()),
+            // More bytes have arrived than were kept, and Python must not get a partial body.
             None if kept.size > kept.body.len() as u64 => {
                 let limit =
                     if kept.is_dropped { OwnLimit::WorkerMemory } else { OwnLimit::BodySize };
-                (Ending::Malformed, troubles.limit.insert(limit).description().sentence)
+                (Ending::Malformed, problems.limit.insert(limit).description().sentence)
             }
             None => (Ending::Complete, ""),
         };
         let status = call.trace().status.get().unwrap_or(0);
-        self.respond(number, took, ending, status, [&kept.head, &kept.body, message.as_bytes()]);
+        let response =
+            Response { duration, ending, status, head: &kept.head, body: &kept.body, error };
+        self.respond(number, &response);
+
         if let Some(open) = self.open.borrow_mut().get_mut(&number) {
-            open.state = State::Answered(call);
+            open.state = State::Responded(call);
         }
     }
 
-    fn respond(
-        &self,
-        number: u32,
-        took: Duration,
-        ending: Ending,
-        status: u16,
-        [head, body, message]: [&[u8]; 3],
-    ) {
-        let (took, status) = (took.as_secs_f64().to_le_bytes(), status.to_le_bytes());
-        let lengths = [head, body].map(|it| frames::length(it.len()));
-        let parts =
-            [&took, &[ending as u8][..], &status, lengths.as_flattened(), head, body, message];
-        self.link.send(Down::Response, number, &parts);
+    /// Sends a response frame, in the layout of `RESPONSE_FIELDS` in `frames.py`.
+    fn respond(&self, number: u32, response: &Response<'_>) {
+        let lengths = [frames::length(response.head.len()), frames::length(response.body.len())];
+        let parts: [&[u8]; 7] = [
+            &response.duration.as_secs_f64().to_le_bytes(),
+            &[response.ending as u8],
+            &response.status.to_le_bytes(),
+            lengths.as_flattened(),
+            response.head,
+            response.body,
+            response.error.as_bytes(),
+        ];
+        self.link.send(ToPython::Response, number, &parts);
     }
 
-    pub(crate) fn settle(&self, number: u32, verdict: Verdict<'_>) {
-        let Some(Open { user, path, state }) = self.open.borrow_mut().remove(&number) else {
+    /// Applies Python's verdict to a request, and drops the request, which counts it.
+    pub(crate) fn apply_verdict(&self, number: u32, verdict: Verdict<'_>) {
+        let Some(OpenRequest { user, path, state }) = self.open.borrow_mut().remove(&number) else {
             return;
         };
         let class = &user.class;
-        user.troubles.borrow_mut().has_failed_request |= is_failure(&state, &verdict);
+        user.problems.borrow_mut().has_failed_request |= is_failure(&state, &verdict);
 
         match (state, verdict) {
-            // Its task lives as long as this state.
+            // The request's task lives as long as this state, so the message arrives.
             (State::Sending(interrupt), Verdict::TimedOut) => _ = interrupt.send(()),
-            (State::Answered(call), _) if call.unsent().is_some() => return,
+            // The load generator could not send it, so it is missing load, whatever Python says.
+            (State::Responded(call), _) if call.unsent().is_some() => return,
+            // The engine's own outcome counts.
             (State::Sending(_), _) | (_, Verdict::Unjudged | Verdict::TimedOut) => {}
-            (State::Answered(mut call), Verdict::Replaced) => return call.rename(None),
-            (State::Answered(mut call), Verdict::Judged { label, failure }) => {
+            // Python reports a sample instead. Without a name, this request is not counted.
+            (State::Responded(mut call), Verdict::Replaced) => return call.rename(None),
+            (State::Responded(mut call), Verdict::Judged { label, failure }) => {
                 if !label.is_empty() {
                     call.rename(Some(class.part(label)));
                 }
@@ -164,11 +221,13 @@ impl Requests {
         class.count_path(path);
     }
 
-    /// Counts the requests of a class that Python will not judge anymore.
-    pub(crate) async fn abandon(&self, class: &Rc<Class>) {
-        let is_own = |_: &u32, open: &mut Open| Rc::ptr_eq(&open.user.class, class);
-        let left: Vec<_> = self.open.borrow_mut().extract_if(.., is_own).collect();
-        left.into_iter().for_each(|(_, open)| class.count_path(open.path));
+    /// Counts the requests of a class for which Python will send no verdict anymore.
+    pub(crate) async fn abandon(&self, class: &Rc<UserClass>) {
+        let is_own = |_: &u32, open: &mut OpenRequest| Rc::ptr_eq(&open.user.class, class);
+        let abandoned: Vec<_> = self.open.borrow_mut().extract_if(.., is_own).collect();
+        for (_, open) in abandoned {
+            class.count_path(open.path);
+        }
         tokio::task::yield_now().await; // Cancelled tasks count their requests when they end.
     }
 }
@@ -178,7 +237,7 @@ fn is_failure(state: &State, verdict: &Verdict<'_>) -> bool {
         (_, Verdict::Judged { failure, .. }) => failure.is_some(),
         (_, Verdict::TimedOut) => true,
         // No event fires if `StopUser` leaves a block with `catch_response`.
-        (State::Answered(call), Verdict::Unjudged) => {
+        (State::Responded(call), Verdict::Unjudged) => {
             call.trace().status.get().is_none_or(|status| status >= 400)
         }
         (State::Sending(_), Verdict::Unjudged) | (_, Verdict::Replaced) => false,
@@ -186,25 +245,26 @@ fn is_failure(state: &State, verdict: &Verdict<'_>) -> bool {
 }
 
 /// Counts a request that Python has sent and timed.
-pub(crate) fn count_sample(class: &Class, user: Option<&User>, sample: Sample<'_>) {
+pub(crate) fn count_sample(class: &UserClass, user: Option<&User>, sample: Sample<'_>) {
     // The final outcome comes first, and then that of each failed attempt: `ok,http_5xx 503`.
-    let outcomes = String::from_utf8_lossy(sample.outcome);
+    let outcomes = String::from_utf8_lossy(sample.outcomes);
     let mut outcomes = outcomes.split(',');
     let outcome = outcome_named(outcomes.next().unwrap_or_default());
     let (step, part) = class.part(sample.label);
     class.count_timed_in_python(part);
 
     if let Some(user) = user {
-        user.troubles.borrow_mut().has_failed_request |= outcome.is_failure();
+        user.problems.borrow_mut().has_failed_request |= outcome.is_failure();
     }
 
-    let Some(took) = sample.took else {
+    let Some(duration) = sample.duration else {
         return class.run.count_untimed(step, Some(part), outcome, &sample.message, clock::now());
     };
     let call =
         DeferredRequest::begin(&class.run, (step, part), sample_call, user.map(|user| &user.wait));
     call.trace().status.set(Some(sample.status).filter(|status| *status > 0));
     call.trace().bytes_in.set(sample.bytes);
+
     for (outcome, status) in outcomes.filter_map(|attempt| attempt.split_once(' ')) {
         let status = match status.parse() {
             Ok(0) | Err(_) => None,
@@ -214,13 +274,14 @@ pub(crate) fn count_sample(class: &Class, user: Option<&User>, sample: Sample<'_
     }
     // Python knows the number of all retries, but not the cause of each.
     call.trace().resent.set(sample.retries);
-    call.report(took, outcome, sample.message.into());
+    call.report(duration, outcome, sample.message.into());
 }
 
 fn outcome_named(name: &str) -> Outcome {
     Outcome::ALL.into_iter().find(|outcome| outcome.as_str() == name).unwrap_or(Outcome::Rejected)
 }
 
+/// Classifies a failure, so that Python can raise the exception that its own client would.
 fn ending_of(failure: &Failure) -> Ending {
     let says = |words: &str| failure.message.contains(words);
     match (failure.outcome, failure.kind) {

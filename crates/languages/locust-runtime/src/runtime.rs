@@ -13,17 +13,20 @@ use hyperscale_net::clock;
 use hyperscale_plan::{LocustStep, RuntimeName, Workflow};
 use hyperscale_protocol_http::{HttpSettings, HttpVersion};
 
-use crate::class::Class;
-use crate::frames::Down;
-use crate::host::{Host, Phase};
-use crate::pulse::Reading;
-use crate::supervisor::host_for;
+use crate::class::UserClass;
+use crate::error::WorkflowError;
+use crate::frames::ToPython;
+use crate::host::{Phase, PythonHost};
+use crate::launch::host_for;
+use crate::pulse::ClockReading;
 use crate::vu::UserVu;
 
 /// Maximum time for `on_stop` and the listeners of the stop.
 const CLOSE_MAX: Duration = Duration::from_secs(25);
-/// A stop must leave this time for the last window.
+/// A stop must leave this time for sending the last metrics.
 const CLOSE_MARGIN: Duration = Duration::from_millis(500);
+/// Without any new reading, a process counts as fully busy once a ping has waited this long.
+const BUSY_BACKLOG: Duration = Duration::from_millis(100);
 
 /// The runtime for workflows that were compiled from a locustfile.
 #[derive(Debug)]
@@ -43,25 +46,23 @@ impl Runtime for PythonRuntime {
 
     fn load(&self, run: &Run) -> Result<Rc<dyn Program>, RuntimeError> {
         if !self.is_allowed {
-            return Err(
-                "workers run locustfiles only if their operator allows it: --allow-python".into()
-            );
+            return Err(WorkflowError::PythonNotAllowed.into());
         }
-        if HttpSettings::read(&run.plan().protocols).map_err(|error| error.to_string())?.version
-            != HttpVersion::V1
-        {
-            return Err("the requests of a locustfile use HTTP/1.1".into());
+        if HttpSettings::read(&run.plan().protocols)?.version != HttpVersion::V1 {
+            return Err(WorkflowError::HttpVersion.into());
         }
-        let task = run.workflow().locust().ok_or("the workflow has no user class")?.clone();
-        Ok(Rc::new(ClassProgram { task, open: OnceCell::new(), measured: Cell::default() }))
+
+        let task = run.workflow().locust().ok_or(WorkflowError::NoUserClass)?.clone();
+        Ok(Rc::new(ClassProgram { task, open: OnceCell::new(), last_reading: Cell::default() }))
     }
 }
 
 struct ClassProgram {
     task: LocustStep,
-    open: OnceCell<(Rc<Host>, Rc<Class>)>,
+    /// Set once the class has joined a process.
+    open: OnceCell<(Rc<PythonHost>, Rc<UserClass>)>,
     /// The reading at the end of the last window.
-    measured: Cell<Reading>,
+    last_reading: Cell<ClockReading>,
 }
 
 impl Program for ClassProgram {
@@ -90,72 +91,94 @@ impl ExternalProcess for ClassProgram {
             if run.is_stopping() {
                 return Ok(());
             }
+
             let host = host_for(run, &self.task)?;
             let (host, class) =
-                self.open.get_or_init(|| (host, Class::new(run, &self.task).into()));
+                self.open.get_or_init(|| (host, UserClass::new(run, &self.task).into()));
             host.join(class);
-            host.until(|| host.phase() > Phase::Starting || run.is_stopping()).await;
-            host.unfit.borrow().clone().map_or(Ok(()), |reason| Err(reason.into()))
+
+            host.wait_until(|| host.phase() > Phase::Starting || run.is_stopping()).await;
+            match host.unfit_reason.borrow().clone() {
+                Some(reason) => Err(WorkflowError::Unfit { reason }.into()),
+                None => Ok(()),
+            }
         })
     }
 
     fn close(&self) -> Pin<Box<dyn Future<Output = ()> + '_>> {
         Box::pin(async move {
             if let Some((host, class)) = self.open.get() {
-                close(host, class).await;
+                close_class(host, class).await;
             }
         })
     }
 
     fn take_busy(&self) -> u16 {
-        let Some((host, _)) = self.open.get().filter(|it| it.0.phase() == Phase::Running) else {
+        let Some((host, _)) = self.open.get() else { return 0 };
+        if host.phase() != Phase::Running {
             return 0;
-        };
-        let latest = host.pulse.borrow().latest;
-        let without_reply = if self.backlog() > Duration::from_millis(100) { 1_000 } else { 0 };
-        latest.busy_since(self.measured.replace(latest)).unwrap_or(without_reply)
+        }
+
+        let latest = host.pings.borrow().latest;
+        let without_reply = if self.backlog() > BUSY_BACKLOG { 1_000 } else { 0 };
+        latest.busy_since(self.last_reading.replace(latest)).unwrap_or(without_reply)
     }
 
     fn backlog(&self) -> Duration {
         self.open
             .get()
-            .map_or(Duration::ZERO, |(host, _)| host.pulse.borrow().backlog(clock::now()))
+            .map_or(Duration::ZERO, |(host, _)| host.pings.borrow().backlog(clock::now()))
     }
 
-    fn deliver(&self, letter: &[u8]) {
-        // All classes of the process get it.
+    fn deliver(&self, message: &[u8]) {
+        // The engine delivers a message to every class, but their process needs it only once.
         if let Some((host, class)) = self.open.get()
             && host.first_class().is_some_and(|first| Rc::ptr_eq(&first, class))
         {
-            host.send(Down::Letter, 0, letter);
+            host.send(ToPython::CoordinatorMessage, 0, message);
         }
     }
 }
 
 /// Waits for `on_stop` of the class's users. The last class then ends the process.
-async fn close(host: &Host, class: &Rc<Class>) {
-    let (run, limit) = (&class.run, clock::now() + CLOSE_MAX);
-    let is_late =
-        || clock::now() + CLOSE_MARGIN >= run.stop_deadline().map_or(limit, |it| it.min(limit));
+async fn close_class(host: &PythonHost, class: &Rc<UserClass>) {
+    let run = &class.run;
+    let own_deadline = clock::now() + CLOSE_MAX;
+    // A stop with an earlier deadline can arrive during the waits below.
+    let is_out_of_time = || {
+        let now = clock::now();
+        let deadline = run.stop_deadline().map_or(own_deadline, |stop| stop.min(own_deadline));
+        now + CLOSE_MARGIN >= deadline
+    };
+
     class.is_closing.set(true);
-    host.until(|| class.users.get() == 0 || is_late()).await;
+    host.wait_until(|| class.users.get() == 0 || is_out_of_time()).await;
     host.requests.abandon(class).await;
     class.note_end();
-    let has_users = class.users.get() > 0;
+    let has_unfinished_users = class.users.get() > 0;
+
+    // The first process is the one in which the client has read the locustfile. It cannot be
+    // started again, so it must stay for classes that have not joined yet.
     let is_first_process = host.place == Place::FirstProcess;
-    let expects_more =
+    let expects_more_classes =
         is_first_process && host.joined.get() < run.plan().workflows.len() && !run.is_stopping();
-    let is_last = host.classes().len() == 1 && !expects_more;
-    if is_last {
+    let is_last_class = host.classes().len() == 1 && !expects_more_classes;
+    if is_last_class {
+        // Python now runs the listeners of `test_stop`. The wait also ends when they have finished.
         host.advance(Phase::Ending);
-        host.send(Down::End, 0, &[]);
-        host.until(is_late).await;
+        host.send(ToPython::End, 0, &[]);
+        host.wait_until(is_out_of_time).await;
     }
-    if host.phase() < Phase::Ended && (has_users || is_last) {
-        let what = if has_users { "`on_stop` of some users" } else { "a listener of the stop" };
-        class.warn(&format!("{what} did not finish in time"));
+
+    if host.phase() < Phase::Ended {
+        if has_unfinished_users {
+            class.warn("`on_stop` of some users did not finish in time");
+        } else if is_last_class {
+            class.warn("a listener of the stop did not finish in time");
+        }
     }
-    if is_last {
+
+    if is_last_class {
         // The first process still has to write Locust's results. Its client ends it.
         if !is_first_process {
             host.process.end();

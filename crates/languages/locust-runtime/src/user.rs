@@ -4,13 +4,12 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-use hyperscale_engine::Connections;
-use hyperscale_engine::DeclaredWait;
+use hyperscale_engine::{Connections, DeclaredWait};
 use hyperscale_metrics::{LoadCause, OwnLimit};
 use tokio::sync::Notify;
 
-use crate::class::Class;
-use crate::frames::Leaving;
+use crate::class::UserClass;
+use crate::frames::UserExit;
 
 /// The end of a task, or of `on_start`.
 #[derive(Debug, Clone, Copy)]
@@ -18,25 +17,31 @@ pub(crate) enum TaskEnd {
     /// The user wants to wait for this time.
     Done(Duration),
     /// The user has ended.
-    Gone(Leaving),
+    Gone(UserExit),
 }
 
 /// What has gone wrong in the current task.
 #[derive(Debug, Default)]
-pub(crate) struct Troubles {
+pub(crate) struct TaskProblems {
     pub(crate) has_raised: bool,
     pub(crate) has_failed_request: bool,
+    /// Why the load generator could not send a request.
     pub(crate) unsent: Option<LoadCause>,
+    /// A limit of Hyperscale that a response has exceeded.
     pub(crate) limit: Option<OwnLimit>,
 }
 
-/// The numbers of a session's connection pool, and of the authorities that it trusts.
-pub(crate) type PoolKey = (u32, u32);
+/// The numbers of a session's connection pool, and of the CAs that it trusts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct PoolKey {
+    pub(crate) pool: u32,
+    pub(crate) trust: u32,
+}
 
 pub(crate) struct User {
     pub(crate) number: u32,
-    pub(crate) class: Rc<Class>,
-    pub(crate) troubles: RefCell<Troubles>,
+    pub(crate) class: Rc<UserClass>,
+    pub(crate) problems: RefCell<TaskProblems>,
     /// Whether the current task has sent a request.
     pub(crate) has_requested: Cell<bool>,
     /// Its VU waits for Python, which may sleep as long as it likes. Only its requests can stall.
@@ -47,11 +52,11 @@ pub(crate) struct User {
 }
 
 impl User {
-    pub(crate) fn new(number: u32, class: Rc<Class>, wait: DeclaredWait) -> Self {
+    pub(crate) fn new(number: u32, class: Rc<UserClass>, wait: DeclaredWait) -> Self {
         Self {
             number,
             class,
-            troubles: RefCell::default(),
+            problems: RefCell::default(),
             has_requested: Cell::new(false),
             wait,
             end: Cell::new(None),
@@ -77,7 +82,11 @@ impl User {
     /// Concurrent requests of a user each get their own connections.
     pub(crate) fn take_connections(&self, key: PoolKey) -> Connections {
         let mut idle = self.idle.borrow_mut();
-        idle.iter().rposition(|it| it.0 == key).map(|at| idle.remove(at).1).unwrap_or_default()
+        let Some(index) = idle.iter().rposition(|(pool, _)| *pool == key) else {
+            return Connections::default();
+        };
+        let (_, connections) = idle.remove(index);
+        connections
     }
 
     pub(crate) fn keep_connections(&self, key: PoolKey, connections: Connections) {
@@ -87,6 +96,6 @@ impl User {
     }
 
     pub(crate) fn close_pool(&self, pool: u32) {
-        self.idle.borrow_mut().retain(|(key, _)| key.0 != pool);
+        self.idle.borrow_mut().retain(|(key, _)| key.pool != pool);
     }
 }

@@ -1,4 +1,7 @@
 //! A VU that grants a user in Python one task after another.
+//!
+//! With a looping load, users run tasks until the engine removes their VUs. With an arrival rate
+//! (`--rate`), the engine schedules each task, and the users' own wait times do not apply.
 
 use std::ops::{Deref, DerefMut};
 use std::rc::Rc;
@@ -8,16 +11,24 @@ use hyperscale_metrics::LoadCause;
 use hyperscale_net::clock;
 use hyperscale_plan::LoadKind;
 
-use crate::class::Class;
-use crate::frames::{Down, Leaving};
-use crate::host::Host;
-use crate::user::{TaskEnd, Troubles, User};
+use crate::class::UserClass;
+use crate::frames::{ToPython, UserExit};
+use crate::host::PythonHost;
+use crate::user::{TaskEnd, TaskProblems, User};
+
+#[derive(PartialEq, Eq)]
+enum StopMode {
+    /// The user may finish its current task.
+    Graceful,
+    Forced,
+}
 
 pub(crate) struct UserVu {
     vu: Vu,
-    host: Rc<Host>,
-    class: Rc<Class>,
+    host: Rc<PythonHost>,
+    class: Rc<UserClass>,
     kind: LoadKind,
+    /// `None` before the start, and after the user has ended.
     user: Option<Rc<User>>,
     /// Set once the user has been asked to stop after its task.
     is_dismissed: bool,
@@ -26,34 +37,39 @@ pub(crate) struct UserVu {
 }
 
 impl UserVu {
-    pub(crate) fn new(vu: Vu, host: Rc<Host>, class: Rc<Class>) -> Self {
+    pub(crate) fn new(vu: Vu, host: Rc<PythonHost>, class: Rc<UserClass>) -> Self {
         let kind = vu.run.workflow().load.kind();
         Self { vu, host, class, kind, user: None, is_dismissed: false, had_failed_request: false }
     }
 
-    fn stop_user(&self, user: &User, is_forced: bool) {
+    fn stop_user(&self, user: &User, mode: StopMode) {
+        let is_forced = mode == StopMode::Forced;
         let run = &self.vu.run;
-        let is_over = run.is_stopping()
+        let is_load_over = run.is_stopping()
             || run.clock.load_time(clock::now()) >= run.workflow().load.duration();
-        self.host.send(Down::Stop, user.number, &[is_forced.into(), is_over.into()]);
+        self.host.send(ToPython::Stop, user.number, &[is_forced.into(), is_load_over.into()]);
     }
 
-    /// Waits until Python has finished `on_start` or a task.
+    /// Waits until Python has finished `on_start` or a task, and passes its problems to the engine.
     async fn await_end(&mut self, user: &User) -> TaskEnd {
         self.vu.iteration.first_due = Some(clock::now());
-        // A task may loop for good, and end only at one of its own calls of `wait()`.
+        // A task may loop forever, and can then stop only at one of its own calls of `wait()`. So
+        // Python must learn during the task that the engine wants to remove this VU.
         let end = tokio::select! {
             biased;
             end = user.next_end() => end,
             () = self.vu.until_leaving(), if self.kind == LoadKind::Looping => {
                 self.is_dismissed = true;
-                self.stop_user(user, false);
+                self.stop_user(user, StopMode::Graceful);
                 user.next_end().await
             }
         };
-        let Troubles { has_raised, has_failed_request, unsent, limit } = user.troubles.take();
-        (self.vu.iteration.unsent, self.vu.iteration.limit) = (unsent, limit);
+
+        let TaskProblems { has_raised, has_failed_request, unsent, limit } = user.problems.take();
+        self.vu.iteration.unsent = unsent;
+        self.vu.iteration.limit = limit;
         self.vu.iteration.has_requested = user.has_requested.take();
+        // If the load generator could not send a request, the exception is not the target's fault.
         if has_raised && unsent.is_none() {
             self.vu.note_failed(FailedBy::Rule);
         }
@@ -66,10 +82,12 @@ impl UserVu {
         end
     }
 
-    fn on_gone(&mut self, Leaving { has_failed, has_sent }: Leaving) -> Flow {
+    /// Decides whether the VU ends with its user, or starts a new user in its next iteration.
+    fn on_gone(&mut self, UserExit { has_failed, has_sent }: UserExit) -> Flow {
         self.user = None;
         // A user that stops after a failed request has given up, so the rest of its load is missing.
         let has_failed = std::mem::take(&mut self.had_failed_request) || has_failed;
+
         // A ramp may want the VU back, and a rate needs a new user for each one that leaves.
         let is_replaced = self.kind == LoadKind::Arrivals && self.vu.position.is_in_iteration;
         if is_replaced && !has_sent {
@@ -78,6 +96,8 @@ impl UserVu {
         if std::mem::take(&mut self.is_dismissed) || is_replaced {
             return Flow::Next;
         }
+
+        // `has_stopped` marks the rest of the VU's load as skipped on purpose, and not as missing.
         // A rate comes from the command line, so the file cannot mean to leave some of it out.
         self.vu.has_stopped = !has_failed && self.kind != LoadKind::Arrivals;
         Flow::EndVu
@@ -96,21 +116,22 @@ impl Behavior for UserVu {
                 }
                 Flow::Next
             }
-            TaskEnd::Gone(leaving) => self.on_gone(leaving),
+            TaskEnd::Gone(exit) => self.on_gone(exit),
         }
     }
 
     async fn iterate(&mut self) -> Flow {
         let flow = if self.user.is_none() { self.start().await } else { Flow::Next };
         let Some(user) = self.user.clone() else { return flow };
+
         if self.kind == LoadKind::Arrivals {
             self.host.ping(&self.class); // Its reply measures how late the task starts.
         }
-        self.host.send(Down::Grant, user.number, &[]);
+        self.host.send(ToPython::Grant, user.number, &[]);
         match self.await_end(&user).await {
             TaskEnd::Done(wait) if wait.is_zero() || self.kind == LoadKind::Arrivals => {}
             TaskEnd::Done(wait) => self.vu.final_think_time(wait).await,
-            TaskEnd::Gone(leaving) => return self.on_gone(leaving),
+            TaskEnd::Gone(exit) => return self.on_gone(exit),
         }
         Flow::Next
     }
@@ -118,7 +139,9 @@ impl Behavior for UserVu {
 
 impl Drop for UserVu {
     fn drop(&mut self) {
-        self.user.iter().for_each(|user| self.stop_user(user, true));
+        if let Some(user) = &self.user {
+            self.stop_user(user, StopMode::Forced);
+        }
     }
 }
 

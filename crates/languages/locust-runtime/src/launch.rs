@@ -1,0 +1,110 @@
+//! Starts the Python process of a job on a core.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::io::{self, PipeReader};
+use std::os::unix::net::UnixStream;
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+
+use hyperscale_engine::Run;
+use hyperscale_locust::{Launch, PRIVATE_SETTINGS, Place, Process, Spawn, take_offered};
+use hyperscale_model::{BlobHash, JobId};
+use hyperscale_plan::LocustStep;
+use serde_json::Value;
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
+use tokio::net::unix::pipe;
+use tokio::task::spawn_local;
+
+use crate::error::LaunchError;
+use crate::host::{Phase, PythonHost};
+use crate::supervisor::supervise;
+
+/// A longer line of Python's output is split.
+const LOG_LINE_BYTES_MAX: u64 = 16 << 10;
+
+thread_local! {
+    /// The processes of this core, which is one thread.
+    static HOSTS: RefCell<BTreeMap<JobId, Weak<PythonHost>>> =
+        const { RefCell::new(BTreeMap::new()) };
+}
+
+/// The process of the run's job on this core. The first user class starts it.
+pub(crate) fn host_for(run: &Rc<Run>, task: &LocustStep) -> Result<Rc<PythonHost>, LaunchError> {
+    HOSTS.with_borrow_mut(|hosts| {
+        hosts.retain(|_, host| host.upgrade().is_some_and(|host| host.phase() < Phase::Ending));
+        let job = run.work.attempt.shard.job;
+        if let Some(host) = hosts.get(&job).and_then(Weak::upgrade) {
+            return Ok(host);
+        }
+
+        let host = start_host(run, task)?;
+        hosts.insert(job, Rc::downgrade(&host));
+        Ok(host)
+    })
+}
+
+fn start_host(run: &Rc<Run>, task: &LocustStep) -> Result<Rc<PythonHost>, LaunchError> {
+    let launch: Launch = serde_json::from_slice(uploaded_file(run, task.launch)?)
+        .map_err(LaunchError::InvalidSettings)?;
+    let place = launch.place;
+    let (process, socket) = if place == Place::FirstProcess {
+        // The users run in the process that the client has started to read the locustfile.
+        take_offered().ok_or(LaunchError::NoClientProcess)?
+    } else {
+        spawn_python(run, task, launch)?
+    };
+
+    socket.set_nonblocking(true).map_err(LaunchError::Connect)?;
+    let socket = tokio::net::UnixStream::from_std(socket).map_err(LaunchError::Connect)?;
+    let host = Rc::new(PythonHost::new(process, place));
+    spawn_local(supervise(Rc::clone(&host), socket));
+    Ok(host)
+}
+
+/// Starts a new process, and returns it with the socket for its frames.
+fn spawn_python(
+    run: &Rc<Run>,
+    task: &LocustStep,
+    launch: Launch,
+) -> Result<(Arc<Process>, UnixStream), LaunchError> {
+    // The settings that must not be stored with the plan arrive as a secret.
+    let private = run.work.secrets.0.get(PRIVATE_SETTINGS).map_or("", String::as_str);
+    let private: Value = serde_json::from_str(private).map_err(LaunchError::InvalidSettings)?;
+    let mut settings = launch.settings;
+    let entries = settings.as_object_mut().ok_or(LaunchError::NoSettings)?;
+    entries.extend(private.as_object().cloned().unwrap_or_default());
+
+    // Python writes either to the worker's standard output, or through a pipe to the test's log.
+    let pipe =
+        if launch.shares_output { None } else { Some(io::pipe().map_err(LaunchError::Connect)?) };
+    let (output_reader, output) = pipe.unzip();
+
+    let interpreter = private["interpreter"].as_str();
+    let archive = task.archive.map(|hash| uploaded_file(run, hash)).transpose()?;
+    let (process, [socket]) =
+        Process::spawn(Spawn { interpreter, settings, archive, output, ..Spawn::default() })?;
+
+    if let Some(reader) = output_reader {
+        copy_to_log(Rc::clone(run), reader).map_err(LaunchError::Connect)?;
+    }
+    Ok((Arc::new(process), socket))
+}
+
+fn uploaded_file(run: &Run, hash: BlobHash) -> Result<&[u8], LaunchError> {
+    Ok(run.work.blobs.get(&hash).ok_or(LaunchError::MissingFile)?)
+}
+
+fn copy_to_log(run: Rc<Run>, output: PipeReader) -> io::Result<()> {
+    let mut output = BufReader::new(pipe::Receiver::from_owned_fd(output.into())?);
+    spawn_local(async move {
+        let mut line = Vec::new();
+        while let Ok(1..) =
+            (&mut output).take(LOG_LINE_BYTES_MAX).read_until(b'\n', &mut line).await
+        {
+            run.log(String::from_utf8_lossy(&line).trim_end());
+            line.clear();
+        }
+    });
+    Ok(())
+}
