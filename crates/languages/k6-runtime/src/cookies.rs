@@ -7,7 +7,7 @@ use hyperscale_script::{CookieAsk, HttpOptions, JarSlot, Reply};
 use crate::op::ScriptOp;
 
 /// The cookies of the parameters, as `name=value`.
-pub(crate) fn own_cookies(params: &HttpOptions) -> Vec<String> {
+pub(crate) fn param_cookies(params: &HttpOptions) -> Vec<String> {
     params.cookies.iter().map(|cookie| format!("{}={}", cookie.name, cookie.value)).collect()
 }
 
@@ -18,26 +18,27 @@ pub(crate) fn replaced_cookies(params: &HttpOptions) -> impl Iterator<Item = &St
 
 /// The cookies of the parameters and of the jar, as `res.request` shows them.
 pub(crate) fn sent_cookies(params: &HttpOptions, jar: &Jar, url: &str) -> String {
-    let mut pairs = own_cookies(params);
+    let mut pairs = param_cookies(params);
     pairs.extend(jar.sent_to(url, &replaced_cookies(params).cloned().collect::<Vec<_>>()));
     pairs.join("; ")
 }
 
-pub(crate) fn use_cookies(
+/// Reads or changes a jar of the script, or the VU's own jar if `jar` is `None`.
+pub(crate) fn access_jar(
     vu: &mut Vu,
     jar: Option<&JarSlot>,
     url: &str,
-    what: CookieAsk,
+    operation: CookieAsk,
     op: &ScriptOp,
 ) -> Reply {
     let jar = jar.and_then(JarSlot::contents::<Jar>).unwrap_or(vu.net.sessions.jar());
     let uses_go_cookies = op.source.is_k6;
-    match what {
+    match operation {
         CookieAsk::Get => Reply::Cookies(jar.get(url)),
         CookieAsk::Set(new) => {
             match jar.set(url, (&new.name, &new.value), &new.attributes, uses_go_cookies) {
                 Ok(()) => Reply::Done,
-                Err(why) => Reply::Refused(format!("invalid cookie: {why}")),
+                Err(error) => Reply::Refused(format!("invalid cookie: {error}")),
             }
         }
         CookieAsk::Remove(name) => {
@@ -53,7 +54,8 @@ pub(crate) fn use_jar(vu: &mut Vu, jar: Option<&JarSlot>) -> Option<Jar> {
     Some(std::mem::replace(vu.net.sessions.jar(), jar.clone()))
 }
 
-pub(crate) fn return_to_jar(vu: &mut Vu, jar: Option<Jar>) {
+/// Undoes [`use_jar`], given its result.
+pub(crate) fn restore_jar(vu: &mut Vu, jar: Option<Jar>) {
     if let Some(jar) = jar {
         *vu.net.sessions.jar() = jar;
     }

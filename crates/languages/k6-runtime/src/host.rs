@@ -19,16 +19,17 @@ use hyperscale_script::{
     Thrown, Vu as JsVu,
 };
 
+use crate::error::HostCallError;
 use crate::source::Source;
 
 /// Metric that counts exceptions.
-const ERRORS: &str = "script_errors";
+const ERRORS_METRIC: &str = "script_errors";
 /// Metric that counts calls of `exec.test.fail()`.
-const FAILS: &str = "test_failed";
+const TEST_FAILED_METRIC: &str = "test_failed";
 
 /// A VU's instance of a script.
 pub(crate) struct ScriptVu {
-    pub(crate) vu: JsVu,
+    pub(crate) js: JsVu,
     pub(crate) host: Rc<VuHost>,
     pub(crate) source: Rc<Source>,
 }
@@ -36,22 +37,25 @@ pub(crate) struct ScriptVu {
 /// The script's view of its VU and of the load.
 pub(crate) struct VuHost {
     pub(crate) run: Rc<Run>,
-    pub(crate) place: Cell<Place>,
+    pub(crate) position: Cell<Place>,
     pub(crate) source: Rc<Source>,
     pub(crate) tags: Vec<(String, String)>,
-    /// The differences from k6 that its requests have met, until the script gets a response.
-    pub(crate) met: Cell<Differences>,
+    /// The differences from k6 that have affected requests. The script takes them with its next
+    /// response, and warns about them.
+    pub(crate) differences: Cell<Differences>,
 }
 
 impl VuHost {
     /// Returns whether a value has a tag, from its own tags, its group, or the scenario.
     fn has_tag(&self, tags: &Tags<'_>, name: &str, wanted: &str) -> bool {
-        let found = tags.given(name);
+        if let Some(value) = tags.given(name) {
+            return value == wanted;
+        }
         match name {
-            _ if found.is_some() => found == Some(wanted),
             "group" | "scenario" if !self.has_system_tag(name) => false,
             "group" => tags.group == wanted,
             "scenario" => self.run.workflow().name == wanted,
+            // A missing tag equals an empty one.
             _ => wanted.is_empty(),
         }
     }
@@ -60,40 +64,46 @@ impl VuHost {
         self.run.clock.now()
     }
 
-    /// Counts values that have the same tags; times are in seconds. `system` looks up their system
-    /// tags.
+    /// Records values that have the same tags, in the metrics and as samples. Each value comes with
+    /// the index of its metric, and times are in seconds. `system_tag` looks up a system tag.
     pub(crate) fn count<'a>(
         &self,
         values: &[(usize, f64)],
         tags: &Tags<'_>,
-        system: impl Fn(&str) -> Option<Cow<'a, str>>,
+        system_tag: impl Fn(&str) -> Option<Cow<'a, str>>,
     ) {
-        self.add_up(values, tags, &system);
+        self.aggregate(values, tags, &system_tag);
         if let Some(sampler) = &self.run.sampler {
             let meters = self.source.meters.borrow();
             let values = values.iter().filter_map(|&(metric, value)| {
                 Some((metric, in_sample_unit(meters.sampled(metric)?.unit, value)))
             });
-            self.sample(sampler, values, tags, &system);
+            self.sample(sampler, values, tags, &system_tag);
         }
     }
 
-    fn add_up<'a>(
+    /// Adds values to their metrics, and to the submetrics whose tags they have.
+    fn aggregate<'a>(
         &self,
         values: &[(usize, f64)],
         tags: &Tags<'_>,
-        system: impl Fn(&str) -> Option<Cow<'a, str>>,
+        system_tag: impl Fn(&str) -> Option<Cow<'a, str>>,
     ) {
-        let (mut recorder, meters) = (self.run.recorder.borrow_mut(), self.source.meters.borrow());
-        let has = |name: &str, wanted: &str| {
-            let is_system = tags.get(name).is_none() && self.source.settings.has_tag(name);
-            match is_system.then(|| system(name)).flatten() {
-                Some(value) => value == wanted,
-                None => self.has_tag(tags, name, wanted),
+        let mut recorder = self.run.recorder.borrow_mut();
+        let meters = self.source.meters.borrow();
+
+        let matches_tag = |name: &str, wanted: &str| {
+            // A tag of the script overrides the system tag of the same name.
+            if tags.get(name).is_none()
+                && self.source.settings.has_tag(name)
+                && let Some(value) = system_tag(name)
+            {
+                return value == wanted;
             }
+            self.has_tag(tags, name, wanted)
         };
         for &value in values {
-            meters.record(&mut recorder, value, || self.now(), has);
+            meters.record(&mut recorder, value, || self.now(), matches_tag);
         }
     }
 
@@ -101,32 +111,41 @@ impl VuHost {
         self.count(&[(metric as usize, value)], tags, |_| None);
     }
 
+    /// Whether `hyperscale k6` prints the log, in k6's format.
     fn is_k6_log(&self) -> bool {
         self.source.is_k6 && !self.source.bundle.has_plain_log && self.run.transcript().is_some()
     }
 
-    /// Notes that a request has met a difference, if `is_met` says so and a warning may be due.
-    pub(crate) fn meet(&self, difference: Difference, is_met: impl FnOnce() -> bool) {
-        let is_due =
+    /// Notes that k6 would have treated a request differently, if `applies` says so. That check can
+    /// be expensive, so it runs only if the warning is wanted and has not been given yet.
+    pub(crate) fn note_difference(&self, difference: Difference, applies: impl FnOnce() -> bool) {
+        let needs_warning =
             self.source.bundle.warns_of_differences && !self.source.warned.get().has(difference);
-        if is_due && is_met() {
-            self.met.update(|met| met.with(difference));
+        if needs_warning && applies() {
+            self.differences.update(|differences| differences.with(difference));
         }
     }
 
-    /// The share of its scenario that is done: of the iterations that this worker has, or else of
-    /// the time.
-    #[expect(clippy::cast_precision_loss, reason = "shares")]
+    /// The fraction of the scenario that is done: of this worker's iterations if their number is
+    /// fixed, and otherwise of the time.
+    #[expect(clippy::cast_precision_loss, reason = "the result is a fraction")]
     fn progress(&self, elapsed: Duration) -> f64 {
-        let (load, work) = (&self.run.workflow().load, &self.run.work);
-        let share = match load.iterations_of(&work.slice) {
-            Some(all) => {
+        let load = &self.run.workflow().load;
+        let work = &self.run.work;
+        let fraction = match load.iterations_of(&work.slice) {
+            Some(total) => {
                 let done = self.source.shared.iterations.load(Ordering::Relaxed);
-                (work.iterations_done + done) as f64 / all.max(1) as f64
+                (work.iterations_done + done) as f64 / total.max(1) as f64
             }
             None => elapsed.as_secs_f64() / load.duration().as_secs_f64().max(1e-9),
         };
-        share.min(1.0)
+        fraction.min(1.0)
+    }
+
+    /// Counts a message in a metric, and returns whether the message is new on this core.
+    fn count_message(&self, metric: &str, text: &str) -> bool {
+        let mut recorder = self.run.recorder.borrow_mut();
+        self.source.meters.borrow_mut().count_message(&mut recorder, metric, text, self.now())
     }
 
     /// Logs each line of a text.
@@ -140,14 +159,9 @@ impl VuHost {
 
     /// Counts an exception, and logs the first one of its kind.
     pub(crate) fn count_error(&self, thrown: &Thrown) {
-        let place = thrown.stack.first().map_or(String::new(), |call| format!(" at {call}"));
-        let text = self.run.redactor().mask(&format!("{}{place}", thrown.message));
-        let is_first = {
-            let mut recorder = self.run.recorder.borrow_mut();
-            let mut meters = self.source.meters.borrow_mut();
-            meters.error(&mut recorder, ERRORS, &text, self.now())
-        };
-        if is_first {
+        let location = thrown.stack.first().map_or(String::new(), |call| format!(" at {call}"));
+        let text = self.run.redactor().mask(&format!("{}{location}", thrown.message));
+        if self.count_message(ERRORS_METRIC, &text) {
             self.run.log(&self.run.redactor().mask(&format!("error: {thrown}")));
         }
     }
@@ -155,13 +169,12 @@ impl VuHost {
 
 impl Host for VuHost {
     fn place(&self) -> Place {
-        self.place.get()
+        self.position.get()
     }
 
     fn scenario(&self) -> ScenarioInfo {
-        let (run, workflow) = (&self.run, self.run.workflow());
-        let now = clock::now();
-        let elapsed = run.clock.load_time(now);
+        let workflow = self.run.workflow();
+        let elapsed = self.run.clock.load_time(clock::now());
         let started = Duration::from_millis(clock::wall_millis()).saturating_sub(elapsed);
         let executor = match workflow.load {
             Load::Once { .. } => "shared-iterations", // k6's name for a single iteration.
@@ -187,15 +200,21 @@ impl Host for VuHost {
         if self.run.sampler.is_none() {
             return Ok(());
         }
-        Ok(self.source.sampled_vus.borrow_mut().set_metadata(self.place.get().vu, name, value)?)
+        Ok(self.source.sampled_vus.borrow_mut().set_metadata(
+            self.position.get().vu,
+            name,
+            value,
+        )?)
     }
 
     fn instance(&self) -> InstanceInfo {
-        let milliseconds = self.now().as_secs_f64() * 1e3;
-        let (completed, interrupted, active) =
-            (self.run.vus.completed(), self.run.vus.interrupted(), self.run.vus.active());
-        let initialized = u64::from(self.run.workflow().load.vus_max());
-        InstanceInfo { completed, interrupted, active, initialized, milliseconds }
+        InstanceInfo {
+            completed: self.run.vus.completed(),
+            interrupted: self.run.vus.interrupted(),
+            active: self.run.vus.active(),
+            initialized: u64::from(self.run.workflow().load.vus_max()),
+            milliseconds: self.now().as_secs_f64() * 1e3,
+        }
     }
 
     fn metric(&self, name: &str, kind: Kind, is_time: bool) -> Result<usize, HostError> {
@@ -208,13 +227,13 @@ impl Host for VuHost {
             Kind::Trend => MetricKind::Distribution,
         };
         let mut recorder = self.run.recorder.borrow_mut();
-        Ok(self.source.meters.borrow_mut().number(name, kind, is_time, &mut recorder)?)
+        Ok(self.source.meters.borrow_mut().find_or_add(name, kind, is_time, &mut recorder)?)
     }
 
     fn record(&self, metric: usize, value: f64, tags: &Tags<'_>) {
         // Scripts give times in milliseconds.
         let is_time = self.source.meters.borrow().is_time(metric);
-        self.add_up(&[(metric, if is_time { value / 1e3 } else { value })], tags, |_| None);
+        self.aggregate(&[(metric, if is_time { value / 1e3 } else { value })], tags, |_| None);
         if let Some(sampler) = &self.run.sampler {
             self.sample(sampler, [(metric, value)].into_iter(), tags, |_| None);
         }
@@ -224,7 +243,7 @@ impl Host for VuHost {
         let has_submetrics = {
             let mut recorder = self.run.recorder.borrow_mut();
             let mut meters = self.source.meters.borrow_mut();
-            meters.check(&mut recorder, (tags.group, name), passed);
+            meters.record_check(&mut recorder, tags.group, name, passed);
             meters.has_submetrics(K6Metric::Checks as usize)
         };
         if has_submetrics || self.run.sampler.is_some() {
@@ -239,7 +258,7 @@ impl Host for VuHost {
         {
             let mut recorder = self.run.recorder.borrow_mut();
             let mut meters = self.source.meters.borrow_mut();
-            meters.group(&mut recorder, tags.group, seconds);
+            meters.record_group(&mut recorder, tags.group, seconds);
         }
         self.count_one(K6Metric::GroupDuration, seconds, tags);
     }
@@ -257,9 +276,7 @@ impl Host for VuHost {
 
     fn warn(&self, text: &str) {
         let text = self.run.work.secrets.mask(text);
-        let (mut recorder, mut meters) =
-            (self.run.recorder.borrow_mut(), self.source.meters.borrow_mut());
-        if meters.error(&mut recorder, SCRIPT_WARNINGS, &text, self.now()) {
+        if self.count_message(SCRIPT_WARNINGS, &text) {
             match self.run.transcript() {
                 Some(transcript) => transcript.warn(self.run.work.workflow(), text),
                 None => self.run.log(&format!("warning: {text}")),
@@ -268,14 +285,17 @@ impl Host for VuHost {
     }
 
     fn take_differences(&self) -> Differences {
-        let met = self.met.take();
-        self.source.warned.update(|warned| warned.and(met));
-        met
+        let differences = self.differences.take();
+        self.source.warned.update(|warned| warned.and(differences));
+        differences
     }
 
     fn on_building(&self, is_building: bool) {
         if is_building {
-            self.warn("a SharedArray did not travel with the test, so each scenario and worker builds its own");
+            self.warn(
+                "a SharedArray was not uploaded with the test, so each scenario and worker builds \
+                 its own",
+            );
         }
     }
 
@@ -284,26 +304,27 @@ impl Host for VuHost {
     }
 
     fn open(&self, module: &str, path: &str) -> Result<Vec<u8>, HostError> {
+        // The same relative path can mean a different file in each module, so the key of a file
+        // may begin with the module that opens it.
         let files = &self.source.bundle.files;
         let found = [format!("{module}\n{path}"), path.to_owned()]
             .iter()
             .find_map(|name| files.get(name))
             .and_then(|hash| hash.parse::<BlobHash>().ok())
             .and_then(|hash| self.run.work.blobs.get(&hash));
-        let why = || {
-            format!(
-                "cannot open {path:?}: only files that the script opens when it is first loaded travel with it"
-            )
-        };
-        Ok(found.ok_or_else(why)?.to_vec())
+        let content = found.ok_or_else(|| HostCallError::FileNotUploaded { path: path.into() })?;
+        Ok(content.to_vec())
     }
 
     fn save(&self, path: String, content: Vec<u8>) -> Result<(), HostError> {
-        if let Some(transcript) = self.run.transcript().filter(|it| it.takes_files) {
+        if let Some(transcript) = self.run.transcript()
+            && transcript.takes_files
+        {
             return Ok(transcript.file(path, content)?);
         }
+
         if path.len() > Screenshot::PATH_BYTES_MAX {
-            return Err("the path of the screenshot is too long".into());
+            return Err(HostCallError::ScreenshotPathTooLong.into());
         }
         let path = self.run.work.secrets.mask(&path);
         if !self.run.save_screenshot(Screenshot { path, content: BASE64_STANDARD.encode(content) })
@@ -322,16 +343,13 @@ impl Host for VuHost {
         bundle.shown_options.as_ref().unwrap_or(&bundle.options).to_string()
     }
 
-    fn abort(&self, why: &str) {
-        self.run.abort(Abort::Script, why.to_owned(), Stop::Now);
+    fn abort(&self, reason: &str) {
+        self.run.abort(Abort::Script, reason.to_owned(), Stop::Now);
     }
 
-    fn fail(&self, why: &str) {
-        let mut recorder = self.run.recorder.borrow_mut();
-        let is_first = self.source.meters.borrow_mut().error(&mut recorder, FAILS, why, self.now());
-        drop(recorder);
-        if is_first {
-            self.run.log(&format!("error: the script marked the test as failed: {why}"));
+    fn fail(&self, reason: &str) {
+        if self.count_message(TEST_FAILED_METRIC, reason) {
+            self.run.log(&format!("error: the script marked the test as failed: {reason}"));
         }
     }
 }

@@ -9,6 +9,9 @@ use hyperscale_script::{HttpOptions, HttpResponse, Tags};
 
 use crate::host::VuHost;
 
+/// k6's `error_code` for a URL that cannot be parsed.
+pub(crate) const INVALID_URL_CODE: u16 = 1_020;
+
 /// One request of a redirect chain, sent or not.
 pub(crate) struct Hop<'a> {
     pub(crate) url: &'a str,
@@ -16,6 +19,14 @@ pub(crate) struct Hop<'a> {
     pub(crate) params: &'a HttpOptions,
 }
 
+/// The bytes that one request has transferred.
+#[derive(Default, Clone, Copy)]
+pub(crate) struct TransferredBytes {
+    pub(crate) received: u64,
+    pub(crate) sent: u64,
+}
+
+/// Whether a status counts as a success. Scripts choose these with `http.expectedStatuses()`.
 pub(crate) fn is_expected(params: &HttpOptions, status: u16) -> bool {
     match &params.expected {
         None => (200..400).contains(&status),
@@ -28,7 +39,7 @@ pub(crate) fn is_expected(params: &HttpOptions, status: u16) -> bool {
 pub(crate) fn k6_error(failure: &Failure) -> (u16, String) {
     let message = failure.message.as_str();
     match (failure.kind, failure.outcome) {
-        (FailureKind::InvalidUrl, _) => (1_020, message.to_owned()),
+        (FailureKind::InvalidUrl, _) => (INVALID_URL_CODE, message.to_owned()),
         (FailureKind::Blocked, _) => (1_110, message.to_owned()),
         (FailureKind::Refused, _) => (1_212, "dial: connection refused".to_owned()),
         (FailureKind::Undecodable, _) => (1_701, message.to_owned()),
@@ -42,7 +53,7 @@ pub(crate) fn k6_error(failure: &Failure) -> (u16, String) {
 }
 
 /// The version of HTTP as k6 writes it.
-pub(crate) fn proto(head: &[u8]) -> &str {
+fn proto(head: &[u8]) -> &str {
     match head.split(u8::is_ascii_whitespace).next().unwrap_or_default() {
         b"HTTP/2" => "HTTP/2.0",
         version => std::str::from_utf8(version).unwrap_or_default(),
@@ -50,19 +61,26 @@ pub(crate) fn proto(head: &[u8]) -> &str {
 }
 
 impl VuHost {
+    /// Records the `http_req_*` metrics and the traffic of a request, with k6's system tags.
     pub(crate) fn count_request(
         &self,
         hop: &Hop<'_>,
         response: &HttpResponse,
-        (bytes_in, bytes_out): (u64, u64),
+        bytes: TransferredBytes,
         tags: &Tags<'_>,
     ) {
         let is_expected = response.error.is_empty() && is_expected(hop.params, response.status);
+        // An empty list of statuses turns off `http_req_failed` and the tag `expected_response`.
         let counts_failures = hop.params.expected.as_ref().is_none_or(|ranges| !ranges.is_empty());
-        let system = |name: &str| -> Option<Cow<'_, str>> {
+
+        // A tag is formatted only if a threshold or an output asks for it.
+        let system_tag = |name: &str| -> Option<Cow<'_, str>> {
             Some(match name {
                 "proto" if response.status > 0 => proto(&response.head).into(),
-                "tls_version" => response.tls?.0.replace("TLSv1_", "tls1.").into(),
+                "tls_version" => {
+                    let (version, _cipher_suite) = response.tls?;
+                    version.replace("TLSv1_", "tls1.").into()
+                }
                 "ip" => response.remote?.ip().to_string().into(),
                 "expected_response" if counts_failures => {
                     if is_expected { "true" } else { "false" }.into()
@@ -75,14 +93,15 @@ impl VuHost {
                 _ => return None,
             })
         };
+
         let [duration, blocked, connecting, tls, sending, waiting, receiving] =
             timing_metrics(&response.timings)
                 .map(|(metric, time)| (metric as usize, time.as_secs_f64()));
         #[expect(clippy::cast_precision_loss, reason = "metrics are floating")]
         let values = [
             (K6Metric::HttpReqs as usize, 1.0),
-            (K6Metric::DataReceived as usize, bytes_in as f64),
-            (K6Metric::DataSent as usize, bytes_out as f64),
+            (K6Metric::DataReceived as usize, bytes.received as f64),
+            (K6Metric::DataSent as usize, bytes.sent as f64),
             duration,
             blocked,
             connecting,
@@ -93,13 +112,15 @@ impl VuHost {
             (K6Metric::HttpReqFailed as usize, f64::from(u8::from(!is_expected))),
         ];
         let counted = if counts_failures { &values[..] } else { &values[..values.len() - 1] };
-        match hop.params.name.as_ref().filter(|_| !self.source.settings.has_tag("name")) {
+
+        if let Some(name) = &hop.params.name
+            && !self.source.settings.has_tag("name")
+        {
             // A name that the script gives is its own tag, whatever `systemTags` says.
-            Some(name) => {
-                let own = [tags.own, &[("name".to_owned(), name.clone())]].concat();
-                self.count(counted, &Tags { own: &own, ..*tags }, system);
-            }
-            None => self.count(counted, tags, system),
+            let own = [tags.own, &[("name".to_owned(), name.clone())]].concat();
+            self.count(counted, &Tags { own: &own, ..*tags }, system_tag);
+        } else {
+            self.count(counted, tags, system_tag);
         }
     }
 }

@@ -10,30 +10,29 @@ use std::time::Duration;
 
 use hyperscale_engine::sample_unit;
 use hyperscale_metrics::{
-    MetricKind, Recorder, SampleMetric, SampleUnit, SeriesIndex, SeriesKey, StepIndex,
-    StepPartIndex, Unit, series_of_script,
+    MetricKind, Recorder, SampleMetric, SampleUnit, SeriesIndex, SeriesKey, Unit, series_of_script,
 };
-use hyperscale_plan::limits::NAME_CHARS_MAX;
-use hyperscale_plan::{Plan, Secrets, Tags};
+use hyperscale_plan::limits::METRICS_MAX;
+use hyperscale_plan::{Plan, Secrets};
 use hyperscale_runtime_support::{K6_METRICS, K6Metric};
 
+use crate::error::HostCallError;
+use crate::request_parts::RequestParts;
+
 /// Maximum number of check names, group names, and errors that a core caches, each.
-const CHECKS_MAX: usize = 1_000;
+const CACHED_NAMES_MAX: usize = 1_000;
 /// Longer names are truncated, because they are stored and sent with the metrics.
 const NAME_BYTES_MAX: usize = 300;
-/// Longer URLs are not cached.
-const URL_BYTES_MAX: usize = 1 << 10;
-/// Maximum number of URLs whose step part is cached.
-const URLS_MAX: usize = 10_000;
 /// Only gauges use the time of a value, so the clock is not read for others.
 const ANY_TIME: Duration = Duration::ZERO;
 
 /// The submetric that exists even without a threshold.
-const EXPECTED: &str = "http_req_duration{expected_response:true}";
+const DEFAULT_SUBMETRIC: &str = "http_req_duration{expected_response:true}";
 
 /// The metrics of scripts on one core.
 #[derive(Debug)]
 pub(crate) struct Meters {
+    /// The index of a metric is its position here. Those of [`K6Metric`] come first, in its order.
     all: Vec<Meter>,
     /// The submetrics that the plan names.
     submetrics: Vec<Submetric>,
@@ -41,18 +40,25 @@ pub(crate) struct Meters {
     checks: BTreeMap<String, BTreeMap<String, SeriesIndex>>,
     /// Durations by group.
     groups: BTreeMap<String, SeriesIndex>,
-    errors: BTreeMap<String, SeriesIndex>,
-    /// Requests by their names or URLs, then by method.
-    requests: BTreeMap<String, Vec<(String, StepPartIndex)>>,
+    /// Counters of errors and warnings, by their text.
+    messages: BTreeMap<String, SeriesIndex>,
+    pub(crate) request_parts: RequestParts,
     workflow: String,
     secrets: Secrets,
     /// The largest value of `vus_max`.
     vus_max: Cell<f64>,
 }
 
-/// The name of the parent metric, the tags that select values, and the name of the series.
-type Submetric = (String, Vec<(String, String)>, String);
+/// The values of a metric that have certain tags.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Submetric {
+    parent: String,
+    tags: Vec<(String, String)>,
+    /// The whole selector, such as `http_reqs{status:200}`, which is the name of the series.
+    name: String,
+}
 
+/// A metric with its series.
 #[derive(Debug)]
 struct Meter {
     name: String,
@@ -60,24 +66,12 @@ struct Meter {
     unit: SampleUnit,
     /// `None` for checks and groups, which have one series per name.
     series: Option<SeriesIndex>,
+    /// The tags and the series of each submetric.
     submetrics: Vec<(Vec<(String, String)>, SeriesIndex)>,
 }
 
-fn cut(text: &str) -> &str {
+fn cache_key(text: &str) -> &str {
     &text[..text.floor_char_boundary(NAME_BYTES_MAX)]
-}
-
-/// The path of a URL, with `*` for numbers and for IDs.
-fn pattern(url: &str) -> String {
-    let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
-    let path = rest.find('/').map_or("/", |at| &rest[at..]);
-    let path = path.split(['?', '#']).next().unwrap_or("/");
-    let is_id = |part: &&str| {
-        let digits = part.chars().filter(char::is_ascii_digit).count();
-        let is_hex = part.chars().all(|c| c.is_ascii_hexdigit() || c == '-');
-        digits > 0 && (digits == part.len() || (is_hex && part.len() >= 8))
-    };
-    path.split('/').map(|part| if is_id(&part) { "*" } else { part }).collect::<Vec<_>>().join("/")
 }
 
 /// Parses `metric{tag:value,tag:value}`.
@@ -88,10 +82,11 @@ fn parse_submetric(name: &str) -> Option<Submetric> {
         let clean = |text: &str| text.trim().trim_matches(['"', '\'']).to_owned();
         (clean(name), clean(value))
     });
-    Some((metric.to_owned(), tags.collect(), name.to_owned()))
+    Some(Submetric { parent: metric.to_owned(), tags: tags.collect(), name: name.to_owned() })
 }
 
 impl Meters {
+    /// Creates k6's built-in metrics, with the submetrics that the plan needs.
     pub(crate) fn new(
         plan: &Plan,
         workflow: &str,
@@ -100,17 +95,18 @@ impl Meters {
     ) -> Self {
         let in_thresholds = plan.thresholds.iter().map(|threshold| threshold.metric.as_str());
         let in_metrics = plan.metrics.iter().map(|metric| metric.name.as_str());
-        let named = in_thresholds.chain(in_metrics).chain([EXPECTED]);
+        let named = in_thresholds.chain(in_metrics).chain([DEFAULT_SUBMETRIC]);
         let mut submetrics: Vec<_> = named.filter_map(parse_submetric).collect();
         submetrics.sort();
         submetrics.dedup();
+
         let mut meters = Self {
             all: Vec::new(),
             submetrics,
             checks: BTreeMap::new(),
             groups: BTreeMap::new(),
-            errors: BTreeMap::new(),
-            requests: BTreeMap::new(),
+            messages: BTreeMap::new(),
+            request_parts: RequestParts::new(secrets),
             workflow: workflow.to_owned(),
             secrets: secrets.clone(),
             vus_max: Cell::new(0.0),
@@ -132,35 +128,45 @@ impl Meters {
         recorder.series(SeriesKey { metric, tags, unit: unit.clone() }, kind)
     }
 
+    /// Adds a metric with its submetrics, and returns its index.
     fn add(&mut self, name: &str, kind: MetricKind, unit: Unit, recorder: &mut Recorder) -> usize {
-        let own = series_of_script(name);
-        let has_own = ![K6Metric::Checks, K6Metric::GroupDuration]
+        let series_name = series_of_script(name);
+        let has_series_per_name = [K6Metric::Checks, K6Metric::GroupDuration]
             .iter()
-            .any(|one| name == K6_METRICS[*one as usize].0);
-        let series = has_own.then(|| self.series(recorder, own.clone(), kind, &unit));
-        let submetrics =
-            self.submetrics.iter().filter(|(metric, _, key)| metric == name && *key != own);
-        let submetrics = submetrics
-            .map(|(_, tags, key)| (tags.clone(), self.series(recorder, key.clone(), kind, &unit)))
-            .collect();
+            .any(|metric| name == metric.sampled().name);
+        let series = if has_series_per_name {
+            None
+        } else {
+            Some(self.series(recorder, series_name.clone(), kind, &unit))
+        };
+
+        let mut submetrics = Vec::new();
+        for submetric in &self.submetrics {
+            // The metric's own series can be named `name{}`, and must not count values twice.
+            if submetric.parent == name && submetric.name != series_name {
+                let series = self.series(recorder, submetric.name.clone(), kind, &unit);
+                submetrics.push((submetric.tags.clone(), series));
+            }
+        }
+
         let unit = sample_unit(&unit);
         self.all.push(Meter { name: name.to_owned(), kind, unit, series, submetrics });
         self.all.len() - 1
     }
 
     /// Returns the index of a metric, and adds the metric if it is new.
-    pub(crate) fn number(
+    pub(crate) fn find_or_add(
         &mut self,
         name: &str,
         kind: MetricKind,
         is_time: bool,
         recorder: &mut Recorder,
-    ) -> Result<usize, String> {
+    ) -> Result<usize, HostCallError> {
         match self.all.iter().position(|meter| meter.name == name) {
-            Some(at) if self.all[at].kind == kind => Ok(at),
-            Some(_) => Err(format!("metric '{name}' already exists, with another type")),
-            None if self.all.len() >= hyperscale_plan::limits::METRICS_MAX + K6_METRICS.len() => {
-                Err("the script has too many metrics".to_owned())
+            Some(index) if self.all[index].kind == kind => Ok(index),
+            Some(_) => Err(HostCallError::MetricTypeConflict { name: name.into() }),
+            None if self.all.len() >= METRICS_MAX + K6_METRICS.len() => {
+                Err(HostCallError::TooManyMetrics)
             }
             None => {
                 let unit = if is_time { Unit::SECONDS } else { Unit::NONE };
@@ -179,6 +185,7 @@ impl Meters {
         self.all.get(metric).is_some_and(|meter| meter.unit == SampleUnit::Milliseconds)
     }
 
+    /// Describes a metric for outputs of samples.
     pub(crate) fn sampled(&self, metric: usize) -> Option<SampleMetric<&str>> {
         let Meter { name, kind, unit, .. } = self.all.get(metric)?;
         Some(SampleMetric { name, kind: *kind, unit: *unit })
@@ -190,13 +197,14 @@ impl Meters {
         self.vus_max.get() as u64
     }
 
-    /// Records a value in a metric, and in each submetric whose tags match.
+    /// Records a value in a metric, and in each submetric whose tags match. `has_tag` gets the
+    /// name and the value of a tag.
     pub(crate) fn record(
         &self,
         recorder: &mut Recorder,
         (metric, value): (usize, f64),
         now: impl FnOnce() -> Duration,
-        tag: impl Fn(&str, &str) -> bool,
+        has_tag: impl Fn(&str, &str) -> bool,
     ) {
         let Some(meter) = self.all.get(metric) else { return };
         let mut at = ANY_TIME;
@@ -206,11 +214,12 @@ impl Meters {
                 self.vus_max.set(self.vus_max.get().max(value));
             }
         }
+
         if let Some(series) = meter.series {
             recorder.record(series, at, value);
         }
         for (tags, series) in &meter.submetrics {
-            if tags.iter().all(|(name, value)| tag(name, value)) {
+            if tags.iter().all(|(name, value)| has_tag(name, value)) {
                 recorder.record(*series, at, value);
             }
         }
@@ -220,12 +229,12 @@ impl Meters {
     pub(crate) fn series_of(
         &self,
         metric: usize,
-        tag: impl Fn(&str, &str) -> bool,
+        has_tag: impl Fn(&str, &str) -> bool,
     ) -> impl Iterator<Item = SeriesIndex> {
         let meter = self.all.get(metric);
         let submetrics = meter.into_iter().flat_map(|meter| &meter.submetrics);
         let chosen = submetrics
-            .filter(move |(tags, _)| tags.iter().all(|(name, value)| tag(name, value)))
+            .filter(move |(tags, _)| tags.iter().all(|(name, value)| has_tag(name, value)))
             .map(|(_, series)| *series);
         meter.and_then(|meter| meter.series).into_iter().chain(chosen)
     }
@@ -235,100 +244,80 @@ impl Meters {
         self.secrets.mask_truncated(name.as_bytes(), NAME_BYTES_MAX)
     }
 
+    /// Creates a series whose tags hold names that the script has chosen.
+    fn named_series(
+        &self,
+        recorder: &mut Recorder,
+        (metric, kind, unit): &(&str, MetricKind, Unit),
+        names: &[(&str, &str)],
+    ) -> SeriesIndex {
+        let stored: Vec<_> =
+            names.iter().map(|(tag, name)| (*tag, self.stored_name(name))).collect();
+        let tags = stored.iter().map(|(tag, name)| (*tag, name.as_str()));
+        let tags = tags.chain([("workflow", self.workflow.as_str())]).collect();
+        recorder.series(SeriesKey { metric: (*metric).to_owned(), tags, unit: unit.clone() }, *kind)
+    }
+
     /// Counts a check by its name.
-    pub(crate) fn check(
+    pub(crate) fn record_check(
         &mut self,
         recorder: &mut Recorder,
-        (group, name): (&str, &str),
+        group: &str,
+        name: &str,
         passed: bool,
     ) {
-        let known = self.checks.get(cut(group)).and_then(|checks| checks.get(cut(name))).copied();
-        let series = known.unwrap_or_else(|| {
-            let (metric, kind, unit) = &K6_METRICS[K6Metric::Checks as usize];
-            let tags = [
-                ("check", &self.stored_name(name)),
-                ("group", &self.stored_name(group)),
-                ("workflow", &self.workflow),
-            ];
-            let tags: Tags = tags.map(|(name, value)| (name, value.as_str())).into_iter().collect();
-            let key = SeriesKey { metric: (*metric).to_owned(), tags, unit: unit.clone() };
-            let series = recorder.series(key, *kind);
-            if self.checks.values().map(BTreeMap::len).sum::<usize>() < CHECKS_MAX {
-                let checks = self.checks.entry(cut(group).to_owned()).or_default();
-                checks.insert(cut(name).to_owned(), series);
+        let cached = self
+            .checks
+            .get(cache_key(group))
+            .and_then(|checks| checks.get(cache_key(name)))
+            .copied();
+        let series = cached.unwrap_or_else(|| {
+            let metric = &K6_METRICS[K6Metric::Checks as usize];
+            let series = self.named_series(recorder, metric, &[("check", name), ("group", group)]);
+            if self.checks.values().map(BTreeMap::len).sum::<usize>() < CACHED_NAMES_MAX {
+                let checks = self.checks.entry(cache_key(group).to_owned()).or_default();
+                checks.insert(cache_key(name).to_owned(), series);
             }
             series
         });
+
         recorder.record(series, ANY_TIME, f64::from(u8::from(passed)));
     }
 
-    /// Counts the duration of a group, in seconds.
-    pub(crate) fn group(&mut self, recorder: &mut Recorder, group: &str, seconds: f64) {
-        let series = self.groups.get(cut(group)).copied().unwrap_or_else(|| {
-            let (metric, kind, unit) = &K6_METRICS[K6Metric::GroupDuration as usize];
-            let tags = [("group", &self.stored_name(group)), ("workflow", &self.workflow)];
-            let tags: Tags = tags.map(|(name, value)| (name, value.as_str())).into_iter().collect();
-            let key = SeriesKey { metric: (*metric).to_owned(), tags, unit: unit.clone() };
-            let series = recorder.series(key, *kind);
-            if self.groups.len() < CHECKS_MAX {
-                self.groups.insert(cut(group).to_owned(), series);
+    /// Records the duration of a group.
+    pub(crate) fn record_group(&mut self, recorder: &mut Recorder, group: &str, seconds: f64) {
+        let series = self.groups.get(cache_key(group)).copied().unwrap_or_else(|| {
+            let metric = &K6_METRICS[K6Metric::GroupDuration as usize];
+            let series = self.named_series(recorder, metric, &[("group", group)]);
+            if self.groups.len() < CACHED_NAMES_MAX {
+                self.groups.insert(cache_key(group).to_owned(), series);
             }
             series
         });
+
         recorder.record(series, ANY_TIME, seconds);
     }
 
-    /// The part of a step to which a request belongs: by its name, or else by its URL pattern.
-    pub(crate) fn part(
-        &mut self,
-        recorder: &mut Recorder,
-        step: StepIndex,
-        (method, url, name): (&str, &str, Option<&str>),
-    ) -> StepPartIndex {
-        let known = self.requests.get(name.unwrap_or(url));
-        let known = known.and_then(|all| all.iter().find(|(known, _)| known == method));
-        if let Some((_, part)) = known {
-            return *part;
-        }
-        let path = match name {
-            Some(name) => self.secrets.mask_name(name),
-            None => pattern(&self.secrets.mask(url)),
-        };
-        let label: String = format!("{method} {path}")
-            .chars()
-            .filter(|c| !c.is_control())
-            .take(NAME_CHARS_MAX)
-            .collect();
-        let part = recorder.part(step, &label);
-        if self.requests.len() < URLS_MAX && name.unwrap_or(url).len() <= URL_BYTES_MAX {
-            let all = self.requests.entry(name.unwrap_or(url).to_owned()).or_default();
-            all.push((method.to_owned(), part));
-        }
-        part
-    }
-
-    /// Counts an exception. Returns true if it is the first one of its kind.
-    pub(crate) fn error(
+    /// Counts an error or a warning. Returns true if it is the first one with this text.
+    pub(crate) fn count_message(
         &mut self,
         recorder: &mut Recorder,
         metric: &str,
         text: &str,
         at: Duration,
     ) -> bool {
-        let known = self.errors.get(cut(text)).copied();
-        let series = known.unwrap_or_else(|| {
-            let error = self.stored_name(text);
-            let tags = [("error", error.as_str()), ("workflow", &self.workflow)];
-            let tags = tags.into_iter().collect();
-            let key = SeriesKey { metric: metric.to_owned(), tags, unit: Unit::NONE };
-            let series = recorder.series(key, MetricKind::Counter);
-            if self.errors.len() < CHECKS_MAX {
-                self.errors.insert(cut(text).to_owned(), series);
+        let cached = self.messages.get(cache_key(text)).copied();
+        let series = cached.unwrap_or_else(|| {
+            let counter = (metric, MetricKind::Counter, Unit::NONE);
+            let series = self.named_series(recorder, &counter, &[("error", text)]);
+            if self.messages.len() < CACHED_NAMES_MAX {
+                self.messages.insert(cache_key(text).to_owned(), series);
             }
             series
         });
+
         recorder.record(series, at, 1.0);
-        known.is_none()
+        cached.is_none()
     }
 }
 
@@ -337,22 +326,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn url_patterns_hide_ids_and_queries() {
-        let rows = [
-            ("http://h", "/"),
-            ("http://h:8080/users/17/orders?page=3", "/users/*/orders"),
-            ("http://h/3f2504e0-4f89-11d3-9a0c-0305e82c3301", "/*"),
-            ("http://h/api/v2/feed", "/api/v2/feed"),
-            ("http://h/", "/"),
-        ];
-        for (url, expected) in rows {
-            assert_eq!(pattern(url), expected, "{url}");
-        }
-    }
-
-    #[test]
     fn submetrics_are_parsed_with_their_tags() {
-        let (metric, tags, key) = parse_submetric("http_reqs{status:200, name:\"a:b\"}").unwrap();
+        let Submetric { parent: metric, tags, name: key } =
+            parse_submetric("http_reqs{status:200, name:\"a:b\"}").unwrap();
         let tag = |name: &str, value: &str| (name.to_owned(), value.to_owned());
         assert_eq!((metric.as_str(), key.len()), ("http_reqs", 33));
         assert_eq!(tags, [tag("status", "200"), tag("name", "a:b")]);

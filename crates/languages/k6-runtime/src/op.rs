@@ -10,8 +10,9 @@ use hyperscale_plan::expr::{Expr, Var};
 use hyperscale_plan::{Action, JsonTemplate, Load, LoadKind, ScriptPart, ScriptStep, Workflow};
 use hyperscale_runtime_support::K6Metric;
 
+use crate::error::SourceError;
 use crate::source::{Source, Sources};
-use crate::vu_numbers::{Numbers, Vus};
+use crate::vu_numbers::{PlannedVus, VuNumbers};
 
 /// A call of a script function, with its loaded source and its argument.
 pub(crate) struct ScriptOp {
@@ -19,7 +20,7 @@ pub(crate) struct ScriptOp {
     pub(crate) step: ScriptStep,
     pub(crate) source: Rc<Source>,
     argument: Argument,
-    numbers: OnceCell<Numbers>,
+    numbers: OnceCell<VuNumbers>,
 }
 
 enum Argument {
@@ -44,7 +45,7 @@ impl ScriptOp {
         step: &ScriptStep,
         run: &Run,
         sources: &mut Sources,
-    ) -> Result<Self, EvalError> {
+    ) -> Result<Self, SourceError> {
         let argument = match &step.argument {
             None => Argument::Constant(None),
             Some(JsonTemplate::Constant(json)) => Argument::Constant(Some(json.as_str().into())),
@@ -54,7 +55,7 @@ impl ScriptOp {
             }
             Some(template) => Argument::Variable(template.clone()),
         };
-        let source = sources.of(step, run)?;
+        let source = sources.get_or_read(step, run)?;
         Ok(Self { step: step.clone(), source, argument, numbers: OnceCell::new() })
     }
 
@@ -75,41 +76,58 @@ impl ScriptOp {
 
     /// The number of VUs of a core that exist from the start, and so run their init code before the
     /// load.
-    pub(crate) fn first_vus(&self, run: &Run) -> u64 {
+    pub(crate) fn initial_vus_of_core(&self, run: &Run) -> u64 {
         match &run.workflow().load {
             Load::ExternallyControlled { vus, .. } => run.slice.count(u64::from(*vus)),
             load if load.kind() == LoadKind::Arrivals => {
-                run.slice.count(self.first_vus_of(run.workflow()).unwrap_or(1))
+                run.slice.count(self.preallocated_vus(run.workflow()).unwrap_or(1))
             }
             load => load.cores_max(&run.slice),
         }
     }
 
-    fn first_vus_of(&self, workflow: &Workflow) -> Option<u64> {
-        let first = &self.source.settings.scenarios[&workflow.name]["preAllocatedVUs"];
-        let first = first.as_u64().or_else(|| first.as_str()?.parse().ok());
-        first.map(|first| first.min(u64::from(workflow.load.vus_max())))
+    /// The option `preAllocatedVUs` of a scenario, which a script can give as a number or a string.
+    fn preallocated_vus(&self, workflow: &Workflow) -> Option<u64> {
+        let option = &self.source.settings.scenarios[&workflow.name]["preAllocatedVUs"];
+        let count = option.as_u64().or_else(|| option.as_str()?.parse().ok())?;
+        Some(count.min(u64::from(workflow.load.vus_max())))
     }
 
-    /// The numbering of its VUs. The first call also records `vus_max`.
-    pub(crate) fn numbers(&self, run: &Run) -> &Numbers {
-        self.numbers.get_or_init(|| {
-            let is_load = |known: &&Workflow| match known.steps.first().map(|step| &step.action) {
-                Some(Action::Script(step)) => step.part == ScriptPart::Iteration,
-                _ => true,
-            };
-            let vus = |workflow| Vus::of(workflow, self.first_vus_of(workflow));
-            let loads = || run.plan().workflows.iter().filter(is_load);
-            let numbers = Numbers::of_all(&loads().map(vus).collect::<Vec<_>>());
-            if self.step.part != ScriptPart::Step {
-                record_vus_max(run, &self.source, numbers.first().map_or(0, |it| it.vus_max));
-            }
-            let own = loads().position(|known| known.name == run.workflow().name);
-            own.and_then(|own| numbers.into_iter().nth(own)).unwrap_or_default()
-        })
+    /// The numbering of the workflow's VUs. The first call also records the metric `vus_max`.
+    pub(crate) fn numbers(&self, run: &Run) -> &VuNumbers {
+        self.numbers.get_or_init(|| self.assign_numbers(run))
+    }
+
+    fn assign_numbers(&self, run: &Run) -> VuNumbers {
+        let mut workflows = run.plan().workflows.iter().filter(|workflow| is_numbered(workflow));
+        let planned: Vec<PlannedVus> = workflows
+            .clone()
+            .map(|workflow| PlannedVus::of(workflow, self.preallocated_vus(workflow)))
+            .collect();
+        let mut numberings = VuNumbers::of_all(&planned);
+
+        if self.step.part != ScriptPart::Step {
+            let vus_max = numberings.first().map_or(0, |numbers| numbers.vus_max);
+            record_vus_max(run, &self.source, vus_max);
+        }
+
+        match workflows.position(|workflow| workflow.name == run.workflow().name) {
+            Some(index) => numberings.swap_remove(index),
+            None => VuNumbers::default(),
+        }
     }
 }
 
+/// Whether a workflow's VUs take part in the numbering of the whole test. Of the workflows that
+/// begin with a script call, only scenarios do, and not `setup()` or `teardown()`.
+fn is_numbered(workflow: &Workflow) -> bool {
+    match workflow.steps.first().map(|step| &step.action) {
+        Some(Action::Script(step)) => step.part == ScriptPart::Iteration,
+        _ => true,
+    }
+}
+
+/// Records the gauge `vus_max`, which has no tags.
 pub(crate) fn record_vus_max(run: &Run, source: &Source, vus: u64) {
     #[expect(clippy::cast_precision_loss, reason = "metrics are floating")]
     let value = (K6Metric::VusMax as usize, vus as f64);

@@ -7,10 +7,10 @@ use hyperscale_metrics::{OwnLimit, WaitEnd};
 use hyperscale_model::{BlobHash, Outcome};
 use hyperscale_protocol::spec::MetricSpec;
 use hyperscale_protocol::{Counts, Event, EventKind, KEPT_BYTES_MAX, Keep, KeptResponse, listened};
-use hyperscale_protocol_http::{Ready, ScriptCall};
+use hyperscale_protocol_http::{Ready, ScriptCall, ScriptCallError};
 use hyperscale_script::{CallResponse, ProtocolAsk, ProtocolEvent};
 
-use crate::cookies::{return_to_jar, use_jar};
+use crate::cookies::{restore_jar, use_jar};
 use crate::op::ScriptOp;
 
 /// Makes a call. Connections and calls count as requests; messages do not.
@@ -20,37 +20,44 @@ pub(crate) async fn call_protocol(
     op: &ScriptOp,
 ) -> CallResponse {
     let is_listening = listened(&request.keys).is_some();
-    let (ready, role, metrics) = match prepare_call(&mut request, &vu.run, op) {
+    let (ready, caller) = match prepare_call(&mut request, &vu.run, op) {
         Ok(prepared) => prepared,
-        Err(error) => return CallResponse { error, is_mistake: true, ..CallResponse::default() },
+        Err(error) => {
+            let error = error.to_string();
+            return CallResponse { error, is_mistake: true, ..CallResponse::default() };
+        }
     };
-    let (step, keep) = (op.step.step, Keep::All(KEPT_BYTES_MAX));
-    let options =
-        CallOptions { step, role, timeout: request.timeout, limits_first_byte: false, keep };
-    let own_jar = use_jar(vu, request.jar.as_ref());
+    let previous_jar = use_jar(vu, request.jar.as_ref());
     vu.net.kept.clear();
 
+    // The engine reports VUs that listen in vain. A listening call also times out for each timer
+    // of the script, which does not end that wait.
     if is_listening {
         vu.begin_listening();
     }
-    let response = exchange(vu, &ready, &ProtocolCall(options, metrics)).await;
+    let response = exchange(vu, &ready, &caller).await;
     if is_listening && !response.is_late {
         vu.end_listening(WaitEnd::Answered);
     }
 
-    return_to_jar(vu, own_jar);
+    restore_jar(vu, previous_jar);
     vu.net.kept.free_large();
     response
 }
 
-struct ProtocolCall(CallOptions, &'static [MetricSpec]);
+/// Turns the result of a call into the response that the script sees.
+struct ProtocolCall {
+    options: CallOptions,
+    /// The protocol's own metrics. A call reports its values with an index into these.
+    metrics: &'static [MetricSpec],
+}
 
 impl Caller for ProtocolCall {
     type Vu = Vu;
     type Output = CallResponse;
 
     fn options(&self) -> CallOptions {
-        self.0
+        self.options
     }
 
     fn evaluate_try(
@@ -59,46 +66,52 @@ impl Caller for ProtocolCall {
         call: &InFlight,
         try_result: TryResult,
     ) -> Evaluation<CallResponse> {
-        let TryResult { result, has_timed_out: is_late, end, values, .. } = try_result;
+        let TryResult { result, has_timed_out, end, values, .. } = try_result;
         let (outcome, error) = match result {
             Ok(ended) => ended,
-            Err(failure) if is_late => (failure.outcome, "request timeout".to_owned()),
+            Err(failure) if has_timed_out => (failure.outcome, "request timeout".to_owned()),
             Err(failure) => (failure.outcome, failure.message),
         };
-        // If only the server knows the message types, an invalid call is detected this late.
-        let is_mistake = outcome == Outcome::Protocol
-            && !matches!(self.0.role, Role::Closes(_))
+        // If only the server knows the message types, an invalid call is detected this late. Closing
+        // a stream need not send anything, so its failure does not show that the call is invalid.
+        let is_invalid_call = outcome == Outcome::Protocol
+            && !matches!(self.options.role, Role::Closes(_))
             && call.trace.bytes_out.get() == 0;
+
         let kept = &mut vu.net.kept;
         let event = kept.event.take();
-        let (limit, unreadable) = unreadable(kept).unzip();
+        let has_body = matches!(outcome, Outcome::Ok | Outcome::Http4xx | Outcome::Http5xx);
+        let is_binary = match event {
+            Some(event) => event.kind == EventKind::Binary,
+            None => str::from_utf8(&kept.body).is_err(),
+        };
+        let (limit, unreadable) = exceeded_limit(kept).unzip();
+        // Trailers are stored after the headers and an empty line.
         let head = String::from_utf8_lossy(&kept.head);
         let (headers, trailers) = head.split_once("\r\n\r\n").unwrap_or((&head, ""));
+
+        // Scripts know metrics by name. A provisional value can be replaced by a later call.
+        let metric_name = |index: usize| Some(self.metrics.get(index)?.name);
+        let values =
+            values.into_iter().filter_map(|(metric, value)| Some((metric_name(metric)?, value)));
+        let provisional = (call.trace.take_provisional().into_iter())
+            .filter_map(|(id, metric, value)| Some((id, metric_name(metric)?, value)));
+
         let response = CallResponse {
             error: error.clone(),
-            is_late,
+            is_late: has_timed_out,
             status: call.trace.status.get(),
-            body: matches!(outcome, Outcome::Ok | Outcome::Http4xx | Outcome::Http5xx)
-                .then(|| kept.body.clone()),
-            is_binary: match event {
-                Some(event) => event.kind == EventKind::Binary,
-                None => str::from_utf8(&kept.body).is_err(),
-            },
-            is_mistake,
-            headers: fields(headers),
-            trailers: fields(trailers),
+            body: has_body.then(|| kept.body.clone()),
+            is_binary,
+            is_mistake: is_invalid_call,
+            headers: parse_header_fields(headers),
+            trailers: parse_header_fields(trailers),
             bytes_sent: call.trace.bytes_out.get(),
             bytes_received: call.trace.bytes_in.get(),
-            values: (values.into_iter())
-                .filter_map(|(metric, value)| Some((self.1.get(metric)?.name, value)))
-                .collect(),
-            provisional: (call.trace.take_provisional().into_iter())
-                .filter_map(|(number, metric, value)| {
-                    Some((number, self.1.get(metric)?.name, value))
-                })
-                .collect(),
+            values: values.collect(),
+            provisional: provisional.collect(),
             unreadable,
-            event: event.map(for_script),
+            event: event.map(script_event),
             took: end.saturating_duration_since(call.start),
         };
         Evaluation { limit, ..Evaluation::new(outcome, error, response) }
@@ -106,26 +119,25 @@ impl Caller for ProtocolCall {
 }
 
 /// The limit that kept a body from the script, with an error message.
-fn unreadable(kept: &KeptResponse) -> Option<(OwnLimit, String)> {
-    let (limit, why) = match kept.size {
-        size if size > KEPT_BYTES_MAX as u64 => {
-            (OwnLimit::BodySize, format!("is too large: scripts read up to {KEPT_BYTES_MAX}"))
-        }
-        _ if kept.is_dropped => {
-            (OwnLimit::WorkerMemory, "was dropped: the worker has no memory left".to_owned())
-        }
-        _ => return None,
+fn exceeded_limit(kept: &KeptResponse) -> Option<(OwnLimit, String)> {
+    let (limit, problem) = if kept.size > KEPT_BYTES_MAX as u64 {
+        (OwnLimit::BodySize, format!("is too large: scripts read up to {KEPT_BYTES_MAX}"))
+    } else if kept.is_dropped {
+        (OwnLimit::WorkerMemory, "was dropped: the worker has no memory left".to_owned())
+    } else {
+        return None;
     };
-    Some((limit, format!("the response of {} bytes {why}", kept.size)))
+    Some((limit, format!("the response of {} bytes {problem}", kept.size)))
 }
 
-fn fields(lines: &str) -> Vec<(String, String)> {
+/// Parses lines of the form `name: value`, and skips others, such as a status line.
+fn parse_header_fields(lines: &str) -> Vec<(String, String)> {
     let pairs = lines.lines().filter_map(|line| line.split_once(':'));
     let named = pairs.filter(|(name, _)| !name.is_empty() && !name.contains(' '));
     named.map(|(name, value)| (name.to_owned(), value.trim().to_owned())).collect()
 }
 
-const fn for_script(Event { connection, kind }: Event) -> ProtocolEvent {
+const fn script_event(Event { connection, kind }: Event) -> ProtocolEvent {
     let (kind, code) = match kind {
         EventKind::Text => ("text", None),
         EventKind::Binary => ("binary", None),
@@ -136,23 +148,20 @@ const fn for_script(Event { connection, kind }: Event) -> ProtocolEvent {
     ProtocolEvent { connection, kind, code }
 }
 
-/// Builds a call, and returns it with its role and the metrics of its protocol.
+/// Builds a call, and the caller that evaluates its response.
 fn prepare_call(
     request: &mut ProtocolAsk,
     run: &Run,
     op: &ScriptOp,
-) -> Result<(Ready, Role, &'static [MetricSpec]), String> {
-    let mut named = Vec::new();
+) -> Result<(Ready, ProtocolCall), ScriptCallError> {
+    let mut files_by_key = Vec::new();
     for (key, files) in &request.files {
-        let hashed = files.iter().map(|(name, key)| {
-            let hash = op.source.bundle.files.get(key).and_then(|it| it.parse::<BlobHash>().ok());
-            Ok((name.as_str(), hash.ok_or_else(|| format!("the file {name} is missing"))?))
-        });
-        named.push((key.as_str(), hashed.collect::<Result<_, String>>()?));
+        files_by_key.push((key.as_str(), file_hashes(files, op)?));
     }
     let ScriptCall { ready, counts, metrics } =
-        ScriptCall::new(&request.protocol, request.keys.take(), &named, run.context())
-            .map_err(|error| error.to_string())?;
+        ScriptCall::new(&request.protocol, request.keys.take(), &files_by_key, run.context())?;
+
+    // All calls of a script belong to one step. Its parts give each name its own statistics.
     let part = |name: &str| {
         let label = run.work.secrets.mask_name(format!("{} {name}", request.protocol).trim_end());
         run.recorder.borrow_mut().part(op.step.step, &label)
@@ -163,7 +172,31 @@ fn prepare_call(
         Counts::Closes(stream) => Role::Closes(stream),
         Counts::Message => Role::Message,
     };
-    Ok((ready, role, metrics))
+
+    let options = CallOptions {
+        step: op.step.step,
+        role,
+        timeout: request.timeout,
+        limits_first_byte: false,
+        keep: Keep::All(KEPT_BYTES_MAX),
+    };
+    Ok((ready, ProtocolCall { options, metrics }))
+}
+
+/// Looks up files in the script's bundle, and returns the name and the content hash of each.
+fn file_hashes<'a>(
+    files: &'a [(String, String)],
+    op: &ScriptOp,
+) -> Result<Vec<(&'a str, BlobHash)>, ScriptCallError> {
+    let mut hashes = Vec::new();
+    for (name, key_in_bundle) in files {
+        let hash = op.source.bundle.files.get(key_in_bundle).and_then(|hash| hash.parse().ok());
+        let Some(hash) = hash else {
+            return Err(ScriptCallError::MissingFile { name: name.as_str().into() });
+        };
+        hashes.push((name.as_str(), hash));
+    }
+    Ok(hashes)
 }
 
 #[cfg(test)]
@@ -180,7 +213,7 @@ mod tests {
             let mut kept = KeptResponse::new(&Arc::new(BodyBudget::new(budget)));
             Answer::new(&Trace::default(), Keep::All(KEPT_BYTES_MAX), &mut kept, None)
                 .keep_message("", &vec![0; 100_000]);
-            assert_eq!(unreadable(&kept).unzip().0, limit);
+            assert_eq!(exceeded_limit(&kept).unzip().0, limit);
         }
     }
 }

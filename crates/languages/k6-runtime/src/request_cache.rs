@@ -30,6 +30,7 @@ impl RequestCache {
         if let Some(entry) = self.0.get_mut(url) {
             return entry.prepare(request);
         }
+
         // A request is kept only once its URL has repeated.
         let address = Address::parse(&as_k6_sends(url))?;
         let ready = Ready::plain(&address, request).map(Rc::new);
@@ -47,15 +48,22 @@ impl Entry {
     fn prepare(&mut self, request: PlainRequest<'_>) -> Result<Rc<Ready>, RequestError> {
         let PlainRequest { method, headers, body, is_digest, replaced_cookies, uses_go_cookies: _ } =
             &request;
-        let is_simple = body.is_empty() && !is_digest && replaced_cookies.is_empty();
-        if let Some(last) =
-            self.last.as_ref().filter(|it| is_simple && it.has_head(method, headers))
+        // Only the method and the headers are compared, so a reused request can have nothing else.
+        // `uses_go_cookies` is the same for all requests of a script.
+        let is_reusable = body.is_empty() && !is_digest && replaced_cookies.is_empty();
+        if let Some(last) = &self.last
+            && is_reusable
+            && last.has_head(method, headers)
         {
             return Ok(Rc::clone(last));
         }
+
         let ready = Rc::new(Ready::plain(&self.address, request)?);
-        if is_simple && ready.head_and_body(0).0.len() <= REQUEST_BYTES_MAX {
-            self.last = Some(Rc::clone(&ready));
+        if is_reusable {
+            let (head, _) = ready.head_and_body(0);
+            if head.len() <= REQUEST_BYTES_MAX {
+                self.last = Some(Rc::clone(&ready));
+            }
         }
         Ok(ready)
     }
@@ -98,7 +106,8 @@ mod tests {
     fn a_repeated_request_is_not_built_again() {
         let mut cache = RequestCache::default();
 
-        let [_, second, third] = [4; 3].map(|it| cache.prepare("http://shop.test/", request(it)));
+        let [_, second, third] =
+            [4; 3].map(|number| cache.prepare("http://shop.test/", request(number)));
 
         assert!(Rc::ptr_eq(&second.unwrap(), &third.unwrap()));
     }

@@ -14,14 +14,16 @@ use hyperscale_plan::{RuntimeName, ScriptPart, Workflow};
 use hyperscale_runtime_support::K6Metric;
 use tokio::task::coop::consume_budget;
 
-use crate::call::{call_script, prepare_script};
+use crate::call::call_script;
+use crate::error::SourceError;
 use crate::host::ScriptVu;
+use crate::init::prepare_script;
 use crate::op::ScriptOp;
-use crate::samples;
-use crate::samples::whole_script;
+use crate::samples::{self, whole_script};
 use crate::source::Sources;
 
-/// Scripts size their VU pool tightly, for a single process.
+/// Scripts size the VU pool of an arrival rate tightly, for a single process, so the pool is not
+/// divided into parts smaller than this.
 const ARRIVAL_VUS_PER_CORE_MIN: u64 = 16;
 
 /// The runtime for workflows that were compiled from a k6 script.
@@ -53,10 +55,13 @@ impl Runtime for K6Runtime {
         let Workflow { steps, vu_setup, vu_teardown, finally, .. } = workflow;
         let is_one_call = matches!(&steps[..], [only] if only.when.is_none())
             && [vu_setup, vu_teardown, finally].iter().all(|steps| steps.is_empty());
-        let step = whole_script(workflow).filter(|_| is_one_call);
-        let step = step.ok_or("a scenario of a script cannot have other steps")?;
+        let step = match whole_script(workflow) {
+            Some(step) if is_one_call => step,
+            _ => return Err(SourceError::OtherSteps.into()),
+        };
+
         let mut sources = Sources::new(run, run.shared().unwrap_or_default());
-        Ok(Rc::new(ScriptOp::new(step, run, &mut sources).map_err(|error| error.0)?))
+        Ok(Rc::new(ScriptOp::new(step, run, &mut sources)?))
     }
 }
 
@@ -67,7 +72,7 @@ impl Program for ScriptOp {
     }
 
     fn vus_to_prepare(&self, run: &Run) -> u64 {
-        self.first_vus(run)
+        self.initial_vus_of_core(run)
     }
 
     fn prepare_vu(&self, mut vu: Vu) -> Pin<Box<dyn Future<Output = Option<SavedVu>> + '_>> {
@@ -75,25 +80,22 @@ impl Program for ScriptOp {
     }
 
     fn dropped_counters(&self, run: &Run) -> Vec<SeriesKey> {
-        let tag = |name: &str, wanted: &str| name == "scenario" && wanted == run.workflow().name;
-        let (meters, recorder) = (self.source.meters.borrow(), run.recorder.borrow());
-        let series = meters.series_of(K6Metric::DroppedIterations as usize, tag);
+        let meters = self.source.meters.borrow();
+        let recorder = run.recorder.borrow();
+        let series = meters.series_of(K6Metric::DroppedIterations as usize, is_scenario_tag(run));
         series.map(|series| recorder.key(series).0.clone()).collect()
     }
 
     fn on_dropped(&self, run: &Run, iterations: u64) {
-        if self.step.part == ScriptPart::Iteration {
-            #[expect(clippy::cast_precision_loss, reason = "metrics are floating")]
-            let value = (K6Metric::DroppedIterations as usize, iterations as f64);
-            let tag =
-                |name: &str, wanted: &str| name == "scenario" && wanted == run.workflow().name;
-            self.source.meters.borrow().record(
-                &mut run.recorder.borrow_mut(),
-                value,
-                || run.clock.now(),
-                tag,
-            );
+        if self.step.part != ScriptPart::Iteration {
+            return;
         }
+
+        #[expect(clippy::cast_precision_loss, reason = "metrics are floating")]
+        let value = (K6Metric::DroppedIterations as usize, iterations as f64);
+        let meters = self.source.meters.borrow();
+        let mut recorder = run.recorder.borrow_mut();
+        meters.record(&mut recorder, value, || run.clock.now(), is_scenario_tag(run));
     }
 
     fn describe(&self, run: &Run, test: &mut SampledTest) {
@@ -111,6 +113,12 @@ impl Program for ScriptOp {
     }
 }
 
+/// Matches the only tag that a dropped iteration has: the name of its scenario.
+fn is_scenario_tag(run: &Run) -> impl Fn(&str, &str) -> bool {
+    move |name, value| name == "scenario" && value == run.workflow().name
+}
+
+/// A VU that calls one function of a script in each iteration.
 struct ScenarioVu {
     vu: Vu,
     op: Rc<ScriptOp>,
@@ -122,13 +130,15 @@ impl Behavior for ScenarioVu {
     async fn iterate(&mut self) -> Flow {
         // A function that never waits must not starve the core's other tasks.
         consume_budget().await;
+
         let Self { vu, op, state } = self;
-        // On the heap, so that idle VUs stay small.
+        // The futures are boxed, so that idle VUs stay small.
         let called = match op.argument(|_| Err(EvalError("a scenario has no variables".to_owned())))
         {
             Ok(argument) => Box::pin(call_script(vu, state, op, argument)).await,
             Err(error) => Err(error),
         };
+
         match called {
             Ok(flow) => flow,
             Err(error) => {

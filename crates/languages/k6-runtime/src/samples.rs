@@ -1,4 +1,6 @@
 //! The samples of scripts, with k6's tags and timing.
+//!
+//! A sample is a single value with its tags. Samples exist only if an output asks for them.
 
 use std::borrow::Cow;
 
@@ -9,9 +11,10 @@ use hyperscale_runtime_support::K6Metric;
 use hyperscale_script::Tags;
 
 use crate::host::VuHost;
+use crate::metadata::Traffic;
 use crate::op::ScriptOp;
 
-fn traffic_samples([sent, received]: [f64; 2]) -> [(SampleMetric<&'static str>, f64); 2] {
+fn traffic_samples(Traffic { sent, received }: Traffic) -> [(SampleMetric<&'static str>, f64); 2] {
     [(K6Metric::DataSent.sampled(), sent), (K6Metric::DataReceived.sampled(), received)]
 }
 
@@ -35,7 +38,9 @@ fn group_of(part: ScriptPart, group: &str) -> Cow<'_, str> {
 
 /// Adds the script options that outputs need: tags, thresholds, and system tags.
 pub(crate) fn describe(run: &Run, op: &ScriptOp, test: &mut SampledTest) {
-    let (options, secrets) = (&op.source.bundle.options, &run.work.secrets);
+    let options = &op.source.bundle.options;
+    let secrets = &run.work.secrets;
+
     for (name, value) in options["tags"].as_object().into_iter().flatten() {
         let value = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
         test.tags.set(secrets.mask(name), secrets.mask(&value));
@@ -47,7 +52,7 @@ pub(crate) fn describe(run: &Run, op: &ScriptOp, test: &mut SampledTest) {
 }
 
 /// Writes the tags `group` and `scenario`, and the labels of a test file.
-fn context_tags(sampler: &Sampler, run: &Run, group: &str, tags: &mut TagWriter<'_>) {
+fn write_context_tags(sampler: &Sampler, run: &Run, group: &str, tags: &mut TagWriter<'_>) {
     let part = whole_script(run.workflow()).map_or(ScriptPart::Step, |step| step.part);
     if sampler.has_system_tag("group") {
         tags.tag("group", &group_of(part, group));
@@ -63,68 +68,93 @@ fn context_tags(sampler: &Sampler, run: &Run, group: &str, tags: &mut TagWriter<
 }
 
 /// Adds the traffic that no completed iteration has reported: that of `setup()`, `teardown()`, and
-/// VUs that were cut.
+/// VUs that were interrupted.
 pub(crate) fn flush(sampler: &Sampler, run: &Run, op: &ScriptOp) {
     let step = &op.step;
-    let mut left = op.source.sampled_vus.take().traffic;
+    let mut unreported = op.source.sampled_vus.take().traffic;
     if step.part != ScriptPart::Iteration {
-        left.entry(0).or_default();
+        // `setup()` and `teardown()` run as VU 0, and have these samples even without traffic.
+        unreported.entry(0).or_default();
     }
-    for bytes in left.into_values() {
+
+    for bytes in unreported.into_values() {
         sampler.record(traffic_samples(bytes), |tags| {
             step.tags.iter().for_each(|(name, value)| tags.tag(name, value));
-            context_tags(sampler, run, "", tags);
+            write_context_tags(sampler, run, "", tags);
         });
     }
 }
 
 impl VuHost {
-    /// Adds samples that have the same tags. The values are in the units of samples.
+    /// Adds samples that have the same tags. Each value comes with the index of its metric, and is
+    /// in the unit of samples. `system_tag` returns the value of a system tag, such as `status`.
     pub(crate) fn sample<'a>(
         &self,
         sampler: &Sampler,
         values: impl Iterator<Item = (usize, f64)>,
         given: &Tags<'_>,
-        system: impl Fn(&str) -> Option<Cow<'a, str>>,
+        system_tag: impl Fn(&str) -> Option<Cow<'a, str>>,
     ) {
-        let (run, place) = (&self.run, self.place.get());
-        let (meters, is_whole) =
-            (self.source.meters.borrow(), whole_script(run.workflow()).is_some());
-        let is_in_vu = place.vu > 0; // `setup()` and `teardown()` are not.
-        let write_tags = |tags: &mut TagWriter<'_>| {
-            given.own.iter().chain(given.vu).for_each(|(name, value)| tags.tag(name, value));
-            for name in &sampler.test.system_tags {
-                match name.as_str() {
-                    "vu" if is_in_vu => tags.metadata(name, &place.vu.to_string()),
-                    "iter" if is_in_vu => tags.metadata(name, &place.iteration.to_string()),
-                    _ => system(name).iter().for_each(|value| tags.tag(name, value)),
-                }
-            }
-            for (name, value) in
-                self.source.sampled_vus.borrow().metadata.get(&place.vu).into_iter().flatten()
-            {
-                tags.metadata(name, value);
-            }
-            context_tags(sampler, run, given.group, tags);
-        };
-        let mut is_iteration = false;
+        let vu = self.position.get().vu;
+        let meters = self.source.meters.borrow();
+        let sampled_vus = &self.source.sampled_vus;
+        let write_tags =
+            |tags: &mut TagWriter<'_>| self.write_tags(sampler, given, &system_tag, tags);
+
+        // k6 reports traffic once for each iteration, so it is held back until the sample of
+        // `iterations`. A script step of a YAML test has no such sample.
+        let defers_traffic = whole_script(self.run.workflow()).is_some();
+        let mut ends_iteration = false;
         let values = values.filter_map(|(metric, value)| {
-            is_iteration |= metric == K6Metric::Iterations as usize;
-            let traffic = [K6Metric::DataSent, K6Metric::DataReceived];
-            match traffic.iter().position(|known| *known as usize == metric) {
-                Some(at) if is_whole => {
-                    self.source.sampled_vus.borrow_mut().traffic.entry(place.vu).or_default()
-                        [at] += value;
-                    None
-                }
-                Some(_) | None => Some((meters.sampled(metric)?, value)),
+            ends_iteration |= metric == K6Metric::Iterations as usize;
+            if defers_traffic && metric == K6Metric::DataSent as usize {
+                sampled_vus.borrow_mut().traffic.entry(vu).or_default().sent += value;
+                None
+            } else if defers_traffic && metric == K6Metric::DataReceived as usize {
+                sampled_vus.borrow_mut().traffic.entry(vu).or_default().received += value;
+                None
+            } else {
+                Some((meters.sampled(metric)?, value))
             }
         });
         sampler.record(values, write_tags);
-        if is_iteration && is_whole {
-            let bytes =
-                self.source.sampled_vus.borrow_mut().traffic.remove(&place.vu).unwrap_or_default();
-            sampler.record(traffic_samples(bytes), write_tags);
+
+        if ends_iteration && defers_traffic {
+            let traffic = sampled_vus.borrow_mut().traffic.remove(&vu).unwrap_or_default();
+            sampler.record(traffic_samples(traffic), write_tags);
         }
+    }
+
+    /// Writes the script's own tags, the enabled system tags, and the VU's metadata.
+    fn write_tags<'a>(
+        &self,
+        sampler: &Sampler,
+        given: &Tags<'_>,
+        system_tag: impl Fn(&str) -> Option<Cow<'a, str>>,
+        tags: &mut TagWriter<'_>,
+    ) {
+        given.own.iter().chain(given.vu).for_each(|(name, value)| tags.tag(name, value));
+
+        let position = self.position.get();
+        // `setup()` and `teardown()` have the number 0, and belong to no VU.
+        let is_in_vu = position.vu > 0;
+        for name in &sampler.test.system_tags {
+            match name.as_str() {
+                "vu" if is_in_vu => tags.metadata(name, &position.vu.to_string()),
+                "iter" if is_in_vu => tags.metadata(name, &position.iteration.to_string()),
+                _ => {
+                    if let Some(value) = system_tag(name) {
+                        tags.tag(name, &value);
+                    }
+                }
+            }
+        }
+
+        if let Some(metadata) = self.source.sampled_vus.borrow().metadata.get(&position.vu) {
+            for (name, value) in metadata {
+                tags.metadata(name, value);
+            }
+        }
+        write_context_tags(sampler, &self.run, given.group, tags);
     }
 }

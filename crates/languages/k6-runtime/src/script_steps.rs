@@ -2,15 +2,16 @@
 
 use std::sync::Arc;
 
-use hyperscale_engine::{Flow, Run, SavedVu, Vu};
+use hyperscale_engine::{Flow, Run, RuntimeError, SavedVu, Vu};
 use hyperscale_expr::EvalError;
 use hyperscale_plan::{ScriptStep, StepIndex};
 use hyperscale_runtime_support::{
     LocalFuture, RenderJson, ScriptFunction, ScriptLanguage, ScriptLoader, SharedScriptState,
 };
 
-use crate::call::{call_script, prepare_script};
+use crate::call::call_script;
 use crate::host::ScriptVu;
+use crate::init::prepare_script;
 use crate::op::ScriptOp;
 use crate::runtime::K6Runtime;
 use crate::source::{SharedByCores, Sources};
@@ -21,14 +22,18 @@ type Instance = Option<Box<ScriptVu>>;
 impl ScriptLanguage for K6Runtime {
     fn loader(&self, run: &Run, shared: &SharedScriptState) -> Box<dyn ScriptLoader> {
         let shared = shared.get_or_init(|| Arc::new(SharedByCores::default()));
-        // Only this function fills the place, so the downcast succeeds.
+        // Only this function fills `shared`, so the downcast succeeds.
         let shared = Arc::clone(shared).downcast().unwrap_or_default();
         Box::new(Sources::new(run, shared))
     }
 }
 
 impl ScriptLoader for Sources {
-    fn load(&mut self, step: &ScriptStep, run: &Run) -> Result<Box<dyn ScriptFunction>, EvalError> {
+    fn load(
+        &mut self,
+        step: &ScriptStep,
+        run: &Run,
+    ) -> Result<Box<dyn ScriptFunction>, RuntimeError> {
         Ok(Box::new(ScriptOp::new(step, run, self)?))
     }
 }
@@ -39,7 +44,7 @@ impl ScriptFunction for ScriptOp {
     }
 
     fn initial_vus(&self, run: &Run) -> u64 {
-        self.first_vus(run)
+        self.initial_vus_of_core(run)
     }
 
     fn instantiate<'a>(&'a self, vu: &'a mut Vu) -> LocalFuture<'a, Option<SavedVu>> {

@@ -1,53 +1,56 @@
 //! A script on one core: its code, its options, and the realms that its VUs share.
+//!
+//! A realm is an instance of the JavaScript engine, and a [`Program`] is the script compiled in one.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use hyperscale_engine::{Run, Work};
-use hyperscale_expr::EvalError;
 use hyperscale_model::BlobHash;
 use hyperscale_plan::{ScriptPart, ScriptStep};
 use hyperscale_script::{
-    ARRAYS_KEY, Bundle, Dialect, Differences, HttpOptions, Limits, Program, SharedArray,
+    ARRAYS_KEY, Bundle, Dialect, Differences, HttpOptions, LoadError, Program, SharedArray,
     SharedArrays,
 };
-use serde::Deserialize;
+use serde::Deserialize as _;
 
+use crate::error::SourceError;
 use crate::metadata::SampledVus;
 use crate::meters::Meters;
 use crate::request_cache::RequestCache;
+use crate::settings::Settings;
 
 /// Number of VUs that share a realm. With more, its garbage collection takes long.
 const VUS_PER_REALM: u64 = 1_000;
-/// Maximum memory per VU that a script can request.
-const MEMORY_MIB_MAX: usize = 4 << 10;
 
 /// What the scripts of all cores of an attempt share.
 #[derive(Debug, Default)]
 pub(crate) struct SharedByCores {
     arrays: Arc<SharedArrays>,
-    /// Finished iterations, if the load is a number of them. Nothing else is published with it.
+    /// Finished iterations, if the load is a number of them. The counter guards no other data, so
+    /// relaxed ordering is enough.
     pub(crate) iterations: AtomicU64,
 }
 
 /// A script on one core.
 pub(crate) struct Source {
     pub(crate) bundle: Rc<Bundle>,
-    /// Whether it has the dialect of k6.
+    /// Whether the script runs in k6's dialect, which follows k6 wherever Hyperscale differs.
     pub(crate) is_k6: bool,
-    /// These two are the same for all scripts of a workflow.
+    /// All scripts of a workflow share `meters` and `sampled_vus`.
     pub(crate) meters: Rc<RefCell<Meters>>,
     pub(crate) sampled_vus: Rc<RefCell<SampledVus>>,
     pub(crate) settings: Settings,
+    /// The variables of `__ENV`, as JSON.
     pub(crate) environment: Rc<str>,
-    /// What its scenario adds to that, as JSON.
+    /// The variables that the scenario adds, as JSON.
     pub(crate) scenario_environment: Option<String>,
     /// The options of requests that have none of their own.
-    pub(crate) no_options: HttpOptions,
+    pub(crate) default_options: HttpOptions,
     pub(crate) shared: Arc<SharedByCores>,
     /// The differences from k6 that requests need not look for again.
     pub(crate) warned: Cell<Differences>,
@@ -56,58 +59,6 @@ pub(crate) struct Source {
     programs: RefCell<BTreeMap<u64, Rc<Program>>>,
     /// The earliest time of the next request, with the option `rps`.
     pub(crate) next_request: Cell<Option<Instant>>,
-}
-
-/// The script options that this runtime applies.
-#[derive(Debug, Clone, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub(crate) struct Settings {
-    pub(crate) max_redirects: Option<u32>,
-    pub(crate) user_agent: Option<String>,
-    pub(crate) batch: Option<usize>,
-    pub(crate) batch_per_host: Option<usize>,
-    pub(crate) discard_response_bodies: Option<bool>,
-    pub(crate) no_connection_reuse: Option<bool>,
-    pub(crate) throw: Option<bool>,
-    /// Maximum requests per second of the whole test.
-    pub(crate) rps: Option<f64>,
-    /// Milliseconds.
-    pub(crate) min_iteration_duration: Option<f64>,
-    /// Milliseconds.
-    pub(crate) setup_timeout: Option<f64>,
-    /// Milliseconds.
-    pub(crate) teardown_timeout: Option<f64>,
-    pub(crate) system_tags: Option<Vec<String>>,
-    pub(crate) scenarios: serde_json::Value,
-    ext: Extensions,
-}
-
-impl Settings {
-    /// Returns whether a system tag is enabled.
-    pub(crate) fn has_tag(&self, name: &str) -> bool {
-        match &self.system_tags {
-            Some(tags) => tags.iter().any(|tag| tag == name),
-            None => name != "ip",
-        }
-    }
-}
-
-#[derive(Debug, Clone, Default, Deserialize)]
-#[serde(default)]
-struct Extensions {
-    hyperscale: Own,
-}
-
-/// The options under `ext.hyperscale`.
-#[derive(Debug, Clone, Default, Deserialize)]
-#[serde(default)]
-struct Own {
-    /// Gives each VU a realm of its own.
-    isolate: Option<bool>,
-    /// MiB for the values of a VU.
-    memory: Option<usize>,
-    /// Seconds that a script may compute without a pause.
-    stretch: Option<f64>,
 }
 
 /// The scripts that the steps of a workflow call, each read once.
@@ -121,53 +72,49 @@ pub(crate) struct Sources {
 impl Sources {
     /// Adds k6's metrics to a run. `shared` is the same for all cores of the attempt.
     pub(crate) fn new(run: &Run, shared: Arc<SharedByCores>) -> Self {
-        let (workflow, recorder) = (&run.workflow().name, &mut run.recorder.borrow_mut());
+        let workflow = &run.workflow().name;
+        let recorder = &mut run.recorder.borrow_mut();
         let meters =
             Rc::new(RefCell::new(Meters::new(run.plan(), workflow, &run.work.secrets, recorder)));
         Self { by_index: BTreeMap::new(), shared, meters, sampled_vus: Rc::default() }
     }
 
-    pub(crate) fn of(&mut self, step: &ScriptStep, run: &Run) -> Result<Rc<Source>, EvalError> {
-        let Work { plan, blobs, secrets, .. } = &*run.work;
-        let at = step.script.get();
-        if let Some(source) = self.by_index.get(&at) {
+    /// Returns the script of a step, and reads it if no earlier step has used it.
+    pub(crate) fn get_or_read(
+        &mut self,
+        step: &ScriptStep,
+        run: &Run,
+    ) -> Result<Rc<Source>, SourceError> {
+        let index = step.script.get();
+        if let Some(source) = self.by_index.get(&index) {
             return Ok(Rc::clone(source));
         }
-        let script = plan.scripts.get(at).ok_or_else(|| unknown("script"))?;
-        let bytes = blobs.get(&script.bundle).ok_or_else(|| unknown("script's code"))?;
-        let bundle: Bundle = serde_json::from_slice(bytes)
-            .map_err(|error| EvalError(format!("invalid script: {error}")))?;
-        let settings = Settings::deserialize(&bundle.options)
-            .map_err(|error| EvalError(format!("invalid options: {error}")))?;
-        let mut variables = bundle.environment.inherited.clone();
-        variables.extend(plan.env.clone());
-        let is_variable =
-            |name: &String| name != ARRAYS_KEY && plan.net.secrets().all(|own| own != name);
-        let key = secrets.0.get(ARRAYS_KEY).map(String::as_str);
-        let secrets = secrets.0.iter().filter(|(name, _)| is_variable(name));
-        variables.extend(secrets.map(|(name, value)| (name.clone(), value.clone())));
-        for (name, hashes) in &bundle.arrays {
-            if self.shared.arrays.get(name).is_none() {
-                let chunk = |hash: &String| blobs.get(&hash.parse::<BlobHash>().ok()?).cloned();
-                let chunks = hashes.iter().map(chunk).collect::<Option<_>>();
-                let chunks = chunks.ok_or_else(|| unknown("data of a SharedArray"))?;
-                let array = SharedArray::unpack(chunks, key)
-                    .map_err(|error| EvalError(error.to_string()))?;
-                self.shared
-                    .arrays
-                    .add(name.clone(), array)
-                    .map_err(|error| EvalError(error.to_string()))?;
-            }
-        }
-        let has_own = step.part == ScriptPart::Iteration && !step.env.is_empty();
-        let environment = serde_json::json!(variables).to_string();
-        let source = Source {
+
+        let source = Rc::new(self.read(step, &run.work)?);
+        // Compile now, so that invalid code is reported before the load begins.
+        source.program(0)?;
+        self.by_index.insert(index, Rc::clone(&source));
+        Ok(source)
+    }
+
+    /// Reads a script's bundle, which the client has uploaded with its modules and options.
+    fn read(&self, step: &ScriptStep, work: &Work) -> Result<Source, SourceError> {
+        let script = work.plan.scripts.get(step.script.get()).ok_or(SourceError::MissingScript)?;
+        let bytes = work.blobs.get(&script.bundle).ok_or(SourceError::MissingCode)?;
+        let bundle: Bundle = serde_json::from_slice(bytes).map_err(SourceError::InvalidBundle)?;
+        let settings =
+            Settings::deserialize(&bundle.options).map_err(SourceError::InvalidOptions)?;
+        self.unpack_shared_arrays(&bundle, work)?;
+
+        let environment = environment_json(&bundle, work);
+        let has_scenario_env = step.part == ScriptPart::Iteration && !step.env.is_empty();
+        Ok(Source {
             is_k6: bundle.dialect == Dialect::K6,
             bundle: Rc::new(bundle),
             settings,
             environment: environment.into(),
-            scenario_environment: has_own.then(|| serde_json::json!(step.env).to_string()),
-            no_options: HttpOptions::default(),
+            scenario_environment: has_scenario_env.then(|| serde_json::json!(step.env).to_string()),
+            default_options: HttpOptions::default(),
             shared: Arc::clone(&self.shared),
             meters: Rc::clone(&self.meters),
             sampled_vus: Rc::clone(&self.sampled_vus),
@@ -175,38 +122,55 @@ impl Sources {
             requests: RefCell::default(),
             programs: RefCell::default(),
             next_request: Cell::new(None),
-        };
-        // Compile now, so that invalid code is reported before the load begins.
-        source.program(0).map_err(EvalError)?;
-        let source = Rc::new(source);
-        self.by_index.insert(at, Rc::clone(&source));
-        Ok(source)
+        })
+    }
+
+    /// Restores the `SharedArray`s that the client has built, unless another core already has.
+    fn unpack_shared_arrays(&self, bundle: &Bundle, work: &Work) -> Result<(), SourceError> {
+        let decryption_key = work.secrets.0.get(ARRAYS_KEY).map(String::as_str);
+        for (name, hashes) in &bundle.arrays {
+            if self.shared.arrays.get(name).is_some() {
+                continue;
+            }
+
+            let chunks = hashes
+                .iter()
+                .map(|hash| work.blobs.get(&hash.parse::<BlobHash>().ok()?).cloned())
+                .collect::<Option<_>>()
+                .ok_or(SourceError::MissingSharedArray)?;
+            self.shared.arrays.add(name.clone(), SharedArray::unpack(chunks, decryption_key)?)?;
+        }
+        Ok(())
     }
 }
 
-fn unknown(what: &str) -> EvalError {
-    EvalError(format!("the {what} is missing on this worker"))
+/// Builds `__ENV`. Secrets override the plan's variables, which override the inherited ones.
+fn environment_json(bundle: &Bundle, work: &Work) -> String {
+    let mut variables = bundle.environment.inherited.clone();
+    variables.extend(work.plan.env.clone());
+
+    for (name, value) in &work.secrets.0 {
+        let is_internal =
+            name == ARRAYS_KEY || work.plan.net.secrets().any(|secret| secret == name);
+        if !is_internal {
+            variables.insert(name.clone(), value.clone());
+        }
+    }
+    serde_json::json!(variables).to_string()
 }
 
 impl Source {
-    /// The program for a new VU.
-    pub(crate) fn program(&self, vu: u64) -> Result<Rc<Program>, String> {
-        let number = vu / VUS_PER_REALM;
-        if let Some(program) = self.programs.borrow().get(&number) {
+    /// Returns the program for a new VU, and compiles it if the VU is the first of its realm.
+    pub(crate) fn program(&self, vu: u64) -> Result<Rc<Program>, LoadError> {
+        let realm = vu / VUS_PER_REALM;
+        if let Some(program) = self.programs.borrow().get(&realm) {
             return Ok(Rc::clone(program));
         }
-        let Own { isolate, memory, stretch } = self.settings.ext.hyperscale;
-        let usual = Limits::default();
-        let limits = Limits {
-            memory: memory.map_or(usual.memory, |mib| mib.min(MEMORY_MIB_MAX) << 20),
-            stretch: stretch.map_or(usual.stretch, |seconds| {
-                Duration::try_from_secs_f64(seconds).unwrap_or(usual.stretch)
-            }),
-        };
-        let program = Program::new(&self.bundle, limits, Arc::clone(&self.shared.arrays));
-        let program = Rc::new(program.map_err(|error| error.to_string())?);
-        if isolate != Some(true) {
-            self.programs.borrow_mut().insert(number, Rc::clone(&program));
+
+        let arrays = Arc::clone(&self.shared.arrays);
+        let program = Rc::new(Program::new(&self.bundle, self.settings.limits(), arrays)?);
+        if !self.settings.isolates_vus() {
+            self.programs.borrow_mut().insert(realm, Rc::clone(&program));
         }
         Ok(program)
     }

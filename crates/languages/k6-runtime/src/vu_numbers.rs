@@ -1,4 +1,8 @@
 //! The values of `__VU`.
+//!
+//! In k6, all scenarios take their VUs from one pool, so a scenario reuses the numbers of those
+//! that have ended. Our cores share no pool. Instead, each computes the same numbering from the
+//! plan, which says when each VU can run.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -16,157 +20,201 @@ struct Span {
 
 /// The VUs of a workflow.
 #[derive(Debug, Clone)]
-pub(crate) struct Vus {
-    /// Those that exist from the start.
-    first: Vec<Span>,
-    /// Those that an arrival rate adds on demand.
+pub(crate) struct PlannedVus {
+    /// The VUs that are initialized before the load.
+    initial: Vec<Span>,
+    /// The VUs that an arrival rate adds on demand.
     added: Span,
 }
 
-impl Vus {
+impl PlannedVus {
     pub(crate) fn of(workflow: &Workflow, preallocated: Option<u64>) -> Self {
-        let (all, from) = (u64::from(workflow.load.vus_max()), workflow.start_after);
+        let vus_max = u64::from(workflow.load.vus_max());
+        let from = workflow.start_after;
         let until = from + workflow.load.duration() + workflow.graceful_stop;
-        let whole = Span { count: preallocated.unwrap_or(all), from, until };
-        let first = match &workflow.load {
+        let whole = Span { count: preallocated.unwrap_or(vus_max), from, until };
+
+        let initial = match &workflow.load {
             Load::RampingVus { start_vus, stages, graceful_ramp_down, rounding } => {
-                of_ramp(whole, *start_vus, stages, *rounding, *graceful_ramp_down)
+                ramp_spans(whole, *start_vus, stages, *rounding, *graceful_ramp_down)
             }
             _ => vec![whole],
         };
-        Self { first, added: Span { count: all - whole.count, ..whole } }
+        Self { initial, added: Span { count: vus_max - whole.count, ..whole } }
     }
 }
 
-/// A VU of a ramp keeps its number from its first start until `grace` after its last stop.
-fn of_ramp(
+/// Returns one span for each VU of a ramp. A VU keeps its number from its first start until `grace`
+/// after its last stop. `whole` is the span of the whole workflow.
+fn ramp_spans(
     whole: Span,
-    start: u32,
+    start_vus: u32,
     stages: &[Stage<u32>],
     rounding: Rounding,
     grace: Duration,
 ) -> Vec<Span> {
-    let mut spans = vec![Span { count: 1, ..whole }; start as usize];
-    let (mut begin, mut from) = (whole.from, start);
+    let mut spans = vec![Span { count: 1, ..whole }; start_vus as usize];
+    let mut stage_start = whole.from;
+    let mut vus_before = start_vus;
+
     for stage in stages {
-        let steps = stage.to.abs_diff(from);
-        let time_of = |step, rounding: Rounding| begin + rounding.time_of(step, steps, stage.over);
+        // Each step of a stage starts or stops one VU.
+        let steps = stage.to.abs_diff(vus_before);
         for step in 1..=steps {
-            if stage.to < from {
-                let stopped = time_of(step, Rounding::Reached);
-                spans[(from - step) as usize].until = whole.until.min(stopped + grace);
-            } else if let Some(known) = spans.get_mut((from + step - 1) as usize) {
-                known.until = whole.until;
+            if stage.to < vus_before {
+                // The last VU stops first, at the latest when the ramp reaches the lower count.
+                let stopped = stage_start + Rounding::Reached.time_of(step, steps, stage.over);
+                spans[(vus_before - step) as usize].until = whole.until.min(stopped + grace);
+            } else if let Some(restarted) = spans.get_mut((vus_before + step - 1) as usize) {
+                restarted.until = whole.until;
             } else {
-                spans.push(Span { count: 1, from: time_of(step, rounding), ..whole });
+                let started = stage_start + rounding.time_of(step, steps, stage.over);
+                spans.push(Span { count: 1, from: started, ..whole });
             }
         }
-        (begin, from) = (begin + stage.over, stage.to);
+
+        stage_start += stage.over;
+        vus_before = stage.to;
     }
     spans
 }
 
-/// The number, from 0, of each VU that does not continue the numbers of the one before it.
+/// Maps the indexes of a workflow's VUs to their numbers in the test. Both count from 0.
 #[derive(Debug, Clone, Default)]
-struct Runs {
-    starts: Vec<(u64, u64)>,
+struct NumberMap {
+    /// The index and the number of each VU whose number does not follow that of the previous VU.
+    jumps: Vec<(u64, u64)>,
+    /// The number of VUs in the map.
     count: u64,
 }
 
-impl Runs {
-    fn of(&self, vu: u64) -> u64 {
-        let before = &self.starts[..self.starts.partition_point(|(start, _)| *start <= vu)];
-        before.last().map_or(vu, |(start, number)| number + vu - start)
+impl NumberMap {
+    fn number_of(&self, vu: u64) -> u64 {
+        let earlier = &self.jumps[..self.jumps.partition_point(|(index, _)| *index <= vu)];
+        earlier.last().map_or(vu, |(index, number)| number + vu - index)
     }
 
-    fn add(&mut self, number: u64, count: u64) {
-        if self.of(self.count) != number {
-            self.starts.push((self.count, number));
+    /// Appends `count` VUs with consecutive numbers.
+    fn push(&mut self, first_number: u64, count: u64) {
+        if self.number_of(self.count) != first_number {
+            self.jumps.push((self.count, first_number));
         }
         self.count += count;
     }
 }
 
-/// VUs with consecutive numbers, and the first of these.
-type Numbered = (u64, Span);
+/// Consecutive numbers that are in use during a span.
+struct Assignment {
+    first_number: u64,
+    span: Span,
+}
 
-/// Gives each VU, in the order of their starts, the lowest number that is free. So there are as
-/// many numbers as VUs run at once at most.
-fn assign<'a>(workflows: impl Iterator<Item = &'a [Span]>) -> (Vec<Runs>, Vec<Numbered>) {
-    let (mut all, mut spans) = (Vec::new(), Vec::new());
-    for (at, own) in workflows.enumerate() {
-        all.push(Runs::default());
-        spans.extend(own.iter().map(|span| (at, *span)));
+impl Assignment {
+    /// The number after the last one.
+    const fn end(&self) -> u64 {
+        self.first_number + self.span.count
+    }
+}
+
+/// Gives each initial VU, in the order of their starts, the lowest number that is free. So there
+/// are only as many numbers as VUs run at once. Returns a map for each workflow.
+fn number_initial_vus(workflows: &[PlannedVus], assigned: &mut Vec<Assignment>) -> Vec<NumberMap> {
+    let mut spans = Vec::new();
+    for (workflow, vus) in workflows.iter().enumerate() {
+        spans.extend(vus.initial.iter().map(|span| (workflow, *span)));
     }
     spans.sort_by_key(|(_, span)| span.from);
+
+    // Both heaps hold ranges `start..end` of numbers. `free` yields the lowest range first, and
+    // `taken` the range that is released first.
     let mut free = BinaryHeap::from([Reverse((0, u64::MAX))]);
     let mut taken: BinaryHeap<Reverse<(Duration, u64, u64)>> = BinaryHeap::new();
-    let mut numbered = Vec::new();
-    for (at, Span { mut count, from, until }) in spans {
-        while let Some(&Reverse((_, start, end))) = taken.peek().filter(|it| it.0.0 <= from) {
+    let mut maps = vec![NumberMap::default(); workflows.len()];
+
+    for (workflow, span) in spans {
+        while let Some(&Reverse((released_at, start, end))) = taken.peek()
+            && released_at <= span.from
+        {
             taken.pop();
             free.push(Reverse((start, end)));
         }
-        while count > 0
+
+        let mut needed = span.count;
+        while needed > 0
             && let Some(Reverse((start, end))) = free.pop()
         {
-            let split = end.min(start + count);
-            free.extend((split < end).then_some(Reverse((split, end))));
-            taken.push(Reverse((until, start, split)));
-            all[at].add(start, split - start);
-            numbered.push((start, Span { count: split - start, from, until }));
-            count -= split - start;
+            let count = needed.min(end - start);
+            if start + count < end {
+                free.push(Reverse((start + count, end)));
+            }
+            taken.push(Reverse((span.until, start, start + count)));
+            maps[workflow].push(start, count);
+            assigned.push(Assignment { first_number: start, span: Span { count, ..span } });
+            needed -= count;
         }
     }
-    (all, numbered)
+    maps
 }
 
 /// Gives VUs the lowest numbers that no others have at any time of their span.
-fn fill(span: Span, numbered: &mut Vec<Numbered>) -> Runs {
-    let others = numbered.iter().filter(|(_, it)| it.from < span.until && span.from < it.until);
-    let mut taken: Vec<_> = others.map(|(start, it)| (*start, start + it.count)).collect();
+fn number_added_vus(span: Span, assigned: &mut Vec<Assignment>) -> NumberMap {
+    let mut taken: Vec<_> = assigned
+        .iter()
+        .filter(|other| other.span.from < span.until && span.from < other.span.until)
+        .map(|other| (other.first_number, other.end()))
+        .collect();
     taken.sort_unstable();
-    let (mut runs, mut next) = (Runs::default(), 0);
-    for (start, end) in taken.into_iter().chain([(u64::MAX, u64::MAX)]) {
-        let count = start.saturating_sub(next).min(span.count - runs.count);
+    // The loop fills the gap before each range, so this sentinel provides all higher numbers.
+    taken.push((u64::MAX, u64::MAX));
+
+    let mut map = NumberMap::default();
+    let mut gap_start = 0;
+    for (start, end) in taken {
+        let count = start.saturating_sub(gap_start).min(span.count - map.count);
         if count > 0 {
-            runs.add(next, count);
-            numbered.push((next, Span { count, ..span }));
+            map.push(gap_start, count);
+            assigned.push(Assignment { first_number: gap_start, span: Span { count, ..span } });
         }
-        next = next.max(end);
+        gap_start = gap_start.max(end);
     }
-    runs
+    map
 }
 
 /// Numbers a workflow's VUs from 1, as k6 does: first the initial VUs of all workflows, then those
 /// that are added on demand.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Numbers {
-    first: Runs,
-    added: Runs,
+pub(crate) struct VuNumbers {
+    initial: NumberMap,
+    added: NumberMap,
     /// The highest number of an initial VU of any workflow.
     pub(crate) vus_max: u64,
 }
 
-impl Numbers {
+impl VuNumbers {
     /// The numbering of each workflow. No two VUs have the same number at the same time.
-    pub(crate) fn of_all(workflows: &[Vus]) -> Vec<Self> {
-        let (first, mut numbered) = assign(workflows.iter().map(|it| &it.first[..]));
-        let vus_max = numbered.iter().map(|(start, it)| start + it.count).max().unwrap_or(0);
-        let added = workflows.iter().map(|it| fill(it.added, &mut numbered));
-        first.into_iter().zip(added).map(|(first, added)| Self { first, added, vus_max }).collect()
+    pub(crate) fn of_all(workflows: &[PlannedVus]) -> Vec<Self> {
+        let mut assigned = Vec::new();
+        let initial_maps = number_initial_vus(workflows, &mut assigned);
+        let vus_max = assigned.iter().map(Assignment::end).max().unwrap_or(0);
+
+        let mut numberings = Vec::new();
+        for (vus, initial) in workflows.iter().zip(initial_maps) {
+            let added = number_added_vus(vus.added, &mut assigned);
+            numberings.push(Self { initial, added, vus_max });
+        }
+        numberings
     }
 
     /// Returns whether a VU is added on demand.
     pub(crate) const fn is_added(&self, vu: u64) -> bool {
-        vu >= self.first.count
+        vu >= self.initial.count
     }
 
     /// The value of `__VU` for a VU that is counted from 0 within its workflow.
     pub(crate) fn of(&self, vu: u64) -> u64 {
-        match vu.checked_sub(self.first.count) {
-            None => self.first.of(vu) + 1,
-            Some(other) => self.added.of(other) + 1,
+        match vu.checked_sub(self.initial.count) {
+            None => self.initial.number_of(vu) + 1,
+            Some(added) => self.added.number_of(added) + 1,
         }
     }
 }
@@ -179,13 +227,18 @@ mod tests {
         Span { count, from: Duration::from_secs(from), until: Duration::from_secs(until) }
     }
 
-    fn vus(first: u64, all: u64, from: u64, until: u64) -> Vus {
-        Vus { first: vec![span(first, from, until)], added: span(all - first, from, until) }
+    fn vus(initial: u64, all: u64, from: u64, until: u64) -> PlannedVus {
+        PlannedVus {
+            initial: vec![span(initial, from, until)],
+            added: span(all - initial, from, until),
+        }
     }
 
-    fn numbers(workflows: &[Vus]) -> (Vec<Vec<u64>>, u64) {
-        let all = Numbers::of_all(workflows);
-        let of = |it: &Numbers| (0..it.first.count + it.added.count).map(|vu| it.of(vu)).collect();
+    fn numbers(workflows: &[PlannedVus]) -> (Vec<Vec<u64>>, u64) {
+        let all = VuNumbers::of_all(workflows);
+        let of = |numbers: &VuNumbers| {
+            (0..numbers.initial.count + numbers.added.count).map(|vu| numbers.of(vu)).collect()
+        };
         (all.iter().map(of).collect(), all[0].vus_max)
     }
 
@@ -193,9 +246,9 @@ mod tests {
     fn vus_that_exist_from_the_start_have_the_first_numbers() {
         let workflows = [vus(2, 50, 0, 5), vus(3, 3, 0, 5), vus(3, 50, 0, 5), vus(3, 3, 5, 9)];
 
-        let (of, first) = numbers(&workflows);
+        let (of, initial) = numbers(&workflows);
 
-        assert_eq!(first, 8);
+        assert_eq!(initial, 8);
         assert_eq!((&of[0][..3], &of[1][..]), (&[1, 2, 9][..], &[3, 4, 5][..]));
         assert_eq!((&of[2][..4], &of[3][..]), (&[6, 7, 8, 57][..], &[1, 2, 3][..]));
         let mut all = of[..3].concat();
@@ -221,8 +274,9 @@ mod tests {
     fn a_ramp_holds_a_number_only_while_it_needs_it() {
         let stage = |to, seconds| Stage { to, over: Duration::from_secs(seconds) };
         let stages = [stage(1, 4), stage(3, 4), stage(1, 2), stage(1, 9)];
-        let first = of_ramp(span(3, 0, 19), 1, &stages, Rounding::Nearest, Duration::from_secs(1));
-        let ramp = Vus { first, added: span(0, 0, 19) };
+        let initial =
+            ramp_spans(span(3, 0, 19), 1, &stages, Rounding::Nearest, Duration::from_secs(1));
+        let ramp = PlannedVus { initial, added: span(0, 0, 19) };
 
         let found = numbers(&[vus(2, 2, 0, 4), ramp, vus(2, 2, 11, 15)]);
 

@@ -17,18 +17,21 @@ pub fn request_timings(call: &InFlight, end: Instant, has_failed: bool) -> Timin
     if has_failed && trace.bytes_out.get() == 0 {
         return Timings::default();
     }
+
     let connecting = trace.connect.get().unwrap_or_default();
     let tls = trace.tls.get().unwrap_or_default();
-    let first = trace.first_byte.get().unwrap_or(end);
+    let first_byte = trace.first_byte.get().unwrap_or(end);
     let connected = call.start + connecting + tls;
-    let sent = trace.sent_at.get().unwrap_or(connected).min(first).max(connected);
+    // A server can respond before it has the whole request, but the phases must not overlap.
+    let sent = trace.sent_at.get().unwrap_or(connected).min(first_byte).max(connected);
+
     Timings {
         blocked: connecting + tls,
         connecting,
         tls,
         sending: sent - connected,
-        waiting: first.saturating_duration_since(sent),
-        receiving: end.saturating_duration_since(first),
+        waiting: first_byte.saturating_duration_since(sent),
+        receiving: end.saturating_duration_since(first_byte),
     }
 }
 
@@ -64,7 +67,8 @@ pub fn sample_step(
     sample_call(sampler, call, ready.method_and_url().map(|(method, _)| method), ended, which);
 }
 
-/// As [`sample_step`]. Only HTTP requests have a `method`.
+/// Adds the samples of one try of a call. Only HTTP requests have a `method`, and only they get the
+/// `http_req_*` samples. Latency and traffic cover all tries, so they come with the last one.
 pub fn sample_call(
     sampler: &Sampler,
     call: &InFlight,
@@ -74,16 +78,19 @@ pub fn sample_call(
 ) {
     let trace = &call.trace;
     #[expect(clippy::cast_precision_loss, reason = "metrics are floating")]
-    let whole = [
+    let of_call = [
         (LATENCY, milliseconds(end.saturating_duration_since(call.from))),
         (K6Metric::DataSent.sampled(), trace.bytes_out.get() as f64),
         (K6Metric::DataReceived.sampled(), trace.bytes_in.get() as f64),
     ];
-    let whole = whole.into_iter().filter(|_| which == Try::Last);
+    let of_call = of_call.into_iter().filter(|_| which == Try::Last);
     let of_try = method.map(|_| samples_of_try(call, end, outcome)).into_iter().flatten();
+
     let status = trace.status.get().unwrap_or(0).to_string();
-    sampler.record(of_try.chain(whole), |tags| {
-        method.iter().for_each(|method| tags.tag("method", method));
+    sampler.record(of_try.chain(of_call), |tags| {
+        if let Some(method) = method {
+            tags.tag("method", method);
+        }
         tags.tag("status", &status);
         tags.tag("outcome", outcome.as_str());
         tags.tag("expected_response", if outcome == Outcome::Ok { "true" } else { "false" });

@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 
-use hyperscale_engine::{Flow, Run, SavedVu, Vu};
+use hyperscale_engine::{Flow, Run, RuntimeError, SavedVu, Vu};
 use hyperscale_expr::EvalError;
 use hyperscale_plan::{JsonTemplate, ScriptStep, StepIndex};
 
@@ -31,7 +31,11 @@ pub trait ScriptLoader {
     /// # Errors
     ///
     /// If the script is missing or invalid.
-    fn load(&mut self, step: &ScriptStep, run: &Run) -> Result<Box<dyn ScriptFunction>, EvalError>;
+    fn load(
+        &mut self,
+        step: &ScriptStep,
+        run: &Run,
+    ) -> Result<Box<dyn ScriptFunction>, RuntimeError>;
 }
 
 /// A function of a script, prepared for one step on one core.

@@ -3,17 +3,17 @@
 use std::cell::OnceCell;
 use std::time::Instant;
 
-use hyperscale_engine::{InFlight, Run, Vu, own_limit_of};
-use hyperscale_expr::{Evaluate as _, ResponseFields};
+use hyperscale_engine::{InFlight, Position, Run, Vu, own_limit_of};
+use hyperscale_expr::{CompiledCapture, EvalError, Evaluate as _, ResponseFields};
 use hyperscale_metrics::OwnLimit;
-use hyperscale_model::Outcome;
+use hyperscale_model::{Outcome, SplitMix};
 use hyperscale_plan::expr::{Expr, Value, Var};
 use hyperscale_plan::{Capture, CaptureFrom, CaptureIndex, Check};
 use hyperscale_protocol::{Notes, ResponseView};
-use hyperscale_protocol_http::Like;
+use hyperscale_protocol_http::{Like, Sessions};
 
 use crate::scope::VuScope;
-use crate::steps::Request;
+use crate::steps::{CompiledWorkflow, Request};
 use crate::vu::StepVu;
 
 /// The results of a request's checks and captures.
@@ -22,11 +22,11 @@ pub(crate) struct Findings {
     pub(crate) has_failed_check: bool,
     /// A capture has no value.
     pub(crate) lacks_value: bool,
-    /// The last failure, for the example.
-    pub(crate) why: String,
-    /// The check or capture that `why` is about, without the value that was found.
+    /// Describes the last failure, for the example in the report.
+    pub(crate) message: String,
+    /// The check or capture that `message` is about, without the value that was found.
     pub(crate) cause: Option<String>,
-    /// Set if `why` already includes the status.
+    /// Set if `message` already includes the status.
     includes_status: bool,
     pub(crate) limit: Option<OwnLimit>,
 }
@@ -36,27 +36,132 @@ impl Findings {
         self.has_failed_check || self.lacks_value
     }
 
-    fn check(&mut self, check: &Check, mut scope: VuScope<'_>, notes: Option<&mut Notes>) {
-        let (run, result) = (scope.run, check.condition.is_true(&mut scope));
+    /// Evaluates and counts a check. A check with `warn` does not fail its request.
+    fn run_check(&mut self, check: &Check, mut scope: VuScope<'_>, notes: Option<&mut Notes>) {
+        let run = scope.run;
+        let result = check.condition.is_true(&mut scope);
         let passed = matches!(result, Ok(true));
         run.count_check(notes, check.check, passed);
-        if !passed && !check.warn {
-            let name = run.plan().checks.get(check.check.get());
-            let name = name.map_or("?", |check| check.name.as_str());
-            self.why = match result.map(|_| check.condition.found(&mut scope)) {
-                Ok(Some(found)) => format!("check failed: {name}, found {found}"),
-                Ok(None) => format!("check failed: {name}"),
-                Err(error) => format!("check failed: {name}: {error}"),
-            };
-            self.cause = Some(format!("check failed: {name}"));
-            self.includes_status = compares_status(&check.condition);
-            self.has_failed_check = true;
+        if passed || check.warn {
+            return;
         }
+
+        let name = run.plan().checks.get(check.check.get());
+        let name = name.map_or("?", |check| check.name.as_str());
+        self.message = match result.map(|_| check.condition.found(&mut scope)) {
+            Ok(Some(found)) => format!("check failed: {name}, found {found}"),
+            Ok(None) => format!("check failed: {name}"),
+            Err(error) => format!("check failed: {name}: {error}"),
+        };
+        self.cause = Some(format!("check failed: {name}"));
+        self.includes_status = compares_status(&check.condition);
+        self.has_failed_check = true;
+    }
+
+    fn note_failed_capture(&mut self, name: &str, message: String) {
+        self.lacks_value = true;
+        self.includes_status = false;
+        self.cause = Some(format!("capture failed: {name}"));
+        self.message = message;
+    }
+
+    /// Fails the request if anything has tried in vain to read the body, even a check with `warn`.
+    #[inline]
+    fn note_unreadable_body(&mut self, view: &ResponseView<'_>) {
+        let Some((unreadable, message)) = view.unreadable() else { return };
+        if !self.has_failed() {
+            message.clone_into(&mut self.message);
+        }
+        self.has_failed_check = true;
+        self.limit = own_limit_of(unreadable);
+    }
+
+    fn note_no_memory_for_captures(&mut self) {
+        self.lacks_value = true;
+        self.limit = Some(OwnLimit::WorkerMemory);
+        "the worker has no memory left for the captured values".clone_into(&mut self.message);
+        self.cause = None;
+    }
+}
+
+/// A response, with the parts of its VU that checks and captures use. Unlike a [`VuScope`], it can
+/// assign the VU's variables.
+struct ResponseContext<'a, 'response> {
+    run: &'a Run,
+    program: &'a CompiledWorkflow,
+    position: &'a Position,
+    locals: &'a mut [Option<Value>],
+    random: &'a mut SplitMix,
+    sessions: &'a Sessions,
+    view: &'a ResponseView<'response>,
+    now: &'a OnceCell<u64>,
+}
+
+impl ResponseContext<'_, '_> {
+    #[inline]
+    fn scope(&mut self) -> VuScope<'_> {
+        VuScope {
+            run: self.run,
+            program: self.program,
+            position: *self.position,
+            locals: self.locals,
+            random: self.random,
+            sessions: self.sessions,
+            response: Some(self.view),
+            now: self.now,
+        }
+    }
+
+    /// Assigns the variable of a capture. A capture that finds nothing takes its default, or else
+    /// keeps the previous value if it has `keep`, or else fails and clears the variable.
+    #[inline]
+    fn run_capture(
+        &mut self,
+        capture: &Capture,
+        compiled: &CompiledCapture,
+        like: Like,
+        findings: &mut Findings,
+    ) {
+        let view = self.view;
+        let mut eval_error = None;
+        let found = match &capture.from {
+            CaptureFrom::Value(expr) => match expr.eval(&mut self.scope()) {
+                Ok(value) => Some(value),
+                Err(error) => {
+                    eval_error = Some(error);
+                    None
+                }
+            },
+            CaptureFrom::Json(_) if like == Like::Jmeter => {
+                as_in_jmeter(compiled.extract(view, capture.index, self.random), capture)
+            }
+            _ => compiled.extract(view, capture.index, self.random),
+        };
+
+        // A body that cannot be read may contain the value, so the default does not apply.
+        let is_body_unreadable = view.unreadable().is_some() && capture.from.is_in_body();
+        let value = match found {
+            None if !is_body_unreadable => capture.default.clone(),
+            found => found,
+        };
+
+        if value.is_none() {
+            if capture.keeps_previous {
+                return;
+            }
+            let name = capture_name(self.run, capture);
+            let mut message = describe_failed_capture(name, capture, view, eval_error);
+            if !is_body_unreadable {
+                message.push_str(&compiled.advice(view));
+            }
+            findings.note_failed_capture(name, message);
+        }
+        self.locals[capture.local.get()] = value;
     }
 }
 
 impl StepVu {
-    /// Runs checks and captures over the response.
+    /// Runs checks and captures over the response in the VU's buffer `net.kept`.
     pub(crate) fn check_response(
         &mut self,
         request: &Request,
@@ -64,103 +169,72 @@ impl StepVu {
         end: Instant,
     ) -> Findings {
         let Self { vu: Vu { run, position, locals, random, net, .. }, program, state } = self;
+        let step = &request.step;
+
+        // Latency counts from the time at which the request was due, as it does in the metrics.
+        let latency = end.saturating_duration_since(call.from);
+        let first_byte_at = call.trace.answered().map_or(end, |at| at.min(end));
+        let first_byte = first_byte_at.saturating_duration_since(call.start);
         let status = call.trace.status.get().unwrap_or(0);
-        let first_byte = call.trace.answered().map_or(end, |at| at.min(end));
-        let view = ResponseView::new(
-            &net.kept,
-            status,
-            end.saturating_duration_since(call.from),
-            first_byte.saturating_duration_since(call.start),
-        );
-        let (mut findings, now) = (Findings::default(), OnceCell::new());
-        let (position, sessions, response) = (*position, &net.sessions, Some(&view as _));
-        for check in request.step.checks.iter().filter(|check| !check.runs_after_captures) {
-            let scope =
-                VuScope { run, program, position, locals, random, sessions, response, now: &now };
-            findings.check(check, scope, net.notes.as_deref_mut());
+        let view = &ResponseView::new(&net.kept, status, latency, first_byte);
+
+        let now = &OnceCell::new();
+        let sessions = &net.sessions;
+        let mut context =
+            ResponseContext { run, program, position, locals, random, sessions, view, now };
+        let mut findings = Findings::default();
+
+        // Checks see the variables as they were before the request, unless the plan marks them as
+        // needing the captured values.
+        for check in step.checks.iter().filter(|check| !check.runs_after_captures) {
+            findings.run_check(check, context.scope(), net.notes.as_deref_mut());
         }
-        for (capture, compiled) in request.step.captures.iter().zip(&request.captures) {
-            let mut problem = None;
-            let found = match &capture.from {
-                CaptureFrom::Value(expr) => {
-                    let mut scope = VuScope {
-                        run,
-                        program,
-                        position,
-                        locals,
-                        random,
-                        sessions,
-                        response,
-                        now: &now,
-                    };
-                    expr.eval(&mut scope).map_err(|error| problem = Some(error)).ok()
-                }
-                CaptureFrom::Json(_) if request.like == Like::Jmeter => {
-                    as_in_jmeter(compiled.extract(&view, capture.index, random), capture)
-                }
-                _ => compiled.extract(&view, capture.index, random),
-            };
-            let is_unread = view.unreadable().is_some() && capture.from.is_in_body();
-            let found = found.or_else(|| capture.default.clone().filter(|_| !is_unread));
-            if found.is_none() && capture.keeps_previous {
-                continue;
+        for (capture, compiled) in step.captures.iter().zip(&request.captures) {
+            context.run_capture(capture, compiled, request.like, &mut findings);
+        }
+        for check in step.checks.iter().filter(|check| check.runs_after_captures) {
+            findings.run_check(check, context.scope(), net.notes.as_deref_mut());
+        }
+        findings.note_unreadable_body(view);
+
+        // Captured values count against the worker's memory budget.
+        if !request.captures.is_empty() && !state.captured.admit(&step.captures, locals) {
+            for capture in &step.captures {
+                locals[capture.local.get()] = None;
             }
-            if found.is_none() {
-                (findings.lacks_value, findings.includes_status) = (true, false);
-                findings.cause = Some(format!("capture failed: {}", capture_name(run, capture)));
-                findings.why = nothing_captured(run, capture, &view);
-                findings.why.extend(problem.map(|error| format!(": {error}")));
-                if !is_unread {
-                    findings.why.push_str(&compiled.advice(&view));
-                }
-            }
-            locals[capture.local.get()] = found;
+            findings.note_no_memory_for_captures();
         }
-        for check in request.step.checks.iter().filter(|check| check.runs_after_captures) {
-            let scope =
-                VuScope { run, program, position, locals, random, sessions, response, now: &now };
-            findings.check(check, scope, net.notes.as_deref_mut());
-        }
-        if let Some((unreadable, why)) = view.unreadable() {
-            // This applies even if only a check with `warn` tried to read the body.
-            if !findings.has_failed() {
-                why.clone_into(&mut findings.why);
-            }
-            findings.has_failed_check = true;
-            findings.limit = own_limit_of(unreadable);
-        }
-        if !request.captures.is_empty() && !state.captured.admit(&request.step.captures, locals) {
-            request.step.captures.iter().for_each(|capture| locals[capture.local.get()] = None);
-            (findings.lacks_value, findings.limit) = (true, Some(OwnLimit::WorkerMemory));
-            "the worker has no memory left for the captured values".clone_into(&mut findings.why);
-            findings.cause = None;
-        }
+
         if findings.has_failed() && !findings.includes_status && net.kept.has_status_line() {
-            findings.why = format!("status {status}, {}", findings.why);
+            findings.message = format!("status {status}, {}", findings.message);
         }
         findings
     }
 
     /// Without a response, checks fail and captures get their defaults. A capture from a truncated
     /// body gets none, because the body may have had the value, but JMeter goes on.
-    pub(crate) fn without_response(
+    pub(crate) fn check_without_response(
         &mut self,
         request: &Request,
         call: &InFlight,
         outcome: Outcome,
     ) -> Findings {
-        let is_cut = call.trace.status.get().is_some()
+        let is_truncated = call.trace.status.get().is_some()
             && request.like != Like::Jmeter
             && matches!(outcome, Outcome::Reset | Outcome::Timeout | Outcome::Protocol);
         self.fail_checks(&request.step.checks);
-        Findings { lacks_value: !self.capture_defaults(request, is_cut), ..Findings::default() }
+        Findings {
+            lacks_value: !self.capture_defaults(request, is_truncated),
+            ..Findings::default()
+        }
     }
 
     /// Gives captures their defaults. Returns false if one has neither that nor `keep`.
-    pub(crate) fn capture_defaults(&mut self, request: &Request, is_cut: bool) -> bool {
+    pub(crate) fn capture_defaults(&mut self, request: &Request, is_truncated: bool) -> bool {
         let mut has_all = true;
         for capture in &request.step.captures {
-            let value = capture.default.clone().filter(|_| !(is_cut && capture.from.is_in_body()));
+            let may_be_lost = is_truncated && capture.from.is_in_body();
+            let value = if may_be_lost { None } else { capture.default.clone() };
             if value.is_some() || !capture.keeps_previous {
                 has_all &= value.is_some();
                 self.locals[capture.local.get()] = value;
@@ -170,11 +244,12 @@ impl StepVu {
     }
 }
 
-/// The variables of JMeter are text, and `null` gets the default.
+/// The variables of JMeter are strings, and `null` gets the default.
 fn as_in_jmeter(found: Option<Value>, capture: &Capture) -> Option<Value> {
     match found? {
-        Value::List(all) if capture.index == CaptureIndex::All => {
-            let texts = all.iter().map(|it| Like::text_in_jmeter(it).unwrap_or(Value::Null));
+        Value::List(matches) if capture.index == CaptureIndex::All => {
+            let texts =
+                matches.iter().map(|value| Like::text_in_jmeter(value).unwrap_or(Value::Null));
             Some(Value::List(texts.collect::<Vec<_>>().into()))
         }
         one => Like::text_in_jmeter(&one),
@@ -195,14 +270,26 @@ fn capture_name<'a>(run: &'a Run, capture: &Capture) -> &'a str {
     run.workflow().locals.get(capture.local.get()).map_or("?", String::as_str)
 }
 
-fn nothing_captured(run: &Run, capture: &Capture, view: &ResponseView<'_>) -> String {
-    let name = capture_name(run, capture);
-    if let Some((_, why)) = view.unreadable().filter(|_| capture.from.is_in_body()) {
-        return format!("capture `{name}` cannot read the response: {why}");
-    }
-    let is_json = matches!(capture.from, CaptureFrom::Json(_));
-    match is_json.then(|| view.json()) {
-        Some(Err(error)) => format!("capture `{name}` found nothing: {error}"),
-        Some(Ok(_)) | None => format!("capture `{name}` found nothing"),
+fn describe_failed_capture(
+    name: &str,
+    capture: &Capture,
+    view: &ResponseView<'_>,
+    eval_error: Option<EvalError>,
+) -> String {
+    let message = if capture.from.is_in_body()
+        && let Some((_, reason)) = view.unreadable()
+    {
+        format!("capture `{name}` cannot read the response: {reason}")
+    } else if matches!(capture.from, CaptureFrom::Json(_))
+        && let Err(error) = view.json()
+    {
+        format!("capture `{name}` found nothing: {error}")
+    } else {
+        format!("capture `{name}` found nothing")
+    };
+
+    match eval_error {
+        Some(error) => format!("{message}: {error}"),
+        None => message,
     }
 }

@@ -4,6 +4,8 @@
 //! Identity providers often belong to third parties, so failed token requests back off. During a
 //! long backoff, the steps that need a token fail without being sent. If their VUs waited instead,
 //! the outage would hardly show in the error rate.
+//!
+//! A `grant` is the token request with a VU's credentials. Equal grants share a [`TokenSlot`].
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -22,14 +24,24 @@ use hyperscale_protocol_http::{OAuth2, Ready, Token};
 use hyperscale_runtime_support::sample_step;
 
 use crate::steps::Request;
-use crate::tokens::{Cooldown, Slot};
+use crate::tokens::{Cooldown, TokenSlot};
 use crate::vu::StepVu;
 
 /// Maximum number of tokens per VU and per core. Beyond that, all are dropped and fetched again.
-const TOKENS_MAX: (usize, usize) = (16, 10_000);
+const TOKENS_PER_VU_MAX: usize = 16;
+const TOKENS_PER_CORE_MAX: usize = 10_000;
 
 /// A VU waits for a backoff up to this long, so that a single failure costs a single iteration.
 const WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// The token that a request needs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum TokenNeed {
+    /// The request has not been sent yet.
+    AnyValid,
+    /// The target has refused the request's token, so a different one is needed.
+    Replacement,
+}
 
 /// The reason that a request has no token.
 enum NoToken {
@@ -65,8 +77,13 @@ impl Caller for TokenRequest {
     }
 
     fn options(&self) -> CallOptions {
-        let (step, timeout, keep) = (self.step, self.timeout, Keep::All(KEPT_BYTES_MAX));
-        CallOptions { step, role: Role::Request(None), timeout, limits_first_byte: true, keep }
+        CallOptions {
+            step: self.step,
+            role: Role::Request(None),
+            timeout: self.timeout,
+            limits_first_byte: true,
+            keep: Keep::All(KEPT_BYTES_MAX),
+        }
     }
 
     fn is_replaced(&self) -> bool {
@@ -79,29 +96,28 @@ impl Caller for TokenRequest {
         call: &InFlight,
         try_result: TryResult,
     ) -> Evaluation<Option<Token>> {
-        let wall = Duration::from_millis(clock::wall_millis());
-        match try_result.result.unwrap_or_else(|failure| (failure.outcome, failure.message)) {
-            (Outcome::Ok, _) => match Token::read(&vu.net.kept, call.start, wall) {
+        let (outcome, message) =
+            try_result.result.unwrap_or_else(|failure| (failure.outcome, failure.message));
+        if outcome == Outcome::Ok {
+            let wall_time = Duration::from_millis(clock::wall_millis());
+            return match Token::read(&vu.net.kept, call.start, wall_time) {
                 Ok(token) => Evaluation::new(Outcome::Ok, String::new(), Some(token)),
                 Err(error) => Evaluation::new(Outcome::CheckFailed, error.to_string(), None),
-            },
-            // Refresh tokens expire too, so this is only a failed try. Auth0 answers with 403.
-            (outcome, message)
-                if self.has_fallback
-                    && matches!(call.trace.status.get(), Some(400 | 401 | 403)) =>
-            {
-                self.is_refused.set(true);
-                Evaluation::new(outcome, message, None)
-            }
-            (outcome, message) => {
-                // Throttling applies to the whole client, whatever the credentials of a VU are.
-                let asked = vu.net.kept.retry_delay();
-                if asked.is_some() || call.trace.status.get() == Some(429) {
-                    vu.program.throttled.borrow_mut().entry(self.step).or_default().start(asked);
-                }
-                Evaluation::new(outcome, message, None)
+            };
+        }
+
+        let status = call.trace.status.get();
+        if self.has_fallback && matches!(status, Some(400 | 401 | 403)) {
+            // Refresh tokens expire too, so this is only a failed try. Auth0 responds with 403.
+            self.is_refused.set(true);
+        } else {
+            // Throttling applies to the whole client, whatever the credentials of a VU are.
+            let retry_after = vu.net.kept.retry_delay();
+            if retry_after.is_some() || status == Some(429) {
+                vu.program.throttled.borrow_mut().entry(self.step).or_default().start(retry_after);
             }
         }
+        Evaluation::new(outcome, message, None)
     }
 }
 
@@ -112,7 +128,7 @@ impl StepVu {
         &mut self,
         request: &Request,
         oauth: &OAuth2,
-        is_refused: bool,
+        need: TokenNeed,
     ) -> bool {
         let grant = match self.token_request(oauth, None) {
             Ok(grant) => grant,
@@ -122,23 +138,31 @@ impl StepVu {
             }
         };
         let slot = self.token_slot(oauth, &grant);
-        let refused = self.net.sessions.authorization().clone().filter(|_| is_refused);
+        let refused = match need {
+            TokenNeed::AnyValid => None,
+            TokenNeed::Replacement => self.net.sessions.authorization().clone(),
+        };
 
         let token = match slot.usable(refused.as_ref()) {
             Some(token) => Ok(token),
             None => self.renew_token(oauth, &grant, &slot, refused, request.step.timeout).await,
         };
 
+        // Without a token, the step's request is counted as not sent. That does not apply to a
+        // request that was already sent and refused, or if the load generator itself could not send
+        // the token request (`iteration.unsent`).
         match &token {
             Ok(token) => *self.net.sessions.authorization() = Some(Rc::clone(&token.authorization)),
-            Err(NoToken::BackingOff(remaining)) if !is_refused => {
+            Err(NoToken::BackingOff(remaining)) if need == TokenNeed::AnyValid => {
                 let seconds = remaining.as_secs_f64().ceil();
                 let reason = format!(
                     "the last token request failed, and the next one is due in {seconds} s"
                 );
                 self.count_unsent(request.step.step, &request.step.checks, reason).await;
             }
-            Err(NoToken::Failed) if !is_refused && self.iteration.unsent.is_none() => {
+            Err(NoToken::Failed)
+                if need == TokenNeed::AnyValid && self.iteration.unsent.is_none() =>
+            {
                 let reason = "the token request failed".to_owned();
                 self.count_unsent(request.step.step, &request.step.checks, reason).await;
             }
@@ -163,15 +187,16 @@ impl StepVu {
                 && self.token_backoff(oauth, &slot) <= WAIT_MAX)
     }
 
-    fn token_slot(&mut self, oauth: &OAuth2, grant: &Ready) -> Rc<Slot> {
-        match oauth.is_shared {
-            true => self.program.tokens.slot(grant, TOKENS_MAX.1),
-            false => self.state.visit.get_or_insert_default().tokens.slot(grant, TOKENS_MAX.0),
+    fn token_slot(&mut self, oauth: &OAuth2, grant: &Ready) -> Rc<TokenSlot> {
+        if oauth.is_shared {
+            self.program.tokens.slot(grant, TOKENS_PER_CORE_MAX)
+        } else {
+            self.state.visit.get_or_insert_default().tokens.slot(grant, TOKENS_PER_VU_MAX)
         }
     }
 
     /// The time until a token may be requested for this slot.
-    fn token_backoff(&self, oauth: &OAuth2, slot: &Slot) -> Duration {
+    fn token_backoff(&self, oauth: &OAuth2, slot: &TokenSlot) -> Duration {
         let throttled = self.program.throttled.borrow().get(&oauth.step).map(Cooldown::remaining);
         slot.after_failure.remaining().max(throttled.unwrap_or_default())
     }
@@ -181,7 +206,7 @@ impl StepVu {
         &mut self,
         oauth: &OAuth2,
         grant: &Ready,
-        slot: &Slot,
+        slot: &TokenSlot,
         refused: Option<Rc<str>>,
         timeout: Duration,
     ) -> Result<Rc<Token>, NoToken> {
@@ -195,7 +220,10 @@ impl StepVu {
         while let backoff = self.token_backoff(oauth, slot)
             && !backoff.is_zero()
         {
-            if let Some(token) = slot.unexpired().filter(|_| refused.is_none()) {
+            // A token that is only due for renewal bridges the backoff.
+            if refused.is_none()
+                && let Some(token) = slot.unexpired()
+            {
                 return Ok(token);
             }
             if backoff > WAIT_MAX {
@@ -208,6 +236,7 @@ impl StepVu {
             slot.after_failure.start(None);
             return Err(NoToken::Failed);
         };
+
         self.run.mask_authorization(&token.authorization);
         slot.after_failure.note_success();
         if let Some(throttled) = self.program.throttled.borrow().get(&oauth.step) {
@@ -222,11 +251,13 @@ impl StepVu {
         self.evaluate(|scope| oauth.request(refresh, run.context(), scope))
     }
 
+    /// Requests a token with the slot's refresh token. If there is none, or the server refuses it,
+    /// sends the `grant` instead.
     async fn fetch_token(
         &mut self,
         oauth: &OAuth2,
         grant: &Ready,
-        slot: &Slot,
+        slot: &TokenSlot,
         timeout: Duration,
     ) -> Option<Token> {
         let caller = |has_fallback| TokenRequest {
@@ -235,22 +266,25 @@ impl StepVu {
             has_fallback,
             is_refused: Cell::new(false),
         };
+
         let refresh = slot.token.borrow().as_ref().and_then(|old| old.refresh.clone());
         let renewal = caller(true);
-        // It has the same placeholders as the grant, which was rendered successfully.
+        // This request has the same placeholders as the grant, so it can be rendered too.
         if let Some(Ok(ready)) =
             refresh.as_deref().map(|token| self.token_request(oauth, Some(token)))
         {
             if let Some(token) = exchange(self, &ready, &renewal).await {
+                // The old refresh token stays valid unless the server has sent a new one.
                 return Some(Token { refresh: token.refresh.or(refresh), ..token });
             }
-            // After any other failure, the current refresh token is tried again later. Servers that
+            // Unless it was refused, the current refresh token is tried again later. Servers that
             // rotate these tokens take the reuse of the initial one for theft, and revoke them all.
             if !renewal.is_refused.get() {
                 return None;
             }
             slot.token.replace(None);
         }
+
         exchange(self, grant, &caller(false)).await
     }
 }

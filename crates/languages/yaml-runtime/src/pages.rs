@@ -17,18 +17,28 @@ impl StepVu {
     /// Keeps the last response if it is a page. Any other failed request clears the page, because
     /// the previous one is not the page that the test meant.
     pub(crate) fn keep_page(&mut self, outcome: StepOutcome) {
-        let (visit, page) = (self.state.visit.get_or_insert_default(), Page::of(&self.vu.net.kept));
-        visit.is_new = page.is_some();
-        if visit.is_new || outcome != StepOutcome::Ok {
+        let visit = self.state.visit.get_or_insert_default();
+        let page = Page::of(&self.vu.net.kept);
+        visit.is_page_current = page.is_some();
+        if visit.is_page_current || outcome != StepOutcome::Ok {
             visit.page = page.map(Rc::new);
         }
     }
 
     /// Runs a step that takes its requests from the last page.
-    pub(crate) async fn of_page(&mut self, request: &Request, call: &PageCall) -> StepOutcome {
-        let (run, visit) = (Rc::clone(&self.run), self.state.visit.get_or_insert_default().clone());
+    pub(crate) async fn send_from_page(
+        &mut self,
+        request: &Request,
+        call: &PageCall,
+    ) -> StepOutcome {
+        let run = Rc::clone(&self.run);
+        let visit = self.state.visit.get_or_insert_default().clone();
+        // A form can come from an earlier page, but resources belong only to the last response.
+        if call.is_for_resources() && !visit.is_page_current {
+            return StepOutcome::Ok;
+        }
+
         let requests = match &visit.page {
-            _ if call.is_for_resources() && !visit.is_new => return StepOutcome::Ok,
             Some(page) => self.evaluate(|scope| {
                 call.requests((page, &visit.cache.borrow()), run.context(), scope)
             }),
@@ -36,10 +46,11 @@ impl StepVu {
                 "there is no form to submit: this iteration has no HTML page".to_owned(),
             )),
         };
+
         match requests {
-            Ok(all) => match &all[..] {
-                [form] if !call.is_for_resources() => self.request(request, Some(form)).await,
-                _ => self.load_all(request, all, &visit.cache).await,
+            Ok(requests) => match &requests[..] {
+                [form] if !call.is_for_resources() => self.send_request(request, Some(form)).await,
+                _ => self.load_resources(request, requests, &visit.cache).await,
             },
             Err(error) => {
                 self.count_unsent(request.step.step, &request.step.checks, error.0).await;
@@ -49,7 +60,7 @@ impl StepVu {
     }
 
     /// Sends the request of a step with `cache`, unless its response is fresh.
-    pub(crate) async fn through_cache(
+    pub(crate) async fn send_through_cache(
         &mut self,
         request: &Request,
         ready: &Ready,
@@ -60,30 +71,33 @@ impl StepVu {
         let found = cache.borrow().find(ready, caching);
         let outcome = match found {
             Cached::Fresh => {
-                visit.is_new = false;
+                visit.is_page_current = false;
                 return StepOutcome::Ok;
             }
-            Cached::Stale(conditional) => self.request(request, Some(&conditional)).await,
-            Cached::Unknown => self.request(request, Some(ready)).await,
+            Cached::Stale(conditional) => self.send_request(request, Some(&conditional)).await,
+            Cached::Unknown => self.send_request(request, Some(ready)).await,
         };
         cache.borrow_mut().note(ready, &self.net.kept);
         outcome
     }
 
-    async fn load_all(
+    /// Sends requests concurrently on helper VUs, which take them from one queue. Successful
+    /// responses enter the cache. Returns the worst outcome.
+    async fn load_resources(
         &mut self,
         request: &Request,
-        all: Vec<Ready>,
+        requests: Vec<Ready>,
         cache: &RefCell<Cache>,
     ) -> StepOutcome {
-        let count = all.len().min(LOADS_MAX);
-        let queue = RefCell::new(all.into_iter());
+        let count = requests.len().min(LOADS_MAX);
+        let queue = RefCell::new(requests.into_iter());
         let next = || queue.borrow_mut().next();
+
         let mut helpers = self.lend_helpers(count);
         let loads = helpers[..count].iter_mut().map(async |helper: &mut Self| {
             let mut worst = StepOutcome::Ok;
             while let Some(ready) = next() {
-                let outcome = helper.request(request, Some(&ready)).await;
+                let outcome = helper.send_request(request, Some(&ready)).await;
                 if outcome == StepOutcome::Ok {
                     cache.borrow_mut().note(&ready, &helper.net.kept);
                 }
@@ -92,6 +106,7 @@ impl StepVu {
             worst
         });
         let worst = futures_util::future::join_all(loads).await.into_iter().max();
+
         self.take_helpers(helpers, count);
         worst.unwrap_or(StepOutcome::Ok)
     }

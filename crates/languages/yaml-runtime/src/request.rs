@@ -15,6 +15,8 @@ use hyperscale_protocol_http::{Like, Planned, Ready};
 use hyperscale_runtime_support::sample_step;
 use tokio::task::yield_now;
 
+use crate::checks::Findings;
+use crate::oauth::TokenNeed;
 use crate::steps::Request;
 use crate::streams;
 use crate::vu::StepVu;
@@ -37,17 +39,19 @@ pub(crate) struct RequestEnd {
 }
 
 impl StepVu {
-    /// Sends a request and counts its outcome. `of_page` is a request that was built from the last
-    /// page, or that has passed the cache.
+    /// Builds the request of a step, sends it, and counts its outcome.
+    ///
+    /// A step that uses the last page or the cache is passed to `pages.rs`. That calls this function
+    /// again for each request that it has to send, and gives the request as `prebuilt`.
     #[expect(clippy::manual_async_fn, reason = "an async function would store its arguments twice")]
-    pub(crate) fn request(
+    pub(crate) fn send_request(
         &mut self,
         request: &Request,
-        of_page: Option<&Ready>,
+        prebuilt: Option<&Ready>,
     ) -> impl Future<Output = StepOutcome> {
         async move {
             let rendered;
-            let prepared = match (&request.call, of_page) {
+            let prepared = match (&request.call, prebuilt) {
                 (_, Some(prepared)) | (Planned::Constant(prepared), None) => prepared,
                 (Planned::Variable(call), None) => {
                     let run = Rc::clone(&self.run);
@@ -56,26 +60,31 @@ impl StepVu {
                             rendered = prepared;
                             &rendered
                         }
-                        Err(error) => return Box::pin(self.unsent(request, error.0)).await,
+                        Err(error) => {
+                            return Box::pin(self.on_render_error(request, error.0)).await;
+                        }
                     }
                 }
                 (Planned::FromPage(call), None) => {
-                    return Box::pin(self.of_page(request, call)).await;
+                    return Box::pin(self.send_from_page(request, call)).await;
                 }
             };
-            if let (Some(caching), None) = (request.cache, of_page) {
-                return Box::pin(self.through_cache(request, prepared, caching)).await;
+
+            if let (Some(caching), None) = (request.cache, prebuilt) {
+                return Box::pin(self.send_through_cache(request, prepared, caching)).await;
             }
             if let Some(oauth) = &request.oauth
-                && !Box::pin(self.authorize(request, oauth, false)).await
+                && !Box::pin(self.authorize(request, oauth, TokenNeed::AnyValid)).await
             {
                 return StepOutcome::MissingValue;
             }
+
             let RequestEnd { outcome, is_unwritten } = exchange(self, prepared, request).await;
             if request.keeps_page {
                 self.keep_page(outcome);
             }
             self.net.kept.free_large();
+
             if is_unwritten {
                 // Without a pause, instant failures would swamp the metrics.
                 clock::sleep_until(clock::now() + UNSENT_PAUSE).await;
@@ -89,11 +98,12 @@ impl StepVu {
     }
 
     /// Counts a request that cannot be built. JMeter goes on after it, as after any failure.
-    async fn unsent(&mut self, request: &Request, error: String) -> StepOutcome {
+    async fn on_render_error(&mut self, request: &Request, error: String) -> StepOutcome {
         self.count_unsent(request.step.step, &request.step.checks, error).await;
-        match request.like == Like::Jmeter && self.capture_defaults(request, false) {
-            true => StepOutcome::Failed,
-            false => StepOutcome::MissingValue,
+        if request.like == Like::Jmeter && self.capture_defaults(request, false) {
+            StepOutcome::Failed
+        } else {
+            StepOutcome::MissingValue
         }
     }
 }
@@ -114,13 +124,72 @@ impl Request {
         }
     }
 
-    /// Records the metrics of its protocol, and then the last silence of a stream.
-    fn record(&self, run: &Run, values: Vec<(usize, f64)>, silence: Option<(usize, Duration)>) {
+    /// Records values of the protocol's own metrics, each given with the index of its metric.
+    /// `silence` is the time for which a stream had waited for its next event when it broke off.
+    fn record_values(
+        &self,
+        run: &Run,
+        values: Vec<(usize, f64)>,
+        silence: Option<(usize, Duration)>,
+    ) {
         for (metric, value) in values {
-            self.series.get(metric).iter().for_each(|series| series.record(run, value));
+            if let Some(series) = self.series.get(metric) {
+                series.record(run, value);
+            }
         }
-        if let Some((metric, silence)) = silence {
-            self.series.get(metric).iter().for_each(|series| series.record_silence(run, silence));
+        if let Some((metric, silence)) = silence
+            && let Some(series) = self.series.get(metric)
+        {
+            series.record_silence(run, silence);
+        }
+    }
+
+    /// Takes over what outlives a call: a stream that stays open, and metric values that a later
+    /// step of the iteration can still replace.
+    #[inline]
+    fn track_open_results(&self, vu: &mut StepVu, call: &InFlight) {
+        if let Some(watch) = call.trace.take_watch() {
+            streams::watch(&watch, &vu.run, call.step);
+        }
+        for (id, metric, value) in call.trace.take_provisional() {
+            let values = vu.net.provisional.get_or_insert_default();
+            values.extend(self.series.get(metric).map(|series| (id, (series.index, value))));
+        }
+    }
+
+    /// Merges the results of checks and captures into the evaluation of the exchange itself.
+    #[inline]
+    fn apply_findings(
+        &self,
+        evaluation: &mut Evaluation<RequestEnd>,
+        findings: Findings,
+        has_response: bool,
+    ) {
+        // A step that checks the status decides for itself which statuses are successful.
+        if has_response && self.checks_status && !findings.has_failed_check {
+            evaluation.outcome = Outcome::Ok;
+        }
+        let is_error_in_response = !has_response && evaluation.outcome == Outcome::CheckFailed;
+        // Neither a check nor a capture hides how the exchange itself ended.
+        if findings.has_failed() && evaluation.outcome == Outcome::Ok {
+            evaluation.outcome = Outcome::CheckFailed;
+        }
+
+        if findings.lacks_value {
+            evaluation.output.outcome = StepOutcome::MissingValue;
+        }
+        evaluation.has_failed_check = findings.has_failed_check;
+        evaluation.limit = findings.limit;
+
+        if evaluation.message.is_empty() {
+            evaluation.message = findings.message;
+            if evaluation.outcome == Outcome::CheckFailed {
+                evaluation.cause = findings.cause;
+            }
+        } else if is_error_in_response && !self.step.checks.is_empty() {
+            // The protocol has rejected a response for an error within it, so even a check of its
+            // good status has failed.
+            evaluation.message.push_str("; the step's checks count as failed");
         }
     }
 }
@@ -141,8 +210,13 @@ impl Caller for Request {
     }
 
     fn options(&self) -> CallOptions {
-        let (step, timeout, keep) = (self.step.step, self.step.timeout, self.keep);
-        CallOptions { step, role: Role::Request(None), timeout, limits_first_byte: true, keep }
+        CallOptions {
+            step: self.step.step,
+            role: Role::Request(None),
+            timeout: self.step.timeout,
+            limits_first_byte: true,
+            keep: self.keep,
+        }
     }
 
     fn retry(&self) -> Option<&Retry> {
@@ -171,89 +245,60 @@ impl Caller for Request {
 
     async fn renew_credentials(&self, vu: &mut StepVu) {
         if let Some(oauth) = &self.oauth {
-            vu.authorize(self, oauth, true).await;
+            vu.authorize(self, oauth, TokenNeed::Replacement).await;
         }
     }
 
     fn on_interrupted(&self, call: &InFlight, answer: &mut Answer<'_>) {
         answer.cut(clock::now());
-        let (silence, values) = (answer.last_silence(clock::now()), answer.take_values());
-        call.run.in_window_of(call.from, || self.record(&call.run, values, silence));
+        let silence = answer.last_silence(clock::now());
+        let values = answer.take_values();
+        call.run.in_window_of(call.from, || self.record_values(&call.run, values, silence));
     }
 
-    /// Combines the outcome of the exchange with the checks and captures.
+    /// Combines the outcome of the exchange with the checks and captures. The engine counts the
+    /// request under `evaluation.outcome`, and the interpreter acts on `evaluation.output`.
     fn evaluate_try(
         &self,
         vu: &mut StepVu,
         call: &InFlight,
         try_result: TryResult,
     ) -> Evaluation<RequestEnd> {
-        let (has_response, is_unsent) = (try_result.result.is_ok(), try_result.unsent().is_some());
+        let has_response = try_result.result.is_ok();
+        // If the load generator itself could not send the request, for example for lack of ports,
+        // there is nothing to measure or check.
+        let is_unsent = try_result.unsent().is_some();
+
         if !is_unsent {
             if let Err(failure) = &try_result.result
                 && matches!(failure.outcome, Outcome::Timeout | Outcome::Reset)
             {
-                streams::count_unfinished(
-                    &vu.run,
-                    &self.series,
-                    &try_result.values,
-                    try_result.silence,
-                );
+                let TryResult { values, silence, .. } = &try_result;
+                streams::count_unfinished(&vu.run, &self.series, values, *silence);
             }
-            self.record(&vu.run, try_result.values, try_result.silence);
+            self.record_values(&vu.run, try_result.values, try_result.silence);
         }
-        if let Some(watch) = call.trace.take_watch() {
-            streams::watch(&watch, &vu.run, call.step);
-        }
-        for (number, metric, value) in call.trace.take_provisional() {
-            let values = vu.net.provisional.get_or_insert_default();
-            values.extend(self.series.get(metric).map(|series| (number, (series.index, value))));
-        }
+        self.track_open_results(vu, call);
+
         let (outcome, message) =
             try_result.result.unwrap_or_else(|failure| (failure.outcome, failure.message));
-        let mut evaluation = Evaluation::new(
-            outcome,
-            message,
-            RequestEnd { outcome: StepOutcome::Ok, is_unwritten: false },
-        );
-        if (!self.step.checks.is_empty() || !self.captures.is_empty()) && !is_unsent {
-            let findings = match has_response {
-                true => vu.check_response(self, call, try_result.end),
-                false => vu.without_response(self, call, outcome),
-            };
-            if has_response && self.checks_status && !findings.has_failed_check {
-                evaluation.outcome = Outcome::Ok;
-            }
-            // Neither a check nor a capture hides how the exchange itself ended.
-            if findings.has_failed() && evaluation.outcome == Outcome::Ok {
-                evaluation.outcome = Outcome::CheckFailed;
-            }
-            if findings.lacks_value {
-                evaluation.output.outcome = StepOutcome::MissingValue;
-            }
-            (evaluation.has_failed_check, evaluation.limit) =
-                (findings.has_failed_check, findings.limit);
-            if evaluation.message.is_empty() {
-                evaluation.message = findings.why;
-                if evaluation.outcome == Outcome::CheckFailed {
-                    evaluation.cause = findings.cause;
-                }
-            } else if !has_response
-                && outcome == Outcome::CheckFailed
-                && !self.step.checks.is_empty()
-            {
-                // The protocol has found an error within a response, so even a check of its good
-                // status has failed.
-                evaluation.message.push_str("; the step's checks count as failed");
-            }
-        }
-        if evaluation.outcome != Outcome::Ok && evaluation.output.outcome == StepOutcome::Ok {
-            evaluation.output.outcome = StepOutcome::Failed;
-        }
-        evaluation.output.is_unwritten = is_unsent
+        let is_unwritten = is_unsent
             || (matches!(outcome, Outcome::Reset | Outcome::Rejected)
                 && call.trace.bytes_out.get() == 0);
+        let end = RequestEnd { outcome: StepOutcome::Ok, is_unwritten };
+        let mut evaluation = Evaluation::new(outcome, message, end);
+
+        if (!self.step.checks.is_empty() || !self.captures.is_empty()) && !is_unsent {
+            let findings = if has_response {
+                vu.check_response(self, call, try_result.end)
+            } else {
+                vu.check_without_response(self, call, outcome)
+            };
+            self.apply_findings(&mut evaluation, findings, has_response);
+        }
+
         if evaluation.outcome != Outcome::Ok {
+            evaluation.output.outcome = evaluation.output.outcome.max(StepOutcome::Failed);
             self.back_off_if_disconnected(vu, outcome);
         }
         evaluation

@@ -8,10 +8,12 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use hyperscale_expr::RowIndex;
+use hyperscale_expr::{RowError, RowIndex};
 use hyperscale_model::BlobHash;
 use hyperscale_plan::expr::Value;
 use hyperscale_plan::{DataIndex, DataSource, Plan};
+
+use crate::error::DataError;
 
 /// The largest blob that is parsed in advance.
 const PARSED_BYTES_MAX: usize = 256 << 10;
@@ -21,12 +23,13 @@ const PARSED_BYTES_MAX: usize = 256 << 10;
 pub(crate) struct Rows(Vec<SourceRows>);
 
 impl Rows {
-    pub(crate) fn read(plan: &Plan, blobs: &BTreeMap<BlobHash, Bytes>) -> Result<Self, String> {
-        let read = |source: &DataSource| {
-            let blob = blobs.get(&source.blob).ok_or("the data file is missing on this worker")?;
-            SourceRows::read(source, blob)
-        };
-        plan.data.iter().map(read).collect::<Result<_, _>>().map(Self)
+    pub(crate) fn read(plan: &Plan, blobs: &BTreeMap<BlobHash, Bytes>) -> Result<Self, DataError> {
+        let mut sources = Vec::new();
+        for source in &plan.data {
+            let blob = blobs.get(&source.blob).ok_or(DataError::MissingFile)?;
+            sources.push(SourceRows::read(source, blob)?);
+        }
+        Ok(Self(sources))
     }
 
     pub(crate) fn of(&self, source: DataIndex) -> Option<&SourceRows> {
@@ -46,13 +49,12 @@ pub(crate) enum SourceRows {
 pub(crate) struct LastRows(RefCell<BTreeMap<DataIndex, (usize, Value)>>);
 
 impl SourceRows {
-    fn read(source: &DataSource, blob: &Bytes) -> Result<Self, String> {
-        let starts = RowIndex::new(source, blob).map_err(|error| error.to_string())?;
+    fn read(source: &DataSource, blob: &Bytes) -> Result<Self, RowError> {
+        let starts = RowIndex::new(source, blob)?;
         if blob.len() > PARSED_BYTES_MAX {
             return Ok(Self::Indexed { blob: blob.clone(), starts });
         }
-        let rows = (0..starts.count())
-            .map(|row| starts.row(source, blob, row).map_err(|error| error.to_string()));
+        let rows = (0..starts.count()).map(|row| starts.row(source, blob, row));
         rows.collect::<Result<_, _>>().map(Self::Parsed)
     }
 
@@ -66,19 +68,21 @@ impl SourceRows {
     /// A row below [`Self::len`].
     pub(crate) fn get(
         &self,
-        (index, source): (DataIndex, &DataSource),
+        index: DataIndex,
+        source: &DataSource,
         row: usize,
         last: &LastRows,
-    ) -> Result<Value, String> {
+    ) -> Result<Value, RowError> {
         let (blob, starts) = match self {
             Self::Parsed(rows) => return Ok(rows[row].clone()),
             Self::Indexed { blob, starts } => (blob, starts),
         };
+
         let mut last = last.0.borrow_mut();
         if let Some((_, value)) = last.get(&index).filter(|(known, _)| *known == row) {
             return Ok(value.clone());
         }
-        let value = starts.row(source, blob, row).map_err(|error| error.to_string())?;
+        let value = starts.row(source, blob, row)?;
         last.insert(index, (row, value.clone()));
         Ok(value)
     }
@@ -119,7 +123,7 @@ mod tests {
                 assert_eq!(rows.len(), count);
                 assert_eq!(matches!(rows, SourceRows::Parsed(_)), count == 3);
                 for id in [0, 0, count - 1, 1] {
-                    let row = rows.get((DataIndex(0), &source), id, &last).unwrap();
+                    let row = rows.get(DataIndex(0), &source, id, &last).unwrap();
                     assert_eq!(row.to_string(), format!("{{\"id\":\"{id}\",\"note\":\"ü\\nb\"}}"));
                 }
             }

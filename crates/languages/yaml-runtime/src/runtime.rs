@@ -9,7 +9,8 @@ use hyperscale_engine::{
 use hyperscale_plan::RuntimeName;
 use hyperscale_runtime_support::{ScriptFunction, ScriptLanguage};
 
-use crate::steps::{Op, OpKind, Steps};
+use crate::compile::compile_workflow;
+use crate::steps::{CompiledWorkflow, Op, OpKind};
 use crate::vu::{StepState, StepVu};
 
 /// The runtime for YAML tests.
@@ -25,11 +26,11 @@ impl Runtime for StepRuntime {
     }
 
     fn load(&self, run: &Run) -> Result<Rc<dyn Program>, RuntimeError> {
-        Ok(Rc::new(Steps::new(run, self.scripts)?))
+        Ok(Rc::new(compile_workflow(run, self.scripts)?))
     }
 }
 
-impl Steps {
+impl CompiledWorkflow {
     /// The script whose init code runs before the load.
     fn first_script(&self) -> Option<&dyn ScriptFunction> {
         self.setup.iter().chain(&self.steps).find_map(|op| match &op.kind {
@@ -39,7 +40,7 @@ impl Steps {
     }
 }
 
-impl Program for Steps {
+impl Program for CompiledWorkflow {
     fn spawn(self: Rc<Self>, vu: Vu, saved: Option<SavedVu>, spawner: Spawner<'_>) {
         let mut state = StepState::new(&vu);
         state.script = saved;
@@ -67,29 +68,32 @@ impl Program for Steps {
 
 impl StepVu {
     #[expect(clippy::manual_async_fn, reason = "an async function would store its arguments twice")]
-    fn run_part(&mut self, part: impl Fn(&Steps) -> &[Op]) -> impl Future<Output = Flow> {
+    fn run_phase(
+        &mut self,
+        steps_of: impl Fn(&CompiledWorkflow) -> &[Op],
+    ) -> impl Future<Output = Flow> {
         async move {
             // An interrupted step has not restored this.
             self.iteration.on_error = None;
             let program = Rc::clone(&self.program);
-            self.steps(part(&program)).await
+            self.run_steps(steps_of(&program)).await
         }
     }
 }
 
 impl Behavior for StepVu {
     fn start(&mut self) -> impl Future<Output = Flow> {
-        self.run_part(|program| &program.setup)
+        self.run_phase(|program| &program.setup)
     }
 
     fn iterate(&mut self) -> impl Future<Output = Flow> {
         self.state.captured.update(&self.vu.locals);
-        if let Some(visit) =
-            self.state.visit.as_mut().filter(|_| !self.vu.position.continues_session)
+        if let Some(visit) = &mut self.state.visit
+            && !self.vu.position.continues_session
         {
             visit.begin_iteration(self.vu.run.renews_cookies);
         }
-        self.run_part(|program| &program.steps)
+        self.run_phase(|program| &program.steps)
     }
 
     fn forget_user(&mut self) {
@@ -97,10 +101,10 @@ impl Behavior for StepVu {
     }
 
     fn clean_up(&mut self) -> impl Future<Output = Flow> {
-        self.run_part(|program| &program.finally)
+        self.run_phase(|program| &program.finally)
     }
 
     fn stop(&mut self) -> impl Future<Output = Flow> {
-        self.run_part(|program| &program.teardown)
+        self.run_phase(|program| &program.teardown)
     }
 }

@@ -13,12 +13,17 @@ use hyperscale_plan::{DataIndex, DataSource, Pick};
 use hyperscale_protocol_http::{Sessions, stamp};
 
 use crate::rows::SourceRows;
-use crate::steps::Steps;
+use crate::steps::CompiledWorkflow;
+
+/// Keeps the seeds of data sources apart from the engine's other kinds of seeds.
+const DATA_SEED_OFFSET: u64 = 1_000;
+/// The sender of a stamp has the VU's number in this many low bits, and the workflow above them.
+const STAMP_VU_BITS: u32 = 40;
 
 /// Borrows a VU's state for one evaluation.
 pub(crate) struct VuScope<'a> {
     pub(crate) run: &'a Run,
-    pub(crate) program: &'a Steps,
+    pub(crate) program: &'a CompiledWorkflow,
     pub(crate) position: Position,
     pub(crate) locals: &'a [Option<Value>],
     pub(crate) random: &'a mut SplitMix,
@@ -30,9 +35,10 @@ pub(crate) struct VuScope<'a> {
 
 impl Scope for VuScope<'_> {
     fn variable(&self, var: &Var) -> Result<Value, EvalError> {
-        let missing = |what: String| Err(EvalError(what));
+        let missing = |message: String| Err(EvalError(message));
         let number = |number: u64| Ok(Value::Int(i64::try_from(number).unwrap_or(i64::MAX)));
         let work = &self.run.work;
+
         match var {
             Var::Secret(index) => {
                 let name = work.plan.secrets.get(usize::from(*index));
@@ -41,6 +47,8 @@ impl Scope for VuScope<'_> {
                     None => missing("the secret has no value on this worker".to_owned()),
                 }
             }
+
+            // Users count VUs from 1.
             Var::VuId => number(self.position.vu + 1),
             Var::VuIteration => number(self.position.iteration),
             Var::RunId => Ok(Value::text(&work.attempt.shard.job.to_string())),
@@ -49,6 +57,7 @@ impl Scope for VuScope<'_> {
             Var::WorkflowTime => number(
                 u64::try_from(self.run.clock.workflow_time().as_millis()).unwrap_or(u64::MAX),
             ),
+
             Var::Row(index) => self.own_rows(*index),
             Var::Local(local) => match self.locals.get(local.get()) {
                 None | Some(None) => {
@@ -58,10 +67,13 @@ impl Scope for VuScope<'_> {
                 }
                 Some(Some(value)) => Ok(value.clone()),
             },
+            // A workflow that ran earlier, such as the setup, has published this value.
             Var::Published(workflow, name) => match work.context.get(*workflow, name) {
                 Some(value) => Ok(value.clone()),
                 None => missing(format!("`{name}` was not published")),
             },
+
+            // Where there is a response, expressions read these from `Self::response`.
             Var::Status | Var::Latency | Var::FirstByte | Var::Size | Var::Body | Var::Url => {
                 missing("there is no response here".to_owned())
             }
@@ -77,7 +89,7 @@ impl Scope for VuScope<'_> {
     }
 
     fn stamp(&self) -> Result<String, EvalError> {
-        let sender = u64::from(self.run.work.workflow().0) << 40 | self.position.vu;
+        let sender = u64::from(self.run.work.workflow().0) << STAMP_VU_BITS | self.position.vu;
         Ok(stamp(sender, &self.run.protocols.late().deliveries))
     }
 
@@ -86,12 +98,14 @@ impl Scope for VuScope<'_> {
         next.ok_or_else(|| EvalError(format!("the sequence `{name}` has no numbers")))
     }
 
+    /// Returns a row, wrapping around at the end of the data, or the number of rows for `None`.
     fn row(&self, index: DataIndex, at: Option<u64>) -> Result<Value, EvalError> {
         let (source, rows) = self.source(index)?;
         let count = rows.len() as u64;
         let Some(at) = at else { return Ok(Value::Int(count.cast_signed())) };
         let at = usize::try_from(at % count).unwrap_or(0);
-        rows.get((index, source), at, &self.program.last_rows).map_err(EvalError)
+        rows.get(index, source, at, &self.program.last_rows)
+            .map_err(|error| EvalError(error.to_string()))
     }
 
     fn warn(&self, warning: &'static str) {
@@ -133,46 +147,65 @@ impl VuScope<'_> {
         Ok(Value::List(Arc::new(rows.collect::<Result<_, _>>()?)))
     }
 
-    /// Returns the row at `offset` among the `size` rows of the iteration or the VU.
-    fn own_row(&self, index: DataIndex, size: u64, offset: u64) -> Result<Value, EvalError> {
-        let in_batch = |owner: u64| owner.wrapping_mul(size).wrapping_add(offset);
-        let turn = in_batch(self.position.row);
+    /// Returns the row at `offset` among the `batch_size` rows of the iteration or the VU.
+    ///
+    /// Random choices are derived from the test's seed and the number of the iteration or the VU.
+    /// So every expression in an iteration gets the same row, without any stored state.
+    fn own_row(&self, index: DataIndex, batch_size: u64, offset: u64) -> Result<Value, EvalError> {
         let (source, rows) = self.source(index)?;
         let count = rows.len() as u64;
-        let seed = |kind| SplitMix::new(self.run.seed_of(kind, 1_000 + u64::from(index.0)));
-        let own = &self.program.vu_rows;
-        let row = match source.pick {
-            _ if own.is_own(index, self.position.is_in_iteration) => {
-                let seat = own.row_number(index, self.position.vu).ok_or_else(|| {
-                    let (name, vu) = (&source.name, self.position.vu + 1);
-                    EvalError(format!("data `{name}` has no unique row for VU {vu}"))
-                })?;
-                match source.pick {
-                    Pick::Sequential | Pick::Unique => in_batch(seat) % count,
-                    Pick::Random | Pick::Shuffle => {
-                        // All workflows need the same order, or their VUs could get the same row.
-                        let job = self.run.plan().run.seed_of(self.run.work.attempt.shard.job);
-                        let seed = SplitMix::new(job ^ u64::from(index.0)).next_u64();
-                        shuffled(in_batch(seat) % count, count, &mut SplitMix::new(seed))
-                    }
-                }
+        // Iteration or VU number `n` gets the `n`th batch in an endless series of picks.
+        let pick_number = |owner: u64| owner.wrapping_mul(batch_size).wrapping_add(offset);
+
+        let belongs_to_vu = self.program.vu_rows.is_own(index, self.position.is_in_iteration);
+        let row = if belongs_to_vu {
+            let in_order = pick_number(self.vu_row_number(index, source)?) % count;
+            match source.pick {
+                Pick::Sequential | Pick::Unique => in_order,
+                Pick::Random | Pick::Shuffle => self.shuffle_for_vus(index, in_order, count),
             }
-            Pick::Unique => {
-                // In the teardown of a VU that has run no iteration.
-                let draw = self.position.draw.ok_or_else(|| {
-                    EvalError(format!("rows of `{}` are available only in iterations", source.name))
-                })?;
-                let row = self.run.rows.row(index, draw);
-                row.ok_or_else(|| EvalError(format!("data `{}` has no rows left", source.name)))?
-            }
-            Pick::Sequential => turn % count,
-            Pick::Random => seed(turn).below(count),
-            Pick::Shuffle => {
+        } else {
+            // `position.row` is the number of the iteration within the whole load.
+            let pick = pick_number(self.position.row);
+            let seed_kind = DATA_SEED_OFFSET + u64::from(index.0);
+            let random = |number| SplitMix::new(self.run.seed_of(number, seed_kind));
+            match source.pick {
+                Pick::Unique => self.unique_row_number(index, source)?,
+                Pick::Sequential => pick % count,
+                Pick::Random => random(pick).below(count),
                 // Each pass through the rows has its own order.
-                shuffled(turn % count, count, &mut seed(turn / count))
+                Pick::Shuffle => shuffled(pick % count, count, &mut random(pick / count)),
             }
         };
         self.row(index, Some(row))
+    }
+
+    #[inline]
+    fn vu_row_number(&self, index: DataIndex, source: &DataSource) -> Result<u64, EvalError> {
+        self.program.vu_rows.row_number(index, self.position.vu).ok_or_else(|| {
+            let vu = self.position.vu + 1;
+            EvalError(format!("data `{}` has no unique row for VU {vu}", source.name))
+        })
+    }
+
+    /// Shuffles the rows of VUs. All workflows need the same order, or their VUs could get the same
+    /// row, so the seed does not depend on the workflow.
+    #[inline]
+    fn shuffle_for_vus(&self, index: DataIndex, row: u64, count: u64) -> u64 {
+        let job_seed = self.run.plan().run.seed_of(self.run.work.attempt.shard.job);
+        let seed = SplitMix::new(job_seed ^ u64::from(index.0)).next_u64();
+        shuffled(row, count, &mut SplitMix::new(seed))
+    }
+
+    /// The unique row that the engine has drawn for this iteration.
+    #[inline]
+    fn unique_row_number(&self, index: DataIndex, source: &DataSource) -> Result<u64, EvalError> {
+        // There is no draw in the teardown of a VU that has run no iteration.
+        let draw = self.position.draw.ok_or_else(|| {
+            EvalError(format!("rows of `{}` are available only in iterations", source.name))
+        })?;
+        let row = self.run.rows.row(index, draw);
+        row.ok_or_else(|| EvalError(format!("data `{}` has no rows left", source.name)))
     }
 }
 
@@ -182,9 +215,11 @@ fn shuffled(index: u64, count: u64, random: &mut SplitMix) -> u64 {
     let half_bits = (64 - (count - 1).leading_zeros()).div_ceil(2).max(1);
     let mask = (1u64 << half_bits) - 1;
     let keys: [u64; 4] = std::array::from_fn(|_| random.next_u64());
+
     let mut at = index;
     loop {
-        let (mut left, mut right) = (at >> half_bits, at & mask);
+        let mut left = at >> half_bits;
+        let mut right = at & mask;
         for key in keys {
             let mixed = SplitMix::new(right ^ key).next_u64() & mask;
             (left, right) = (right, left ^ mixed);

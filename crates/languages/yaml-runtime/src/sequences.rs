@@ -1,4 +1,7 @@
-//! The numbers of `sequence()`.
+//! The numbers of `sequence()`, which are unique in a workflow without any coordination.
+//!
+//! A workflow's load is divided into shards, and each execution of a shard on a worker is an
+//! attempt. A shard's [`Slice`] assigns it a fixed subset of all numbers, such as every second one.
 
 mod by_iteration;
 
@@ -20,18 +23,23 @@ const BLOCK: u64 = 64;
 /// The counters that the cores of an attempt share.
 #[derive(Debug)]
 pub(crate) struct Sequences {
+    /// For each sequence, how many numbers of the slice have been used.
     drawn: BTreeMap<String, AtomicU64>,
+    /// The sequences that follow the numbers of iterations instead of the slice.
     by_iteration: BTreeMap<String, IterationNumbers>,
     /// The shard's share of the numbers in `outer`.
     slice: Slice,
     /// With shared iterations, the numbers of all shards that take from the same iterations.
     outer: Slice,
+    /// Whether other shards have some of the numbers.
     is_divided: bool,
+    /// The start of this attempt's range.
     first: u64,
 }
 
 impl Sequences {
     pub(crate) fn new(workflow: &Workflow, work: &Work) -> Self {
+        // Shards take pooled iterations on demand, so they do not know how many they will run.
         let pooled_iterations = match workflow.load {
             Load::SharedIterations { total, .. } if work.rows.batches.is_some() => Some(total),
             _ => None,
@@ -45,38 +53,55 @@ impl Sequences {
         let is_divided = slice.within(&outer).share() < 1.0;
 
         let calls = count_calls(workflow);
-        let mut by_iteration = BTreeMap::new();
-        if let Some(total) = pooled_iterations.filter(|_| is_divided && !calls.is_empty()) {
-            for (name, count) in count_calls(&unconditional_part(workflow)) {
-                let numbers = IterationNumbers::new(total, count);
-                // The rest of the attempt's range is for additional calls.
-                if calls.get(&name) == Some(&count) && numbers.end() < NUMBERS_PER_ATTEMPT / BLOCK {
-                    by_iteration.insert(name, numbers);
-                }
+        let by_iteration = match pooled_iterations {
+            Some(total) if is_divided && !calls.is_empty() => {
+                iteration_sequences(workflow, &calls, total)
             }
-        }
+            _ => BTreeMap::new(),
+        };
 
         let drawn = calls.into_keys().map(|name| (name, AtomicU64::new(0))).collect();
-        let lost = u64::from(work.attempt.number.0 + work.ancestor_attempts).saturating_sub(1);
-        Self { drawn, by_iteration, slice, outer, is_divided, first: lost * NUMBERS_PER_ATTEMPT }
+        let earlier_attempts =
+            u64::from(work.attempt.number.0 + work.ancestor_attempts).saturating_sub(1);
+        let first = earlier_attempts * NUMBERS_PER_ATTEMPT;
+        Self { drawn, by_iteration, slice, outer, is_divided, first }
     }
 
     pub(crate) fn next(&self, name: &str, position: &Position) -> Option<u64> {
         if let Some(numbers) = self.by_iteration.get(name) {
+            // Additional calls get numbers beyond those of all iterations.
             let number =
                 numbers.take(position).or_else(|| numbers.end().checked_add(self.draw(name)?))?;
             return Some(self.first + self.outer.global(number)?);
         }
 
         let number = self.outer.global(self.draw(name)?)?;
-        let turn = if self.is_divided { number / BLOCK } else { 0 };
-        Some(self.first + number / BLOCK * BLOCK + (number + turn) % BLOCK)
+        let rotation = if self.is_divided { number / BLOCK } else { 0 };
+        Some(self.first + number / BLOCK * BLOCK + (number + rotation) % BLOCK)
     }
 
     /// Takes the next number of the shard's fixed share.
     fn draw(&self, name: &str) -> Option<u64> {
         self.slice.global(self.drawn.get(name)?.fetch_add(1, Ordering::Relaxed))
     }
+}
+
+/// Finds the sequences that every iteration calls equally often, because none of their `calls` is
+/// in a branch or a loop.
+fn iteration_sequences(
+    workflow: &Workflow,
+    calls: &BTreeMap<String, u64>,
+    iterations: u64,
+) -> BTreeMap<String, IterationNumbers> {
+    let mut sequences = BTreeMap::new();
+    for (name, count) in count_calls(&unconditional_part(workflow)) {
+        let numbers = IterationNumbers::new(iterations, count);
+        // The rest of the attempt's range is for additional calls.
+        if calls.get(&name) == Some(&count) && numbers.end() < NUMBERS_PER_ATTEMPT / BLOCK {
+            sequences.insert(name, numbers);
+        }
+    }
+    sequences
 }
 
 /// The number of places in which a workflow calls each sequence.
@@ -130,11 +155,11 @@ mod tests {
     fn one_shard_counts_and_several_share_no_number_and_all_remainders() {
         assert_eq!(numbers(Slice::whole(), 200), (0..200).collect::<Vec<_>>());
 
-        let halves = Slice::whole().split_evenly(2).into_iter().map(|it| numbers(it, 640));
+        let halves = Slice::whole().split_evenly(2).into_iter().map(|half| numbers(half, 640));
         let halves: Vec<Vec<u64>> = halves.collect();
 
         let all: BTreeSet<u64> = halves.concat().into_iter().collect();
         assert_eq!(all, (0..1_280).collect());
-        assert_eq!(halves[0].iter().filter(|it| *it % 2 == 0).count(), 320);
+        assert_eq!(halves[0].iter().filter(|number| *number % 2 == 0).count(), 320);
     }
 }

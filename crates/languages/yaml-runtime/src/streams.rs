@@ -37,9 +37,11 @@ impl ValueStats {
 
     /// Returns whether an unfinished wait is already an outlier among the finished ones.
     fn is_exceeded_by(self, wait: f64) -> bool {
-        match self.count > 0.0 {
-            true => wait > self.max.min(2.0 * self.sum / self.count + SLACK),
-            false => wait > SLACK,
+        if self.count > 0.0 {
+            let twice_the_mean = 2.0 * self.sum / self.count;
+            wait > self.max.min(twice_the_mean + SLACK)
+        } else {
+            wait > SLACK
         }
     }
 }
@@ -115,7 +117,7 @@ mod tests {
             (&[0.01, 0.02], 0.015, 0.03),
             (&with_outlier, 0.6, 0.7),
         ] {
-            assert_eq!([short, long].map(|it| stats(values).is_exceeded_by(it)), [false, true]);
+            assert_eq!([short, long].map(|wait| stats(values).is_exceeded_by(wait)), [false, true]);
         }
     }
 }

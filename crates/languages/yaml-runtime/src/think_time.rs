@@ -1,4 +1,6 @@
 //! Estimates the think time of the steps that a failure has skipped.
+//!
+//! The VU waits for this time before its next iteration, so that failures do not raise the load.
 
 use std::time::Duration;
 
@@ -6,8 +8,8 @@ use hyperscale_engine::Flow;
 use hyperscale_expr::Evaluate as _;
 use hyperscale_plan::expr::{Expr, Value};
 
-use crate::interpreter::draw_pause;
-use crate::steps::{Op, OpKind};
+use crate::simple_steps::draw_pause;
+use crate::steps::{ForEachLoop, Op, OpKind};
 use crate::vu::StepVu;
 
 /// The repetitions of a loop count for at most this long. One failure must not idle a VU for the
@@ -48,34 +50,26 @@ impl StepVu {
             OpKind::PauseFor(pause) => {
                 self.computed_pause(pause).ok().or(pause.latest.get()).unwrap_or(UNKNOWN_PAUSE)
             }
+
             OpKind::Group(_, ops)
             | OpKind::Guarded(_, ops)
             | OpKind::Retried(_, ops)
             | OpKind::While(_, ops) => self.think_time(ops),
-            OpKind::Repeat { times: count, ops } | OpKind::ForEach { list: count, ops, .. } => {
-                let once = self.think_time(ops);
-                if once.is_zero() {
-                    once
-                } else {
-                    repeated(once, self.known_count(count).unwrap_or(1))
-                }
+            OpKind::Repeat { times: count, ops }
+            | OpKind::ForEach(ForEachLoop { list: count, ops, .. }) => {
+                self.think_time_of_loop(count, ops)
             }
             OpKind::If { condition, then, otherwise } => {
-                let if_true = self.think_time(then);
-                let if_false = self.think_time(otherwise);
-                match (if_true != if_false).then(|| self.known_truth(condition)).flatten() {
-                    Some(true) => if_true,
-                    Some(false) => if_false,
-                    None => if_true.max(if_false),
-                }
+                self.think_time_of_if(condition, then, otherwise)
             }
-            OpKind::Choose { total, choices } => {
-                let chosen = self.draw_choice(*total, choices);
+            OpKind::Choose(choices) => {
+                let chosen = choices.draw(&mut self.vu.random);
                 self.think_time(chosen)
             }
             OpKind::Parallel(ops) => {
                 ops.chunks(1).map(|branch| self.think_time(branch)).max().unwrap_or_default()
             }
+
             OpKind::Request(_)
             | OpKind::Log(_)
             | OpKind::Save(..)
@@ -86,6 +80,29 @@ impl StepVu {
             | OpKind::Stop(_)
             | OpKind::Clear(_)
             | OpKind::Record { .. } => Duration::ZERO,
+        }
+    }
+
+    fn think_time_of_loop(&mut self, count: &Expr, ops: &[Op]) -> Duration {
+        let once = self.think_time(ops);
+        if once.is_zero() {
+            return Duration::ZERO;
+        }
+        repeated(once, self.known_count(count).unwrap_or(1))
+    }
+
+    fn think_time_of_if(&mut self, condition: &Expr, then: &[Op], otherwise: &[Op]) -> Duration {
+        let if_true = self.think_time(then);
+        let if_false = self.think_time(otherwise);
+        // An expression can have effects, as `sequence()` has, so it runs only if it matters.
+        if if_true == if_false {
+            return if_true;
+        }
+
+        match self.known_truth(condition) {
+            Some(true) => if_true,
+            Some(false) => if_false,
+            None => if_true.max(if_false),
         }
     }
 

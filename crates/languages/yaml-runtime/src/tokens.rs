@@ -55,7 +55,7 @@ impl Cooldown {
 
 /// The token for one set of credentials.
 #[derive(Debug, Default)]
-pub(crate) struct Slot {
+pub(crate) struct TokenSlot {
     pub(crate) token: RefCell<Option<Rc<Token>>>,
     /// Held by the VU that fetches the next token.
     pub(crate) fetching: Mutex<()>,
@@ -67,21 +67,22 @@ pub(crate) struct Slot {
 
 /// Tokens, keyed by the request that fetches them. Clones share the same map.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Tokens(Rc<RefCell<BTreeMap<Vec<u8>, Rc<Slot>>>>);
+pub(crate) struct Tokens(Rc<RefCell<BTreeMap<Vec<u8>, Rc<TokenSlot>>>>);
 
 impl Tokens {
-    pub(crate) fn slot(&self, grant: &Ready, most: usize) -> Rc<Slot> {
+    /// Returns the slot for a token request. If there are too many slots, all are dropped.
+    pub(crate) fn slot(&self, grant: &Ready, slots_max: usize) -> Rc<TokenSlot> {
         let (head, body) = grant.head_and_body(usize::MAX);
         let key = [head, &body].concat();
         let mut slots = self.0.borrow_mut();
-        if slots.len() >= most && !slots.contains_key(&key) {
+        if slots.len() >= slots_max && !slots.contains_key(&key) {
             slots.clear();
         }
         Rc::clone(slots.entry(key).or_default())
     }
 }
 
-impl Slot {
+impl TokenSlot {
     /// The token, if it is due for renewal but has not expired.
     pub(crate) fn unexpired(&self) -> Option<Rc<Token>> {
         self.token
@@ -90,6 +91,7 @@ impl Slot {
             .filter(|token| token.expires_at.is_some_and(|at| clock::now() < at))
     }
 
+    /// The token, unless it is due for renewal or is the one that the target has `refused`.
     pub(crate) fn usable(&self, refused: Option<&Rc<str>>) -> Option<Rc<Token>> {
         let is_usable = |token: &Rc<Token>| {
             token.renew_at.is_none_or(|at| clock::now() < at)

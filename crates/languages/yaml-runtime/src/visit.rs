@@ -12,7 +12,7 @@ use crate::tokens::Tokens;
 pub(crate) struct Visit {
     pub(crate) page: Option<Rc<Page>>,
     /// Whether the page is the response to the last request.
-    pub(crate) is_new: bool,
+    pub(crate) is_page_current: bool,
     pub(crate) cache: Rc<RefCell<Cache>>,
     pub(crate) tokens: Tokens,
 }

@@ -10,12 +10,13 @@ use hyperscale_runtime_support::ScriptFunction;
 
 use crate::captured::CapturedMemory;
 use crate::scope::VuScope;
-use crate::steps::Steps;
+use crate::steps::CompiledWorkflow;
 use crate::visit::Visit;
 
+/// The engine's VU, to which this type dereferences, with the workflow that it runs.
 pub(crate) struct StepVu {
     pub(crate) vu: Vu,
-    pub(crate) program: Rc<Steps>,
+    pub(crate) program: Rc<CompiledWorkflow>,
     pub(crate) state: StepState,
 }
 
@@ -42,6 +43,7 @@ impl StepState {
 }
 
 impl StepVu {
+    /// Evaluates expressions with the VU's variables, and without a response.
     pub(crate) fn evaluate<T>(
         &mut self,
         work: impl FnOnce(&mut dyn Scope) -> Result<T, EvalError>,
@@ -70,7 +72,7 @@ impl StepVu {
     }
 
     /// Calls the function of a `script` step. Returns an error if its argument cannot be evaluated.
-    pub(crate) async fn script(
+    pub(crate) async fn call_script(
         &mut self,
         function: &dyn ScriptFunction,
     ) -> Result<Flow, EvalError> {
@@ -89,7 +91,8 @@ impl StepVu {
         }
     }
 
-    /// See [`Vu::lend_helpers`]. They also get this VU's page, cache, and tokens.
+    /// Lends the helpers: further VUs that run steps concurrently on behalf of this one. The first
+    /// `count` of them get its state (see [`Vu::lend_helpers`]), and its page, cache, and tokens.
     pub(crate) fn lend_helpers(&mut self, count: usize) -> Vec<Self> {
         let mut states = std::mem::take(&mut self.state.helpers).into_iter();
         let wrap = |vu: Vu| {
@@ -97,17 +100,20 @@ impl StepVu {
             Self { vu, program: Rc::clone(&self.program), state }
         };
         let mut helpers: Vec<Self> = self.vu.lend_helpers(count).into_iter().map(wrap).collect();
+
         for helper in &mut helpers[..count] {
             helper.iteration.on_error = self.iteration.on_error;
-        }
-        for helper in helpers[..count].iter_mut().filter(|_| self.program.has_visits) {
-            helper.state.visit = Some(self.state.visit.get_or_insert_default().clone());
+            if self.program.has_visits {
+                helper.state.visit = Some(self.state.visit.get_or_insert_default().clone());
+            }
         }
         helpers
     }
 
+    /// Takes back the helpers of [`Self::lend_helpers`].
     pub(crate) fn take_helpers(&mut self, helpers: Vec<Self>, count: usize) {
-        let (vus, states): (_, Vec<_>) = helpers.into_iter().map(|it| (it.vu, it.state)).unzip();
+        let (vus, states): (_, Vec<_>) =
+            helpers.into_iter().map(|helper| (helper.vu, helper.state)).unzip();
         self.state.helpers = states.into();
         self.vu.take_helpers(vus, count);
     }

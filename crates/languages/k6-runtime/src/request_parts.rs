@@ -1,0 +1,104 @@
+//! Groups the HTTP requests of scripts for the report.
+//!
+//! All requests of a script function belong to one step of the plan. A part of that step has the
+//! statistics of one label, such as `GET /users/*`.
+
+use std::collections::BTreeMap;
+
+use hyperscale_metrics::{Recorder, StepIndex, StepPartIndex};
+use hyperscale_plan::Secrets;
+use hyperscale_plan::limits::NAME_CHARS_MAX;
+
+/// Longer URLs are not cached.
+const URL_BYTES_MAX: usize = 1 << 10;
+/// Maximum number of URLs whose part is cached.
+const URLS_MAX: usize = 10_000;
+
+/// Caches the parts of a workflow's requests on one core, so that labels are built only once.
+#[derive(Debug)]
+pub(crate) struct RequestParts {
+    by_name_or_url: BTreeMap<String, Vec<CachedPart>>,
+    secrets: Secrets,
+}
+
+#[derive(Debug)]
+struct CachedPart {
+    method: String,
+    part: StepPartIndex,
+}
+
+impl RequestParts {
+    pub(crate) fn new(secrets: &Secrets) -> Self {
+        Self { by_name_or_url: BTreeMap::new(), secrets: secrets.clone() }
+    }
+
+    /// The part of a step to which a request belongs: by its name, or else by its URL pattern.
+    pub(crate) fn find_or_add(
+        &mut self,
+        recorder: &mut Recorder,
+        step: StepIndex,
+        method: &str,
+        url: &str,
+        name: Option<&str>,
+    ) -> StepPartIndex {
+        let key = name.unwrap_or(url);
+        if let Some(parts) = self.by_name_or_url.get(key)
+            && let Some(cached) = parts.iter().find(|cached| cached.method == method)
+        {
+            return cached.part;
+        }
+
+        let part = recorder.part(step, &self.label(method, url, name));
+        if self.by_name_or_url.len() < URLS_MAX && key.len() <= URL_BYTES_MAX {
+            let parts = self.by_name_or_url.entry(key.to_owned()).or_default();
+            parts.push(CachedPart { method: method.to_owned(), part });
+        }
+        part
+    }
+
+    fn label(&self, method: &str, url: &str, name: Option<&str>) -> String {
+        let path = match name {
+            Some(name) => self.secrets.mask_name(name),
+            None => url_pattern(&self.secrets.mask(url)),
+        };
+        let label = format!("{method} {path}");
+        label.chars().filter(|c| !c.is_control()).take(NAME_CHARS_MAX).collect()
+    }
+}
+
+/// The path of a URL, with `*` for numbers and for IDs.
+fn url_pattern(url: &str) -> String {
+    let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
+    let path = rest.find('/').map_or("/", |at| &rest[at..]);
+    let path = path.split(['?', '#']).next().unwrap_or("/");
+
+    let segments = path.split('/').map(|segment| if is_id(segment) { "*" } else { segment });
+    segments.collect::<Vec<_>>().join("/")
+}
+
+/// Whether a path segment is a number, a hash, or a UUID. Words such as `feed` or `e2e` are
+/// hexadecimal too, so a hash needs a digit and at least eight characters.
+fn is_id(segment: &str) -> bool {
+    let digits = segment.chars().filter(char::is_ascii_digit).count();
+    let is_hex = segment.chars().all(|c| c.is_ascii_hexdigit() || c == '-');
+    digits > 0 && (digits == segment.len() || (is_hex && segment.len() >= 8))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn url_patterns_hide_ids_and_queries() {
+        let rows = [
+            ("http://h", "/"),
+            ("http://h:8080/users/17/orders?page=3", "/users/*/orders"),
+            ("http://h/3f2504e0-4f89-11d3-9a0c-0305e82c3301", "/*"),
+            ("http://h/api/v2/feed", "/api/v2/feed"),
+            ("http://h/", "/"),
+        ];
+        for (url, expected) in rows {
+            assert_eq!(url_pattern(url), expected, "{url}");
+        }
+    }
+}
