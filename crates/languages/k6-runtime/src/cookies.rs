@@ -18,6 +18,11 @@ pub(crate) fn replaced_cookies(params: &HttpOptions) -> impl Iterator<Item = &St
 
 /// The cookies of the parameters and of the jar, as `res.request` shows them.
 pub(crate) fn sent_cookies(params: &HttpOptions, jar: &Jar, url: &str) -> String {
+    // Most requests have no cookies in their parameters, and need no lists to be built.
+    if params.cookies.is_empty() {
+        return jar.sent_to(url, &[]).unwrap_or_default();
+    }
+
     let mut pairs = param_cookies(params);
     pairs.extend(jar.sent_to(url, &replaced_cookies(params).cloned().collect::<Vec<_>>()));
     pairs.join("; ")

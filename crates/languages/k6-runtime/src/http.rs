@@ -219,7 +219,7 @@ async fn send_with_redirects(
 /// k6's dialect, the written URL gets k6's encoding.
 #[inline]
 fn reported_url<'a>(written: &'a mut String, sent: &'a str, host: &VuHost) -> &'a str {
-    if written.contains('@') || written == sent {
+    if written == sent || written.contains('@') {
         return sent;
     }
 

@@ -11,6 +11,7 @@ use hyperscale_engine::{
 use hyperscale_expr::EvalError;
 use hyperscale_metrics::{SampledTest, SeriesKey};
 use hyperscale_plan::{RuntimeName, ScriptPart, Workflow};
+use hyperscale_protocol::pin_in_place;
 use hyperscale_runtime_support::K6Metric;
 use tokio::task::coop::consume_budget;
 
@@ -135,7 +136,7 @@ impl Behavior for ScenarioVu {
         // The futures are boxed, so that idle VUs stay small.
         let called = match op.argument(|_| Err(EvalError("a scenario has no variables".to_owned())))
         {
-            Ok(argument) => Box::pin(call_script(vu, state, op, argument)).await,
+            Ok(argument) => pin_in_place(|| call_script(vu, state, op, argument)).await,
             Err(error) => Err(error),
         };
 
