@@ -23,6 +23,8 @@ pub(crate) struct RequestParts {
 
 #[derive(Debug)]
 struct CachedPart {
+    /// Several `script` steps of a YAML test can request the same URL.
+    step: StepIndex,
     method: String,
     part: StepPartIndex,
 }
@@ -43,7 +45,8 @@ impl RequestParts {
     ) -> StepPartIndex {
         let key = name.unwrap_or(url);
         if let Some(parts) = self.by_name_or_url.get(key)
-            && let Some(cached) = parts.iter().find(|cached| cached.method == method)
+            && let Some(cached) =
+                parts.iter().find(|cached| cached.step == step && cached.method == method)
         {
             return cached.part;
         }
@@ -51,7 +54,7 @@ impl RequestParts {
         let part = recorder.part(step, &self.label(method, url, name));
         if self.by_name_or_url.len() < URLS_MAX && key.len() <= URL_BYTES_MAX {
             let parts = self.by_name_or_url.entry(key.to_owned()).or_default();
-            parts.push(CachedPart { method: method.to_owned(), part });
+            parts.push(CachedPart { step, method: method.to_owned(), part });
         }
         part
     }
@@ -87,6 +90,18 @@ fn is_id(segment: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn steps_that_request_the_same_url_have_separate_parts() {
+        let mut recorder = Recorder::new(2, 0);
+        let mut parts = RequestParts::new(&Secrets::default());
+        let steps = [0, 1, 0, 1].map(StepIndex);
+
+        let found =
+            steps.map(|step| parts.find_or_add(&mut recorder, step, "GET", "http://h/cart", None));
+
+        assert_eq!(found, steps.map(|step| recorder.part(step, "GET /cart")));
+    }
 
     #[test]
     fn url_patterns_hide_ids_and_queries() {
