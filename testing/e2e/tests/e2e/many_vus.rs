@@ -72,7 +72,7 @@ fn an_array_of_each_vu_can_read_its_file_and_is_reported() {
 
     ended.expect(0);
     assert_eq!(target.paths(), ["/ann1"]);
-    assert!(ended.stderr.contains("a SharedArray did not travel"), "{ended}");
+    assert!(ended.stderr.contains("a SharedArray was not uploaded"), "{ended}");
 }
 
 #[test]
