@@ -94,3 +94,19 @@ fn arrays_and_written_files_are_followed_or_listed() {
     check("if false; then\n  curl -X DELETE http://a.example\nfi", &["runs once"], &[]);
     check("curl $UNSET/a http://a.example/b", &["get: /a", "go to the target"], &["127.0.0.1"]);
 }
+
+#[test]
+fn counts_and_times_within_the_limits_are_kept() {
+    let command = "curl http://a.example/ --retry 50 --retry-delay 0 -m 0 -L --max-redirs -1";
+
+    check(command, &["times: 50", "backoff: 1s", "redirects: 100"], &["Differs"]);
+}
+
+#[test]
+fn counts_and_times_that_a_test_cannot_have_are_listed() {
+    check("curl http://a.example/ --retry 256", &["times: 100", "--retry is reduced"], &[]);
+    check("curl http://a.example/ --retry 1$N", &["left out: --retry"], &["times:"]);
+    check("curl http://a.example/ -L --max-redirs 5000", &["--max-redirs is reduced"], &[]);
+    check("curl http://a.example/ -m 90000", &["left out: --max-time"], &[]);
+    check("curl http://a.example/ --retry 1 --retry-delay $N", &["left out: --retry-delay"], &[]);
+}

@@ -4,24 +4,23 @@
 //! the start, the transfer's request has only the headers of `--header`, whose names are in
 //! `explicit_headers`. It also has a body if `--data` named a file that is not readable text.
 
+use hyperscale_plan::limits::RETRIES_MAX;
+use hyperscale_protocol_http::REDIRECTS_MAX;
+
 use super::Transfer;
 use crate::curl::context::CommandContext;
 use crate::curl::error::OptionError;
-use crate::curl::options::nonzero_millis;
+use crate::curl::options::seconds_as_millis;
 use crate::multipart;
 use crate::request::{Auth, Body, Request};
 use crate::text::Text;
 use crate::yaml::Yaml;
 
 /// curl's default for `--max-redirs`.
-const REDIRECTS_DEFAULT: usize = 50;
-/// The most redirects that a test can follow.
-const REDIRECTS_MAX: usize = hyperscale_protocol_http::REDIRECTS_MAX as usize;
+const REDIRECTS_DEFAULT: u32 = 50;
 
 /// The failures after which `--retry` repeats a request.
 const TRANSIENT_FAILURES: [&str; 7] = ["timeout", "408", "429", "500", "502", "503", "504"];
-/// The most retries that an imported request gets.
-const RETRIES_MAX: u8 = 10;
 /// The time that curl waits before the first retry, without `--retry-delay`.
 const RETRY_DELAY_DEFAULT_MS: u64 = 1_000;
 
@@ -49,9 +48,9 @@ impl Transfer {
         });
 
         self.set_body(context);
-        self.set_redirects();
-        self.set_retries();
-        self.request.timeout_ms = self.literal_value("max-time").and_then(nonzero_millis);
+        self.set_redirects(context);
+        self.set_retries(context);
+        self.request.timeout_ms = self.duration_ms(context, "max-time");
 
         self.requests_for_urls(context, auth.as_ref())
     }
@@ -211,16 +210,18 @@ impl Transfer {
         }
     }
 
-    fn set_redirects(&mut self) {
+    fn set_redirects(&mut self, context: &mut CommandContext<'_, '_>) {
         if !self.has_option("location") && !self.has_option("follow") {
             return;
         }
 
-        self.request.redirects = Some(match self.literal_value("max-redirs") {
-            // `-1`, which does not parse, means unlimited.
-            Some(limit) => limit.parse().unwrap_or(REDIRECTS_MAX).min(REDIRECTS_MAX),
-            None => REDIRECTS_DEFAULT,
-        });
+        let is_unlimited = self.literal_value("max-redirs") == Some("-1");
+        let limit = if is_unlimited {
+            REDIRECTS_MAX
+        } else {
+            self.capped_count(context, "max-redirs", REDIRECTS_MAX).unwrap_or(REDIRECTS_DEFAULT)
+        };
+        self.request.redirects = Some(limit as usize);
 
         // `--location` keeps the method of `--request` after a redirect, as `like: curl` does.
         // `--follow` changes the method as a browser would.
@@ -229,8 +230,8 @@ impl Transfer {
         }
     }
 
-    fn set_retries(&mut self) {
-        let times: Option<u8> = self.literal_value("retry").and_then(|times| times.parse().ok());
+    fn set_retries(&mut self, context: &mut CommandContext<'_, '_>) {
+        let times = self.capped_count(context, "retry", RETRIES_MAX);
         let Some(times @ 1..) = times else { return };
 
         let mut failures = TRANSIENT_FAILURES.to_vec();
@@ -238,14 +239,48 @@ impl Transfer {
             failures.push("connect");
         }
         let failures = failures.into_iter().map(|failure| Yaml::Text(failure.to_owned()));
-        let delay_ms = self.literal_value("retry-delay").and_then(nonzero_millis);
+        let delay_ms = self.duration_ms(context, "retry-delay");
 
         let retry = Yaml::map([
-            ("times", Yaml::plain(times.min(RETRIES_MAX))),
+            ("times", Yaml::plain(times)),
             ("on", Yaml::List(failures.collect())),
             ("backoff", Yaml::millis(delay_ms.unwrap_or(RETRY_DELAY_DEFAULT_MS))),
         ]);
         self.request.keys.push(("retry", retry));
+    }
+
+    /// Returns the value of an option as a count of at most `max`. A larger or unusable value is
+    /// reported.
+    fn capped_count(
+        &self,
+        context: &mut CommandContext<'_, '_>,
+        option: &str,
+        max: u32,
+    ) -> Option<u32> {
+        let literal = self.values.get(option)?.as_literal();
+        let Some(count) = literal.and_then(|text| text.parse::<u64>().ok()) else {
+            context.note_difference(&format!("left out: --{option}, which is not a fixed count"));
+            return None;
+        };
+
+        match u32::try_from(count) {
+            Ok(count) if count <= max => Some(count),
+            _ => {
+                context.note_difference(&format!("--{option} is reduced to the limit of {max}"));
+                Some(max)
+            }
+        }
+    }
+
+    /// Returns the value of a timeout or a delay, unless it is 0, which selects curl's default. An
+    /// unusable value is reported.
+    fn duration_ms(&self, context: &mut CommandContext<'_, '_>, option: &str) -> Option<u64> {
+        let millis = self.values.get(option)?.as_literal().and_then(seconds_as_millis);
+        if millis.is_none() {
+            let message = format!("left out: --{option}, which is not a fixed time of up to a day");
+            context.note_difference(&message);
+        }
+        millis.filter(|millis| *millis > 0)
     }
 }
 
