@@ -169,10 +169,16 @@ impl Transfer {
             return self.add_header(value);
         };
 
+        // The caller reports one error for the option, so any further ones are reported here.
+        let mut result = Ok(());
         for line in context.require_text(file)?.split('\n', usize::MAX) {
-            self.add_header(&line)?;
+            match self.add_header(&line) {
+                Ok(()) => {}
+                Err(error) if result.is_ok() => result = Err(error),
+                Err(error) => context.note_difference(&error.to_string()),
+            }
         }
-        Ok(())
+        result
     }
 
     /// Adds a header in curl's syntax: `Name: value` sets it, `Name;` sends it without a value, and

@@ -1,6 +1,8 @@
 //! curl commands in the quoting of each shell, and inputs too large for one file.
 
-use super::{check, imported};
+use hyperscale_import::{Options, import};
+
+use super::{OPTIONS, check, imported};
 
 #[test]
 fn the_escapes_of_each_shell_are_removed() {
@@ -109,4 +111,15 @@ fn counts_and_times_that_a_test_cannot_have_are_listed() {
     check("curl http://a.example/ -L --max-redirs 5000", &["--max-redirs is reduced"], &[]);
     check("curl http://a.example/ -m 90000", &["left out: --max-time"], &[]);
     check("curl http://a.example/ --retry 1 --retry-delay $N", &["left out: --retry-delay"], &[]);
+}
+
+#[test]
+fn a_bad_line_in_a_header_file_does_not_affect_the_other_lines() {
+    let headers = b"Bad Name: 1\nX-Later: kept\nTransfer-Encoding: chunked\n";
+    let options = Options { read_file: &|_| Some(headers.to_vec()), ..OPTIONS };
+
+    let found = import(b"curl http://a.example/ -H @headers.txt", &options).unwrap();
+
+    assert!(found.text.contains("x-later: kept"), "{}", found.text);
+    assert_eq!(found.report.differences().len(), 2, "{}", found.text);
 }
