@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use self::collection::{EventScript, is_request, one_or_many, scripts_of, text_of};
+use self::collection::{EventScript, is_request, one_or_many, own_auth, scripts_of, text_of};
 use self::sandbox::Sandbox;
 use self::scope::{AccessKind, Scope};
 use self::usage::ApiUsage;
@@ -134,9 +134,7 @@ impl Reader<'_, '_> {
             return self.read_request(item, &inherited);
         }
 
-        if item["auth"].is_object() {
-            inherited.auth = Some(&item["auth"]);
-        }
+        inherited.auth = own_auth(item).or(inherited.auth);
         self.read_children(item, &inherited)
     }
 

@@ -97,3 +97,8 @@ pub(super) fn joined_text(value: &Value, separator: &str) -> String {
         parts => elements(parts).iter().map(text_of).collect::<Vec<_>>().join(separator),
     }
 }
+
+/// Returns the authentication of a folder or a request, unless it inherits that of its parent.
+pub(super) fn own_auth(definition: &Value) -> Option<&Value> {
+    definition.get("auth").filter(|auth| auth.is_object() && auth["type"] != "inherit")
+}

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::collection::{Phase, enabled_entries, text_of};
+use super::collection::{Phase, enabled_entries, own_auth, text_of};
 use super::sandbox::{RawRequest, SandboxCall};
 use super::scope::record_accesses;
 use super::url::url_text;
@@ -170,10 +170,6 @@ fn raw_request(definition: &Value) -> RawRequest {
         headers: headers.map(|(name, entry)| (name, text_of(&entry["value"]))).collect(),
         body: definition["body"]["raw"].as_str().map(str::to_owned),
     }
-}
-
-fn own_auth(definition: &Value) -> Option<&Value> {
-    definition.get("auth").filter(|auth| auth.is_object() && auth["type"] != "inherit")
 }
 
 /// Whether a setting asks for what a test does anyway.

@@ -3,6 +3,7 @@
 #![cfg(test)]
 
 mod access_logs;
+mod collections;
 mod commands;
 mod recordings;
 
