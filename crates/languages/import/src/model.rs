@@ -76,6 +76,13 @@ pub(crate) struct Declaration {
     pub(crate) value: String,
 }
 
+/// The report and the secrets of a test before a translation that may be discarded.
+pub(crate) struct Checkpoint {
+    report: Report,
+    secret_count: usize,
+    secret_names: UsedNames,
+}
+
 impl<'a> Test<'a> {
     pub(crate) fn new(format: Format, options: &'a Options<'a>) -> Self {
         Self {
@@ -107,6 +114,21 @@ impl<'a> Test<'a> {
             names: UsedNames::default(),
             secret_names: UsedNames::default(),
         }
+    }
+
+    pub(crate) fn checkpoint(&self) -> Checkpoint {
+        Checkpoint {
+            report: self.report.clone(),
+            secret_count: self.secrets.len(),
+            secret_names: self.secret_names.clone(),
+        }
+    }
+
+    /// Forgets the notes, counts, and secrets that were added since a checkpoint.
+    pub(crate) fn roll_back(&mut self, checkpoint: Checkpoint) {
+        self.report = checkpoint.report;
+        self.secrets.truncate(checkpoint.secret_count);
+        self.secret_names = checkpoint.secret_names;
     }
 
     /// Counts a request in the report. Returns the request, for the caller to put into a step,

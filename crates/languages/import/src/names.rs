@@ -121,7 +121,7 @@ pub(crate) fn identifier(name: &str) -> String {
 }
 
 /// Names already in use.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct UsedNames {
     /// For each name, the last number that was appended to it, or 1 if it was requested only once.
     last_numbers: BTreeMap<String, usize>,

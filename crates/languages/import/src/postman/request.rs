@@ -139,8 +139,12 @@ impl Reader<'_, '_> {
     ) -> Vec<Step> {
         let in_phase = inherited.scripts.iter().filter(|script| script.phase == phase);
         let scripts: Vec<String> = in_phase.map(|script| script.code.clone()).collect();
+        if scripts.is_empty() {
+            return Vec::new();
+        }
         let changed_variables = &self.changed_variables;
 
+        let before_translation = self.test.checkpoint();
         let translation = script::translate(self.test, changed_variables, request, &scripts, phase);
         if translation.is_complete() {
             return translation.apply(self.test, request);
@@ -155,6 +159,7 @@ impl Reader<'_, '_> {
             return translation.apply(self.test, request);
         }
 
+        self.test.roll_back(before_translation);
         record_accesses(self.test, &self.place, &usage.accesses);
         self.test.report.elements.add(true);
         let call = SandboxCall { scripts, phase, usage, raw_request, changed_variables };
