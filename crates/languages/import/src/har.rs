@@ -103,7 +103,7 @@ fn note_shared_cookies(requests: &[Request], test: &mut Test<'_>) {
 }
 
 /// Returns a step that opens a WebSocket, and sends the first text messages that the browser sent.
-fn websocket_step(exchange: &Exchange<'_>, mut handshake: Request, test: &mut Test<'_>) -> Step {
+fn websocket_step(exchange: &Exchange<'_>, handshake: Request, test: &mut Test<'_>) -> Step {
     let sent = exchange.first().messages.iter().filter(|message| message.kind == "send");
     let texts = sent.clone().filter(|message| message.opcode == TEXT_OPCODE);
     let messages: Vec<Text> =
@@ -117,7 +117,11 @@ fn websocket_step(exchange: &Exchange<'_>, mut handshake: Request, test: &mut Te
     test.report.elements.found += sent.count();
     test.report.elements.translated += messages.len();
 
-    handshake.headers.retain(|(name, _)| name == "origin" || name == "cookie");
+    // Applications also pass tokens as subprotocols, so the values are not copied into the test.
+    if exchange.first().request.header("sec-websocket-protocol").is_some() {
+        let note = "left out: the subprotocols of a WebSocket; add them under `subprotocols`";
+        test.report.note_difference(&exchange.place, note);
+    }
     Step::WebSocket { request: Box::new(handshake), messages }
 }
 

@@ -264,3 +264,21 @@ fn a_websocket_keeps_its_bearer_token() {
 
     check(&recording, &["connect:", "bearer:", "${secrets.token}"], &["abcdefgh"]);
 }
+
+#[test]
+fn a_websocket_keeps_its_headers_and_its_subprotocols_are_listed() {
+    let headers = json!([
+        { "name": "Authorization", "value": "Token abcdefgh12345678" },
+        { "name": "X-Tenant", "value": "blue" },
+        { "name": "Upgrade", "value": "websocket" },
+        { "name": "Sec-WebSocket-Protocol", "value": "chat" },
+    ]);
+    let handshake = json!({
+        "request": { "method": "GET", "url": "ws://a.example/chat", "headers": headers },
+        "response": { "status": 101 },
+    });
+    let recording = json!({ "log": { "entries": [handshake] } }).to_string();
+
+    let has = ["authorization:", "${secrets.", "x-tenant: blue", "left out: the subprotocols"];
+    check(&recording, &has, &["abcdefgh", "upgrade:", "sec-websocket"]);
+}
