@@ -258,17 +258,24 @@ impl Correlator<'_, '_> {
         if let Some(confirmed) = changed.clone().find(|source| !source.extraction.is_doubtful) {
             return Some(confirmed);
         }
-        if let Some(doubtful) = changed.next() {
+
+        // A likely source that found nothing in the replay is the last resort.
+        let likely = working.chain(sources).find(|source| source.extraction.is_likely);
+
+        // A likely source does not settle the doubt, because no replay has confirmed it.
+        if let Some(doubtful) = changed.find(|source| !source.extraction.is_likely) {
+            let treatment = likely.map_or_else(
+                || "sent as recorded".to_owned(),
+                |source| format!("captured with `{}`", source.extraction.description()),
+            );
             self.test.report.doubts.push(format!(
-                "{} is sent as recorded, but may be `{}` of {}, which has changed ({place})",
+                "{} is {treatment}, but may be `{}` of {}, which has changed ({place})",
                 wanted.description(),
                 doubtful.extraction.description(),
                 self.exchanges[doubtful.response_index].place,
             ));
         }
-
-        // A likely source that found nothing in the replay is the last resort.
-        working.chain(sources).find(|source| source.extraction.is_likely)
+        likely
     }
 
     /// Reports the signs that the chosen source may give a wrong value when the test runs.

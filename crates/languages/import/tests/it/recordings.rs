@@ -282,3 +282,16 @@ fn a_websocket_keeps_its_headers_and_its_subprotocols_are_listed() {
     let has = ["authorization:", "${secrets.", "x-tenant: blue", "left out: the subprotocols"];
     check(&recording, &has, &["abcdefgh", "upgrade:", "sec-websocket"]);
 }
+
+#[test]
+fn a_doubt_about_a_captured_value_names_its_capture() {
+    let item = ("POST /save?item_id=S-88231", "{}");
+    let recording = har(&[("POST /items", r#"{"id":"S-88231","last":"S-88231"}"#), item]);
+
+    let found =
+        after_replay(&recording, &[("POST /items", r#"{"id":"S-88231","last":"S-88239"}"#), item]);
+
+    let doubt = "is captured with `json: $.id`, but may be `json: $.last`";
+    assert!(found.report.doubts[0].contains(doubt), "{}", found.text);
+    assert!(found.text.contains("${item_id}"), "{}", found.text);
+}
