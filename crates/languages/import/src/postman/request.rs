@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::collection::{Phase, enabled_entries, text_of};
+use super::collection::{Phase, enabled_entries, own_auth, text_of};
 use super::sandbox::{RawRequest, SandboxCall};
 use super::scope::record_accesses;
 use super::url::url_text;
@@ -139,8 +139,12 @@ impl Reader<'_, '_> {
     ) -> Vec<Step> {
         let in_phase = inherited.scripts.iter().filter(|script| script.phase == phase);
         let scripts: Vec<String> = in_phase.map(|script| script.code.clone()).collect();
+        if scripts.is_empty() {
+            return Vec::new();
+        }
         let changed_variables = &self.changed_variables;
 
+        let before_translation = self.test.checkpoint();
         let translation = script::translate(self.test, changed_variables, request, &scripts, phase);
         if translation.is_complete() {
             return translation.apply(self.test, request);
@@ -155,6 +159,7 @@ impl Reader<'_, '_> {
             return translation.apply(self.test, request);
         }
 
+        self.test.roll_back(before_translation);
         record_accesses(self.test, &self.place, &usage.accesses);
         self.test.report.elements.add(true);
         let call = SandboxCall { scripts, phase, usage, raw_request, changed_variables };
@@ -170,10 +175,6 @@ fn raw_request(definition: &Value) -> RawRequest {
         headers: headers.map(|(name, entry)| (name, text_of(&entry["value"]))).collect(),
         body: definition["body"]["raw"].as_str().map(str::to_owned),
     }
-}
-
-fn own_auth(definition: &Value) -> Option<&Value> {
-    definition.get("auth").filter(|auth| auth.is_object() && auth["type"] != "inherit")
 }
 
 /// Whether a setting asks for what a test does anyway.

@@ -1,6 +1,8 @@
 //! curl commands in the quoting of each shell, and inputs too large for one file.
 
-use super::{check, imported};
+use hyperscale_import::{Options, import};
+
+use super::{OPTIONS, check, imported};
 
 #[test]
 fn the_escapes_of_each_shell_are_removed() {
@@ -93,4 +95,31 @@ fn arrays_and_written_files_are_followed_or_listed() {
     );
     check("if false; then\n  curl -X DELETE http://a.example\nfi", &["runs once"], &[]);
     check("curl $UNSET/a http://a.example/b", &["get: /a", "go to the target"], &["127.0.0.1"]);
+}
+
+#[test]
+fn counts_and_times_within_the_limits_are_kept() {
+    let command = "curl http://a.example/ --retry 50 --retry-delay 0 -m 0 -L --max-redirs -1";
+
+    check(command, &["times: 50", "backoff: 1s", "redirects: 100"], &["Differs"]);
+}
+
+#[test]
+fn counts_and_times_that_a_test_cannot_have_are_listed() {
+    check("curl http://a.example/ --retry 256", &["times: 100", "--retry is reduced"], &[]);
+    check("curl http://a.example/ --retry 1$N", &["left out: --retry"], &["times:"]);
+    check("curl http://a.example/ -L --max-redirs 5000", &["--max-redirs is reduced"], &[]);
+    check("curl http://a.example/ -m 90000", &["left out: --max-time"], &[]);
+    check("curl http://a.example/ --retry 1 --retry-delay $N", &["left out: --retry-delay"], &[]);
+}
+
+#[test]
+fn a_bad_line_in_a_header_file_does_not_affect_the_other_lines() {
+    let headers = b"Bad Name: 1\nX-Later: kept\nTransfer-Encoding: chunked\n";
+    let options = Options { read_file: &|_| Some(headers.to_vec()), ..OPTIONS };
+
+    let found = import(b"curl http://a.example/ -H @headers.txt", &options).unwrap();
+
+    assert!(found.text.contains("x-later: kept"), "{}", found.text);
+    assert_eq!(found.report.differences().len(), 2, "{}", found.text);
 }
