@@ -39,6 +39,8 @@ mod session;
 mod steps;
 mod survey;
 mod template;
+#[cfg(test)]
+mod tests;
 mod thread_group;
 mod timer;
 mod tree;

@@ -188,13 +188,17 @@ impl<'e> Reader<'_, '_, 'e> {
         outer: &Scope<'e>,
         parent: &mut Pass<'e>,
     ) -> Vec<Step> {
-        let module = match find_module(self.plan, controller) {
-            Some(module) if outer.module_depth < MODULE_DEPTH_MAX => module,
-            _ => {
-                self.count_untranslated(controller, "left out: a module that is not in the plan");
-                return Vec::new();
-            }
+        let Some(module) = find_module(self.plan, controller) else {
+            self.count_untranslated(controller, "left out: a module that is not in the plan");
+            return Vec::new();
         };
+        if outer.module_depth >= MODULE_DEPTH_MAX {
+            let message = format!(
+                "left out: a module that is nested more than {MODULE_DEPTH_MAX} levels deep"
+            );
+            self.count_untranslated(controller, &message);
+            return Vec::new();
+        }
         self.count_translated(controller);
 
         let children = self.enabled_children(controller);

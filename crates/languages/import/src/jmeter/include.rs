@@ -7,16 +7,14 @@ use crate::model::Test;
 
 /// Maximum nesting of includes. It stops a file that includes itself.
 const DEPTH_MAX: usize = 8;
-/// The note for any file whose text is not available.
-const UNAVAILABLE: &str = "its file is not beside the plan";
 
 #[derive(Debug, thiserror::Error)]
 enum IncludeError {
-    #[error("{UNAVAILABLE}")]
+    #[error("its file is not beside the plan")]
     MissingFile,
-    #[error("{UNAVAILABLE}")]
+    #[error("includes are nested more than {DEPTH_MAX} levels deep")]
     TooDeep,
-    #[error("{UNAVAILABLE}")]
+    #[error("its file cannot be decoded: {0}")]
     Decode(#[from] DecodeError),
     #[error(transparent)]
     Xml(#[from] XmlError),

@@ -1,0 +1,84 @@
+//! Imports small plans, and checks their tests and reports.
+
+use crate::{Imported, Options, import};
+
+/// Returns the XML of an element, which is named after its kind.
+fn element(kind: &str, properties: &[(&str, &str)], children: &[String]) -> String {
+    let properties: Vec<String> = properties
+        .iter()
+        .map(|(name, value)| format!("<stringProp name='{name}'>{value}</stringProp>"))
+        .collect();
+    let properties = properties.concat();
+    let children = children.concat();
+    format!("<{kind} testname='{kind}'>{properties}</{kind}><hashTree>{children}</hashTree>")
+}
+
+fn plan(child: String) -> String {
+    let root = element("TestPlan", &[], &[child]);
+    format!("<jmeterTestPlan><hashTree>{root}</hashTree></jmeterTestPlan>")
+}
+
+fn http_sampler(path: &str) -> String {
+    let properties = [
+        ("HTTPSampler.domain", "127.0.0.1"),
+        ("HTTPSampler.method", "GET"),
+        ("HTTPSampler.path", path),
+    ];
+    element("HTTPSamplerProxy", &properties, &[])
+}
+
+/// Imports a plan with one thread group. Any file that the plan names has the content `file`.
+fn import_group(children: &[String], file: Option<&[u8]>) -> Imported {
+    let group = element("ThreadGroup", &[("ThreadGroup.num_threads", "1")], children);
+    let options = Options {
+        name: "test",
+        target: None,
+        hosts: &[],
+        has_resources: false,
+        replay: None,
+        environment: None,
+        accounts: None,
+        sessions: &[],
+        read_file: &|_| file.map(<[u8]>::to_vec),
+    };
+    import(plan(group).as_bytes(), &options).unwrap()
+}
+
+#[track_caller]
+fn assert_difference(imported: &Imported, expected: &str) {
+    let differences = imported.report.differences().join("\n");
+    assert!(differences.contains(expected), "`{expected}` is missing from:\n{differences}");
+}
+
+#[test]
+fn an_include_that_is_left_out_is_reported_with_its_cause() {
+    let include = element("IncludeController", &[("IncludeController.includepath", "a.jmx")], &[]);
+    let children = [include, http_sampler("/")];
+    let includes_itself = plan(element("TestFragmentController", &[], &children));
+
+    let missing = import_group(&children, None);
+    let damaged = import_group(&children, Some(b"<a>\x81</a>".as_slice()));
+    let recursive = import_group(&children, Some(includes_itself.as_bytes()));
+
+    assert_difference(&missing, "its file is not beside the plan");
+    assert_difference(&damaged, "its file cannot be decoded: line 1 is not valid UTF-8");
+    assert_difference(&recursive, "includes are nested more than 8 levels deep");
+}
+
+#[test]
+fn a_module_that_runs_itself_is_reported_as_nested_too_deeply() {
+    let module = "
+        <ModuleController>
+          <collectionProp name='ModuleController.node_path'>
+            <stringProp>Root</stringProp>
+            <stringProp>TestPlan</stringProp>
+            <stringProp>ThreadGroup</stringProp>
+            <stringProp>GenericController</stringProp>
+          </collectionProp>
+        </ModuleController>";
+    let controller = element("GenericController", &[], &[module.to_owned()]);
+
+    let imported = import_group(&[controller, http_sampler("/")], None);
+
+    assert_difference(&imported, "a module that is nested more than 8 levels deep");
+}
