@@ -2,8 +2,9 @@
 //!
 //! JMeter runs them by kind: pre-processors, timers, the sampler, extractors, and assertions.
 //!
-//! A processor is translated once on trial when it enters a scope, which is when its errors are
-//! reported. It is then translated again for each sampler that it applies to.
+//! A processor is translated once on trial when it enters a scope, which is when most errors are
+//! reported. It is then translated again for each sampler that it applies to. That can still fail,
+//! because the header of a data file may have turned a constant into a variable since the trial.
 
 use super::Reader;
 use super::assertion::{AssertionError, Protocol};
@@ -69,10 +70,12 @@ impl Reader<'_, '_, '_> {
         }
 
         for timer in scope.outermost_first().filter(|element| element.is_timer()) {
-            // Errors were reported when the scope was built.
-            let pauses = self.timer_steps(timer).unwrap_or_default();
+            let result = self.timer_steps(timer);
             steps.append(&mut self.pending_steps);
-            steps.extend(pauses);
+            match result {
+                Ok(pauses) => steps.extend(pauses),
+                Err(error) => self.note_difference(timer, &error.to_string()),
+            }
         }
         steps
     }
@@ -84,12 +87,15 @@ impl Reader<'_, '_, '_> {
         scope: &Scope<'_>,
         protocol: Protocol,
     ) {
-        // Errors were reported when the scope was built.
         for extractor in scope.outermost_first().filter(|element| is_extractor(element)) {
-            drop(self.add_extractor(extractor, request));
+            if let Err(error) = self.add_extractor(extractor, request) {
+                self.note_difference(extractor, &error.to_string());
+            }
         }
         for assertion in scope.outermost_first().filter(|element| element.is_assertion()) {
-            drop(self.add_assertion(assertion, request));
+            if let Err(error) = self.add_assertion(assertion, request) {
+                self.note_difference(assertion, &error.to_string());
+            }
         }
         self.finish_checks(request, protocol);
 

@@ -82,3 +82,31 @@ fn a_module_that_runs_itself_is_reported_as_nested_too_deeply() {
 
     assert_difference(&imported, "a module that is nested more than 8 levels deep");
 }
+
+#[test]
+fn processors_are_reported_if_a_csv_header_turns_their_constant_into_a_variable() {
+    let constants = "
+        <Arguments>
+          <collectionProp name='Arguments.arguments'>
+            <elementProp>
+              <stringProp name='Argument.name'>limit</stringProp>
+              <stringProp name='Argument.value'>60</stringProp>
+            </elementProp>
+          </collectionProp>
+        </Arguments>";
+    let extractor = [("HtmlExtractor.refname", "item"), ("HtmlExtractor.expr", "#item${limit}")];
+    let children = [
+        constants.to_owned(),
+        element("CSVDataSet", &[("filename", "limits.csv")], &[]),
+        element("ConstantThroughputTimer", &[("throughput", "${limit}")], &[]),
+        element("HtmlExtractor", &extractor, &[]),
+        element("DurationAssertion", &[("DurationAssertion.duration", "${limit}")], &[]),
+        http_sampler("/"),
+    ];
+
+    let imported = import_group(&children, Some(b"limit\n30\n".as_slice()));
+
+    for property in ["throughput", "HtmlExtractor.expr", "DurationAssertion.duration"] {
+        assert_difference(&imported, &format!("`{property}` is not known before the test runs"));
+    }
+}
