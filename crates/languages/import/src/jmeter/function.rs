@@ -43,9 +43,8 @@ impl Call<'_> {
 pub(super) fn result_variable<'a>(function: &str, arguments: &[&'a str]) -> Option<&'a str> {
     let name = match function {
         "__time" | "__counter" | "__base64Encode" | "__base64Decode" | "__property" | "__env"
-        | "__jexl2" | "__jexl3" | "__groovy" | "__javaScript" | "__uppercase" | "__lowercase" => {
-            arguments.get(1)?
-        }
+        | "__uppercase" | "__lowercase" => arguments.get(1)?,
+        _ if Language::of_function(function).is_some() => arguments.get(1)?,
         "__Random" | "__RandomString" | "__changeCase" | "__FileToString" => arguments.get(2)?,
         "__digest" | "__timeShift" => arguments.get(4)?,
         // A sum has two or more terms. A last argument that is not a number is the variable.

@@ -110,3 +110,11 @@ fn processors_are_reported_if_a_csv_header_turns_their_constant_into_a_variable(
         assert_difference(&imported, &format!("`{property}` is not known before the test runs"));
     }
 }
+
+#[test]
+fn jexl_sets_its_result_variable_like_jexl3() {
+    let jexl = import_group(&[http_sampler("/${__jexl(2 * 3,total)}/${total}")], None);
+    let jexl3 = import_group(&[http_sampler("/${__jexl3(2 * 3,total)}/${total}")], None);
+
+    assert_eq!(jexl.text, jexl3.text);
+}
