@@ -218,8 +218,9 @@ fn translate_url(jdbc_url: &str) -> Option<String> {
 }
 
 fn dialect(connection: &Connection) -> Dialect {
-    let is_postgres =
-        connection.iter().any(|(_, value)| value.literal_prefix().starts_with("postgres:"));
+    let is_postgres = connection
+        .iter()
+        .any(|(key, value)| *key == "url" && value.literal_prefix().starts_with("postgres:"));
     if is_postgres { Dialect::Postgres } else { Dialect::MySql }
 }
 
@@ -233,5 +234,23 @@ fn argument(value: &Text, sql_type: &str) -> JsonTemplate {
         typed_value(value)
     } else {
         JsonTemplate::Text(Text::placeholder(value.string_expression()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_url_decides_the_dialect() {
+        let mysql = vec![
+            ("url", Text::from("mysql://127.0.0.1/shop")),
+            ("user", Text::from("postgres:user")),
+            ("password", Text::from("postgres:password")),
+        ];
+        let postgres = vec![("url", Text::from("postgres://127.0.0.1/shop"))];
+
+        assert!(matches!(dialect(&mysql), Dialect::MySql));
+        assert!(matches!(dialect(&postgres), Dialect::Postgres));
     }
 }
