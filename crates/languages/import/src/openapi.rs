@@ -19,6 +19,7 @@ use serde_json::Value;
 
 use self::history::History;
 use self::operation::{Operation, ordered_operations};
+use self::security::TokenEndpoints;
 use self::spec::{Spec, members};
 use crate::model::{REQUESTS_MAX, Test, Workflow};
 use crate::request::Request;
@@ -44,10 +45,12 @@ pub(crate) fn read(text: &str, test: &mut Test<'_>) -> Result<(), OpenApiError> 
         crate::yaml::read::parse(text)?
     };
     let spec = Spec { root: &root };
+    let operations = ordered_operations(spec);
+    let token_endpoints = TokenEndpoints::new(spec, &operations);
 
-    let mut reader = Reader { spec, test, history: History::default() };
+    let mut reader = Reader { spec, test, history: History::default(), token_endpoints };
     reader.report_omissions();
-    for operation in ordered_operations(spec) {
+    for operation in operations {
         reader.add_operation(operation);
     }
     let steps = reader.history.into_steps();
@@ -66,6 +69,7 @@ struct Reader<'t, 'o, 'd> {
     spec: Spec<'d>,
     test: &'t mut Test<'o>,
     history: History<'d>,
+    token_endpoints: TokenEndpoints<'d>,
 }
 
 impl<'d> Reader<'_, '_, 'd> {
@@ -83,7 +87,7 @@ impl<'d> Reader<'_, '_, 'd> {
     }
 
     fn add_operation(&mut self, operation: Operation<'d>) {
-        if security::is_token_endpoint(self.spec, operation.path) {
+        if self.token_endpoints.contains(&operation) {
             self.test.report.skip_request("the endpoint that `auth` asks for tokens");
             return;
         }

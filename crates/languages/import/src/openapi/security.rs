@@ -3,6 +3,8 @@
 //! A document has no values for them, so they become secrets and environment variables that the
 //! user fills in. Only a bearer token can also come from OAuth 2.0, or from an earlier login.
 
+use std::collections::BTreeSet;
+
 use serde_json::Value;
 
 use super::Reader;
@@ -54,13 +56,41 @@ enum SecurityError {
     UnsupportedScheme { name: String },
 }
 
-/// Whether a path is the token endpoint of a supported flow, which the test calls by itself.
-pub(super) fn is_token_endpoint(spec: Spec<'_>, path: &str) -> bool {
-    let path = path.trim_start_matches('/');
-    members(&spec.root["components"]["securitySchemes"])
-        .flat_map(|(_, scheme)| FLOWS.map(|flow| &scheme["flows"][flow.name]["tokenUrl"]))
-        .filter_map(Value::as_str)
-        .any(|url| url.strip_prefix('/').unwrap_or(url) == path)
+/// The URLs from which a test fetches OAuth 2.0 tokens by itself, without their leading slashes.
+pub(super) struct TokenEndpoints<'d> {
+    urls: BTreeSet<&'d str>,
+}
+
+impl<'d> TokenEndpoints<'d> {
+    /// Collects the endpoints of the schemes that the operations use. The endpoint of an unused
+    /// scheme stays a step, because it may be the login that returns a bearer token.
+    pub(super) fn new(spec: Spec<'d>, operations: &[Operation<'d>]) -> Self {
+        let mut urls = BTreeSet::new();
+        for operation in operations {
+            for (name, _) in members(&operation.setting("security")[0]) {
+                let scheme = find_scheme(spec, name);
+                for settings in FLOWS.iter().filter_map(|flow| flow.settings_in(scheme)) {
+                    if let Some(url) = settings["tokenUrl"].as_str() {
+                        urls.insert(url.trim_start_matches('/'));
+                    }
+                }
+            }
+        }
+        Self { urls }
+    }
+
+    /// Whether an operation is one of the endpoints, by its path or by its full URL.
+    pub(super) fn contains(&self, operation: &Operation<'_>) -> bool {
+        let full_url = format!("{}{}", operation.base_url(), operation.path);
+        self.urls.contains(operation.path.trim_start_matches('/'))
+            || self.urls.contains(full_url.trim_start_matches('/'))
+    }
+}
+
+/// Returns a security scheme of OpenAPI 2 or 3, or `null` if the document lacks it.
+fn find_scheme<'d>(spec: Spec<'d>, name: &str) -> &'d Value {
+    let in_version_3 = spec.root["components"]["securitySchemes"].get(name);
+    spec.resolve(in_version_3.unwrap_or(&spec.root["securityDefinitions"][name]))
 }
 
 impl Reader<'_, '_, '_> {
@@ -84,9 +114,7 @@ impl Reader<'_, '_, '_> {
         name: &str,
         scopes: &Value,
     ) -> Result<(), SecurityError> {
-        let root = self.spec.root;
-        let in_version_3 = root["components"]["securitySchemes"].get(name);
-        let scheme = self.spec.resolve(in_version_3.unwrap_or(&root["securityDefinitions"][name]));
+        let scheme = find_scheme(self.spec, name);
 
         // The type `http` has the actual kind in `scheme`.
         let kind = scheme["scheme"].as_str().or(scheme["type"].as_str()).unwrap_or_default();
@@ -160,5 +188,66 @@ impl Reader<'_, '_, '_> {
         let from_login = self.history.capture_token();
         let token = from_login.unwrap_or_else(|| self.test.declare_secret("token", None));
         Auth::Bearer(Text::placeholder(token))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::openapi::operation::ordered_operations;
+
+    fn token_paths(root: &Value) -> Vec<&str> {
+        let spec = Spec { root };
+        let mut operations = ordered_operations(spec);
+        let endpoints = TokenEndpoints::new(spec, &operations);
+
+        operations.retain(|operation| endpoints.contains(operation));
+        operations.iter().map(|operation| operation.path).collect()
+    }
+
+    fn version_2_document(token_url: &str) -> Value {
+        json!({
+            "swagger": "2.0",
+            "host": "shop.test",
+            "basePath": "/v1",
+            "securityDefinitions": {
+                "oauth": { "type": "oauth2", "flow": "application", "tokenUrl": token_url }
+            },
+            "security": [{ "oauth": [] }],
+            "paths": { "/token": { "post": {} }, "/items": { "get": {} } }
+        })
+    }
+
+    #[test]
+    fn a_token_endpoint_of_version_2_is_found_by_its_path_or_url() {
+        for url in ["token", "/token", "https://shop.test/v1/token"] {
+            assert_eq!(token_paths(&version_2_document(url)), ["/token"], "{url}");
+        }
+        assert!(token_paths(&version_2_document("https://other.test/v1/token")).is_empty());
+    }
+
+    #[test]
+    fn a_token_endpoint_of_version_3_is_found_through_a_reference() {
+        let document = json!({
+            "openapi": "3.0.0",
+            "components": { "securitySchemes": {
+                "oauth": { "$ref": "#/x-oauth" }
+            } },
+            "x-oauth": { "type": "oauth2", "flows": { "password": { "tokenUrl": "token" } } },
+            "security": [{ "oauth": [] }],
+            "paths": { "/token": { "post": {} }, "/items": { "get": {} } }
+        });
+
+        assert_eq!(token_paths(&document), ["/token"]);
+    }
+
+    #[test]
+    fn the_endpoint_of_an_unused_scheme_stays_a_step() {
+        let mut document = version_2_document("/token");
+        document["security"] = json!([]);
+
+        assert!(token_paths(&document).is_empty());
     }
 }
