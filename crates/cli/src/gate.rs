@@ -23,7 +23,7 @@ pub(crate) fn api(args: &GateArgs) -> Api {
         .collect();
 
     let mut api = Api::new(addresses.clone(), args.api_token.clone())
-        .trusting(args.gate_ca.clone())
+        .with_ca_file(args.gate_ca.clone())
         .reconnecting_for(args.reconnect_for);
     if !args.gate.is_empty() {
         api = api.chosen_by_user();
@@ -33,7 +33,7 @@ pub(crate) fn api(args: &GateArgs) -> Api {
         if let Some(path) = address.strip_prefix("kubernetes://") {
             let (namespace, service) = path.split_once('/').unwrap_or((path, DEFAULT_SERVICE));
             let tunnel = forward_to_service(namespace, service);
-            api = api.through(address, tunnel);
+            api = api.with_tunnel(address, tunnel);
         }
     }
     api
@@ -50,8 +50,7 @@ pub(crate) fn job_id(job: &str) -> Result<JobId, Failure> {
 }
 
 /// Converts any error of a request to the gate, and adds a hint if the gate is unreachable.
-// RENAME: api_failure
-pub(crate) fn refused(error: &ApiError) -> Failure {
+pub(crate) fn api_failure(error: &ApiError) -> Failure {
     match error {
         ApiError::Unreachable { address, source } => {
             let hint = if is_loopback(address) {
@@ -96,7 +95,7 @@ pub(crate) async fn submit(api: &Api, test: Compiled) -> Result<JobId, Failure> 
 pub(crate) fn not_submitted(error: &SubmitError) -> Failure {
     match error {
         SubmitError::Invalid(why) => Failure::invalid(why),
-        SubmitError::Refused(error) => refused(error),
+        SubmitError::Refused(error) => api_failure(error),
         SubmitError::NoKey(cause) => Failure::internal("the system gives no random numbers", cause),
     }
 }

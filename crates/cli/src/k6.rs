@@ -129,7 +129,7 @@ fn warn_of_unlimited_protocols(compiled: &Compiled) {
 
 /// Warns where the outputs of `run` and `submit` differ from k6's.
 pub(crate) fn warn_of_outs(script: &Script, outs: &[String]) {
-    warn(&script.settings.without_output(outs));
+    warn(&script.settings.unused_output_warnings(outs));
     for kind in ["json", "csv", "influxdb"] {
         if outs.iter().any(|out| out.split('=').next() == Some(kind)) {
             say(&format!(
@@ -240,9 +240,9 @@ fn equivalent_settings(args: &LoadArgs) -> Result<Values, Failure> {
         options,
     } = &args.script;
 
-    let stages = (!stages.is_empty()).then(|| hyperscale_k6::stages(&stages.join(",")));
+    let stages = (!stages.is_empty()).then(|| hyperscale_k6::parse_stages(&stages.join(",")));
     let rps = args.rps.as_deref().map(units::rate);
-    let dns = options.dns.as_deref().map(|dns| Form::Dns.of_variable(dns));
+    let dns = options.dns.as_deref().map(|dns| Form::Dns.parse_variable(dns));
     let stats =
         trend_stats.as_deref().map(|list| list.split(',').map(str::trim).collect::<Value>());
 
@@ -269,7 +269,7 @@ fn equivalent_settings(args: &LoadArgs) -> Result<Values, Failure> {
         "includeSystemEnvVars": include_system_env_vars,
     });
 
-    let mut flags = options.given();
+    let mut flags = options.to_script_options();
     if let Value::Object(given) = given {
         flags.extend(given);
     }

@@ -9,14 +9,14 @@ mod attendant;
 pub(crate) use attendant::{Attendant, Relay};
 use hyperscale_loader::Test;
 use hyperscale_locust::{
-    EXIT_CODE_OF_FAILURES, Invocation, LoadError, Locustfile, Order, Pace, PlanOptions,
+    EXIT_CODE_OF_FAILURES, Invocation, LoadError, Locustfile, Pace, PlanOptions, RunSettings,
 };
 use hyperscale_plan::units;
 
 use crate::console::print::{log_line, say};
 use crate::exit::{Exit, Failure};
 use crate::flags::load::LoadArgs;
-use crate::flags::locust::Usage;
+use crate::flags::locust::LocustfileMode;
 use crate::k6::pairs;
 
 /// A placeholder rate for a capacity search. Each trial sets its own rate, and keeps only the ratio
@@ -84,10 +84,10 @@ fn refuse_unsupported_flags(args: &LoadArgs) -> Result<(), Failure> {
 
 /// Decides when tasks start. Debug runs, smoke runs, and searches ignore the load flags.
 fn choose_pace(args: &LoadArgs) -> Result<Pace, Failure> {
-    if args.usage == Usage::Debug || args.smoke {
+    if args.usage == LocustfileMode::Debug || args.smoke {
         return Ok(Pace::Once);
     }
-    if args.usage == Usage::Search {
+    if args.usage == LocustfileMode::Search {
         return Ok(Pace::Rate(SEARCH_RATE));
     }
 
@@ -120,19 +120,20 @@ fn locust_arguments(source: &str, args: &LoadArgs) -> Vec<String> {
 }
 
 /// Returns the settings that tell the Python process how the test will run.
-fn run_settings(args: &LoadArgs, pace: Pace, has_thresholds: bool) -> Result<Order, Failure> {
+fn run_settings(args: &LoadArgs, pace: Pace, has_thresholds: bool) -> Result<RunSettings, Failure> {
     let duration =
         args.duration.as_deref().map(units::duration).transpose().map_err(Failure::invalid)?;
 
     // Without thresholds, failed requests fail the test, as they do in Locust.
-    let allows_failures = has_thresholds || matches!(args.usage, Usage::Debug | Usage::Search);
+    let allows_failures =
+        has_thresholds || matches!(args.usage, LocustfileMode::Debug | LocustfileMode::Search);
 
-    Ok(Order {
+    Ok(RunSettings {
         processes: args.script.behavior.is_local.then(|| args.cores.unwrap_or_else(all_cores)),
-        may_use_one_process: args.cores.is_none() && args.usage != Usage::Search,
+        may_use_one_process: args.cores.is_none() && args.usage != LocustfileMode::Search,
         exit_code_of_failures: if allows_failures { 0 } else { EXIT_CODE_OF_FAILURES },
-        has_coordinator: args.usage != Usage::Detached,
-        lists_files: args.usage == Usage::Plan,
+        has_coordinator: args.usage != LocustfileMode::Detached,
+        lists_files: args.usage == LocustfileMode::Plan,
         seconds: duration.map(|duration| duration.as_secs_f64()),
         pace,
     })

@@ -47,14 +47,12 @@ pub(crate) fn confined_capabilities() -> Capabilities {
 }
 
 /// Converts an error that has kept a node from starting.
-// RENAME: start_failure
-pub(crate) fn failed(error: &NodeError) -> Failure {
+pub(crate) fn start_failure(error: &NodeError) -> Failure {
     Failure::caused(exit_of(error), "cannot start the node", error)
 }
 
 /// Converts an error that has stopped a running node.
-// RENAME: run_failure
-pub(crate) fn stopped(error: &NodeError) -> Failure {
+pub(crate) fn run_failure(error: &NodeError) -> Failure {
     Failure::caused(exit_of(error), "the node has stopped", error)
 }
 

@@ -12,8 +12,7 @@ use serde_json::Value;
 #[derive(Debug)]
 pub enum Ask {
     /// Yields the core to other VUs.
-    // RENAME: Yield
-    Turn,
+    Yield,
     /// Sleeps for this duration.
     Sleep(Duration),
     /// Sends HTTP requests concurrently.
@@ -25,8 +24,7 @@ pub enum Ask {
         /// The URL that the cookies belong to.
         url: String,
         /// The operation on the jar.
-        // RENAME: operation
-        what: CookieAsk,
+        operation: CookieAsk,
     },
     /// A step of a protocol other than HTTP.
     Call(Box<ProtocolAsk>),
@@ -60,8 +58,7 @@ impl Operation {
 #[derive(Debug)]
 pub struct Wait {
     /// The time until its next timer.
-    // RENAME: timeout
-    pub within: Duration,
+    pub timeout: Duration,
     /// How long that timer has been due. Operations that ended since then come after it.
     pub overdue: Duration,
     /// Steps that wait for a message, one for each protocol.
@@ -76,8 +73,7 @@ pub struct StreamAsk {
     /// The ID of its operation.
     pub id: u64,
     /// False if the response is to be closed.
-    // RENAME: keeps_open
-    pub goes_on: bool,
+    pub keeps_open: bool,
 }
 
 /// A part of a stream of server-sent events.
@@ -113,8 +109,7 @@ pub struct CallResponse {
     /// The error message; empty on success.
     pub error: String,
     /// Whether the step timed out.
-    // RENAME: timed_out
-    pub is_late: bool,
+    pub timed_out: bool,
     /// The protocol's own status code.
     pub status: Option<u16>,
     /// The response body, if there is one.
@@ -122,8 +117,7 @@ pub struct CallResponse {
     /// Whether the body is binary.
     pub is_binary: bool,
     /// Whether the step is invalid, so that nothing was sent.
-    // RENAME: is_invalid
-    pub is_mistake: bool,
+    pub is_invalid: bool,
     /// Metadata received before the body.
     pub headers: Vec<(String, String)>,
     /// Metadata received after the body.
@@ -142,8 +136,7 @@ pub struct CallResponse {
     /// The event that a listening step received.
     pub event: Option<ProtocolEvent>,
     /// How long the step took.
-    // RENAME: duration
-    pub took: Duration,
+    pub duration: Duration,
 }
 
 /// An event on one of a script's connections.
@@ -208,8 +201,7 @@ pub enum Reply {
     /// The operation with this ID has ended, with the reply to the same call if it had blocked.
     Ended(u64, Box<Reply>),
     /// One of [`Wait::listens`] has ended.
-    // RENAME: Received
-    Heard(Box<CallResponse>),
+    Received(Box<CallResponse>),
     /// The next part of the stream of a [`Wait`].
     Part(StreamPart),
 }
@@ -220,7 +212,7 @@ impl Reply {
     pub fn bytes(&self) -> usize {
         match self {
             Self::Http(responses) => responses.iter().map(|response| response.bytes()).sum(),
-            Self::Call(response) | Self::Heard(response) => {
+            Self::Call(response) | Self::Received(response) => {
                 response.body.as_ref().map_or(0, Vec::len)
             }
             Self::Ended(_, reply) => reply.bytes(),
@@ -239,14 +231,13 @@ pub struct HttpRequest {
     /// The body; empty if there is none.
     pub body: Vec<u8>,
     /// Optional parameters, boxed because most requests have none.
-    // RENAME: options
-    pub more: Option<Box<HttpOptions>>,
+    pub options: Option<Box<HttpOptions>>,
 }
 
 impl HttpRequest {
     /// Approximate memory use.
     pub(crate) fn bytes(&self) -> usize {
-        let options = self.more.as_deref().map_or(0, HttpOptions::bytes);
+        let options = self.options.as_deref().map_or(0, HttpOptions::bytes);
         self.method.len() + self.url.len() + self.body.len() + options
     }
 }
@@ -280,8 +271,7 @@ pub struct HttpOptions {
     pub is_stream: bool,
     /// Inclusive ranges of the statuses that count as success. If the list is empty, no response
     /// counts as failed. `None` selects the default ranges.
-    // RENAME: expected_statuses
-    pub expected: Option<Vec<(u16, u16)>>,
+    pub expected_statuses: Option<Vec<(u16, u16)>>,
 }
 
 impl HttpOptions {
@@ -332,8 +322,7 @@ pub struct HttpResponse {
     /// The type in which the script receives the body.
     pub body_as: BodyAs,
     /// Whether the body was too large to keep all of it.
-    // RENAME: is_truncated
-    pub is_cut: bool,
+    pub is_truncated: bool,
     /// The error message if there is no response.
     pub error: String,
     /// The numeric `error_code` of k6.

@@ -107,8 +107,7 @@ impl Module {
     /// Maps a 1-based position in the compiled code to its line and column in the source. It
     /// uses the last mapping up to that position on the same line, or else the first one after it.
     #[must_use]
-    // RENAME: source_position
-    pub fn source_place(&self, line: u32, column: u32) -> Option<(u32, u32)> {
+    pub fn source_position(&self, line: u32, column: u32) -> Option<(u32, u32)> {
         let line = i32::try_from(line).ok()?;
         let column = i32::try_from(column).ok()?;
 
@@ -158,11 +157,11 @@ mod tests {
         let module =
             Module { kind: ModuleKind::Esm, code: String::new(), imports: BTreeMap::new(), places };
 
-        assert_eq!(module.source_place(1, 1), Some((5, 3)));
-        assert_eq!(module.source_place(1, 10), Some((5, 3)));
-        assert_eq!(module.source_place(1, 11), Some((5, 7)));
-        assert_eq!(module.source_place(2, 1), None);
-        assert_eq!(module.source_place(3, 1), Some((12, 5)));
-        assert_eq!(module.source_place(3, 9), Some((12, 5)));
+        assert_eq!(module.source_position(1, 1), Some((5, 3)));
+        assert_eq!(module.source_position(1, 10), Some((5, 3)));
+        assert_eq!(module.source_position(1, 11), Some((5, 7)));
+        assert_eq!(module.source_position(2, 1), None);
+        assert_eq!(module.source_position(3, 1), Some((12, 5)));
+        assert_eq!(module.source_position(3, 9), Some((12, 5)));
     }
 }

@@ -54,7 +54,7 @@ pub(crate) fn read_step(step: &Object<'_>) -> Result<ProtocolAsk> {
 /// that failed or was refused does not throw, but has an `error`.
 pub(crate) fn finish_step<'js>(ctx: &Ctx<'js>, reply: Reply) -> Result<Object<'js>> {
     let response = match reply {
-        Reply::Call(response) | Reply::Heard(response) => *response,
+        Reply::Call(response) | Reply::Received(response) => *response,
         Reply::Refused(error) => CallResponse { error, ..CallResponse::default() },
         _ => CallResponse::default(),
     };
@@ -88,9 +88,9 @@ pub(crate) fn finish_step<'js>(ctx: &Ctx<'js>, reply: Reply) -> Result<Object<'j
     if let Some(event) = response.event {
         object.set("event", event_to_js(ctx, event)?)?;
     }
-    object.set("isLate", response.is_late)?;
-    object.set("isMistake", response.is_mistake)?;
-    object.set("took", response.took.as_secs_f64() * 1e3)?;
+    object.set("isLate", response.timed_out)?;
+    object.set("isMistake", response.is_invalid)?;
+    object.set("took", response.duration.as_secs_f64() * 1e3)?;
     Ok(object)
 }
 

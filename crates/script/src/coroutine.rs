@@ -18,7 +18,7 @@ use crate::handles::Realm;
 use crate::realm::RealmError;
 use crate::running::{RUNNING, Termination, VuControl};
 use crate::state::VuState;
-use crate::swap::JsUser;
+use crate::swap::ExecutionState;
 
 /// Address space of one stack. Only the pages that were touched cost memory.
 const STACK_BYTES: usize = 1 << 20;
@@ -37,7 +37,7 @@ thread_local! {
 /// Field order matters: `control` may hold script values, so it must drop before the realm.
 pub(crate) struct VuContext {
     /// The VU's globals, promise jobs, and other state that is swapped into QuickJS while it runs.
-    engine_state: JsUser,
+    engine_state: ExecutionState,
     control: Rc<VuControl>,
     realm: Realm,
 }
@@ -50,7 +50,8 @@ impl VuContext {
         state: Rc<VuState>,
     ) -> Result<Self, RealmError> {
         // SAFETY: the realm's context is valid, and the VU keeps that realm for all later calls.
-        let engine_state = unsafe { JsUser::new(realm.context.as_raw().as_ptr(), memory_limit) };
+        let engine_state =
+            unsafe { ExecutionState::new(realm.context.as_raw().as_ptr(), memory_limit) };
         Ok(Self {
             engine_state: engine_state.ok_or(RealmError::Memory)?,
             control: Rc::new(VuControl::new(state)),
@@ -150,7 +151,7 @@ impl<R> Task<R> {
                 // its limit by reading cookies, or by being forced to yield.
                 let completes_at_once = matches!(ask, Ask::Cookies { .. } | Ask::Start(..));
                 self.gets_new_slice = !completes_at_once;
-                if !completes_at_once && !matches!(ask, Ask::Turn) {
+                if !completes_at_once && !matches!(ask, Ask::Yield) {
                     vu.control.reset_compute_time();
                 }
                 TaskStatus::Suspended(ask)
@@ -182,7 +183,7 @@ impl<R> Task<R> {
 struct EnteredVu<'a> {
     previous: *const VuControl,
     context: *mut qjs::JSContext,
-    engine_state: &'a mut JsUser,
+    engine_state: &'a mut ExecutionState,
 }
 
 impl<'a> EnteredVu<'a> {

@@ -48,7 +48,8 @@ impl EntryPoints {
 /// Makes stack traces show positions in the user's files instead of the compiled code.
 fn install_source_maps(ctx: &Ctx<'_>, bundle: Rc<Bundle>) -> Result<()> {
     let source_position = move |name: String, line: u32, column: u32| {
-        let mapped = bundle.modules.get(&name).and_then(|module| module.source_place(line, column));
+        let mapped =
+            bundle.modules.get(&name).and_then(|module| module.source_position(line, column));
         let (line, column) = mapped.unwrap_or((line, column));
         format!("{name}:{line}:{column}")
     };

@@ -90,7 +90,7 @@ fn start_request<'js>(ctx: Ctx<'js>, id: u64, arguments: Array<'js>) -> Result<O
 /// Starts an HTTP request whose response is a stream of server-sent events.
 fn start_stream<'js>(ctx: Ctx<'js>, id: u64, arguments: Array<'js>) -> Result<()> {
     let mut request = read_request_array(&ctx, &arguments).map_err(|error| error.throw(&ctx))?;
-    request.more.get_or_insert_default().is_stream = true;
+    request.options.get_or_insert_default().is_stream = true;
     start_operation(&ctx, id, Operation::Http(request))
 }
 
@@ -116,7 +116,7 @@ fn next_event<'js>(
 ) -> Result<Option<Object<'js>>> {
     let wait = Wait {
         listens: listens.iter().map(calls::read_step).collect::<Result<_>>()?,
-        within: duration::from_millis(next_timer_ms),
+        timeout: duration::from_millis(next_timer_ms),
         overdue: duration::from_millis(-next_timer_ms),
         stream: None,
     };
@@ -126,10 +126,10 @@ fn next_event<'js>(
 /// Waits only for the next part or the end of one stream, so timers do not apply.
 fn next_stream_part(ctx: Ctx<'_>, id: u64, stays_open: bool) -> Result<Option<Object<'_>>> {
     let wait = Wait {
-        within: Duration::ZERO,
+        timeout: Duration::ZERO,
         overdue: Duration::ZERO,
         listens: Vec::new(),
-        stream: Some(StreamAsk { id, goes_on: stays_open }),
+        stream: Some(StreamAsk { id, keeps_open: stays_open }),
     };
     wait_for_event(&ctx, wait)
 }
@@ -140,7 +140,7 @@ fn wait_for_event<'js>(ctx: &Ctx<'js>, wait: Wait) -> Result<Option<Object<'js>>
 
     let event = Object::new(ctx.clone())?;
     match reply {
-        Reply::Heard(_) => event.set("heard", calls::finish_step(ctx, reply)?)?,
+        Reply::Received(_) => event.set("heard", calls::finish_step(ctx, reply)?)?,
         Reply::Part(part) => event.set("part", stream_part_to_js(ctx, part)?)?,
         Reply::Ended(id, result) => {
             event.set("id", id)?;

@@ -15,8 +15,7 @@ struct SavingUnsupported;
 /// The runtime that runs a VU: it receives metrics and logs, and provides data without blocking.
 pub trait Host {
     /// The VU's number and current iteration.
-    // RENAME: position
-    fn place(&self) -> Place;
+    fn position(&self) -> VuPosition;
     /// The scenario that the VU runs.
     fn scenario(&self) -> ScenarioInfo;
     /// Initial tags of the VU.
@@ -124,8 +123,7 @@ pub enum Level {
 
 /// The number and current iteration of a VU.
 #[derive(Debug, Clone, Copy, Default)]
-// RENAME: VuPosition
-pub struct Place {
+pub struct VuPosition {
     /// Its number in the test, from 1. It is 0 outside of scenarios: while the script is read for
     /// the first time, and in `setup()` and `teardown()`.
     pub vu: u64,

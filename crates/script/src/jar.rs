@@ -91,7 +91,7 @@ fn access_jar(
     url: String,
     access: CookieAsk,
 ) -> Result<Vec<(String, String)>> {
-    match ask(ctx, Ask::Cookies { jar: slot(jar), url, what: access })? {
+    match ask(ctx, Ask::Cookies { jar: slot(jar), url, operation: access })? {
         Reply::Cookies(cookies) => Ok(cookies),
         Reply::Refused(reason) => Err(Exception::throw_message(ctx, &reason)),
         _ => Ok(Vec::new()),

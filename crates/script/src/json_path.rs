@@ -15,7 +15,7 @@ mod walk;
 
 use std::borrow::Cow;
 
-use hyperscale_document::json::{Json, JsonFault, JsonIndex};
+use hyperscale_document::json::{Json, JsonErrorKind, JsonIndex};
 
 /// Limits on a path's steps, which are followed recursively, and on its copies of the body.
 const STEPS_MAX: usize = 64;
@@ -48,7 +48,7 @@ fn scan<'a>(text: &'a str, path: &str) -> Scan<'a> {
         Ok(index) => {
             Scan::Finished(follow(index.root(text), path).map(|found| &text[found.range()]))
         }
-        Err(error) if error.fault == JsonFault::Limit => Scan::Unsupported,
+        Err(error) if error.kind == JsonErrorKind::Limit => Scan::Unsupported,
         Err(_invalid) => Scan::Finished(None),
     }
 }

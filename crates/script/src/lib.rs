@@ -64,7 +64,7 @@ pub use ask::{
 pub use bundle::{Bundle, Environment, Module, ModuleKind};
 pub use dialect::Dialect;
 pub use differences::{Difference, Differences};
-pub use host::{Host, HostError, InstanceInfo, Kind, Level, Place, ScenarioInfo};
+pub use host::{Host, HostError, InstanceInfo, Kind, Level, ScenarioInfo, VuPosition};
 #[cfg(fuzzing)]
 pub use json_path::compare_with_libraries;
 pub use library::{built_in_modules, is_built_in};

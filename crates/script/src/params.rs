@@ -57,7 +57,7 @@ pub(crate) fn read_request<'js>(
     let is_plain =
         params.is_none() && extras.is_none() && state.expected_statuses.borrow().is_none();
     Ok(HttpRequest {
-        more: if is_plain { None } else { Some(read_options(state, params, extras, has_body)?) },
+        options: if is_plain { None } else { Some(read_options(state, params, extras, has_body)?) },
         method,
         url,
         body,
@@ -130,8 +130,8 @@ fn read_options<'js>(
     if !has_body {
         options.compression = None;
     }
-    if options.expected.is_none() {
-        options.expected.clone_from(&state.expected_statuses.borrow());
+    if options.expected_statuses.is_none() {
+        options.expected_statuses.clone_from(&state.expected_statuses.borrow());
     }
     Ok(options)
 }
@@ -149,7 +149,7 @@ fn apply_param(
         match name {
             // This turns the callback off. With an empty list, no response counts as failed.
             "responseCallback" if value.is_null() || follows_k6() => {
-                options.expected = Some(Vec::new());
+                options.expected_statuses = Some(Vec::new());
                 return Ok(());
             }
             // k6 converts these like any other value, for example to the string "null".
@@ -168,7 +168,7 @@ fn apply_param(
         "auth" => options.auth = read_auth(value)?,
         "compression" => options.compression = read_compression(value)?,
         "responseType" => options.body_as = read_response_type(value, state)?,
-        "responseCallback" => options.expected = Some(read_response_callback(value)?),
+        "responseCallback" => options.expected_statuses = Some(read_response_callback(value)?),
         "jar" => options.jar = read_jar(value)?,
         _ => {}
     }

@@ -41,7 +41,7 @@ impl Realm {
         }
 
         // SAFETY: the context was just created, so it is valid and has no VUs.
-        if !unsafe { swap::check(raw) } {
+        if !unsafe { swap::has_expected_layout(raw) } {
             return Err(RealmError::Layout);
         }
         Ok(Self { context, _ticker: Ticker::shared().map_err(RealmError::Ticker)? })

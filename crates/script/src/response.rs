@@ -131,7 +131,7 @@ fn ocsp<'js>(ctx: Ctx<'js>, response: &HttpResponse) -> Result<Object<'js>> {
 }
 
 fn whole_body<'a>(ctx: &Ctx<'_>, response: &'a HttpResponse) -> Result<&'a [u8]> {
-    if response.is_cut {
+    if response.is_truncated {
         let message = "the body is too large to read, or the worker has no memory left for it; see docs/reference/k6.md";
         return Err(Exception::throw_range(ctx, message));
     }
@@ -182,7 +182,7 @@ fn request<'js>(ctx: &Ctx<'js>, response: &HttpResponse) -> Result<Value<'js>> {
     }
 
     let request = &response.request;
-    let headers = request_headers(ctx, request.more.as_deref())?;
+    let headers = request_headers(ctx, request.options.as_deref())?;
     let cookie_header = merge_cookie_header(&headers, &response.sent_cookies)?;
     let cookies = cookies::request_cookies(ctx, &cookie_header)?;
 

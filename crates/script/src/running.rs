@@ -140,7 +140,7 @@ pub(crate) fn may_continue() -> bool {
     }
 
     // SAFETY: this code runs in the coroutine that set the yielder, which lives on its stack.
-    unsafe { &*vu.yielder.get() }.suspend(Ask::Turn);
+    unsafe { &*vu.yielder.get() }.suspend(Ask::Yield);
     vu.cpu_time_at_slice_start.set(Some(thread_cpu_time()));
     !vu.is_terminating()
 }

@@ -155,7 +155,7 @@ impl VuState {
 
     /// False in `setup()` and `teardown()`, which run as VU 0.
     fn is_in_scenario(&self) -> bool {
-        self.host.place().vu > 0
+        self.host.position().vu > 0
     }
 
     /// The value of `group` or `scenario`, if the VU has that tag.

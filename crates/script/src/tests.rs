@@ -18,8 +18,8 @@ use std::time::Duration;
 
 use crate::{
     Ask, Bundle, CallResponse, Host, HostError, HttpRequest, HttpResponse, InstanceInfo, Kind,
-    Level, Limits, LoadError, Module, ModuleKind, Next, Place, Program, Reply, ScenarioInfo, Tags,
-    Thrown, Vu,
+    Level, Limits, LoadError, Module, ModuleKind, Next, Program, Reply, ScenarioInfo, Tags, Thrown,
+    Vu, VuPosition,
 };
 
 /// A host that records every call as a line.
@@ -37,9 +37,9 @@ impl RecordingHost {
 }
 
 impl Host for RecordingHost {
-    fn place(&self) -> Place {
+    fn position(&self) -> VuPosition {
         let iteration = self.iteration.get();
-        Place { vu: self.vu, iteration, iteration_in_test: iteration * 10 + self.vu }
+        VuPosition { vu: self.vu, iteration, iteration_in_test: iteration * 10 + self.vu }
     }
 
     fn scenario(&self) -> ScenarioInfo {
@@ -127,7 +127,7 @@ fn finish(vu: &mut Vu) -> Result<Option<String>, Thrown> {
     let mut ended = VecDeque::new();
     loop {
         reply = match vu.step(reply) {
-            Next::Over(result) => return result,
+            Next::Finished(result) => return result,
             Next::Asks(Ask::Start(id, operation)) => {
                 let crate::Operation::Http(request) = *operation else { panic!("no network") };
                 ended.push_back(Reply::Ended(id, Reply::Http(vec![echo_response(request)]).into()));
@@ -138,7 +138,7 @@ fn finish(vu: &mut Vu) -> Result<Option<String>, Thrown> {
                 Reply::Http(requests.into_iter().map(echo_response).collect())
             }
             Next::Asks(Ask::Cookies { .. }) => Reply::Cookies(Vec::new()),
-            Next::Asks(Ask::Turn | Ask::Sleep(_)) => Reply::Done,
+            Next::Asks(Ask::Yield | Ask::Sleep(_)) => Reply::Done,
             Next::Asks(Ask::Call(_)) => Reply::Refused("no network".to_owned()),
         };
     }
@@ -182,9 +182,9 @@ fn value(code: &str) -> String {
 fn next_ask(vu: &mut Vu) -> Result<Ask, Result<Option<String>, Thrown>> {
     loop {
         match vu.step(Reply::Done) {
-            Next::Asks(Ask::Turn) => {}
+            Next::Asks(Ask::Yield) => {}
             Next::Asks(ask) => return Ok(ask),
-            Next::Over(result) => return Err(result),
+            Next::Finished(result) => return Err(result),
         }
     }
 }

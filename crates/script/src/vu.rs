@@ -41,13 +41,12 @@ pub enum Next {
     /// It waits for a reply.
     Asks(Ask),
     /// The call has finished, with its result as JSON if that was requested.
-    // RENAME: Finished
-    Over(Result<Option<String>, Thrown>),
+    Finished(Result<Option<String>, Thrown>),
 }
 
 impl Drop for Vu {
     fn drop(&mut self) {
-        self.cut();
+        self.cancel();
     }
 }
 
@@ -70,7 +69,7 @@ impl Vu {
         let state = Rc::clone(self.context.state());
         self.start(LOADING_MAX, move |ctx| {
             #[expect(clippy::cast_precision_loss, reason = "JavaScript numbers are floats")]
-            let vu_number = state.host.place().vu as f64;
+            let vu_number = state.host.position().vu as f64;
             entry_points.define_globals.get(ctx)?.call::<_, ()>((vu_number, &*environment))?;
             let exports: Object<'_> = entry_points.instantiate.get(ctx)?.call(())?;
 
@@ -190,7 +189,7 @@ impl Vu {
         compute_time_max: Duration,
         work: impl FnOnce(&Ctx<'_>) -> rquickjs::Result<Option<String>> + 'static,
     ) -> std::io::Result<()> {
-        self.cut();
+        self.cancel();
 
         let state = Rc::clone(self.context.state());
         let task = self.context.new_task(compute_time_max, move |ctx| {
@@ -210,7 +209,7 @@ impl Vu {
 
     /// Resumes the VU with the reply to its last [`Ask`]; pass [`Reply::Done`] the first time.
     pub fn step(&mut self, reply: Reply) -> Next {
-        let Some(task) = &mut self.task else { return Next::Over(Err(engine_panic())) };
+        let Some(task) = &mut self.task else { return Next::Finished(Err(engine_panic())) };
         let status = task.resume(&mut self.context, reply);
 
         // QuickJS has one such flag for the thread, so it must be read before another VU runs.
@@ -228,7 +227,7 @@ impl Vu {
         }
         self.task = None;
         let ran_out_of_memory = self.context.state().ran_out_of_memory.take();
-        Next::Over(result.map_err(|thrown| self.with_root_cause(thrown, ran_out_of_memory)))
+        Next::Finished(result.map_err(|thrown| self.with_root_cause(thrown, ran_out_of_memory)))
     }
 
     /// Attributes an exception to the limit or the stop that led to it, if there was one.
@@ -265,8 +264,7 @@ impl Vu {
     }
 
     /// Aborts the current call. The script's `catch` and `finally` blocks do not run.
-    // RENAME: cancel
-    pub fn cut(&mut self) {
+    pub fn cancel(&mut self) {
         if let Some(mut task) = self.task.take() {
             task.cancel(&mut self.context);
             self.context.state().needs_event_loop.set(true);
@@ -289,7 +287,7 @@ impl ExportCall {
     fn run(&self, ctx: &Ctx<'_>, argument: Option<Arc<str>>) -> rquickjs::Result<Option<String>> {
         let state = &self.state;
         #[expect(clippy::cast_precision_loss, reason = "JavaScript numbers are floats")]
-        let iteration = state.host.place().iteration as f64;
+        let iteration = state.host.position().iteration as f64;
 
         // As in k6, these two functions record their metrics in groups named after them.
         let group = match self.function.as_str() {

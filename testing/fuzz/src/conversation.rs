@@ -34,7 +34,7 @@ use hyperscale_protocol::Trace;
 use hyperscale_protocol::page_text;
 use hyperscale_protocol::whole_body;
 use hyperscale_protocol_http::HttpSettings;
-use hyperscale_protocol_http::Planned;
+use hyperscale_protocol_http::PlannedCall;
 use hyperscale_protocol_http::Protocols;
 use hyperscale_protocol_http::Sessions;
 use serde_json::Value;
@@ -180,11 +180,11 @@ async fn run_steps(protocols: Protocols, steps: Vec<Call>) -> bool {
     let (files, mut sessions, mut is_ok) = (Files::new(), Sessions::default(), true);
     for step in steps {
         let Ok(planned) =
-            Planned::new(&step, protocols.context(hyperscale_protocols::ALL, &files, &[]))
+            PlannedCall::new(&step, protocols.context(hyperscale_protocols::ALL, &files, &[]))
         else {
             return false;
         };
-        let Planned::Constant(ready) = planned else { panic!("a step has placeholders") };
+        let PlannedCall::Constant(ready) = planned else { panic!("a step has placeholders") };
         let (trace, mut kept) = (Trace::default(), KeptResponse::default());
         let mut answer = Answer::new(&trace, Keep::All(KEPT_BYTES_MAX), &mut kept, None);
         let result = ready.call(&protocols, &mut sessions, &mut answer).await;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use hyperscale_script::{
     Ask, Bundle, Host, HostError, InstanceInfo, Kind, Level, Limits, Module, ModuleKind, Next,
-    Place, Program, Reply, ScenarioInfo, Tags, Vu,
+    Program, Reply, ScenarioInfo, Tags, Vu, VuPosition,
 };
 use serde_json::{Value, json};
 
@@ -71,8 +71,8 @@ fn call(function: &str, argument: &Value) -> bool {
 fn finish(vu: &mut Vu) -> Option<String> {
     loop {
         match vu.step(Reply::Done) {
-            Next::Over(result) => return result.unwrap(),
-            Next::Asks(ask) => assert!(matches!(ask, Ask::Turn), "the script waits for something"),
+            Next::Finished(result) => return result.unwrap(),
+            Next::Asks(ask) => assert!(matches!(ask, Ask::Yield), "the script waits for something"),
         }
     }
 }
@@ -80,8 +80,8 @@ fn finish(vu: &mut Vu) -> Option<String> {
 struct NoHost;
 
 impl Host for NoHost {
-    fn place(&self) -> Place {
-        Place { vu: 1, iteration: 0, iteration_in_test: 0 }
+    fn position(&self) -> VuPosition {
+        VuPosition { vu: 1, iteration: 0, iteration_in_test: 0 }
     }
 
     fn scenario(&self) -> ScenarioInfo {

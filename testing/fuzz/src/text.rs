@@ -1,7 +1,7 @@
 //! JSON, HTML, CSV, and the credentials in any text.
 
 use hyperscale_data_files::Options;
-use hyperscale_expr::{JsonFault, JsonIndex, JsonPath, parse_json};
+use hyperscale_expr::{JsonErrorKind, JsonIndex, JsonPath, parse_json};
 use hyperscale_plan::credentials::{Redactor, Syntax, mask_labeled};
 use serde_json::value::RawValue;
 
@@ -40,7 +40,7 @@ pub(crate) const JSON: Target = Target {
         let index = match JsonIndex::of(text) {
             Ok(index) => index,
             Err(error) => {
-                assert!(!is_valid || error.fault == JsonFault::Limit, "{error}");
+                assert!(!is_valid || error.kind == JsonErrorKind::Limit, "{error}");
                 return false;
             }
         };

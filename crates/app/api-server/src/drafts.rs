@@ -134,7 +134,7 @@ fn internal(error: &dyn std::error::Error) -> Problem {
 
 /// Lists the test files that ran last, followed by the templates.
 pub(crate) async fn list(State(api): State<Api>) -> HandlerResult {
-    let recent = api.read_history(|history| history.files(RECENT_MAX)).await?;
+    let recent = api.read_history(|history| history.recent_test_sources(RECENT_MAX)).await?;
     let recent = recent.into_iter().map(|(name, text)| KnownTest { name, about: None, text });
     let templates = TEMPLATES.iter().map(|template| KnownTest {
         name: template.name.to_owned(),

@@ -240,7 +240,7 @@ impl Api {
         client: ClientId,
         request: GateRequest,
     ) -> Result<Reply, Problem> {
-        let timeout = self.shared.limits.answer_time;
+        let timeout = self.shared.limits.response_time;
         match tokio::time::timeout(timeout, self.ask_without_timeout(client, request)).await {
             Ok(reply) => reply,
             Err(_late) => {

@@ -31,8 +31,7 @@ pub struct Limits {
     /// KiB per second or more.
     pub body_time: Duration,
     /// Maximum time for the gate to respond, except for event streams.
-    // RENAME: response_time
-    pub answer_time: Duration,
+    pub response_time: Duration,
     /// Maximum time for which a client may read none of the data sent to it.
     pub stall_time: Duration,
     /// Maximum number of open connections.
@@ -49,7 +48,7 @@ impl Limits {
         head_time: Duration::from_secs(5),
         idle_time: Duration::from_secs(30),
         body_time: Duration::from_secs(10),
-        answer_time: Duration::from_secs(60),
+        response_time: Duration::from_secs(60),
         stall_time: Duration::from_secs(30),
         connections: 1_000,
     };

@@ -1001,7 +1001,7 @@ async fn lim_03_a_slow_client_is_cut_and_events_are_not() {
         head_time: Duration::from_millis(150),
         idle_time: Duration::from_millis(150),
         body_time: Duration::from_millis(150),
-        answer_time: Duration::from_millis(150),
+        response_time: Duration::from_millis(150),
         ..Limits::DEFAULT
     };
     let server = TestServer::with(Tokens::default(), limits).await;

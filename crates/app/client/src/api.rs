@@ -104,8 +104,7 @@ impl Api {
     /// Reaches one of the addresses through a port forward. The connection uses TLS if the client
     /// has a CA file.
     #[must_use]
-    // RENAME: with_tunnel
-    pub fn through(mut self, address: String, tunnel: Tunnel) -> Self {
+    pub fn with_tunnel(mut self, address: String, tunnel: Tunnel) -> Self {
         self.tunnels.insert(address, tunnel);
         self
     }
@@ -131,8 +130,7 @@ impl Api {
 
     /// Trusts the certificate authorities in a file, if one is given, instead of the system's.
     #[must_use]
-    // RENAME: with_ca_file
-    pub fn trusting(self, authority: Option<PathBuf>) -> Self {
+    pub fn with_ca_file(self, authority: Option<PathBuf>) -> Self {
         Self { authority, ..self }
     }
 

@@ -25,8 +25,7 @@ pub enum Progress {
     /// The job's metrics so far.
     View(Box<LiveView>),
     /// A connection failed; the follower reconnects.
-    // RENAME: Reconnecting
-    Trouble(ApiError),
+    Reconnecting(ApiError),
     /// No gate has served the job for unusually long. The follower keeps trying for this time.
     Waiting(Duration),
     /// The job has ended.
@@ -173,7 +172,7 @@ impl FollowTask {
 
         let should_announce = waited >= USUAL_OUTAGE && !outage.is_announced;
         outage.is_announced |= should_announce;
-        self.emit(Progress::Trouble(error)).await;
+        self.emit(Progress::Reconnecting(error)).await;
         if should_announce {
             let time_left = self.api.reconnect_for().saturating_sub(USUAL_OUTAGE);
             self.emit(Progress::Waiting(time_left)).await;

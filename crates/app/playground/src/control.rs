@@ -10,7 +10,7 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::mpsc;
 
 use crate::state::{PlaygroundState, state_file};
-use crate::{Error, Kind, path_error};
+use crate::{Error, ErrorKind, path_error};
 
 /// Clients send their request as soon as they have connected.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
@@ -71,10 +71,9 @@ fn socket_path(directory: &Path) -> PathBuf {
 
 /// The server end of the control socket.
 #[derive(Debug)]
-// RENAME: ControlServer
-pub struct Control(mpsc::Receiver<(ControlRequest, Responder)>);
+pub struct ControlServer(mpsc::Receiver<(ControlRequest, Responder)>);
 
-impl Control {
+impl ControlServer {
     /// Listens in the directory of a playground.
     pub fn listen(directory: &Path) -> Result<Self, Error> {
         let path = socket_path(directory);
@@ -148,8 +147,7 @@ fn message_with_causes(error: &dyn std::error::Error) -> String {
 
 /// Sends a request to the playground in a directory. Returns a description of the action, and the
 /// state after it.
-// RENAME: send_request
-pub async fn ask(
+pub async fn send_request(
     directory: &Path,
     request: &ControlRequest,
 ) -> Result<(String, PlaygroundState), Error> {
@@ -158,15 +156,17 @@ pub async fn ask(
             "no playground runs in {}; `hyperscale playground` starts one, --dir chooses its directory",
             directory.display()
         );
-        Error::caused(Kind::Unreachable, &message, error)
+        Error::caused(ErrorKind::Unreachable, &message, error)
     };
     let stream = UnixStream::connect(socket_path(directory)).await.map_err(not_running)?;
 
     match tokio::time::timeout(RESPONSE_TIMEOUT, exchange(stream, request)).await {
         Ok(Ok(ControlResponse::Executed(description, state))) => Ok((description, state)),
-        Ok(Ok(ControlResponse::Rejected(message))) => Err(Error::new(Kind::Invalid, message)),
-        Ok(Err(error)) => Err(Error::caused(Kind::Unreachable, "the playground has ended", error)),
-        Err(_late) => Err(Error::new(Kind::Unreachable, "the playground does not respond")),
+        Ok(Ok(ControlResponse::Rejected(message))) => Err(Error::new(ErrorKind::Invalid, message)),
+        Ok(Err(error)) => {
+            Err(Error::caused(ErrorKind::Unreachable, "the playground has ended", error))
+        }
+        Err(_late) => Err(Error::new(ErrorKind::Unreachable, "the playground does not respond")),
     }
 }
 
@@ -188,8 +188,7 @@ pub(super) async fn is_running(directory: &Path) -> bool {
 }
 
 /// Removes the control socket and the state file.
-// RENAME: remove_runtime_files
-pub fn forget(directory: &Path) {
+pub fn remove_runtime_files(directory: &Path) {
     for path in [socket_path(directory), state_file(directory)] {
         if let Err(error) = std::fs::remove_file(&path) {
             tracing::warn!(%error, path = %path.display(), "a file is left behind");
@@ -204,7 +203,8 @@ mod tests {
     #[tokio::test]
     async fn a_rejection_includes_its_cause() {
         let (server, client) = UnixStream::pair().unwrap();
-        let error = Error::caused(Kind::Io, "cannot start gate", std::io::Error::other("no file"));
+        let error =
+            Error::caused(ErrorKind::Io, "cannot start gate", std::io::Error::other("no file"));
 
         Responder(BufReader::new(server)).send(Err(error.into())).await;
 

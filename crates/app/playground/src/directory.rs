@@ -9,7 +9,7 @@ use hyperscale_certs::{make_authority, make_node};
 use hyperscale_model::Role;
 
 use crate::layout::{CLUSTER, NodeSpec};
-use crate::{Error, Kind, control, path_error, state};
+use crate::{Error, ErrorKind, control, path_error, state};
 
 /// How long the certificates are valid: longer than any playground runs.
 const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(365 * 24 * 3_600);
@@ -18,15 +18,14 @@ const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(365 * 24 * 3_600);
 ///
 /// The files of a dead playground are removed from the default directory. A directory that the
 /// user has chosen may hold other files, so it must be empty.
-// RENAME: prepare_directory
-pub async fn prepare(directory: &Path, is_default: bool) -> Result<(), Error> {
+pub async fn prepare_directory(directory: &Path, is_default: bool) -> Result<(), Error> {
     let has_files = std::fs::read_dir(directory).is_ok_and(|mut entries| entries.next().is_some());
     if has_files {
         check_is_unused(directory).await?;
         if !is_default {
             let message =
                 format!("{} is not empty: choose an empty or a new directory", directory.display());
-            return Err(Error::new(Kind::Invalid, message));
+            return Err(Error::new(ErrorKind::Invalid, message));
         }
         std::fs::remove_dir_all(directory).map_err(|error| path_error(directory, error))?;
     }
@@ -46,7 +45,7 @@ async fn check_is_unused(directory: &Path) -> Result<(), Error> {
             "a playground runs in {path} already: interrupt it first, or choose another directory \
              with --dir"
         );
-        return Err(Error::new(Kind::Invalid, message));
+        return Err(Error::new(ErrorKind::Invalid, message));
     }
 
     let orphans = state::orphaned_nodes(directory);
@@ -55,14 +54,14 @@ async fn check_is_unused(directory: &Path) -> Result<(), Error> {
             "a playground in {path} has died and left nodes behind: end {} and remove {path}",
             orphans.join(", ")
         );
-        return Err(Error::new(Kind::Invalid, message));
+        return Err(Error::new(ErrorKind::Invalid, message));
     }
     Ok(())
 }
 
 /// Creates a CA, one set of certificates for each datacenter, and one for the gates.
 pub(crate) fn create_certificates(directory: &Path, nodes: &[NodeSpec]) -> Result<(), Error> {
-    let failed = |error| Error::caused(Kind::Io, "cannot create the certificates", error);
+    let failed = |error| Error::caused(ErrorKind::Io, "cannot create the certificates", error);
     let authority = directory.join("authority");
     make_authority(&authority, CLUSTER).map_err(failed)?;
 

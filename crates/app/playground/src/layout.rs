@@ -14,8 +14,7 @@ const PORT_MIN: u16 = 20_000;
 
 /// The size of a playground.
 #[derive(Debug, Clone, Copy)]
-// RENAME: Topology
-pub struct Shape {
+pub struct Topology {
     /// Number of gates.
     pub gates: u16,
     /// Number of datacenters.
@@ -84,7 +83,7 @@ impl NodeAddresses {
     }
 }
 
-impl Shape {
+impl Topology {
     /// All nodes: gates, then each datacenter's managers and workers.
     pub(super) fn nodes(self) -> Vec<NodeSpec> {
         let mut nodes = Vec::new();
@@ -206,7 +205,7 @@ pub(super) fn free_ports(count: usize, seed: u64) -> std::io::Result<Vec<TcpList
 mod tests {
     use super::*;
 
-    const SHAPE: Shape = Shape {
+    const SHAPE: Topology = Topology {
         takes_all_cores: false,
         gates: 3,
         datacenters: 2,

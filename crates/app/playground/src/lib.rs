@@ -20,31 +20,31 @@ mod world;
 
 use std::path::Path;
 
-pub use crate::control::{Control, ControlError, ControlRequest, Responder, ask, forget};
-pub use crate::directory::prepare;
-pub use crate::layout::{Shape, WorkerOptions};
+pub use crate::control::{
+    ControlError, ControlRequest, ControlServer, Responder, remove_runtime_files, send_request,
+};
+pub use crate::directory::prepare_directory;
+pub use crate::layout::{Topology, WorkerOptions};
 pub use crate::state::{Fault, NodeState, NodeStatus, PlaygroundState};
-pub use crate::world::World;
+pub use crate::world::Playground;
 
 /// If this variable is set, a node leaves when its standard input closes, which happens however its
 /// parent process ends.
-// RENAME: OWNED_VARIABLE
-pub const OWNED: &str = "HYPERSCALE_OWNED";
+pub const OWNED_VARIABLE: &str = "HYPERSCALE_OWNED";
 
 /// A failure of a playground.
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
 pub struct Error {
     /// Determines the exit code.
-    pub kind: Kind,
+    pub kind: ErrorKind,
     message: String,
     source: Option<Box<dyn std::error::Error + Send + Sync>>,
 }
 
 /// The category of an [`Error`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// RENAME: ErrorKind
-pub enum Kind {
+pub enum ErrorKind {
     /// The request is invalid.
     Invalid,
     /// A file or a process cannot be used.
@@ -58,12 +58,12 @@ pub enum Kind {
 }
 
 impl Error {
-    fn new(kind: Kind, message: impl Into<String>) -> Self {
+    fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
         Self { kind, message: message.into(), source: None }
     }
 
     fn caused(
-        kind: Kind,
+        kind: ErrorKind,
         message: &str,
         cause: impl std::error::Error + Send + Sync + 'static,
     ) -> Self {
@@ -72,5 +72,5 @@ impl Error {
 }
 
 fn path_error(path: &Path, error: std::io::Error) -> Error {
-    Error::caused(Kind::Io, &format!("cannot use {}", path.display()), error)
+    Error::caused(ErrorKind::Io, &format!("cannot use {}", path.display()), error)
 }

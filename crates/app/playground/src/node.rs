@@ -13,7 +13,7 @@ use serde::Deserialize;
 use crate::control::ControlError;
 use crate::layout::NodeSpec;
 use crate::state::{NodeState, NodeStatus};
-use crate::{Error, Kind, OWNED, path_error};
+use crate::{Error, ErrorKind, OWNED_VARIABLE, path_error};
 
 /// Number of log lines that are shown for a failed node.
 const LOG_LINES: usize = 5;
@@ -58,11 +58,11 @@ impl Node {
         }
         // A node exits when its standard input closes, which happens when this process ends. It has
         // its own process group, so that Ctrl-C reaches only the playground.
-        command.args(arguments).env(OWNED, "1").process_group(0);
+        command.args(arguments).env(OWNED_VARIABLE, "1").process_group(0);
         command.stdin(Stdio::piped()).stdout(self.open_log()?).stderr(self.open_log()?);
 
         let child = command.spawn().map_err(|error| {
-            Error::caused(Kind::Io, &format!("cannot start {}", self.spec.name), error)
+            Error::caused(ErrorKind::Io, &format!("cannot start {}", self.spec.name), error)
         })?;
         self.process = Some(Process { child, is_frozen: false });
         Ok(())

@@ -17,24 +17,23 @@ use tokio::sync::watch;
 
 use crate::control::{ControlError, ControlRequest};
 use crate::directory::create_certificates;
-use crate::layout::{NodeAddresses, NodeSpec, Shape, WorkerOptions, free_ports};
+use crate::layout::{NodeAddresses, NodeSpec, Topology, WorkerOptions, free_ports};
 use crate::node::Node;
 use crate::relay::{LinkConditions, NetworkConditions, Pair, gossip_relay, relay};
 use crate::state::{Fault, PlaygroundState, state_file};
-use crate::{Error, Kind, path_error};
+use crate::{Error, ErrorKind, path_error};
 
 /// Interval of the readiness checks.
 const POLL_EVERY: Duration = Duration::from_millis(50);
 
 /// All nodes, and the relays between them. Dropping this kills the nodes.
 #[derive(Debug)]
-// RENAME: Playground
-pub struct World {
+pub struct Playground {
     /// The program that the nodes run. If the file is replaced, restarted nodes run the new
     /// version.
     binary: PathBuf,
     directory: PathBuf,
-    topology: Shape,
+    topology: Topology,
     worker_options: WorkerOptions,
     nodes: Vec<Node>,
     /// Messages about exited nodes that [`Self::reap`] has yet to return.
@@ -47,10 +46,10 @@ pub struct World {
     _default_gate_lock: Option<UdpSocket>,
 }
 
-impl World {
+impl Playground {
     /// Creates certificates and relays, and starts all nodes.
     pub async fn start(
-        topology: Shape,
+        topology: Topology,
         worker_options: WorkerOptions,
         directory: &Path,
     ) -> Result<Self, Error> {
@@ -70,10 +69,10 @@ impl World {
 
         let (network, conditions) = watch::channel(NetworkConditions::default());
         let relays = Relays::start(&nodes, &conditions).await.map_err(|error| {
-            Error::caused(Kind::Listen, "a relay cannot listen on the loopback", error)
+            Error::caused(ErrorKind::Listen, "a relay cannot listen on the loopback", error)
         })?;
         let binary = std::env::current_exe()
-            .map_err(|error| Error::caused(Kind::Io, "this program has no path", error))?;
+            .map_err(|error| Error::caused(ErrorKind::Io, "this program has no path", error))?;
         let mut playground = Self {
             binary,
             directory: directory.to_owned(),
@@ -136,12 +135,12 @@ impl World {
                     Err(error) if error.is_transient() => {}
                     Err(error) => {
                         let message = "the request to the gate failed";
-                        return Err(Error::caused(Kind::Unreachable, message, error));
+                        return Err(Error::caused(ErrorKind::Unreachable, message, error));
                     }
                 }
 
                 if let Some(exit_message) = self.reap().into_iter().next() {
-                    return Err(Error::new(Kind::Internal, exit_message));
+                    return Err(Error::new(ErrorKind::Internal, exit_message));
                 }
                 tokio::time::sleep(POLL_EVERY).await;
             }
@@ -153,7 +152,7 @@ impl World {
     pub fn not_ready(&self, within: Duration) -> Error {
         let mut message = format!("the nodes are not ready after {} s", within.as_secs());
         message.extend(self.nodes.iter().map(Node::log_tail));
-        Error::new(Kind::Internal, message)
+        Error::new(ErrorKind::Internal, message)
     }
 
     /// Reaps the nodes that have exited, and returns a message for each.
@@ -300,8 +299,7 @@ impl World {
     }
 
     /// The current state of all nodes and faults.
-    // RENAME: state
-    pub fn seen(&self) -> PlaygroundState {
+    pub fn state(&self) -> PlaygroundState {
         PlaygroundState {
             directory: self.directory.clone(),
             pid: std::process::id(),
@@ -324,8 +322,9 @@ impl World {
 
     /// Writes the state file.
     pub fn write_state(&self) -> Result<(), Error> {
-        let text = serde_json::to_string_pretty(&self.seen())
-            .map_err(|error| Error::caused(Kind::Internal, "the state cannot be written", error))?;
+        let text = serde_json::to_string_pretty(&self.state()).map_err(|error| {
+            Error::caused(ErrorKind::Internal, "the state cannot be written", error)
+        })?;
 
         // The rename makes the update atomic.
         let path = state_file(&self.directory);
@@ -373,7 +372,7 @@ type ReservedPorts = Vec<TcpListener>;
 fn reserve_ports(specs: &[NodeSpec]) -> Result<Vec<ReservedPorts>, Error> {
     let port_count = |spec: &NodeSpec| if spec.role == Role::Gate { 2 } else { 1 };
     let mut ports = free_ports(specs.iter().map(port_count).sum(), random_seed()?)
-        .map_err(|error| Error::caused(Kind::Listen, "no ports for the nodes", error))?;
+        .map_err(|error| Error::caused(ErrorKind::Listen, "no ports for the nodes", error))?;
     Ok(specs.iter().map(|spec| ports.drain(..port_count(spec)).collect()).collect())
 }
 
@@ -393,14 +392,14 @@ fn claim_default_gate_address(reserved_ports: &mut [ReservedPorts]) -> Option<Ud
 fn node_at_ports(spec: NodeSpec, ports: &ReservedPorts, directory: &Path) -> Result<Node, Error> {
     let mut addresses = ports.iter().filter_map(|port| port.local_addr().ok());
     let Some(listen) = addresses.next() else {
-        return Err(Error::new(Kind::Listen, "a port that was just taken has no address"));
+        return Err(Error::new(ErrorKind::Listen, "a port that was just taken has no address"));
     };
     let api = addresses.next();
     Ok(Node::new(spec, listen, api, directory))
 }
 
 /// Whether a gate sees all gates, datacenters, and cores.
-async fn is_ready(api: &Api, topology: Shape) -> Result<bool, ApiError> {
+async fn is_ready(api: &Api, topology: Topology) -> Result<bool, ApiError> {
     let nodes: Vec<NodeView> = api.get("/nodes").await?;
     let gates = nodes.iter().filter(|node| node.role == Role::Gate && node.is_fresh).count();
 
@@ -413,7 +412,7 @@ async fn is_ready(api: &Api, topology: Shape) -> Result<bool, ApiError> {
 fn random_seed() -> Result<u64, Error> {
     let mut seed = [0; 8];
     getrandom::fill(&mut seed).map_err(|error| {
-        Error::caused(Kind::Internal, "the system gives no random numbers", error)
+        Error::caused(ErrorKind::Internal, "the system gives no random numbers", error)
     })?;
     Ok(u64::from_le_bytes(seed))
 }
@@ -425,7 +424,7 @@ mod tests {
     #[tokio::test]
     async fn an_exit_that_a_request_notices_is_reported_once() {
         let directory = tempfile::tempdir().unwrap();
-        let topology = Shape {
+        let topology = Topology {
             gates: 1,
             datacenters: 1,
             managers: 1,
@@ -436,7 +435,7 @@ mod tests {
         let address = SocketAddr::from(([127, 0, 0, 1], 0));
         let mut node = Node::new(topology.nodes().remove(0), address, None, directory.path());
         node.start(Path::new("false"), Vec::new()).unwrap();
-        let mut playground = World {
+        let mut playground = Playground {
             binary: PathBuf::new(),
             directory: directory.path().to_owned(),
             topology,

@@ -8,7 +8,7 @@ use crate::console::print::say;
 use crate::exit::{Exit, Failure};
 use crate::flags::gate::GateArgs;
 use crate::gate;
-use crate::gate::refused;
+use crate::gate::api_failure;
 use crate::outputs::history;
 
 /// Flags of `baseline`.
@@ -24,7 +24,7 @@ pub(crate) struct BaselineArgs {
 }
 
 pub(crate) async fn baseline(args: BaselineArgs) -> Result<Exit, Failure> {
-    let job = history::named(&args.job, &args.gate).await?;
+    let job = history::resolve_job(&args.job, &args.gate).await?;
     let (name, scope) = match mark_locally(job)? {
         Some(name) => (name, "on this machine"),
         None => (mark_at_gate(job, &args.gate).await?, "in this cluster"),
@@ -37,14 +37,14 @@ pub(crate) async fn baseline(args: BaselineArgs) -> Result<Exit, Failure> {
 /// Makes a run the baseline of its test, and returns the test's name. Returns `None` if the history
 /// of this machine does not have the run.
 fn mark_locally(job: JobId) -> Result<Option<String>, Failure> {
-    let Some(history) = history::known()? else { return Ok(None) };
+    let Some(history) = history::open_existing()? else { return Ok(None) };
     let Some(run) = history.run(job).map_err(|error| history::unreadable(&error))? else {
         return Ok(None);
     };
 
     let what = AnnotationContent::Baseline { name: run.name.clone() };
     let annotation = Annotation { job, by: "local".into(), at: history::now(), what };
-    history.mark(&annotation).map_err(|error| history::unreadable(&error))?;
+    history.annotate(&annotation).map_err(|error| history::unreadable(&error))?;
     Ok(Some(run.name))
 }
 
@@ -53,6 +53,6 @@ async fn mark_at_gate(job: JobId, gate: &GateArgs) -> Result<String, Failure> {
     let api = gate::api(gate);
     let path = format!("/jobs/{job}/baseline");
     let run: Run =
-        api.post(&path, &serde_json::json!({})).await.map_err(|error| refused(&error))?;
+        api.post(&path, &serde_json::json!({})).await.map_err(|error| api_failure(&error))?;
     Ok(run.name)
 }

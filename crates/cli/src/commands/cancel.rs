@@ -6,7 +6,7 @@ use crate::console::job_line;
 use crate::exit::{Exit, Failure};
 use crate::flags::gate::ListArgs;
 use crate::gate;
-use crate::gate::refused;
+use crate::gate::api_failure;
 
 /// Flags of `cancel`.
 #[derive(Debug, clap::Args)]
@@ -32,6 +32,6 @@ pub(crate) async fn cancel(args: CancelArgs) -> Result<Exit, Failure> {
     let job: JobView = gate::api(&args.list.gate)
         .post(&path, &cancellation)
         .await
-        .map_err(|error| refused(&error))?;
+        .map_err(|error| api_failure(&error))?;
     job_line::show(&job, &args.list.output)
 }

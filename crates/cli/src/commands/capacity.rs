@@ -17,7 +17,7 @@ use crate::exit::{Exit, Failure};
 use crate::flags::adjust::AdjustArgs;
 use crate::flags::gate::GateArgs;
 use crate::flags::load::{BehaviorArgs, LoadArgs};
-use crate::flags::locust::{LocustfileArgs, Usage};
+use crate::flags::locust::{LocustfileArgs, LocustfileMode};
 use crate::flags::observe::ObserveArgs;
 use crate::flags::outputs::OutputArgs;
 use crate::flags::platform::PlatformArgs;
@@ -27,9 +27,9 @@ use crate::input::source;
 use crate::outputs::baseline::{self, Baseline, HistoryLocation};
 use crate::outputs::files::Out;
 use crate::outputs::{files, history};
-use crate::running::local::Local;
+use crate::running::local::LocalCluster;
 use crate::running::reach::Checker;
-use crate::running::remote::Remote;
+use crate::running::remote::TemporaryCluster;
 use crate::running::runner::RunLocation;
 use crate::running::search::Searcher;
 use crate::running::{cores, reach, watching};
@@ -144,7 +144,7 @@ fn invalid(message: impl Into<String>) -> Failure {
 /// Runs a search on the cluster of a gate, on this machine, or on Kubernetes.
 pub(crate) async fn capacity(mut args: Box<CapacityArgs>) -> Result<Exit, Failure> {
     let load = args.take_load_args();
-    let mut test = source::of(&args.source, &load)?.compiled;
+    let mut test = source::load_test(&args.source, &load)?.compiled;
     let outs = args.result_outputs(&test)?;
 
     // Only a job on an existing cluster requests cores. Other nodes are started for this search.
@@ -168,7 +168,7 @@ pub(crate) async fn capacity(mut args: Box<CapacityArgs>) -> Result<Exit, Failur
         return search_at_gate(&args.gate, &searcher, reporter).await;
     }
 
-    let history = history::usable();
+    let history = history::open_or_create();
     match location {
         RunLocation::Local { cores } => {
             if !args.force {
@@ -181,7 +181,7 @@ pub(crate) async fn capacity(mut args: Box<CapacityArgs>) -> Result<Exit, Failur
             let platform = Kubernetes::new(&settings, &keys, None).await?;
             let client_timeout = settings.client_timeout;
             let mut remote =
-                Remote { platform, wanted, client_timeout, token: keys.token, is_forced };
+                TemporaryCluster { platform, wanted, client_timeout, token: keys.token, is_forced };
 
             let search = async {
                 let result = remote.search(&searcher, args.outputs.display()).await?;
@@ -202,7 +202,7 @@ async fn search_at_gate(
 ) -> Result<Exit, Failure> {
     let api = gate::api(gate);
     let result = searcher.run(&api, async |trial| gate::submit(&api, trial).await).await?;
-    reporter.show(result, HistoryLocation::Gate(&api), Some(&watching::results_of(&api))).await
+    reporter.show(result, HistoryLocation::Gate(&api), Some(&watching::results_command(&api))).await
 }
 
 async fn search_locally(
@@ -217,7 +217,7 @@ async fn search_locally(
     }
 
     // The local gate does not get the history, because it would store every trial there.
-    let local = Local::start(cores::of(cores), None, None).await?;
+    let local = LocalCluster::start(cores::of(cores), None, None).await?;
     let result = searcher.run(local.api(), async |trial| local.submit(trial).await).await?;
     let page = format!("run.html?run={}", result.summary.job);
     let exit = reporter.store_and_show(result, history).await?;
@@ -247,9 +247,9 @@ impl Reporter {
         let mut results_command = None;
         if let Some(history) = history {
             if let Some(failing_trial) = &result.failing_trial {
-                history::keep(history, failing_trial);
+                history::store(history, failing_trial);
             }
-            history::keep(history, &result);
+            history::store(history, &result);
             results_command = Some("hyperscale results");
         }
 
@@ -264,7 +264,7 @@ impl Reporter {
         location: HistoryLocation<'_>,
         results_command: Option<&str>,
     ) -> Result<Exit, Failure> {
-        let comparison = baseline::judge(self.baseline, &mut result, location).await?;
+        let comparison = baseline::evaluate_and_store(self.baseline, &mut result, location).await?;
         let exit = files::finish(&self.outs, &result, self.is_colorless, results_command)?;
 
         if let Some(command) = results_command
@@ -287,7 +287,7 @@ impl CapacityArgs {
             environment: self.environment.clone(),
             adjust: self.adjust.clone(),
             locust: self.locust.clone(),
-            usage: Usage::Search,
+            usage: LocustfileMode::Search,
             cores: self.cores,
             ..LoadArgs::default()
         };
@@ -309,7 +309,7 @@ impl CapacityArgs {
             ));
         }
 
-        let mut outs = files::parse_with(&self.outputs.outs, &test.outputs, &self.source)?;
+        let mut outs = files::parse_for_test(&self.outputs.outs, &test.outputs, &self.source)?;
         if outs.extract_if(.., |out| out.is_streaming()).count() > 0 {
             say("warning: the test's live outputs get no metrics from a search");
         }

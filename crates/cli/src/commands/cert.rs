@@ -11,7 +11,7 @@ use hyperscale_certs::{make_authority, make_node, revoke};
 use hyperscale_model::Role;
 
 use crate::exit::{Exit, Failure};
-use crate::nodes::{announce, failed, role};
+use crate::nodes::{announce, role, start_failure};
 
 const DAY: Duration = Duration::from_secs(24 * 3_600);
 
@@ -70,18 +70,18 @@ pub(crate) enum CertCommand {
 pub(crate) fn cert(command: CertCommand) -> Result<Exit, Failure> {
     let written_path: PathBuf = match command {
         CertCommand::Init { out, cluster } => {
-            make_authority(&out, &cluster).map_err(|error| failed(&error.into()))?;
+            make_authority(&out, &cluster).map_err(|error| start_failure(&error.into()))?;
             out
         }
         CertCommand::Node { ca, out, roles, datacenter, cluster, days } => {
             let roles: Vec<Role> = roles.iter().filter_map(|name| role(name)).collect();
             let validity = DAY * days;
             make_node(&ca, &out, &cluster, &datacenter, &roles, validity)
-                .map_err(|error| failed(&error.into()))?;
+                .map_err(|error| start_failure(&error.into()))?;
             out
         }
         CertCommand::Revoke { ca, certificate } => {
-            let path = revoke(&ca, &certificate).map_err(|error| failed(&error.into()))?;
+            let path = revoke(&ca, &certificate).map_err(|error| start_failure(&error.into()))?;
             announce(
                 "copy this file beside the certificates of all other nodes; links that are up \
                       stay until they break",

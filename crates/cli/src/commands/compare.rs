@@ -12,7 +12,7 @@ use crate::exit::{Exit, Failure};
 use crate::flags::gate::GateArgs;
 use crate::flags::outputs::AcceptArgs;
 use crate::gate;
-use crate::gate::refused;
+use crate::gate::api_failure;
 use crate::input::result_file;
 use crate::input::result_file::StoredRun;
 use crate::outputs::baseline::NO_EARLIER_RUN;
@@ -95,8 +95,8 @@ async fn compare_runs(args: &CompareArgs) -> Result<Comparison, Failure> {
         let before = load_run(before, &args.gate).await?;
         let after = load_run(after, &args.gate).await?;
         return Ok(hyperscale_results::compare::compare(
-            before.side(),
-            after.side(),
+            before.as_compared_run(),
+            after.as_compared_run(),
             args.tolerance,
             &[],
         ));
@@ -127,10 +127,10 @@ async fn load_run(argument: &str, gate: &GateArgs) -> Result<StoredRun, Failure>
     if is_file(argument) {
         return result_file::read(Path::new(argument));
     }
-    let job = history::named(argument, gate).await?;
+    let job = history::resolve_job(argument, gate).await?;
     let result = match history::result(job)? {
         Some(result) => result,
-        None => gate::api(gate).results(job).await.map_err(|error| refused(&error))?,
+        None => gate::api(gate).results(job).await.map_err(|error| api_failure(&error))?,
     };
     Ok(StoredRun::Result(result.into()))
 }
@@ -142,9 +142,9 @@ async fn compare_in_history(
     after: &str,
     args: &CompareArgs,
 ) -> Result<Option<Comparison>, Failure> {
-    let after = history::named(after, &args.gate).await?;
+    let after = history::resolve_job(after, &args.gate).await?;
     let before = match before {
-        Some(before) => Some(history::named(before, &args.gate).await?),
+        Some(before) => Some(history::resolve_job(before, &args.gate).await?),
         None => None,
     };
 
@@ -154,14 +154,14 @@ async fn compare_in_history(
             .map_err(|error| history::unreadable(&error)),
         None => {
             let compared = gate::api(&args.gate).compare(before, after, args.tolerance).await;
-            compared.map_err(|error| refused(&error))
+            compared.map_err(|error| api_failure(&error))
         }
     }
 }
 
 /// Says why the history has no run to compare the run `after` with.
 async fn explain_missing_baseline(after: &str, gate: &GateArgs) -> Result<String, Failure> {
-    let job = history::named(after, gate).await?;
+    let job = history::resolve_job(after, gate).await?;
     let by_id = Query { find: Some(job.to_string()), ..Query::default() };
     let found = list_runs(job, &by_id, gate).await?;
     let Some(run) = found.runs.iter().find(|run| run.job == job) else {
@@ -198,7 +198,7 @@ async fn explain_missing_baseline(after: &str, gate: &GateArgs) -> Result<String
 async fn list_runs(job: JobId, query: &Query, gate: &GateArgs) -> Result<Page, Failure> {
     match history::with_run(job)? {
         Some(history) => history.list(query).map_err(|error| history::unreadable(&error)),
-        None => gate::api(gate).history(query).await.map_err(|error| refused(&error)),
+        None => gate::api(gate).history(query).await.map_err(|error| api_failure(&error)),
     }
 }
 

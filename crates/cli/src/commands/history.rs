@@ -12,9 +12,9 @@ use crate::console::print::{print, print_json, say};
 use crate::exit::{Exit, Failure};
 use crate::flags::gate::GateArgs;
 use crate::gate;
-use crate::gate::refused;
+use crate::gate::api_failure;
 use crate::outputs::history;
-use crate::running::local::Local;
+use crate::running::local::LocalCluster;
 use crate::system::signals;
 
 /// Flags of `history`.
@@ -89,9 +89,9 @@ pub(crate) async fn history(args: HistoryArgs) -> Result<Exit, Failure> {
 
 /// Serves this machine's history from a gate within this process, until Ctrl-C.
 async fn open_web_ui() -> Result<Exit, Failure> {
-    let history =
-        history::known()?.ok_or_else(|| Failure::new(Exit::Invalid, "nothing has run here yet"))?;
-    let local = Local::start(1, Some(history), None).await?;
+    let history = history::open_existing()?
+        .ok_or_else(|| Failure::new(Exit::Invalid, "nothing has run here yet"))?;
+    let local = LocalCluster::start(1, Some(history), None).await?;
     local.open("index.html");
 
     signals::until_stopped().await?;
@@ -111,7 +111,7 @@ impl RunSource {
     fn open(args: &HistoryArgs) -> Result<Self, Failure> {
         let gates = args.gate.as_deref().unwrap_or_default();
         if args.local || gates.is_empty() {
-            return Ok(history::known()?.map_or(Self::Empty, Self::Local));
+            return Ok(history::open_existing()?.map_or(Self::Empty, Self::Local));
         }
 
         Ok(Self::Gate(gate::api(&GateArgs {
@@ -124,7 +124,7 @@ impl RunSource {
 
     async fn fetch_page(&self, query: &Query) -> Result<Page, Failure> {
         match self {
-            Self::Gate(api) => api.history(query).await.map_err(|error| refused(&error)),
+            Self::Gate(api) => api.history(query).await.map_err(|error| api_failure(&error)),
             Self::Local(history) => {
                 history.list(query).map_err(|error| history::unreadable(&error))
             }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use hyperscale_import::{INPUT_BYTES_MAX, Replay};
 
 use crate::exit::{Exit, Failure};
-use crate::input::importing::{ImportFlags, Input, import_to_file, verify_kept};
+use crate::input::importing::{ImportFlags, Input, import_to_file, verify_existing_test};
 
 /// Flags of `import`.
 #[derive(Debug, clap::Args)]
@@ -54,7 +54,7 @@ pub(crate) async fn import(args: ImportArgs) -> Result<Exit, Failure> {
     if writes_test_file {
         Box::pin(import_to_file(input, &args.flags)).await
     } else {
-        Box::pin(verify_kept(input, &args.flags)).await
+        Box::pin(verify_existing_test(input, &args.flags)).await
     }
 }
 

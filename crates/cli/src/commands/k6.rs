@@ -90,7 +90,7 @@ fn inspect(matches: &ArgMatches) -> Result<(), Failure> {
     let description = if line::is_on(matches, "execution-requirements") {
         loaded.requirements().map_err(|error| k6::failure(Dialect::K6, error))?
     } else {
-        loaded.described()
+        loaded.describe_options()
     };
     print_json(&description)
 }

@@ -7,9 +7,9 @@ use std::ffi::OsString;
 
 use clap::{CommandFactory as _, Parser as _};
 use hyperscale_loader::Test;
-use hyperscale_locust::{Invocation, LoadError, Locustfile, Order};
+use hyperscale_locust::{Invocation, LoadError, Locustfile, RunSettings};
 
-use crate::console::print::{Display, print, say};
+use crate::console::print::{ProgressStyle, print, say};
 use crate::console::style::disables_colors;
 use crate::exit::{Exit, Failure};
 use crate::flags::gate::GateArgs;
@@ -18,7 +18,7 @@ use crate::flags::values;
 use crate::outputs::ending::ViewOptions;
 use crate::outputs::{files, row_paths, samples};
 use crate::running::exit_rules::{LocustCommand, locust_exit_code};
-use crate::running::runner::{self, Ended, RunLocation};
+use crate::running::runner::{self, RunLocation, RunOutcome};
 use crate::running::watching;
 use crate::system::process;
 use crate::{gate, locust};
@@ -81,7 +81,7 @@ pub(crate) async fn locust(words: &[OsString]) -> Result<u8, Failure> {
         opened => opened?,
     };
 
-    let args = LocustArgs::try_parse_from(options.own)
+    let args = LocustArgs::try_parse_from(options.hyperscale_flags)
         .map_err(|error| Failure::new(Exit::Invalid, error.to_string()))?;
     Box::pin(compile_and_run(file, &args, options.processes)).await
 }
@@ -109,7 +109,7 @@ async fn compile_and_run(
     let pace = locust::pace_of(args.rate.as_ref())?;
 
     // The run time and the exit code of failures are left to Locust's own flags.
-    let order = Order {
+    let order = RunSettings {
         processes: if is_local { cores } else { None },
         has_coordinator: true,
         may_use_one_process: false,
@@ -124,7 +124,7 @@ async fn compile_and_run(
     };
     let test = locust::compile(file, description, pace, &args.thresholds, &args.sets)?;
 
-    let mut ended = Ended { command: LocustCommand::Locust, ..Ended::default() };
+    let mut ended = RunOutcome { command: LocustCommand::Locust, ..RunOutcome::default() };
     let exit = run(args, test, cores, &mut ended).await?;
 
     Ok(match &ended.result {
@@ -153,13 +153,13 @@ async fn run(
     args: &LocustArgs,
     mut test: Test,
     cores: Option<u32>,
-    ended: &mut Ended,
+    ended: &mut RunOutcome,
 ) -> Result<Exit, Failure> {
     let outs = row_paths::outputs_for(&args.outs, &mut test.compiled, "")?;
 
     // Locust prints the progress itself.
     let is_colorless = disables_colors(std::env::var_os("NO_COLOR").as_deref());
-    let view = ViewOptions { display: Display::Quiet, is_stdout_taken: true, is_colorless };
+    let view = ViewOptions { display: ProgressStyle::Quiet, is_stdout_taken: true, is_colorless };
 
     if args.platform.on.is_some() || args.gate.gate.is_empty() {
         // Like Locust, this command starts even if the target does not respond.
@@ -168,7 +168,7 @@ async fn run(
             RunLocation::of(&args.platform, cores, is_forced, &mut test.compiled).await?;
         let Some(location) = location else { return Ok(Exit::Passed) };
         files::clear(&outs)?;
-        return Box::pin(runner::run_with(location, None, test, view, &outs, args.open, ended))
+        return Box::pin(runner::run_job(location, None, test, view, &outs, args.open, ended))
             .await;
     }
 
@@ -180,5 +180,5 @@ async fn run(
     let api = gate::api(&args.gate);
     let job = gate::submit(&api, compiled).await?;
     say(&format!("submitted as {job}; what users print is in the logs of the workers"));
-    watching::attend(&api, job, view, outs, None, locustfile, ended).await
+    watching::watch_locust_job(&api, job, view, outs, None, locustfile, ended).await
 }

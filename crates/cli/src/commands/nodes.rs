@@ -8,18 +8,18 @@ use crate::console::print::{print, print_json};
 use crate::exit::{Exit, Failure};
 use crate::flags::gate::ListArgs;
 use crate::gate;
-use crate::gate::refused;
+use crate::gate::api_failure;
 
 pub(crate) async fn nodes(args: ListArgs) -> Result<Exit, Failure> {
     let nodes: Vec<NodeView> =
-        gate::api(&args.gate).get("/nodes").await.map_err(|error| refused(&error))?;
+        gate::api(&args.gate).get("/nodes").await.map_err(|error| api_failure(&error))?;
     if args.output == "json" {
         print_json(&nodes)?;
         return Ok(Exit::Passed);
     }
 
     let cluster: ClusterView =
-        gate::api(&args.gate).get("/cluster").await.map_err(|error| refused(&error))?;
+        gate::api(&args.gate).get("/cluster").await.map_err(|error| api_failure(&error))?;
     for view in &nodes {
         print(&plain(node_line(view, &cluster).trim_end()))?;
     }

@@ -8,7 +8,7 @@ use hyperscale_results::{bytes, count, plain, pluralize};
 use crate::console::print::{print, print_json, say};
 use crate::exit::{Exit, Failure};
 use crate::flags::load::LoadArgs;
-use crate::flags::locust::Usage;
+use crate::flags::locust::LocustfileMode;
 use crate::flags::values;
 use crate::input::source;
 use crate::input::uploads::{Upload, total_of, uploads_of};
@@ -44,8 +44,8 @@ struct PlanOutput {
 
 pub(crate) fn plan(args: &mut PlanArgs) -> Result<Exit, Failure> {
     args.load.script.behavior.is_local = true;
-    args.load.usage = Usage::Plan;
-    let compiled = source::of(&args.source, &args.load)?.compiled;
+    args.load.usage = LocustfileMode::Plan;
+    let compiled = source::load_test(&args.source, &args.load)?.compiled;
     for warning in &compiled.warnings {
         say(&format!("{warning}\n"));
     }

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use hyperscale_playground::{
-    Control, ControlRequest, Fault, Kind, PlaygroundState, Shape, WorkerOptions, World, ask,
-    prepare,
+    ControlRequest, ControlServer, ErrorKind, Fault, Playground, PlaygroundState, Topology,
+    WorkerOptions, prepare_directory, send_request,
 };
 
 use crate::console::print::{print, print_json, say};
@@ -174,7 +174,7 @@ pub(crate) async fn playground(args: PlaygroundArgs) -> Result<Exit, Failure> {
         return send_command(command).await;
     }
 
-    let shape = Shape {
+    let shape = Topology {
         gates: args.gates,
         datacenters: args.datacenters,
         managers: args.managers,
@@ -206,7 +206,7 @@ async fn send_command(command: PlaygroundCommand) -> Result<Exit, Failure> {
         PlaygroundCommand::Heal { place } => (place, ControlRequest::Heal),
     };
 
-    let (message, state) = ask(&directory(&place)?, &request).await?;
+    let (message, state) = send_request(&directory(&place)?, &request).await?;
     match request {
         ControlRequest::List if as_json => print_json(&state)?,
         ControlRequest::List => print(&table(&state))?,
@@ -217,19 +217,19 @@ async fn send_command(command: PlaygroundCommand) -> Result<Exit, Failure> {
 
 /// Runs a playground until it is interrupted.
 async fn run(
-    shape: Shape,
+    shape: Topology,
     worker_options: WorkerOptions,
     place: &PlaceArgs,
 ) -> Result<Exit, Failure> {
     let mut signals = Signals::new()?;
     let directory = directory(place)?;
     let is_temporary = place.dir.is_none();
-    prepare(&directory, is_temporary).await?;
+    prepare_directory(&directory, is_temporary).await?;
     // Removes the default directory on every exit path.
     let _cleanup = is_temporary.then(|| RemoveOnDrop(directory.clone()));
 
-    let mut control = Control::listen(&directory)?;
-    let mut cluster = World::start(shape, worker_options, &directory).await?;
+    let mut control = ControlServer::listen(&directory)?;
+    let mut cluster = Playground::start(shape, worker_options, &directory).await?;
     tokio::select! {
         ready = tokio::time::timeout(READY_WITHIN, cluster.until_ready()) => match ready {
             Ok(ready) => ready?,
@@ -242,18 +242,22 @@ async fn run(
     }
 
     cluster.write_state()?;
-    print(&introduction(&cluster.seen(), shape, place.dir.as_deref()))?;
+    print(&introduction(&cluster.state(), shape, place.dir.as_deref()))?;
     serve_commands(&mut cluster, &mut control, &mut signals).await;
 
     // Dropping the cluster ends its processes. Then the control socket and the state file can go.
     say("stopping all nodes");
     drop(cluster);
-    hyperscale_playground::forget(&directory);
+    hyperscale_playground::remove_runtime_files(&directory);
     Ok(Exit::Passed)
 }
 
 /// Executes the subcommands of other processes, and reports nodes that exit, until a signal arrives.
-async fn serve_commands(cluster: &mut World, control: &mut Control, signals: &mut Signals) {
+async fn serve_commands(
+    cluster: &mut Playground,
+    control: &mut ControlServer,
+    signals: &mut Signals,
+) {
     let mut exit_checks = tokio::time::interval(POLL_INTERVAL);
     loop {
         tokio::select! {
@@ -266,7 +270,7 @@ async fn serve_commands(cluster: &mut World, control: &mut Control, signals: &mu
             received = control.next() => {
                 let Some((request, responder)) = received else { continue };
                 let outcome = cluster.execute(request).await;
-                responder.send(outcome.map(|message| (message, cluster.seen()))).await;
+                responder.send(outcome.map(|message| (message, cluster.state()))).await;
             }
         }
     }
@@ -275,11 +279,11 @@ async fn serve_commands(cluster: &mut World, control: &mut Control, signals: &mu
 impl From<hyperscale_playground::Error> for Failure {
     fn from(error: hyperscale_playground::Error) -> Self {
         let exit = match error.kind {
-            Kind::Invalid => Exit::Invalid,
-            Kind::Io => Exit::Io,
-            Kind::Listen => Exit::ApiFailed,
-            Kind::Unreachable => Exit::Refused,
-            Kind::Internal => Exit::Internal,
+            ErrorKind::Invalid => Exit::Invalid,
+            ErrorKind::Io => Exit::Io,
+            ErrorKind::Listen => Exit::ApiFailed,
+            ErrorKind::Unreachable => Exit::Refused,
+            ErrorKind::Internal => Exit::Internal,
         };
         Self::caused(exit, &error.to_string(), &error)
     }
@@ -317,8 +321,8 @@ fn default_directory() -> Option<PathBuf> {
 }
 
 /// A summary of the cluster, with commands to try.
-fn introduction(playground: &PlaygroundState, shape: Shape, directory: Option<&Path>) -> String {
-    let Shape { gates, datacenters, managers, workers, cores, .. } = shape;
+fn introduction(playground: &PlaygroundState, shape: Topology, directory: Option<&Path>) -> String {
+    let Topology { gates, datacenters, managers, workers, cores, .. } = shape;
     let counted = |count: u32, word: &str| match count {
         1 => format!("1 {word}"),
         _ => format!("{count} {word}s"),

@@ -3,7 +3,7 @@
 use crate::exit::{Exit, Failure};
 use crate::flags::gate::WatchArgs;
 use crate::gate;
-use crate::gate::refused;
+use crate::gate::api_failure;
 use crate::outputs::baseline::{Baseline, HistoryLocation};
 use crate::outputs::{baseline, files, history, row_files};
 use crate::running::watching;
@@ -17,14 +17,14 @@ pub(crate) async fn results(args: WatchArgs) -> Result<Exit, Failure> {
         return Err(Failure::new(Exit::Invalid, message));
     }
 
-    let job = history::named(&args.job, &args.gate).await?;
+    let job = history::resolve_job(&args.job, &args.gate).await?;
     let baseline = Baseline::of(&args.outputs, None)?;
     let api = gate::api(&args.gate);
     let (mut result, location, results_command) = match history::result(job)? {
         Some(result) => (result, HistoryLocation::Local, "hyperscale results".to_owned()),
         None => {
-            let result = api.results_with_notes(job).await.map_err(|error| refused(&error))?;
-            (result, HistoryLocation::Gate(&api), watching::results_of(&api))
+            let result = api.results_with_notes(job).await.map_err(|error| api_failure(&error))?;
+            (result, HistoryLocation::Gate(&api), watching::results_command(&api))
         }
     };
 

@@ -9,7 +9,7 @@ use hyperscale_loader::Test;
 use crate::console::print::say;
 use crate::exit::{Exit, Failure};
 use crate::flags::load::LoadArgs;
-use crate::flags::locust::Usage;
+use crate::flags::locust::LocustfileMode;
 use crate::flags::outputs::OutputArgs;
 use crate::flags::platform::PlatformArgs;
 use crate::input::smoke::refuse_comparison;
@@ -66,13 +66,13 @@ pub(crate) struct RunArgs {
 pub(crate) async fn run(mut args: Box<RunArgs>) -> Result<Exit, Failure> {
     refuse_comparison(&args.load, &args.outputs)?;
     args.load.script.behavior.is_local = args.platform.on.is_none();
-    args.load.usage = if args.debug { Usage::Debug } else { Usage::Attended };
+    args.load.usage = if args.debug { LocustfileMode::Debug } else { LocustfileMode::Attended };
 
     let source = match &args.sources[..] {
         [one] if !Path::new(one).is_dir() => one,
         _ => return suite::run(&args).await,
     };
-    let mut test = source::of(source, &args.load)?;
+    let mut test = source::load_test(source, &args.load)?;
     let outs = row_paths::outputs_for(&args.outputs.outs, &mut test.compiled, source)?;
     if let Some(script) = &test.script {
         k6::warn_of_outs(script, &args.outputs.outs);

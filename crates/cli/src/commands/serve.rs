@@ -13,12 +13,12 @@ pub(crate) use flags::{NodeArgs, ServeArgs};
 use hyperscale_gate::Allowances;
 use hyperscale_model::Role;
 use hyperscale_node::{ApiCertificate, Node};
-use hyperscale_playground::OWNED;
+use hyperscale_playground::OWNED_VARIABLE;
 
 use self::endpoints::Endpoints;
 use crate::console::print::{UNOPTIMIZED_BUILD, say};
 use crate::exit::{Exit, Failure};
-use crate::nodes::{announce, failed, role, stopped};
+use crate::nodes::{announce, role, run_failure, start_failure};
 use crate::system::process;
 use crate::system::signals::Signals;
 
@@ -43,13 +43,13 @@ pub(crate) async fn node(args: &NodeArgs, roles: &[Role]) -> Result<Exit, Failur
     // roles, so only a gate reads the limits of clients and the API's certificate.
     let is_gate = roles.contains(&Role::Gate);
     let timers = node_config::timers(args);
-    timers.check().map_err(|error| failed(&error))?;
+    timers.check().map_err(|error| start_failure(&error))?;
     let tokens = endpoints::parse_tokens(&args.tokens)?;
     let allowances = if is_gate { args.sharing.allowances(&tokens)? } else { Allowances::NONE };
     let outs = exports::parse_outputs(&args.out)?;
     let api_certs = if is_gate { args.api_certs.as_deref() } else { None };
     let api_tls =
-        api_certs.map(ApiCertificate::read).transpose().map_err(|error| failed(&error))?;
+        api_certs.map(ApiCertificate::read).transpose().map_err(|error| start_failure(&error))?;
 
     let identity = certificates::load_identity(args, &roles)?;
     let mut config = node_config::build(args, &roles, identity.certificates, timers, allowances)?;
@@ -61,7 +61,7 @@ pub(crate) async fn node(args: &NodeArgs, roles: &[Role]) -> Result<Exit, Failur
 
     // Handle signals before the announcements: their reader may stop the node at once.
     let mut signals = Signals::new()?;
-    let node = Node::start(config).map_err(|error| failed(&error))?;
+    let node = Node::start(config).map_err(|error| start_failure(&error))?;
     if cfg!(debug_assertions) && roles.contains(&Role::Worker) {
         tracing::warn!("{UNOPTIMIZED_BUILD}");
     }
@@ -77,7 +77,7 @@ pub(crate) async fn node(args: &NodeArgs, roles: &[Role]) -> Result<Exit, Failur
     endpoints.serve(&node);
 
     wait_for_shutdown(&node, &mut signals).await;
-    node.stop().map_err(|error| stopped(&error))?;
+    node.stop().map_err(|error| run_failure(&error))?;
     Ok(Exit::Passed)
 }
 
@@ -110,7 +110,7 @@ async fn wait_for_shutdown(node: &Node, signals: &mut Signals) {
 /// Waits until the parent closes standard input. Never returns unless the parent has asked for this
 /// with an environment variable, as the playground does.
 async fn parent_exited() {
-    if std::env::var_os(OWNED).is_none() {
+    if std::env::var_os(OWNED_VARIABLE).is_none() {
         return std::future::pending().await;
     }
 

@@ -6,11 +6,11 @@ use crate::console::job_line;
 use crate::exit::{Exit, Failure};
 use crate::flags::gate::JobArgs;
 use crate::gate;
-use crate::gate::refused;
+use crate::gate::api_failure;
 
 pub(crate) async fn status(args: JobArgs) -> Result<Exit, Failure> {
     let path = format!("/jobs/{}", gate::job_id(&args.job)?);
     let job: JobView =
-        gate::api(&args.list.gate).get(&path).await.map_err(|error| refused(&error))?;
+        gate::api(&args.list.gate).get(&path).await.map_err(|error| api_failure(&error))?;
     job_line::show(&job, &args.list.output)
 }

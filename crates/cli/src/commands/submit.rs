@@ -9,13 +9,13 @@ use crate::console::print::{print, say};
 use crate::exit::{Exit, Failure};
 use crate::flags::gate::GateArgs;
 use crate::flags::load::LoadArgs;
-use crate::flags::locust::Usage;
+use crate::flags::locust::LocustfileMode;
 use crate::flags::outputs::OutputArgs;
 use crate::input::smoke::refuse_comparison;
 use crate::input::source;
 use crate::outputs::baseline::Baseline;
 use crate::outputs::{files, row_files, row_paths, samples};
-use crate::running::runner::Ended;
+use crate::running::runner::RunOutcome;
 use crate::running::watching;
 use crate::{gate, k6};
 
@@ -46,8 +46,8 @@ pub(crate) struct SubmitArgs {
 /// Compiles a test and submits it. Without `--watch`, standard output gets only the job's ID.
 pub(crate) async fn submit(mut args: Box<SubmitArgs>) -> Result<Exit, Failure> {
     refuse_comparison(&args.load, &args.outputs)?;
-    args.load.usage = if args.watch { Usage::Attended } else { Usage::Detached };
-    let Test { mut compiled, script, locustfile } = source::of(&args.source, &args.load)?;
+    args.load.usage = if args.watch { LocustfileMode::Attended } else { LocustfileMode::Detached };
+    let Test { mut compiled, script, locustfile } = source::load_test(&args.source, &args.load)?;
     request_resources(&args, &mut compiled.plan.run)?;
     let outs = row_paths::outputs_for(&args.outputs.outs, &mut compiled, &args.source)?;
     check_script_flags(&args, script.as_ref())?;
@@ -71,7 +71,7 @@ pub(crate) async fn submit(mut args: Box<SubmitArgs>) -> Result<Exit, Failure> {
     let job = gate::submit(&api, compiled).await?;
     if !args.watch {
         warn_of_unwatched_outputs(&outs, baseline.as_ref());
-        row_files::say_how_to_fetch(&outs, &watching::results_of(&api), job);
+        row_files::say_how_to_fetch(&outs, &watching::results_command(&api), job);
         print(&job.to_string())?;
         return Ok(Exit::Passed);
     }
@@ -80,12 +80,13 @@ pub(crate) async fn submit(mut args: Box<SubmitArgs>) -> Result<Exit, Failure> {
     let view = (&args.outputs).into();
     if locustfile.is_some() {
         // Locust's coordinating process runs here until the job ends, and has an exit code too.
-        let mut ended = Ended::default();
+        let mut ended = RunOutcome::default();
         let exit =
-            watching::attend(&api, job, view, outs, baseline, locustfile, &mut ended).await?;
+            watching::watch_locust_job(&api, job, view, outs, baseline, locustfile, &mut ended)
+                .await?;
         return Ok(ended.exit(exit));
     }
-    watching::finish(&api, job, PROPAGATION_TIMEOUT, view, outs, baseline, script.as_ref()).await
+    watching::watch_job(&api, job, PROPAGATION_TIMEOUT, view, outs, baseline, script.as_ref()).await
 }
 
 /// Writes `--cores` and `--workers` into the plan.

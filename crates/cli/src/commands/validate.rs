@@ -69,7 +69,7 @@ fn expand_folders(paths: &[String], load: &LoadArgs) -> Result<Vec<String>, Fail
 
 /// Compiles a test, and checks the outputs that it asks for.
 fn check_file(file: &str, load: &LoadArgs) -> Result<Test, Failure> {
-    let test = source::of_path(file, load)?;
+    let test = source::load_file(file, load)?;
     files::check_requests(file, &test.compiled.outputs)?;
     Ok(test)
 }

@@ -13,8 +13,7 @@ pub(crate) const UNOPTIMIZED_BUILD: &str = "this build is not optimized for heav
 
 /// How a job is shown as it runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// RENAME: ProgressStyle
-pub(crate) enum Display {
+pub(crate) enum ProgressStyle {
     /// Not at all.
     Quiet,
     /// A line every few seconds, and one for every event.

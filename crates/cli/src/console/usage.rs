@@ -105,7 +105,7 @@ fn translate_flag_with_value(flag: &str, value: &str) -> Option<String> {
             }
 
             // k6 accepts `--throw=false`, but our switches take no value.
-            let is_on = Form::Switch.of_flag(&[value]).ok()?.as_bool()?;
+            let is_on = Form::Switch.parse_flag(&[value]).ok()?.as_bool()?;
             Some(if is_on { flag.to_owned() } else { format!("--k6-off={}", setting.flag) })
         }
     }

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use crate::flags::adjust::AdjustArgs;
-use crate::flags::locust::{LocustfileArgs, Usage};
+use crate::flags::locust::{LocustfileArgs, LocustfileMode};
 use crate::flags::observe::ObserveArgs;
 use crate::flags::values;
 
@@ -90,7 +90,7 @@ pub(crate) struct LoadArgs {
     #[command(flatten)]
     pub(crate) locust: LocustfileArgs,
     #[arg(skip)]
-    pub(crate) usage: Usage,
+    pub(crate) usage: LocustfileMode,
 }
 
 impl LoadArgs {
@@ -243,8 +243,7 @@ pub(crate) struct ScriptOptionArgs {
 
 impl ScriptOptionArgs {
     /// The options that are set, by their names in scripts.
-    // RENAME: to_script_options
-    pub(crate) fn given(&self) -> serde_json::Map<String, serde_json::Value> {
+    pub(crate) fn to_script_options(&self) -> serde_json::Map<String, serde_json::Value> {
         let options = serde_json::json!({
             "userAgent": self.user_agent,
             "maxRedirects": self.max_redirects,

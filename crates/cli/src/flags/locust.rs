@@ -18,8 +18,7 @@ pub(crate) struct LocustfileArgs {
 
 /// What a command does with a locustfile.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-// RENAME: LocustfileMode
-pub(crate) enum Usage {
+pub(crate) enum LocustfileMode {
     /// The command runs the test, and stays to its end.
     #[default]
     Attended,

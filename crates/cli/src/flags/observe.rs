@@ -3,7 +3,7 @@
 use hyperscale_plan::{ObserveError, Plan, Scrape};
 use hyperscale_protocol_http::{
     HttpSettings, HttpSettingsError, InvalidTraceLink, ScrapeUrlError, check_scrape_url,
-    check_trace_link, sampled,
+    check_trace_link, sampling_ppm,
 };
 
 /// The key `observe` of test files, for scripts and URLs too.
@@ -42,7 +42,7 @@ impl ObserveArgs {
         if self.traceparent || self.trace_link.is_some() {
             let mut settings = HttpSettings::read(&plan.protocols)?;
             // Sample all requests, unless the test has chosen a fraction.
-            settings.traces.get_or_insert(sampled(1.0));
+            settings.traces.get_or_insert(sampling_ppm(1.0));
             settings.write(&mut plan.protocols);
         }
 

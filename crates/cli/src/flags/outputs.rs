@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::builder::FalseyValueParser;
 use hyperscale_results::compare::{MismatchKind, Tolerance};
 
-use crate::console::print::Display;
+use crate::console::print::ProgressStyle;
 use crate::console::style::disables_colors;
 use crate::flags::values::ValueError;
 
@@ -66,13 +66,13 @@ impl OutputArgs {
     }
 
     /// How a job is shown as it runs.
-    pub(crate) fn display(&self) -> Display {
+    pub(crate) fn display(&self) -> ProgressStyle {
         if self.quiet {
-            Display::Quiet
+            ProgressStyle::Quiet
         } else if hyperscale_terminal::is_interactive() {
-            Display::Screen { has_colors: !self.is_colorless() }
+            ProgressStyle::Screen { has_colors: !self.is_colorless() }
         } else {
-            Display::Lines
+            ProgressStyle::Lines
         }
     }
 

@@ -221,8 +221,10 @@ fn translate(
 }
 
 /// Verifies an existing test against the input that it was made from, without changing it.
-// RENAME: verify_existing_test
-pub(crate) async fn verify_kept(input: Input<'_>, flags: &ImportFlags) -> Result<Exit, Failure> {
+pub(crate) async fn verify_existing_test(
+    input: Input<'_>,
+    flags: &ImportFlags,
+) -> Result<Exit, Failure> {
     let imported = translate(&input, flags, &[])?;
     Box::pin(verifying::verify(&input, flags, imported, Mode::KeepTest)).await
 }
@@ -336,7 +338,7 @@ fn print_report(imported: &Imported, shown: &str) {
     }
     parts.push(pluralize(*captures as u64, "capture"));
     parts.push(pluralize(imported.secrets.len() as u64, "secret"));
-    say(&format!("created {shown} from {}: {}", format.words(), parts.join(", ")));
+    say(&format!("created {shown} from {}: {}", format.description(), parts.join(", ")));
 
     for (heading, lines) in imported.report.sections() {
         say(&format!("{heading}:"));

@@ -106,7 +106,7 @@ mod tests {
         let mut command = Args::try_parse_from(&line).unwrap().command;
         command.note_aliases(&line);
         let Command::Run(args) = command else { panic!("not run") };
-        let test = source::of(&args.sources[0], &args.load).unwrap();
+        let test = source::load_test(&args.sources[0], &args.load).unwrap();
         test.compiled.warnings.iter().map(|warning| warning.message.as_str()).collect()
     }
 

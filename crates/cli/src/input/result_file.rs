@@ -25,8 +25,7 @@ pub(crate) enum StoredRun {
 }
 
 impl StoredRun {
-    // RENAME: as_compared_run
-    pub(crate) fn side(&self) -> ComparedRun<'_> {
+    pub(crate) fn as_compared_run(&self) -> ComparedRun<'_> {
         match self {
             Self::Summary(summary) => ComparedRun::Summary(summary),
             Self::Result(result) => ComparedRun::Result(result),
@@ -111,7 +110,7 @@ fn parse(bytes: &[u8]) -> Result<StoredRun, ResultFileError> {
         return Err(ResultFileError::Other("JSON, but not a result of Hyperscale"));
     };
 
-    check_consistency(stored.side().summary())?;
+    check_consistency(stored.as_compared_run().summary())?;
     Ok(stored)
 }
 

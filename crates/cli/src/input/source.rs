@@ -20,7 +20,7 @@ use hyperscale_yaml::{Compiled, is_k6_script};
 
 use self::from_url::compile_url;
 use self::load_flags::{has_load_flags, load_override, replaced_load_warning};
-pub(crate) use self::settings::headers;
+pub(crate) use self::settings::parse_headers;
 use self::settings::{TestKind, setting_overrides};
 pub(crate) use self::test_file::TestFile;
 use crate::exit::Failure;
@@ -60,8 +60,7 @@ pub(crate) fn compile_text(text: &str, name: &str, directory: &Path) -> Result<C
 
 /// Compiles the URL or file that a command names, and applies the flags that all kinds of tests
 /// share.
-// RENAME: load_test
-pub(crate) fn of(source: &str, args: &LoadArgs) -> Result<Test, Failure> {
+pub(crate) fn load_test(source: &str, args: &LoadArgs) -> Result<Test, Failure> {
     if args.locust != LocustfileArgs::default() && !is_locustfile(source) {
         let message = "--host and --spawn-rate are for locustfiles; other tests have \
                        --set target=URL, and --stage 30s:20 for a ramp";
@@ -73,7 +72,7 @@ pub(crate) fn of(source: &str, args: &LoadArgs) -> Result<Test, Failure> {
             return Err(Failure::invalid("--environment is for test files, not for a URL"));
         }
         Some(url) => compile_url(&url, args)?.into(),
-        None => of_path(source, args)?,
+        None => load_file(source, args)?,
     };
     apply_run_flags(&mut test.compiled.plan, args)?;
 
@@ -121,8 +120,7 @@ pub(crate) fn check_protocols(plan: &Plan) -> Result<(), Failure> {
 }
 
 /// Compiles the test in a file of any language. The source `-` is standard input.
-// RENAME: load_file
-pub(crate) fn of_path(source: &str, args: &LoadArgs) -> Result<Test, Failure> {
+pub(crate) fn load_file(source: &str, args: &LoadArgs) -> Result<Test, Failure> {
     let exists = Path::new(source).exists();
     if !exists && let Some(hint) = missing_file_hint(source) {
         return Err(Failure::invalid(hint));

@@ -5,8 +5,7 @@ use std::path::Path;
 use std::rc::Rc;
 
 use hyperscale_k6::{
-    Dialect, HttpRequest, HttpResponse, Script, ScriptFailures, ScriptIo, SummaryError,
-    SummaryOptions,
+    Dialect, HttpRequest, HttpResponse, Script, ScriptFailures, ScriptIo, SummaryOptions,
 };
 use hyperscale_results::{JobResult, plain};
 

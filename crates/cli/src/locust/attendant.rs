@@ -86,7 +86,7 @@ impl Attendant {
         };
 
         if is_lost {
-            let place = file.process().take_place();
+            let place = file.process().take_stack_location();
             say(&format!("inconclusive: the locustfile's coordinator ended{place} ({status})"));
             return Ok(None);
         }

@@ -13,7 +13,7 @@ use hyperscale_results::{ClientVerdict, JobResult, plain, shortened};
 use crate::console::print::{print, say};
 use crate::exit::Failure;
 use crate::flags::outputs::OutputArgs;
-use crate::gate::refused;
+use crate::gate::api_failure;
 use crate::input::result_file;
 use crate::input::result_file::StoredRun;
 use crate::outputs::history;
@@ -68,8 +68,7 @@ pub(crate) struct BaselineOutcome {
 }
 
 /// Like [`evaluate`], for a run that has just ended. Its history then gets the same verdict.
-// RENAME: evaluate_and_store
-pub(crate) async fn judge(
+pub(crate) async fn evaluate_and_store(
     baseline: Option<Baseline>,
     result: &mut JobResult,
     location: HistoryLocation<'_>,
@@ -93,7 +92,7 @@ pub(crate) async fn amend(
         (HistoryLocation::Local, _) => {
             // If the history is unusable, that was reported when the run opened it.
             if let Ok(Some(history)) = history::with_run(job) {
-                history::keep(&history, result);
+                history::store(&history, result);
             }
         }
         (HistoryLocation::Gate(api), Some(verdict)) => {
@@ -194,11 +193,14 @@ impl Baseline {
     ) -> Result<Lookup, Failure> {
         let job = result.summary.job;
         let comparison = match (&self.file, location) {
-            (Some(file), _) => {
-                Some(compare(file.run.side(), ComparedRun::Result(result), self.tolerance, &[]))
-            }
+            (Some(file), _) => Some(compare(
+                file.run.as_compared_run(),
+                ComparedRun::Result(result),
+                self.tolerance,
+                &[],
+            )),
             (None, HistoryLocation::Gate(api)) => {
-                api.compare(None, job, self.tolerance).await.map_err(|error| refused(&error))?
+                api.compare(None, job, self.tolerance).await.map_err(|error| api_failure(&error))?
             }
             (None, HistoryLocation::Local) => match history::with_run(job) {
                 Ok(Some(history)) => history
@@ -252,7 +254,7 @@ impl BaselineFile {
     /// comparison.
     fn check_same_test(&self, plan: &Plan) -> Result<(), Failure> {
         let file = &self.name;
-        let before = self.run.side().summary();
+        let before = self.run.as_compared_run().summary();
 
         // The test of a URL, which has no source, is named after its host. That may differ in each
         // build, so its only step identifies it.

@@ -4,7 +4,7 @@ use hyperscale_k6::{Dialect, Script};
 use hyperscale_report::{headline, summary_warnings};
 use hyperscale_results::{JobResult, plain};
 
-use crate::console::print::{Display, say};
+use crate::console::print::{ProgressStyle, say};
 use crate::exit::{Exit, Failure};
 use crate::flags::outputs::OutputArgs;
 use crate::k6;
@@ -13,7 +13,7 @@ use crate::outputs::{files, row_files, screenshots};
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ViewOptions {
-    pub(crate) display: Display,
+    pub(crate) display: ProgressStyle,
     pub(crate) is_colorless: bool,
     /// Whether standard output is reserved for a file of the whole suite.
     pub(crate) is_stdout_taken: bool,

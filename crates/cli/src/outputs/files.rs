@@ -13,7 +13,7 @@ use hyperscale_plan::SavedFile;
 use hyperscale_report::{Suite, csv, errors_csv, junit, markdown, steps_csv};
 use hyperscale_results::{JobResult, Summary};
 
-pub(crate) use self::parsing::{check_requests, parse, parse_with, without_baseline};
+pub(crate) use self::parsing::{check_requests, parse, parse_for_test, without_baseline};
 pub(crate) use self::summary::SummaryView;
 use self::summary::print_summary;
 use crate::exit::{Exit, Failure};

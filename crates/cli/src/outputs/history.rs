@@ -12,7 +12,7 @@ use crate::console::print::say;
 use crate::exit::{Exit, Failure};
 use crate::flags::gate::GateArgs;
 use crate::gate;
-use crate::gate::refused;
+use crate::gate::api_failure;
 
 /// The path of the local history by the XDG rules, if the environment defines a base directory.
 fn database_path() -> Option<PathBuf> {
@@ -24,8 +24,7 @@ fn database_path() -> Option<PathBuf> {
 
 /// Opens or creates the local history. On failure, the run continues without it, because many
 /// containers have no writable directory.
-// RENAME: open_or_create
-pub(crate) fn usable() -> Option<History> {
+pub(crate) fn open_or_create() -> Option<History> {
     let file = database_path()?;
     let warn = |error: &dyn std::error::Error| {
         say(&format!("the result is not kept in {}: {}", file.display(), with_causes(error)));
@@ -41,9 +40,8 @@ pub(crate) fn usable() -> Option<History> {
 }
 
 /// Stores the result of a run with a remote gate, as the gate of a local run does.
-// RENAME: store
-pub(crate) fn keep(history: &History, result: &JobResult) {
-    let kept = history.put(result).and_then(|()| history.forget(now(), Retention::DEFAULT));
+pub(crate) fn store(history: &History, result: &JobResult) {
+    let kept = history.put(result).and_then(|()| history.remove_expired(now(), Retention::DEFAULT));
     if let Err(error) = kept {
         say(&format!("the result is not kept in the history: {}", with_causes(&error)));
     }
@@ -79,8 +77,7 @@ fn with_causes(error: &dyn std::error::Error) -> String {
 }
 
 /// The history of this machine, if something has run here.
-// RENAME: open_existing
-pub(crate) fn known() -> Result<Option<History>, Failure> {
+pub(crate) fn open_existing() -> Result<Option<History>, Failure> {
     let is_used = |file: &PathBuf| file.exists() || History::results_beside(file).is_dir();
     let Some(file) = database_path().filter(is_used) else { return Ok(None) };
 
@@ -96,13 +93,13 @@ pub(crate) fn unreadable(error: &HistoryError) -> Failure {
 
 /// The history of this machine, if it has this run.
 pub(crate) fn with_run(job: JobId) -> Result<Option<History>, Failure> {
-    let Some(history) = known()? else { return Ok(None) };
+    let Some(history) = open_existing()? else { return Ok(None) };
     Ok(history.run(job).map_err(|error| unreadable(&error))?.map(|_run| history))
 }
 
 /// The result of a run on this machine, if it was one.
 pub(crate) fn result(job: JobId) -> Result<Option<JobResult>, Failure> {
-    let Some(history) = known()? else { return Ok(None) };
+    let Some(history) = open_existing()? else { return Ok(None) };
     let Some(mut result) = history.result(job).map_err(|error| unreadable(&error))? else {
         return Ok(None);
     };
@@ -114,7 +111,7 @@ pub(crate) fn result(job: JobId) -> Result<Option<JobResult>, Failure> {
 
 /// The last run on this machine.
 fn last() -> Result<Option<JobId>, Failure> {
-    let Some(history) = known()? else { return Ok(None) };
+    let Some(history) = open_existing()? else { return Ok(None) };
     let page = history.list(&Query { limit: Some(1), ..Query::default() });
     Ok(page.map_err(|error| unreadable(&error))?.runs.first().map(|run| run.job))
 }
@@ -122,14 +119,13 @@ fn last() -> Result<Option<JobId>, Failure> {
 /// The last run that a gate knows.
 async fn last_at(api: &Api) -> Result<Option<JobId>, Failure> {
     let page = api.history(&Query { limit: Some(1), ..Query::default() }).await;
-    let page = page.map_err(|error| refused(&error))?;
+    let page = page.map_err(|error| api_failure(&error))?;
     Ok(page.runs.first().map(|run| run.job))
 }
 
 /// The job that an argument names: an ID, or `last` for the last run on this machine, or at a gate
 /// if one is given.
-// RENAME: resolve_job
-pub(crate) async fn named(job: &str, args: &GateArgs) -> Result<JobId, Failure> {
+pub(crate) async fn resolve_job(job: &str, args: &GateArgs) -> Result<JobId, Failure> {
     if job != "last" {
         return gate::job_id(job);
     }

@@ -16,7 +16,7 @@ pub(crate) fn outputs_for(
     test: &mut Compiled,
     source: &str,
 ) -> Result<Vec<Out>, Failure> {
-    let mut outs = files::parse_with(flags, &test.outputs, source)?;
+    let mut outs = files::parse_for_test(flags, &test.outputs, source)?;
 
     // The paths are fixed here, so that nothing in the result can choose one.
     let chosen: Vec<Out> =

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use hyperscale_metrics::Values;
 use hyperscale_node::{SAMPLE_OUTPUTS, SAMPLED_REQUESTS, SAMPLES_LOST, SAMPLES_PENDING};
-use hyperscale_outputs::{SampleOutput, SampleWriter, Site};
+use hyperscale_outputs::{SampleOutput, SampleWriter, WriterContext};
 use hyperscale_results::{JobResult, pluralize};
 use hyperscale_yaml::Compiled;
 use tokio::time::{sleep, timeout};
@@ -39,7 +39,7 @@ pub(crate) fn start_here(outs: &[Out]) -> Result<Option<SampleWriter>, Failure> 
         return Ok(None);
     }
 
-    let writer = SampleWriter::start(outputs, Site::default())
+    let writer = SampleWriter::start(outputs, WriterContext::default())
         .map_err(|error| Failure::new(Exit::Io, format!("--out {error}")))?;
     Ok(Some(writer))
 }

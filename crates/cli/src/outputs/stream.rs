@@ -166,10 +166,10 @@ async fn follow_connection(api: &Api, job: JobId, exporter: &mut Exporter) -> Ne
 
     loop {
         match stream.next().await {
-            Ok(Some(StreamItem::Plan(plan))) => exporter.plan(&plan),
+            Ok(Some(StreamItem::Plan(plan))) => exporter.set_plan(&plan),
             Ok(Some(StreamItem::Window(window))) => {
-                exporter.window(&window);
-                add_notes(api, job, window.at_ms + window.length_ms, exporter.news()).await;
+                exporter.add_window(&window);
+                add_notes(api, job, window.at_ms + window.length_ms, exporter.take_notes()).await;
             }
             Ok(Some(StreamItem::Event(_) | StreamItem::View(_))) => {}
             Ok(Some(StreamItem::End)) => return Next::Stop,

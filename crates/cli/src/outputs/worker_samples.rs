@@ -10,7 +10,7 @@ use hyperscale_metrics::SampleSink;
 use hyperscale_model::AttemptId;
 use hyperscale_net::Targets;
 use hyperscale_node::{LostSamples, SampleOutputs, SampleWriter, Sampling};
-use hyperscale_outputs::{Loss, LossCause, SampleOutput, Site};
+use hyperscale_outputs::{Loss, LossCause, SampleOutput, WriterContext};
 
 /// Limit per job, because each output costs a thread.
 const OUTPUTS_MAX: usize = 8;
@@ -73,7 +73,7 @@ impl SampleOutputs for Outputs {
             });
         }
 
-        let site = Site { instance: Some(instance), targets: targets.clone() };
+        let site = WriterContext { instance: Some(instance), targets: targets.clone() };
         let writer = hyperscale_outputs::SampleWriter::start(placed, site)?;
         Ok(Box::new(Writer(writer)))
     }

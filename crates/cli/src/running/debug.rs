@@ -22,13 +22,13 @@ use hyperscale_results::{JobResult, plain, pluralize};
 use hyperscale_yaml::Compiled;
 
 use self::printer::Printer;
-use crate::console::print::{Display, say};
+use crate::console::print::{ProgressStyle, say};
 use crate::exit::{Exit, Failure};
 use crate::flags::outputs::OutputArgs;
 use crate::k6;
 use crate::locust::Attendant;
 use crate::outputs::files;
-use crate::running::local::Local;
+use crate::running::local::LocalCluster;
 
 /// Queue length for the terminal. When it is full, the test blocks.
 const ENTRIES_MAX: usize = 64;
@@ -120,8 +120,8 @@ async fn run(compiled: Compiled, mut printer: Printer) -> Result<(JobResult, Pri
 
     let transcript =
         Transcript { entries, has_requests: true, takes_files: false, has_whole_exchanges };
-    let local = Local::start(1, None, Some(transcript.clone())).await?;
-    let result = local.run(compiled, None, Display::Quiet, &[], false).await?;
+    let local = LocalCluster::start(1, None, Some(transcript.clone())).await?;
+    let result = local.run(compiled, None, ProgressStyle::Quiet, &[], false).await?;
     local.stop()?;
 
     transcript.end();

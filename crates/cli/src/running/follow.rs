@@ -11,9 +11,9 @@ use hyperscale_results::{EventRecord, duration};
 use hyperscale_terminal::{Command, Interrupt, RunContext};
 
 use self::display::ProgressDisplay;
-use crate::console::print::Display;
+use crate::console::print::ProgressStyle;
 use crate::exit::Failure;
-use crate::gate::refused;
+use crate::gate::api_failure;
 use crate::system::signals::Signals;
 
 /// Minimum interval between redraws of the full-screen view.
@@ -34,7 +34,7 @@ pub(crate) enum FollowOutcome {
 pub(crate) async fn follow(
     api: &Api,
     job: JobId,
-    display: Display,
+    display: ProgressStyle,
     unknown_grace: Duration,
     interrupt: Interrupt,
     context: &RunContext,
@@ -92,14 +92,14 @@ fn show_progress(
             }
         }
         Progress::View(view) => output.view(*view),
-        Progress::Trouble(error) => output.show_error(&error.to_string()),
+        Progress::Reconnecting(error) => output.show_error(&error.to_string()),
         Progress::Waiting(time_left) => output.warn(&format!(
             "no gate responds; trying for {} more. If you use a port forward, start it again",
             duration(time_left)
         )),
         Progress::End => return Ok(Some(FollowOutcome::Ended)),
-        Progress::Lost(error) => return Ok(Some(FollowOutcome::Lost(refused(&error)))),
-        Progress::Refused(error) => return Err(refused(&error)),
+        Progress::Lost(error) => return Ok(Some(FollowOutcome::Lost(api_failure(&error)))),
+        Progress::Refused(error) => return Err(api_failure(&error)),
     }
     Ok(None)
 }
@@ -115,7 +115,7 @@ async fn cancel(
     let cancellation = Cancellation { workflow: None, now };
     match api.post::<JobView>(&format!("/jobs/{job}/cancel"), &cancellation).await {
         Ok(_) => {}
-        Err(error @ ApiError::Refused(_)) => return Err(refused(&error)),
+        Err(error @ ApiError::Refused(_)) => return Err(api_failure(&error)),
         Err(error) => output.show_error(&format!("cannot stop the job: {error}")),
     }
     Ok(())

@@ -18,9 +18,9 @@ use hyperscale_terminal::{Interrupt, RunContext};
 use hyperscale_yaml::Compiled;
 use tokio::net::TcpListener;
 
-use crate::console::print::Display;
+use crate::console::print::ProgressStyle;
 use crate::exit::{Exit, Failure};
-use crate::gate::{self, refused};
+use crate::gate::{self, api_failure};
 use crate::input::drafts::COMPILER;
 use crate::input::source;
 use crate::locust::Relay;
@@ -38,8 +38,7 @@ const READY_WITHIN: Duration = Duration::from_secs(60);
 const LOCAL_CLIENT: &str = "local";
 
 /// A gate, a manager and a worker in this process.
-// RENAME: LocalCluster
-pub(crate) struct Local {
+pub(crate) struct LocalCluster {
     node: Node,
     api: Api,
     /// The token for its web page.
@@ -47,7 +46,7 @@ pub(crate) struct Local {
     sampling: Sampling,
 }
 
-impl Local {
+impl LocalCluster {
     /// Starts the nodes, and waits until all `cores` can take load. The gate stores results in
     /// `history`, and the worker sends the test's log to `transcript`.
     pub(crate) async fn start(
@@ -88,7 +87,7 @@ impl Local {
         &self,
         compiled: Compiled,
         relay: Option<&Relay>,
-        display: Display,
+        display: ProgressStyle,
         outs: &[Out],
         opens_browser: bool,
     ) -> Result<JobResult, Failure> {
@@ -126,7 +125,7 @@ impl Local {
         if let Some(streaming) = streaming {
             streaming.finish(result.as_ref().ok()).await?;
         }
-        result.map_err(|error| refused(&error))
+        result.map_err(|error| api_failure(&error))
     }
 
     /// Submits directly to the gate: over HTTP, the test's files would be in memory several times.
@@ -217,7 +216,7 @@ async fn until_ready(api: &Api, cores: u32) -> Result<(), Failure> {
             }
             Ok(_) => {}
             Err(error) if error.is_transient() => {}
-            Err(error) => return Err(refused(&error)),
+            Err(error) => return Err(api_failure(&error)),
         }
 
         if eager_tries.next().is_none() {

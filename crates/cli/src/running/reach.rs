@@ -13,7 +13,7 @@ use hyperscale_plan::expr::Piece;
 use hyperscale_plan::{Action, Plan, RequestStep, Secrets, Step};
 use hyperscale_protocol::{Answer, Keep, KeptResponse, Trace};
 use hyperscale_protocol_http::{
-    HttpCall, HttpSettings, HttpVersion, Planned, Protocols, Ready, Sessions,
+    HttpCall, HttpSettings, HttpVersion, PlannedCall, PreparedCall, Protocols, Sessions,
 };
 use tokio::task::LocalSet;
 use url::Url;
@@ -118,13 +118,13 @@ async fn probe(
     let only_reads = call.is_some_and(|call| ["GET", "HEAD"].contains(&&*call.method));
 
     if is_long && only_reads {
-        let planned = Planned::new(
+        let planned = PlannedCall::new(
             &request.call,
             protocols.context(hyperscale_protocols::ALL, &BTreeMap::new(), &[]),
         );
         // Only a request without placeholders can be sent outside of a VU. If the request cannot be
         // built, the test itself reports why.
-        if let Ok(Planned::Constant(call)) = planned {
+        if let Ok(PlannedCall::Constant(call)) = planned {
             return send(&call, &protocols, request.timeout).await;
         }
     }
@@ -148,7 +148,11 @@ async fn connect(url: &Url, protocols: &Protocols, version: HttpVersion) -> Resu
 }
 
 /// Sends a request, and succeeds as soon as any status arrives. `timeout` is that of its step.
-async fn send(call: &Ready, protocols: &Protocols, timeout: Duration) -> Result<(), NetFailure> {
+async fn send(
+    call: &PreparedCall,
+    protocols: &Protocols,
+    timeout: Duration,
+) -> Result<(), NetFailure> {
     // The call records its progress in `trace`. No byte of the body is kept.
     let trace = Trace::default();
     let mut kept = KeptResponse::default();

@@ -17,10 +17,10 @@ use hyperscale_yaml::Compiled;
 use serde_json::Value;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::console::print::{Display, log_line, say};
+use crate::console::print::{ProgressStyle, log_line, say};
 use crate::exit::{Exit, Failure};
 use crate::gate;
-use crate::gate::refused;
+use crate::gate::api_failure;
 use crate::locust::Relay;
 use crate::outputs::files::Out;
 use crate::outputs::samples;
@@ -38,8 +38,7 @@ const INTERIM_TIMEOUT: Duration = Duration::from_secs(30);
 const REMOVAL_PROTECTED: Duration = Duration::from_secs(3);
 
 /// The nodes of one test. Whatever [`Self::run`] returns, [`Self::remove`] must follow.
-// RENAME: TemporaryCluster
-pub(crate) struct Remote<P> {
+pub(crate) struct TemporaryCluster<P> {
     pub(crate) platform: P,
     pub(crate) wanted: ClusterSpec,
     /// Time after which the nodes are removed if they lose contact with this process.
@@ -50,7 +49,7 @@ pub(crate) struct Remote<P> {
     pub(crate) is_forced: bool,
 }
 
-impl<P: Platform> Remote<P> {
+impl<P: Platform> TemporaryCluster<P> {
     /// Starts the nodes, and runs a test to its end. An interrupt stops the test. A locustfile has
     /// a `relay`, which connects its coordinator process to the job. Afterwards, the gate is left
     /// running for the web UI.
@@ -58,7 +57,7 @@ impl<P: Platform> Remote<P> {
         &mut self,
         mut compiled: Compiled,
         relay: Option<&Relay>,
-        display: Display,
+        display: ProgressStyle,
         outs: &[Out],
         opens_browser: bool,
     ) -> Result<JobResult, Failure> {
@@ -110,7 +109,7 @@ impl<P: Platform> Remote<P> {
     pub(crate) async fn search(
         &mut self,
         searcher: &Searcher,
-        display: Display,
+        display: ProgressStyle,
     ) -> Result<JobResult, Failure> {
         let first = searcher.first();
         let api = unless_interrupted(self.start(&first, display), &mut Signals::new()?).await?;
@@ -137,8 +136,8 @@ impl<P: Platform> Remote<P> {
     }
 
     /// Starts the nodes, checks that they can reach the target, and returns a client for the gate.
-    async fn start(&mut self, compiled: &Compiled, display: Display) -> Result<Api, Failure> {
-        if display != Display::Quiet {
+    async fn start(&mut self, compiled: &Compiled, display: ProgressStyle) -> Result<Api, Failure> {
+        if display != ProgressStyle::Quiet {
             let workers = pluralize(self.wanted.workers.into(), "worker");
             let datacenters = &self.wanted.datacenters;
             let each = if datacenters.len() > 1 { "each of " } else { "" };
@@ -148,7 +147,7 @@ impl<P: Platform> Remote<P> {
         // The reasons for a wait are printed even with --quiet, because it would look like a hang.
         let began = Instant::now();
         let api = until_ready(&mut self.platform, &self.wanted, say).await?;
-        if display != Display::Quiet {
+        if display != ProgressStyle::Quiet {
             say(&format!("the workers are ready after {}", duration(began.elapsed())));
         }
 
@@ -217,7 +216,7 @@ impl<P: Platform> Remote<P> {
 }
 
 async fn warn_of_other_version(api: &Api) -> Result<(), Failure> {
-    let nodes: Vec<NodeView> = api.get("/nodes").await.map_err(|error| refused(&error))?;
+    let nodes: Vec<NodeView> = api.get("/nodes").await.map_err(|error| api_failure(&error))?;
     let mut versions = nodes.iter().map(|node| node.software.as_str());
     if let Some(version) = versions.find(|version| !version.is_empty() && *version != SOFTWARE) {
         say(&format!("warning: the image has version {version}, and this command {SOFTWARE}"));
@@ -261,7 +260,7 @@ async fn unless_interrupted<T>(
 async fn until_ended(
     api: &Api,
     job: JobId,
-    display: Display,
+    display: ProgressStyle,
     context: &RunContext,
     retry_for: Duration,
     signals: &mut Signals,
@@ -275,8 +274,8 @@ async fn until_ended(
             FollowOutcome::Ended | FollowOutcome::Detached => match api.results_of_ended(job).await
             {
                 Ok(result) => return Ok(result),
-                Err(error) if error.is_transient() => refused(&error),
-                Err(error) => return Err(refused(&error)),
+                Err(error) if error.is_transient() => api_failure(&error),
+                Err(error) => return Err(api_failure(&error)),
             },
         };
 

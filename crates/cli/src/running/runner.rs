@@ -14,7 +14,7 @@ use hyperscale_results::JobResult;
 use hyperscale_yaml::Compiled;
 
 use self::test_log::TestLog;
-use crate::console::print::{Display, note_unoptimized_build, print_json, say};
+use crate::console::print::{ProgressStyle, note_unoptimized_build, print_json, say};
 use crate::exit::{Exit, Failure};
 use crate::flags::platform::PlatformArgs;
 use crate::input::source;
@@ -26,8 +26,8 @@ use crate::outputs::files::Out;
 use crate::outputs::{baseline, ending, history};
 use crate::running::cores;
 use crate::running::exit_rules::{LocustCommand, conclude_locustfile, conclude_script};
-use crate::running::local::Local;
-use crate::running::remote::Remote;
+use crate::running::local::LocalCluster;
+use crate::running::remote::TemporaryCluster;
 use crate::system::signals;
 
 /// Where the nodes of a test are.
@@ -81,17 +81,16 @@ pub(crate) async fn run(
     opens_browser: bool,
     ended: &mut Option<JobResult>,
 ) -> Result<Exit, Failure> {
-    let mut end = Ended::default();
+    let mut end = RunOutcome::default();
     let exit =
-        Box::pin(run_with(location, baseline, test, viewing, outs, opens_browser, &mut end)).await;
+        Box::pin(run_job(location, baseline, test, viewing, outs, opens_browser, &mut end)).await;
     let exit = exit.map(|exit| end.exit(exit));
     *ended = end.result;
     exit
 }
 
 /// What a run has produced. It is filled in along the way, so that it is available after an error.
-// RENAME: RunOutcome
-pub(crate) struct Ended {
+pub(crate) struct RunOutcome {
     pub(crate) result: Option<JobResult>,
     /// The exit code of a locustfile's process, or `None` if that was lost. It is 0 for other
     /// tests.
@@ -100,13 +99,13 @@ pub(crate) struct Ended {
     pub(crate) command: LocustCommand,
 }
 
-impl Default for Ended {
+impl Default for RunOutcome {
     fn default() -> Self {
         Self { result: None, locust_code: Some(0), command: LocustCommand::Own }
     }
 }
 
-impl Ended {
+impl RunOutcome {
     /// Combines the exit code of the job with that of the locustfile's process.
     pub(crate) fn exit(&self, of_job: Exit) -> Exit {
         Attendant::exit(of_job, self.locust_code)
@@ -114,21 +113,20 @@ impl Ended {
 }
 
 /// Like [`run`], but returns the job's own exit code, and leaves that of a locustfile in `ended`.
-// RENAME: run_job
-pub(crate) async fn run_with(
+pub(crate) async fn run_job(
     location: RunLocation,
     baseline: Option<Baseline>,
     test: Test,
     viewing: ViewOptions,
     outs: &[Out],
     opens_browser: bool,
-    ended: &mut Ended,
+    ended: &mut RunOutcome,
 ) -> Result<Exit, Failure> {
     let Test { compiled, mut script, locustfile } = test;
     let is_single_process = locustfile.as_ref().is_some_and(Locustfile::runs_users);
     let attendant = locustfile.map(Attendant::begin).transpose()?;
 
-    let is_quiet = viewing.display == Display::Quiet;
+    let is_quiet = viewing.display == ProgressStyle::Quiet;
     for warning in &compiled.warnings {
         say(&format!("{warning}\n"));
     }
@@ -136,7 +134,7 @@ pub(crate) async fn run_with(
         crate::console::iteration_note::announce(&compiled.plan);
     }
 
-    let history = history::usable();
+    let history = history::open_or_create();
     let results_command = history.is_some().then_some("hyperscale results");
 
     // --quiet hides the `log` steps of a YAML test. As in k6, it does not hide what code logs.
@@ -193,13 +191,13 @@ async fn prepare_cluster(
     wanted: ClusterSpec,
     is_forced: bool,
     transcript: Option<Transcript>,
-) -> Result<Remote<Kubernetes>, Failure> {
+) -> Result<TemporaryCluster<Kubernetes>, Failure> {
     let keys = Keys::new(&wanted.datacenters)?;
     let log_reader = transcript.map(|transcript| Reader::new(&keys, transcript));
     let platform = Kubernetes::new(settings, &keys, log_reader).await?;
 
     let client_timeout = settings.client_timeout;
-    Ok(Remote { platform, wanted, client_timeout, token: keys.token, is_forced })
+    Ok(TemporaryCluster { platform, wanted, client_timeout, token: keys.token, is_forced })
 }
 
 /// The parts of a run that stay on this machine, wherever its nodes are.
@@ -215,7 +213,7 @@ struct Run<'a> {
     opens_browser: bool,
     /// The command that shows the result again, if the history stores it.
     results_command: Option<&'a str>,
-    ended: &'a mut Ended,
+    ended: &'a mut RunOutcome,
 }
 
 impl Run<'_> {
@@ -231,11 +229,11 @@ impl Run<'_> {
         history: Option<History>,
     ) -> Result<Exit, Failure> {
         let display = self.viewing.display;
-        if display != Display::Quiet {
+        if display != ProgressStyle::Quiet {
             note_unoptimized_build();
         }
 
-        let local = Local::start(cores::of(cores), history, self.transcript()).await?;
+        let local = LocalCluster::start(cores::of(cores), history, self.transcript()).await?;
         let relay = self.attendant.as_ref().map(Attendant::relay);
         let result = local.run(test, relay, display, self.outs, self.opens_browser).await?;
 
@@ -246,7 +244,7 @@ impl Run<'_> {
 
     async fn on_cluster(
         self,
-        remote: &mut Remote<Kubernetes>,
+        remote: &mut TemporaryCluster<Kubernetes>,
         test: Compiled,
         history: Option<&History>,
     ) -> Result<Exit, Failure> {
@@ -256,7 +254,7 @@ impl Run<'_> {
 
         // A local gate writes to this machine's history itself, but the cluster's gate cannot.
         if let Some(history) = history {
-            history::keep(history, &result);
+            history::store(history, &result);
         }
         self.finish(result).await
     }
@@ -273,7 +271,7 @@ impl Run<'_> {
         if let Some(script) = &self.script {
             conclude_script(&mut result, script, history).await;
         }
-        let comparison = baseline::judge(self.baseline, &mut result, history).await?;
+        let comparison = baseline::evaluate_and_store(self.baseline, &mut result, history).await?;
         let result = &*self.ended.result.insert(result);
 
         // The log ends first, so that none of its lines appears within the summary.

@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep_until};
 use crate::console::print::say;
 use crate::exit::Failure;
 use crate::flags::load::LoadArgs;
-use crate::gate::refused;
+use crate::gate::api_failure;
 use crate::input::source;
 use crate::locust::Attendant;
 use crate::system::signals::{Signals, announce_stop};
@@ -74,7 +74,8 @@ impl Searcher {
             self.print_progress(began, &announcement(order));
 
             let cancelled = watch_trial(api, job, order, deadline + GRACE, &mut signals).await?;
-            let mut result = api.results_of_ended(job).await.map_err(|error| refused(&error))?;
+            let mut result =
+                api.results_of_ended(job).await.map_err(|error| api_failure(&error))?;
             if let Some(attendant) = attendant {
                 // Locust's exit code is ignored, because only thresholds decide a trial.
                 attendant.finish().await?;
@@ -109,7 +110,7 @@ impl Searcher {
     /// job.
     fn start_locust_process(&self) -> Result<Option<Attendant>, Failure> {
         let Some((path, args)) = &self.locustfile else { return Ok(None) };
-        let locustfile = source::of(path, args)?.locustfile;
+        let locustfile = source::load_test(path, args)?.locustfile;
         locustfile.map(Attendant::begin).transpose()
     }
 
@@ -178,10 +179,10 @@ async fn watch_trial(
                 }
                 Progress::View(_)
                 | Progress::Event(_)
-                | Progress::Trouble(_)
+                | Progress::Reconnecting(_)
                 | Progress::Waiting(_) => continue,
                 Progress::End => return Ok(cancelled),
-                Progress::Lost(error) | Progress::Refused(error) => return Err(refused(&error)),
+                Progress::Lost(error) | Progress::Refused(error) => return Err(api_failure(&error)),
             },
             () = signals.next() => {
                 announce_stop(is_ending);

@@ -11,7 +11,7 @@ use hyperscale_terminal::{Interrupt, RunContext};
 
 use crate::console::print::say;
 use crate::exit::{Exit, Failure};
-use crate::gate::refused;
+use crate::gate::api_failure;
 use crate::locust::Attendant;
 use crate::outputs::baseline::{Baseline, HistoryLocation};
 use crate::outputs::ending::ViewOptions;
@@ -20,12 +20,11 @@ use crate::outputs::{baseline, ending, files, row_files};
 use crate::running::exit_rules::{conclude_locustfile, conclude_script};
 use crate::running::follow;
 use crate::running::follow::FollowOutcome;
-use crate::running::runner::Ended;
+use crate::running::runner::RunOutcome;
 
 /// Watches a job to its end, and shows its result. For `unknown_grace`, the gate may report the job
 /// as unknown, because a new job takes a moment to reach all gates.
-// RENAME: watch_job
-pub(crate) async fn finish(
+pub(crate) async fn watch_job(
     api: &Api,
     job: JobId,
     unknown_grace: Duration,
@@ -46,15 +45,14 @@ pub(crate) async fn finish(
 
 /// Like [`watch_job`], for a locustfile that was just submitted. Its coordinator runs on this
 /// machine, and the job cannot continue without it, so an interrupt stops the job.
-// RENAME: watch_locust_job
-pub(crate) async fn attend(
+pub(crate) async fn watch_locust_job(
     api: &Api,
     job: JobId,
     viewing: ViewOptions,
     outs: Vec<files::Out>,
     baseline: Option<Baseline>,
     locustfile: Option<Locustfile>,
-    ended: &mut Ended,
+    ended: &mut RunOutcome,
 ) -> Result<Exit, Failure> {
     let attendant = locustfile.map(Attendant::begin).transpose()?;
     if let Some(attendant) = &attendant {
@@ -92,12 +90,12 @@ async fn until_ended(
         FollowOutcome::Ended => {}
         FollowOutcome::Detached => {
             say(&format!("detached: {job} continues\n{}", follow_up_commands(api, job)));
-            row_files::say_how_to_fetch(outs, &results_of(api), job);
+            row_files::say_how_to_fetch(outs, &results_command(api), job);
             return Ok(None);
         }
         FollowOutcome::Lost(failure) => {
             say(&format!("connection lost: {job} may continue\n{}", follow_up_commands(api, job)));
-            row_files::say_how_to_fetch(outs, &results_of(api), job);
+            row_files::say_how_to_fetch(outs, &results_command(api), job);
             return Err(failure);
         }
     }
@@ -107,7 +105,7 @@ async fn until_ended(
     if let Some(streaming) = streaming {
         streaming.finish(result.as_ref().ok()).await?;
     }
-    result.map(Some).map_err(|error| refused(&error))
+    result.map(Some).map_err(|error| api_failure(&error))
 }
 
 fn follow_up_commands(api: &Api, job: JobId) -> String {
@@ -131,16 +129,16 @@ async fn show(
     if let Some(script) = script {
         conclude_script(result, script, HistoryLocation::Gate(api)).await;
     }
-    let compared = baseline::judge(baseline, result, HistoryLocation::Gate(api)).await?;
+    let compared =
+        baseline::evaluate_and_store(baseline, result, HistoryLocation::Gate(api)).await?;
 
     // The workers have the files of samples, so the summary must not list them as local files.
     let local: Vec<files::Out> = outs.iter().filter(|out| !out.is_sampling()).cloned().collect();
-    let exit = ending::show(script, result, &local, viewing, Some(&results_of(api)))?;
+    let exit = ending::show(script, result, &local, viewing, Some(&results_command(api)))?;
     compared.show().map(|()| exit)
 }
 
 /// The command that shows results of a gate.
-// RENAME: results_command
-pub(crate) fn results_of(api: &Api) -> String {
+pub(crate) fn results_command(api: &Api) -> String {
     format!("hyperscale results{}", api.as_flag())
 }

@@ -393,7 +393,7 @@ async fn remove_expired_runs(history: History, retention: Retention, observer: A
         let now = observer.clock().wall();
 
         // Removing many runs would block the node's thread.
-        match spawn_blocking(move || history.forget(now, retention)).await {
+        match spawn_blocking(move || history.remove_expired(now, retention)).await {
             Ok(Ok(0)) => {}
             Ok(Ok(runs)) => tracing::info!(runs, "old runs removed"),
             Ok(Err(error)) => {

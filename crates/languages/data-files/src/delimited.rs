@@ -8,12 +8,12 @@ use hyperscale_charset::{Text, decode_as, decode_or_guess, line_at};
 use self::detection::{detect_delimiter, has_padded_header};
 use self::splitter::Splitter;
 pub use self::splitter::split_leniently;
-use crate::{Doubt, FileKind, Options, ReadError, Sink, Table, rows};
+use crate::{FileKind, Options, ReadError, ReadWarning, Sink, Table, rows};
 
 /// Decodes a text file, detects what `options` leave open, and passes its rows to `sink`.
 pub(crate) fn read(bytes: &[u8], options: &Options, sink: Sink<'_>) -> Result<Table, ReadError> {
     let decoded = decode(bytes, options)?;
-    let mut warnings = Vec::from_iter(Doubt::of_encoding(&decoded));
+    let mut warnings = Vec::from_iter(ReadWarning::of_encoding(&decoded));
 
     let mut splitter = Splitter::new(&decoded.text);
     let declared = splitter.take_declared_delimiter();
@@ -34,8 +34,8 @@ pub(crate) fn read(bytes: &[u8], options: &Options, sink: Sink<'_>) -> Result<Ta
 
     let kind = FileKind::Delimited { encoding: decoded.encoding, delimiter };
     let mut table = rows::read(&mut splitter, kind, &options, sink)?;
-    warnings.append(&mut table.doubts);
-    table.doubts = warnings;
+    warnings.append(&mut table.warnings);
+    table.warnings = warnings;
     Ok(table)
 }
 

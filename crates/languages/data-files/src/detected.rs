@@ -74,8 +74,7 @@ impl fmt::Display for DetectedFormat {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the messages explain the variants")]
-// RENAME: ReadWarning
-pub enum Doubt {
+pub enum ReadWarning {
     #[error(
         "it is not UTF-8 and was read as Windows-1252, which gives `{letter}` in line {line}; set \
          `encoding: windows-1252` if that is right, or else the file's encoding"
@@ -124,7 +123,7 @@ pub enum Doubt {
     Sheets { sheet: String },
 }
 
-impl Doubt {
+impl ReadWarning {
     /// The warning for a text whose encoding was guessed.
     #[must_use]
     pub fn of_encoding(decoded: &Text<'_>) -> Option<Self> {

@@ -4,7 +4,7 @@
 //! another way. A wrong choice is never silent: the test then names a column that does not exist.
 
 use crate::record::Record;
-use crate::{Doubt, Options, ReadError};
+use crate::{Options, ReadError, ReadWarning};
 
 /// Number of records from which the layout is detected.
 pub(crate) const SAMPLE_RECORDS: usize = 100;
@@ -114,7 +114,7 @@ impl Layout {
     pub(crate) fn of(
         first: &Record<'_>,
         options: &Options,
-        warnings: &mut Vec<Doubt>,
+        warnings: &mut Vec<ReadWarning>,
     ) -> Result<Self, ReadError> {
         let Some(columns) = &options.columns else { return Self::of_header(first) };
         for (index, name) in columns.iter().enumerate() {
@@ -134,7 +134,7 @@ impl Layout {
         if !first.names().zip(columns).all(|(name, column)| name.eq_ignore_ascii_case(column)) {
             return Err(ReadError::OtherOrder { line: first.line });
         }
-        warnings.push(Doubt::GivenHeader { line: first.line });
+        warnings.push(ReadWarning::GivenHeader { line: first.line });
         Ok(Self { names, ..Self::of_header(first)? })
     }
 

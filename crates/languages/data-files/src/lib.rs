@@ -35,7 +35,7 @@ mod table;
 mod workbook;
 
 pub use delimited::split_leniently;
-pub use detected::{DetectedFormat, Doubt, FileKind};
+pub use detected::{DetectedFormat, FileKind, ReadWarning};
 pub use error::{ReadError, TooLarge};
 pub use file_type::read;
 pub use table::{Options, Sink, Table};

@@ -10,7 +10,7 @@ use crate::record::{Cell, Record, Records};
 use crate::suspicious_rows::{
     has_rows_in_quotes, is_footer, is_ruler_or_subtitle, is_units_row, may_name_only_column,
 };
-use crate::{DetectedFormat, Doubt, FileKind, Options, ReadError, Sink, Table};
+use crate::{DetectedFormat, FileKind, Options, ReadError, ReadWarning, Sink, Table};
 
 /// Passes all rows to `sink`, and returns the columns, the detected format, and any warnings.
 pub(crate) fn read<'a>(
@@ -29,7 +29,7 @@ pub(crate) fn read<'a>(
     if let [first, others @ ..] = sampled_rows
         && (is_ruler_or_subtitle(first, others) || is_units_row(first, others))
     {
-        warnings.push(Doubt::Units { line: first.line });
+        warnings.push(ReadWarning::Units { line: first.line });
     }
     let delimiter = match kind {
         FileKind::Delimited { delimiter, .. } => Some(char::from(delimiter)),
@@ -52,7 +52,7 @@ pub(crate) fn read<'a>(
         unnamed_columns: reader.layout.unnamed_columns(),
         is_trimmed: options.trim == Some(true),
     };
-    Ok(Table { columns: reader.layout.names, detected, doubts: reader.warnings })
+    Ok(Table { columns: reader.layout.names, detected, warnings: reader.warnings })
 }
 
 /// The first records of a file.
@@ -87,10 +87,10 @@ impl<'a> Sample<'a> {
 
     /// Warns if the only title may instead be the header of one column whose values contain the
     /// delimiter. Workbooks have no delimiter, and so no such ambiguity.
-    fn title_warning(&self) -> Option<Doubt> {
+    fn title_warning(&self) -> Option<ReadWarning> {
         let [title, next, ..] = &self.records[..] else { return None };
         let is_ambiguous = self.title_rows == 1 && may_name_only_column(title, next);
-        is_ambiguous.then_some(Doubt::Title { line: title.line })
+        is_ambiguous.then_some(ReadWarning::Title { line: title.line })
     }
 }
 
@@ -103,7 +103,7 @@ struct RowReader<'s> {
     delimiter: Option<char>,
     /// Whether to remove spaces around values. With `None`, they are kept with a warning.
     trim: Option<bool>,
-    warnings: Vec<Doubt>,
+    warnings: Vec<ReadWarning>,
     sink: Sink<'s>,
 }
 
@@ -126,7 +126,7 @@ impl RowReader<'_> {
         }
 
         if sampled_rows.len() > 1 && is_footer(&last, &sampled_rows[0]) {
-            self.warnings.push(Doubt::Footer { line: last.line });
+            self.warnings.push(ReadWarning::Footer { line: last.line });
         }
         Ok(())
     }
@@ -134,7 +134,7 @@ impl RowReader<'_> {
     fn read_row(&mut self, record: &Record<'_>) -> Result<(), ReadError> {
         let line = record.line;
         if self.layout.is_repeated_by(record) {
-            self.warn_once(Doubt::RepeatedHeader { line });
+            self.warn_once(ReadWarning::RepeatedHeader { line });
             return Ok(());
         }
 
@@ -144,10 +144,10 @@ impl RowReader<'_> {
         (self.sink)(&values)?;
 
         if self.trim.is_none() && record.cells.iter().any(Cell::is_padded) {
-            self.warn_once(Doubt::Spaces { line });
+            self.warn_once(ReadWarning::Spaces { line });
         }
         if self.delimiter.is_some_and(|delimiter| has_rows_in_quotes(record, delimiter)) {
-            self.warn_once(Doubt::RowsInQuotes { line });
+            self.warn_once(ReadWarning::RowsInQuotes { line });
         }
         Ok(())
     }
@@ -192,7 +192,7 @@ impl RowReader<'_> {
     }
 
     /// Keeps only the first warning of each kind.
-    fn warn_once(&mut self, warning: Doubt) {
+    fn warn_once(&mut self, warning: ReadWarning) {
         if !self.warnings.iter().any(|known| discriminant(known) == discriminant(&warning)) {
             self.warnings.push(warning);
         }

@@ -2,7 +2,7 @@
 
 use hyperscale_charset::Encoding;
 
-use crate::{DetectedFormat, Doubt, TooLarge};
+use crate::{DetectedFormat, ReadWarning, TooLarge};
 
 /// Settings that override detection.
 #[derive(Debug, Clone, Default)]
@@ -32,6 +32,5 @@ pub struct Table {
     /// The detected format and layout.
     pub detected: DetectedFormat,
     /// Warnings for the user.
-    // RENAME: warnings
-    pub doubts: Vec<Doubt>,
+    pub warnings: Vec<ReadWarning>,
 }

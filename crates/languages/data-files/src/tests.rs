@@ -16,11 +16,11 @@ fn table(bytes: &[u8], options: &Options) -> Result<(Table, Vec<Vec<String>>), R
 
 /// The header and the rows as `a/b c/d`, and the doubts.
 #[track_caller]
-fn shown(bytes: impl AsRef<[u8]>, options: &Options) -> (String, Vec<Doubt>) {
+fn shown(bytes: impl AsRef<[u8]>, options: &Options) -> (String, Vec<ReadWarning>) {
     let file = String::from_utf8_lossy(bytes.as_ref());
     let (table, rows) = table(bytes.as_ref(), options).unwrap_or_else(|e| panic!("{file:?}: {e}"));
     let lines: Vec<String> = [table.columns].iter().chain(&rows).map(|row| row.join("/")).collect();
-    (lines.join(" "), table.doubts)
+    (lines.join(" "), table.warnings)
 }
 
 fn named(columns: &[&str]) -> Options {
@@ -84,21 +84,25 @@ fn values_with_other_delimiters_stay_whole() {
 
 #[test]
 fn a_possible_misreading_gives_a_warning_with_its_line() {
-    let rows: [(&[u8], &str, Doubt); 11] = [
-        (b"user\nann\nzo\xeb\n", "user ann zoë", Doubt::Encoding { line: 3, letter: 'ë' }),
-        (b"a,b\n1, x\n", "a/b 1/ x", Doubt::Spaces { line: 2 }),
-        (b"a,b\n1,x\n\xef\xbb\xbfa,b\n2,y\n", "a/b 1/x 2/y", Doubt::RepeatedHeader { line: 3 }),
-        (b"a,b\n,kg\nx,1\ny,2\n", "a/b /kg x/1 y/2", Doubt::Units { line: 2 }),
-        (b"a,b\n--,---\nx,y\n", "a/b --/--- x/y", Doubt::Units { line: 2 }),
-        (b"a,b\nStaff,\n,\nx,y\n", "a/b Staff/ x/y", Doubt::Units { line: 2 }),
-        (b"name\nDoe,Jo\nRoe,Al\n", "Doe/Jo Roe/Al", Doubt::Title { line: 1 }),
-        (b"a,b\nx,1\nTotal,1\n", "a/b x/1 Total/1", Doubt::Footer { line: 3 }),
-        (b"a,b\nx,1\n,\nby Ann,\n", "a/b x/1 by Ann/", Doubt::Footer { line: 4 }),
-        (b"a,b\nx,\"1\ny,2\"\n", "a/b x/1\ny,2", Doubt::RowsInQuotes { line: 2 }),
+    let rows: [(&[u8], &str, ReadWarning); 11] = [
+        (b"user\nann\nzo\xeb\n", "user ann zoë", ReadWarning::Encoding { line: 3, letter: 'ë' }),
+        (b"a,b\n1, x\n", "a/b 1/ x", ReadWarning::Spaces { line: 2 }),
+        (
+            b"a,b\n1,x\n\xef\xbb\xbfa,b\n2,y\n",
+            "a/b 1/x 2/y",
+            ReadWarning::RepeatedHeader { line: 3 },
+        ),
+        (b"a,b\n,kg\nx,1\ny,2\n", "a/b /kg x/1 y/2", ReadWarning::Units { line: 2 }),
+        (b"a,b\n--,---\nx,y\n", "a/b --/--- x/y", ReadWarning::Units { line: 2 }),
+        (b"a,b\nStaff,\n,\nx,y\n", "a/b Staff/ x/y", ReadWarning::Units { line: 2 }),
+        (b"name\nDoe,Jo\nRoe,Al\n", "Doe/Jo Roe/Al", ReadWarning::Title { line: 1 }),
+        (b"a,b\nx,1\nTotal,1\n", "a/b x/1 Total/1", ReadWarning::Footer { line: 3 }),
+        (b"a,b\nx,1\n,\nby Ann,\n", "a/b x/1 by Ann/", ReadWarning::Footer { line: 4 }),
+        (b"a,b\nx,\"1\ny,2\"\n", "a/b x/1\ny,2", ReadWarning::RowsInQuotes { line: 2 }),
         (
             b"tags\na;b\nc;d\n",
             "tags a;b c;d",
-            Doubt::Delimiter { line: 2, chosen: b',', other: b';' },
+            ReadWarning::Delimiter { line: 2, chosen: b',', other: b';' },
         ),
     ];
     for (file, wanted, doubt) in rows {
@@ -130,7 +134,7 @@ fn with_columns_a_header_row_is_not_data() {
     let one = || "user/pw ann/one".to_owned();
 
     assert_eq!(shown("sep=;\nann;one\n", &options), (one(), Vec::new()));
-    let doubts = vec![Doubt::GivenHeader { line: 2 }];
+    let doubts = vec![ReadWarning::GivenHeader { line: 2 }];
     assert_eq!(shown("Users;\nUser;PW\nann;one\n", &options), (one(), doubts));
     let swapped = table(b"pw,user\none,ann\n", &options);
     assert_eq!(swapped.unwrap_err(), ReadError::OtherOrder { line: 1 });
@@ -198,7 +202,7 @@ fn cells_of_a_workbook_are_read_as_they_were_typed() {
     let (text, doubts) = shown(&file, &Options::default());
 
     assert_eq!(text, "id/zip/born/price/sum/note 123456789012345/01234/2024-01-01/1.50/0.3/");
-    assert_eq!(doubts, [Doubt::Sheets { sheet: "S1".to_owned() }]);
+    assert_eq!(doubts, [ReadWarning::Sheets { sheet: "S1".to_owned() }]);
     let third = Options { sheet: Some("S2".to_owned()), ..Options::default() };
     assert_eq!(shown(&file, &third), ("other".to_owned(), Vec::new()));
 }

@@ -8,7 +8,7 @@ use calamine::{DataRef, Reader as _, SheetType, SheetVisible, Xlsx, XlsxCellRead
 
 use self::formatting::{address, cell_text};
 use crate::record::{Cell, Record, Records};
-use crate::{Doubt, FileKind, Options, ReadError, Sink, Table, rows};
+use crate::{FileKind, Options, ReadError, ReadWarning, Sink, Table, rows};
 
 /// Maximum unpacked size. Sheets are streamed, so this limit bounds time, not memory. The XML of a
 /// sheet is about ten times as large as its text.
@@ -49,7 +49,7 @@ pub(crate) fn read(bytes: &[u8], options: &Options, sink: Sink<'_>) -> Result<Ta
     }
     let mut table = table?;
     if choice.is_ambiguous {
-        table.doubts.push(Doubt::Sheets { sheet: choice.name });
+        table.warnings.push(ReadWarning::Sheets { sheet: choice.name });
     }
     Ok(table)
 }

@@ -58,7 +58,7 @@ pub(crate) fn correlate(exchanges: &[Exchange<'_>], requests: &mut [Request], te
     find_password_fields(exchanges, test);
 
     let replays = Replays::new(exchanges, test.options.sessions);
-    test.report.faults = replays.response_mismatches(exchanges);
+    test.report.replay_failures = replays.response_mismatches(exchanges);
 
     let values: Vec<RequestValue> = requests.iter_mut().flat_map(values_of).collect();
     let mut correlator = Correlator {
@@ -79,8 +79,8 @@ pub(crate) fn correlate(exchanges: &[Exchange<'_>], requests: &mut [Request], te
     }
     correlator.captures.add_to(requests);
 
-    test.report.faults.dedup();
-    for note in test.report.doubts.clone() {
+    test.report.replay_failures.dedup();
+    for note in test.report.inconclusive_values.clone() {
         test.report.note_difference("", &note);
     }
 }
@@ -122,7 +122,7 @@ impl Correlator<'_, '_> {
 
             let sources = &resolution.sources;
             let failure = self.replays.stale_value(request_index, wanted, sources, &self.responses);
-            self.test.report.faults.extend(failure);
+            self.test.report.replay_failures.extend(failure);
 
             let Some(replacement) = &resolution.replacement else {
                 self.note_uncaptured(wanted, request_index);
@@ -225,7 +225,7 @@ impl Correlator<'_, '_> {
         let value = wanted.description();
         let needed_replay = !sources.iter().any(|source| source.extraction.is_likely);
         if needed_replay {
-            self.test.report.proved.push(format!("{value} ({place})"));
+            self.test.report.confirmed_captures.push(format!("{value} ({place})"));
         }
         self.note_unreliable_source(wanted, place, best);
 
@@ -268,7 +268,7 @@ impl Correlator<'_, '_> {
                 || "sent as recorded".to_owned(),
                 |source| format!("captured with `{}`", source.extraction.description()),
             );
-            self.test.report.doubts.push(format!(
+            self.test.report.inconclusive_values.push(format!(
                 "{} is {treatment}, but may be `{}` of {}, which has changed ({place})",
                 wanted.description(),
                 doubtful.extraction.description(),
@@ -284,12 +284,12 @@ impl Correlator<'_, '_> {
         if let Some(step) = self.replays.step_with_empty_value(source) {
             let from = source.extraction.description();
             let failure = format!("{step}: `{from}` is empty, although the recording has a value");
-            report.faults.push(failure);
+            report.replay_failures.push(failure);
         }
 
         let value = wanted.description();
         if self.replays.has_list_changed(source, &self.responses[source.response_index]) {
-            report.doubts.push(format!(
+            report.inconclusive_values.push(format!(
                 "{value} is taken by its position from a list that changes, so it can be that of \
                  another session ({place})"
             ));
@@ -329,7 +329,7 @@ impl Correlator<'_, '_> {
         } else if let Some(&response_index) = candidates.first() {
             let failure =
                 self.replays.stale_value_without_source(request_index, wanted, response_index);
-            self.test.report.faults.extend(failure);
+            self.test.report.replay_failures.extend(failure);
             "is in a response, but no capture finds it"
         } else {
             "looks generated, but no response has it"

@@ -212,7 +212,7 @@ fn env_section(test: &Test<'_>, used_env: &BTreeSet<String>) -> Yaml {
 /// Returns the comment at the top of the file: the schema for editors, and the report's notes.
 fn header_comment(report: &Report) -> String {
     let mut comment = format!("# yaml-language-server: $schema={SCHEMA_FILE}\n");
-    comment.push_str(&format!("# Imported from {}.\n", report.format.words()));
+    comment.push_str(&format!("# Imported from {}.\n", report.format.description()));
 
     for (heading, lines) in report.sections() {
         comment.push_str(&format!("# {heading}:\n"));

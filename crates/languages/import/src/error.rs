@@ -31,10 +31,10 @@ pub(crate) enum ImportErrorKind {
     #[error(transparent)]
     Format(#[from] FormatError),
 
-    #[error("{} can have up to {mebibytes} MiB", format.words())]
+    #[error("{} can have up to {mebibytes} MiB", format.description())]
     TooLarge { format: Format, mebibytes: usize },
 
-    #[error("it is {}, and only an access log can be replayed", format.words())]
+    #[error("it is {}, and only an access log can be replayed", format.description())]
     NotReplayable { format: Format },
 
     #[error(transparent)]

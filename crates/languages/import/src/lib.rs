@@ -139,8 +139,7 @@ pub enum Format {
 impl Format {
     /// The format's name for messages, such as "a HAR recording".
     #[must_use]
-    // RENAME: description
-    pub const fn words(self) -> &'static str {
+    pub const fn description(self) -> &'static str {
         match self {
             Self::Har => "a HAR recording",
             Self::Curl => "curl commands",

@@ -27,14 +27,11 @@ pub struct Report {
     /// Number of values that the test captures from responses.
     pub captures: usize,
     /// The values that a replay has shown to need a capture, which the test now has.
-    // RENAME: confirmed_captures
-    pub proved: Vec<String>,
+    pub confirmed_captures: Vec<String>,
     /// What the last replay did differently than it should have.
-    // RENAME: replay_failures
-    pub faults: Vec<String>,
+    pub replay_failures: Vec<String>,
     /// Values for which the replays do not show whether they need a capture.
-    // RENAME: inconclusive_values
-    pub doubts: Vec<String>,
+    pub inconclusive_values: Vec<String>,
     notes: Vec<Note>,
 }
 
@@ -45,9 +42,9 @@ impl Report {
             requests: Count::default(),
             elements: Count::default(),
             captures: 0,
-            proved: Vec::new(),
-            faults: Vec::new(),
-            doubts: Vec::new(),
+            confirmed_captures: Vec::new(),
+            replay_failures: Vec::new(),
+            inconclusive_values: Vec::new(),
             notes: Vec::new(),
         }
     }

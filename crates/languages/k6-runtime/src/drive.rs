@@ -63,7 +63,7 @@ pub(crate) async fn drive_with_timeout(
         }
     }
 
-    script.js.cut();
+    script.js.cancel();
     let message = format!("it timed out after {timeout:?}");
     Err(Thrown { message, stack: Vec::new(), cause: ThrownCause::TimedOut })
 }
@@ -90,14 +90,14 @@ pub(crate) async fn drive_script(
 
     loop {
         reply = match script.js.step(reply) {
-            Next::Over(result) => {
+            Next::Finished(result) => {
                 // Operations that are still open after an exception are cancelled, as in k6.
                 if let Some(operations) = &mut open {
                     operations.return_idle_helpers(vu);
                 }
                 return result;
             }
-            Next::Asks(Ask::Turn) => {
+            Next::Asks(Ask::Yield) => {
                 poll_alongside(&mut open, pin!(yield_now())).await;
                 Reply::Done
             }
@@ -105,7 +105,7 @@ pub(crate) async fn drive_script(
                 poll_alongside(&mut open, pin!(vu.pause(time))).await;
                 Reply::Done
             }
-            Next::Asks(Ask::Cookies { jar, url, what: access }) => {
+            Next::Asks(Ask::Cookies { jar, url, operation: access }) => {
                 access_jar(vu, jar.as_ref(), &url, access, op)
             }
 

@@ -15,8 +15,8 @@ use hyperscale_net::clock;
 use hyperscale_plan::Load;
 use hyperscale_runtime_support::K6Metric;
 use hyperscale_script::{
-    Difference, Differences, Host, HostError, InstanceInfo, Kind, Level, Place, ScenarioInfo, Tags,
-    Thrown, Vu as JsVu,
+    Difference, Differences, Host, HostError, InstanceInfo, Kind, Level, ScenarioInfo, Tags,
+    Thrown, Vu as JsVu, VuPosition,
 };
 
 use crate::error::HostCallError;
@@ -37,7 +37,7 @@ pub(crate) struct ScriptVu {
 /// The script's view of its VU and of the load.
 pub(crate) struct VuHost {
     pub(crate) run: Rc<Run>,
-    pub(crate) position: Cell<Place>,
+    pub(crate) position: Cell<VuPosition>,
     pub(crate) source: Rc<Source>,
     pub(crate) tags: Vec<(String, String)>,
     /// The differences from k6 that have affected requests. The script takes them with its next
@@ -168,7 +168,7 @@ impl VuHost {
 }
 
 impl Host for VuHost {
-    fn place(&self) -> Place {
+    fn position(&self) -> VuPosition {
         self.position.get()
     }
 

@@ -52,7 +52,7 @@ pub(crate) async fn send_requests(
     };
 
     let throws = |response: &HttpResponse| {
-        let of_request = response.request.more.as_ref().and_then(|params| params.throws);
+        let of_request = response.request.options.as_ref().and_then(|params| params.throws);
         of_request.or(op.source.settings.throw) == Some(true)
     };
     match responses.iter().find(|response| !response.error.is_empty() && throws(response)) {
@@ -117,7 +117,7 @@ async fn send_request(
     }
 
     // The parameters are taken out, so that they can be read while the request is changed.
-    let given_params = request.more.take();
+    let given_params = request.options.take();
     let params = given_params.as_deref().unwrap_or(&op.source.default_options);
     let previous_jar = use_jar(vu, params.jar.as_ref());
     let mut response = send_with_redirects(vu, &mut request, params, requester, op).await;
@@ -130,7 +130,7 @@ async fn send_request(
         yield_now().await;
     }
 
-    request.more = given_params;
+    request.options = given_params;
     response.request = request;
     response
 }

@@ -28,7 +28,7 @@ pub(crate) struct TransferredBytes {
 
 /// Whether a status counts as a success. Scripts choose these with `http.expectedStatuses()`.
 pub(crate) fn is_expected(params: &HttpOptions, status: u16) -> bool {
-    match &params.expected {
+    match &params.expected_statuses {
         None => (200..400).contains(&status),
         Some(ranges) if ranges.is_empty() => true,
         Some(ranges) => ranges.iter().any(|(from, to)| (*from..=*to).contains(&status)),
@@ -71,7 +71,8 @@ impl VuHost {
     ) {
         let is_expected = response.error.is_empty() && is_expected(hop.params, response.status);
         // An empty list of statuses turns off `http_req_failed` and the tag `expected_response`.
-        let counts_failures = hop.params.expected.as_ref().is_none_or(|ranges| !ranges.is_empty());
+        let counts_failures =
+            hop.params.expected_statuses.as_ref().is_none_or(|ranges| !ranges.is_empty());
 
         // A tag is formatted only if a threshold or an output asks for it.
         let system_tag = |name: &str| -> Option<Cow<'_, str>> {

@@ -8,7 +8,7 @@ use hyperscale_engine::{Run, Stop, Vu};
 use hyperscale_model::Abort;
 use hyperscale_net::clock;
 use hyperscale_plan::ScriptPart;
-use hyperscale_script::{Place, Thrown, ThrownCause};
+use hyperscale_script::{Thrown, ThrownCause, VuPosition};
 
 use crate::drive::drive_script;
 use crate::host::{ScriptVu, VuHost};
@@ -33,12 +33,12 @@ pub(crate) async fn load_script_late(vu: &mut Vu, op: &ScriptOp) -> Result<Box<S
 }
 
 /// The VU and iteration numbers that the script sees. `setup()` and `teardown()` belong to no VU.
-pub(crate) fn script_position(vu: &Vu, op: &ScriptOp) -> Place {
+pub(crate) fn script_position(vu: &Vu, op: &ScriptOp) -> VuPosition {
     let numbers = op.numbers(&vu.run);
     if matches!(op.step.part, ScriptPart::Setup | ScriptPart::Teardown) {
-        return Place::default();
+        return VuPosition::default();
     }
-    Place {
+    VuPosition {
         vu: numbers.of(vu.position.vu),
         iteration: vu.position.iteration,
         iteration_in_test: vu.position.row,

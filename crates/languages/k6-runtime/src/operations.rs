@@ -137,7 +137,7 @@ impl<'a> Operations<'a> {
         let connection = Connection::of(&self.host.run, &pending.operation);
         let is_stream = match &pending.operation {
             Operation::Http(request) => {
-                request.more.as_ref().is_some_and(|params| params.is_stream)
+                request.options.as_ref().is_some_and(|params| params.is_stream)
             }
             Operation::Call(_) => false,
         };
@@ -232,7 +232,7 @@ impl<'a> Operations<'a> {
         };
 
         poll_fn(|cx| {
-            if !stream.goes_on {
+            if !stream.keeps_open {
                 feed.close();
             }
             self.poll(cx);
@@ -276,7 +276,7 @@ pub(crate) async fn wait_for_event(
     wait: Wait,
     op: &ScriptOp,
 ) -> Reply {
-    let Wait { within: until_timer, overdue, mut listens, stream } = wait;
+    let Wait { timeout: until_timer, overdue, mut listens, stream } = wait;
     // A script that reads an event stream waits for nothing else.
     if let (Some(operations), Some(stream)) = (open.as_mut(), stream) {
         return operations.next_part(vu, stream).await;
@@ -344,7 +344,7 @@ fn poll_listening(
     for call in calls {
         if let Poll::Ready(response) = call.as_mut().poll(cx) {
             let reply =
-                if response.is_late { Reply::Done } else { Reply::Heard(Box::new(response)) };
+                if response.timed_out { Reply::Done } else { Reply::Received(Box::new(response)) };
             return Poll::Ready(reply);
         }
     }

@@ -6,8 +6,10 @@ use hyperscale_engine::{
 use hyperscale_metrics::{OwnLimit, WaitEnd};
 use hyperscale_model::{BlobHash, Outcome};
 use hyperscale_protocol::spec::MetricSpec;
-use hyperscale_protocol::{Counts, Event, EventKind, KEPT_BYTES_MAX, Keep, KeptResponse, listened};
-use hyperscale_protocol_http::{Ready, ScriptCall, ScriptCallError};
+use hyperscale_protocol::{
+    CountedAs, Event, EventKind, KEPT_BYTES_MAX, Keep, KeptResponse, listened_connections,
+};
+use hyperscale_protocol_http::{PreparedCall, ScriptCall, ScriptCallError};
 use hyperscale_script::{CallResponse, ProtocolAsk, ProtocolEvent};
 
 use crate::cookies::{restore_jar, use_jar};
@@ -19,12 +21,12 @@ pub(crate) async fn call_protocol(
     mut request: ProtocolAsk,
     op: &ScriptOp,
 ) -> CallResponse {
-    let is_listening = listened(&request.keys).is_some();
+    let is_listening = listened_connections(&request.keys).is_some();
     let (ready, caller) = match prepare_call(&mut request, &vu.run, op) {
         Ok(prepared) => prepared,
         Err(error) => {
             let error = error.to_string();
-            return CallResponse { error, is_mistake: true, ..CallResponse::default() };
+            return CallResponse { error, is_invalid: true, ..CallResponse::default() };
         }
     };
     let previous_jar = use_jar(vu, request.jar.as_ref());
@@ -36,7 +38,7 @@ pub(crate) async fn call_protocol(
         vu.begin_listening();
     }
     let response = exchange(vu, &ready, &caller).await;
-    if is_listening && !response.is_late {
+    if is_listening && !response.timed_out {
         vu.end_listening(WaitEnd::Answered);
     }
 
@@ -99,11 +101,11 @@ impl Caller for ProtocolCall {
 
         let response = CallResponse {
             error: error.clone(),
-            is_late: has_timed_out,
+            timed_out: has_timed_out,
             status: call.trace.status.get(),
             body: has_body.then(|| kept.body.clone()),
             is_binary,
-            is_mistake: is_invalid_call,
+            is_invalid: is_invalid_call,
             headers: parse_header_fields(headers),
             trailers: parse_header_fields(trailers),
             bytes_sent: call.trace.bytes_out.get(),
@@ -112,7 +114,7 @@ impl Caller for ProtocolCall {
             provisional: provisional.collect(),
             unreadable,
             event: event.map(script_event),
-            took: end.saturating_duration_since(call.start),
+            duration: end.saturating_duration_since(call.start),
         };
         Evaluation { limit, ..Evaluation::new(outcome, error, response) }
     }
@@ -153,7 +155,7 @@ fn prepare_call(
     request: &mut ProtocolAsk,
     run: &Run,
     op: &ScriptOp,
-) -> Result<(Ready, ProtocolCall), ScriptCallError> {
+) -> Result<(PreparedCall, ProtocolCall), ScriptCallError> {
     let mut files_by_key = Vec::new();
     for (key, files) in &request.files {
         files_by_key.push((key.as_str(), file_hashes(files, op)?));
@@ -167,10 +169,10 @@ fn prepare_call(
         run.recorder.borrow_mut().part(op.step.step, &label)
     };
     let role = match counts {
-        Counts::Request(name) => Role::Request(Some(part(&name))),
-        Counts::Opens(stream, name) => Role::Opens(stream, part(&name)),
-        Counts::Closes(stream) => Role::Closes(stream),
-        Counts::Message => Role::Message,
+        CountedAs::Request(name) => Role::Request(Some(part(&name))),
+        CountedAs::Opens(stream, name) => Role::Opens(stream, part(&name)),
+        CountedAs::Closes(stream) => Role::Closes(stream),
+        CountedAs::Message => Role::Message,
     };
 
     let options = CallOptions {

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::rc::Rc;
 
-use hyperscale_protocol_http::{Address, PlainRequest, Ready, RequestError};
+use hyperscale_protocol_http::{Address, PlainRequest, PreparedCall, RequestError};
 
 use crate::urls::as_k6_sends;
 
@@ -18,7 +18,7 @@ pub(crate) struct RequestCache(HashMap<String, Entry>);
 
 struct Entry {
     address: Address,
-    last: Option<Rc<Ready>>,
+    last: Option<Rc<PreparedCall>>,
 }
 
 impl RequestCache {
@@ -26,14 +26,14 @@ impl RequestCache {
         &mut self,
         url: &str,
         request: PlainRequest<'_>,
-    ) -> Result<Rc<Ready>, RequestError> {
+    ) -> Result<Rc<PreparedCall>, RequestError> {
         if let Some(entry) = self.0.get_mut(url) {
             return entry.prepare(request);
         }
 
         // A request is kept only once its URL has repeated.
         let address = Address::parse(&as_k6_sends(url))?;
-        let ready = Ready::plain(&address, request).map(Rc::new);
+        let ready = PreparedCall::plain(&address, request).map(Rc::new);
         if url.len() <= URL_BYTES_MAX {
             if self.0.len() >= URLS_MAX {
                 self.0.clear(); // The script's URLs rarely repeat.
@@ -45,7 +45,7 @@ impl RequestCache {
 }
 
 impl Entry {
-    fn prepare(&mut self, request: PlainRequest<'_>) -> Result<Rc<Ready>, RequestError> {
+    fn prepare(&mut self, request: PlainRequest<'_>) -> Result<Rc<PreparedCall>, RequestError> {
         let PlainRequest { method, headers, body, is_digest, replaced_cookies, uses_go_cookies: _ } =
             &request;
         // Only the method and the headers are compared, so a reused request can have nothing else.
@@ -53,12 +53,12 @@ impl Entry {
         let is_reusable = body.is_empty() && !is_digest && replaced_cookies.is_empty();
         if let Some(last) = &self.last
             && is_reusable
-            && last.has_head(method, headers)
+            && last.has_method_and_headers(method, headers)
         {
             return Ok(Rc::clone(last));
         }
 
-        let ready = Rc::new(Ready::plain(&self.address, request)?);
+        let ready = Rc::new(PreparedCall::plain(&self.address, request)?);
         if is_reusable {
             let (head, _) = ready.head_and_body(0);
             if head.len() <= REQUEST_BYTES_MAX {
@@ -92,7 +92,7 @@ mod tests {
         let mut cache = RequestCache::default();
         for url in ["http://shop.test/", "http://ann:secret@shop.test/"] {
             for number in (0..64).flat_map(|first| (0..64).flat_map(move |next| [first, next])) {
-                let fresh = Ready::plain(&Address::parse(url).unwrap(), request(number));
+                let fresh = PreparedCall::plain(&Address::parse(url).unwrap(), request(number));
 
                 assert_eq!(
                     format!("{:?}", cache.prepare(url, request(number))),

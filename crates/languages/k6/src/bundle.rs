@@ -52,8 +52,7 @@ pub(crate) type ComputedImports = BTreeSet<ComputedImport>;
 /// Returns the names of the variables that a script reads, without running it. A script that cannot
 /// be read has none; loading it gives the reason.
 #[must_use]
-// RENAME: variable_names
-pub fn variables(path: &Path, files: &Files, fetch: Fetch<'_>) -> BTreeSet<String> {
+pub fn variable_names(path: &Path, files: &Files, fetch: Fetch<'_>) -> BTreeSet<String> {
     let bundled = bundle(path, None, files, fetch, &ComputedImports::new());
     bundled.map_or_else(|_unreadable| BTreeSet::new(), |bundled| bundled.usage.names)
 }

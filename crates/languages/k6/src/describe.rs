@@ -140,7 +140,7 @@ fn field(key: &str, value: &Value) -> Value {
             Some(stages.iter().map(|stage| with_keys(stage, &["duration", "target"])).collect())
         }
         _ if TIMES.contains(&key) => parse_duration(value).ok().map(|time| json!(duration(time))),
-        (_, Value::String(text)) if COUNTS.contains(&key) => Form::Count.of_variable(text).ok(),
+        (_, Value::String(text)) if COUNTS.contains(&key) => Form::Count.parse_variable(text).ok(),
         _ => None,
     };
     // Keep invalid values, so that the run that reads them reports the error.

@@ -39,8 +39,7 @@ impl Files {
     /// # Errors
     ///
     /// If a path names the same file as an earlier one.
-    // RENAME: in_memory
-    pub fn only(
+    pub fn in_memory(
         protocols: Registry,
         files: impl IntoIterator<Item = (String, Vec<u8>)>,
     ) -> Result<Self, DuplicatePath> {

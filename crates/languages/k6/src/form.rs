@@ -103,18 +103,17 @@ impl Form {
     /// # Errors
     ///
     /// If the text does not have this form.
-    // RENAME: parse_flag
-    pub fn of_flag(self, texts: &[&str]) -> Result<Value, FormError> {
+    pub fn parse_flag(self, texts: &[&str]) -> Result<Value, FormError> {
         let last = texts.last().copied().unwrap_or_default();
         let value = match self {
             Self::Each => json!(texts),
-            Self::List | Self::Networks | Self::Stages => self.of_variable(&texts.join(","))?,
+            Self::List | Self::Networks | Self::Stages => self.parse_variable(&texts.join(","))?,
             Self::Tags => pairs(texts.iter().copied(), '=')?,
             // In a variable, a bare number would mean milliseconds.
             Self::Time if last != "0" && last.parse::<f64>().is_ok() => {
                 return Err(FormError::NoUnit(last.to_owned()));
             }
-            _ => self.of_variable(last)?,
+            _ => self.parse_variable(last)?,
         };
         self.check(&value).map(|()| value)
     }
@@ -124,8 +123,7 @@ impl Form {
     /// # Errors
     ///
     /// If the text cannot be parsed.
-    // RENAME: parse_variable
-    pub fn of_variable(self, text: &str) -> Result<Value, FormError> {
+    pub fn parse_variable(self, text: &str) -> Result<Value, FormError> {
         let parts = || text.split(',').map(str::trim).filter(|part| !part.is_empty());
         match self {
             Self::Switch => match text.trim().to_ascii_lowercase().as_str() {
@@ -138,7 +136,7 @@ impl Form {
                 .map_err(|_other| FormError::syntax("a number", text)),
             Self::List | Self::Each | Self::Networks | Self::Stats => Ok(parts().collect()),
             Self::Addresses => Ok(json!(addresses(parts())?)),
-            Self::Stages => stages(text),
+            Self::Stages => parse_stages(text),
             Self::Tags => pairs(parts(), ':'),
             Self::Dns => pairs(parts(), '='),
             Self::Time
@@ -220,8 +218,7 @@ fn pairs<'a>(texts: impl Iterator<Item = &'a str>, separator: char) -> Result<Va
 /// # Errors
 ///
 /// If a stage is not `DURATION:VUS`.
-// RENAME: parse_stages
-pub fn stages(text: &str) -> Result<Value, FormError> {
+pub fn parse_stages(text: &str) -> Result<Value, FormError> {
     let stage = |stage: &str| {
         let (duration, target) = stage.trim().split_once(':')?;
         Some(json!({ "duration": duration, "target": target.trim().parse::<u64>().ok()? }))
@@ -305,13 +302,13 @@ mod tests {
     fn stages_are_read_as_k6_writes_them() {
         let expected =
             json!([{ "duration": "10s", "target": 20 }, { "duration": "1m", "target": 0 }]);
-        assert_eq!(stages("10s:20, 1m:0").unwrap(), expected);
-        assert!(stages("10s").unwrap_err().to_string().contains("10s:20"));
+        assert_eq!(parse_stages("10s:20, 1m:0").unwrap(), expected);
+        assert!(parse_stages("10s").unwrap_err().to_string().contains("10s:20"));
     }
 
     #[test]
     fn local_addresses_are_single_ones_ranges_and_networks() {
-        let read = |text| Form::Addresses.of_variable(text);
+        let read = |text| Form::Addresses.parse_variable(text);
 
         let expected = json!(["::1", "127.0.0.8", "127.0.0.9", "127.0.1.1", "127.0.1.2"]);
         assert_eq!(read("::1,127.0.0.8-127.0.0.9,127.0.1.0/30").unwrap(), expected);

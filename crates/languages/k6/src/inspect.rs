@@ -200,12 +200,12 @@ fn finish_call(vu: &mut Vu, io: Option<&dyn ScriptIo>) -> Result<Option<String>,
     let mut reply = Reply::Done;
     loop {
         let ask = match vu.step(reply) {
-            Next::Over(result) => return result.map_err(RunError::Thrown),
+            Next::Finished(result) => return result.map_err(RunError::Thrown),
             Next::Asks(ask) => ask,
         };
 
         reply = match ask {
-            Ask::Turn | Ask::Sleep(_) => Reply::Done,
+            Ask::Yield | Ask::Sleep(_) => Reply::Done,
             Ask::Cookies { .. } => Reply::Cookies(Vec::new()),
             Ask::Http(requests) => send_requests(requests, io),
             Ask::Call(_) => no_network(),

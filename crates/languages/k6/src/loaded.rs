@@ -135,8 +135,7 @@ impl Loaded {
 
     /// The script's own options, as `k6 inspect` prints them.
     #[must_use]
-    // RENAME: describe_options
-    pub fn described(&self) -> Values {
+    pub fn describe_options(&self) -> Values {
         describe::options(&self.script_options)
     }
 

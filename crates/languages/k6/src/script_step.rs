@@ -21,8 +21,7 @@ use crate::standalone_http::Fetch;
 /// # Errors
 ///
 /// If the script cannot be bundled, or its init code throws.
-// RENAME: compile_step_script
-pub fn code(
+pub fn compile_step_script(
     path: &Path,
     files: &Files,
     environment: &dyn Fn(&str) -> Option<String>,

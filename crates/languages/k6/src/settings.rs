@@ -201,7 +201,7 @@ impl Settings {
             // Values from `__ENV` are strings.
             if setting.form == Form::Count
                 && let Some(text) = value.as_str()
-                && let Ok(number) = Form::Count.of_variable(text)
+                && let Ok(number) = Form::Count.parse_variable(text)
             {
                 *value = number;
             }
@@ -259,8 +259,7 @@ impl Settings {
     /// Warnings about the variables of outputs that are not among `outs`, which are
     /// `KIND=ARGUMENT`.
     #[must_use]
-    // RENAME: unused_output_warnings
-    pub fn without_output(&self, outs: &[String]) -> Vec<Notice> {
+    pub fn unused_output_warnings(&self, outs: &[String]) -> Vec<Notice> {
         let is_used = |kind| outs.iter().any(|out| out.split('=').next() == Some(kind));
         let unused = self.output_variables.iter().filter(|(_, kind)| !is_used(kind));
         let text = |(name, kind): &(String, &str)| match self.dialect {
@@ -401,9 +400,9 @@ fn parse_variable(dialect: Dialect, setting: &Setting, text: &str) -> Result<Val
         // By convention, any value turns colors off.
         "noColor" => Ok(Value::Bool(true)),
         // A secret source contains commas, so it must not be split.
-        "secretSource" => setting.form.of_flag(&[text]),
-        key if key == "out" || is_option => setting.form.of_variable(text),
-        _ => setting.form.of_flag(&[text]),
+        "secretSource" => setting.form.parse_flag(&[text]),
+        key if key == "out" || is_option => setting.form.parse_variable(text),
+        _ => setting.form.parse_flag(&[text]),
     }
 }
 

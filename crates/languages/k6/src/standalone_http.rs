@@ -5,7 +5,7 @@ use std::time::Duration;
 use hyperscale_plan::{NetSettings, Secrets};
 use hyperscale_protocol::{Answer, KEPT_BYTES_MAX, Keep, KeptResponse, Trace, readable_body};
 use hyperscale_protocol_http::{
-    Address, HttpSettings, PlainRequest, Protocols, Ready, RequestError, Sessions,
+    Address, HttpSettings, PlainRequest, PreparedCall, Protocols, RequestError, Sessions,
 };
 use hyperscale_script::{HttpOptions, HttpRequest, HttpResponse};
 use tokio::task::LocalSet;
@@ -84,7 +84,7 @@ pub fn fetch(url: &str) -> Result<String, FetchError> {
         method: "GET".to_owned(),
         url: url.to_owned(),
         body: Vec::new(),
-        more: Some(Box::new(more)),
+        options: Some(Box::new(more)),
     };
 
     let url = url.to_owned();
@@ -107,7 +107,7 @@ pub(crate) fn no_fetch(url: &str) -> Result<String, FetchError> {
 pub fn send(request: HttpRequest, is_insecure: bool) -> HttpResponse {
     let received = send_on_thread(&request, is_insecure);
 
-    let body_as = request.more.as_ref().and_then(|options| options.body_as).unwrap_or_default();
+    let body_as = request.options.as_ref().and_then(|options| options.body_as).unwrap_or_default();
     let response = HttpResponse { request, body_as, ..HttpResponse::default() };
     match received {
         Ok(Received { url, status, head, body }) => {
@@ -120,7 +120,7 @@ pub fn send(request: HttpRequest, is_insecure: bool) -> HttpResponse {
 
 /// Uses another thread, because the caller may be an async task, which cannot block on a runtime.
 fn send_on_thread(request: &HttpRequest, is_insecure: bool) -> Result<Received, SendError> {
-    let options = request.more.as_deref().cloned().unwrap_or_default();
+    let options = request.options.as_deref().cloned().unwrap_or_default();
     let plain = PlainRequest {
         uses_go_cookies: false,
         method: &request.method,
@@ -134,14 +134,14 @@ fn send_on_thread(request: &HttpRequest, is_insecure: bool) -> Result<Received, 
 
     let url = request.url.as_str();
     let send = || {
-        let call = Ready::plain(&Address::parse(url)?, plain)?;
+        let call = PreparedCall::plain(&Address::parse(url)?, plain)?;
         send_blocking(call, redirects, timeout, is_insecure)
     };
     std::thread::scope(|scope| scope.spawn(send).join()).unwrap_or(Err(SendError::Panicked))
 }
 
 fn send_blocking(
-    call: Ready,
+    call: PreparedCall,
     redirects: u32,
     timeout: Duration,
     is_insecure: bool,
@@ -167,7 +167,7 @@ struct Received {
 
 /// Sends a request and follows its redirects. At the limit, the redirect itself is the response.
 async fn exchange(
-    mut request: Ready,
+    mut request: PreparedCall,
     mut redirects_left: u32,
     is_insecure: bool,
 ) -> Result<Received, SendError> {

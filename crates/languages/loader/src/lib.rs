@@ -125,8 +125,13 @@ pub fn changed_test_file(
         read_file: &read_file,
         read_script: &|path| {
             let files = Files::local(protocols);
-            hyperscale_k6::code(&directory.join(path), &files, environment, &hyperscale_k6::fetch)
-                .map_err(Into::into)
+            hyperscale_k6::compile_step_script(
+                &directory.join(path),
+                &files,
+                environment,
+                &hyperscale_k6::fetch,
+            )
+            .map_err(Into::into)
         },
     };
 

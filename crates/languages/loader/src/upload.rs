@@ -66,7 +66,7 @@ impl Upload {
         let sent_paths: Vec<String> = self.files.keys().cloned().collect();
         let test = (self.name().to_owned(), self.text.clone().into_bytes());
         let contents = std::mem::take(&mut self.files).into_iter().chain([test]);
-        let files = match Files::only(protocols, contents) {
+        let files = match Files::in_memory(protocols, contents) {
             Ok(files) => files,
             Err(error) => return (Err(self.refusal(&error.to_string())), BTreeSet::new()),
         };
@@ -75,7 +75,7 @@ impl Upload {
             let why = "a gate does not run Python; start a locustfile with `hyperscale submit`";
             (Err(self.refusal(why)), BTreeSet::new())
         } else if is_script(self.name()) {
-            let names = hyperscale_k6::variables(Path::new(self.name()), &files, &no_fetch);
+            let names = hyperscale_k6::variable_names(Path::new(self.name()), &files, &no_fetch);
             (self.compile_script(files).map_err(|error| self.refusal(&error.to_string())), names)
         } else {
             self.compile_test_file(&files, &sent_paths)
@@ -113,8 +113,13 @@ impl Upload {
             environment,
             read_file,
             read_script: &|path| {
-                hyperscale_k6::code(&folder.join(path), files, environment, &no_fetch)
-                    .map_err(Into::into)
+                hyperscale_k6::compile_step_script(
+                    &folder.join(path),
+                    files,
+                    environment,
+                    &no_fetch,
+                )
+                .map_err(Into::into)
             },
         };
 

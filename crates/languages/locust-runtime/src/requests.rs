@@ -13,7 +13,7 @@ use hyperscale_engine::{DeferredRequest, Timeouts};
 use hyperscale_metrics::OwnLimit;
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, FailureKind, clock};
-use hyperscale_protocol_http::{Address, Protocols, Ready};
+use hyperscale_protocol_http::{Address, PreparedCall, Protocols};
 use hyperscale_runtime_support::sample_call;
 use tokio::sync::oneshot;
 use tokio::task::spawn_local;
@@ -98,7 +98,7 @@ impl Requests {
             return self.respond(number, &Response::DECLINED);
         };
         user.has_requested.set(true);
-        let ready = Ready::verbatim(address, request.head, request.body);
+        let ready = PreparedCall::verbatim(address, request.head, request.body);
         let mut call = self.begin_or_continue(number, &user, request.label);
 
         let (interrupt, interrupted) = oneshot::channel();

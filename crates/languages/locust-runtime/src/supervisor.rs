@@ -125,7 +125,7 @@ impl Watchdog<'_> {
     /// false if the lease has lapsed, even briefly, since the first user started.
     fn forward_lease(&mut self, class: &UserClass) -> bool {
         let (remaining, lapsed) = class.run.lease_times(clock::now());
-        self.host.process.limit_life(remaining);
+        self.host.process.renew_lease(remaining);
         !remaining.is_zero() && *self.lapsed_at_start.get_or_insert(lapsed) == lapsed
     }
 
@@ -158,7 +158,7 @@ impl Watchdog<'_> {
             return host.advance(Phase::Ended);
         }
 
-        let message = format!("Python ended{} ({status})", host.process.take_place());
+        let message = format!("Python ended{} ({status})", host.process.take_stack_location());
         // If it was killed from outside, as for lack of memory, another process may succeed. Only
         // the client's own process cannot be replaced.
         let can_retry = status.signal() == Some(SIGKILL)
@@ -185,7 +185,7 @@ impl Watchdog<'_> {
 
         // The process gets one tick to write its stack. Any earlier stack is discarded first.
         if ticks == BLOCKED_TICKS - 1 {
-            host.process.take_place();
+            host.process.take_stack_location();
             host.process.ask_for_stack();
         }
         if ticks < BLOCKED_TICKS {
@@ -201,7 +201,7 @@ impl Watchdog<'_> {
 
         let ticks_max = if class.is_closing.get() { HUNG_TICKS_WHILE_CLOSING } else { HUNG_TICKS };
         if is_newly_blocked {
-            self.blocked_at = host.process.take_place();
+            self.blocked_at = host.process.take_stack_location();
             class.warn(&self.blocked_message(silence));
         } else if ticks >= ticks_max {
             host.fail(&self.blocked_message(silence));

@@ -13,8 +13,7 @@ pub const EXIT_CODE_OF_FAILURES: u8 = 199;
 
 /// The settings that Locust has no flags for.
 #[derive(Debug, Clone, Serialize)]
-// RENAME: RunSettings
-pub struct Order {
+pub struct RunSettings {
     /// The number of processes on this machine; `None` on a cluster.
     pub processes: Option<u32>,
     /// Whether `processes` is only a default, so that a file that needs a single process gets one.

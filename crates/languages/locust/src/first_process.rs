@@ -15,7 +15,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
-use crate::description::{Description, Order};
+use crate::description::{Description, RunSettings};
 use crate::launch::{Place, offer};
 use crate::process::{ARCHIVE_FILE, Process, Spawn, SpawnError};
 
@@ -41,8 +41,7 @@ pub struct Invocation {
 #[derive(Debug, Deserialize)]
 pub struct Options {
     /// The flags of Hyperscale with their values, unless the file defines them itself.
-    // RENAME: hyperscale_flags
-    pub own: Vec<String>,
+    pub hyperscale_flags: Vec<String>,
     /// The value of `--processes`; -1 for all cores.
     pub processes: Option<i32>,
 }
@@ -134,7 +133,7 @@ impl Locustfile {
     /// # Errors
     ///
     /// If the file fails, or cannot run with these settings.
-    pub fn describe(&mut self, order: &Order) -> Result<Description, LoadError> {
+    pub fn describe(&mut self, order: &RunSettings) -> Result<Description, LoadError> {
         self.control.get_mut().write_all(format!("{}\n", json!(order)).as_bytes())?;
         let mut test: Description = self.read()?;
         if test.launch.place == Place::Cluster {
@@ -152,7 +151,7 @@ impl Locustfile {
         }
 
         let status = self.process.wait()?;
-        Err(LoadError::Crashed { location: self.process.take_place(), status })
+        Err(LoadError::Crashed { location: self.process.take_stack_location(), status })
     }
 
     /// Whether it runs the users itself.

@@ -17,7 +17,7 @@ mod load;
 mod plan;
 mod process;
 
-pub use crate::description::{Description, EXIT_CODE_OF_FAILURES, Order, Pace};
+pub use crate::description::{Description, EXIT_CODE_OF_FAILURES, Pace, RunSettings};
 pub use crate::first_process::{Invocation, LoadError, Locustfile, Options};
 pub use crate::launch::{Launch, PRIVATE_SETTINGS, Place, take_offered};
 pub use crate::plan::{NAME_TAG, PlanError, PlanOptions, compile};

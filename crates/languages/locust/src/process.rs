@@ -131,8 +131,7 @@ impl Process {
     }
 
     /// Makes the process kill itself after this time, unless it gets a new one.
-    // RENAME: renew_lease
-    pub fn limit_life(&self, time: Duration) {
+    pub fn renew_lease(&self, time: Duration) {
         if let Err(error) = (&self.guard).write_all(&time.as_secs_f64().to_le_bytes()) {
             // It has ended, or will at its earlier limit.
             tracing::debug!(%error, "lease not passed to Python");
@@ -160,8 +159,7 @@ impl Process {
 
     /// Reads and clears the stack that the process has written. Returns the innermost line of the
     /// test's own code as ` at FILE:LINE`, or else an empty string.
-    // RENAME: take_stack_location
-    pub fn take_place(&self) -> String {
+    pub fn take_stack_location(&self) -> String {
         // Without the file, the process has ended before it ran any of the test.
         let stack = self.take_stack().unwrap_or_default();
         match String::from_utf8_lossy(&stack).lines().find_map(location_in_test) {

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use hyperscale_engine::{InFlight, Sampler, Try, milliseconds};
 use hyperscale_metrics::{MetricKind, SampleMetric, SampleUnit};
 use hyperscale_model::{Outcome, Timings};
-use hyperscale_protocol_http::Ready;
+use hyperscale_protocol_http::PreparedCall;
 
 use crate::k6_metric::K6Metric;
 
@@ -60,7 +60,7 @@ const LATENCY: SampleMetric<&str> = SampleMetric {
 pub fn sample_step(
     sampler: &Sampler,
     call: &InFlight,
-    ready: &Ready,
+    ready: &PreparedCall,
     ended: (Outcome, Instant),
     which: Try,
 ) {

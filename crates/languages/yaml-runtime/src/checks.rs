@@ -10,7 +10,7 @@ use hyperscale_model::{Outcome, SplitMix};
 use hyperscale_plan::expr::{Expr, Value, Var};
 use hyperscale_plan::{Capture, CaptureFrom, CaptureIndex, Check};
 use hyperscale_protocol::{Notes, ResponseView};
-use hyperscale_protocol_http::{Like, Sessions};
+use hyperscale_protocol_http::{ClientRules, Sessions};
 
 use crate::scope::VuScope;
 use crate::steps::{CompiledWorkflow, Request};
@@ -48,7 +48,7 @@ impl Findings {
 
         let name = run.plan().checks.get(check.check.get());
         let name = name.map_or("?", |check| check.name.as_str());
-        self.message = match result.map(|_| check.condition.found(&mut scope)) {
+        self.message = match result.map(|_| check.condition.describe_actual_value(&mut scope)) {
             Ok(Some(found)) => format!("check failed: {name}, found {found}"),
             Ok(None) => format!("check failed: {name}"),
             Err(error) => format!("check failed: {name}: {error}"),
@@ -119,7 +119,7 @@ impl ResponseContext<'_, '_> {
         &mut self,
         capture: &Capture,
         compiled: &CompiledCapture,
-        like: Like,
+        like: ClientRules,
         findings: &mut Findings,
     ) {
         let view = self.view;
@@ -132,7 +132,7 @@ impl ResponseContext<'_, '_> {
                     None
                 }
             },
-            CaptureFrom::Json(_) if like == Like::Jmeter => {
+            CaptureFrom::Json(_) if like == ClientRules::Jmeter => {
                 as_in_jmeter(compiled.extract(view, capture.index, self.random), capture)
             }
             _ => compiled.extract(view, capture.index, self.random),
@@ -173,7 +173,7 @@ impl StepVu {
 
         // Latency counts from the time at which the request was due, as it does in the metrics.
         let latency = end.saturating_duration_since(call.from);
-        let first_byte_at = call.trace.answered().map_or(end, |at| at.min(end));
+        let first_byte_at = call.trace.final_response_at().map_or(end, |at| at.min(end));
         let first_byte = first_byte_at.saturating_duration_since(call.start);
         let status = call.trace.status.get().unwrap_or(0);
         let view = &ResponseView::new(&net.kept, status, latency, first_byte);
@@ -220,7 +220,7 @@ impl StepVu {
         outcome: Outcome,
     ) -> Findings {
         let is_truncated = call.trace.status.get().is_some()
-            && request.like != Like::Jmeter
+            && request.like != ClientRules::Jmeter
             && matches!(outcome, Outcome::Reset | Outcome::Timeout | Outcome::Protocol);
         self.fail_checks(&request.step.checks);
         Findings {
@@ -248,11 +248,12 @@ impl StepVu {
 fn as_in_jmeter(found: Option<Value>, capture: &Capture) -> Option<Value> {
     match found? {
         Value::List(matches) if capture.index == CaptureIndex::All => {
-            let texts =
-                matches.iter().map(|value| Like::text_in_jmeter(value).unwrap_or(Value::Null));
+            let texts = matches
+                .iter()
+                .map(|value| ClientRules::text_in_jmeter(value).unwrap_or(Value::Null));
             Some(Value::List(texts.collect::<Vec<_>>().into()))
         }
-        one => Like::text_in_jmeter(&one),
+        one => ClientRules::text_in_jmeter(&one),
     }
 }
 

@@ -13,7 +13,7 @@ use hyperscale_plan::{
     Step, StepIndex, VuRows, Workflow, walk,
 };
 use hyperscale_protocol::{KEPT_BYTES_MAX, Keep};
-use hyperscale_protocol_http::{HttpCall, OAuth2, PageCall, Planned, metrics_of};
+use hyperscale_protocol_http::{HttpCall, OAuth2, PageCall, PlannedCall, metrics_of};
 use hyperscale_runtime_support::{ScriptFunction, ScriptLanguage, ScriptLoader, SharedScriptState};
 
 use crate::error::{CompileError, DataError};
@@ -301,7 +301,7 @@ impl Compiler<'_> {
         let captures = (step.captures.iter())
             .map(|capture| CompiledCapture::new(&capture.from))
             .collect::<Result<Vec<_>, _>>()?;
-        let call = Planned::new(&step.call, self.run.context())?;
+        let call = PlannedCall::new(&step.call, self.run.context())?;
 
         // Token requests are counted under a step of their own.
         let oauth = OAuth2::of(&step.call);
@@ -315,7 +315,7 @@ impl Compiler<'_> {
             http.map(|http| (http.options.like, http.options.cache)).unwrap_or_default();
 
         // The resources of a page, such as its images, are cached, and never replace the page.
-        let is_resource = matches!(&call, Planned::FromPage(call) if call.is_for_resources());
+        let is_resource = matches!(&call, PlannedCall::FromPage(call) if call.is_for_resources());
         let keeps_page = self.reads_pages && !is_resource;
         let keep = if step.reads_body() || keeps_page {
             Keep::All(KEPT_BYTES_MAX)

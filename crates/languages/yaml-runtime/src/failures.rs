@@ -41,7 +41,7 @@ impl StepVu {
         let describe = |vu: &mut Self| {
             let found = match error {
                 Some(error) => Err(error),
-                None => vu.evaluate(|scope| Ok(condition.found(scope))),
+                None => vu.evaluate(|scope| Ok(condition.describe_actual_value(scope))),
             };
             match found {
                 Ok(Some(found)) => format!("{reason}, found {found}"),

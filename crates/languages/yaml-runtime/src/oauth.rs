@@ -20,7 +20,7 @@ use hyperscale_model::Outcome;
 use hyperscale_net::clock;
 use hyperscale_plan::StepIndex;
 use hyperscale_protocol::{KEPT_BYTES_MAX, Keep};
-use hyperscale_protocol_http::{OAuth2, Ready, Token};
+use hyperscale_protocol_http::{OAuth2, PreparedCall, Token};
 use hyperscale_runtime_support::sample_step;
 
 use crate::steps::Request;
@@ -69,7 +69,7 @@ impl Caller for TokenRequest {
         &self,
         sampler: &Sampler,
         call: &InFlight,
-        ready: &Ready,
+        ready: &PreparedCall,
         ended: (Outcome, Instant),
         which: Try,
     ) {
@@ -187,7 +187,7 @@ impl StepVu {
                 && self.token_backoff(oauth, &slot) <= WAIT_MAX)
     }
 
-    fn token_slot(&mut self, oauth: &OAuth2, grant: &Ready) -> Rc<TokenSlot> {
+    fn token_slot(&mut self, oauth: &OAuth2, grant: &PreparedCall) -> Rc<TokenSlot> {
         if oauth.is_shared {
             self.program.tokens.slot(grant, TOKENS_PER_CORE_MAX)
         } else {
@@ -205,7 +205,7 @@ impl StepVu {
     async fn renew_token(
         &mut self,
         oauth: &OAuth2,
-        grant: &Ready,
+        grant: &PreparedCall,
         slot: &TokenSlot,
         refused: Option<Rc<str>>,
         timeout: Duration,
@@ -246,7 +246,11 @@ impl StepVu {
         Ok(token)
     }
 
-    fn token_request(&mut self, oauth: &OAuth2, refresh: Option<&str>) -> Result<Ready, EvalError> {
+    fn token_request(
+        &mut self,
+        oauth: &OAuth2,
+        refresh: Option<&str>,
+    ) -> Result<PreparedCall, EvalError> {
         let run = Rc::clone(&self.run);
         self.evaluate(|scope| oauth.request(refresh, run.context(), scope))
     }
@@ -256,7 +260,7 @@ impl StepVu {
     async fn fetch_token(
         &mut self,
         oauth: &OAuth2,
-        grant: &Ready,
+        grant: &PreparedCall,
         slot: &TokenSlot,
         timeout: Duration,
     ) -> Option<Token> {

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use hyperscale_expr::EvalError;
-use hyperscale_protocol_http::{Cache, Cached, Caching, Page, PageCall, Ready};
+use hyperscale_protocol_http::{Cache, CacheLookup, Caching, Page, PageCall, PreparedCall};
 
 use crate::request::StepOutcome;
 use crate::steps::Request;
@@ -63,21 +63,21 @@ impl StepVu {
     pub(crate) async fn send_through_cache(
         &mut self,
         request: &Request,
-        ready: &Ready,
+        ready: &PreparedCall,
         caching: Caching,
     ) -> StepOutcome {
         let visit = self.state.visit.get_or_insert_default();
         let cache = Rc::clone(&visit.cache);
         let found = cache.borrow().find(ready, caching);
         let outcome = match found {
-            Cached::Fresh => {
+            CacheLookup::Fresh => {
                 visit.is_page_current = false;
                 return StepOutcome::Ok;
             }
-            Cached::Stale(conditional) => self.send_request(request, Some(&conditional)).await,
-            Cached::Unknown => self.send_request(request, Some(ready)).await,
+            CacheLookup::Stale(conditional) => self.send_request(request, Some(&conditional)).await,
+            CacheLookup::Unknown => self.send_request(request, Some(ready)).await,
         };
-        cache.borrow_mut().note(ready, &self.net.kept);
+        cache.borrow_mut().record_response(ready, &self.net.kept);
         outcome
     }
 
@@ -86,7 +86,7 @@ impl StepVu {
     async fn load_resources(
         &mut self,
         request: &Request,
-        requests: Vec<Ready>,
+        requests: Vec<PreparedCall>,
         cache: &RefCell<Cache>,
     ) -> StepOutcome {
         let count = requests.len().min(LOADS_MAX);
@@ -99,7 +99,7 @@ impl StepVu {
             while let Some(ready) = next() {
                 let outcome = helper.send_request(request, Some(&ready)).await;
                 if outcome == StepOutcome::Ok {
-                    cache.borrow_mut().note(&ready, &helper.net.kept);
+                    cache.borrow_mut().record_response(&ready, &helper.net.kept);
                 }
                 worst = worst.max(outcome);
             }

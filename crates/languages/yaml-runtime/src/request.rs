@@ -11,7 +11,7 @@ use hyperscale_model::Outcome;
 use hyperscale_net::clock;
 use hyperscale_plan::Retry;
 use hyperscale_protocol::{Answer, Trace};
-use hyperscale_protocol_http::{Like, Planned, Ready};
+use hyperscale_protocol_http::{ClientRules, PlannedCall, PreparedCall};
 use hyperscale_runtime_support::sample_step;
 use tokio::task::yield_now;
 
@@ -47,13 +47,13 @@ impl StepVu {
     pub(crate) fn send_request(
         &mut self,
         request: &Request,
-        prebuilt: Option<&Ready>,
+        prebuilt: Option<&PreparedCall>,
     ) -> impl Future<Output = StepOutcome> {
         async move {
             let rendered;
             let prepared = match (&request.call, prebuilt) {
-                (_, Some(prepared)) | (Planned::Constant(prepared), None) => prepared,
-                (Planned::Variable(call), None) => {
+                (_, Some(prepared)) | (PlannedCall::Constant(prepared), None) => prepared,
+                (PlannedCall::Variable(call), None) => {
                     let run = Rc::clone(&self.run);
                     match self.evaluate(|scope| call.render(run.context(), scope)) {
                         Ok(prepared) => {
@@ -65,7 +65,7 @@ impl StepVu {
                         }
                     }
                 }
-                (Planned::FromPage(call), None) => {
+                (PlannedCall::FromPage(call), None) => {
                     return Box::pin(self.send_from_page(request, call)).await;
                 }
             };
@@ -89,7 +89,7 @@ impl StepVu {
                 // Without a pause, instant failures would swamp the metrics.
                 clock::sleep_until(clock::now() + UNSENT_PAUSE).await;
             } else if outcome != StepOutcome::Ok {
-                self.net.kept.free_page();
+                self.net.kept.free_error_page();
                 // Requests that fail without waiting must not starve the core's other tasks.
                 yield_now().await;
             }
@@ -100,7 +100,7 @@ impl StepVu {
     /// Counts a request that cannot be built. JMeter goes on after it, as after any failure.
     async fn on_render_error(&mut self, request: &Request, error: String) -> StepOutcome {
         self.count_unsent(request.step.step, &request.step.checks, error).await;
-        if request.like == Like::Jmeter && self.capture_defaults(request, false) {
+        if request.like == ClientRules::Jmeter && self.capture_defaults(request, false) {
             StepOutcome::Failed
         } else {
             StepOutcome::MissingValue
@@ -202,7 +202,7 @@ impl Caller for Request {
         &self,
         sampler: &Sampler,
         call: &InFlight,
-        ready: &Ready,
+        ready: &PreparedCall,
         ended: (Outcome, Instant),
         which: Try,
     ) {
@@ -250,7 +250,7 @@ impl Caller for Request {
     }
 
     fn on_interrupted(&self, call: &InFlight, answer: &mut Answer<'_>) {
-        answer.cut(clock::now());
+        answer.on_interrupt(clock::now());
         let silence = answer.last_silence(clock::now());
         let values = answer.take_values();
         call.run.in_window_of(call.from, || self.record_values(&call.run, values, silence));

@@ -14,7 +14,7 @@ use hyperscale_plan::{
     VuRows, VuState,
 };
 use hyperscale_protocol::Keep;
-use hyperscale_protocol_http::{Caching, Like, OAuth2, Planned};
+use hyperscale_protocol_http::{Caching, ClientRules, OAuth2, PlannedCall};
 use hyperscale_runtime_support::ScriptFunction;
 
 use crate::rows::{LastRows, Rows};
@@ -162,7 +162,7 @@ pub(crate) struct FailureRule {
 #[derive(Debug)]
 pub(crate) struct Request {
     pub(crate) step: RequestStep,
-    pub(crate) call: Planned,
+    pub(crate) call: PlannedCall,
     /// Metrics of its protocol.
     pub(crate) series: Vec<StepSeries>,
     pub(crate) captures: Vec<CompiledCapture>,
@@ -174,7 +174,7 @@ pub(crate) struct Request {
     pub(crate) keeps_page: bool,
     pub(crate) oauth: Option<Box<OAuth2>>,
     /// The tool whose behavior the request follows, such as JMeter.
-    pub(crate) like: Like,
+    pub(crate) like: ClientRules,
     pub(crate) cache: Option<Caching>,
 }
 

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use hyperscale_net::clock;
-use hyperscale_protocol_http::{Ready, Token};
+use hyperscale_protocol_http::{PreparedCall, Token};
 use tokio::sync::Mutex;
 
 /// The delay after a failed token request. It doubles with each further failure.
@@ -71,7 +71,7 @@ pub(crate) struct Tokens(Rc<RefCell<BTreeMap<Vec<u8>, Rc<TokenSlot>>>>);
 
 impl Tokens {
     /// Returns the slot for a token request. If there are too many slots, all are dropped.
-    pub(crate) fn slot(&self, grant: &Ready, slots_max: usize) -> Rc<TokenSlot> {
+    pub(crate) fn slot(&self, grant: &PreparedCall, slots_max: usize) -> Rc<TokenSlot> {
         let (head, body) = grant.head_and_body(usize::MAX);
         let key = [head, &body].concat();
         let mut slots = self.0.borrow_mut();

@@ -35,7 +35,7 @@ pub fn supported_capabilities(protocols: Registry) -> Capabilities {
     supported.insert(EXCLUDED_RESOURCES);
 
     // Every build has the tables of all protocols, also of those whose code it lacks.
-    for protocol in protocols.0.iter().filter(|protocol| protocol.lack().is_some()) {
+    for protocol in protocols.0.iter().filter(|protocol| protocol.unavailable_reason().is_some()) {
         supported.remove(&format!("step.{}", protocol.name()));
     }
     supported
@@ -110,7 +110,7 @@ mod tests {
                     key("ring", Kind::Text, "", ""),
                 ],
             },
-            ..Spec::USUAL
+            ..Spec::DEFAULT
         };
         type Core = ();
         type Session = ();

@@ -81,7 +81,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use hyperscale_expr::{Budget, Runtime};
+use hyperscale_expr::{Budget, WorkflowNames};
 use hyperscale_model::BlobHash;
 use hyperscale_plan::{
     Capabilities, CheckIndex, CheckName, DataSource, LocalIndex, Metric, Secrets, StepIndex,
@@ -252,7 +252,7 @@ struct Compiler<'n> {
     sends_on_streams: bool,
 
     /// Names in scope for the steps that are being compiled.
-    runtime: Runtime,
+    runtime: WorkflowNames,
     /// The unit of each variable of the current workflow that was last set to a duration.
     duration_units: BTreeMap<LocalIndex, &'static str>,
     /// Variables whose last assigned value does not come from a response.
@@ -321,7 +321,7 @@ impl<'n> Compiler<'n> {
             used_blocks: BTreeSet::new(),
             sends_on_streams: false,
 
-            runtime: Runtime::default(),
+            runtime: WorkflowNames::default(),
             duration_units: BTreeMap::new(),
             uncaptured_locals: BTreeSet::new(),
             unassigned_in_setup: BTreeSet::new(),

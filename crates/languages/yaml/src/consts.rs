@@ -164,7 +164,7 @@ impl Consts {
             return Err(draft.note("`find-max` is not supported yet"));
         }
         Err(match nearest(&text, known.iter().copied()) {
-            Some(near) => draft.note(Note::meant(near)),
+            Some(near) => draft.note(Note::did_you_mean(near)),
             None => draft,
         })
     }

@@ -11,7 +11,7 @@ mod scan;
 
 use std::borrow::Cow;
 
-pub use scan::{JsonError, JsonFault};
+pub use scan::{JsonError, JsonErrorKind};
 
 /// Where the lists and objects of a valid JSON text end, in the order in which they begin.
 #[derive(Debug, Default)]

@@ -247,7 +247,7 @@ impl Vu {
 
         // Lending replaces the shared connections, but also the cookie jar, so that is copied first.
         *unconnected.jar() = sessions.jar().clone();
-        unconnected.lend_to(sessions);
+        unconnected.share_with(sessions);
         unconnected.swap_connections(sessions);
 
         self.helpers.iter_mut().for_each(Self::drop_connections);

@@ -149,7 +149,7 @@ fn extract_json(
     };
 
     search().unwrap_or_else(|EvalError(reason)| {
-        response.note_unread(Unreadable::TooLarge, &reason);
+        response.record_unreadable(Unreadable::TooLarge, &reason);
         None
     })
 }
@@ -159,7 +159,7 @@ fn body_text(response: &dyn ResponseFields) -> Option<Value> {
     let text = response.text().ok()?;
     if text.contains('\0') && std::str::from_utf8(response.body().ok()?).is_err() {
         let reason = "the body is binary; capture it with `bytes: true`";
-        response.note_unread(Unreadable::Broken, reason);
+        response.record_unreadable(Unreadable::Broken, reason);
         return None;
     }
     Some(Value::text(text))

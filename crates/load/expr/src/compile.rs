@@ -88,8 +88,10 @@ pub fn compile_pieces(
 /// # Errors
 ///
 /// The first error, with its position in the text.
-// RENAME: compile_single_placeholder
-pub fn compile_whole(text: &str, names: &Names<'_>) -> Result<Option<Typed>, ExprError> {
+pub fn compile_single_placeholder(
+    text: &str,
+    names: &Names<'_>,
+) -> Result<Option<Typed>, ExprError> {
     if !text.starts_with("${") {
         return Ok(None);
     }

@@ -53,7 +53,7 @@ impl Evaluate for Expr {
         }
     }
 
-    fn found(&self, scope: &mut dyn Scope) -> Option<String> {
+    fn describe_actual_value(&self, scope: &mut dyn Scope) -> Option<String> {
         actual_value::describe(self, scope)
     }
 

@@ -10,7 +10,7 @@ mod tests;
 
 use std::sync::Arc;
 
-pub use hyperscale_document::json::{Json, JsonError, JsonFault, JsonIndex};
+pub use hyperscale_document::json::{Json, JsonError, JsonErrorKind, JsonIndex};
 use hyperscale_plan::expr::{Members, Value};
 
 pub use path::JsonPath;

@@ -67,21 +67,22 @@ pub use budget::Budget;
 pub use capture::CompiledCapture;
 pub use check::Typed;
 pub use compile::{
-    compile_condition, compile_each, compile_expr, compile_pieces, compile_template, compile_whole,
+    compile_condition, compile_each, compile_expr, compile_pieces, compile_single_placeholder,
+    compile_template,
 };
 pub use dates::is_date;
 pub use expr_error::ExprError;
 pub use foreign_functions::FOREIGN_FUNCTIONS;
 pub use generate::shuffle;
 pub use graphql::graphql_error;
-pub use json::{Json, JsonError, JsonFault, JsonIndex, JsonPath, parse_json};
+pub use json::{Json, JsonError, JsonErrorKind, JsonIndex, JsonPath, parse_json};
 pub use markup::{Document, FieldValue, Form, Trees};
-pub use names::{Names, Runtime, SourceNames, is_reserved};
+pub use names::{Names, SourceNames, WorkflowNames, is_reserved};
 pub use operators::{TimeVariables, is_time};
 pub use pattern::{InvalidPattern, PatternKind};
 pub use pattern_error::PatternError;
 pub use rows::{RowError, RowIndex};
-pub use suggest::{Note, is_among, nearest, one_of};
+pub use suggest::{Note, is_among, list_names, nearest};
 pub use text::jwt_claims;
 
 /// Evaluation of compiled expressions.
@@ -101,8 +102,7 @@ pub trait Evaluate {
     fn is_true(&self, scope: &mut dyn Scope) -> Result<bool, EvalError>;
 
     /// The actual value in a comparison, for the message of a failed check.
-    // RENAME: describe_actual_value
-    fn found(&self, scope: &mut dyn Scope) -> Option<String>;
+    fn describe_actual_value(&self, scope: &mut dyn Scope) -> Option<String>;
 }
 
 /// Rendering of templates to text.
@@ -197,8 +197,7 @@ pub trait ResponseFields {
     /// As [`ResponseFields::body`], or if the character set is unknown.
     fn text(&self) -> Result<&str, BodyError>;
     /// Records why a check or a capture could not search the body.
-    // RENAME: record_unreadable
-    fn note_unread(&self, cause: Unreadable, why: &str);
+    fn record_unreadable(&self, cause: Unreadable, why: &str);
     /// Calls `each` with the value of every header line of that name, ignoring case.
     fn headers<'a>(&'a self, name: &str, each: &mut dyn FnMut(Cow<'a, str>));
     /// The status line and the headers as received; empty if they are not known.

@@ -25,7 +25,7 @@ pub struct Names<'a> {
     /// Environment variables of the test.
     pub env: &'a BTreeMap<String, String>,
     /// Names that have values only at run time; `None` where a constant is required.
-    pub runtime: Option<&'a Runtime>,
+    pub runtime: Option<&'a WorkflowNames>,
     /// Names of data sources and variables, for messages where `runtime` is absent.
     pub declared: &'a BTreeSet<String>,
     /// True in checks, where the fields of the response are in scope.
@@ -62,8 +62,7 @@ impl Names<'_> {
 
 /// Names that have values only while a workflow runs.
 #[derive(Debug, Default)]
-// RENAME: WorkflowNames
-pub struct Runtime {
+pub struct WorkflowNames {
     /// Names of secrets.
     pub secrets: Vec<String>,
     /// Data sources.
@@ -79,14 +78,12 @@ pub struct Runtime {
     /// Published variables that need no prefix, each with the workflow that publishes it.
     pub shared: BTreeMap<String, WorkflowIndex>,
     /// Workflows that this one does not wait for, and whose values it therefore cannot read.
-    // RENAME: unawaited_workflows
-    pub unreachable: Vec<String>,
+    pub unawaited_workflows: Vec<String>,
     /// For each variable of any workflow, the first workflow that sets it. Only hints use this.
-    // RENAME: workflow_by_variable
-    pub elsewhere: BTreeMap<String, String>,
+    pub workflow_by_variable: BTreeMap<String, String>,
 }
 
-impl Runtime {
+impl WorkflowNames {
     /// The position of the variable that a name stands for.
     #[must_use]
     pub fn local(&self, name: &str) -> Option<usize> {
@@ -100,7 +97,7 @@ impl Runtime {
     }
 
     pub(crate) fn is_unawaited_workflow(&self, name: &str) -> bool {
-        self.unreachable.iter().any(|workflow| workflow == name)
+        self.unawaited_workflows.iter().any(|workflow| workflow == name)
     }
 }
 

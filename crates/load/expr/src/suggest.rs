@@ -13,15 +13,13 @@ pub enum Note {
     /// What was expected, or what to do.
     Text(String),
     /// What was probably meant instead of the highlighted text. An editor may apply it.
-    // RENAME: DidYouMean
-    Meant(String),
+    DidYouMean(String),
 }
 
 impl Note {
     /// See [`Note::DidYouMean`].
-    // RENAME: did_you_mean
-    pub fn meant(replacement: impl Into<String>) -> Self {
-        Self::Meant(replacement.into())
+    pub fn did_you_mean(replacement: impl Into<String>) -> Self {
+        Self::DidYouMean(replacement.into())
     }
 
     /// A message with its notes, on one line.
@@ -41,7 +39,7 @@ impl fmt::Display for Note {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Text(text) => f.write_str(text),
-            Self::Meant(replacement) => write!(f, "did you mean `{replacement}`?"),
+            Self::DidYouMean(replacement) => write!(f, "did you mean `{replacement}`?"),
         }
     }
 }
@@ -105,8 +103,7 @@ fn distance(a: &str, b: &str) -> usize {
 
 /// Joins the first 30 names with commas, and counts the rest.
 #[must_use]
-// RENAME: list_names
-pub fn one_of<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
+pub fn list_names<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     let names: Vec<&str> = names.into_iter().collect();
     let shown = names.len().min(LISTED_NAMES_MAX);
     let mut text = names[..shown].join(", ");

@@ -63,7 +63,7 @@ impl ResponseFields for Page {
     fn text(&self) -> Result<&str, BodyError> {
         Ok(&self.text)
     }
-    fn note_unread(&self, cause: Unreadable, _: &str) {
+    fn record_unreadable(&self, cause: Unreadable, _: &str) {
         self.unread.set(Some(cause));
     }
     fn json(&self) -> Result<Json<'_>, BodyError> {
@@ -122,7 +122,7 @@ fn with_names<R>(response: bool, look: impl FnOnce(&Names<'_>) -> R) -> R {
     ]
     .into();
     let env: BTreeMap<String, String> = [("HOST".to_owned(), "h".to_owned())].into();
-    let runtime = Runtime {
+    let runtime = WorkflowNames {
         secrets: vec!["KEY".to_owned()],
         data: vec![SourceNames {
             is_batch: false,
@@ -135,8 +135,8 @@ fn with_names<R>(response: bool, look: impl FnOnce(&Names<'_>) -> R) -> R {
         times: Default::default(),
         published: [("login".to_owned(), (WorkflowIndex(0), vec!["token".to_owned()]))].into(),
         shared: BTreeMap::new(),
-        unreachable: vec!["other".to_owned()],
-        elsewhere: [("cart".to_owned(), "shop".to_owned())].into(),
+        unawaited_workflows: vec!["other".to_owned()],
+        workflow_by_variable: [("cart".to_owned(), "shop".to_owned())].into(),
     };
     let budget = Budget::default();
     look(&Names {
@@ -342,9 +342,12 @@ fn constants_are_folded_and_placeholders_keep_their_type() {
     let template = with_names(false, |names| compile_template("a${1 + 1}b${vars.base}", names));
     assert_eq!(template.unwrap().as_literal(), Some("a2b10"));
 
-    let whole = with_names(false, |names| compile_whole("${vars.list}", names)).unwrap();
+    let whole =
+        with_names(false, |names| compile_single_placeholder("${vars.list}", names)).unwrap();
     assert!(matches!(whole, Some(Typed { ty: Ty::List, .. })));
-    assert!(with_names(false, |names| compile_whole("${1} ", names)).unwrap().is_none());
+    assert!(
+        with_names(false, |names| compile_single_placeholder("${1} ", names)).unwrap().is_none()
+    );
 }
 
 #[test]

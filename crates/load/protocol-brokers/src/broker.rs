@@ -32,8 +32,8 @@ use hyperscale_protocol::server_url::ServerUrl;
 use hyperscale_protocol::spec::Spec;
 use hyperscale_protocol::wire::closed;
 use hyperscale_protocol::{
-    Answer, Counts, Event, EventKind, Files, Keys, PrepareError, Protocol, Shared, VuContext,
-    listened,
+    Answer, CountedAs, Event, EventKind, Files, Keys, PrepareError, Protocol, Shared, VuContext,
+    listened_connections,
 };
 use serde_json::{Value, json};
 use url::Url;
@@ -64,7 +64,7 @@ impl<B: Broker> Protocol for BrokerProtocol<B> {
     }
 
     fn prepare(keys: &Value, _files: &Files) -> Result<Call<B>, PrepareError> {
-        if let Some(sockets) = listened(keys) {
+        if let Some(sockets) = listened_connections(keys) {
             return Ok(Call::Listen(sockets));
         }
 
@@ -95,15 +95,15 @@ impl<B: Broker> Protocol for BrokerProtocol<B> {
         Some(json!({ "url": url.as_str() }))
     }
 
-    fn counts(keys: &Value) -> Counts {
+    fn counts(keys: &Value) -> CountedAs {
         // A call with `receive: 0` only subscribes.
         let has_action = |name: &&str| keys.get(*name).is_some_and(|value| *value != 0);
         if ["listen", "close"].iter().any(has_action) {
-            return Counts::Message;
+            return CountedAs::Message;
         }
 
         let actions = ["publish", "receive", "subscribe", "unsubscribe", "admin"];
-        Counts::Request(actions.into_iter().find(has_action).unwrap_or("connect").to_owned())
+        CountedAs::Request(actions.into_iter().find(has_action).unwrap_or("connect").to_owned())
     }
 
     fn session(core: &Rc<CoreState>) -> Session<B> {

@@ -16,7 +16,7 @@ use hyperscale_model::Outcome;
 use hyperscale_net::Failure;
 use hyperscale_protocol::server_url::{Scheme, ServerUrl};
 use hyperscale_protocol::spec::Spec;
-use hyperscale_protocol::wire::{Wire, broken, foreign, refused};
+use hyperscale_protocol::wire::{Wire, protocol_violation, refused, wrong_protocol};
 use hyperscale_protocol::{Keys, PrepareError, Shared, Trace, VuContext};
 use serde_json::Value;
 
@@ -206,7 +206,7 @@ impl Mqtt {
     fn check_no_overlap(&self, topic: &str, inbox: usize) -> Result<(), Failure> {
         let state = self.link.state.borrow();
         match find_overlap(&state.inboxes, topic, inbox) {
-            Some(other) => Err(broken(format!(
+            Some(other) => Err(protocol_violation(format!(
                 "the filters `{}` and `{topic}` overlap; give one of the steps another `client_id`",
                 other.topic
             ))),
@@ -227,7 +227,7 @@ fn find_overlap<'a>(inboxes: &'a [Inbox], topic: &str, index: usize) -> Option<&
 /// the response is incomplete.
 fn read_connack(input: &mut BytesMut, login: &Login) -> Result<Option<u16>, Failure> {
     if input.first().is_some_and(|packet_type| *packet_type != CONNACK) {
-        return Err(foreign("MQTT", input));
+        return Err(wrong_protocol("MQTT", input));
     }
     if login.version == Version::V5 && input[..] == UNSUPPORTED_VERSION_PACKET {
         return Err(refused("the broker does not know MQTT 5; set `version: 3`"));

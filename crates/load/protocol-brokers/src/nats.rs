@@ -18,7 +18,7 @@ use hyperscale_net::Failure;
 use hyperscale_protocol::contract::Effect;
 use hyperscale_protocol::server_url::{Scheme, ServerUrl};
 use hyperscale_protocol::spec::Spec;
-use hyperscale_protocol::wire::{broken, refused};
+use hyperscale_protocol::wire::{protocol_violation, refused};
 use hyperscale_protocol::{Keys, PrepareError, Shared, Trace, VuContext};
 use watermelon_proto::headers::HeaderMap;
 use watermelon_proto::proto::{ClientOp, FramedEncoder};
@@ -130,7 +130,7 @@ impl Broker for Nats {
 
         let subscribe = ClientOp::Subscribe {
             id: subscription_id(inbox),
-            subject: topic.parse().map_err(broken)?,
+            subject: topic.parse().map_err(protocol_violation)?,
             queue_group: options.group.clone(),
         };
         self.send_and_confirm(Some(&subscribe)).await
@@ -253,7 +253,7 @@ impl Nats {
             let prefix = unique_subject();
             let subscribe = ClientOp::Subscribe {
                 id: REPLY_SUBSCRIPTION_ID.into(),
-                subject: format!("{prefix}.*").parse().map_err(broken)?,
+                subject: format!("{prefix}.*").parse().map_err(protocol_violation)?,
                 queue_group: None,
             };
             Box::pin(self.send_and_confirm(Some(&subscribe))).await?;
@@ -262,7 +262,7 @@ impl Nats {
 
         self.last_request += 1;
         let prefix = self.reply_prefix.as_deref().unwrap_or_default();
-        format!("{prefix}.{}", self.last_request).parse().map_err(broken)
+        format!("{prefix}.{}", self.last_request).parse().map_err(protocol_violation)
     }
 
     async fn call_consumer_api(&mut self, operation: &str, body: String) -> Result<Reply, Failure> {
@@ -300,7 +300,7 @@ impl Nats {
         reply.check()?;
         reply.check_subject(subject)?;
 
-        let deliver_to: Subject = unique_subject().parse().map_err(broken)?;
+        let deliver_to: Subject = unique_subject().parse().map_err(protocol_violation)?;
         let subscribe = ClientOp::Subscribe {
             id: subscription_id(inbox),
             subject: deliver_to.clone(),
@@ -363,9 +363,9 @@ fn stamped_message(
 
     Ok(ClientOp::Publish {
         message: MessageBase {
-            subject: message.topic.parse().map_err(broken)?,
+            subject: message.topic.parse().map_err(protocol_violation)?,
             reply_subject,
-            headers: headers.collect::<Result<HeaderMap, _>>().map_err(broken)?,
+            headers: headers.collect::<Result<HeaderMap, _>>().map_err(protocol_violation)?,
             payload: message.payload.clone(),
         },
     })
@@ -379,7 +379,7 @@ fn control_message(
 ) -> Result<ClientOp, Failure> {
     Ok(ClientOp::Publish {
         message: MessageBase {
-            subject: subject.parse().map_err(broken)?,
+            subject: subject.parse().map_err(protocol_violation)?,
             reply_subject,
             headers: HeaderMap::new(),
             payload: payload.into(),

@@ -18,7 +18,9 @@ use hyperscale_model::Outcome;
 use hyperscale_net::{Dialer, Failure, Unsent, clock};
 use hyperscale_protocol::process::{Program, Reply};
 use hyperscale_protocol::spec::{MetricSpec, Spec, key, sub};
-use hyperscale_protocol::{Answer, Counts, Files, Keys, PrepareError, Protocol, Shared, VuContext};
+use hyperscale_protocol::{
+    Answer, CountedAs, Files, Keys, PrepareError, Protocol, Shared, VuContext,
+};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
@@ -277,7 +279,7 @@ impl Protocol for Browser {
         subsections: &[&actions::ACTION],
         example: include_str!("../../../../examples/browser.yaml"),
         metrics: &METRICS,
-        ..Spec::USUAL
+        ..Spec::DEFAULT
     };
     type Core = Core;
     type Session = Session;
@@ -298,16 +300,16 @@ impl Protocol for Browser {
             (Some(visit), Some(operation)) => {
                 Ok(Call::Operation { visit, operation: operation.clone() })
             }
-            _ if Keys(keys).is_set("begin") => Ok(Call::Begin),
+            _ if Keys(keys).flag_or_false("begin") => Ok(Call::Begin),
             _ => Ok(Call::Step(actions::Step::read(keys)?)),
         }
     }
 
-    fn counts(keys: &Value) -> Counts {
+    fn counts(keys: &Value) -> CountedAs {
         match keys["call"].as_str() {
-            Some(method) => Counts::Request(method.to_owned()),
-            None if keys.get("operation").or(keys.get("begin")).is_some() => Counts::Message,
-            None => Counts::Request(String::new()),
+            Some(method) => CountedAs::Request(method.to_owned()),
+            None if keys.get("operation").or(keys.get("begin")).is_some() => CountedAs::Message,
+            None => CountedAs::Request(String::new()),
         }
     }
 
@@ -334,7 +336,9 @@ impl Protocol for Browser {
         answer.own_time = clock::now() - called_at;
 
         let reply = match call {
-            Call::Step(step) => visit.request("step", &step.for_driver(answer.looks())).await?,
+            Call::Step(step) => {
+                visit.request("step", &step.for_driver(answer.needs_body())).await?
+            }
             Call::Operation { operation, .. } => visit.request("operation", operation).await?,
             Call::Begin => {
                 answer.keep_message("", visit.number.to_string().as_bytes());
@@ -344,7 +348,7 @@ impl Protocol for Browser {
 
         // If the driver has timed the actions, everything else is excluded too: creating contexts,
         // taking screenshots, and waiting for Web Vitals.
-        if let Some(latency) = reply.head.took() {
+        if let Some(latency) = reply.head.latency() {
             answer.own_time = (clock::now() - called_at).saturating_sub(latency);
         }
         visit.process_reply(reply, answer)

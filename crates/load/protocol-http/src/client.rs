@@ -9,19 +9,20 @@ use hyperscale_net::{Dialer, Failure, SCRATCH_BYTES, SlowLink};
 use hyperscale_plan::{LoadKind, NetSettings, ProtocolSettings, Secrets};
 use hyperscale_protocol::contract::LateResults;
 use hyperscale_protocol::{
-    Answer, AnyCall, Context, Cores, Files, OpenSessions, PluginRule, Registry, Shared, VuContext,
+    Answer, AnyCall, Context, CoreStates, Files, OpenSessions, PluginRule, Registry, Shared,
+    VuContext,
 };
 
 use crate::http::jar::Jar;
-use crate::http::session::{Http, Session};
+use crate::http::session::{HttpClient, Session};
 use crate::http::settings::{Cookies, HttpSettings, HttpSettingsError};
 
 /// The protocols of a core; all but HTTP are started at their first call.
 #[derive(Debug)]
 pub struct Protocols {
-    pub(crate) http: Http,
+    pub(crate) http: HttpClient,
     pub(crate) secrets: Secrets,
-    others: Cores,
+    others: CoreStates,
 }
 
 impl Protocols {
@@ -66,8 +67,8 @@ impl Protocols {
     }
 
     fn with_settings(shared: Shared, http: &HttpSettings, secrets: &Secrets) -> Self {
-        let http = Http::new(http, secrets, &shared.dialer, &shared.scratch);
-        Self { http, secrets: secrets.clone(), others: Cores::new(shared) }
+        let http = HttpClient::new(http, secrets, &shared.dialer, &shared.scratch);
+        Self { http, secrets: secrets.clone(), others: CoreStates::new(shared) }
     }
 
     /// Executes a call of a protocol other than HTTP.
@@ -141,8 +142,7 @@ impl Sessions {
     }
 
     /// Saves the current cookies as the initial cookies of per-iteration jars.
-    // RENAME: save_initial_cookies
-    pub fn keep_cookies(&mut self) {
+    pub fn save_initial_cookies(&mut self) {
         self.http.initial_cookies.get_or_insert_default().reset_to(Some(&self.http.cookies));
     }
 
@@ -183,8 +183,7 @@ impl Sessions {
     }
 
     /// Shares this VU's cookies and multiplexed connections with a parallel branch.
-    // RENAME: share_with
-    pub fn lend_to(&self, branch: &mut Self) {
+    pub fn share_with(&self, branch: &mut Self) {
         branch.http.multiplexed = Rc::clone(&self.http.multiplexed);
         branch.http.cookies = self.http.cookies.clone();
     }

@@ -28,7 +28,7 @@ impl Credentials {
             }
             (Some(value), _) => Self::Header(value),
             (None, Some(aws)) => Self::Aws(signer(|name| Keys(aws).text(name)).into()),
-            (None, None) if keys.is_set("oauth2") => Self::Token,
+            (None, None) if keys.flag_or_false("oauth2") => Self::Token,
             (None, None) => Self::None,
         })
     }

@@ -81,7 +81,7 @@ impl Protocol for GraphqlWs {
         metrics: &sse::METRICS,
         verbatim: &["variables", "init"],
         auth: AuthSpec::of("url"),
-        ..Spec::USUAL
+        ..Spec::DEFAULT
     };
     type Core = Core;
     type Session = Session;

@@ -24,7 +24,8 @@ use hyperscale_net::{Failure, clock};
 use hyperscale_protocol::spec::Kind::{Bool, Json, List, Map, OneOf, Template, Text};
 use hyperscale_protocol::spec::{AuthSpec, Kind, Section, Spec, key, sub};
 use hyperscale_protocol::{
-    Answer, Counts, Files, Keys, PrepareError, Protocol, Shared, VuContext, address_of, listened,
+    Answer, CountedAs, Files, Keys, PrepareError, Protocol, Shared, VuContext, address_of,
+    listened_connections,
 };
 use serde_json::{Value, json};
 use url::Url;
@@ -115,7 +116,7 @@ impl Protocol for Grpc {
         example: include_str!("../../../../examples/grpc.yaml"),
         auth: Some(AuthSpec { url: "url", headers: "metadata", signs: false }),
         schemes: &["grpc", "grpcs"],
-        ..Spec::USUAL
+        ..Spec::DEFAULT
     };
     type Core = Core;
     type Session = Session;
@@ -141,17 +142,19 @@ impl Protocol for Grpc {
     }
 
     /// A script's stream counts as a single request, which lasts until the stream is closed.
-    fn counts(keys: &Value) -> Counts {
+    fn counts(keys: &Value) -> CountedAs {
         let stream = keys.get("stream").and_then(Value::as_u64);
         match (Keys(keys).text("call"), stream) {
-            (Some(call), Some(stream)) => Counts::Opens(stream, call),
-            (Some(call), None) => Counts::Request(call),
-            (None, Some(stream)) if keys.get("close").is_some() => Counts::Closes(stream),
-            (None, Some(_)) => Counts::Message,
-            (None, None) if Keys(keys).is_set("dial") || listened(keys).is_some() => {
-                Counts::Message
+            (Some(call), Some(stream)) => CountedAs::Opens(stream, call),
+            (Some(call), None) => CountedAs::Request(call),
+            (None, Some(stream)) if keys.get("close").is_some() => CountedAs::Closes(stream),
+            (None, Some(_)) => CountedAs::Message,
+            (None, None)
+                if Keys(keys).flag_or_false("dial") || listened_connections(keys).is_some() =>
+            {
+                CountedAs::Message
             }
-            (None, None) => Counts::Request("message".to_owned()),
+            (None, None) => CountedAs::Request("message".to_owned()),
         }
     }
 

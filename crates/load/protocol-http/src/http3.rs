@@ -10,7 +10,7 @@ use h3::error::{Code, StreamError};
 use h3_quinn::OpenStreams;
 use hyperscale_model::Outcome;
 use hyperscale_net::{ConnectTimings, Dialer, Failure, FailureKind, Origin, clock};
-use hyperscale_protocol::{Answer, Pump};
+use hyperscale_protocol::{Answer, BackgroundTask};
 
 use crate::http::settings::{HttpSettings, is_within};
 use crate::http2::head::{HEAD_BYTES_MAX, Head};
@@ -29,7 +29,7 @@ pub(crate) struct Connection {
     /// Whether the server has sent GOAWAY.
     is_closing: Cell<bool>,
     /// The background task that handles the server's control stream. It is aborted on drop.
-    _driver: Pump,
+    _driver: BackgroundTask,
 }
 
 impl std::fmt::Debug for Connection {
@@ -70,7 +70,7 @@ impl Connection {
         builder.max_field_section_size(HEAD_BYTES_MAX as u64);
         let (mut driver, requests) = builder.build(transport).await.map_err(protocol_failure)?;
 
-        let driver = Pump::new(async move {
+        let driver = BackgroundTask::new(async move {
             // Each request gets the error from its own stream.
             let _end = poll_fn(|cx| driver.poll_close(cx)).await;
         });
@@ -160,7 +160,7 @@ impl Connection {
                 data.advance(length);
             }
             // The step has all the server-sent events that it wants.
-            if answer.kept.is_over() {
+            if answer.kept.has_reached_event_limit() {
                 break;
             }
         }

@@ -58,7 +58,7 @@ pub static GRAPHQL_WS: Registered = Registered::of::<graphql_ws::GraphqlWs>();
 pub static MCP: Registered = Registered::of::<mcp::Mcp>();
 
 pub use crate::client::{Protocols, Sessions};
-pub use crate::http::cache::{Cache, Cached};
+pub use crate::http::cache::{Cache, CacheLookup};
 pub use crate::http::call::{
     Auth, Body, FileChoice, FromPage, HttpCall, HttpCallError, OAuth2, Part, PartContent,
     REDIRECTS_MAX, Submit, is_close, is_connection_header, is_header_name, is_method,
@@ -66,19 +66,19 @@ pub use crate::http::call::{
 pub use crate::http::connection::Connection;
 pub use crate::http::jar::Jar;
 pub use crate::http::oauth::{Token, TokenError};
-pub use crate::http::options::{Caching, Like, RequestOptions};
+pub use crate::http::options::{Caching, ClientRules, RequestOptions};
 pub use crate::http::page::{Page, PageCall};
 pub use crate::http::redirect::Redirect;
 pub use crate::http::request::{Address, PlainRequest};
 pub use crate::http::settings::{
     Connections, Cookies, HttpSettings, HttpSettingsError, HttpVersion, POOL_MAX,
 };
-pub use crate::http::traceparent::{InvalidTraceLink, check_trace_link, sampled};
-pub use crate::http::upload::Tail;
-pub use crate::ready::Ready;
+pub use crate::http::traceparent::{InvalidTraceLink, check_trace_link, sampling_ppm};
+pub use crate::http::upload::DeferredBody;
+pub use crate::ready::PreparedCall;
 pub use crate::request_error::RequestError;
 pub use crate::scrape::{ScrapeUrlError, check_scrape_url, prometheus_scraper};
 pub use crate::script_call::{ScriptCall, ScriptCallError};
-pub use crate::step::{PlanCheckError, Planned, check, metrics, metrics_of};
-pub use crate::url_template::Base;
+pub use crate::step::{PlanCheckError, PlannedCall, check, metrics, metrics_of};
+pub use crate::url_template::BaseUrl;
 pub use crate::websocket::stamp::stamp;

@@ -21,14 +21,14 @@ use hyperscale_net::{Failure, clock};
 use hyperscale_protocol::spec::Kind::{Bool, Choice, Json, Map as Pairs, Template};
 use hyperscale_protocol::spec::{Kind, Section, Spec, key, sub};
 use hyperscale_protocol::sse::Events;
-use hyperscale_protocol::wire::broken;
+use hyperscale_protocol::wire::protocol_violation;
 use hyperscale_protocol::{
-    Answer, AtCut, Files, KEPT_BYTES_MAX, Keep, Keys, PrepareError, Protocol, Shared, VuContext,
-    whole_body,
+    Answer, Files, InterruptPolicy, KEPT_BYTES_MAX, Keep, Keys, PrepareError, Protocol, Shared,
+    VuContext, whole_body,
 };
 use serde_json::Value;
 
-use crate::http::session::{Http, Session, outcome_of};
+use crate::http::session::{HttpClient, Session, outcome_of};
 use crate::llm::call::Call;
 use crate::llm::chunk::error_of;
 use crate::llm::metrics::{METRICS, Metric};
@@ -157,7 +157,7 @@ impl Protocol for Llm {
         section: &SECTION,
         example: include_str!("../../../../examples/llm.yaml"),
         metrics: METRICS,
-        ..Spec::USUAL
+        ..Spec::DEFAULT
     };
     type Core = ();
     type Session = Session;
@@ -181,7 +181,7 @@ impl Protocol for Llm {
     ) -> Result<Outcome, Failure> {
         // Generating a long prompt takes time, which must not count as latency.
         let build_start = clock::now();
-        let request = call.request().map_err(broken)?;
+        let request = call.request().map_err(protocol_violation)?;
         let start = clock::now();
         answer.own_time = start - build_start;
 
@@ -193,7 +193,7 @@ impl Protocol for Llm {
         session.drop_broken();
         // This protocol has its own connections, but shares the VU's bandwidth limit.
         session.network.link.clone_from(&vu.network.link);
-        let response = session.send_as_set(Http::of(vu)?, &request, answer).await?;
+        let response = session.send_with_parser(HttpClient::of(vu)?, &request, answer).await?;
         let end = clock::now();
         answer.keep = original_keep;
 
@@ -208,7 +208,7 @@ impl Protocol for Llm {
 /// Creates the reply, and attaches it to `answer`, so that the metrics are right even if the
 /// request fails or is interrupted.
 fn track_reply(call: &Call, start: Instant, answer: &mut Answer<'_>) -> Rc<RefCell<Reply>> {
-    let reply = Rc::new(RefCell::new(Reply::new(start, answer.looks())));
+    let reply = Rc::new(RefCell::new(Reply::new(start, answer.needs_body())));
 
     // The request counts as bad until a complete reply replaces these samples.
     answer.values = vec![Metric::Goodput.sample(0.0), Metric::Good.sample(0.0)];
@@ -217,7 +217,7 @@ fn track_reply(call: &Call, start: Instant, answer: &mut Answer<'_>) -> Rc<RefCe
     let limits = call.limits;
     let unfinished = Rc::clone(&reply);
     let is_late = Box::new(move |now| unfinished.borrow().is_late(now, limits));
-    answer.trace.rare().at_cut.replace(Some(AtCut(is_late)));
+    answer.trace.rare().interrupt_policy.replace(Some(InterruptPolicy(is_late)));
 
     answer.kept.events = call.is_stream.then(|| {
         let events = Events::with_listener(Rc::<RefCell<Reply>>::clone(&reply));
@@ -246,14 +246,14 @@ fn finish_reply(
     answer: &mut Answer<'_>,
 ) -> Result<(), Failure> {
     if !call.is_stream {
-        reply.read_whole(&whole_body(answer.kept).map_err(broken)?);
+        reply.read_whole(&whole_body(answer.kept).map_err(protocol_violation)?);
     }
 
     answer.values = reply.finish(end, call.needs_usage, call.limits)?;
     // These samples include the stream's timings, which the event parser would add a second time.
     answer.kept.events = None;
 
-    if answer.looks() {
+    if answer.needs_body() {
         answer.kept.body = reply.to_json().into_bytes();
         answer.kept.size = answer.kept.body.len() as u64;
     }

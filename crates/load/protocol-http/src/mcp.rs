@@ -11,13 +11,13 @@ use hyperscale_model::Outcome;
 use hyperscale_net::Failure;
 use hyperscale_protocol::spec::Kind::{self, Bool, Json, Map, Template, Text};
 use hyperscale_protocol::spec::{AuthSpec, Section, Spec, key, sub};
-use hyperscale_protocol::wire::broken;
+use hyperscale_protocol::wire::protocol_violation;
 use hyperscale_protocol::{
     Answer, Files, KEPT_BYTES_MAX, Keep, Keys, PrepareError, Protocol, Shared, VuContext,
 };
 use serde_json::Value;
 
-use crate::http::session::{Http, outcome_of};
+use crate::http::session::{HttpClient, outcome_of};
 use crate::mcp::call::Call;
 use crate::mcp::client::{Client, ExchangeError, ServerSession};
 use crate::mcp::reply::Reply;
@@ -75,9 +75,9 @@ impl Protocol for Mcp {
         verbatim: &["arguments", "params"],
         auth: AuthSpec::of("url"),
         tag: Some("tool"),
-        ..Spec::USUAL
+        ..Spec::DEFAULT
     };
-    type Core = OnceCell<Http>;
+    type Core = OnceCell<HttpClient>;
     type Session = Session;
     type Call = Call;
 
@@ -99,8 +99,8 @@ impl Protocol for Mcp {
         vu: VuContext<'_>,
         answer: &mut Answer<'_>,
     ) -> Result<Outcome, Failure> {
-        let http = Http::of(vu)?;
-        session.closing_http.get_or_init(|| http.another());
+        let http = HttpClient::of(vu)?;
+        session.closing_http.get_or_init(|| http.without_connections());
         // MCP has its own connections, but shares the VU's bandwidth limit.
         session.client.http_session.network.link.clone_from(&vu.network.link);
 
@@ -127,7 +127,7 @@ impl Protocol for Mcp {
 pub(crate) struct Session {
     /// Ends the remaining sessions when the VU stops. The VU's own HTTP client is available only
     /// during a step.
-    closing_http: Rc<OnceCell<Http>>,
+    closing_http: Rc<OnceCell<HttpClient>>,
     client: Client,
     /// One MCP session per URL.
     servers: Vec<ServerSession>,
@@ -142,7 +142,7 @@ impl Session {
         vu: VuContext<'_>,
         answer: &mut Answer<'_>,
     ) -> Result<Option<Reply>, ExchangeError> {
-        let http = Http::of(vu)?;
+        let http = HttpClient::of(vu)?;
         let Self { client, servers, .. } = self;
 
         // A step with `close` that fails or times out leaves its session open, because a retry needs
@@ -162,7 +162,10 @@ impl Session {
             }
             None if call.method_and_params.is_none() => return Ok(None),
             None if servers.len() >= SESSIONS_MAX => {
-                return Err(broken(format_args!("a VU can have {SESSIONS_MAX} sessions")).into());
+                return Err(protocol_violation(format_args!(
+                    "a VU can have {SESSIONS_MAX} sessions"
+                ))
+                .into());
             }
             None => {
                 let mut server = ServerSession::new(&call.endpoint, vu.token);

@@ -19,15 +19,14 @@ use crate::request_error::RequestError;
 /// A call whose placeholders are all filled in.
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "a box would cost an allocation for each request")]
-// RENAME: PreparedCall
-pub enum Ready {
+pub enum PreparedCall {
     /// A serialized HTTP request.
     Http(PreparedRequest),
     /// A call of another protocol, with the JSON of its keys for display.
     Other(Rc<dyn AnyCall>, String),
 }
 
-impl Ready {
+impl PreparedCall {
     pub(crate) fn render_http(
         call: &HttpCall,
         context: Context<'_>,
@@ -54,8 +53,7 @@ impl Ready {
     /// Whether this is an HTTP request with this method and exactly these headers, apart from
     /// generated ones.
     #[must_use]
-    // RENAME: has_method_and_headers
-    pub fn has_head(&self, method: &str, headers: &[(String, String)]) -> bool {
+    pub fn has_method_and_headers(&self, method: &str, headers: &[(String, String)]) -> bool {
         matches!(self, Self::Http(request) if request.has_head(method, headers))
     }
 

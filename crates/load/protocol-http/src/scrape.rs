@@ -14,7 +14,7 @@ use hyperscale_protocol::{
 
 use crate::client::{Protocols, Sessions};
 use crate::http::request::{Address, PlainRequest};
-use crate::ready::Ready;
+use crate::ready::PreparedCall;
 use crate::request_error::RequestError;
 use crate::scrape::tracker::Tracker;
 
@@ -110,7 +110,7 @@ impl PrometheusScraper {
         Err(ScrapeError::TooManyRedirects)
     }
 
-    fn request(&self) -> Result<Ready, ScrapeError> {
+    fn request(&self) -> Result<PreparedCall, ScrapeError> {
         let secrets = &self.protocols.secrets;
         let mut headers = vec![("accept".to_owned(), "text/plain;version=0.0.4".to_owned())];
         if let Some(name) = &self.scrape.bearer {
@@ -126,7 +126,7 @@ impl PrometheusScraper {
             replaced_cookies: Vec::new(),
             uses_go_cookies: false,
         };
-        Ok(Ready::plain(&Address::parse(&self.scrape.url)?, plain)?)
+        Ok(PreparedCall::plain(&Address::parse(&self.scrape.url)?, plain)?)
     }
 
     /// Parses a scrape that was fetched at job time `at`. Parsing runs on another thread, so that

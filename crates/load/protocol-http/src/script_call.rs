@@ -3,10 +3,10 @@
 use hyperscale_expr::EvalError;
 use hyperscale_model::BlobHash;
 use hyperscale_protocol::spec::MetricSpec;
-use hyperscale_protocol::{Context, Counts, Files, PrepareError, check_plugin};
+use hyperscale_protocol::{Context, CountedAs, Files, PrepareError, check_plugin};
 use serde_json::{Map, Value, json};
 
-use crate::ready::Ready;
+use crate::ready::PreparedCall;
 
 /// Keys that examples and transcripts show of a request. The others may have credentials.
 const SHOWN_KEYS: &[&str] = &["connect", "url", "to", "call", "message", "close", "query"];
@@ -15,9 +15,9 @@ const SHOWN_KEYS: &[&str] = &["connect", "url", "to", "call", "message", "close"
 #[derive(Debug)]
 pub struct ScriptCall {
     /// The step.
-    pub ready: Ready,
+    pub ready: PreparedCall,
     /// The way in which it is counted in the report.
-    pub counts: Counts,
+    pub counts: CountedAs,
     /// The metrics of its protocol.
     pub metrics: &'static [MetricSpec],
 }
@@ -75,13 +75,13 @@ impl ScriptCall {
 
         // From here on, the keys are only for display. A message on an open connection is shown in
         // full, while a step that may connect can have credentials.
-        let is_only_message = counts == Counts::Message && keys.get("url").is_none();
+        let is_only_message = counts == CountedAs::Message && keys.get("url").is_none();
         if !is_only_message && let Some(fields) = keys.as_object_mut() {
             fields.retain(|name, _| SHOWN_KEYS.contains(&name.as_str()));
         }
 
         Ok(Self {
-            ready: Ready::Other(call, keys.to_string()),
+            ready: PreparedCall::Other(call, keys.to_string()),
             counts,
             metrics: registered.spec.metrics,
         })

@@ -116,11 +116,11 @@ impl Protocol for SocketIo {
                  another VU, even if no step expects it. The clocks of the workers must be \
                  synchronized",
             )
-            .of_deliveries(),
+            .depending_on_delivery(),
         ],
         verbatim: &["auth", "data", "args"],
         auth: AuthSpec::of("connect"),
-        ..Spec::USUAL
+        ..Spec::DEFAULT
     };
     type Core = Core;
     type Session = Session;

@@ -12,7 +12,7 @@ use crate::http::page::PageCall;
 use crate::http::request::PreparedRequest;
 use crate::http::settings::{HttpSettings, HttpSettingsError};
 use crate::http::traceparent::{InvalidTraceLink, check_trace_link};
-use crate::ready::Ready;
+use crate::ready::PreparedCall;
 use crate::scrape::{ScrapeUrlError, check_scrape_url};
 use crate::step::templated::{TemplatedCall, prepare_call};
 
@@ -63,17 +63,16 @@ pub fn check(plan: &Plan) -> Result<(), PlanCheckError> {
 
 /// A call of a plan, prepared as far as possible before the load starts.
 #[derive(Debug)]
-// RENAME: PlannedCall
-pub enum Planned {
+pub enum PlannedCall {
     /// The call is always the same.
-    Constant(Ready),
+    Constant(PreparedCall),
     /// The call has placeholders.
     Variable(VariableCall),
     /// The call's requests are derived from the VU's last HTML page.
     FromPage(PageCall),
 }
 
-impl Planned {
+impl PlannedCall {
     /// Prepares a call.
     ///
     /// # Errors
@@ -85,7 +84,7 @@ impl Planned {
 
         if let Some(http) = HttpCall::read(call).map_err(|error| EvalError(error.to_string()))? {
             return Ok(match PreparedRequest::constant(&http, context) {
-                Some(request) => Self::Constant(Ready::Http(request)),
+                Some(request) => Self::Constant(PreparedCall::Http(request)),
                 None => {
                     Self::Variable(VariableCall::Http(Box::new(http.with_shared_body(context))))
                 }
@@ -94,7 +93,7 @@ impl Planned {
 
         // An unknown protocol is reported later, when the keys are prepared.
         let protocol = context.protocols.find(&call.protocol);
-        if let Some(missing_feature) = protocol.and_then(Registered::lack) {
+        if let Some(missing_feature) = protocol.and_then(Registered::unavailable_reason) {
             return Err(EvalError(missing_feature));
         }
         if protocol.is_some_and(|protocol| protocol.spec.runs_programs) {
@@ -103,9 +102,10 @@ impl Planned {
         }
 
         Ok(match &call.keys {
-            JsonTemplate::Constant(keys) => {
-                Self::Constant(Ready::Other(prepare_call(call, keys, context)?, keys.clone()))
-            }
+            JsonTemplate::Constant(keys) => Self::Constant(PreparedCall::Other(
+                prepare_call(call, keys, context)?,
+                keys.clone(),
+            )),
             _ => Self::Variable(VariableCall::Other(Box::new(TemplatedCall::new(call, protocol)))),
         })
     }
@@ -126,9 +126,13 @@ impl VariableCall {
     /// # Errors
     ///
     /// If a placeholder has no value, or the result is not a valid call.
-    pub fn render(&self, context: Context<'_>, scope: &mut dyn Scope) -> Result<Ready, EvalError> {
+    pub fn render(
+        &self,
+        context: Context<'_>,
+        scope: &mut dyn Scope,
+    ) -> Result<PreparedCall, EvalError> {
         match self {
-            Self::Http(http) => Ready::render_http(http, context, scope),
+            Self::Http(http) => PreparedCall::render_http(http, context, scope),
             Self::Other(call) => call.render(context, scope),
         }
     }
@@ -163,7 +167,7 @@ mod tests {
         };
         let forged = HttpCall { method: "QUIT\r\nGET".to_owned(), ..HttpCall::default() };
 
-        let error = Planned::new(&forged.to_call(), context).unwrap_err();
+        let error = PlannedCall::new(&forged.to_call(), context).unwrap_err();
 
         assert!(error.0.contains("invalid method"), "{error}");
     }

@@ -10,8 +10,8 @@ use hyperscale_expr::{EvalError, Evaluate as _, Scope};
 use hyperscale_plan::expr::{Expr, Piece, Template, Var};
 use url::Url;
 
-use crate::http::options::Like;
-pub use crate::url_template::base::Base;
+use crate::http::options::ClientRules;
+pub use crate::url_template::base::BaseUrl;
 use crate::url_template::base::ResolveError;
 
 /// Fills in the placeholders of a URL.
@@ -21,17 +21,17 @@ use crate::url_template::base::ResolveError;
 /// If a placeholder has no value, or the result would not be sent as it is.
 pub(crate) fn render(
     template: &Template,
-    base: Option<&Base>,
+    base: Option<&BaseUrl>,
     scope: &mut dyn Scope,
 ) -> Result<Url, EvalError> {
-    render_with_rules(Like::Browser, template, base, scope)
+    render_with_rules(ClientRules::Browser, template, base, scope)
 }
 
 /// Like [`render`], but can imitate another tool, for tests that were imported from it.
 pub(crate) fn render_with_rules(
-    rules: Like,
+    rules: ClientRules,
     template: &Template,
-    base: Option<&Base>,
+    base: Option<&BaseUrl>,
     scope: &mut dyn Scope,
 ) -> Result<Url, EvalError> {
     let mut url = UrlBuilder { text: String::new(), dotted_values: Vec::new(), is_unchanged: true };
@@ -49,12 +49,14 @@ pub(crate) fn render_with_rules(
         // string cannot fail.
         let start = url.text.len();
         write!(url.text, "{}", expr.eval(scope)?).unwrap_or_default();
-        if rules == Like::Jmeter && is_refused_by_java(&url.text[..start], &url.text[start..]) {
+        if rules == ClientRules::Jmeter
+            && is_refused_by_java(&url.text[..start], &url.text[start..])
+        {
             return Err(invalid(&"a value contains a character that JMeter refuses"));
         }
 
         // Other tools do not escape a `#`, so the rest of the URL becomes an unsent fragment.
-        let has_fragment = rules != Like::Browser && url.cut_fragment(start);
+        let has_fragment = rules != ClientRules::Browser && url.cut_fragment(start);
         if url.text[start..].contains(is_special) {
             url.escape_value(start, expr, &template.0[index + 1..])?;
         }
@@ -136,7 +138,7 @@ impl UrlBuilder {
     }
 
     /// Parses the finished text. A relative URL is resolved against `base`.
-    fn parse(&self, base: Option<&Base>) -> Result<Url, EvalError> {
+    fn parse(&self, base: Option<&BaseUrl>) -> Result<Url, EvalError> {
         let text = &self.text;
         if self.dotted_values.iter().any(|value| has_dot_segment(text, value)) {
             return Err(invalid(&"a value is the segment `.` or `..`, which would be removed"));

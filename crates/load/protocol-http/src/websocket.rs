@@ -28,8 +28,8 @@ use hyperscale_protocol::spec::Kind::{Bool, Count, List, Map, OneOf, Template, T
 use hyperscale_protocol::spec::{AuthSpec, MetricSpec, Section, Spec, key, sub};
 use hyperscale_protocol::websocket::{self as frames, Kind, Message};
 use hyperscale_protocol::{
-    Answer, Counts, EventKind, Files, Keys, PrepareError, Protocol, Shared, VuContext,
-    connection_of, listened, spec,
+    Answer, CountedAs, EventKind, Files, Keys, PrepareError, Protocol, Shared, VuContext,
+    connection_of, listened_connections, spec,
 };
 use serde_json::{Value, json};
 use url::Url;
@@ -126,12 +126,12 @@ impl Protocol for WebSocket {
                 "The time from calling `stamp()` in one VU until the stamped message arrives at \
                  another VU. The clocks of the workers must be synchronized",
             )
-            .of_deliveries(),
+            .depending_on_delivery(),
         ],
         subsections: &[&heartbeat::SECTION],
         auth: AuthSpec::of("connect"),
         schemes: &["ws", "wss"],
-        ..Spec::USUAL
+        ..Spec::DEFAULT
     };
     type Core = Core;
     type Session = Session;
@@ -149,11 +149,13 @@ impl Protocol for WebSocket {
         Some(json!({ "connect": url.as_str() }))
     }
 
-    fn counts(keys: &Value) -> Counts {
+    fn counts(keys: &Value) -> CountedAs {
         match Keys(keys).text("connect") {
-            Some(url) => Counts::Request(url),
-            None if connection_of(keys).is_some() || listened(keys).is_some() => Counts::Message,
-            None => Counts::Request("message".to_owned()),
+            Some(url) => CountedAs::Request(url),
+            None if connection_of(keys).is_some() || listened_connections(keys).is_some() => {
+                CountedAs::Message
+            }
+            None => CountedAs::Request("message".to_owned()),
         }
     }
 

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use crate::kept::{Keep, KeptResponse};
 use crate::notes::Notes;
 use crate::script::{Event, EventKind};
-use crate::trace::{AtCut, Trace};
+use crate::trace::{InterruptPolicy, Trace};
 
 /// Maximum length of a skipped message in the error message of a timeout.
 const SKIPPED_BYTES: usize = 200;
@@ -67,10 +67,9 @@ impl<'a> Answer<'a> {
     }
 
     /// Discards the samples of an interrupted call, unless they are valid without its end.
-    // RENAME: on_interrupt
-    pub fn cut(&mut self, now: Instant) {
-        let keeps_samples = match self.trace.rare().at_cut.take() {
-            Some(AtCut(keeps_samples)) => keeps_samples(now),
+    pub fn on_interrupt(&mut self, now: Instant) {
+        let keeps_samples = match self.trace.rare().interrupt_policy.take() {
+            Some(InterruptPolicy(keeps_samples)) => keeps_samples(now),
             // Protocols that track their side effects keep their samples valid at every `await`.
             None => self.trace.effect.get().is_some(),
         };
@@ -88,8 +87,7 @@ impl<'a> Answer<'a> {
     }
 
     /// Whether the response is read: by checks and captures, or with `--debug`.
-    // RENAME: needs_body
-    pub fn looks(&self) -> bool {
+    pub fn needs_body(&self) -> bool {
         matches!(self.keep, Keep::All(limit) if limit > 0)
     }
 

@@ -21,8 +21,8 @@ use hyperscale_model::Outcome;
 use hyperscale_net::Failure;
 use hyperscale_plan::StepIndex;
 
-pub use crate::contract::late::{Late, LateResults};
-pub use crate::effect::{Binding, Effect};
+pub use crate::contract::late::{LateResult, LateResults};
+pub use crate::effect::{Effect, StateDependency};
 use crate::spec::MetricSpec;
 use crate::trace::Trace;
 
@@ -100,7 +100,7 @@ pub enum Status {
 /// A VU's state at a server that has transactions.
 pub trait Transactional {
     /// Returns the client-side state, which the protocol stores and this module updates.
-    fn guard(&mut self) -> &mut Guard;
+    fn guard(&mut self) -> &mut TransactionState;
 
     /// Forgets connections that the server has closed since the last call.
     fn drop_closed(&mut self);
@@ -138,8 +138,7 @@ pub(crate) enum CallEnd {
 
 /// Client-side transaction state.
 #[derive(Debug, Default)]
-// RENAME: TransactionState
-pub struct Guard {
+pub struct TransactionState {
     /// Whether the test has begun a transaction, and not ended it.
     pub(crate) is_expected: bool,
     /// The value of `is_expected` before the latest call. All its attempts start from this value.
@@ -151,7 +150,7 @@ pub struct Guard {
     begun_by: Option<(StepIndex, LateResults)>,
 }
 
-impl Guard {
+impl TransactionState {
     /// Updates the test's expectation as if all statements of a call succeeded.
     fn apply_marks(&mut self, marks: Marks) {
         // After an explicit transaction statement, later commits do not refer to the orphan.
@@ -176,7 +175,7 @@ impl Guard {
         if let Some((step, late)) = &self.begun_by {
             static METRIC: MetricSpec = TRANSACTIONS_ABANDONED;
             let values = vec![(&METRIC, count)];
-            late.push(Late { step: *step, failure: None, values });
+            late.push(LateResult { step: *step, failure: None, values });
         }
     }
 }
@@ -209,11 +208,11 @@ pub(crate) fn before_call(
     let starts_in_transaction = continues_transaction || marks.first.is_some();
     trace.is_tentative.set(client.is_expected && !marks.commits && starts_in_transaction);
     trace.binding.set(if !continues_transaction && !commits_orphan {
-        Binding::Free
+        StateDependency::Free
     } else if marks.commits {
-        Binding::Commit
+        StateDependency::Commit
     } else {
-        Binding::State
+        StateDependency::State
     });
 
     // On a second `BEGIN`, MySQL would commit the open transaction, and PostgreSQL would continue
@@ -276,7 +275,7 @@ pub(crate) fn after_call(
     // could apply a part of the call twice.
     if !marks.commits && matches!(state.status(), Status::Open | Status::Empty) {
         let is_partial = trace.effect.get() == Some(Effect::Unknown);
-        trace.binding.set(if is_partial { Binding::State } else { Binding::Free });
+        trace.binding.set(if is_partial { StateDependency::State } else { StateDependency::Free });
     }
 }
 

@@ -13,7 +13,7 @@ use crate::answer::Answer;
 use crate::keys::Keys;
 use crate::prepare_error::{KeyError, PrepareError};
 use crate::protocol::{Files, Protocol, Shared, VuContext};
-use crate::script::Counts;
+use crate::script::CountedAs;
 use crate::spec::{Key, Kind, Spec, key};
 use crate::trace::Trace;
 
@@ -66,7 +66,7 @@ pub trait Client: Sized + 'static {
     fn ping(url: &Url) -> Value;
 
     /// See [`Protocol::counts`].
-    fn counts(keys: &Value) -> Counts;
+    fn counts(keys: &Value) -> CountedAs;
 
     /// Connects and logs in. Also returns the server's greeting.
     async fn open(
@@ -138,14 +138,14 @@ impl<C: Client> Protocol for Dialog<C> {
     fn prepare(keys: &Value, files: &Files) -> Result<Call<C>, PrepareError> {
         let keys = Keys(keys);
         let (server, task) = C::read(&keys, files)?;
-        Ok(Call { server, task, keeps_open: keys.is_on(KEEP_OPEN.name) })
+        Ok(Call { server, task, keeps_open: keys.flag_or_true(KEEP_OPEN.name) })
     }
 
     fn ping(url: &Url) -> Option<Value> {
         Some(C::ping(url))
     }
 
-    fn counts(keys: &Value) -> Counts {
+    fn counts(keys: &Value) -> CountedAs {
         C::counts(keys)
     }
 

@@ -14,8 +14,7 @@ pub enum Effect {
 
 /// Session state that a failed attempt depended on, and that is now lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-// RENAME: StateDependency
-pub enum Binding {
+pub enum StateDependency {
     /// No state was lost, so the call can be retried.
     #[default]
     Free,

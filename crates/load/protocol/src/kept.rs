@@ -39,8 +39,7 @@ pub struct KeptResponse {
     /// An event on one of a script's connections.
     pub event: Option<Event>,
     /// The budget reserved for `body`.
-    // RENAME: reservation
-    pub loan: Reservation,
+    pub reservation: Reservation,
     /// Whether compressed bodies are verified, kept or not.
     pub verifies: bool,
     /// Verifies the current body, if it is compressed and `verifies` is set.
@@ -100,21 +99,19 @@ impl KeptResponse {
     /// Creates an empty response whose body is charged to `budget` if it is large.
     #[must_use]
     pub fn new(budget: &Arc<BodyBudget>) -> Self {
-        Self { loan: Reservation::new(budget), ..Self::default() }
+        Self { reservation: Reservation::new(budget), ..Self::default() }
     }
 
     /// Creates an empty response with the same settings and budget.
-    // RENAME: empty_like
-    pub fn another(&self) -> Self {
+    pub fn empty_like(&self) -> Self {
         Self {
-            loan: Reservation { budget: self.loan.budget.clone(), bytes: 0 },
-            ..self.another_small()
+            reservation: Reservation { budget: self.reservation.budget.clone(), bytes: 0 },
+            ..self.empty_like_unbudgeted()
         }
     }
 
     /// Like [`Self::empty_like`], for bodies that are too small to need the budget.
-    // RENAME: empty_like_unbudgeted
-    pub fn another_small(&self) -> Self {
+    pub fn empty_like_unbudgeted(&self) -> Self {
         Self { events: self.events.clone(), verifies: self.verifies, ..Self::default() }
     }
 
@@ -157,11 +154,11 @@ impl KeptResponse {
 
         let bytes = &bytes[..bytes.len().min(limit.saturating_sub(self.body.len()))];
         let length = self.body.len() + bytes.len();
-        if length > self.body.capacity() && !self.loan.reserve_for_body(length) {
+        if length > self.body.capacity() && !self.reservation.reserve_for_body(length) {
             // The memory that all VUs share is exhausted. Checks cannot use a partial body, so the
             // part that has already arrived is freed too.
             self.body = Vec::new();
-            self.loan.release();
+            self.reservation.release();
             self.is_dropped = true;
             return;
         }
@@ -169,8 +166,7 @@ impl KeptResponse {
     }
 
     /// Whether the event stream has reached its limit, so the rest of the body can be skipped.
-    // RENAME: has_reached_event_limit
-    pub fn is_over(&self) -> bool {
+    pub fn has_reached_event_limit(&self) -> bool {
         self.events.as_ref().is_some_and(|events| events.borrow().is_finished)
     }
 
@@ -186,8 +182,7 @@ impl KeptResponse {
     }
 
     /// Frees the buffer of an error page: all VUs may get one at the same time.
-    // RENAME: free_error_page
-    pub fn free_page(&mut self) {
+    pub fn free_error_page(&mut self) {
         if self.body.capacity() > IDLE_BYTES_MAX {
             self.body = Vec::new();
         }
@@ -195,9 +190,9 @@ impl KeptResponse {
 
     /// Frees a large body and releases its reservation.
     pub fn free_large(&mut self) {
-        if self.loan.bytes > 0 {
+        if self.reservation.bytes > 0 {
             self.body = Vec::new();
-            self.loan.release();
+            self.reservation.release();
         }
     }
 }

@@ -26,8 +26,7 @@ impl<'a> Keys<'a> {
     }
 
     /// A flag that defaults to false.
-    // RENAME: flag_or_false
-    pub fn is_set(&self, name: &str) -> bool {
+    pub fn flag_or_false(&self, name: &str) -> bool {
         self.0.get(name).is_some_and(|value| *value == Value::Bool(true))
     }
 
@@ -55,8 +54,7 @@ impl<'a> Keys<'a> {
     }
 
     /// A flag that defaults to true.
-    // RENAME: flag_or_true
-    pub fn is_on(&self, name: &str) -> bool {
+    pub fn flag_or_true(&self, name: &str) -> bool {
         self.0.get(name).is_none_or(|value| *value != Value::Bool(false))
     }
 
@@ -100,8 +98,7 @@ impl<'a> Keys<'a> {
     }
 
     /// The certificates that a script gives a client in the key `tls`.
-    // RENAME: tls_override
-    pub fn own_tls(&self) -> Option<Rc<TlsOverride>> {
+    pub fn tls_override(&self) -> Option<Rc<TlsOverride>> {
         let tls = Keys(self.0.get("tls").filter(|tls| tls.is_object())?);
         let [ca, cert, key] =
             ["ca", "cert", "key"].map(|name| tls.text(name).filter(|pem| !pem.is_empty()));

@@ -61,16 +61,16 @@ pub use crate::html::page_text;
 pub use crate::kept::{Keep, KeptResponse};
 pub use crate::keys::{Keys, address_of, host_and_port};
 pub use crate::notes::{
-    Notes, hidden, with_response_version, without_credentials, without_passwords,
+    Notes, masked_key_value, with_response_version, without_credentials, without_passwords,
 };
 pub use crate::pace::Pace;
 pub use crate::prepare_error::{KeyError, PrepareError, ServerUrlError, built_without};
-pub use crate::protocol::{Files, Protocol, Pump, Shared, VuContext};
+pub use crate::protocol::{BackgroundTask, Files, Protocol, Shared, VuContext};
 pub use crate::registry::{Registered, Registry};
 pub use crate::scraper::{ScrapeError, Scraper};
-pub use crate::script::{Counts, Event, EventKind, connection_of, listened};
+pub use crate::script::{CountedAs, Event, EventKind, connection_of, listened_connections};
 pub use crate::server_timing::{SERVER_TIMING_BYTES_MAX, server_times};
-pub use crate::sessions::{AnyCall, Cores, OpenSessions, pin_in_place};
-pub use crate::trace::{AtCut, Provisional, Trace, TraceId};
+pub use crate::sessions::{AnyCall, CoreStates, OpenSessions, pin_in_place};
+pub use crate::trace::{InterruptPolicy, Provisional, Trace, TraceId};
 pub use crate::view::{ResponseView, readable_body, whole_body};
 pub use crate::watch::Watch;

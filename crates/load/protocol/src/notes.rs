@@ -134,7 +134,7 @@ pub fn without_passwords(keys: &str) -> String {
         is_changed = true;
     }
     for (name, value) in &mut values {
-        if let Some(masked) = value.as_str().and_then(|text| hidden(name, text)) {
+        if let Some(masked) = value.as_str().and_then(|text| masked_key_value(name, text)) {
             *value = masked.into();
             is_changed = true;
         }
@@ -145,8 +145,7 @@ pub fn without_passwords(keys: &str) -> String {
 
 /// The masked value of a step's key; `None` if it contains no credential.
 #[must_use]
-// RENAME: masked_key_value
-pub fn hidden(key: &str, value: &str) -> Option<String> {
+pub fn masked_key_value(key: &str, value: &str) -> Option<String> {
     match key {
         "password" | "api_key" | "token" | "psk" | "authorization" => Some("***".to_owned()),
         // `key` can also be the key of a message, which is not secret.

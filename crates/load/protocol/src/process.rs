@@ -17,9 +17,9 @@ use tokio::sync::oneshot;
 
 use crate::process::group::ProcessGroup;
 pub use crate::process::group::{SpawnedProcess, spawn};
-pub use crate::process::pipe::{Head, Reply, shown};
+pub use crate::process::pipe::{Head, Reply, line_excerpt};
 use crate::process::pipe::{Pipe, read_line};
-use crate::protocol::Pump;
+use crate::protocol::BackgroundTask;
 
 /// Maximum size of the requests that are queued for writing.
 const QUEUED_BYTES_MAX: usize = 16 << 20;
@@ -109,7 +109,7 @@ pub struct Process<A> {
     /// The parsed greeting, which is its first line.
     pub greeting: A,
     pipe: Rc<Pipe>,
-    _tasks: [Pump; 3],
+    _tasks: [BackgroundTask; 3],
     _group: Rc<ProcessGroup>,
 }
 
@@ -126,7 +126,7 @@ impl<A> Process<A> {
         let group = Rc::new(group);
         let pipe = Rc::new(Pipe::default());
         // Stderr is read from the start, because it explains an early exit.
-        let stderr_reader = Pump::new(Rc::clone(&pipe).read_stderr(stderr));
+        let stderr_reader = BackgroundTask::new(Rc::clone(&pipe).read_stderr(stderr));
 
         let mut stdout = BufReader::with_capacity(16 << 10, stdout);
         let greeting = match &read_line(&mut stdout).await {
@@ -139,9 +139,12 @@ impl<A> Process<A> {
             }
         };
 
-        let reader =
-            Pump::new(Rc::clone(&pipe).read_responses(stdout, Rc::clone(&group), name.to_owned()));
-        let writer = Pump::new(Rc::clone(&pipe).write_requests(stdin));
+        let reader = BackgroundTask::new(Rc::clone(&pipe).read_responses(
+            stdout,
+            Rc::clone(&group),
+            name.to_owned(),
+        ));
+        let writer = BackgroundTask::new(Rc::clone(&pipe).write_requests(stdin));
         Ok(Self { greeting, pipe, _tasks: [stderr_reader, reader, writer], _group: group })
     }
 

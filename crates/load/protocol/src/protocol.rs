@@ -26,7 +26,7 @@ use url::Url;
 use crate::answer::Answer;
 use crate::contract::{LateResults, Marks, Transactional};
 use crate::prepare_error::PrepareError;
-use crate::script::Counts;
+use crate::script::CountedAs;
 use crate::spec::Spec;
 
 /// Files attached to a plan.
@@ -138,8 +138,8 @@ pub trait Protocol: 'static {
 
     /// Decides how the report counts a step that a script makes.
     #[must_use]
-    fn counts(keys: &Value) -> Counts {
-        Counts::titled(&Self::SPEC, keys)
+    fn counts(keys: &Value) -> CountedAs {
+        CountedAs::titled(&Self::SPEC, keys)
     }
 
     /// Moves a connection that a script has numbered to another session of its VU.
@@ -157,17 +157,16 @@ pub trait Protocol: 'static {
 
 /// A background task that runs between the calls of a session. It is aborted on drop.
 #[derive(Debug)]
-// RENAME: BackgroundTask
-pub struct Pump(tokio::task::JoinHandle<()>);
+pub struct BackgroundTask(tokio::task::JoinHandle<()>);
 
-impl Pump {
+impl BackgroundTask {
     /// Starts the task.
     pub fn new(work: impl Future<Output = ()> + 'static) -> Self {
         Self(tokio::task::spawn_local(work))
     }
 }
 
-impl Drop for Pump {
+impl Drop for BackgroundTask {
     fn drop(&mut self) {
         self.0.abort();
     }

@@ -9,7 +9,7 @@ use url::Url;
 
 use crate::prepare_error::{PrepareError, built_without};
 use crate::protocol::{Files, Protocol};
-use crate::script::Counts;
+use crate::script::CountedAs;
 use crate::sessions::{AnyCall, TypedCall};
 use crate::spec::Spec;
 
@@ -31,7 +31,7 @@ pub struct Registered {
     missing_feature: Option<&'static str>,
     prepare: Prepare,
     ping: fn(&Url) -> Option<Value>,
-    counts: fn(&Value) -> Counts,
+    counts: fn(&Value) -> CountedAs,
     child_cpu_share: fn(Option<f64>) -> Option<u16>,
 }
 
@@ -106,7 +106,7 @@ impl Registered {
             missing_feature: Some(feature),
             prepare: |_, _| Err(PrepareError::MissingFeature("")), // `Self::prepare` refuses first.
             ping: |_| Some(Value::Null),
-            counts: |_| Counts::Message,
+            counts: |_| CountedAs::Message,
             child_cpu_share: |_| Some(0),
         }
     }
@@ -119,8 +119,7 @@ impl Registered {
 
     /// The reason why this build cannot run its steps, if it cannot.
     #[must_use]
-    // RENAME: unavailable_reason
-    pub fn lack(&self) -> Option<String> {
+    pub fn unavailable_reason(&self) -> Option<String> {
         self.missing_feature.map(built_without)
     }
 
@@ -160,7 +159,7 @@ impl Registered {
 
     /// See [`Protocol::counts`].
     #[must_use]
-    pub fn counts(&self, keys: &Value) -> Counts {
+    pub fn counts(&self, keys: &Value) -> CountedAs {
         (self.counts)(keys)
     }
 }

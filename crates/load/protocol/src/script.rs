@@ -30,8 +30,7 @@ pub enum EventKind {
 
 /// The way in which a script's step is counted in the report.
 #[derive(Debug, Clone, PartialEq, Eq)]
-// RENAME: CountedAs
-pub enum Counts {
+pub enum CountedAs {
     /// As a request of this name.
     Request(String),
     /// As the start of a request of this name, which lasts as long as the stream with this number.
@@ -42,7 +41,7 @@ pub enum Counts {
     Message,
 }
 
-impl Counts {
+impl CountedAs {
     /// A request that is named after the first word of the protocol's title key.
     pub(crate) fn titled(spec: &Spec, keys: &Value) -> Self {
         let title = spec.title.and_then(|title| keys.get(title));
@@ -58,7 +57,6 @@ pub fn connection_of(keys: &Value) -> Option<u64> {
 }
 
 /// The connections that a step listens to.
-// RENAME: listened_connections
-pub fn listened(keys: &Value) -> Option<Vec<u64>> {
+pub fn listened_connections(keys: &Value) -> Option<Vec<u64>> {
     Some(keys.get("listen")?.as_array()?.iter().filter_map(Value::as_u64).collect())
 }

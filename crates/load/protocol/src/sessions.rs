@@ -83,7 +83,7 @@ pub trait AnyCall {
     /// See [`Protocol::call`].
     fn call<'a>(
         &'a self,
-        cores: &'a Cores,
+        cores: &'a CoreStates,
         sessions: &'a mut OpenSessions,
         vu: VuContext<'a>,
         answer: &'a mut Answer<'_>,
@@ -106,7 +106,7 @@ impl<P: Protocol> AnyCall for TypedCall<P> {
 
     fn call<'a>(
         &'a self,
-        cores: &'a Cores,
+        cores: &'a CoreStates,
         sessions: &'a mut OpenSessions,
         vu: VuContext<'a>,
         answer: &'a mut Answer<'_>,
@@ -161,14 +161,13 @@ impl Drop for UnknownEffectCounter<'_, '_> {
 
 /// The state of each protocol on a core, which is created at its first call.
 #[derive(Debug)]
-// RENAME: CoreStates
-pub struct Cores {
+pub struct CoreStates {
     /// The input of [`Protocol::core`].
     pub shared: Shared,
     started: RefCell<BTreeMap<&'static str, Rc<dyn Any>>>,
 }
 
-impl Cores {
+impl CoreStates {
     /// Creates the table with no protocol started.
     #[must_use]
     pub fn new(shared: Shared) -> Self {
@@ -191,7 +190,7 @@ pub struct OpenSessions(Option<Box<BTreeMap<&'static str, Box<dyn AnySession>>>>
 impl OpenSessions {
     /// Returns the session of a protocol. It is `None` only if two protocols have the same name.
     #[inline]
-    fn get_or_start<P: Protocol>(&mut self, cores: &Cores) -> Option<&mut P::Session> {
+    fn get_or_start<P: Protocol>(&mut self, cores: &CoreStates) -> Option<&mut P::Session> {
         let session = match self.0.get_or_insert_default().entry(P::SPEC.key.name) {
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(entry) => {

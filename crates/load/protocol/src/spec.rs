@@ -140,8 +140,7 @@ impl Spec {
     }
 
     /// Default values for all fields except `key`, `section` and `example`, which must be set.
-    // RENAME: DEFAULT
-    pub const USUAL: Self = Self {
+    pub const DEFAULT: Self = Self {
         key: key("", Kind::Json, "", ""),
         title: None,
         actions: &[],
@@ -206,8 +205,7 @@ impl MetricSpec {
         self
     }
 
-    // RENAME: depending_on_delivery
-    pub const fn of_deliveries(mut self) -> Self {
+    pub const fn depending_on_delivery(mut self) -> Self {
         self.depends_on_delivery = true;
         self
     }

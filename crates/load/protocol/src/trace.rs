@@ -9,7 +9,7 @@ use hyperscale_model::Outcome;
 use hyperscale_net::{ConnectTimings, Peer, clock};
 use hyperscale_plan::StepIndex;
 
-use crate::effect::{Binding, Effect};
+use crate::effect::{Effect, StateDependency};
 use crate::pace::Pace;
 use crate::watch::Watch;
 
@@ -39,7 +39,7 @@ pub struct Trace {
     /// The side effects of the current attempt, or `None` if the protocol does not track them.
     pub effect: Cell<Option<Effect>>,
     /// The lost state that would prevent a retry if the current attempt ended now.
-    pub binding: Cell<Binding>,
+    pub binding: Cell<StateDependency>,
     /// Whether the current attempt takes effect only if a later call commits it.
     pub is_tentative: Cell<bool>,
     /// Whether the current attempt repeats the session's last call.
@@ -68,21 +68,18 @@ pub struct Rare {
     /// The server's code for the error of the current attempt, such as an SQLSTATE.
     pub error_code: RefCell<String>,
     /// The outcome of an earlier attempt that may have taken effect.
-    // RENAME: uncertain_outcome
-    pub doubt: Cell<Option<Outcome>>,
+    pub uncertain_outcome: Cell<Option<Outcome>>,
     /// The outcomes and statuses of the failed attempts that the protocol resent by itself.
     resent_after: RefCell<Vec<(Outcome, Option<u16>)>>,
-    // RENAME: interrupt_policy
-    pub at_cut: RefCell<Option<AtCut>>,
+    pub interrupt_policy: RefCell<Option<InterruptPolicy>>,
     pace: OnceCell<Rc<Pace>>,
     pub(crate) watch: RefCell<Option<Watch>>,
 }
 
 /// Returns whether the samples of a call are kept if the call is interrupted at the given instant.
-// RENAME: InterruptPolicy
-pub struct AtCut(pub Box<dyn FnOnce(Instant) -> bool>);
+pub struct InterruptPolicy(pub Box<dyn FnOnce(Instant) -> bool>);
 
-impl std::fmt::Debug for AtCut {
+impl std::fmt::Debug for InterruptPolicy {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("InterruptPolicy")
     }
@@ -204,7 +201,7 @@ impl Trace {
             pace.restart();
         }
         self.effect.set(None);
-        self.binding.set(Binding::Free);
+        self.binding.set(StateDependency::Free);
         if let Some(rare) = self.rare.get() {
             rare.server_timing.borrow_mut().clear();
             rare.error_code.borrow_mut().clear();
@@ -229,8 +226,7 @@ impl Trace {
 
     /// Arrival of the first byte of the last response, ignoring redirects and challenges.
     #[inline]
-    // RENAME: final_response_at
-    pub fn answered(&self) -> Option<Instant> {
+    pub fn final_response_at(&self) -> Option<Instant> {
         match self.rare.get() {
             None => self.first_byte.get(),
             Some(rare) if rare.awaits_follow_up.get() => None,
@@ -242,7 +238,7 @@ impl Trace {
     /// last attempt lasted from `start` to `end`.
     #[must_use]
     pub fn phases(&self, scheduled: Instant, start: Instant, end: Instant) -> Phases<Duration> {
-        let response_at = self.answered();
+        let response_at = self.final_response_at();
 
         // Each phase is capped by the time that remains, and waiting gets the rest. The phases
         // after the delay therefore add up to exactly the duration of the attempt.

@@ -4,7 +4,9 @@ use std::borrow::Cow;
 use std::cell::OnceCell;
 use std::time::Duration;
 
-use hyperscale_expr::{BodyError, Json, JsonFault, JsonIndex, ResponseFields, Trees, Unreadable};
+use hyperscale_expr::{
+    BodyError, Json, JsonErrorKind, JsonIndex, ResponseFields, Trees, Unreadable,
+};
 
 use crate::budget::KEPT_BYTES_MAX;
 use crate::charset::{BodyText, body_text, header_text};
@@ -198,13 +200,13 @@ impl<'a> ResponseView<'a> {
         };
 
         // An empty body or an HTML page is not damaged JSON. It simply has no JSON values.
-        let is_damaged_json = match error.fault {
-            JsonFault::Limit => {
+        let is_damaged_json = match error.kind {
+            JsonErrorKind::Limit => {
                 return Err(self.mark_unreadable(BodyError::JsonOverLimit(Box::new(error))));
             }
-            JsonFault::EndsEarly => starts_like_json(text),
+            JsonErrorKind::EndsEarly => starts_like_json(text),
             // Plain text can also start with a bracket, so the content type must agree.
-            JsonFault::Expected(_) => starts_like_json(text) && self.declares_json(),
+            JsonErrorKind::Expected(_) => starts_like_json(text) && self.declares_json(),
         };
         let invalid = BodyError::InvalidJson(Box::new(error));
         Err(if is_damaged_json { self.mark_unreadable(invalid) } else { invalid })
@@ -251,7 +253,7 @@ impl ResponseFields for ResponseView<'_> {
         self.decoded_text().map(|decoded| &*decoded.text)
     }
 
-    fn note_unread(&self, cause: Unreadable, message: &str) {
+    fn record_unreadable(&self, cause: Unreadable, message: &str) {
         self.unreadable.get_or_init(|| (cause, message.to_owned()));
     }
 

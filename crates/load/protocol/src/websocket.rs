@@ -368,8 +368,7 @@ impl Reader {
 }
 
 /// Returns the code and the reason of a close frame, or `None` if its payload is empty.
-// RENAME: parse_close
-pub fn closing(data: &[u8]) -> Result<Option<(u16, &str)>, Violation> {
+pub fn parse_close(data: &[u8]) -> Result<Option<(u16, &str)>, Violation> {
     let Some((code, reason)) = data.split_first_chunk() else {
         return if data.is_empty() { Ok(None) } else { invalid("a close frame has half a code") };
     };

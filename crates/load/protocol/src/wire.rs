@@ -72,7 +72,7 @@ impl Wire {
         trace: &Trace,
     ) -> Result<Self, Failure> {
         if !self.input.is_empty() {
-            return Err(broken("unexpected data before the TLS handshake"));
+            return Err(protocol_violation("unexpected data before the TLS handshake"));
         }
 
         let upgraded = self.shared.dialer.upgrade(self.stream, host, None, verify);
@@ -128,7 +128,9 @@ impl Wire {
                 return Ok(String::from_utf8_lossy(line.trim_ascii_end()).into_owned());
             }
             if self.input.len() > LINE_BYTES_MAX {
-                return Err(broken(format!("a line has more than {LINE_BYTES_MAX} bytes")));
+                return Err(protocol_violation(format!(
+                    "a line has more than {LINE_BYTES_MAX} bytes"
+                )));
             }
             self.fill(trace).await?;
         }
@@ -149,8 +151,7 @@ pub fn closed() -> Failure {
 }
 
 /// The failure for a protocol violation by the server.
-// RENAME: protocol_violation
-pub fn broken(message: impl std::fmt::Display) -> Failure {
+pub fn protocol_violation(message: impl std::fmt::Display) -> Failure {
     Failure::new(Outcome::Protocol, message.to_string())
 }
 
@@ -161,12 +162,11 @@ pub fn refused(message: impl std::fmt::Display) -> Failure {
 
 /// The failure for a message that exceeds [`KEPT_BYTES_MAX`].
 pub fn too_large() -> Failure {
-    broken(format!("a message of the server has more than {KEPT_BYTES_MAX} bytes"))
+    protocol_violation(format!("a message of the server has more than {KEPT_BYTES_MAX} bytes"))
 }
 
 /// The failure for a server whose first bytes do not belong to `protocol`.
-// RENAME: wrong_protocol
-pub fn foreign(protocol: &str, bytes: &[u8]) -> Failure {
+pub fn wrong_protocol(protocol: &str, bytes: &[u8]) -> Failure {
     let shown = bytes[..bytes.len().min(QUOTED_BYTES_MAX)].escape_ascii();
-    broken(format!("the server does not speak {protocol}: it sent `{shown}`"))
+    protocol_violation(format!("the server does not speak {protocol}: it sent `{shown}`"))
 }

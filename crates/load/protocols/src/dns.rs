@@ -81,7 +81,7 @@ impl Protocol for Dns {
              truncated",
         )],
         schemes: &["dns", "dns+tcp", "dns+tls"],
-        ..Spec::USUAL
+        ..Spec::DEFAULT
     };
     type Core = Shared;
     type Session = Session;
@@ -146,7 +146,8 @@ fn record_response(response: &Message, answer: &mut Answer<'_>) -> Outcome {
     answer.trace.status.set(Some(code.into()));
 
     // Formatting costs CPU time on every request, so it is skipped if nothing reads the body.
-    let body = if answer.looks() { response_json(response).to_string() } else { String::new() };
+    let body =
+        if answer.needs_body() { response_json(response).to_string() } else { String::new() };
     answer.keep_message("", body.as_bytes());
 
     if code == ResponseCode::NoError {

@@ -143,7 +143,7 @@ impl Protocol for Plugin {
         runs_programs: true,
         example: include_str!("../../../../examples/plugin.yaml"),
         verbatim: &["call"],
-        ..Spec::USUAL
+        ..Spec::DEFAULT
     };
     type Core = Core;
     type Session = Session;
@@ -212,7 +212,7 @@ fn record_reply(
     let Reply { at: received_at, head, line } = reply;
 
     // If the program has measured the latency, the rest of the round trip is overhead.
-    if let Some(latency) = head.took() {
+    if let Some(latency) = head.latency() {
         let overhead = received_at.saturating_duration_since(sent_at).saturating_sub(latency);
         answer.own_time += overhead;
         answer.late = Some(overhead);

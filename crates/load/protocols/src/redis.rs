@@ -23,7 +23,7 @@ use hyperscale_protocol::contract::{
 };
 use hyperscale_protocol::spec::Kind::{Bool, Count, List, Template};
 use hyperscale_protocol::spec::{MetricSpec, Section, Spec, key, sub};
-use hyperscale_protocol::wire::broken;
+use hyperscale_protocol::wire::protocol_violation;
 use hyperscale_protocol::{Answer, Files, PrepareError, Protocol, Shared, VuContext, address_of};
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
@@ -130,7 +130,7 @@ impl Protocol for Redis {
             TRANSACTIONS_ABANDONED,
         ],
         schemes: &["redis", "rediss"],
-        ..Spec::USUAL
+        ..Spec::DEFAULT
     };
     const UNKNOWN: Option<usize> = Some(Self::SPEC.metric_index("calls_unknown"));
     type Core = Core;
@@ -185,7 +185,7 @@ impl Protocol for Redis {
 
         #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
         answer.values.push((COMMANDS_METRIC, replies.len() as f64));
-        call.store_body(&replies, answer).map_err(broken)?;
+        call.store_body(&replies, answer).map_err(protocol_violation)?;
 
         // The effect tells the engine whether the call has changed data. The client has set it to
         // `Unknown`, which remains if some commands have run and others have failed.

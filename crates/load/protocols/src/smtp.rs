@@ -11,8 +11,8 @@ use hyperscale_protocol::dialog::{Client, KEEP_OPEN, TaskError, one_line};
 use hyperscale_protocol::server_url::ServerUrl;
 use hyperscale_protocol::spec::Kind::{Bool, File, List, Map, OneOf, Template};
 use hyperscale_protocol::spec::{Kind, Section, Spec, key, sub};
-use hyperscale_protocol::wire::{Wire, broken, foreign, refused};
-use hyperscale_protocol::{Answer, Counts, Files, Keys, PrepareError, Shared, Trace, VuContext};
+use hyperscale_protocol::wire::{Wire, protocol_violation, refused, wrong_protocol};
+use hyperscale_protocol::{Answer, CountedAs, Files, Keys, PrepareError, Shared, Trace, VuContext};
 use serde_json::{Value, json};
 use url::Url;
 
@@ -114,7 +114,7 @@ impl Reply {
         match self.code / 100 {
             found if found == class => Ok(self),
             4 | 5 => Err(TaskError::Refused(self.code, summary())),
-            _ => Err(broken(format!("unexpected reply: {}", summary())).into()),
+            _ => Err(protocol_violation(format!("unexpected reply: {}", summary())).into()),
         }
     }
 }
@@ -126,7 +126,7 @@ impl Client for Smtp {
         section: &SECTION,
         example: include_str!("../../../../examples/smtp.yaml"),
         schemes: &["smtp", "smtps"],
-        ..Spec::USUAL
+        ..Spec::DEFAULT
     };
     type Server = Server;
     type Task = Mail;
@@ -148,8 +148,8 @@ impl Client for Smtp {
         json!({ "url": url.as_str() })
     }
 
-    fn counts(keys: &Value) -> Counts {
-        Counts::Request(if keys.get("from").is_some() { "send" } else { "login" }.to_owned())
+    fn counts(keys: &Value) -> CountedAs {
+        CountedAs::Request(if keys.get("from").is_some() { "send" } else { "login" }.to_owned())
     }
 
     async fn open(
@@ -268,17 +268,20 @@ impl Smtp {
             self.request(&STANDARD.encode(user), INTERMEDIATE, trace).await?;
             self.request(&STANDARD.encode(password), COMPLETED, trace).await
         } else {
-            Err(broken(format!("a login needs AUTH PLAIN or LOGIN; the server offers {offered}"))
-                .into())
+            Err(protocol_violation(format!(
+                "a login needs AUTH PLAIN or LOGIN; the server offers {offered}"
+            ))
+            .into())
         }
     }
 
     /// Sends the envelope (the sender and the recipients), and then `DATA`.
     async fn send_envelope(&mut self, mail: &Mail, trace: &Trace) -> Result<Reply, TaskError> {
         if mail.needs_utf8() && self.extension("SMTPUTF8").is_none() {
-            return Err(
-                broken("an address is not ASCII, and the server does not offer SMTPUTF8").into()
-            );
+            return Err(protocol_violation(
+                "an address is not ASCII, and the server does not offer SMTPUTF8",
+            )
+            .into());
         }
 
         let batch_size = if self.extension("PIPELINING").is_some() { PIPELINED_MAX } else { 1 };
@@ -321,7 +324,7 @@ impl Smtp {
             let (Some(code @ 200..600), separator @ (None | Some(b' ' | b'-'))) =
                 (code, line.as_bytes().get(3))
             else {
-                return Err(foreign("SMTP", line.as_bytes()));
+                return Err(wrong_protocol("SMTP", line.as_bytes()));
             };
 
             text.push_str(line.get(4..).unwrap_or_default());
@@ -331,6 +334,6 @@ impl Smtp {
             }
             text.push('\n');
         }
-        Err(broken(format!("a reply has more than {REPLY_BYTES_MAX} bytes")))
+        Err(protocol_violation(format!("a reply has more than {REPLY_BYTES_MAX} bytes")))
     }
 }

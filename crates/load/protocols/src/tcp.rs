@@ -14,8 +14,8 @@ use hyperscale_protocol::spec::Kind::{Bool, Count, Template, Text};
 use hyperscale_protocol::spec::{Section, Spec, key, sub};
 use hyperscale_protocol::wire::lost;
 use hyperscale_protocol::{
-    Answer, Counts, Files, KEPT_BYTES_MAX, Keys, PrepareError, Protocol, Shared, Trace, VuContext,
-    Watch, address_of, connection_of,
+    Answer, CountedAs, Files, KEPT_BYTES_MAX, Keys, PrepareError, Protocol, Shared, Trace,
+    VuContext, Watch, address_of, connection_of,
 };
 use serde_json::{Value, json};
 use url::Url;
@@ -94,7 +94,7 @@ impl Protocol for Tcp {
         section: &SECTION,
         example: include_str!("../../../../examples/tcp.yaml"),
         schemes: &["tcp"],
-        ..Spec::USUAL
+        ..Spec::DEFAULT
     };
     type Core = Shared;
     type Session = Session;
@@ -111,11 +111,13 @@ impl Protocol for Tcp {
         }
     }
 
-    fn counts(keys: &Value) -> Counts {
+    fn counts(keys: &Value) -> CountedAs {
         match Keys(keys).text("to") {
-            Some(to) if connection_of(keys).is_some() => Counts::Request(format!("connect {to}")),
-            Some(to) => Counts::Request(to),
-            None => Counts::Message,
+            Some(to) if connection_of(keys).is_some() => {
+                CountedAs::Request(format!("connect {to}"))
+            }
+            Some(to) => CountedAs::Request(to),
+            None => CountedAs::Message,
         }
     }
 

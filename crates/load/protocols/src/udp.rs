@@ -71,7 +71,7 @@ impl Protocol for Udp {
         section: &SECTION,
         example: include_str!("../../../../examples/udp.yaml"),
         schemes: &["udp", "dtls"],
-        ..Spec::USUAL
+        ..Spec::DEFAULT
     };
     type Core = Shared;
     type Session = Session;

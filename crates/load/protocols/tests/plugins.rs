@@ -3,7 +3,7 @@
 use hyperscale_model::BlobHash;
 use hyperscale_plan::{Call, JsonTemplate};
 use hyperscale_protocol::{Context, PluginRule};
-use hyperscale_protocol_http::{Planned, ScriptCall};
+use hyperscale_protocol_http::{PlannedCall, ScriptCall};
 use hyperscale_protocols::ALL;
 use serde_json::{Value, json};
 
@@ -38,7 +38,7 @@ fn a_call_runs_no_program_but_those_it_was_allowed_for() {
         let keys = serde_json::json!({ "run": [["program", run.to_string()]] });
         let (protocol, keys) = ("plugin".to_owned(), JsonTemplate::Constant(keys.to_string()));
         let call = Call { protocol, keys, files: files.to_vec() };
-        Planned::new(&call, context).is_ok()
+        PlannedCall::new(&call, context).is_ok()
     };
 
     assert!(is_ready(&[allowed], allowed));

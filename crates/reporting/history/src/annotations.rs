@@ -19,8 +19,7 @@ impl History {
     /// # Errors
     ///
     /// If the disk is full or broken.
-    // RENAME: annotate
-    pub fn mark(&self, Annotation { job, by, at, what }: &Annotation) -> Result<()> {
+    pub fn annotate(&self, Annotation { job, by, at, what }: &Annotation) -> Result<()> {
         let written = as_int(at.as_millis());
         match what {
             AnnotationContent::Baseline { name } => self.db().execute(

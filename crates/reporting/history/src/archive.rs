@@ -110,8 +110,7 @@ impl History {
     /// # Errors
     ///
     /// If the history cannot be read or written.
-    // RENAME: reconcile
-    pub fn adopt(
+    pub fn reconcile(
         &self,
         other: &Catalog,
         now: WallTime,
@@ -134,7 +133,7 @@ impl History {
             let candidates = stored.get(&(annotation.job, annotation.at));
             let is_stored = candidates.is_some_and(|candidates| candidates.contains(&annotation));
             if !is_stored && !expired.contains(&annotation.job) {
-                self.mark(annotation)?;
+                self.annotate(annotation)?;
             }
         }
 
@@ -188,7 +187,7 @@ impl History {
             parsed_runs.insert(run.job, (run, result));
         }
 
-        let wanted = self.adopt(&catalog, now, retention)?;
+        let wanted = self.reconcile(&catalog, now, retention)?;
 
         let mut merged = Merged::default();
         for (job, (run, result)) in parsed_runs {

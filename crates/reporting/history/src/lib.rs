@@ -166,8 +166,7 @@ impl History {
     /// # Errors
     ///
     /// If the history cannot be read.
-    // RENAME: recent_test_sources
-    pub fn files(&self, limit: usize) -> Result<Vec<(String, String)>> {
+    pub fn recent_test_sources(&self, limit: usize) -> Result<Vec<(String, String)>> {
         let db = self.db();
         let mut query = db.prepare(
             "SELECT name, file, max(job) AS last FROM runs JOIN tests USING (test) \
@@ -184,8 +183,7 @@ impl History {
     /// # Errors
     ///
     /// If the history cannot be written.
-    // RENAME: remove_expired
-    pub fn forget(&self, now: WallTime, retention: Retention) -> Result<usize> {
+    pub fn remove_expired(&self, now: WallTime, retention: Retention) -> Result<usize> {
         let mut db = self.db();
         let transaction = begin_write(&mut db)?;
         let expired = Catalog::read(&transaction)?.expired(now, retention);

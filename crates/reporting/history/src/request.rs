@@ -63,8 +63,7 @@ impl History {
     /// # Errors
     ///
     /// If the history cannot be read.
-    // RENAME: respond
-    pub fn answer(&self, request: &HistoryRequest) -> Result<Vec<u8>> {
+    pub fn respond(&self, request: &HistoryRequest) -> Result<Vec<u8>> {
         Ok(match request {
             HistoryRequest::List(query) => to_vec(&self.list(query)?)?,
             HistoryRequest::Run(job) => to_vec(&self.run(*job)?)?,

@@ -238,16 +238,16 @@ fn old_and_large_runs_go_and_baselines_stay() {
     let oldest = history.list(&Query::default()).unwrap().runs.pop().unwrap();
     let what = AnnotationContent::Baseline { name: "Search".to_owned() };
     history
-        .mark(&Annotation { job: oldest.job, by: "ann".into(), at: WallTime(NOW), what })
+        .annotate(&Annotation { job: oldest.job, by: "ann".into(), at: WallTime(NOW), what })
         .unwrap();
     let bytes: i64 =
         history.db().query_row("SELECT sum(bytes) / 10 FROM runs", [], |row| row.get(0)).unwrap();
 
     let by_age = Retention { age: Duration::from_secs(7 * 60), bytes: u64::MAX };
-    assert_eq!(history.forget(WallTime(NOW), by_age).unwrap(), 1);
+    assert_eq!(history.remove_expired(WallTime(NOW), by_age).unwrap(), 1);
     assert_eq!(all(), [0, 1, 2, 3, 4, 5, 6, 7, 9]);
     let by_size = Retention { bytes: as_count(bytes) * 7 / 2, ..Retention::DEFAULT };
-    assert_eq!(history.forget(WallTime(NOW), by_size).unwrap(), 5);
+    assert_eq!(history.remove_expired(WallTime(NOW), by_size).unwrap(), 5);
     assert_eq!(all(), [0, 1, 2, 9]);
     let left: i64 =
         history.db().query_row("SELECT count(*) FROM results", [], |row| row.get(0)).unwrap();
@@ -266,7 +266,7 @@ fn removed_runs_release_all_their_disk_space() {
     };
     let pages_before = pages("page_count");
 
-    history.forget(WallTime(NOW), Retention { bytes: 0, ..Retention::DEFAULT }).unwrap();
+    history.remove_expired(WallTime(NOW), Retention { bytes: 0, ..Retention::DEFAULT }).unwrap();
 
     assert!(pages("page_count") < pages_before - 1);
     assert_eq!(pages("freelist_count"), 0);
@@ -277,7 +277,7 @@ fn notes_are_stored_once_and_the_latest_baseline_wins() {
     let history = filled();
     let [new, old] = [0, 4].map(|minutes| JobId::from_parts(NOW - minutes * 60_000, 0));
     let mark = |job, at, what| {
-        history.mark(&Annotation { job, by: "ann".into(), at: WallTime(at), what }).unwrap()
+        history.annotate(&Annotation { job, by: "ann".into(), at: WallTime(at), what }).unwrap()
     };
     let baseline = || AnnotationContent::Baseline { name: "shop".to_owned() };
     mark(new, 2, baseline());
@@ -342,9 +342,9 @@ fn imported_runs_have_no_age_limit_and_are_not_imported_again() {
 
     assert!(history.import(directory.path()).unwrap().is_empty());
 
-    assert_eq!(history.forget(WallTime(NOW), Retention::DEFAULT).unwrap(), 0);
+    assert_eq!(history.remove_expired(WallTime(NOW), Retention::DEFAULT).unwrap(), 0);
     let no_room = Retention { bytes: 0, ..Retention::DEFAULT };
-    assert_eq!(history.forget(WallTime(NOW), no_room).unwrap(), 1);
+    assert_eq!(history.remove_expired(WallTime(NOW), no_room).unwrap(), 1);
     assert!(history.import(directory.path()).unwrap().is_empty());
     assert_eq!(history.result(old.summary.job).unwrap(), None);
     assert!(file.exists());
@@ -361,7 +361,7 @@ fn processes_that_share_a_history_wait_for_each_other() {
             threads.spawn(move || {
                 for minutes in *from..from + 20 {
                     history.put(&run("shop", minutes, Verdict::Passed)).unwrap();
-                    history.forget(WallTime(NOW), Retention::DEFAULT).unwrap();
+                    history.remove_expired(WallTime(NOW), Retention::DEFAULT).unwrap();
                 }
             });
         }
@@ -394,11 +394,11 @@ fn a_run_that_was_removed_is_not_fetched_back_unless_it_is_a_baseline() {
     for (job, what) in
         [(baseline, AnnotationContent::Baseline { name: "shop".to_owned() }), (old, note)]
     {
-        other.mark(&Annotation { job, by: "ann".into(), at: WallTime(NOW), what }).unwrap();
+        other.annotate(&Annotation { job, by: "ann".into(), at: WallTime(NOW), what }).unwrap();
     }
     let (now, hour) =
         (WallTime(NOW), Retention { age: Duration::from_secs(3_600), ..Retention::DEFAULT });
-    let lacking = || own.adopt(&other.catalog().unwrap(), now, hour).unwrap();
+    let lacking = || own.reconcile(&other.catalog().unwrap(), now, hour).unwrap();
 
     assert_eq!(lacking(), [baseline, new]);
     let merged = own.merge(&other.archive(|_| true).unwrap(), now, hour).unwrap();
@@ -443,11 +443,11 @@ fn a_run_gets_the_verdict_that_its_own_client_notes_before_or_after_it() {
         let history = History::in_memory().unwrap();
 
         if is_first {
-            history.mark(&note(by)).unwrap();
+            history.annotate(&note(by)).unwrap();
             history.put(&run).unwrap();
         } else {
             history.put(&run).unwrap();
-            [(); 2].into_iter().for_each(|()| history.mark(&note(by)).unwrap());
+            [(); 2].into_iter().for_each(|()| history.annotate(&note(by)).unwrap());
         }
 
         assert_eq!(history.run(job).unwrap().unwrap().outcome, outcome);
@@ -466,7 +466,10 @@ fn a_test_has_the_source_of_its_newest_run() {
         history.put(&result).unwrap();
     }
 
-    assert_eq!(history.files(10).unwrap(), [("shop".to_owned(), "edited".to_owned())]);
+    assert_eq!(
+        history.recent_test_sources(10).unwrap(),
+        [("shop".to_owned(), "edited".to_owned())]
+    );
 }
 
 #[test]

@@ -67,16 +67,14 @@ impl Exporter {
     }
 
     /// Sets the job's plan. Windows are ignored until then.
-    // RENAME: set_plan
-    pub fn plan(&mut self, plan: &ChartPlan) {
+    pub fn set_plan(&mut self, plan: &ChartPlan) {
         self.windows.get_or_insert_with(|| Windows::new(plan));
     }
 
     /// Continues the export of the gate that owned the job before a failover. That gate stopped
     /// sending somewhere within `last_sent`, in job time. Backends that add up values get nothing
     /// from before the end of this range, so that they count nothing twice.
-    // RENAME: resume_after
-    pub fn inherit(&mut self, last_sent: Range<Duration>) {
+    pub fn resume_after(&mut self, last_sent: Range<Duration>) {
         let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         if let Some(windows) = &mut self.windows {
             windows.resume_after(millis(last_sent.start)..millis(last_sent.end));
@@ -84,8 +82,7 @@ impl Exporter {
     }
 
     /// Adds a window, and sends the seconds that it completes or updates.
-    // RENAME: add_window
-    pub fn window(&mut self, window: &ChartWindow) {
+    pub fn add_window(&mut self, window: &ChartWindow) {
         if let Some(windows) = &mut self.windows {
             let batches = windows.add(window);
             self.enqueue(batches);
@@ -104,8 +101,7 @@ impl Exporter {
 
     /// Returns a note for each output that has started failing or has recovered since the last
     /// call, or that may have lost metrics in a gate failover.
-    // RENAME: take_notes
-    pub fn news(&mut self) -> Vec<String> {
+    pub fn take_notes(&mut self) -> Vec<String> {
         let mut notes = Vec::new();
 
         if let Some(gap) = self.windows.as_mut().and_then(Windows::take_possible_gap) {

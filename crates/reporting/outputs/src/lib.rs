@@ -33,7 +33,7 @@ pub use crate::samples::SampleOutput;
 pub use crate::samples::error::{SettingsError, StartError};
 pub use crate::samples::loss::{Loss, LossCause};
 pub use crate::samples::variables::Variables;
-pub use crate::samples::writer::{SampleWriter, Site};
+pub use crate::samples::writer::{SampleWriter, WriterContext};
 
 #[cfg(test)]
 mod tests;

@@ -191,10 +191,10 @@ fn a_receiver_that_was_unavailable_gets_everything() {
     let output = open("jsonl", &destination);
     let mut exporter = Exporter::start(vec![output]).unwrap();
 
-    exporter.window(&window(0, 1)); // Ignored: there is no plan yet.
-    exporter.plan(&plan());
-    exporter.window(&window(0, 100));
-    exporter.window(&window(1, 200));
+    exporter.add_window(&window(0, 1)); // Ignored: there is no plan yet.
+    exporter.set_plan(&plan());
+    exporter.add_window(&window(0, 100));
+    exporter.add_window(&window(1, 200));
     let delivery = exporter.finish(None, Duration::from_secs(20)).remove(0);
 
     assert_eq!((delivery.sent, delivery.dropped), (2, 0), "{delivery:?}");
@@ -213,8 +213,8 @@ fn what_a_dead_receiver_does_not_get_is_counted() {
     let destination = format!("http://{}/write?db=a", taken.local_addr().unwrap());
     drop(taken);
     let mut exporter = Exporter::start(vec![open("influxdb", &destination)]).unwrap();
-    exporter.plan(&plan());
-    (0..5).for_each(|second| exporter.window(&window(second, 10)));
+    exporter.set_plan(&plan());
+    (0..5).for_each(|second| exporter.add_window(&window(second, 10)));
 
     let delivery = exporter.finish(None, Duration::from_millis(100)).remove(0);
 

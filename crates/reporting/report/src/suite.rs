@@ -82,14 +82,13 @@ impl Suite {
     /// The position of the test whose exit code the suite has: the first that failed, or else the
     /// first that is inconclusive. `None` if all succeeded.
     #[must_use]
-    // RENAME: decisive_test_index
-    pub fn decisive(&self) -> Option<usize> {
+    pub fn decisive_test_index(&self) -> Option<usize> {
         let failed = self.tests.iter().position(|test| !matches!(test.exit_code, 0 | INCONCLUSIVE));
         failed.or_else(|| self.tests.iter().position(|test| test.exit_code == INCONCLUSIVE))
     }
 
     fn exit_code(&self) -> u8 {
-        self.decisive().map_or(0, |index| self.tests[index].exit_code)
+        self.decisive_test_index().map_or(0, |index| self.tests[index].exit_code)
     }
 
     fn headline(&self) -> String {

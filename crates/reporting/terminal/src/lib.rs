@@ -107,8 +107,7 @@ impl Screen {
     }
 
     /// Waits for the next input. Never returns once the keyboard thread has ended.
-    // RENAME: next_input
-    pub async fn act(&mut self) -> TerminalInput {
+    pub async fn next_input(&mut self) -> TerminalInput {
         match self.keys.recv().await {
             Some(input) => input,
             None => std::future::pending().await,

@@ -106,8 +106,7 @@ pub struct State {
     pub(crate) panel: Panel,
     pub(crate) stopping: Stopping,
     /// The current problem with the connection to the gate, if any.
-    // RENAME: connection_problem
-    pub trouble: Option<String>,
+    pub connection_problem: Option<String>,
 }
 
 impl State {
@@ -118,7 +117,7 @@ impl State {
 
     /// Records a new live view.
     pub fn on_view(&mut self, view: LiveView) {
-        self.trouble = None;
+        self.connection_problem = None;
         self.history.push_back(ChartSample {
             at_ms: view.elapsed_ms,
             request_rate: view.request_rate,

@@ -6,7 +6,7 @@ use rquickjs::{Ctx, Exception, Object, Result};
 use crate::ask::Ask;
 use crate::differences::Difference;
 use crate::duration;
-use crate::host::{Level, Place};
+use crate::host::{Level, VuPosition};
 use crate::host_object::HostObject;
 use crate::running::{ask, seed_random, stop_script, vu_state};
 use crate::state::caller_prefix;
@@ -36,8 +36,8 @@ pub(super) fn register<'js>(host: &HostObject<'_, 'js>) -> Result<()> {
 
 /// Adds the getters for the VU's number and its iteration.
 fn register_position<'js>(object: &HostObject<'_, 'js>) -> Result<()> {
-    let getter = |field: fn(Place) -> u64| {
-        move |ctx: Ctx<'js>| vu_state(&ctx).map(|state| field(state.host.place()) as f64)
+    let getter = |field: fn(VuPosition) -> u64| {
+        move |ctx: Ctx<'js>| vu_state(&ctx).map(|state| field(state.host.position()) as f64)
     };
     object.add("vu", getter(|position| position.vu))?;
     object.add("iteration", getter(|position| position.iteration))?;

@@ -2,7 +2,7 @@
 
 use std::borrow::{Borrow, Cow};
 
-use hyperscale_document::json::{JsonFault, JsonIndex, unescape};
+use hyperscale_document::json::{JsonErrorKind, JsonIndex, unescape};
 use serde::de::IgnoredAny;
 
 /// The characters that end a step of a path.
@@ -104,7 +104,7 @@ pub(super) fn is_json(text: &str) -> bool {
     match JsonIndex::of(text) {
         Ok(_) => true,
         Err(error) => {
-            error.fault == JsonFault::Limit && serde_json::from_str::<IgnoredAny>(text).is_ok()
+            error.kind == JsonErrorKind::Limit && serde_json::from_str::<IgnoredAny>(text).is_ok()
         }
     }
 }

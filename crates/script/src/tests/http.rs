@@ -56,7 +56,7 @@ fn the_last_header_of_a_name_counts_however_it_is_written() {
     let code = "http.get('/', { headers: { 'x-a': '1', b: '2', 'X-A': '3' } })";
     let Ask::Http(requests) = first_ask(code) else { panic!("no request") };
 
-    let headers = &requests[0].more.as_ref().unwrap().headers;
+    let headers = &requests[0].options.as_ref().unwrap().headers;
 
     assert_eq!(*headers, [("b", "2"), ("X-A", "3")].map(|(n, v)| (n.to_owned(), v.to_owned())));
 }
@@ -73,7 +73,7 @@ fn the_request_of_a_promise_starts_at_the_call() {
 #[test]
 fn cookies_of_scripts_have_dates_that_every_jar_reads() {
     let date = "Mon, 02 Jan 2006 15:04:05 MST";
-    let Ask::Cookies { what, .. } =
+    let Ask::Cookies { operation: what, .. } =
         first_ask(&format!("jar.set('http://h/', 'a', 'b', {{ expires: '{date}', max_age: -1 }})"))
     else {
         panic!("no cookie")
@@ -106,7 +106,7 @@ fn a_cookie_with_an_invalid_date_has_no_expiry() {
     response.head = b"HTTP/1.1 200 OK\r\nset-cookie: a=b; Expires=soon".to_vec();
 
     let expiry = match vu.step(Reply::Http(vec![response])) {
-        Next::Over(result) => result,
+        Next::Finished(result) => result,
         Next::Asks(_) => finish(&mut vu),
     };
 

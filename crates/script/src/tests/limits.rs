@@ -42,7 +42,7 @@ fn an_endless_loop_lets_others_run_and_is_stopped() {
         let (mut one, mut other) = (vu(&program, 1, &lines), vu(&program, 2, &lines));
         let start = crate::clock::now();
         one.call("default", None, false).unwrap();
-        assert!(matches!(one.step(Reply::Done), Next::Asks(Ask::Turn)), "{endless}");
+        assert!(matches!(one.step(Reply::Done), Next::Asks(Ask::Yield)), "{endless}");
         other.call("other", None, true).unwrap();
         assert_eq!(finish(&mut other).unwrap().unwrap(), "7");
         let error = finish(&mut one).unwrap_err();

@@ -16,7 +16,7 @@ fn run_with_server(
     let mut ended = Vec::new();
     loop {
         reply = match vu.step(reply) {
-            Next::Over(result) => {
+            Next::Finished(result) => {
                 let result = result.map(Option::unwrap_or_default);
                 return (result, asked);
             }
@@ -58,7 +58,7 @@ fn websockets_know_their_protocol_and_end_as_the_script_says() {
 #[test]
 fn mistakes_in_grpc_calls_throw_and_refusals_do_not() {
     let server = |keys: &str| CallResponse {
-        is_mistake: keys.contains("Nope"),
+        is_invalid: keys.contains("Nope"),
         error: if keys.contains("Say") || keys.contains("dial") {
             String::new()
         } else {

@@ -85,7 +85,7 @@ fn one_vu_builds_a_shared_array_while_others_wait() {
         let host = RecordingHost { lines: Rc::clone(&lines), vu, ..RecordingHost::default() };
         let mut vu = program.vu(Rc::new(host)).unwrap();
         vu.load("{}".into()).unwrap();
-        while matches!(vu.step(Reply::Done), Next::Asks(Ask::Turn)) {}
+        while matches!(vu.step(Reply::Done), Next::Asks(Ask::Yield)) {}
         vu
     });
 

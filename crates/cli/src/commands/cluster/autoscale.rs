@@ -140,7 +140,7 @@ impl Scaler {
     async fn fetch_datacenter(&self) -> Result<DatacenterView, Failure> {
         let name = &self.args.place;
         let views: Vec<DatacenterView> =
-            self.api.get("/datacenters").await.map_err(|error| gate::refused(&error))?;
+            self.api.get("/datacenters").await.map_err(|error| gate::api_failure(&error))?;
 
         let current =
             views.into_iter().find(|view| view.datacenter.as_str() == name && view.is_fresh);

@@ -13,7 +13,7 @@ use crate::console::print::print;
 use crate::exit::{Exit, Failure};
 use crate::flags::gate::GateArgs;
 use crate::gate;
-use crate::gate::refused;
+use crate::gate::api_failure;
 
 /// Flags of `cluster backup`.
 #[derive(Debug, clap::Args)]
@@ -48,7 +48,7 @@ pub(super) async fn backup(BackupArgs { file, gate }: BackupArgs) -> Result<Exit
     let mut damaged = Vec::new();
     let mut next_page = Some("/cluster/backup".to_owned());
     while let Some(page) = next_page {
-        let archive: Archive = api.get(&page).await.map_err(|error| refused(&error))?;
+        let archive: Archive = api.get(&page).await.map_err(|error| api_failure(&error))?;
         write_line(&mut temporary, &archive).map_err(unwritable)?;
         runs += archive.runs() as u64;
         damaged.extend(archive.damaged.iter().map(ToString::to_string));

@@ -14,7 +14,7 @@ use crate::exit::{Exit, Failure};
 use crate::flags::gate::ListArgs;
 use crate::flags::values;
 use crate::gate;
-use crate::gate::refused;
+use crate::gate::api_failure;
 
 /// The drain request can be lost, so it is repeated until the node has left.
 const RESEND_INTERVAL: Duration = Duration::from_secs(5);
@@ -36,7 +36,7 @@ pub(crate) struct DrainArgs {
 }
 
 async fn resolve_name(api: &Api, name: &str) -> Result<NodeId, Failure> {
-    let nodes: Vec<NodeView> = api.get("/nodes").await.map_err(|error| refused(&error))?;
+    let nodes: Vec<NodeView> = api.get("/nodes").await.map_err(|error| api_failure(&error))?;
     let found: Vec<NodeId> =
         nodes.iter().filter(|view| view.name == name).map(|view| view.node).collect();
     let message = match found.as_slice() {
@@ -68,7 +68,7 @@ pub(super) async fn drain(args: DrainArgs) -> Result<Exit, Failure> {
         let may_be_present = match &nodes {
             Ok(nodes) => nodes.iter().any(|view| view.node == node),
             Err(error) if is_accepted => !shows_departure(error, is_responding_gate),
-            Err(error) => return Err(refused(error)),
+            Err(error) => return Err(api_failure(error)),
         };
 
         if is_accepted && !may_be_present {
@@ -87,7 +87,7 @@ pub(super) async fn drain(args: DrainArgs) -> Result<Exit, Failure> {
         if now >= next_request {
             let response: Result<NodeRef, _> = api.post("/cluster/drain", &NodeRef { node }).await;
             if !is_accepted {
-                response.map_err(|error| refused(&error))?;
+                response.map_err(|error| api_failure(&error))?;
                 is_accepted = true;
             }
             next_request = now + RESEND_INTERVAL;

@@ -14,7 +14,7 @@ use crate::console::print::{print, print_json, say};
 use crate::exit::{Exit, Failure};
 use crate::flags::gate::ListArgs;
 use crate::gate;
-use crate::gate::refused;
+use crate::gate::api_failure;
 
 /// Maximum time to wait for a committed removal to take effect.
 const REMOVAL_WITHIN: Duration = Duration::from_secs(30);
@@ -61,7 +61,7 @@ pub(super) async fn remove(args: RemoveArgs) -> Result<Exit, Failure> {
         Err(_name) => resolve_name(&voters::fetch_cluster(&api).await?, &node)?,
     };
     let response: Result<NodeRef, _> = api.post("/cluster/remove", &NodeRef { node }).await;
-    response.map_err(|error| refused(&error))?;
+    response.map_err(|error| api_failure(&error))?;
 
     let view = wait_for_removal(&api, node).await?;
     let is_removed = !has_vote(&view, node);

@@ -12,7 +12,7 @@ use crate::console::print::{print, say};
 use crate::exit::{Exit, Failure};
 use crate::flags::gate::GateArgs;
 use crate::gate;
-use crate::gate::refused;
+use crate::gate::api_failure;
 
 /// Limits what is read from a file that is not a backup.
 const HEADER_BYTES_MAX: u64 = 4_096;
@@ -36,7 +36,7 @@ pub(super) async fn restore(RestoreArgs { file, gate }: RestoreArgs) -> Result<E
     let mut total = Merged::default();
     for archive in read_archives(&file)? {
         let merged: Merged =
-            api.post("/cluster/restore", &archive?).await.map_err(|error| refused(&error))?;
+            api.post("/cluster/restore", &archive?).await.map_err(|error| api_failure(&error))?;
         total.added += merged.added;
         total.known += merged.known;
         total.expired += merged.expired;

@@ -17,7 +17,7 @@ use crate::console::print::{print, print_json, say};
 use crate::exit::{Exit, Failure};
 use crate::flags::gate::ListArgs;
 use crate::flags::values;
-use crate::gate::refused;
+use crate::gate::api_failure;
 
 /// Flags of commands that change the number of voters.
 #[derive(Debug, clap::Args)]
@@ -109,7 +109,7 @@ impl Ledger {
 }
 
 pub(super) async fn fetch_cluster(api: &Api) -> Result<ClusterView, Failure> {
-    api.get("/cluster").await.map_err(|error| refused(&error))
+    api.get("/cluster").await.map_err(|error| api_failure(&error))
 }
 
 /// A gate or manager, with the ledger that it belongs to.
@@ -145,7 +145,7 @@ pub(super) fn ambiguous_name_message(name: &str, nodes: impl Iterator<Item = Nod
 async fn commit(api: &Api, ledger: &Ledger, request: &Resize) -> Result<(), Failure> {
     if !ledger.satisfies(request) {
         let committed: Result<Resize, _> = api.post("/cluster/resize", request).await;
-        committed.map_err(|error| refused(&error))?;
+        committed.map_err(|error| api_failure(&error))?;
     }
     Ok(())
 }

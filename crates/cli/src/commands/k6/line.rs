@@ -167,7 +167,7 @@ fn new_switch(name: &'static str, help: &'static str) -> Arg {
 
 /// Makes a flag a switch as k6 has them, which also accepts `--name=false`.
 fn as_switch(arg: Arg) -> Arg {
-    let check = |text: &str| Form::Switch.of_flag(&[text]).map(|is_on| is_on == true);
+    let check = |text: &str| Form::Switch.parse_flag(&[text]).map(|is_on| is_on == true);
     with_optional_value(arg, "true").value_name("BOOL").action(ArgAction::Set).value_parser(check)
 }
 
@@ -184,7 +184,7 @@ pub(super) fn flags(matches: &ArgMatches) -> Result<Values, Failure> {
         let Ok(Some(given)) = matches.try_get_raw(&id_of(setting)) else { continue };
 
         let given: Vec<_> = given.map(|text| text.to_string_lossy()).collect();
-        let value = setting.form.of_flag(&given.iter().map(AsRef::as_ref).collect::<Vec<_>>());
+        let value = setting.form.parse_flag(&given.iter().map(AsRef::as_ref).collect::<Vec<_>>());
         let value = value.map_err(|error| usage(format!("--{}: {error}", setting.flag)))?;
         flags.insert(setting.key.to_owned(), value);
     }

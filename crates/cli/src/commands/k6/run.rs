@@ -10,7 +10,7 @@ use hyperscale_yaml::Compiled;
 
 use super::{load, outs, usage};
 use crate::console::k6_log::{Format, K6Log};
-use crate::console::print::{Display, say};
+use crate::console::print::{ProgressStyle, say};
 use crate::exit::{Exit, Failure};
 use crate::flags::gate::GateArgs;
 use crate::flags::platform::PlatformArgs;
@@ -55,7 +55,7 @@ pub(super) async fn run(matches: &ArgMatches, mut settings: Settings) -> Result<
 
     let (mut compiled, script) = k6::compile(load(matches, settings)?, Dialect::K6, &own.sets)?;
     compiled.plan.run.max_missing = own.max_missing.or(compiled.plan.run.max_missing);
-    k6::warn(&script.settings.without_output(&out_flags));
+    k6::warn(&script.settings.unused_output_warnings(&out_flags));
 
     let source = matches.get_one::<PathBuf>("file").map(|path| path.to_string_lossy());
     let outs = row_paths::outputs_for(&out_flags, &mut compiled, &source.unwrap_or_default())
@@ -83,7 +83,11 @@ fn view_options(settings: &Settings) -> ViewOptions {
     // Progress lines would corrupt the other log formats, which programs parse.
     let is_text = K6Log::started().is_some_and(|log| log.format == Format::Text);
     ViewOptions {
-        display: if is_text && !settings.is_on("quiet") { Display::Lines } else { Display::Quiet },
+        display: if is_text && !settings.is_on("quiet") {
+            ProgressStyle::Lines
+        } else {
+            ProgressStyle::Quiet
+        },
         is_stdout_taken: false,
         // As in k6, even an empty value disables colors.
         is_colorless: std::env::var_os("NO_COLOR").is_some(),
@@ -108,5 +112,5 @@ async fn run_at_gate(
     let api = gate::api(&own.gate);
     let job = gate::submit(&api, compiled).await?;
     say(&format!("submitted as {job}; what the script logs is in the logs of the workers"));
-    watching::finish(&api, job, PROPAGATION_TIMEOUT, view, outs, None, Some(script)).await
+    watching::watch_job(&api, job, PROPAGATION_TIMEOUT, view, outs, None, Some(script)).await
 }

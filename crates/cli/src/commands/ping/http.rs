@@ -9,7 +9,7 @@ use hyperscale_model::Outcome;
 use hyperscale_net::{Failure as NetFailure, Origin, SCRATCH_BYTES, Stream, probe_connector};
 use hyperscale_plan::Tls;
 use hyperscale_protocol::{Answer, Keep, KeptResponse, Trace};
-use hyperscale_protocol_http::{Connection, Tail};
+use hyperscale_protocol_http::{Connection, DeferredBody};
 use hyperscale_results::duration;
 
 use super::hop::{Hop, PhaseError};
@@ -151,7 +151,7 @@ async fn exchange(
     let outcome = {
         let mut sink = Answer::new(&trace, Keep::All(BODY_BYTES_KEPT), &mut kept, None);
         let exchange =
-            connection.exchange(&bytes, Tail::default(), is_head, &read_buffer, &mut sink);
+            connection.exchange(&bytes, DeferredBody::default(), is_head, &read_buffer, &mut sink);
         tokio::time::timeout(timeout, exchange).await
     };
     record_response(hop, &trace, &kept, sent);

@@ -30,7 +30,7 @@ pub(super) fn first_request(url: Url, args: &PingArgs) -> Result<PingRequest, Fa
         return invalid(format!("invalid method `{}`", args.method));
     }
 
-    let headers = source::headers(&args.headers)?;
+    let headers = source::parse_headers(&args.headers)?;
     for (name, value) in &headers {
         if !is_token(name) || value.chars().any(|c| c.is_control() && c != '\t') {
             return invalid(format!("invalid header `{}`", plain(&format!("{name}: {value}"))));

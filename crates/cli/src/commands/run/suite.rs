@@ -178,7 +178,7 @@ impl SuiteRunner<'_> {
         }
 
         written?;
-        Ok(self.suite.decisive().map_or(Exit::Passed, |index| self.exits[index]))
+        Ok(self.suite.decisive_test_index().map_or(Exit::Passed, |index| self.exits[index]))
     }
 }
 
@@ -250,7 +250,7 @@ fn compile_one(
     file: &str,
     out_flags: &OutFlags,
 ) -> Result<(Test, Vec<Out>), Failure> {
-    let mut test = source::of(file, &args.load)?;
+    let mut test = source::load_test(file, &args.load)?;
 
     // As for one test, the command line takes precedence.
     test.compiled

@@ -13,7 +13,7 @@ use super::ALL_ROLES;
 use super::flags::NodeArgs;
 use crate::console::print::say;
 use crate::exit::{Exit, Failure};
-use crate::nodes::failed;
+use crate::nodes::start_failure;
 
 /// Validity of development certificates.
 const VALIDITY: Duration = Duration::from_secs(365 * 24 * 3_600);
@@ -35,7 +35,7 @@ pub(super) fn load_identity(args: &NodeArgs, roles: &BTreeSet<Role>) -> Result<I
     }
 
     if let Some(directory) = &args.certs {
-        let certificates = Certificates::read(directory).map_err(|error| failed(&error))?;
+        let certificates = Certificates::read(directory).map_err(|error| start_failure(&error))?;
         return Ok(Identity { certificates: Some(certificates), _directory: None });
     }
 
@@ -61,7 +61,7 @@ fn development_identity(args: &NodeArgs) -> Result<Identity, Failure> {
         }
     };
 
-    let certificates = read_or_create(&root, args).map_err(|error| failed(&error))?;
+    let certificates = read_or_create(&root, args).map_err(|error| start_failure(&error))?;
     Ok(Identity { certificates: Some(certificates), _directory: temporary })
 }
 

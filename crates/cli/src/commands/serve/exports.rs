@@ -90,7 +90,7 @@ impl JobExport {
         let result = self.export_live_windows(&mut exporter).await;
         if let Some(result) = &result {
             for window in result.windows_with_metrics() {
-                exporter.window(&window);
+                exporter.add_window(&window);
             }
         }
 
@@ -120,16 +120,16 @@ impl JobExport {
             if let Some(update) = &update {
                 cursor = update.seen;
                 if let Some(plan) = &update.plan {
-                    exporter.plan(plan);
+                    exporter.set_plan(plan);
                 }
                 // Earlier owners stopped sending within this range. Nothing may be counted twice.
-                exporter.inherit(inherited.certainly..inherited.at_most);
+                exporter.resume_after(inherited.certainly..inherited.at_most);
                 for window in &update.windows {
-                    exporter.window(window);
+                    exporter.add_window(window);
                     self.exported_until_ms = window.at_ms + window.length_ms;
                 }
             }
-            for note in exporter.news() {
+            for note in exporter.take_notes() {
                 self.add_note(note).await;
             }
 

@@ -73,7 +73,7 @@ async fn verify_recording(
 
         // A failure does not count if the test has changed, because the change may have fixed it.
         if !has_changed {
-            if exit != Exit::Passed || !next.report.faults.is_empty() {
+            if exit != Exit::Passed || !next.report.replay_failures.is_empty() {
                 return Ok(report_failure(&next.report, exit));
             }
             if has_previous_passed {
@@ -108,8 +108,8 @@ fn update_test(old: &Imported, new: &Imported, flags: &ImportFlags) -> Result<bo
     }
 
     if has_changed {
-        for value in &new.report.proved {
-            if !old.report.proved.contains(value) {
+        for value in &new.report.confirmed_captures {
+            if !old.report.confirmed_captures.contains(value) {
                 say(&format!("the server issues {}; it is now captured", plain(value)));
             }
         }
@@ -125,7 +125,7 @@ fn without_header(text: &str) -> Option<&str> {
 
 /// Prints how a session has differed from the recording. That fails even a run that has passed.
 fn report_failure(report: &Report, run_exit: Exit) -> Exit {
-    for failure in &report.faults {
+    for failure in &report.replay_failures {
         say(&format!("✗ {}", plain(failure)));
     }
     if run_exit == Exit::Passed { Exit::ThresholdFailed } else { run_exit }
@@ -133,12 +133,12 @@ fn report_failure(report: &Report, run_exit: Exit) -> Exit {
 
 /// Prints the conclusion, with the values that may still need a capture. `--strict` accepts none.
 fn report_success(report: &Report, flags: &ImportFlags) -> Exit {
-    if report.doubts.is_empty() {
+    if report.inconclusive_values.is_empty() {
         say("two sessions in a row have passed, and sent no value that the server has replaced");
         return Exit::Passed;
     }
 
-    for value in &report.doubts {
+    for value in &report.inconclusive_values {
         say(&format!("? {}", plain(value)));
     }
     say("two sessions in a row have passed, but check these values in the target's data");

@@ -62,7 +62,7 @@ fn compile(source: &str, flags: &[&str]) -> Result<Compiled, Failure> {
     let args = Args::try_parse_from(translate_k6_flags(line)).unwrap();
     let Command::Run(args) = args.command else { panic!("not run") };
 
-    let test = super::of(source, &args.load)?;
+    let test = super::load_test(source, &args.load)?;
     test.compiled.plan.validate().unwrap();
     Ok(test.compiled)
 }

@@ -156,7 +156,7 @@ fn ramping_load(args: &LoadArgs) -> Result<Option<Value>, Failure> {
     }
 
     let k6_stages =
-        hyperscale_k6::stages(&args.script.stages.join(",")).map_err(Failure::invalid)?;
+        hyperscale_k6::parse_stages(&args.script.stages.join(",")).map_err(Failure::invalid)?;
     let stages: Value = k6_stages
         .as_array()
         .into_iter()

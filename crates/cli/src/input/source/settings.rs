@@ -68,7 +68,7 @@ pub(super) fn settings_from_flags(kind: TestKind, args: &LoadArgs) -> Result<Val
     if let Some(agent) = &script.options.user_agent {
         settings["defaults"]["headers"]["user-agent"] = json!(agent);
     }
-    add_headers(&mut settings, &self::headers(headers)?);
+    add_headers(&mut settings, &self::parse_headers(headers)?);
 
     for (name, value) in k6::pairs(&script.tags, "--tag")? {
         settings["tags"][name] = json!(value);
@@ -100,8 +100,7 @@ fn flatten_into(values: &Value, path: &str, sets: &mut Vec<String>) {
 }
 
 /// Splits the values of `--header` into lower-case names and values.
-// RENAME: parse_headers
-pub(crate) fn headers(texts: &[String]) -> Result<Vec<(String, String)>, Failure> {
+pub(crate) fn parse_headers(texts: &[String]) -> Result<Vec<(String, String)>, Failure> {
     let split = |text: &String| match text.split_once(':') {
         Some((name, value)) => Ok((name.trim().to_ascii_lowercase(), value.trim().to_owned())),
         None => {

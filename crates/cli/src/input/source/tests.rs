@@ -17,7 +17,7 @@ fn compiled(test: &str, flags: &[&str]) -> Result<Compiled, Failure> {
     let line = ["hyperscale", "run", path.to_str().unwrap()];
     let args = Args::try_parse_from(line.iter().chain(flags)).unwrap();
     let Command::Run(args) = args.command else { panic!("not run") };
-    of(&args.sources[0], &args.load).map(|test| test.compiled)
+    load_test(&args.sources[0], &args.load).map(|test| test.compiled)
 }
 
 fn load(test: &str, flags: &[&str]) -> Load {
@@ -107,7 +107,7 @@ fn flags_of_k6_wrk_hey_and_oha_mean_the_same() {
     };
     let load = |line: &str| {
         let args = run(line);
-        of(&args.sources[0], &args.load).unwrap().compiled.plan.workflows.remove(0).load
+        load_test(&args.sources[0], &args.load).unwrap().compiled.plan.workflows.remove(0).load
     };
     let seconds = std::time::Duration::from_secs;
 
@@ -124,7 +124,7 @@ fn of_line(line: &str) -> Result<Compiled, Failure> {
     let words = ["hyperscale", "run"].into_iter().chain(line.split(' '));
     let args = Args::try_parse_from(words).unwrap_or_else(|error| panic!("{error}"));
     let Command::Run(args) = args.command else { panic!("not run") };
-    let test = of(&args.sources[0], &args.load);
+    let test = load_test(&args.sources[0], &args.load);
     test.map(|test| test.compiled)
 }
 
@@ -201,7 +201,7 @@ fn a_body_can_come_from_a_file() {
     let line = ["hyperscale", "run", "localhost:1", "-m", "post", "-b", &body, "-d", "1"];
     let Command::Run(args) = Args::try_parse_from(line).unwrap().command else { panic!() };
 
-    let compiled = of(&args.sources[0], &args.load).unwrap().compiled;
+    let compiled = load_test(&args.sources[0], &args.load).unwrap().compiled;
 
     assert_eq!(compiled.blobs.len(), 1, "the file travels with the plan");
     let load = &compiled.plan.workflows[0].load;

@@ -37,8 +37,7 @@ pub(crate) fn parse(outs: &[String]) -> Result<Vec<Out>, Failure> {
 
 /// Parses the values of `--out`, and adds the kinds and paths from the `outputs` of the file
 /// `test`. A flag replaces the test's output of the same kind.
-// RENAME: parse_for_test
-pub(crate) fn parse_with(
+pub(crate) fn parse_for_test(
     flags: &[String],
     test_outputs: &[(String, String)],
     test: &str,
@@ -69,7 +68,7 @@ pub(crate) fn parse_with(
 /// Validates the request files that a test's outputs refer to.
 pub(crate) fn check_requests(test: &str, outputs: &[(String, String)]) -> Result<(), Failure> {
     let requests = outputs.iter().filter(|(kind, _)| Output::reads_file(kind));
-    parse_with(&[], &requests.cloned().collect::<Vec<_>>(), test).map(drop)
+    parse_for_test(&[], &requests.cloned().collect::<Vec<_>>(), test).map(drop)
 }
 
 /// The outputs that do not replace the baseline file, which must outlive a run without a result.
@@ -100,7 +99,7 @@ fn is_same_file(left: &Path, right: &Path) -> bool {
 /// Parses an output that also reads k6's environment variables: a sample output, or the dashboard,
 /// which can be both a live page and a report. Returns `None` for any other kind.
 fn parse_k6_output(kind: &str, argument: &str) -> Result<Option<Vec<Out>>, Failure> {
-    let mut variables = Variables::of_process();
+    let mut variables = Variables::from_env();
     let mut outs = Vec::new();
 
     if kind == dashboard::KIND {

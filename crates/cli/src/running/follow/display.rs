@@ -7,7 +7,7 @@ use hyperscale_results::{
 };
 use hyperscale_terminal::{Command, Interrupt, RunContext, Screen, State, TerminalInput};
 
-use crate::console::print::{Display, say};
+use crate::console::print::{ProgressStyle, say};
 use crate::system::signals::announce_stop;
 
 /// Interval between progress lines when there is no terminal.
@@ -20,10 +20,10 @@ pub(super) enum ProgressDisplay {
 }
 
 impl ProgressDisplay {
-    pub(super) fn open(display: Display, interrupt: Interrupt, context: &RunContext) -> Self {
-        let is_quiet = display == Display::Quiet;
+    pub(super) fn open(display: ProgressStyle, interrupt: Interrupt, context: &RunContext) -> Self {
+        let is_quiet = display == ProgressStyle::Quiet;
         let lines = Self::Lines(Lines::new(is_quiet, interrupt));
-        let Display::Screen { has_colors } = display else { return lines };
+        let ProgressStyle::Screen { has_colors } = display else { return lines };
         match Screen::open(has_colors) {
             Ok(screen) => {
                 let state = Box::new(State::new(interrupt, context.clone()));
@@ -60,7 +60,7 @@ impl ProgressDisplay {
         match self {
             Self::Lines(lines) => lines.show_error(text),
             Self::Screen { state, is_dirty, .. } => {
-                state.trouble = Some(text.to_owned());
+                state.connection_problem = Some(text.to_owned());
                 *is_dirty = true;
             }
         }
@@ -88,7 +88,7 @@ impl ProgressDisplay {
     pub(super) async fn input(&mut self) -> TerminalInput {
         match self {
             Self::Lines(_) => std::future::pending().await,
-            Self::Screen { screen, .. } => screen.act().await,
+            Self::Screen { screen, .. } => screen.next_input().await,
         }
     }
 

@@ -231,7 +231,7 @@ impl GateHost {
             }
             // Here, `mark` is an annotation of a run.
             Output::StoreMark { mark } => {
-                self.check_saved("note", self.handle.history.mark(&mark))?
+                self.check_saved("note", self.handle.history.annotate(&mark))?
             }
 
             Output::Decided(decision) => self.audit.note(&decision),

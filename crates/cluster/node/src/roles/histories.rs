@@ -117,7 +117,7 @@ impl GateHandle {
 
     async fn query_json(&self, query: HistoryRequest) -> Result<Vec<u8>, HistoryQueryError> {
         match self.history_gate().await? {
-            None => self.with_local_history(move |history| history.answer(&query)).await,
+            None => self.with_local_history(move |history| history.respond(&query)).await,
             Some(gate) => self.query_gate(gate, &query).await,
         }
     }
@@ -213,8 +213,9 @@ impl GateHandle {
             serde_json::from_slice(&self.query_gate(gate, &HistoryRequest::Catalog).await?)?;
         let now = self.observer.clock().wall();
         let retention = self.retention;
-        let missing =
-            self.with_local_history(move |history| history.adopt(&catalog, now, retention)).await?;
+        let missing = self
+            .with_local_history(move |history| history.reconcile(&catalog, now, retention))
+            .await?;
 
         let mut added = 0;
         for jobs in missing.chunks(RUNS_PER_QUERY_MAX) {
@@ -254,6 +255,6 @@ impl GateHandle {
             return Err(ServeError::Incomplete);
         }
 
-        Ok(self.with_local_history(move |history| history.answer(&query)).await?)
+        Ok(self.with_local_history(move |history| history.respond(&query)).await?)
     }
 }

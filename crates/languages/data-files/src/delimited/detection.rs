@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 use super::splitter::Splitter;
 use crate::record::{Cell, Record};
-use crate::{Doubt, Options, layout};
+use crate::{Options, ReadWarning, layout};
 
 /// The candidates, in order of preference.
 const DELIMITERS: [u8; 4] = *b",;\t|";
@@ -14,7 +14,7 @@ const DELIMITERS: [u8; 4] = *b",;\t|";
 pub(super) fn detect_delimiter(
     start: &Splitter<'_>,
     options: &Options,
-    warnings: &mut Vec<Doubt>,
+    warnings: &mut Vec<ReadWarning>,
 ) -> u8 {
     if options.columns.as_ref().is_some_and(|columns| columns.len() == 1) {
         return b',';
@@ -108,8 +108,8 @@ impl DelimiterScore {
     }
 
     /// The warning that this candidate may be right instead of the chosen one.
-    const fn as_alternative_to(&self, chosen: u8) -> Doubt {
-        Doubt::Delimiter { line: self.line, chosen, other: self.delimiter }
+    const fn as_alternative_to(&self, chosen: u8) -> ReadWarning {
+        ReadWarning::Delimiter { line: self.line, chosen, other: self.delimiter }
     }
 }
 

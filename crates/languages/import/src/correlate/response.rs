@@ -127,7 +127,7 @@ impl ResponseFields for Response<'_> {
     }
 
     /// A capture that cannot read the body finds nothing, so it is not used.
-    fn note_unread(&self, _: Unreadable, _: &str) {}
+    fn record_unreadable(&self, _: Unreadable, _: &str) {}
 
     fn headers<'v>(&'v self, name: &str, each: &mut dyn FnMut(Cow<'v, str>)) {
         let named = self.headers.iter().filter(|(known, _)| known.eq_ignore_ascii_case(name));

@@ -135,10 +135,10 @@ fn a_value_that_a_replay_shows_to_be_new_is_captured_and_named() {
         "{}",
         found.text
     );
-    assert_eq!(found.report.proved, ["the value of `version` (entry 2)"]);
+    assert_eq!(found.report.confirmed_captures, ["the value of `version` (entry 2)"]);
     let fault = "step 2: the value of `version` is sent as recorded, but the response of step 1 has a new one; \
                  capture it there with `json: $.version`";
-    assert_eq!(found.report.faults, [fault]);
+    assert_eq!(found.report.replay_failures, [fault]);
 }
 
 #[test]
@@ -152,7 +152,7 @@ fn an_item_that_has_only_moved_within_a_list_stays() {
         after_replay(&recording, &[("GET /", &list(&[9, 1, 2, 3])), ("GET /item/2", "<p>")]);
 
     assert!(
-        found.text.contains("get: /item/2") && found.report.faults.is_empty(),
+        found.text.contains("get: /item/2") && found.report.replay_failures.is_empty(),
         "{}",
         found.text
     );
@@ -168,7 +168,7 @@ fn a_replayed_response_of_another_form_is_a_fault() {
         "step 1: the response lacks `cart`, which the recorded one has",
         "step 2: the response is not application/json, as the recorded one is",
     ];
-    assert_eq!(found.report.faults, faults);
+    assert_eq!(found.report.replay_failures, faults);
 }
 
 #[test]
@@ -186,7 +186,7 @@ fn a_new_id_is_captured_wherever_a_request_has_it() {
         let found = after_replay(&recording, &[("GET /new", r#"{"id":48215}"#), (request, "{}")]);
 
         assert!(found.text.contains(has) && !found.text.contains("48213"), "{}", found.text);
-        assert_eq!(found.report.faults.len(), 1, "{request}");
+        assert_eq!(found.report.replay_failures.len(), 1, "{request}");
     }
 }
 
@@ -232,7 +232,12 @@ fn what_a_user_has_chosen_is_not_captured() {
 
         let found = after_replay(&recording, &[("GET /", live), (request, "{}")]);
 
-        assert_eq!((found.report.captures, found.report.faults.len()), (0, 0), "{}", found.text);
+        assert_eq!(
+            (found.report.captures, found.report.replay_failures.len()),
+            (0, 0),
+            "{}",
+            found.text
+        );
     }
 }
 
@@ -246,9 +251,9 @@ fn an_id_from_a_list_that_grows_is_a_doubt_and_an_empty_token_a_fault() {
 
     let found = after_replay(&recording, &[("GET /", &live), ("POST /items/41 ticket=", "{}")]);
 
-    assert!(found.report.doubts[0].contains("a list that changes"), "{}", found.text);
+    assert!(found.report.inconclusive_values[0].contains("a list that changes"), "{}", found.text);
     assert_eq!(
-        found.report.faults,
+        found.report.replay_failures,
         ["step 1: `json: $.ticket` is empty, although the recording has a value"]
     );
 }
@@ -292,6 +297,6 @@ fn a_doubt_about_a_captured_value_names_its_capture() {
         after_replay(&recording, &[("POST /items", r#"{"id":"S-88231","last":"S-88239"}"#), item]);
 
     let doubt = "is captured with `json: $.id`, but may be `json: $.last`";
-    assert!(found.report.doubts[0].contains(doubt), "{}", found.text);
+    assert!(found.report.inconclusive_values[0].contains(doubt), "{}", found.text);
     assert!(found.text.contains("${item_id}"), "{}", found.text);
 }

@@ -250,7 +250,7 @@ fn fill_response(response: &mut HttpResponse, received: Received, kept: &mut Kep
         Body::Discarded => {}
         Body::InBuffer => response.body = std::mem::take(&mut kept.body),
         Body::Decoded(body) => response.body = body,
-        Body::OverLimit(_) => response.is_cut = true,
+        Body::OverLimit(_) => response.is_truncated = true,
     }
     response.head = std::mem::take(&mut kept.head);
 }

@@ -7,7 +7,7 @@ use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, FailureKind};
 use hyperscale_plan::StepIndex;
 use hyperscale_protocol::decode::encode;
-use hyperscale_protocol_http::{Address, PlainRequest, Ready, RequestError};
+use hyperscale_protocol_http::{Address, PlainRequest, PreparedCall, RequestError};
 use hyperscale_script::{Difference, Host as _, HttpOptions, HttpRequest, HttpResponse, Level};
 
 use super::hop::{Measurements, Requester, count_hop};
@@ -39,7 +39,7 @@ pub(super) fn prepare_request(
     request: &HttpRequest,
     params: &HttpOptions,
     host: &VuHost,
-) -> Result<Rc<Ready>, RequestError> {
+) -> Result<Rc<PreparedCall>, RequestError> {
     let source = &host.source;
     let mut headers = request_headers(params, &source.settings);
 

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use hyperscale_script::{
-    Bundle, Host, HostError, HttpRequest, HttpResponse, InstanceInfo, Kind, Level, Limits, Place,
-    ScenarioInfo, Tags,
+    Bundle, Host, HostError, HttpRequest, HttpResponse, InstanceInfo, Kind, Level, Limits,
+    ScenarioInfo, Tags, VuPosition,
 };
 
 use crate::archive::within;
@@ -145,8 +145,8 @@ impl Inspector {
 }
 
 impl Host for Inspector {
-    fn place(&self) -> Place {
-        Place { vu: self.vu, ..Place::default() }
+    fn position(&self) -> VuPosition {
+        VuPosition { vu: self.vu, ..VuPosition::default() }
     }
 
     fn scenario(&self) -> ScenarioInfo {

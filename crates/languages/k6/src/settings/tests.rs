@@ -47,6 +47,6 @@ fn a_variable_is_applied_or_reported_unless_the_script_reads_it() {
     let quiet = [("K6_X", "x"), ("K6_LINGER", "false"), ("K6_CSV_SAVE_INTERVAL", "1s")];
     let quiet = settings(json!({}), &quiet);
     assert_eq!(quiet.notices(|name| name == "K6_X"), []);
-    assert_eq!(quiet.without_output(&["k6-csv=a.csv".to_owned()]), []);
-    assert_eq!(quiet.without_output(&["csv=a.csv".to_owned()]).len(), 1);
+    assert_eq!(quiet.unused_output_warnings(&["k6-csv=a.csv".to_owned()]), []);
+    assert_eq!(quiet.unused_output_warnings(&["csv=a.csv".to_owned()]).len(), 1);
 }

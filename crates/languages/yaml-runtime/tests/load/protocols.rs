@@ -177,7 +177,7 @@ fn denied_targets_apply_to_every_protocol() {
         "amqp: { url: 'amqp://127.0.0.1:9', publish: a, send: x }",
     ] {
         let protocol = hyperscale_protocols::ALL.find(step.split(':').next().unwrap());
-        if protocol.is_some_and(|protocol| protocol.lack().is_some()) {
+        if protocol.is_some_and(|protocol| protocol.unavailable_reason().is_some()) {
             continue;
         }
         let text = format!("workflows: {{ main: {{ load: once, steps: [ {step} ] }} }}");

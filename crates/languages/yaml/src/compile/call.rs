@@ -9,7 +9,7 @@ use hyperscale_plan::expr::{Expr, Piece, Value};
 use hyperscale_plan::limits::is_name;
 use hyperscale_plan::{Call, JsonTemplate, RequestStep, StepIndex};
 use hyperscale_protocol::spec::{Kind, Section, Spec};
-use hyperscale_protocol::{Files, Registered, hidden};
+use hyperscale_protocol::{Files, Registered, masked_key_value};
 use hyperscale_protocol_http::FileChoice;
 
 use super::Compiler;
@@ -74,7 +74,7 @@ impl<'n> Compiler<'n> {
     fn written_keys(&mut self, section: &Section, written: Fields<'n>) -> Option<CallKeys> {
         let mut keys = CallKeys::default();
         for (name, _, node) in written.iter() {
-            if let Some(masked) = literal_text(node).and_then(|text| hidden(name, text)) {
+            if let Some(masked) = literal_text(node).and_then(|text| masked_key_value(name, text)) {
                 self.mask_in_source(node, masked);
             }
 
@@ -251,7 +251,7 @@ fn check_call(
         let message = format!("invalid `{}` step", spec.key.name);
         Draft::error(step.key.span, message).note(reason).link(spec.section.anchor)
     };
-    if let Some(missing_from_build) = protocol.lack() {
+    if let Some(missing_from_build) = protocol.unavailable_reason() {
         return Err(invalid(missing_from_build));
     }
 

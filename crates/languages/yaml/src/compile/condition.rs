@@ -5,7 +5,7 @@ mod limit;
 
 use std::ops::Range;
 
-use hyperscale_expr::{Note, nearest, one_of};
+use hyperscale_expr::{Note, list_names, nearest};
 use hyperscale_metrics::{
     Aggregate, BuiltIn, Comparison, FlowMetric, MetricKind, Source, Threshold, Unit,
 };
@@ -108,7 +108,7 @@ impl Subject {
     }
 
     fn aggregate_names(&self) -> String {
-        one_of(self.aggregates().iter().map(|(name, _)| *name))
+        list_names(self.aggregates().iter().map(|(name, _)| *name))
     }
 }
 
@@ -287,11 +287,11 @@ fn unknown_metric(token: Token<'_>, own: &[Metric]) -> ConditionError {
         _ => None,
     };
     if percentile(name).is_some() || ["avg", "med", "max"].contains(&name) {
-        return error.note(Note::meant(format!("latency.{name}")));
+        return error.note(Note::did_you_mean(format!("latency.{name}")));
     }
     match synonym.or_else(|| nearest(name, known.iter().copied())) {
-        Some(near) => error.note(Note::meant(near)),
-        None => error.note(format!("known: {}", one_of(known))),
+        Some(near) => error.note(Note::did_you_mean(near)),
+        None => error.note(format!("known: {}", list_names(known))),
     }
 }
 
@@ -331,9 +331,9 @@ fn unknown_aggregate(subject: &Subject, token: Token<'_>) -> ConditionError {
 
     let error = token.error(format!("`{name}` does not have the aggregate `{written}`"));
     let error = match token.text {
-        "mean" | "average" => error.note(Note::meant("avg")),
-        "median" => error.note(Note::meant("med")),
-        "stddev" | "stdev" => error.note(Note::meant("sd")),
+        "mean" | "average" => error.note(Note::did_you_mean("avg")),
+        "median" => error.note(Note::did_you_mean("med")),
+        "stddev" | "stdev" => error.note(Note::did_you_mean("sd")),
         _ => error,
     };
 

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use hyperscale_expr::{Note, nearest, one_of};
+use hyperscale_expr::{Note, list_names, nearest};
 use hyperscale_metrics::{BuiltIn, DatacenterFilter, Filter, matches_any, matches_pattern};
 use hyperscale_plan::units::shorten;
 use hyperscale_plan::{Datacenters, Plan};
@@ -159,7 +159,7 @@ fn check_recorded(
         // The caller has found this workflow or step in the test, so it is not unknown.
         Err(_) if matches!(key, "workflow" | "step") => Err(Mismatch {
             message: format!("the {key} `{}` does not record `{metric}`", shorten(name)),
-            note: format!("it is recorded by: {}", one_of(values)).into(),
+            note: format!("it is recorded by: {}", list_names(values)).into(),
         }),
         result => result,
     }
@@ -174,9 +174,9 @@ fn check_known(key: &str, name: &str, known: &BTreeSet<&str>) -> Result<(), Mism
     // The full name of a step begins with its workflow and groups, which are easily forgotten.
     let with_prefix = known.iter().copied().find(|known| known.ends_with(&format!("/{name}")));
     let note = match with_prefix.or_else(|| nearest(name, known.iter().copied())) {
-        Some(similar) => Note::meant(similar),
+        Some(similar) => Note::did_you_mean(similar),
         None if known.is_empty() => format!("the test has no {key}").into(),
-        None => format!("known: {}", one_of(known.iter().copied())).into(),
+        None => format!("known: {}", list_names(known.iter().copied())).into(),
     };
     Err(Mismatch { message: format!("unknown {key} `{}`", shorten(name)), note })
 }
@@ -191,10 +191,10 @@ fn missing_tag(key: &str, metric: &str, all_series: &[Series<'_>]) -> Mismatch {
     }
 
     let note = match nearest(key, known.iter().copied()) {
-        Some(similar) => Note::meant(similar),
+        Some(similar) => Note::did_you_mean(similar),
         None if all_series.is_empty() => "no step of this test records it".into(),
         None if known.is_empty() => "it has one value for the whole test".into(),
-        None => format!("it has: {}", one_of(known)).into(),
+        None => format!("it has: {}", list_names(known)).into(),
     };
     Mismatch { message: format!("`{metric}` does not have the tag `{}`", shorten(key)), note }
 }

@@ -1,6 +1,6 @@
 //! Validates the names that a test declares, and reports those that it uses without declaring them.
 
-use hyperscale_expr::{Note, is_reserved, nearest, one_of};
+use hyperscale_expr::{Note, is_reserved, list_names, nearest};
 use hyperscale_plan::units::shorten;
 
 use super::Compiler;
@@ -56,8 +56,8 @@ pub(super) fn unknown_name<'k>(
     let known: Vec<&str> = known.into_iter().collect();
     let draft = Draft::error(span, format!("unknown {what} `{}`", shorten(name)));
     match nearest(name, known.iter().copied()) {
-        Some(near) => draft.note(Note::meant(near)),
+        Some(near) => draft.note(Note::did_you_mean(near)),
         None if known.is_empty() => draft.note("none are declared"),
-        None => draft.note(format!("known: {}", one_of(known))),
+        None => draft.note(format!("known: {}", list_names(known))),
     }
 }

@@ -1,7 +1,7 @@
 //! `observe`: traces, and the target's own metrics.
 
 use hyperscale_plan::{Observe, Plan, Scrape};
-use hyperscale_protocol_http::{check_scrape_url, check_trace_link, sampled};
+use hyperscale_protocol_http::{check_scrape_url, check_trace_link, sampling_ppm};
 
 use super::Compiler;
 use super::fields::{Fields, items_or_one};
@@ -17,7 +17,7 @@ impl<'n> Compiler<'n> {
         let is_on = self.read(fields.get("traceparent"), Consts::bool);
         let share = self.read(fields.get("trace_sampled"), Consts::fraction);
         let is_implied = share.is_some() || fields.get("trace_link").is_some();
-        is_on.unwrap_or(is_implied).then(|| sampled(share.unwrap_or(1.0)))
+        is_on.unwrap_or(is_implied).then(|| sampling_ppm(share.unwrap_or(1.0)))
     }
 
     pub(super) fn observe(&mut self, file: Fields<'n>, plan: &Plan) -> Observe {

@@ -1,6 +1,6 @@
 //! The `pause` step: a fixed, random or computed think time.
 
-use hyperscale_expr::compile_whole;
+use hyperscale_expr::compile_single_placeholder;
 use hyperscale_plan::expr::functions::Ty;
 use hyperscale_plan::expr::{Piece, Template};
 use hyperscale_plan::{Action, Pause, units};
@@ -28,7 +28,8 @@ impl Compiler<'_> {
     /// be a duration with a unit.
     fn computed_pause(&mut self, node: &Node) -> Option<Template> {
         let mut template = self.template(node)?;
-        let sole_placeholder = compile_whole(node.as_text()?, &self.names()).ok().flatten();
+        let sole_placeholder =
+            compile_single_placeholder(node.as_text()?, &self.names()).ok().flatten();
 
         let is_valid = match (sole_placeholder.map(|typed| typed.ty), template.0.last()) {
             (Some(Ty::Duration), _) => {

@@ -7,7 +7,7 @@ use hyperscale_plan::units::shorten;
 use hyperscale_plan::{RequestStep, StepIndex};
 use hyperscale_protocol::sse::{EventLimit, pointer_of};
 use hyperscale_protocol_http::{
-    Caching, FromPage, HttpCall, Like, REDIRECTS_MAX, RequestOptions, Submit, is_method,
+    Caching, ClientRules, FromPage, HttpCall, REDIRECTS_MAX, RequestOptions, Submit, is_method,
 };
 
 use super::Compiler;
@@ -152,10 +152,10 @@ impl<'n> Compiler<'n> {
     /// Reads which client the request imitates, and how it treats the cache, charsets and cookies.
     fn request_options(&mut self, fields: Fields<'n>) -> RequestOptions {
         let like = match self.read_choice(fields.get("like").or(self.defaults.like)).as_deref() {
-            Some("jmeter") => Like::Jmeter,
-            Some("postman") => Like::Postman,
-            Some("curl") => Like::Curl,
-            _ => Like::Browser,
+            Some("jmeter") => ClientRules::Jmeter,
+            Some("postman") => ClientRules::Postman,
+            Some("curl") => ClientRules::Curl,
+            _ => ClientRules::Browser,
         };
 
         // `cache` is a boolean, or the word `revalidate`.

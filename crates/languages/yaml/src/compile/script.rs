@@ -41,7 +41,7 @@ impl<'n> Compiler<'n> {
             let span = fields.get("function").unwrap_or(file_node).span;
             let mut draft = Draft::error(span, format!("{path} exports no function `{function}`"));
             if let Some(similar) = nearest(&function, script.functions.iter().map(String::as_str)) {
-                draft = draft.note(Note::meant(similar));
+                draft = draft.note(Note::did_you_mean(similar));
             }
             self.collector.push_once(draft.link("scripts"));
             return None;

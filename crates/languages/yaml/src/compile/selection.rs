@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hyperscale_expr::one_of;
+use hyperscale_expr::list_names;
 use hyperscale_model::WorkflowIndex;
 use hyperscale_plan::expr::{Expr, Var};
 use hyperscale_plan::units::shorten;
@@ -72,7 +72,7 @@ const fn is_load(workflow: &Workflow) -> bool {
 
 fn find_workflow(plan: &Plan, name: &str) -> Result<WorkflowIndex, SelectionError> {
     let selectable = plan.workflows.iter().filter(|workflow| !workflow.is_lifecycle());
-    let known = one_of(selectable.map(|workflow| workflow.name.as_str()));
+    let known = list_names(selectable.map(|workflow| workflow.name.as_str()));
 
     match indexed(plan).find(|(_, workflow)| workflow.name == name) {
         Some((index, workflow)) if !workflow.is_lifecycle() => Ok(index),

@@ -1,7 +1,7 @@
 //! Compiles lists of steps. A step is a mapping with exactly one action, such as `get` or `repeat`,
 //! and options beside it, such as `when`. This module finds the action and dispatches on it.
 
-use hyperscale_expr::one_of;
+use hyperscale_expr::list_names;
 use hyperscale_plan::limits::{NAME_CHARS_MAX, NESTING_MAX, STEPS_MAX};
 use hyperscale_plan::{Action, Step, StopScope, VuState};
 use hyperscale_protocol::Registered;
@@ -96,7 +96,7 @@ impl<'n> Compiler<'n> {
             // An unknown key has already been reported, and is most likely the misspelled action.
             [] if fields.names().any(|name| !has_key(protocols, &STEP, name)) => return None,
             [] => Draft::error(first_byte(node), "the step has no action")
-                .note(format!("use one of: {}", one_of(actions(protocols)))),
+                .note(format!("use one of: {}", list_names(actions(protocols)))),
             [(first, ..), (second, key, _), ..] => {
                 let message =
                     format!("a step can have only one action, not both `{first}` and `{second}`");

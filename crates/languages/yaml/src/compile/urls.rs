@@ -3,7 +3,7 @@
 use hyperscale_expr::{Note, compile_pieces};
 use hyperscale_plan::expr::{Piece, Template};
 use hyperscale_plan::units::shorten;
-use hyperscale_protocol_http::Base;
+use hyperscale_protocol_http::BaseUrl;
 
 use super::Compiler;
 use super::fields::Fields;
@@ -135,7 +135,7 @@ impl Compiler<'_> {
         } else {
             let meant = suggestions::url_without_scheme(text).unwrap_or_else(|| format!("/{text}"));
             Err(Draft::error(span, "the URL is neither absolute nor starts with `/`")
-                .note(Note::meant(shorten(&meant))))
+                .note(Note::did_you_mean(shorten(&meant))))
         }
     }
 
@@ -155,12 +155,12 @@ impl Compiler<'_> {
     /// Returns the base for a URL that starts with a placeholder, and so may turn out relative. In
     /// a link from a response, `/` is the root of the server. A path from the test is appended to
     /// the whole target.
-    pub(super) fn base_of(&self, url: &Template) -> Option<Base> {
+    pub(super) fn base_of(&self, url: &Template) -> Option<BaseUrl> {
         let Some(Piece::Placeholder(expr)) = url.0.first() else { return None };
         let target = self.target.clone()?;
         Some(match self.value_origin(expr) {
-            ValueOrigin::Response => Base::Link(target),
-            ValueOrigin::Test => Base::Target(target),
+            ValueOrigin::Response => BaseUrl::Link(target),
+            ValueOrigin::Test => BaseUrl::Target(target),
         })
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use hyperscale_expr::{ExprError, compile_template, compile_whole};
+use hyperscale_expr::{ExprError, compile_single_placeholder, compile_template};
 use hyperscale_plan::JsonTemplate;
 use hyperscale_plan::expr::{Expr, Value, quote};
 use hyperscale_plan::units::shorten;
@@ -88,7 +88,7 @@ impl Compiler<'_> {
     /// the type of its value, and any other text is a string.
     fn evaluate_placeholders(&self, text: &str) -> Result<Option<Value>, ExprError> {
         let names = self.consts.names();
-        Ok(match compile_whole(text, &names)?.map(|typed| typed.expr) {
+        Ok(match compile_single_placeholder(text, &names)?.map(|typed| typed.expr) {
             Some(Expr::Literal(value)) => Some(value),
             Some(_) => None,
             None => compile_template(text, &names)?.as_literal().map(Value::text),
@@ -121,7 +121,7 @@ impl Compiler<'_> {
                 entries.collect::<Option<_>>().map(Expr::Map)
             }
             Kind::Scalar(scalar) => {
-                let whole = compile_whole(&scalar.text, &self.names());
+                let whole = compile_single_placeholder(&scalar.text, &self.names());
                 let whole = self.ok_or_report(whole.map_err(|error| expr_error(node, error)))?;
                 whole.map(|typed| typed.expr).or_else(|| Some(self.template(node)?.to_expr()))
             }
@@ -192,7 +192,7 @@ impl Compiler<'_> {
         }
 
         // A scalar that is exactly one placeholder keeps the type of its value.
-        let whole = compile_whole(&scalar.text, &self.names());
+        let whole = compile_single_placeholder(&scalar.text, &self.names());
         match self
             .ok_or_report(whole.map_err(|error| expr_error(node, error)))?
             .map(|typed| typed.expr)

@@ -51,7 +51,7 @@ pub(super) fn warn_of_unread(
     for (name, key, _) in vars.filter(|(name, ..)| !known.contains(name)) {
         let draft = Draft::warning(key.span, format!("nothing reads `vars.{name}`"));
         match nearest(name, known.iter().copied()) {
-            Some(near) => collector.push(draft.note(Note::meant(near))),
+            Some(near) => collector.push(draft.note(Note::did_you_mean(near))),
             // Other tests may read it.
             None if includes.contains_key(&key.span.source) => {}
             None => collector.push(draft),

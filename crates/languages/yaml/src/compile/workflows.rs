@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use hyperscale_expr::Runtime;
+use hyperscale_expr::WorkflowNames;
 use hyperscale_model::WorkflowIndex;
 use hyperscale_plan::limits::WORKFLOWS_MAX;
 use hyperscale_plan::units::shorten;
@@ -187,7 +187,12 @@ impl<'n> Compiler<'n> {
 
         let data = std::mem::take(&mut self.runtime.data);
         let secrets = self.secret_names.clone();
-        self.runtime = Runtime { secrets, data, elsewhere, ..Runtime::default() };
+        self.runtime = WorkflowNames {
+            secrets,
+            data,
+            workflow_by_variable: elsewhere,
+            ..WorkflowNames::default()
+        };
     }
 
     /// Puts a workflow's variables in scope, and the values that its ancestors publish.
@@ -200,14 +205,14 @@ impl<'n> Compiler<'n> {
         self.runtime.locals.clone_from(&current.locals);
         self.uncaptured_locals.clear();
         self.runtime.published.clear();
-        self.runtime.unreachable.clear();
+        self.runtime.unawaited_workflows.clear();
 
         for other in outlines {
             if ancestors.contains(&other.index) {
                 let names = other.publish.iter().map(|value| value.name.clone()).collect();
                 self.runtime.published.insert(other.name.to_owned(), (other.index, names));
             } else if other.index != current.index {
-                self.runtime.unreachable.push(other.name.to_owned());
+                self.runtime.unawaited_workflows.push(other.name.to_owned());
             }
         }
         self.allow_qualified_setup_names();

@@ -40,7 +40,7 @@ impl Diagnostic {
     pub fn fix(&self) -> Option<&str> {
         let location = self.location.as_ref()?;
         let replacement = self.notes.iter().find_map(|note| match note {
-            Note::Meant(replacement) => Some(replacement.as_str()),
+            Note::DidYouMean(replacement) => Some(replacement.as_str()),
             Note::Text(_) => None,
         })?;
 

@@ -1,6 +1,6 @@
 //! The validator's errors, each with advice for the mistake that most likely caused it.
 
-use hyperscale_expr::{Note, nearest, one_of};
+use hyperscale_expr::{Note, list_names, nearest};
 use hyperscale_plan::units::shorten;
 use hyperscale_protocol::Registry;
 use hyperscale_protocol::spec::{Kind, Section};
@@ -25,7 +25,7 @@ pub(super) fn not_a_mapping(protocols: Registry, node: &Node, section: &'static 
         "capture" => draft.note("write a capture as `{ json: \"$.id\" }`"),
         "load" => draft.note("write a load as `{ vus: 50, duration: 30s }`"),
         "data" => draft.note("write a data source as `{ csv: users.csv }`"),
-        _ => draft.note(format!("keys: {}", one_of(names_of(protocols, section)))),
+        _ => draft.note(format!("keys: {}", list_names(names_of(protocols, section)))),
     }
 }
 
@@ -89,7 +89,8 @@ pub(super) fn unknown_key(protocols: Registry, key: &Node, section: &'static Sec
         return draft.note(advice);
     }
 
-    let draft = draft.note(format!("expected one of: {}", one_of(names_of(protocols, section))));
+    let draft =
+        draft.note(format!("expected one of: {}", list_names(names_of(protocols, section))));
     let other_sections: Vec<String> = sections(protocols)
         .filter(|other| has_key(protocols, other, name))
         .map(|other| format!("`{}`", other.name))
@@ -110,7 +111,7 @@ fn advice_for_key(protocols: Registry, name: &str, section: &'static Section) ->
         return Some(advice.into());
     }
     if let Some(similar) = nearest(name, names_of(protocols, section)) {
-        return Some(Note::meant(similar));
+        return Some(Note::did_you_mean(similar));
     }
 
     // `template` provides the message of a protocol's step, but is a key of the step itself.

@@ -19,8 +19,7 @@ pub(super) struct Span {
 
 /// The kind of a JSON error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-// RENAME: JsonErrorKind
-pub enum JsonFault {
+pub enum JsonErrorKind {
     /// The text ends within a value.
     #[error("it ends too early")]
     EndsEarly,
@@ -34,11 +33,10 @@ pub enum JsonFault {
 
 /// A JSON error with its position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("{fault} at line {line} column {column}")]
+#[error("{kind} at line {line} column {column}")]
 pub struct JsonError {
     /// The kind of error.
-    // RENAME: kind
-    pub fault: JsonFault,
+    pub kind: JsonErrorKind,
     /// The line, from 1.
     pub line: usize,
     /// The byte of the line, from 1.
@@ -48,13 +46,13 @@ pub struct JsonError {
 /// An error at a byte offset.
 pub(super) struct ScanError {
     offset: usize,
-    kind: JsonFault,
+    kind: JsonErrorKind,
 }
 
 impl ScanError {
     /// Locates the error in the text that was scanned.
     pub(super) fn with_line_and_column(self, bytes: &[u8]) -> JsonError {
-        let kind = if self.offset < bytes.len() { self.kind } else { JsonFault::EndsEarly };
+        let kind = if self.offset < bytes.len() { self.kind } else { JsonErrorKind::EndsEarly };
         let before = &bytes[..self.offset.min(bytes.len())];
 
         let mut line = 0;
@@ -63,7 +61,7 @@ impl ScanError {
             line += 1;
             last_line_length = text.len();
         }
-        JsonError { fault: kind, line, column: last_line_length + 1 }
+        JsonError { kind, line, column: last_line_length + 1 }
     }
 }
 
@@ -72,7 +70,7 @@ type ScanResult = Result<usize, ScanError>;
 
 #[cold]
 const fn expected(at: usize, what: &'static str) -> ScanResult {
-    Err(ScanError { offset: at, kind: JsonFault::Expected(what) })
+    Err(ScanError { offset: at, kind: JsonErrorKind::Expected(what) })
 }
 
 /// The lists and objects that are open at the current offset.
@@ -112,7 +110,7 @@ impl Nesting<'_> {
 /// Validates a whole text, and adds a span for each of its lists and objects.
 pub(super) fn scan(bytes: &[u8], spans: &mut Vec<Span>) -> ScanResult {
     if u32::try_from(bytes.len()).is_err() {
-        return Err(ScanError { offset: 0, kind: JsonFault::Limit });
+        return Err(ScanError { offset: 0, kind: JsonErrorKind::Limit });
     }
 
     let mut nesting = Nesting { spans, object_levels: 0, depth: 0, innermost: 0 };
@@ -123,7 +121,7 @@ pub(super) fn scan(bytes: &[u8], spans: &mut Vec<Span>) -> ScanResult {
             Some(b'"') => at = string(bytes, at + 1)?,
             Some(&bracket @ (b'[' | b'{')) => {
                 if nesting.depth == DEPTH_MAX {
-                    return Err(ScanError { offset: at, kind: JsonFault::Limit });
+                    return Err(ScanError { offset: at, kind: JsonErrorKind::Limit });
                 }
                 nesting.open(bracket);
                 at = skip_whitespace(bytes, at + 1);

@@ -9,7 +9,7 @@ use hyperscale_protocol::error_text::{causal_status, cause_of, one_line};
 use hyperscale_protocol::{
     KeptResponse, Trace, page_text, readable_body, with_response_version, without_credentials,
 };
-use hyperscale_protocol_http::Ready;
+use hyperscale_protocol_http::PreparedCall;
 
 /// How much of a body is searched for credentials that the rest of an example may repeat.
 const SEARCHED_BYTES_MAX: usize = 32 << 10;
@@ -36,7 +36,7 @@ pub(crate) struct FailedCall<'a> {
 #[derive(Clone, Copy)]
 pub(crate) enum Evidence<'a> {
     /// A request of the engine, with its response as far as that has arrived.
-    Exchange(&'a Ready, &'a KeptResponse),
+    Exchange(&'a PreparedCall, &'a KeptResponse),
     /// The text of a request that another process has sent, which may be empty. It is never shown,
     /// but has the credentials that the message may repeat.
     Hidden(&'a str),

@@ -3,7 +3,7 @@
 use hyperscale_metrics::{SeriesIndex, SeriesKey, Tags};
 use hyperscale_net::clock;
 use hyperscale_plan::StepIndex;
-use hyperscale_protocol::contract::Late;
+use hyperscale_protocol::contract::LateResult;
 use hyperscale_protocol::spec::MetricSpec;
 
 use crate::run::Run;
@@ -34,7 +34,7 @@ impl Run {
     /// Counts the failures and metric values that protocols have learned of after a call had ended.
     pub(crate) fn count_late_results(&self) {
         let mut series_cache = std::collections::BTreeMap::new();
-        for Late { step, failure, values } in self.protocols.late().take() {
+        for LateResult { step, failure, values } in self.protocols.late().take() {
             if let Some(failure) = failure {
                 let error = format!("refused after the step had ended: {}", failure.message);
                 self.count_untimed(step, None, failure.outcome, &error, clock::now());

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use hyperscale_metrics::Reading;
 use hyperscale_net::clock;
 use hyperscale_plan::{Load, Scrape, Workflow};
-use hyperscale_protocol::{Pump, ScrapeError};
+use hyperscale_protocol::{BackgroundTask, ScrapeError};
 
 use crate::run::Run;
 
@@ -14,7 +14,7 @@ use crate::run::Run;
 const TIMEOUT_MIN: Duration = Duration::from_secs(5);
 
 /// Starts the scrapes, if this core runs the workflow's first VU. Dropping the result stops them.
-pub(crate) fn start(run: &Rc<Run>, job_zero: Instant) -> Vec<Pump> {
+pub(crate) fn start(run: &Rc<Run>, job_zero: Instant) -> Vec<BackgroundTask> {
     let endpoints = &run.plan().run.observe.scrape;
     if endpoints.is_empty() || run.slice.global(0) != Some(0) || !is_longest_workflow(run) {
         return Vec::new();
@@ -22,7 +22,9 @@ pub(crate) fn start(run: &Rc<Run>, job_zero: Instant) -> Vec<Pump> {
 
     endpoints
         .iter()
-        .map(|scrape| Pump::new(scrape_periodically(Rc::clone(run), scrape.clone(), job_zero)))
+        .map(|scrape| {
+            BackgroundTask::new(scrape_periodically(Rc::clone(run), scrape.clone(), job_zero))
+        })
         .collect()
 }
 

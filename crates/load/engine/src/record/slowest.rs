@@ -6,7 +6,7 @@ use hyperscale_metrics::{Phases, Recorder, SlowRequest, StepIndex, StepPartIndex
 use hyperscale_model::Outcome;
 use hyperscale_plan::Secrets;
 use hyperscale_protocol::{Trace, TraceId, server_times};
-use hyperscale_protocol_http::Ready;
+use hyperscale_protocol_http::PreparedCall;
 
 /// Maximum number of server timings per request.
 const SERVER_TIMES_MAX: usize = 10;
@@ -72,7 +72,7 @@ impl Slowest {
 
     /// Adds a request for which `wants` returned true.
     /// `ready` is the prepared request, and `trace` has the measurements of its last try.
-    pub(crate) fn keep(&mut self, ended: FinishedRequest, ready: &Ready, trace: &Trace) {
+    pub(crate) fn keep(&mut self, ended: FinishedRequest, ready: &PreparedCall, trace: &Trace) {
         let Ranking { floor, entries } = self.ranking(ended.step, ended.part);
 
         // A full ranking drops its fastest request, whose buffers the new entry reuses.

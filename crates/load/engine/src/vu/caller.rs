@@ -8,7 +8,7 @@ use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, FailureKind, Unsent};
 use hyperscale_plan::{Retry, StepIndex};
 use hyperscale_protocol::{Answer, Keep, Trace};
-use hyperscale_protocol_http::Ready;
+use hyperscale_protocol_http::PreparedCall;
 
 use crate::record::sampler::{Sampler, Try};
 use crate::vu::Vu;
@@ -69,7 +69,7 @@ pub trait Caller {
         &self,
         _sampler: &Sampler,
         _call: &InFlight,
-        _ready: &Ready,
+        _ready: &PreparedCall,
         _ended: (Outcome, Instant),
         _which: Try,
     ) {

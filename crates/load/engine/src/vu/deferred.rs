@@ -17,7 +17,7 @@ use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, clock};
 use hyperscale_plan::StepIndex;
 use hyperscale_protocol::{Answer, Keep, KeptResponse, Notes, Trace};
-use hyperscale_protocol_http::{Protocols, Ready, Sessions};
+use hyperscale_protocol_http::{PreparedCall, Protocols, Sessions};
 
 use crate::record::examples::Disposition;
 use crate::record::failed_call::Evidence;
@@ -61,7 +61,7 @@ pub struct DeferredRequest {
     /// The outcome and its message; `None` during an exchange.
     ended: Option<(Outcome, String)>,
     unsent: Option<LoadCause>,
-    request: Option<Ready>,
+    request: Option<PreparedCall>,
     /// The last response, as far as it has arrived.
     pub response: KeptResponse,
     notes: Option<Box<Notes>>,
@@ -100,7 +100,7 @@ impl DeferredRequest {
         &mut self,
         protocols: &Protocols,
         Connections { sessions, watchdog }: &mut Connections,
-        request: Ready,
+        request: PreparedCall,
         timeouts: Timeouts,
     ) -> (Duration, Option<Failure>) {
         let start = self.call.run.lease.until_valid().await;
@@ -243,7 +243,8 @@ impl Drop for DeferredRequest {
         }
 
         if let Some(sampler) = &run.sampler {
-            let method = request.as_ref().and_then(Ready::method_and_url).map(|(method, _)| method);
+            let method =
+                request.as_ref().and_then(PreparedCall::method_and_url).map(|(method, _)| method);
             (self.sample)(sampler, call, method, (outcome, end), Try::Last);
         }
         if let Some(request) = request {

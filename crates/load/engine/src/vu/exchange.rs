@@ -29,7 +29,7 @@ use hyperscale_net::{Failure, clock};
 use hyperscale_plan::{Check, StepIndex};
 use hyperscale_protocol::contract::Effect;
 use hyperscale_protocol::{Answer, KEPT_BYTES_MAX, Keep, Trace};
-use hyperscale_protocol_http::Ready;
+use hyperscale_protocol_http::PreparedCall;
 
 use crate::record::examples::{Diagnosis, Disposition};
 use crate::record::failed_call::{Evidence, FailedCall};
@@ -70,7 +70,7 @@ struct EndedCall<T> {
 #[expect(clippy::manual_async_fn, reason = "an async function would store its arguments twice")]
 pub fn exchange<C: Caller>(
     vu: &mut C::Vu,
-    ready: &Ready,
+    ready: &PreparedCall,
     caller: &C,
 ) -> impl Future<Output = C::Output> {
     async move {
@@ -138,7 +138,7 @@ pub fn exchange<C: Caller>(
 /// Records a try whose credentials were refused as a repeated one, and returns its end.
 fn note_refused_credentials(
     vu: &mut Vu,
-    ready: &Ready,
+    ready: &PreparedCall,
     caller: &impl Caller,
     call: &InFlight,
     try_result: TryResult,
@@ -189,7 +189,7 @@ async fn wait_for_retry<C: Caller>(
 /// Evaluates a try. Returns `Continue` with the start time of the next one, if the call is retried.
 fn conclude_try<C: Caller>(
     vu: &mut C::Vu,
-    ready: &Ready,
+    ready: &PreparedCall,
     caller: &C,
     call: &mut InFlight,
     try_result: TryResult,
@@ -464,14 +464,14 @@ fn outcome_with_uncertain_effect(trace: &Trace, outcome: Outcome, message: &mut 
     match trace.effect.get() {
         Some(Effect::Unknown) => {
             if !trace.is_tentative.get() {
-                trace.rare().doubt.set(Some(outcome));
+                trace.rare().uncertain_outcome.set(Some(outcome));
             }
             if outcome == Outcome::Rejected {
                 add_remark(message, "it may have taken effect, in whole or in part");
             }
             outcome
         }
-        Some(Effect::Refused) if let Some(earlier) = trace.rare().doubt.get() => {
+        Some(Effect::Refused) if let Some(earlier) = trace.rare().uncertain_outcome.get() => {
             add_remark(message, "an earlier try may have taken effect");
             earlier
         }

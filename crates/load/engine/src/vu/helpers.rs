@@ -64,7 +64,7 @@ impl Vu {
         };
         helper.locals.clone_from(&self.locals);
         helper.random = self.random.fork();
-        self.net.sessions.lend_to(&mut helper.net.sessions);
+        self.net.sessions.share_with(&mut helper.net.sessions);
     }
 
     fn merge_state_from(&mut self, helper: &mut Self) {

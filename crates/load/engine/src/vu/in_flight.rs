@@ -21,7 +21,7 @@ use hyperscale_model::Outcome;
 use hyperscale_net::{SlowLink, clock};
 use hyperscale_plan::StepIndex;
 use hyperscale_protocol::{Trace, server_times};
-use hyperscale_protocol_http::Ready;
+use hyperscale_protocol_http::PreparedCall;
 
 use crate::record::examples::Diagnosis;
 use crate::record::failed_call::{Evidence, FailedCall};
@@ -385,7 +385,7 @@ impl InFlight {
 
     /// Returns how far an interrupted request has come.
     fn progress(&self, now: Instant) -> RequestProgress {
-        match self.trace.answered() {
+        match self.trace.final_response_at() {
             _ if self.is_held => RequestProgress::Held,
             _ if self.trace.is_flowing(now) => RequestProgress::Flowing,
             Some(_) => RequestProgress::Begun,
@@ -397,7 +397,7 @@ impl InFlight {
     }
 
     /// Keeps a request that is among the slowest of its step, unless the test keeps no examples.
-    pub(crate) fn keep_if_slow(&self, ready: &Ready, outcome: Outcome, end: Instant) {
+    pub(crate) fn keep_if_slow(&self, ready: &PreparedCall, outcome: Outcome, end: Instant) {
         let Some(Registration { part, .. }) = self.open else { return };
         let run = &self.run;
         let mut slowest = run.extras.slowest.borrow_mut();
@@ -420,7 +420,7 @@ impl InFlight {
     fn sample(&self, outcome: Outcome, end: Instant) -> Sample {
         let trace = &self.trace;
         // After a timeout, the end is a lower bound of the time to first byte.
-        let first_byte = trace.answered().or((outcome == Outcome::Timeout).then_some(end));
+        let first_byte = trace.final_response_at().or((outcome == Outcome::Timeout).then_some(end));
         let latency = end.saturating_duration_since(self.from);
         let is_on_time = self.start == self.from;
         let service_time =

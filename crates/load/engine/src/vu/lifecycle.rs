@@ -106,7 +106,7 @@ fn run_vu(mut vu: impl Behavior, quota: Quota) -> impl Future<Output = VuExit> {
                 control.leave();
             }
             // Iterations that get a new cookie jar begin with the cookies of the setup.
-            vu.net.sessions.keep_cookies();
+            vu.net.sessions.save_initial_cookies();
         }
 
         while cause.is_none() && vu.next_iteration(quota).await {

@@ -6,7 +6,7 @@ use hyperscale_model::Outcome;
 use hyperscale_net::clock;
 use hyperscale_plan::units::show_duration;
 use hyperscale_plan::{Retry, StepIndex};
-use hyperscale_protocol::contract::{Binding, Effect, Ending};
+use hyperscale_protocol::contract::{Effect, Ending, StateDependency};
 use hyperscale_protocol::{KeptResponse, Trace};
 
 use crate::vu::Vu;
@@ -52,7 +52,7 @@ pub(crate) enum RetryObstacle {
 impl FailedTry<'_> {
     /// Decides whether the call is repeated by itself, after `tries` earlier retries.
     pub(crate) fn next_try_alone(self, retry: &Retry, tries: u32) -> NextTry {
-        let needs_lost_state = self.trace.binding.get() != Binding::Free;
+        let needs_lost_state = self.trace.binding.get() != StateDependency::Free;
         self.next_try(retry, tries, needs_lost_state.then_some(RetryObstacle::StateLost))
     }
 
@@ -111,8 +111,8 @@ impl GroupRetry {
     /// Decides whether the group is repeated after one of its calls has failed.
     pub(crate) fn next_try_after(&mut self, failed: FailedTry<'_>) -> NextTry {
         let trace = failed.trace;
-        let may_have_committed =
-            trace.binding.get() == Binding::Commit && trace.effect.get() != Some(Effect::Refused);
+        let may_have_committed = trace.binding.get() == StateDependency::Commit
+            && trace.effect.get() != Some(Effect::Refused);
         let obstacle = if self.is_in_transaction {
             Some(RetryObstacle::OuterTransaction)
         } else if may_have_committed {

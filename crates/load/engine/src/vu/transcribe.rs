@@ -64,7 +64,9 @@ impl Vu {
             page: page.map(|page| redactor.mask(&page)),
             // `from` is when the request was due, and `start` is when this try began.
             latency: end.saturating_duration_since(call.from),
-            first_byte: trace.answered().map(|at| at.saturating_duration_since(call.start)),
+            first_byte: trace
+                .final_response_at()
+                .map(|at| at.saturating_duration_since(call.start)),
             connect: trace.connect.get(),
             tls: trace.tls.get(),
             checks,

@@ -11,7 +11,7 @@ use crate::expr_error::ExprError;
 use crate::generate::LENGTH_MAX;
 use crate::parse::Ast;
 use crate::pattern::PatternKind;
-use crate::suggest::one_of;
+use crate::suggest::list_names;
 use crate::{EvalError, fake};
 
 /// The arguments of a call, including its receiver. Their number and types are already checked.
@@ -72,7 +72,7 @@ impl Arguments<'_> {
             && !known.contains(&choice)
         {
             let error = self.error(index, &format!("unknown {noun} `{choice}`"));
-            return Err(error.note(format!("known: {}", one_of(known.iter().copied()))));
+            return Err(error.note(format!("known: {}", list_names(known.iter().copied()))));
         }
         Ok(())
     }

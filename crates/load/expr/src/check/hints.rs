@@ -7,7 +7,7 @@ use hyperscale_plan::expr::functions::{Form, SIGNATURES};
 use crate::expr_error::ExprError;
 use crate::foreign_functions::equivalent_of;
 use crate::names::{GLOBAL_NAMES, NAMESPACES, Names, RESPONSE_NAMES};
-use crate::suggest::{Note, nearest, one_of};
+use crate::suggest::{Note, list_names, nearest};
 
 pub(super) const CAPTURE_HINT: &str =
     "use `capture` to keep values of the response for later steps";
@@ -76,9 +76,9 @@ pub(super) fn with_suggestion(
     label: &str,
 ) -> ExprError {
     match nearest(name, known.iter().copied()) {
-        Some(near) => error.note(Note::meant(near)),
+        Some(near) => error.note(Note::did_you_mean(near)),
         None if known.is_empty() => error,
-        None => error.note(format!("{label}: {}", one_of(known.iter().copied()))),
+        None => error.note(format!("{label}: {}", list_names(known.iter().copied()))),
     }
 }
 
@@ -100,7 +100,8 @@ fn name_hint(name: &str, names: &Names<'_>) -> Option<String> {
         return Some(format!("write `{equivalent}`"));
     }
 
-    let defining_workflow = names.runtime.and_then(|runtime| runtime.elsewhere.get(name));
+    let defining_workflow =
+        names.runtime.and_then(|runtime| runtime.workflow_by_variable.get(name));
     let looks_like_env_variable = name.len() > 2 && !name.contains(char::is_lowercase);
     if looks_like_env_variable && defining_workflow.is_none() {
         return Some(format!(

@@ -9,7 +9,7 @@ use hyperscale_plan::{DataIndex, LocalIndex};
 use super::hints::{CAPTURE_HINT, not_awaited, not_constant, only_in_checks, unknown_name};
 use super::typed::Typed;
 use crate::expr_error::ExprError;
-use crate::names::{GLOBAL_NAMES, NAMESPACES, Names, RESPONSE_NAMES, Runtime};
+use crate::names::{GLOBAL_NAMES, NAMESPACES, Names, RESPONSE_NAMES, WorkflowNames};
 
 /// Looks a name up among the fields of the response, which only checks have, and then among the
 /// run-time variables, which are absent where the test file requires a constant.
@@ -53,7 +53,7 @@ fn response_field(name: &str) -> Option<Typed> {
     })
 }
 
-fn runtime_variable(name: &str, runtime: &Runtime) -> Option<Typed> {
+fn runtime_variable(name: &str, runtime: &WorkflowNames) -> Option<Typed> {
     match name {
         "datacenter" => return Some(Typed::variable(Var::Datacenter, Ty::Text)),
         "now" => return Some(Typed::variable(Var::Now, Ty::Int)),

@@ -33,7 +33,7 @@ pub(super) fn json(path: &Expr, scope: &mut dyn Scope) -> Result<Value, EvalErro
 
     let response = response(scope)?;
     let found = path.find(response.json()?);
-    found.inspect_err(|EvalError(reason)| response.note_unread(Unreadable::TooLarge, reason))
+    found.inspect_err(|EvalError(reason)| response.record_unreadable(Unreadable::TooLarge, reason))
 }
 
 pub(super) fn json_has(
@@ -95,7 +95,7 @@ fn any_json_value(
 ) -> Result<Value, EvalError> {
     let path = cached_json_path(path)?;
     let record_limit =
-        |EvalError(reason): &EvalError| response.note_unread(Unreadable::TooLarge, reason);
+        |EvalError(reason): &EvalError| response.record_unreadable(Unreadable::TooLarge, reason);
 
     for found in path.all(response.json()?).inspect_err(record_limit)? {
         let value = value_of(found).inspect_err(record_limit)?;

@@ -98,7 +98,7 @@ fn errors_have_a_line_and_column() {
 
     assert_eq!(error("{\n \"a\": 1,\n}"), "expected a name in quotes at line 3 column 1");
     assert_eq!(error("[tru"), "it ends too early at line 1 column 5");
-    assert_eq!(JsonIndex::of(&"[".repeat(129)).unwrap_err().fault, JsonFault::Limit);
+    assert_eq!(JsonIndex::of(&"[".repeat(129)).unwrap_err().kind, JsonErrorKind::Limit);
 }
 
 #[test]

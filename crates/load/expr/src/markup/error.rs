@@ -41,7 +41,7 @@ impl MarkupError {
     #[cold]
     pub(super) fn record_on(&self, response: &dyn ResponseFields) -> EvalError {
         let message = self.to_string();
-        response.note_unread(self.kind(), &message);
+        response.record_unreadable(self.kind(), &message);
         EvalError(message)
     }
 

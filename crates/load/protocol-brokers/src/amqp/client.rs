@@ -12,7 +12,7 @@ use amq_protocol::protocol::{basic, channel, connection, queue};
 use hyperscale_net::Failure;
 use hyperscale_protocol::server_url::{Scheme, ServerUrl};
 use hyperscale_protocol::spec::Spec;
-use hyperscale_protocol::wire::{Wire, broken};
+use hyperscale_protocol::wire::{Wire, protocol_violation};
 use hyperscale_protocol::{Keys, PrepareError, Shared, Trace, VuContext};
 
 use crate::amqp::frames::{self, basic_frame, channel_frame, connection_frame, queue_frame};
@@ -50,7 +50,7 @@ impl Broker for Amqp {
         step: &mut Step,
     ) -> Result<(Login, Options), PrepareError> {
         let options = Options::read(keys, url, step)?;
-        Ok((Login { uses_confirms: keys.is_on("confirm") }, options))
+        Ok((Login { uses_confirms: keys.flag_or_true("confirm") }, options))
     }
 
     fn is_shared(topic: &str, options: &Options) -> bool {
@@ -141,8 +141,10 @@ impl Broker for Amqp {
     ) -> Result<Option<Delivery>, Failure> {
         self.declare_queue_if_needed(&message.topic, options).await?;
 
-        let envelope =
-            options.envelope.as_ref().ok_or_else(|| broken("the step has no message"))?;
+        let envelope = options
+            .envelope
+            .as_ref()
+            .ok_or_else(|| protocol_violation("the step has no message"))?;
         let stamp = stamper.next_stamp(message, options.exchange_hash);
         self.link.write(|out| {
             envelope.write(stamp.as_deref(), &message.payload, self.frame_payload_max, out)

@@ -9,7 +9,7 @@ use bytes::BytesMut;
 use hyperscale_model::Outcome;
 use hyperscale_net::Failure;
 use hyperscale_protocol::KEPT_BYTES_MAX;
-use hyperscale_protocol::wire::{broken, foreign, refused};
+use hyperscale_protocol::wire::{protocol_violation, refused, wrong_protocol};
 
 /// The only channel that a connection opens. Channel 0 is the connection itself.
 pub(super) const CHANNEL: u16 = 1;
@@ -54,7 +54,7 @@ pub(super) const fn basic_frame(method: basic::AMQPMethod) -> AMQPFrame {
 }
 
 pub(super) fn write(frame: &AMQPFrame, out: &mut BytesMut) -> Result<(), Failure> {
-    let written = gen_frame(frame)(WriteContext::from(Vec::new())).map_err(broken)?;
+    let written = gen_frame(frame)(WriteContext::from(Vec::new())).map_err(protocol_violation)?;
     let (bytes, _length) = written.into_inner();
     out.extend_from_slice(&bytes);
     Ok(())
@@ -65,7 +65,7 @@ pub(super) fn next(input: &mut BytesMut) -> Result<Option<AMQPFrame>, Failure> {
     let Some(&[kind, _, _, size @ ..]) = input.first_chunk::<7>() else { return Ok(None) };
     let length = u32::from_be_bytes(size) as usize + FRAME_OVERHEAD_BYTES;
     if !matches!(kind, METHOD | HEADER | BODY | HEARTBEAT) || length > KEPT_BYTES_MAX {
-        return Err(foreign("AMQP 0.9.1", input));
+        return Err(wrong_protocol("AMQP 0.9.1", input));
     }
     if input.len() < length {
         return Ok(None);
@@ -73,10 +73,10 @@ pub(super) fn next(input: &mut BytesMut) -> Result<Option<AMQPFrame>, Failure> {
 
     let bytes = input.split_to(length);
     if kind != BODY && is_too_deep(&bytes) {
-        return Err(broken(format!("a table has more than {DEPTH_MAX} levels")));
+        return Err(protocol_violation(format!("a table has more than {DEPTH_MAX} levels")));
     }
     let (_rest, frame) =
-        parse_frame(&bytes[..]).map_err(|_invalid| foreign("AMQP 0.9.1", &bytes))?;
+        parse_frame(&bytes[..]).map_err(|_invalid| wrong_protocol("AMQP 0.9.1", &bytes))?;
     Ok(Some(frame))
 }
 

@@ -9,7 +9,7 @@ use bytes::BytesMut;
 use hyperscale_net::Failure;
 use hyperscale_protocol::Trace;
 use hyperscale_protocol::server_url::ServerUrl;
-use hyperscale_protocol::wire::{Wire, broken};
+use hyperscale_protocol::wire::{Wire, protocol_violation};
 
 use crate::amqp::frames::{
     self, BrokerClose, CHANNEL, FRAME_OVERHEAD_BYTES, HEARTBEAT_FRAME, channel_frame,
@@ -39,7 +39,7 @@ pub(super) async fn log_in(
     let AMQPClass::Connection(Method::Tune(offer)) =
         round_trip(wire, &[credentials_frame(url)], trace).await?
     else {
-        return Err(broken("the broker asks for a login other than by password"));
+        return Err(protocol_violation("the broker asks for a login other than by password"));
     };
 
     let frame_max = match offer.frame_max {

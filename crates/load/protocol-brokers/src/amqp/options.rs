@@ -46,7 +46,7 @@ impl Options {
         let exchange = keys.text("exchange").unwrap_or_default();
         check_name_lengths(step, &exchange, &url.path)?;
 
-        let creates_queue = keys.is_set("create");
+        let creates_queue = keys.flag_or_false("create");
         if creates_queue && !exchange.is_empty() {
             return Err(AmqpKeyError::CreateWithExchange.into());
         }
@@ -101,7 +101,7 @@ fn read_envelope(
     }
 
     // RabbitMQ returns a mandatory direct reply even if it has delivered it.
-    let is_mandatory = keys.is_on("mandatory") && !message.topic.starts_with(DIRECT_REPLY);
+    let is_mandatory = keys.flag_or_true("mandatory") && !message.topic.starts_with(DIRECT_REPLY);
     let envelope = Envelope::new(message, exchange, is_mandatory, &properties)
         .map_err(|cause| AmqpKeyError::UnencodableMessage { cause })?;
     Ok(Some(envelope))

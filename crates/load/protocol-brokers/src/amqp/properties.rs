@@ -28,7 +28,8 @@ const STRING_PROPERTIES: [(&str, Getter, Setter); 8] = [
 
 /// The properties that a step publishes with.
 pub(super) fn read(keys: &Keys<'_>) -> Result<Properties, PrepareError> {
-    let mode = if keys.is_set("persistent") { PERSISTENT_DELIVERY } else { TRANSIENT_DELIVERY };
+    let mode =
+        if keys.flag_or_false("persistent") { PERSISTENT_DELIVERY } else { TRANSIENT_DELIVERY };
     let mut properties = Properties::default().with_delivery_mode(mode);
     if keys.0.get("json").is_some() {
         properties = properties.with_content_type("application/json".into());

@@ -9,7 +9,7 @@ use amq_protocol::types::AMQPValue;
 use bytes::{Bytes, BytesMut};
 use hyperscale_net::Failure;
 use hyperscale_protocol::KEPT_BYTES_MAX;
-use hyperscale_protocol::wire::{broken, refused, too_large};
+use hyperscale_protocol::wire::{protocol_violation, refused, too_large};
 
 use crate::amqp::frames::{self, BrokerClose};
 use crate::amqp::properties;
@@ -125,7 +125,7 @@ impl Reader {
         deliver: basic::Deliver,
         state: &ConnectionState,
     ) -> Result<(), Failure> {
-        let inbox: usize = deliver.consumer_tag.as_str().parse().map_err(broken)?;
+        let inbox: usize = deliver.consumer_tag.as_str().parse().map_err(protocol_violation)?;
         // A subscription is named after its exchange. If it has one, its queue has no other
         // consumer, so gaps between its messages count as losses. So do gaps in a stream.
         let gets_all_messages = state
@@ -163,7 +163,7 @@ impl Reader {
 
     fn on_body(&mut self, bytes: &[u8]) -> Result<(), Failure> {
         if bytes.len() > self.missing_body_bytes {
-            return Err(broken("a message is longer than its header says"));
+            return Err(protocol_violation("a message is longer than its header says"));
         }
         self.missing_body_bytes -= bytes.len();
         self.body.extend_from_slice(bytes);

@@ -70,5 +70,5 @@ pub(crate) const SPEC: Spec = Spec {
     metrics: METRICS,
     schemes: &["amqp", "amqps"],
     verbatim: &["json"],
-    ..Spec::USUAL
+    ..Spec::DEFAULT
 };

@@ -15,7 +15,7 @@ use bytes::BytesMut;
 use hyperscale_model::Outcome;
 use hyperscale_net::Failure;
 use hyperscale_protocol::contract::Effect;
-use hyperscale_protocol::{Pump, Trace};
+use hyperscale_protocol::{BackgroundTask, Trace};
 
 use crate::broker::delivery::Delivery;
 pub(crate) use crate::broker::link::transport::{Heartbeat, Transport};
@@ -26,7 +26,7 @@ pub(crate) struct Link {
     /// `None` once the connection has ended.
     transport: Rc<RefCell<Option<Transport>>>,
     /// Dropping this stops the background task.
-    _reader_task: Pump,
+    _reader_task: BackgroundTask,
 }
 
 impl Link {
@@ -107,8 +107,8 @@ impl Link {
     }
 }
 
-fn spawn_reader(transport: Rc<RefCell<Option<Transport>>>, state: SharedState) -> Pump {
-    Pump::new(poll_fn(move |cx| {
+fn spawn_reader(transport: Rc<RefCell<Option<Transport>>>, state: SharedState) -> BackgroundTask {
+    BackgroundTask::new(poll_fn(move |cx| {
         let transport = &mut *transport.borrow_mut();
         let state = &mut *state.borrow_mut();
 

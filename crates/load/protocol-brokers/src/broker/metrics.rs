@@ -16,13 +16,13 @@ pub(crate) const METRICS: &[MetricSpec] = &[
         "message_latency",
         "The time from publishing a message until it arrives at a consumer",
     )
-    .of_deliveries(),
+    .depending_on_delivery(),
     MetricSpec::counter(
         "messages_lost",
         "The number of messages that [did not arrive](../brokers.md#lost-messages)",
     )
     .into_balance()
-    .of_deliveries(),
+    .depending_on_delivery(),
     MetricSpec::counter(
         "messages_duplicated",
         "The number of messages that arrived more than once",

@@ -13,7 +13,7 @@ use std::rc::Rc;
 
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, clock};
-use hyperscale_protocol::contract::{Effect, Late};
+use hyperscale_protocol::contract::{Effect, LateResult};
 use hyperscale_protocol::wire::closed;
 use hyperscale_protocol::{Answer, Shared, Trace, VuContext, Watch};
 
@@ -449,7 +449,7 @@ impl<B: Broker> Peer<B> {
         let lost = (revoked_credits > 0).then(|| (Metric::Lost.spec(), revoked_credits.into()));
         let unknown = (Metric::Unknown.spec(), if may_be_stored { count } else { 0.0 });
         let values = lost.into_iter().chain([unknown]).collect();
-        late.push(Late { step, failure: None, values });
+        late.push(LateResult { step, failure: None, values });
     }
 
     /// Returns a connection failure that no step has reported yet. A refusal is not such a failure

@@ -25,7 +25,7 @@ impl ReceivedMessages {
         delivery: Delivery,
         answer: &Answer<'_>,
     ) -> Result<(), Failure> {
-        if answer.looks() {
+        if answer.needs_body() {
             self.kept_bytes += delivery.memory_size();
             self.kept.push(delivery);
         }

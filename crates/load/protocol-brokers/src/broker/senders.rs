@@ -2,7 +2,7 @@
 
 use hyperscale_net::Failure;
 use hyperscale_plan::StepIndex;
-use hyperscale_protocol::contract::{Late, LateResults};
+use hyperscale_protocol::contract::{LateResult, LateResults};
 
 use crate::broker::metrics::Metric;
 use crate::broker::step::Message;
@@ -61,6 +61,6 @@ impl Senders {
         // Negative samples undo both.
         let lost = sender.receivers.map(|receivers| (Metric::Lost.spec(), -f64::from(receivers)));
         let values = lost.into_iter().chain([(Metric::Sent.spec(), -1.0)]).collect();
-        self.late.push(Late { step: sender.step, failure: Some(failure), values });
+        self.late.push(LateResult { step: sender.step, failure: Some(failure), values });
     }
 }

@@ -13,7 +13,7 @@ use bytes::BytesMut;
 use hyperscale_net::{Failure, clock};
 use hyperscale_protocol::Shared;
 use hyperscale_protocol::delivery::{DeliveryListener, MessageId, StampKind};
-use hyperscale_protocol::wire::{broken, closed};
+use hyperscale_protocol::wire::{closed, protocol_violation};
 
 use crate::broker::delivery::{Delivery, EXPIRED_DELIVERY_TAG};
 use crate::broker::metrics::METRICS;
@@ -115,7 +115,7 @@ impl ConnectionState {
         is_redelivered: bool,
     ) -> Result<usize, Failure> {
         if self.inboxes.len() == SUBSCRIPTIONS_MAX {
-            return Err(broken(format!(
+            return Err(protocol_violation(format!(
                 "a connection can have up to {SUBSCRIPTIONS_MAX} subscriptions; use `close`"
             )));
         }
@@ -138,10 +138,9 @@ impl ConnectionState {
 
     /// Queues a message, and records its time of arrival. The index may come from the broker.
     pub(crate) fn deliver(&mut self, inbox: usize, mut delivery: Delivery) -> Result<(), Failure> {
-        let inbox = self
-            .inboxes
-            .get_mut(inbox)
-            .ok_or_else(|| broken("the broker sent a message without a subscription"))?;
+        let inbox = self.inboxes.get_mut(inbox).ok_or_else(|| {
+            protocol_violation("the broker sent a message without a subscription")
+        })?;
 
         delivery.arrived_at = clock::wall_micros();
         if let Some(listener) = &self.listener
@@ -229,7 +228,7 @@ impl ConnectionState {
             let reason = format!(
                 "more than {QUEUED_BYTES_MAX} bytes of messages wait for a step that receives them"
             );
-            self.pending_failure.get_or_insert(broken(reason));
+            self.pending_failure.get_or_insert(protocol_violation(reason));
         }
 
         self.waiting_step = Some(cx.waker().clone());

@@ -101,8 +101,8 @@ impl Step {
             publish: keys.text("publish").map(|topic| Message::read(keys, topic)).transpose()?,
             receive,
             wait: keys.duration("wait")?,
-            closes: keys.is_set("close"),
-            is_detailed: keys.is_set("as_json"),
+            closes: keys.flag_or_false("close"),
+            is_detailed: keys.flag_or_false("as_json"),
         })
     }
 
@@ -138,7 +138,7 @@ impl Message {
             topic,
             payload: payload.into(),
             headers: keys.pairs("headers").map(|(name, value)| (name.clone(), value)).collect(),
-            is_stamped: keys.is_on("stamp"),
+            is_stamped: keys.flag_or_true("stamp"),
             receivers: keys.number("receivers")?,
         })
     }

@@ -5,7 +5,7 @@ use hyperscale_net::Failure;
 use hyperscale_protocol::Trace;
 use hyperscale_protocol::server_url::ServerUrl;
 use hyperscale_protocol::websocket::{self, Kind, Message, Reader, Violation};
-use hyperscale_protocol::wire::{Wire, broken, closed, foreign, refused};
+use hyperscale_protocol::wire::{Wire, closed, protocol_violation, refused, wrong_protocol};
 use url::{Position, Url};
 
 /// Maximum number of header lines in the response to the upgrade request.
@@ -50,7 +50,7 @@ impl Tunnel {
                 None => break,
             }
         }
-        Err(broken("the response belongs to another request (`sec-websocket-accept`)"))
+        Err(protocol_violation("the response belongs to another request (`sec-websocket-accept`)"))
     }
 
     /// Queues bytes of the stream as one binary message.
@@ -72,7 +72,7 @@ impl Tunnel {
                 Kind::Close => self.is_closed = true,
                 Kind::Pong => {}
             });
-        result.map_err(|Violation(_, reason)| broken(reason))
+        result.map_err(|Violation(_, reason)| protocol_violation(reason))
     }
 
     pub(super) const fn is_closed(&self) -> bool {
@@ -87,8 +87,8 @@ fn upgrade_request(url: &ServerUrl, subprotocol: &str, key: &str) -> Result<Stri
     let host = if is_ipv6 { format!("[{host}]") } else { host.clone() };
 
     // `ServerUrl` has decoded the path and the query, and `Url` encodes them again.
-    let mut target =
-        Url::parse(&format!("{}://{host}:{}", url.scheme, url.origin.port)).map_err(broken)?;
+    let mut target = Url::parse(&format!("{}://{host}:{}", url.scheme, url.origin.port))
+        .map_err(protocol_violation)?;
     target.set_path(if url.path.is_empty() { subprotocol } else { &url.path });
     if !url.query.is_empty() {
         target.query_pairs_mut().extend_pairs(&url.query);
@@ -113,6 +113,6 @@ fn check_status_line(line: &str) -> Result<(), Failure> {
         Some(status) => {
             Err(refused(format!("the server refused the WebSocket with status {status}")))
         }
-        None => Err(foreign("WebSocket", line.as_bytes())),
+        None => Err(wrong_protocol("WebSocket", line.as_bytes())),
     }
 }

@@ -2,7 +2,7 @@
 
 use hyperscale_net::{Failure, Origin};
 use hyperscale_protocol::Trace;
-use hyperscale_protocol::wire::broken;
+use hyperscale_protocol::wire::protocol_violation;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest, MetadataResponse};
@@ -64,7 +64,7 @@ pub(super) fn find_controller(
         .iter()
         .find(|broker| broker.node_id == metadata.controller_id)
         .or(metadata.brokers.first())
-        .ok_or_else(|| broken("the cluster has no broker"))?;
+        .ok_or_else(|| protocol_violation("the cluster has no broker"))?;
     cluster.origin(&controller.host, controller.port)
 }
 

@@ -8,7 +8,7 @@ use std::io::{Read as _, Write as _};
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use hyperscale_net::Failure;
-use hyperscale_protocol::wire::broken;
+use hyperscale_protocol::wire::protocol_violation;
 use hyperscale_protocol::{KEPT_BYTES_MAX, decode};
 use kafka_protocol::compression::{Decompressor as _, Snappy};
 use kafka_protocol::records::{
@@ -75,7 +75,7 @@ pub(super) fn encode(records: &[Record], compression: Compression) -> Result<Byt
     let mut out = BytesMut::new();
     let options = RecordEncodeOptions { version: 2, compression };
     RecordBatchEncoder::encode_with_custom_compression(&mut out, records, &options, compressor)
-        .map_err(broken)?;
+        .map_err(protocol_violation)?;
     Ok(out.freeze())
 }
 
@@ -101,7 +101,7 @@ pub(super) fn decode_next(batches: &mut Bytes) -> Result<Option<Batch>, Failure>
         &mut batches.split_to(length),
         Some(decompress_and_check),
     );
-    Ok(Some(Batch { records: decoded.map_err(broken)?.records, next_offset }))
+    Ok(Some(Batch { records: decoded.map_err(protocol_violation)?.records, next_offset }))
 }
 
 /// Compresses with LZ4, gzip, or zstd.

@@ -6,8 +6,8 @@ use std::rc::Rc;
 use hyperscale_net::{Failure, Origin, clock};
 use hyperscale_protocol::server_url::{Scheme, ServerUrl};
 use hyperscale_protocol::spec::Spec;
-use hyperscale_protocol::wire::broken;
-use hyperscale_protocol::{Keys, PrepareError, Pump, Shared, Trace, VuContext};
+use hyperscale_protocol::wire::protocol_violation;
+use hyperscale_protocol::{BackgroundTask, Keys, PrepareError, Shared, Trace, VuContext};
 use kafka_protocol::messages::produce_request::PartitionProduceData;
 use kafka_protocol::records::Record;
 use serde_json::Value;
@@ -39,7 +39,7 @@ pub(crate) struct Kafka {
 struct RunningConsumer {
     consumer: Rc<Consumer>,
     /// Dropping this stops the consumer's task.
-    task: Pump,
+    task: BackgroundTask,
 }
 
 impl Broker for Kafka {
@@ -96,7 +96,8 @@ impl Broker for Kafka {
         options: &Options,
     ) -> Result<(), Failure> {
         let consumer = Rc::new(Consumer::new(topic, options.topic.clone(), &self.state, inbox));
-        let task = Pump::new(Rc::clone(&consumer).run(self.cluster.for_background_task()));
+        let task =
+            BackgroundTask::new(Rc::clone(&consumer).run(self.cluster.for_background_task()));
         consumer.wait_until_ready().await?;
 
         self.consumers.push(RunningConsumer { consumer, task });
@@ -208,7 +209,7 @@ impl Kafka {
         leaders: &Leaders,
         stamper: &mut Stamper,
     ) -> Result<BTreeMap<i32, Vec<Record>>, Failure> {
-        let partition_count = u32::try_from(leaders.len()).map_err(broken)?;
+        let partition_count = u32::try_from(leaders.len()).map_err(protocol_violation)?;
         let now_ms = clock::wall_millis().cast_signed();
         let keyless_partition = self.rotation.partition(leaders);
 
@@ -224,7 +225,7 @@ impl Kafka {
             let headers = headers.into_iter().chain(stamp);
 
             let records = records_by_partition.entry(partition).or_default();
-            let index = i32::try_from(records.len()).map_err(broken)?;
+            let index = i32::try_from(records.len()).map_err(protocol_violation)?;
             records.push(Record {
                 headers: headers.map(|(name, value)| (kafka_string(&name), Some(value))).collect(),
                 ..batches::record(index, time_ms.unwrap_or(now_ms), key, value)

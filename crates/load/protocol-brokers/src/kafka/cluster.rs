@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, Origin, clock};
 use hyperscale_protocol::contract::Effect;
-use hyperscale_protocol::wire::{broken, closed, refused};
+use hyperscale_protocol::wire::{closed, protocol_violation, refused};
 use hyperscale_protocol::{Shared, Trace};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -96,7 +96,7 @@ impl Cluster {
         Ok(Origin {
             is_tls: self.server.url.origin.is_tls,
             host: host.to_owned(),
-            port: port.try_into().map_err(broken)?,
+            port: port.try_into().map_err(protocol_violation)?,
         })
     }
 
@@ -181,7 +181,7 @@ impl Cluster {
         self.idle_connections.push(connection);
 
         if partition_error_codes(&response).next().is_none() {
-            return Err(broken("the broker says nothing about the messages"));
+            return Err(protocol_violation("the broker says nothing about the messages"));
         }
         if partition_error_codes(&response).all(precedes_append) {
             // This request stored nothing, but the step's request to another leader may have.
@@ -319,7 +319,7 @@ impl Cluster {
         let mut topic = metadata
             .topics
             .pop()
-            .ok_or_else(|| broken("the broker says nothing about the topic"))?;
+            .ok_or_else(|| protocol_violation("the broker says nothing about the topic"))?;
         match ResponseError::try_from_code(topic.error_code) {
             // These errors end once the topic is created and has elected its leaders.
             Some(ResponseError::LeaderNotAvailable) => {}

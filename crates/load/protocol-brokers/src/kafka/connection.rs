@@ -7,7 +7,7 @@ use std::collections::HashMap;
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use hyperscale_net::{Failure, Origin};
-use hyperscale_protocol::wire::{Wire, broken, foreign, refused};
+use hyperscale_protocol::wire::{Wire, protocol_violation, refused, wrong_protocol};
 use hyperscale_protocol::{KEPT_BYTES_MAX, Shared, Trace};
 use kafka_protocol::messages::{
     ApiKey, ApiVersionsRequest, RequestHeader, ResponseHeader, SaslAuthenticateRequest,
@@ -88,7 +88,7 @@ impl Connection {
         loop {
             if let Some(mut bytes) = self.take_response()? {
                 ResponseHeader::decode(&mut bytes, R::Response::header_version(version))
-                    .map_err(broken)?;
+                    .map_err(protocol_violation)?;
                 return decode(bytes, version);
             }
             self.wire.fill(trace).await?;
@@ -118,9 +118,9 @@ impl Connection {
         // The length is filled in once it is known.
         let mut out = BytesMut::with_capacity(512);
         out.put_u32(0);
-        header.encode(&mut out, R::header_version(version)).map_err(broken)?;
-        request.encode(&mut out, version).map_err(broken)?;
-        let length = u32::try_from(out.len() - LENGTH_BYTES).map_err(broken)?;
+        header.encode(&mut out, R::header_version(version)).map_err(protocol_violation)?;
+        request.encode(&mut out, version).map_err(protocol_violation)?;
+        let length = u32::try_from(out.len() - LENGTH_BYTES).map_err(protocol_violation)?;
         out[..LENGTH_BYTES].copy_from_slice(&length.to_be_bytes());
 
         self.wire.send(&out, trace).await?;
@@ -136,7 +136,7 @@ impl Connection {
         };
         let length = u32::from_be_bytes([a, b, c, d]) as usize + LENGTH_BYTES;
         if correlation_id != self.last_correlation_id.to_be_bytes() || length > KEPT_BYTES_MAX {
-            return Err(foreign("Kafka", input));
+            return Err(wrong_protocol("Kafka", input));
         }
 
         if input.len() < length {
@@ -157,9 +157,10 @@ impl Connection {
         check_error(self.request(&handshake, trace).await?.error_code, None)?;
 
         let config = SASLConfig::with_credentials(None, user.to_owned(), password.to_owned())
-            .map_err(broken)?;
-        let mechanism = Mechname::parse(mechanism.as_bytes()).map_err(broken)?;
-        let mut login = SASLClient::new(config).start_suggested(&[mechanism]).map_err(broken)?;
+            .map_err(protocol_violation)?;
+        let mechanism = Mechname::parse(mechanism.as_bytes()).map_err(protocol_violation)?;
+        let mut login =
+            SASLClient::new(config).start_suggested(&[mechanism]).map_err(protocol_violation)?;
 
         let mut challenge: Option<Bytes> = None;
         loop {
@@ -189,13 +190,13 @@ impl Connection {
 fn check_scram(challenge: &[u8]) -> Result<(), Failure> {
     for attribute in challenge.split(|byte| *byte == b',') {
         if attribute.len() < 2 {
-            return Err(broken("invalid SCRAM challenge"));
+            return Err(protocol_violation("invalid SCRAM challenge"));
         }
 
         let Some(digits) = attribute.strip_prefix(b"i=") else { continue };
         let iterations = str::from_utf8(digits).ok().and_then(|digits| digits.parse::<u32>().ok());
         if iterations.is_none_or(|iterations| iterations > SCRAM_ITERATIONS_MAX) {
-            return Err(broken(format!(
+            return Err(protocol_violation(format!(
                 "SCRAM asks for more than {SCRAM_ITERATIONS_MAX} iterations"
             )));
         }

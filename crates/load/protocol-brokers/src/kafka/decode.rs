@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use bytes::{Buf, Bytes, TryGetError};
 use hyperscale_net::Failure;
-use hyperscale_protocol::wire::broken;
+use hyperscale_protocol::wire::protocol_violation;
 use kafka_protocol::protocol::Decodable;
 use kafka_protocol::protocol::buf::ByteBuf;
 
@@ -45,8 +45,8 @@ impl ByteBuf for Clamped {
 /// A first pass validates the lengths. This works only for versions without compact lists, which
 /// are the ones in use.
 pub(super) fn decode<T: Decodable>(mut bytes: Bytes, version: i16) -> Result<T, Failure> {
-    T::decode(&mut Clamped(bytes.clone()), version).map_err(broken)?;
-    T::decode(&mut bytes, version).map_err(broken)
+    T::decode(&mut Clamped(bytes.clone()), version).map_err(protocol_violation)?;
+    T::decode(&mut bytes, version).map_err(protocol_violation)
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 
 use hyperscale_net::{Failure, Origin};
 use hyperscale_protocol::Trace;
-use hyperscale_protocol::wire::{broken, refused};
+use hyperscale_protocol::wire::{protocol_violation, refused};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
@@ -124,7 +124,7 @@ impl Fetcher {
             .topics
             .iter()
             .find_map(|topic| topic.partitions.first())
-            .ok_or_else(|| broken("the broker names no offset"))?;
+            .ok_or_else(|| protocol_violation("the broker names no offset"))?;
         if is_leader_outdated(result.error_code) {
             return Ok(None);
         }
@@ -204,7 +204,7 @@ impl Fetcher {
         let mut next_offsets = self.next_offsets.borrow_mut();
         let next_offset = next_offsets
             .get_mut(&data.partition_index)
-            .ok_or_else(|| broken("the broker sent another partition"))?;
+            .ok_or_else(|| protocol_violation("the broker sent another partition"))?;
         state.wake_step();
 
         let mut encoded = data.records.unwrap_or_default();

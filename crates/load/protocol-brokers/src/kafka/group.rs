@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use hyperscale_net::{Failure, Origin};
 use hyperscale_protocol::Trace;
-use hyperscale_protocol::wire::broken;
+use hyperscale_protocol::wire::protocol_violation;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::consumer_protocol_assignment::TopicPartition;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
@@ -290,7 +290,7 @@ fn partition_range(rank: usize, subscriber_count: usize, partition_count: usize)
 fn encode_versioned(value: &impl Encodable) -> Result<Bytes, Failure> {
     let mut bytes = BytesMut::new();
     bytes.put_i16(0);
-    value.encode(&mut bytes, 0).map_err(broken)?;
+    value.encode(&mut bytes, 0).map_err(protocol_violation)?;
     Ok(bytes.freeze())
 }
 

@@ -76,7 +76,7 @@ impl TopicOptions {
         }
 
         let if_missing =
-            if keys.is_set("create") { MissingTopic::Create } else { MissingTopic::Report };
+            if keys.flag_or_false("create") { MissingTopic::Create } else { MissingTopic::Report };
         Ok(Self { group, partition, is_from_start, if_missing })
     }
 

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use hyperscale_net::{Failure, Origin};
 use hyperscale_protocol::server_url::ServerUrl;
-use hyperscale_protocol::wire::broken;
+use hyperscale_protocol::wire::protocol_violation;
 use hyperscale_protocol::{PrepareError, Shared, Trace, host_and_port};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
@@ -125,7 +125,7 @@ impl KafkaProducer {
 
         let leaders = self.cluster.leaders(&self.topic, MissingTopic::Create, trace).await?;
         let partition = hash_key(key.as_bytes()) as usize % leaders.len();
-        let partition = i32::try_from(partition).map_err(broken)?;
+        let partition = i32::try_from(partition).map_err(protocol_violation)?;
 
         let key = Bytes::from(key.to_owned());
         let mut records = Vec::with_capacity(messages.len());

@@ -77,5 +77,5 @@ pub(crate) const SPEC: Spec = Spec {
     metrics: METRICS,
     schemes: &["kafka", "kafkas"],
     verbatim: &["json"],
-    ..Spec::USUAL
+    ..Spec::DEFAULT
 };

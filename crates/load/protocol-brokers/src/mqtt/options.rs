@@ -83,7 +83,7 @@ pub(super) fn read(keys: &Keys<'_>, step: &mut Step) -> Result<(Login, Options),
     if let Some(message) = &mut step.publish {
         check_message(message, version)?;
         // MQTT 3 has no headers. A stamp changes the payload there, so the user must ask for it.
-        message.is_stamped &= version == Version::V5 || keys.is_set("stamp");
+        message.is_stamped &= version == Version::V5 || keys.flag_or_false("stamp");
     }
 
     let keep_alive = keys.number("keep_alive")?.unwrap_or(DEFAULT_KEEP_ALIVE_SECONDS);
@@ -95,7 +95,7 @@ pub(super) fn read(keys: &Keys<'_>, step: &mut Step) -> Result<(Login, Options),
     let options = Options {
         qos,
         is_round_trip,
-        retains: keys.is_set("retain"),
+        retains: keys.flag_or_false("retain"),
         unsubscribe: keys.text("unsubscribe"),
     };
     Ok((login, options))

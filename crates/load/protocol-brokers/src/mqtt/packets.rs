@@ -8,7 +8,7 @@ use std::fmt::Debug;
 use bytes::{Bytes, BytesMut};
 use hyperscale_model::Outcome;
 use hyperscale_net::Failure;
-use hyperscale_protocol::wire::broken;
+use hyperscale_protocol::wire::protocol_violation;
 use rumqttc::mqttbytes as bytes3;
 use rumqttc::mqttbytes::v4 as v3;
 use rumqttc::v5::mqttbytes as bytes5;
@@ -53,9 +53,9 @@ impl Outgoing<'_> {
         if version == Version::V5
             && let Some(packet) = to_v5(&self)
         {
-            return packet.write(out, None).map(drop).map_err(broken);
+            return packet.write(out, None).map(drop).map_err(protocol_violation);
         }
-        to_v3(self).write(out, usize::MAX).map(drop).map_err(broken)
+        to_v3(self).write(out, usize::MAX).map(drop).map_err(protocol_violation)
     }
 }
 
@@ -90,11 +90,11 @@ impl Incoming {
         match version {
             Version::V3 => match v3::Packet::read(input, PACKET_BYTES_MAX as usize) {
                 Err(bytes3::Error::InsufficientBytes(_)) if input.len() == old_length => Ok(None),
-                result => from_v3(result.map_err(broken)?).map(Some),
+                result => from_v3(result.map_err(protocol_violation)?).map(Some),
             },
             Version::V5 => match v5::Packet::read(input, Some(PACKET_BYTES_MAX)) {
                 Err(bytes5::Error::InsufficientBytes(_)) if input.len() == old_length => Ok(None),
-                result => from_v5(result.map_err(broken)?).map(Some),
+                result => from_v5(result.map_err(protocol_violation)?).map(Some),
             },
         }
     }
@@ -291,5 +291,5 @@ fn refusal(code: &dyn Debug, reason: Option<String>) -> Incoming {
 }
 
 fn unexpected_packet() -> Failure {
-    broken("the broker sent a packet that only clients send")
+    protocol_violation("the broker sent a packet that only clients send")
 }

@@ -2,7 +2,7 @@
 
 use bytes::BytesMut;
 use hyperscale_net::Failure;
-use hyperscale_protocol::wire::{broken, refused};
+use hyperscale_protocol::wire::{protocol_violation, refused};
 
 use crate::broker::delivery::{Delivery, PERMANENT_ASSIGNMENT};
 use crate::broker::stamp::STAMP_HEADER;
@@ -40,7 +40,7 @@ pub(super) fn read(
             Incoming::Refused(reason) => state.refuse_request(refused(reason)),
             Incoming::PingResp => {}
             Incoming::Connected { .. } => {
-                return Err(broken("the broker accepted the connection twice"));
+                return Err(protocol_violation("the broker accepted the connection twice"));
             }
         }
     }

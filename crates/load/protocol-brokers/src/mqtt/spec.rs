@@ -45,5 +45,5 @@ pub(super) const SPEC: Spec = Spec {
     schemes: &["mqtt", "mqtts"],
     verbatim: &["json"],
     actions: &["publish", "subscribe"],
-    ..Spec::USUAL
+    ..Spec::DEFAULT
 };

@@ -2,7 +2,7 @@
 
 use hyperscale_net::{Failure, Origin, Verify};
 use hyperscale_protocol::server_url::ServerUrl;
-use hyperscale_protocol::wire::{Wire, broken, foreign, refused};
+use hyperscale_protocol::wire::{Wire, protocol_violation, refused, wrong_protocol};
 use hyperscale_protocol::{Shared, Trace, VuContext};
 use serde_json::{Value, json};
 
@@ -22,9 +22,10 @@ pub(super) async fn connect(
     let without_tls = Origin { is_tls: false, ..url.origin.clone() };
     let mut wire = Wire::open(shared, &without_tls, Some(vu), trace).await?;
     let greeting = wire.line(trace).await?;
-    let info =
-        greeting.strip_prefix("INFO ").ok_or_else(|| foreign("NATS", greeting.as_bytes()))?;
-    let info: Value = serde_json::from_str(info).map_err(broken)?;
+    let info = greeting
+        .strip_prefix("INFO ")
+        .ok_or_else(|| wrong_protocol("NATS", greeting.as_bytes()))?;
+    let info: Value = serde_json::from_str(info).map_err(protocol_violation)?;
 
     let is_tls = url.origin.is_tls || info["tls_required"] == true;
     if is_tls {

@@ -38,9 +38,9 @@ impl Options {
         let stream = consumer.as_ref().map_or("", |consumer| &consumer.stream);
         let subscription_name = format!("{stream} {}", group.as_deref().unwrap_or_default());
 
-        let confirmation = if keys.is_set("request") {
+        let confirmation = if keys.flag_or_false("request") {
             Confirmation::Reply
-        } else if keys.is_on("confirm") {
+        } else if keys.flag_or_true("confirm") {
             Confirmation::Pong
         } else {
             Confirmation::None

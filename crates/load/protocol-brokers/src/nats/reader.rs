@@ -9,7 +9,7 @@ use bytes::{Bytes, BytesMut};
 use hyperscale_model::Outcome;
 use hyperscale_net::Failure;
 use hyperscale_protocol::KEPT_BYTES_MAX;
-use hyperscale_protocol::wire::{broken, foreign, refused, too_large};
+use hyperscale_protocol::wire::{protocol_violation, refused, too_large, wrong_protocol};
 use watermelon_proto::proto::{ServerOp, decode_frame};
 use watermelon_proto::{MessageBase, ServerMessage, SubscriptionId};
 
@@ -72,7 +72,7 @@ pub(super) fn read(
             continue;
         }
 
-        match decode_frame(&mut frame.clone()).map_err(|_invalid| foreign("NATS", &frame))? {
+        match decode_frame(&mut frame.clone()).map_err(|_invalid| wrong_protocol("NATS", &frame))? {
             ServerOp::Message { message } => {
                 on_message(message, &frame[headers], in_flight, state)?
             }
@@ -94,7 +94,11 @@ struct FrameLayout {
 /// … TOTAL_BYTES` and `HMSG … HEADER_BYTES TOTAL_BYTES` are followed by content and a line break.
 fn next_frame(input: &[u8]) -> Result<Option<FrameLayout>, Failure> {
     let Some(newline) = input.iter().position(|byte| *byte == b'\n') else {
-        return if input.len() > LINE_BYTES_MAX { Err(foreign("NATS", input)) } else { Ok(None) };
+        return if input.len() > LINE_BYTES_MAX {
+            Err(wrong_protocol("NATS", input))
+        } else {
+            Ok(None)
+        };
     };
     let line_end = newline + 1;
     let has_headers = input.starts_with(b"HMSG ");
@@ -102,8 +106,10 @@ fn next_frame(input: &[u8]) -> Result<Option<FrameLayout>, Failure> {
         return Ok(Some(FrameLayout { length: line_end, headers: 0..0 }));
     }
 
-    let mut words = str::from_utf8(&input[..line_end]).map_err(broken)?.split_ascii_whitespace();
-    let mut pop_number = || words.next_back().unwrap_or_default().parse::<usize>().map_err(broken);
+    let mut words =
+        str::from_utf8(&input[..line_end]).map_err(protocol_violation)?.split_ascii_whitespace();
+    let mut pop_number =
+        || words.next_back().unwrap_or_default().parse::<usize>().map_err(protocol_violation);
     let total_bytes = pop_number()?;
     let header_bytes = if has_headers { pop_number()? } else { 0 };
     if total_bytes > KEPT_BYTES_MAX || header_bytes > total_bytes {

@@ -72,5 +72,5 @@ pub(super) const SPEC: Spec = Spec {
     schemes: &["nats"],
     verbatim: &["json"],
     actions: &["publish", "subscribe"],
-    ..Spec::USUAL
+    ..Spec::DEFAULT
 };

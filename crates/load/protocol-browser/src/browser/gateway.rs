@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures_util::future::select;
 use hyperscale_net::{Dialer, Failure, Origin, Unsent, clock};
-use hyperscale_protocol::Pump;
+use hyperscale_protocol::BackgroundTask;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
@@ -34,7 +34,7 @@ const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 pub(super) struct Gateway {
     pub(super) port: u16,
     statistics: Rc<Statistics>,
-    _server: Pump,
+    _server: BackgroundTask,
 }
 
 /// The number of bytes that a browser has sent and received.
@@ -61,7 +61,7 @@ impl Gateway {
         let statistics = Rc::default();
         let server =
             serve(TcpListener::from_std(listener)?, Rc::clone(dialer), Rc::clone(&statistics));
-        Ok(Self { port, statistics, _server: Pump::new(server) })
+        Ok(Self { port, statistics, _server: BackgroundTask::new(server) })
     }
 
     /// Bytes sent and received since the last call.

@@ -39,8 +39,8 @@ impl Call {
                 until: keys.text("until").filter(|text| !text.is_empty()),
                 having: None,
             },
-            allows_errors: keys.is_set("allow_errors"),
-            closes: keys.is_set("close"),
+            allows_errors: keys.flag_or_false("allow_errors"),
+            closes: keys.flag_or_false("close"),
         })
     }
 }

@@ -104,7 +104,7 @@ impl Client {
             events: Rc::clone(&events),
             allows_errors: call.allows_errors,
             has_result: false,
-            results: answer.looks().then(String::new),
+            results: answer.needs_body().then(String::new),
             outcome: None,
             is_complete: false,
         });

@@ -5,7 +5,7 @@
 
 use std::rc::Rc;
 
-use hyperscale_protocol::{Files, Keys, PrepareError, listened};
+use hyperscale_protocol::{Files, Keys, PrepareError, listened_connections};
 use serde_json::Value;
 
 use crate::grpc::channel::Server;
@@ -53,15 +53,15 @@ pub(crate) enum StreamOp {
 
 impl Call {
     pub(super) fn read(keys: &Keys<'_>, files: &Files) -> Result<Self, PrepareError> {
-        if keys.is_set("dial") {
+        if keys.flag_or_false("dial") {
             let (server, _url) = Server::read(keys)?;
-            return Ok(if keys.is_set("waits") {
+            return Ok(if keys.flag_or_false("waits") {
                 Self::AwaitServer(server)
             } else {
                 Self::Dial(server)
             });
         }
-        if let Some(ids) = listened(keys.0) {
+        if let Some(ids) = listened_connections(keys.0) {
             return Ok(Self::Stream { id: 0, operation: StreamOp::Listen(ids) });
         }
 
@@ -78,7 +78,7 @@ impl Call {
         let is_round_trip = send.is_some() || expect.is_some();
         let has_method = keys.text("url").is_some() && keys.text("call").is_some();
 
-        let operation = match (has_method, is_round_trip, keys.is_set("close")) {
+        let operation = match (has_method, is_round_trip, keys.flag_or_false("close")) {
             (true, false, false) => {
                 let method = Box::new(Method::read(keys, files)?);
                 if !method.stays_open {
@@ -100,7 +100,7 @@ fn read_script_operation(keys: &Keys<'_>, files: &Files) -> Result<StreamOp, Pre
     } else if keys.0.get("finish").is_some() {
         StreamOp::HalfClose
     } else if keys.0.get("close").is_some() {
-        StreamOp::Close { has_timed_out: keys.is_set("late") }
+        StreamOp::Close { has_timed_out: keys.flag_or_false("late") }
     } else {
         StreamOp::Open(Box::new(Method::read(keys, files)?))
     })

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, clock};
-use hyperscale_protocol::wire::broken;
+use hyperscale_protocol::wire::protocol_violation;
 use hyperscale_protocol::{Answer, KEPT_BYTES_MAX, Keep, KeptResponse};
 use serde_json::{Value, json};
 
@@ -32,7 +32,7 @@ pub(super) async fn complete_call(
     }
 
     // The binary body is useful only as a whole, and only if checks or captures read its JSON.
-    let needs_body = answer.looks();
+    let needs_body = answer.needs_body();
     let keep = if needs_body { Keep::All(KEPT_BYTES_MAX) } else { Keep::Nothing };
     let original_keep = std::mem::replace(&mut answer.keep, keep);
     if resolved.output.is_stream {
@@ -66,7 +66,7 @@ pub(super) async fn resolve_method<'a>(
     let service = Box::pin(describe_service(core, method)).await?;
     // Reflection does not count toward the step's latency.
     answer.own_time = clock::now() - start;
-    method.resolve(&service).map_err(broken)
+    method.resolve(&service).map_err(protocol_violation)
 }
 
 /// Sends a request, and resends it for as long as the server refuses it without processing it.

@@ -101,11 +101,11 @@ impl Method {
             name: name.to_owned(),
             message: keys.0.get("message").cloned(),
             deadline,
-            stays_open: is_script_stream || keys.is_set("open"),
-            sends_later: is_script_stream || keys.is_set("sends_later"),
-            keeps_skipped: keys.is_set("keep"),
+            stays_open: is_script_stream || keys.flag_or_false("open"),
+            sends_later: is_script_stream || keys.flag_or_false("sends_later"),
+            keeps_skipped: keys.flag_or_false("keep"),
             wants_token: credentials == Credentials::Token,
-            json_fields: if keys.is_set("unset_as_null") {
+            json_fields: if keys.flag_or_false("unset_as_null") {
                 JsonFields::WithNulls
             } else {
                 JsonFields::WithDefaults

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use base64::Engine as _;
 use hyperscale_model::Outcome;
 use hyperscale_net::Failure;
-use hyperscale_protocol::wire::broken;
+use hyperscale_protocol::wire::protocol_violation;
 use hyperscale_protocol::{Answer, KEPT_BYTES_MAX, Keep, KeptResponse, PrepareError, Trace};
 use prost_reflect::prost::Message as _;
 use prost_reflect::prost_types::FileDescriptorProto;
@@ -65,7 +65,7 @@ impl ReflectionError {
     fn into_failure(self, service: &str) -> Failure {
         match self {
             Self::Unavailable(failure) => failure,
-            cause => broken(format_args!(
+            cause => protocol_violation(format_args!(
                 "the server does not describe `{service}`, so `proto` is needed: {cause}"
             )),
         }
@@ -95,8 +95,9 @@ pub(super) async fn describe_service(
         }
     };
 
-    pool.get_service_by_name(service)
-        .ok_or_else(|| broken(format_args!("the server describes no service `{service}`")))
+    pool.get_service_by_name(service).ok_or_else(|| {
+        protocol_violation(format_args!("the server describes no service `{service}`"))
+    })
 }
 
 /// Fetches the file that defines a method's service, and then its imports until none is missing.

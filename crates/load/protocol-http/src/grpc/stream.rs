@@ -11,7 +11,7 @@ use std::time::Instant;
 
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, clock};
-use hyperscale_protocol::wire::broken;
+use hyperscale_protocol::wire::protocol_violation;
 use hyperscale_protocol::{Answer, Watch};
 use serde_json::Value;
 
@@ -131,7 +131,7 @@ impl Stream {
         answer: &Answer<'_>,
     ) -> Result<(), Failure> {
         let mut bytes = Vec::new();
-        encode_message(&self.method.input, message, &mut bytes).map_err(broken)?;
+        encode_message(&self.method.input, message, &mut bytes).map_err(protocol_violation)?;
         if let Some(status) = self.method.limits.refuses_to_send(&bytes) {
             let failure = status.failure(answer);
             self.too_large = Some(status);
@@ -268,8 +268,8 @@ impl Stream {
     /// Converts a length-prefixed message to JSON.
     pub(super) fn decode(&self, framed: &[u8]) -> Result<String, Failure> {
         let encoding = self.duplex.header("grpc-encoding");
-        let message = unframe(framed, encoding.as_deref()).map_err(broken)?;
-        Ok(self.method.output.decode_message(&message).map_err(broken)?.to_string())
+        let message = unframe(framed, encoding.as_deref()).map_err(protocol_violation)?;
+        Ok(self.method.output.decode_message(&message).map_err(protocol_violation)?.to_string())
     }
 
     /// Records the final status in `answer`. Returns `None` if the stream is still open.

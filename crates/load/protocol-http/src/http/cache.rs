@@ -10,8 +10,8 @@ use hyperscale_plan::expr::Template;
 use hyperscale_protocol::{KeptResponse, ResponseView};
 
 use crate::http::call::HttpCall;
-use crate::http::options::{Caching, Like};
-use crate::ready::Ready;
+use crate::http::options::{Caching, ClientRules};
+use crate::ready::PreparedCall;
 
 /// Resources beyond this number are not cached.
 const ENTRIES_MAX: usize = 2_000;
@@ -29,12 +29,11 @@ struct Entry {
 
 /// What the cache has for a request.
 #[derive(Debug)]
-// RENAME: CacheLookup
-pub enum Cached {
+pub enum CacheLookup {
     /// A fresh response, so the request is not sent.
     Fresh,
     /// A response that must be revalidated with this conditional request.
-    Stale(Box<Ready>),
+    Stale(Box<PreparedCall>),
     /// No response is cached.
     Unknown,
 }
@@ -85,27 +84,26 @@ impl Cache {
 
     /// Looks up the request of a step with `cache`.
     #[must_use]
-    pub fn find(&self, request: &Ready, caching: Caching) -> Cached {
-        let Ready::Http(request) = request else { return Cached::Unknown };
+    pub fn find(&self, request: &PreparedCall, caching: Caching) -> CacheLookup {
+        let PreparedCall::Http(request) = request else { return CacheLookup::Unknown };
         if request.method() != "GET" {
-            return Cached::Unknown;
+            return CacheLookup::Unknown;
         }
 
         match self.0.get(request.url()) {
             Some(entry) if caching == Caching::WhileFresh && clock::now() < entry.fresh_until => {
-                Cached::Fresh
+                CacheLookup::Fresh
             }
-            Some(entry) => {
-                Cached::Stale(Ready::Http(request.with_headers(&entry.conditions)).into())
-            }
-            None => Cached::Unknown,
+            Some(entry) => CacheLookup::Stale(
+                PreparedCall::Http(request.with_headers(&entry.conditions)).into(),
+            ),
+            None => CacheLookup::Unknown,
         }
     }
 
     /// Records the response to a GET request.
-    // RENAME: record_response
-    pub fn note(&mut self, request: &Ready, kept: &KeptResponse) {
-        if let (Ready::Http(request), Some(status)) = (request, kept.status())
+    pub fn record_response(&mut self, request: &PreparedCall, kept: &KeptResponse) {
+        if let (PreparedCall::Http(request), Some(status)) = (request, kept.status())
             && request.method() == "GET"
         {
             let now = clock::now();
@@ -120,7 +118,7 @@ impl Cache {
     fn store(
         &mut self,
         url: &str,
-        rules: Like,
+        rules: ClientRules,
         status: u16,
         kept: &KeptResponse,
         now: Instant,
@@ -143,7 +141,9 @@ impl Cache {
         let lifetime = match &revalidated {
             Some(revalidated) if !has_cache_headers => revalidated.lifetime,
             // JMeter keeps a response that has a validator, but neither a lifetime nor a date.
-            _ if rules == Like::Jmeter && (has_cache_headers || header("etag").is_some()) => {
+            _ if rules == ClientRules::Jmeter
+                && (has_cache_headers || header("etag").is_some()) =>
+            {
                 freshness_lifetime(&control, header, unix_seconds).unwrap_or(FRESH_MAX)
             }
             _ => freshness_lifetime(&control, header, unix_seconds).unwrap_or(0),
@@ -174,7 +174,7 @@ mod tests {
         let head = format!("HTTP/1.1 200 OK\ndate: Thu, 01 Jan 2026 00:00:00 GMT\n{head}\n").into();
         let kept = KeptResponse { head, url: URL.to_owned(), ..KeptResponse::default() };
         let (mut cache, now) = (Cache::default(), clock::now());
-        cache.store(URL, Like::Browser, 200, &kept, now, 0);
+        cache.store(URL, ClientRules::Browser, 200, &kept, now, 0);
         let call = HttpCall { url: Template::literal(URL), ..HttpCall::default() };
         let call = cache.request(call, now + Duration::from_secs(seconds))?;
         Some(call.headers.into_iter().map(|(name, _)| name).collect())

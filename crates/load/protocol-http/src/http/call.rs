@@ -13,7 +13,7 @@ use hyperscale_protocol::sse::EventLimit;
 pub use crate::http::call::keys::HttpCallError;
 pub use crate::http::call::syntax::{is_close, is_connection_header, is_header_name, is_method};
 use crate::http::options::RequestOptions;
-use crate::url_template::Base;
+use crate::url_template::BaseUrl;
 
 /// The name of the protocol in plans.
 pub(crate) const NAME: &str = "http";
@@ -31,7 +31,7 @@ pub struct HttpCall {
     /// The URL: absolute, or relative to `base`.
     pub url: Template,
     /// The test's target, if the URL begins with a placeholder.
-    pub base: Option<Base>,
+    pub base: Option<BaseUrl>,
     /// Headers, those of `defaults` included.
     pub headers: Vec<(String, Template)>,
     /// Query parameters; encoded when they are sent.

@@ -17,8 +17,7 @@ use crate::http::traceparent::Tracer;
 
 /// The HTTP state that the VUs of a core share.
 #[derive(Debug)]
-// RENAME: HttpClient
-pub(crate) struct Http {
+pub(crate) struct HttpClient {
     pub(crate) settings: HttpSettings,
     pub(super) secrets: Secrets,
     pub(super) dialer: Rc<Dialer>,
@@ -34,7 +33,7 @@ pub(crate) struct Http {
     tracer: Option<Tracer>,
 }
 
-impl Http {
+impl HttpClient {
     #[must_use]
     pub(crate) fn new(
         settings: &HttpSettings,
@@ -55,8 +54,7 @@ impl Http {
     }
 
     /// A client with the same settings and no connections.
-    // RENAME: without_connections
-    pub(crate) fn another(&self) -> Self {
+    pub(crate) fn without_connections(&self) -> Self {
         Self::new(&self.settings, &self.secrets, &self.dialer, &self.scratch)
     }
 

@@ -22,7 +22,7 @@ use crate::http::head::{Head, parse_head};
 use crate::http::response::Response;
 use crate::http::settings::{HttpSettings, is_within};
 use crate::http::upload;
-use crate::http::upload::{Tail, Upload};
+use crate::http::upload::{DeferredBody, Upload};
 
 /// The largest head of a response.
 const HEAD_BYTES_MAX: usize = 64 << 10;
@@ -112,7 +112,7 @@ impl Connection {
     pub async fn exchange(
         &mut self,
         request: &[u8],
-        deferred_body: Tail<'_>,
+        deferred_body: DeferredBody<'_>,
         is_head: bool,
         scratch: &RefCell<Box<[u8]>>,
         answer: &mut Answer<'_>,
@@ -159,7 +159,8 @@ impl Connection {
 
         // Read the rest of the body. An event stream is over once the step has all the events that
         // it wants. After status 101, the bytes belong to another protocol.
-        while !is_done(framing) && !answer.kept.is_over() && response.status != 101 {
+        while !is_done(framing) && !answer.kept.has_reached_event_limit() && response.status != 101
+        {
             match poll_fn(|cx| self.poll_body(cx, &mut upload, scratch, answer)).await? {
                 None => break,
                 Some(0) if framing == Framing::UntilClose => break,
@@ -174,7 +175,7 @@ impl Connection {
                 }
             }
         }
-        if excess_bytes > 0 && !answer.kept.is_over() {
+        if excess_bytes > 0 && !answer.kept.has_reached_event_limit() {
             return Err(Failure::new(Outcome::Protocol, "unexpected data after the response"));
         }
 
@@ -199,7 +200,7 @@ impl Connection {
         &mut self,
         cx: &mut Context<'_>,
         request: &'a [u8],
-        deferred_body: Tail<'a>,
+        deferred_body: DeferredBody<'a>,
         answer: &Answer<'_>,
     ) -> io::Result<Option<Box<Upload<'a>>>> {
         let mut unsent = request;

@@ -8,7 +8,7 @@ use hyperscale_plan::expr::{Template, Value};
 use hyperscale_protocol::{Context, KeptResponse, whole_body};
 
 use crate::http::call::{Body, HttpCall, OAuth2};
-use crate::ready::Ready;
+use crate::ready::PreparedCall;
 
 /// A token is renewed when a fifth of its lifetime is left, or at most this much.
 const MARGIN_MAX: Duration = Duration::from_secs(60);
@@ -37,10 +37,10 @@ impl OAuth2 {
         refresh: Option<&str>,
         context: Context<'_>,
         scope: &mut dyn Scope,
-    ) -> Result<Ready, EvalError> {
+    ) -> Result<PreparedCall, EvalError> {
         match refresh {
-            Some(token) => Ready::render_http(&self.refresh_call(token), context, scope),
-            None => Ready::render_http(&self.grant, context, scope),
+            Some(token) => PreparedCall::render_http(&self.refresh_call(token), context, scope),
+            None => PreparedCall::render_http(&self.grant, context, scope),
         }
     }
 

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 #[serde(default, deny_unknown_fields)]
 pub struct RequestOptions {
     /// The client whose rules apply.
-    pub like: Like,
+    pub like: ClientRules,
     /// Label of the character set of the query, the form, and the text; UTF-8 without one.
     pub charset: Option<String>,
     /// Whether the request neither sends the cookies of the jar nor adds any to it.
@@ -26,8 +26,7 @@ pub struct RequestOptions {
 /// A client with its own rules for redirects and for values in requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-// RENAME: ClientRules
-pub enum Like {
+pub enum ClientRules {
     /// The Fetch standard.
     #[default]
     Browser,
@@ -63,7 +62,7 @@ pub(super) fn encoded(text: &str, encoding: Option<Encoding>) -> Cow<'_, [u8]> {
     encoding.map_or(Cow::Borrowed(text.as_bytes()), |encoding| encoding.encode(text).into())
 }
 
-impl Like {
+impl ClientRules {
     /// Converts a JSON value to a string as JMeter does; `None` for `null`.
     #[must_use]
     pub fn text_in_jmeter(value: &Value) -> Option<Value> {

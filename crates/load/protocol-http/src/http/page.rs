@@ -11,7 +11,7 @@ use url::{Position, Url};
 use crate::http::cache::Cache;
 use crate::http::call::{Body, FromPage, HttpCall, PartContent, Submit};
 use crate::http::form::fill_in;
-use crate::ready::Ready;
+use crate::ready::PreparedCall;
 
 /// Maximum number of resources per page.
 const RESOURCES_MAX: usize = 1_000;
@@ -48,7 +48,7 @@ impl PageCall {
         (page, cache): (&Page, &Cache),
         context: Context<'_>,
         scope: &mut dyn Scope,
-    ) -> Result<Vec<Ready>, EvalError> {
+    ) -> Result<Vec<PreparedCall>, EvalError> {
         let calls = match &self.source {
             FromPage::Form(submit) => vec![page.submit(&self.step, submit, scope)?],
             FromPage::Resources(hosts) => {
@@ -57,7 +57,7 @@ impl PageCall {
                 resources.into_iter().filter_map(|call| cache.request(call, now)).collect()
             }
         };
-        calls.iter().map(|call| Ready::render_http(call, context, scope)).collect()
+        calls.iter().map(|call| PreparedCall::render_http(call, context, scope)).collect()
     }
 }
 
@@ -93,7 +93,7 @@ impl Page {
         let mut text = whole_body(kept)
             .and_then(|body| Ok(kept.text_of(&body)?.text.into_owned()))
             .map_err(PageError::Body);
-        let mut memory = kept.another().loan;
+        let mut memory = kept.empty_like().reservation;
         if !memory.resize(text.as_ref().map_or(0, String::len)) {
             text = Err(PageError::OutOfMemory);
         }

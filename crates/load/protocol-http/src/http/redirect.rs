@@ -4,7 +4,7 @@ use hyperscale_plan::Secrets;
 use percent_encoding::{AsciiSet, percent_encode};
 use url::Url;
 
-use crate::http::options::Like;
+use crate::http::options::ClientRules;
 use crate::request_error::RequestError;
 
 /// The changes that a redirect makes to a request.
@@ -82,14 +82,14 @@ impl Redirect {
     }
 
     /// Applies the rules of another tool.
-    pub(super) fn by_rules_of(self, rules: Like, method: &str, status: u16) -> Self {
+    pub(super) fn by_rules_of(self, rules: ClientRules, method: &str, status: u16) -> Self {
         let drops_body = match rules {
-            Like::Browser => return self,
-            Like::Jmeter => true,
-            Like::Postman | Like::Curl => matches!(status, 301..=303),
+            ClientRules::Browser => return self,
+            ClientRules::Jmeter => true,
+            ClientRules::Postman | ClientRules::Curl => matches!(status, 301..=303),
         };
         // With `--request`, curl keeps the method even though it drops the body.
-        let becomes_get = drops_body && method != "HEAD" && rules != Like::Curl;
+        let becomes_get = drops_body && method != "HEAD" && rules != ClientRules::Curl;
         Self { becomes_get, drops_body, drops_content_headers: drops_body, ..self }
     }
 
@@ -123,7 +123,7 @@ impl Redirect {
     }
 }
 
-impl Like {
+impl ClientRules {
     /// Whether a response with this status and a location is followed.
     pub(crate) fn follows(self, method: &str, status: u16) -> bool {
         match status {

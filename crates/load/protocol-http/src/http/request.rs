@@ -19,11 +19,11 @@ pub use crate::http::address::Address;
 pub(crate) use crate::http::address::origin_of;
 use crate::http::cookie::Site;
 use crate::http::digest::Credentials;
-use crate::http::options::Like;
+use crate::http::options::ClientRules;
 use crate::http::redirect::Redirect;
 use crate::http::render::header_value;
 pub use crate::http::request::from_script::PlainRequest;
-use crate::http::upload::Tail;
+use crate::http::upload::DeferredBody;
 use crate::http2;
 use crate::payload::Payload;
 use crate::request_error::RequestError;
@@ -68,7 +68,7 @@ pub struct PreparedRequest {
     /// Whether the VU adds its OAuth token.
     pub(super) wants_token: bool,
     /// The client whose rules for redirects apply.
-    pub(crate) rules: Like,
+    pub(crate) rules: ClientRules,
     /// Whether the request bypasses the jar.
     pub(super) ignores_cookies: bool,
 }
@@ -89,14 +89,14 @@ impl PreparedRequest {
 
     /// The body, if it does not go out with the head. Scripts never wait for `100 Continue`, as in
     /// k6.
-    pub(crate) fn deferred_body(&self) -> Tail<'_> {
+    pub(crate) fn deferred_body(&self) -> DeferredBody<'_> {
         let is_expectation = |(name, value): &(String, String)| {
             name.eq_ignore_ascii_case("expect") && value.eq_ignore_ascii_case("100-continue")
         };
         let length = self.body.len();
         let waits_for_continue =
             length > 0 && !self.is_from_script && self.headers.iter().any(is_expectation);
-        Tail {
+        DeferredBody {
             parts: if waits_for_continue || length > JOINED_BYTES_MAX {
                 self.body.parts()
             } else {

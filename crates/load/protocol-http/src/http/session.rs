@@ -14,7 +14,7 @@ use hyperscale_net::{Failure, ProxyServer, Traffic, VuNetwork};
 use hyperscale_protocol::sse::Events;
 use hyperscale_protocol::{Answer, Keep, SERVER_TIMING_BYTES_MAX, Trace};
 
-pub(crate) use crate::http::client::Http;
+pub(crate) use crate::http::client::HttpClient;
 use crate::http::connection::Connection;
 use crate::http::digest::Realms;
 use crate::http::head::check_event_stream;
@@ -56,21 +56,20 @@ impl Session {
     /// If no complete response arrives.
     pub(crate) fn send(
         &mut self,
-        http: &Http,
+        http: &HttpClient,
         prepared: &PreparedRequest,
         answer: &mut Answer<'_>,
     ) -> impl Future<Output = Result<Response, Failure>> {
         let events = prepared.events.as_ref().map(|limit| Events::new(limit));
         answer.kept.events = events.map(|events| Rc::new(RefCell::new(events)));
-        self.send_as_set(http, prepared, answer)
+        self.send_with_parser(http, prepared, answer)
     }
 
     /// Like [`Self::send`], but leaves `answer.kept.events` as the caller has set it. If that has a
     /// parser, a successful response must be a stream of server-sent events.
-    // RENAME: send_with_parser
-    pub(crate) async fn send_as_set(
+    pub(crate) async fn send_with_parser(
         &mut self,
-        http: &Http,
+        http: &HttpClient,
         prepared: &PreparedRequest,
         answer: &mut Answer<'_>,
     ) -> Result<Response, Failure> {
@@ -131,7 +130,7 @@ impl Session {
     }
 
     /// Stores the cookies of a response, and records whether a digest was accepted.
-    fn on_response(&mut self, http: &Http, prepared: &PreparedRequest, response: &Response) {
+    fn on_response(&mut self, http: &HttpClient, prepared: &PreparedRequest, response: &Response) {
         if http.settings.cookies != Cookies::Off && !prepared.ignores_cookies {
             for cookie in response.cookies() {
                 self.cookies.receive(prepared.site(), cookie);
@@ -167,7 +166,7 @@ pub(crate) const fn outcome_of(status: u16) -> Outcome {
 /// Follows redirects and responds to digest challenges, starting from a first `response`, and
 /// returns the final response.
 async fn follow_up(
-    http: &Http,
+    http: &HttpClient,
     session: &mut Session,
     mut prepared: PreparedRequest,
     mut response: Response,
@@ -223,7 +222,7 @@ const fn is_challenge(response: &Response, prepared: &PreparedRequest) -> bool {
 
 /// Sends one request with the VU's cookies, over its own connection or a pooled one.
 async fn exchange(
-    http: &Http,
+    http: &HttpClient,
     session: &mut Session,
     prepared: &PreparedRequest,
     answer: &mut Answer<'_>,
@@ -312,7 +311,7 @@ fn rewrite_for_proxy(bytes: &[u8], prepared: &PreparedRequest, proxy: &ProxyServ
 /// connection, the target has not failed: a safe request is resent once on a new one. Other
 /// requests never are, because the server may have processed them before it closed.
 async fn exchange_http1(
-    http: &Http,
+    http: &HttpClient,
     session: &mut Session,
     prepared: &PreparedRequest,
     bytes: &[u8],
@@ -402,7 +401,7 @@ fn record_resend(attempt: Result<Response, Failure>, trace: &Trace) {
 /// Sends one request over HTTP/2 or HTTP/3, and resends it for as long as the server reports that
 /// it has not processed it. Returns `None` without sending if the server supports only HTTP/1.1.
 async fn exchange_multiplexed(
-    http: &Http,
+    http: &HttpClient,
     session: &mut Session,
     prepared: &PreparedRequest,
     answer: &mut Answer<'_>,

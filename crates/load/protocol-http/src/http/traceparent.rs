@@ -52,8 +52,7 @@ pub(super) fn parse(header: &str) -> Option<TraceId> {
     clippy::cast_sign_loss,
     reason = "it is at most a million"
 )]
-// RENAME: sampling_ppm
-pub fn sampled(fraction: f64) -> u32 {
+pub fn sampling_ppm(fraction: f64) -> u32 {
     (fraction * f64::from(ALL_SAMPLED)).round() as u32
 }
 

@@ -18,8 +18,7 @@ const CONTINUE_WAIT: Duration = Duration::from_secs(1);
 /// A request body that is written separately from the head, because it is large or must wait for
 /// `100 Continue`. It is empty for all other requests.
 #[derive(Debug, Clone, Copy, Default)]
-// RENAME: DeferredBody
-pub struct Tail<'a> {
+pub struct DeferredBody<'a> {
     pub(crate) parts: &'a [Bytes],
     /// Whether it waits for `100 Continue`.
     pub(crate) waits_for_continue: bool,
@@ -44,7 +43,7 @@ enum State {
 }
 
 impl<'a> Upload<'a> {
-    pub(super) fn new(unsent: &'a [u8], body: Tail<'a>) -> Self {
+    pub(super) fn new(unsent: &'a [u8], body: DeferredBody<'a>) -> Self {
         let state = if body.waits_for_continue {
             State::AwaitingContinue(Box::pin(tokio::time::sleep(CONTINUE_WAIT)))
         } else {

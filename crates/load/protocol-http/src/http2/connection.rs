@@ -10,7 +10,7 @@ use std::time::Instant;
 
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, Peer, Stream as Transport, clock};
-use hyperscale_protocol::{Answer, Keep, Pump};
+use hyperscale_protocol::{Answer, BackgroundTask, Keep};
 use tokio::io::{AsyncRead as _, ReadBuf};
 
 use crate::http::settings::{HttpSettings, is_within};
@@ -30,7 +30,7 @@ pub(crate) struct Connection {
     /// Whether to update `last_used`, which costs a clock reading per request.
     pub(crate) tracks_idle_time: bool,
     /// Aborts the I/O task when the connection is dropped.
-    _io_task: Pump,
+    _io_task: BackgroundTask,
 }
 
 impl Connection {
@@ -45,7 +45,7 @@ impl Connection {
 
         let task_state = Rc::clone(&state);
         let scratch = Rc::clone(scratch);
-        let io_task = Pump::new(async move {
+        let io_task = BackgroundTask::new(async move {
             let mut transport = transport;
             let reason = poll_fn(|cx| drive_io(&task_state, cx, &mut transport, &scratch)).await;
             task_state.borrow_mut().shut_down(0, &reason);
@@ -137,8 +137,8 @@ impl Connection {
         // The I/O task cannot borrow the VU's response buffer, so the stream gets its own.
         let kept = match answer.keep {
             // An example of a failure is too small to be charged to the memory budget.
-            Keep::Nothing | Keep::Failed(_) => answer.kept.another_small(),
-            Keep::All(_) => answer.kept.another(),
+            Keep::Nothing | Keep::Failed(_) => answer.kept.empty_like_unbudgeted(),
+            Keep::All(_) => answer.kept.empty_like(),
         };
         let StartedStream { id, header_bytes } = state.send(request, answer.keep, kept);
 

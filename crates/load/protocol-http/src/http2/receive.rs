@@ -117,7 +117,7 @@ impl State {
         stream.store_body(body);
 
         // The step has all the server-sent events that it wants, so it succeeds without the rest.
-        if stream.kept.is_over() && stream.result.is_none() && !is_last {
+        if stream.kept.has_reached_event_limit() && stream.result.is_none() && !is_last {
             self.send_reset(id, CANCEL);
             self.end_stream(id, Ok(()));
             return Ok(());

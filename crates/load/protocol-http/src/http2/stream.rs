@@ -152,7 +152,7 @@ impl Stream {
         let result = match result {
             Ok(()) if !self.has_head => Err(EndReason::ProtocolError("a response without headers")),
             // An event stream that has reached the step's limit is cut short on purpose.
-            Ok(()) if has_wrong_length && !self.kept.is_over() => {
+            Ok(()) if has_wrong_length && !self.kept.has_reached_event_limit() => {
                 Err(EndReason::ProtocolError("the body does not match its content-length"))
             }
             result => result,

@@ -70,8 +70,8 @@ impl Call {
                 .map(|(name, value)| (name.to_lowercase(), value))
                 .collect(),
             fields: Map::new(),
-            is_stream: keys.is_on("stream") && !is_embedding,
-            needs_usage: keys.is_on("usage") && !is_embedding,
+            is_stream: keys.flag_or_true("stream") && !is_embedding,
+            needs_usage: keys.flag_or_true("usage") && !is_embedding,
             limits: Limits { is_embedding, ..Limits::read(keys)? },
             prompt: keys.text("prompt"),
             prompt_tokens: keys.number("prompt_tokens")?.unwrap_or(0),
@@ -180,7 +180,7 @@ impl Call {
         if let Some(max_tokens) = keys.number::<u32>("max_tokens")? {
             self.set_field(self.api.max_tokens_field(), max_tokens.into());
         }
-        if keys.is_set("ignore_eos") {
+        if keys.flag_or_false("ignore_eos") {
             self.set_field("ignore_eos", true.into());
         }
         Ok(())

@@ -10,7 +10,7 @@ use hyperscale_model::Outcome;
 use hyperscale_net::Failure;
 use hyperscale_protocol::KEPT_BYTES_MAX;
 use hyperscale_protocol::sse::Listener;
-use hyperscale_protocol::wire::{broken, foreign, refused, too_large};
+use hyperscale_protocol::wire::{protocol_violation, refused, too_large, wrong_protocol};
 use serde_json::{Value, json};
 
 use crate::llm::chunk::Chunk;
@@ -105,7 +105,7 @@ impl Reply {
     /// Parses a chunk. Only the chunks of a stream have an arrival time.
     fn read(&mut self, data: &[u8], arrival: Option<Instant>) {
         let Ok(json @ Value::Object(_)) = serde_json::from_slice::<Value>(data) else {
-            self.failure.get_or_insert_with(|| foreign("the OpenAI API", data));
+            self.failure.get_or_insert_with(|| wrong_protocol("the OpenAI API", data));
             return;
         };
         let chunk = Chunk::parse(&json);
@@ -250,7 +250,7 @@ impl Reply {
         let tokens = self.final_token_count(needs_usage)?;
         self.output_tokens = Some(tokens);
         if tokens < limits.tokens_min {
-            return Err(broken(format!(
+            return Err(protocol_violation(format!(
                 "the reply has {tokens} of {} tokens, despite `ignore_eos`",
                 limits.tokens_min
             )));
@@ -311,7 +311,7 @@ impl Reply {
     fn final_token_count(&self, needs_usage: bool) -> Result<u32, Failure> {
         match self.output_tokens {
             Some(tokens) => Ok(tokens),
-            None if needs_usage => Err(broken(
+            None if needs_usage => Err(protocol_violation(
                 "the reply has no token counts in `usage`; with `usage: false`, chunks count as \
                  tokens",
             )),

@@ -41,8 +41,8 @@ impl Call {
         Ok(Self {
             endpoint,
             method_and_params,
-            allows_errors: keys.is_set("allow_errors"),
-            closes: keys.is_set("close"),
+            allows_errors: keys.flag_or_false("allow_errors"),
+            closes: keys.flag_or_false("close"),
         })
     }
 }
@@ -63,7 +63,7 @@ fn read_method_and_params(keys: &Keys<'_>) -> Result<Option<String>, PrepareErro
             let params = params.as_deref().unwrap_or("{}");
             Ok(Some(format!(r#""method":{method},"params":{params}"#)))
         }
-        (None, None, None, None) if keys.is_set("close") => Ok(None),
+        (None, None, None, None) if keys.flag_or_false("close") => Ok(None),
         _ => Err(PrepareError::protocol(InvalidMcpAction)),
     }
 }

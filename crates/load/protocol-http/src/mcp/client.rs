@@ -3,13 +3,13 @@
 use std::rc::Rc;
 
 use hyperscale_net::{Failure, clock};
-use hyperscale_protocol::wire::broken;
+use hyperscale_protocol::wire::protocol_violation;
 use hyperscale_protocol::{Answer, Keep, KeptResponse, Trace, whole_body};
 use serde_json::{Value, json};
 use url::Url;
 
 use crate::http::request::PreparedRequest;
-use crate::http::session::{Http, Session};
+use crate::http::session::{HttpClient, Session};
 use crate::mcp::call::Endpoint;
 use crate::mcp::reply::Reply;
 
@@ -30,7 +30,7 @@ impl Client {
     /// Performs the MCP handshake, which counts as connection time.
     pub(super) async fn initialize(
         &mut self,
-        http: &Http,
+        http: &HttpClient,
         server: &mut ServerSession,
         answer: &mut Answer<'_>,
     ) -> Result<(), ExchangeError> {
@@ -38,7 +38,10 @@ impl Client {
 
         let reply = self.call_method(http, server, &initialize_request(), answer).await?;
         if let Some(reason) = reply.failure {
-            return Err(broken(format_args!("the server refused the session: {reason}")).into());
+            return Err(protocol_violation(format_args!(
+                "the server refused the session: {reason}"
+            ))
+            .into());
         }
         server.set_negotiated_headers(&reply.json, answer.kept.header(SESSION_ID));
 
@@ -50,7 +53,7 @@ impl Client {
     /// Sends a JSON-RPC request with a new ID, and returns the reply with that ID.
     pub(super) async fn call_method(
         &mut self,
-        http: &Http,
+        http: &HttpClient,
         server: &ServerSession,
         method_and_params: &str,
         answer: &mut Answer<'_>,
@@ -59,15 +62,16 @@ impl Client {
         let message = format!(r#"{{"jsonrpc":"2.0","id":{},{method_and_params}}}"#, self.last_id);
         self.send(http, server, "POST", message, answer).await?;
 
-        let body = whole_body(answer.kept).map_err(broken)?;
-        Reply::find(&String::from_utf8_lossy(&body), self.last_id)
-            .ok_or_else(|| broken("the response ended without a JSON-RPC result").into())
+        let body = whole_body(answer.kept).map_err(protocol_violation)?;
+        Reply::find(&String::from_utf8_lossy(&body), self.last_id).ok_or_else(|| {
+            protocol_violation("the response ended without a JSON-RPC result").into()
+        })
     }
 
     /// Asks the server to delete the session.
     pub(super) async fn terminate(
         &mut self,
-        http: &Http,
+        http: &HttpClient,
         server: &ServerSession,
         answer: &mut Answer<'_>,
     ) -> Result<(), ExchangeError> {
@@ -83,7 +87,7 @@ impl Client {
     }
 
     /// Deletes a session that earlier steps have left open.
-    pub(super) async fn clean_up_session(&mut self, http: &Http, server: ServerSession) {
+    pub(super) async fn clean_up_session(&mut self, http: &HttpClient, server: ServerSession) {
         let trace = Trace::default();
         let mut kept = KeptResponse::default();
         let mut answer = Answer::new(&trace, Keep::Nothing, &mut kept, None);
@@ -94,7 +98,7 @@ impl Client {
     /// Sends one HTTP request, and leaves the response in `answer`.
     async fn send(
         &mut self,
-        http: &Http,
+        http: &HttpClient,
         server: &ServerSession,
         method: &str,
         body: String,
@@ -104,7 +108,7 @@ impl Client {
         answer.trace.restart();
         self.http_session.drop_broken();
 
-        match self.http_session.send_as_set(http, &request, answer).await?.status {
+        match self.http_session.send_with_parser(http, &request, answer).await?.status {
             200..300 => Ok(()),
             status => Err(ExchangeError::from_response(status, &answer.kept.body, self.last_id)),
         }
@@ -166,7 +170,7 @@ impl ServerSession {
 
     fn request(&self, method: &str, body: String) -> Result<PreparedRequest, Failure> {
         let token = self.oauth_token.as_deref();
-        self.endpoint.request(method, body, &self.headers, token).map_err(broken)
+        self.endpoint.request(method, body, &self.headers, token).map_err(protocol_violation)
     }
 }
 

@@ -90,7 +90,7 @@ impl Call {
         let is_round_trip = emit.is_some() || expect.is_some();
 
         // A step has exactly one of the three actions.
-        let action = match (keys.text("connect"), is_round_trip, keys.is_set("close")) {
+        let action = match (keys.text("connect"), is_round_trip, keys.flag_or_false("close")) {
             (Some(_), ..) if has_key("namespace") => {
                 return Err(SocketIoStepError::NamespaceWithConnect.into());
             }
@@ -141,7 +141,7 @@ impl Emit {
         let comma = if arguments.is_empty() { "" } else { "," };
         Ok(Self {
             data: format!("[{}{comma}{arguments}]", Value::from(event)),
-            wants_ack: keys.is_set("ack"),
+            wants_ack: keys.flag_or_false("ack"),
         })
     }
 }

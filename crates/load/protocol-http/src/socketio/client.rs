@@ -10,7 +10,7 @@ use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, clock};
 use hyperscale_plan::units::show_duration;
 use hyperscale_protocol::websocket::{self as frames, Message};
-use hyperscale_protocol::wire::broken;
+use hyperscale_protocol::wire::protocol_violation;
 use hyperscale_protocol::{Answer, Protocol as _, VuContext};
 use serde::Deserialize;
 
@@ -56,7 +56,7 @@ impl Client {
         // The server speaks first, and announces how often it will send heartbeats.
         let greeting = connection.wait_for(OLDEST_MESSAGE, |_| true, answer).await?;
         let greeting = Greeting::parse(&greeting)
-            .ok_or_else(|| broken("the server does not speak Socket.IO 3 or later"))?;
+            .ok_or_else(|| protocol_violation("the server does not speak Socket.IO 3 or later"))?;
         transport.borrow_mut().silence_max = Some(greeting.silence_max());
 
         let mut client = Self { namespace: namespace.clone(), connection, next_id: 0 };
@@ -129,7 +129,7 @@ impl Client {
             .await?;
 
         let Some(content) = packet_of(&message).and_then(Packet::content) else {
-            return Err(broken("the arguments are not a JSON list"));
+            return Err(protocol_violation("the arguments are not a JSON list"));
         };
         answer.keep_message("", content.arguments.as_bytes());
         Ok(())

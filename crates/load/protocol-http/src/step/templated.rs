@@ -11,7 +11,7 @@ use hyperscale_plan::{Call, JsonTemplate};
 use hyperscale_protocol::spec::{Kind, Spec};
 use hyperscale_protocol::{AnyCall, Context, Registered};
 
-use crate::ready::Ready;
+use crate::ready::PreparedCall;
 use crate::url_template;
 
 /// Extra capacity for rendered keys, so that slightly longer values need no second allocation.
@@ -70,7 +70,7 @@ impl TemplatedCall {
         &self,
         context: Context<'_>,
         scope: &mut dyn Scope,
-    ) -> Result<Ready, EvalError> {
+    ) -> Result<PreparedCall, EvalError> {
         let last = &mut *self.last.borrow_mut();
         let last_length = last.as_ref().map_or(0, |last| last.keys.json.len());
         let keys = self.render_keys(last_length, scope)?;
@@ -92,7 +92,7 @@ impl TemplatedCall {
                 call
             }
         };
-        Ok(Ready::Other(call, keys.json))
+        Ok(PreparedCall::Other(call, keys.json))
     }
 
     /// Renders the keys to JSON. They are written one by one, to find the position of the varying

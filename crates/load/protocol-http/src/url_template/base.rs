@@ -4,15 +4,14 @@ use url::Url;
 
 /// The base URL for a URL that begins with a placeholder.
 #[derive(Debug, Clone, PartialEq, Eq)]
-// RENAME: BaseUrl
-pub enum Base {
+pub enum BaseUrl {
     /// The value is a link of a response: `/` is the root of this URL's server.
     Link(String),
     /// The value is a path below this URL, like a fixed one.
     Target(String),
 }
 
-impl Base {
+impl BaseUrl {
     /// The form in a plan. A trailing `/` marks a target, because earlier releases know only links.
     pub(crate) fn to_text(&self) -> String {
         match self {

@@ -21,14 +21,14 @@ impl Scope for One<'_> {
 fn rendered(url: &str, value: &str) -> Result<String, String> {
     let target = "http://h/api".to_owned();
     let (mark, var, base) = match url.contains("ROW") {
-        true => ("ROW", Var::Row(DataIndex(0)), Base::Target(target)),
-        false => ("LINK", Var::Local(LocalIndex(0)), Base::Link(target)),
+        true => ("ROW", Var::Row(DataIndex(0)), BaseUrl::Target(target)),
+        false => ("LINK", Var::Local(LocalIndex(0)), BaseUrl::Link(target)),
     };
     let (before, after) = url.split_once(mark).unwrap();
     let placeholder = vec![Piece::Placeholder(Expr::Var(var))];
     let template =
         Template([Template::literal(before).0, placeholder, Template::literal(after).0].concat());
-    let base = Base::from_text(base.to_text());
+    let base = BaseUrl::from_text(base.to_text());
     let url = render(&template, Some(&base), &mut One(value, SplitMix::new(0)));
     url.map(String::from).map_err(|error| error.0)
 }

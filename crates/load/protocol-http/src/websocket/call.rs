@@ -4,7 +4,7 @@
 //! `reason`.
 
 use hyperscale_protocol::websocket::{self as frames, Kind, Message};
-use hyperscale_protocol::{Keys, PrepareError, connection_of, listened};
+use hyperscale_protocol::{Keys, PrepareError, connection_of, listened_connections};
 use serde_json::Value;
 
 use crate::websocket::handshake::Handshake;
@@ -65,10 +65,10 @@ impl Call {
 
 impl Action {
     fn read(keys: &Keys<'_>) -> Result<Self, PrepareError> {
-        if let Some(sockets) = listened(keys.0) {
+        if let Some(sockets) = listened_connections(keys.0) {
             return Ok(Self::Listen(sockets));
         }
-        if keys.is_set("ping") {
+        if keys.flag_or_false("ping") {
             let ping = Message { kind: Kind::Ping, data: Vec::new() };
             return Ok(Self::RoundTrip { send: Some(ping), expect: None });
         }
@@ -79,7 +79,7 @@ impl Action {
         let is_round_trip = send.is_some() || expect.is_some();
 
         // A step has exactly one of the three actions.
-        match (keys.text("connect"), is_round_trip, keys.is_set("close")) {
+        match (keys.text("connect"), is_round_trip, keys.flag_or_false("close")) {
             (Some(url), false, false) => Ok(Self::Connect(Box::new(Connect::read(&url, keys)?))),
             (None, ..) if keys.0.get("heartbeat").is_some() || keys.0.get("keep").is_some() => {
                 Err(PrepareError::protocol(WebSocketStepError::OptionWithoutConnect))
@@ -96,8 +96,8 @@ impl Connect {
         Ok(Self {
             handshake: Handshake::new(url, keys)?,
             heartbeats: keys.0.get("heartbeat").map(Heartbeats::read).transpose()?,
-            delivers_pings: keys.is_set("pings"),
-            keeps_skipped: keys.is_set("keep"),
+            delivers_pings: keys.flag_or_false("pings"),
+            keeps_skipped: keys.flag_or_false("keep"),
         })
     }
 }

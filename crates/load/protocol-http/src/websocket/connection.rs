@@ -13,7 +13,7 @@ use std::time::Duration;
 use hyperscale_net::{Failure, clock};
 use hyperscale_protocol::spec::MetricSpec;
 use hyperscale_protocol::websocket::{self as frames, Kind, Message};
-use hyperscale_protocol::{Answer, Pump, VuContext, Watch};
+use hyperscale_protocol::{Answer, BackgroundTask, VuContext, Watch};
 use tokio::sync::Notify;
 
 use crate::websocket::handshake::{Handshake, Upgraded};
@@ -42,7 +42,7 @@ pub(crate) struct WebSocketConnection {
     watch: Watch,
     keeps_skipped: bool,
     /// The I/O task, followed by one task per periodic heartbeat. Dropping a task stops it.
-    tasks: Vec<Pump>,
+    tasks: Vec<BackgroundTask>,
 }
 
 impl Drop for WebSocketConnection {
@@ -84,7 +84,7 @@ impl WebSocketConnection {
     /// Sends a text at an interval, as long as the connection is open.
     pub(super) fn send_every(&mut self, interval: Duration, text: String) {
         let shared = Rc::clone(&self.shared);
-        self.tasks.push(Pump::new(async move {
+        self.tasks.push(BackgroundTask::new(async move {
             while shared.socket.borrow().inbox.end.is_none() {
                 clock::sleep_until(clock::now() + interval).await;
                 shared.socket.borrow_mut().send_in_background(Kind::Text, text.as_bytes());
@@ -273,6 +273,6 @@ impl SharedSocket {
     }
 }
 
-fn spawn_io_task(shared: Rc<SharedSocket>, core: Rc<Core>) -> Pump {
-    Pump::new(std::future::poll_fn(move |cx| shared.poll(&core, cx)))
+fn spawn_io_task(shared: Rc<SharedSocket>, core: Rc<Core>) -> BackgroundTask {
+    BackgroundTask::new(std::future::poll_fn(move |cx| shared.poll(&core, cx)))
 }

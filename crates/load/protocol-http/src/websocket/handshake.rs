@@ -7,7 +7,7 @@ use std::rc::Rc;
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, Stream, Traffic};
 use hyperscale_protocol::websocket::{Reader, new_key};
-use hyperscale_protocol::wire::broken;
+use hyperscale_protocol::wire::protocol_violation;
 use hyperscale_protocol::{Answer, Keep, KeptResponse, Keys, PrepareError, Shared, VuContext};
 use serde_json::Value;
 use url::Url;
@@ -21,7 +21,7 @@ use crate::http::redirect::Redirect;
 use crate::http::request::origin_of;
 use crate::http::response::Response;
 use crate::http::session::outcome_of;
-use crate::http::upload::Tail;
+use crate::http::upload::DeferredBody;
 use crate::request_error::RequestError;
 use crate::websocket::negotiation::{COMPRESSION_OFFER, Offer};
 
@@ -105,7 +105,7 @@ impl Handshake {
             url,
             headers,
             subprotocols,
-            offers_compression: keys.is_set("compression"),
+            offers_compression: keys.flag_or_false("compression"),
             redirects: read_redirects(keys)?,
             credentials: Credentials::from_keys(keys)?,
             // Only scripts give their connections an ID.
@@ -158,7 +158,7 @@ impl Handshake {
             return Err(refusal(status));
         }
 
-        let reader = self.offer(&key).negotiate(&kept.head).map_err(broken)?;
+        let reader = self.offer(&key).negotiate(&kept.head).map_err(protocol_violation)?;
         Ok(Upgraded { stream: connection.into_stream(), reader, first_bytes: kept.body })
     }
 
@@ -167,7 +167,9 @@ impl Handshake {
         let mut request = Cow::Borrowed(self);
         if self.credentials != Credentials::None {
             let Self { url, headers, .. } = request.to_mut();
-            self.credentials.authorize("GET", url, &[], headers, token).map_err(broken)?;
+            self.credentials
+                .authorize("GET", url, &[], headers, token)
+                .map_err(protocol_violation)?;
         }
         Ok(request)
     }
@@ -180,7 +182,7 @@ impl Handshake {
         vu: VuContext<'_>,
         answer: &mut Answer<'_>,
     ) -> Result<(Connection, Response), Failure> {
-        let origin = origin_of(&self.url).map_err(broken)?;
+        let origin = origin_of(&self.url).map_err(protocol_violation)?;
         let dialed = shared.dialer.dial_for(&origin, Traffic::Web, &[], Some(vu.network));
         let (stream, opened) = dialed.await?;
         answer.trace.opened(opened);
@@ -198,8 +200,9 @@ impl Handshake {
 
         let request = self.to_bytes(key, cookies);
         let mut connection = Connection::new(stream, &Rc::new(origin));
-        let response =
-            connection.exchange(&request, Tail::default(), false, &shared.scratch, answer).await?;
+        let response = connection
+            .exchange(&request, DeferredBody::default(), false, &shared.scratch, answer)
+            .await?;
 
         if let Some(jar) = jar {
             response.cookies().iter().for_each(|cookie| jar.receive(site, cookie));
@@ -216,7 +219,7 @@ impl Handshake {
     ) -> Result<(), Failure> {
         let location = as_http(location).map_or(Cow::Borrowed(location), Cow::Owned);
         let redirect = Redirect::new("GET", &self.url, status, &location)
-            .map_err(|error| broken(format_args!("invalid redirect: {error}")))?;
+            .map_err(|error| protocol_violation(format_args!("invalid redirect: {error}")))?;
 
         self.headers.retain(|line| redirect.keeps_line(line, vu.secrets));
         self.url = redirect.url;
@@ -291,7 +294,7 @@ fn read_redirects(keys: &Keys<'_>) -> Result<u64, PrepareError> {
 
 /// Copies the response into the step's result, if checks or captures read it.
 fn keep_for_checks(response: &KeptResponse, status: u16, answer: &mut Answer<'_>) {
-    if !answer.looks() {
+    if !answer.needs_body() {
         return;
     }
 

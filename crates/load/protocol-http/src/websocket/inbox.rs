@@ -9,7 +9,7 @@ use hyperscale_model::Outcome;
 use hyperscale_net::clock;
 use hyperscale_plan::StepIndex;
 use hyperscale_protocol::Answer;
-use hyperscale_protocol::contract::{Late, LateResults};
+use hyperscale_protocol::contract::{LateResult, LateResults};
 use hyperscale_protocol::delivery::{DeliveryListener, MessageId, StampKind};
 use hyperscale_protocol::spec::MetricSpec;
 use hyperscale_protocol::websocket::{self as frames, Message, Violation};
@@ -46,7 +46,7 @@ impl End {
 
     /// Parses and validates the server's close frame.
     pub(super) fn closed(data: &[u8]) -> Result<Self, Violation> {
-        let (code, details) = match frames::closing(data)? {
+        let (code, details) = match frames::parse_close(data)? {
             None => (NO_CODE, String::new()),
             Some((code, "")) => (code, format!(" ({code})")),
             Some((code, reason)) => (code, format!(" ({code} {reason})")),
@@ -104,7 +104,7 @@ impl Drop for Inbox {
             && !self.deliveries.is_empty()
         {
             let values = self.deliveries.iter().map(|time| (stamps.metric, *time)).collect();
-            stamps.late.push(Late { step: stamps.step, failure: None, values });
+            stamps.late.push(LateResult { step: stamps.step, failure: None, values });
         }
     }
 }

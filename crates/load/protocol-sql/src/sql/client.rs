@@ -7,7 +7,7 @@ use hyperscale_net::Failure;
 use hyperscale_protocol::contract::{Marks, Transactional};
 use hyperscale_protocol::spec::Spec;
 use hyperscale_protocol::{
-    Answer, Counts, Files, Keep, Keys, PrepareError, Protocol, Shared, VuContext,
+    Answer, CountedAs, Files, Keep, Keys, PrepareError, Protocol, Shared, VuContext,
 };
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
@@ -53,7 +53,7 @@ impl Protocol for Sql {
     fn prepare(values: &Value, files: &Files) -> Result<Call, PrepareError> {
         let keys = Keys(values);
         let server = Rc::new(Server::read(&keys, files)?);
-        if keys.is_set("close") {
+        if keys.flag_or_false("close") {
             return Ok(Call { server, query: None });
         }
 
@@ -88,11 +88,11 @@ impl Protocol for Sql {
     }
 
     /// Names a request after its first word only: scripts may paste values into their queries.
-    fn counts(keys: &Value) -> Counts {
+    fn counts(keys: &Value) -> CountedAs {
         let word = keys["query"]
             .as_str()
             .and_then(|query| query.split([' ', '\n', '\t', ';']).find(|word| !word.is_empty()));
-        word.map_or(Counts::Message, |word| Counts::Request(word.to_ascii_uppercase()))
+        word.map_or(CountedAs::Message, |word| CountedAs::Request(word.to_ascii_uppercase()))
     }
 
     fn session(core: &Rc<Core>) -> Session {
@@ -130,7 +130,7 @@ impl Protocol for Sql {
         // Rows are written to the empty response as they arrive, if anything reads the body.
         let trace = answer.trace;
         answer.keep_message("", b"");
-        let mut rows = Rows::new(if answer.looks() { Some(&mut *answer.kept) } else { None });
+        let mut rows = Rows::new(if answer.needs_body() { Some(&mut *answer.kept) } else { None });
         let result = database.run(query, statements, core, vu, &mut rows, trace).await;
         let row_count = rows.finish(result.as_ref().ok().and_then(Option::as_ref));
 

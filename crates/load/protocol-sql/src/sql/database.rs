@@ -9,7 +9,9 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use hyperscale_net::{Failure, clock};
-use hyperscale_protocol::contract::{Binding, Effect, Guard, Mark, Marks, Status, Transactional};
+use hyperscale_protocol::contract::{
+    Effect, Mark, Marks, StateDependency, Status, TransactionState, Transactional,
+};
 use hyperscale_protocol::wire::{closed, refused};
 use hyperscale_protocol::{Shared, Trace, VuContext};
 
@@ -40,7 +42,7 @@ pub(super) struct Database {
     /// Whether the response to a `ROLLBACK` is still to be read.
     is_rolling_back: bool,
     /// Whether the test expects an open transaction. The caller maintains this state.
-    transaction: Guard,
+    transaction: TransactionState,
     /// Whether any statement begins a transaction, which is an option in MySQL.
     is_autocommit_off: bool,
     /// The settings, variables, locks, and temporary tables that queries have created.
@@ -54,7 +56,7 @@ impl Database {
             open: None,
             last_reply: clock::now(),
             is_rolling_back: false,
-            transaction: Guard::default(),
+            transaction: TransactionState::default(),
             is_autocommit_off: false,
             state: SessionState::new(server.is_postgres()),
         }
@@ -219,7 +221,7 @@ impl Database {
 }
 
 impl Transactional for Database {
-    fn guard(&mut self) -> &mut Guard {
+    fn guard(&mut self) -> &mut TransactionState {
         &mut self.transaction
     }
 
@@ -253,8 +255,8 @@ impl Transactional for Database {
 
 /// Marks the call as depending on lost state, unless its transaction has already done so.
 fn prevent_retry(trace: &Trace) {
-    if trace.binding.get() == Binding::Free {
-        trace.binding.set(Binding::State);
+    if trace.binding.get() == StateDependency::Free {
+        trace.binding.set(StateDependency::State);
     }
 }
 

@@ -14,7 +14,7 @@ use bytes::BytesMut;
 use hyperscale_model::Outcome;
 use hyperscale_net::Failure;
 use hyperscale_protocol::contract::Status;
-use hyperscale_protocol::wire::{Wire, broken, foreign, refused};
+use hyperscale_protocol::wire::{Wire, protocol_violation, refused, wrong_protocol};
 use hyperscale_protocol::{KEPT_BYTES_MAX, Trace};
 use mysql_common::constants::{CapabilityFlags, Command, StatusFlags};
 use mysql_common::io::ParseBuf;
@@ -106,7 +106,7 @@ impl Connection {
             wire.fill(trace).await?;
         }
         if !matches!(wire.input[..], [_, _, 0, 0, ..]) {
-            return Err(foreign("MySQL", &wire.input));
+            return Err(wrong_protocol("MySQL", &wire.input));
         }
 
         let mut connection = Self::new(wire);
@@ -136,7 +136,10 @@ impl Connection {
                 _ => login.respond(&connection.packet)?,
             };
             if let Some(mut data) = response.data() {
-                connection.codec.encode(&mut data, &mut connection.out).map_err(broken)?;
+                connection
+                    .codec
+                    .encode(&mut data, &mut connection.out)
+                    .map_err(protocol_violation)?;
             }
         }
     }
@@ -149,7 +152,7 @@ impl Connection {
 
     /// Queues the content of `self.packet`, with a header.
     fn queue_payload(&mut self) -> Result<(), Failure> {
-        self.codec.encode(&mut &self.packet[..], &mut self.out).map_err(broken)
+        self.codec.encode(&mut &self.packet[..], &mut self.out).map_err(protocol_violation)
     }
 
     async fn flush(&mut self, trace: &Trace) -> Result<(), Failure> {
@@ -166,24 +169,30 @@ impl Connection {
     ) -> Result<(), Failure> {
         self.codec.reset_seq_id();
         let packet = [&[command as u8], text.as_bytes()].concat();
-        self.codec.encode(&mut &packet[..], &mut self.out).map_err(broken)?;
+        self.codec.encode(&mut &packet[..], &mut self.out).map_err(protocol_violation)?;
         self.flush(trace).await
     }
 
     /// Reads a packet into `self.packet`. Returns its first byte, or the error that it reports.
     async fn read_packet(&mut self, trace: &Trace) -> Result<Result<u8, SqlError>, Failure> {
         self.packet.clear();
-        while !self.codec.decode(&mut self.wire.input, &mut self.packet).map_err(broken)? {
+        while !self
+            .codec
+            .decode(&mut self.wire.input, &mut self.packet)
+            .map_err(protocol_violation)?
+        {
             self.wire.fill(trace).await?;
         }
-        let first =
-            *self.packet.first().ok_or_else(|| broken("the server sent an empty packet"))?;
+        let first = *self
+            .packet
+            .first()
+            .ok_or_else(|| protocol_violation("the server sent an empty packet"))?;
         Ok(parse_error(&self.packet).map_or(Ok(first), Err))
     }
 
     /// Parses the last packet that was read.
     fn parse<'a, T: MyDeserialize<'a>>(&'a self, context: T::Ctx) -> Result<T, Failure> {
-        ParseBuf(&self.packet).parse(context).map_err(broken)
+        ParseBuf(&self.packet).parse(context).map_err(protocol_violation)
     }
 
     /// Reads `count` column definitions and the packet that ends them, which is absent if there are
@@ -194,14 +203,14 @@ impl Connection {
         are_needed: bool,
         trace: &Trace,
     ) -> Result<Option<Arc<[Column]>>, Failure> {
-        let count = u16::try_from(count).map_err(broken)?;
+        let count = u16::try_from(count).map_err(protocol_violation)?;
         let mut columns = Vec::new();
         for _ in 0..count {
             self.read_packet(trace).await?.map_err(refusal)?;
             if are_needed {
                 columns.push(self.parse(())?);
             } else if !self.packet.starts_with(CATALOG) {
-                return Err(foreign("MySQL", &self.packet));
+                return Err(wrong_protocol("MySQL", &self.packet));
             }
         }
 
@@ -399,7 +408,7 @@ impl Connection {
     fn parse_column_count(&self) -> Result<u64, Failure> {
         match ParseBuf(&self.packet).checked_eat_lenenc_int() {
             Some(count @ 1..) => Ok(count),
-            _ => Err(foreign("MySQL", &self.packet)),
+            _ => Err(wrong_protocol("MySQL", &self.packet)),
         }
     }
 
@@ -413,7 +422,7 @@ impl Connection {
         rows.count = rows.count.saturating_add(1);
         let Some(columns) = columns else { return Ok(()) };
         if format == RowFormat::Binary && columns.iter().any(values::has_internal_type) {
-            return Err(broken("a column has an unsupported type"));
+            return Err(protocol_violation("a column has an unsupported type"));
         }
 
         let context = Arc::clone(columns);

@@ -20,7 +20,7 @@ use hyperscale_model::Outcome;
 use hyperscale_net::Failure;
 use hyperscale_protocol::Trace;
 use hyperscale_protocol::contract::Status;
-use hyperscale_protocol::wire::{Wire, broken, refused};
+use hyperscale_protocol::wire::{Wire, protocol_violation, refused};
 use postgres_protocol::message::backend::Message;
 use postgres_protocol::message::frontend;
 
@@ -119,7 +119,9 @@ impl Connection {
         loop {
             if let Some(header) = self.wire.input.first_chunk() {
                 messages::check_length(*header, &self.wire.input)?;
-                if let Some(message) = Message::parse(&mut self.wire.input).map_err(broken)? {
+                if let Some(message) =
+                    Message::parse(&mut self.wire.input).map_err(protocol_violation)?
+                {
                     return Ok(message);
                 }
             }
@@ -171,8 +173,9 @@ impl Connection {
         loop {
             let uses_cache = self.uses_cache(query.prepare, was_in_transaction);
             let cached = if uses_cache { self.find_prepared(&query.text) } else { None };
-            let pending =
-                self.write_query(&query.text, params, cached, uses_cache).map_err(broken)?;
+            let pending = self
+                .write_query(&query.text, params, cached, uses_cache)
+                .map_err(protocol_violation)?;
             self.flush(trace).await?;
 
             let error = self.read_response(cached, pending, rows, trace).await?;
@@ -246,7 +249,7 @@ impl Connection {
         rows: &mut Rows<'_>,
         trace: &Trace,
     ) -> Result<Option<SqlError>, Failure> {
-        frontend::query(text, &mut self.out).map_err(broken)?;
+        frontend::query(text, &mut self.out).map_err(protocol_violation)?;
         self.flush(trace).await?;
         self.read_response(None, None, rows, trace).await
     }
@@ -264,8 +267,8 @@ impl Connection {
         }
 
         // The query is described without being run. The response fills `described_types`.
-        frontend::parse(UNNAMED, text, [], &mut self.out).map_err(broken)?;
-        frontend::describe(STATEMENT, UNNAMED, &mut self.out).map_err(broken)?;
+        frontend::parse(UNNAMED, text, [], &mut self.out).map_err(protocol_violation)?;
+        frontend::describe(STATEMENT, UNNAMED, &mut self.out).map_err(protocol_violation)?;
         frontend::sync(&mut self.out);
         self.flush(trace).await?;
         if let Some(error) = self.read_response(None, None, &mut Rows::count_only(), trace).await? {
@@ -325,7 +328,8 @@ impl Connection {
                     }
                 }
                 Message::ParameterDescription(body) => {
-                    self.described_types = body.parameters().collect().map_err(broken)?;
+                    self.described_types =
+                        body.parameters().collect().map_err(protocol_violation)?;
                 }
                 Message::RowDescription(body) => *columns = messages::parse_columns(&body)?,
 
@@ -337,7 +341,7 @@ impl Connection {
                 }
                 // One statement has ended. Most tags end with a row count, as in `INSERT 0 3`.
                 Message::CommandComplete(body) => {
-                    let tag = body.tag().map_err(broken)?;
+                    let tag = body.tag().map_err(protocol_violation)?;
                     let tag_count = tag.rsplit(' ').next().and_then(|count| count.parse().ok());
                     rows.count = rows.count.saturating_add(tag_count.unwrap_or(statement_rows));
                     statement_rows = 0;
@@ -345,7 +349,7 @@ impl Connection {
                 }
 
                 Message::CopyInResponse(_) => {
-                    return Err(broken("`COPY … FROM STDIN` is not supported"));
+                    return Err(protocol_violation("`COPY … FROM STDIN` is not supported"));
                 }
                 Message::ErrorResponse(body) => {
                     let ServerError { mut error, ends_connection } = ServerError::parse(&body)?;

@@ -76,5 +76,5 @@ pub(crate) const SPEC: Spec = Spec {
     url_files: &["sslrootcert", "ssl-ca", "ssl_ca", "sslca"],
     varying: Some("params"),
     fixed: &[("query", "write `$1` (PostgreSQL) or `?` (MySQL), and give the values in `params`")],
-    ..Spec::USUAL
+    ..Spec::DEFAULT
 };

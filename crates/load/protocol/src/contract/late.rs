@@ -11,8 +11,7 @@ use crate::spec::MetricSpec;
 
 /// A failure or samples that belong to a call that has already returned.
 #[derive(Debug)]
-// RENAME: LateResult
-pub struct Late {
+pub struct LateResult {
     /// The step of the call.
     pub step: StepIndex,
     /// Counts as a further, failed request of that step.
@@ -24,20 +23,20 @@ pub struct Late {
 /// Queues the late results of a core until the engine counts them. Clones share the queue.
 #[derive(Debug, Clone, Default)]
 pub struct LateResults {
-    results: Rc<RefCell<Vec<Late>>>,
+    results: Rc<RefCell<Vec<LateResult>>>,
     /// The stamped messages, whose outcome only the gate can determine.
     pub deliveries: Deliveries,
 }
 
 impl LateResults {
     /// Queues a result.
-    pub fn push(&self, late: Late) {
+    pub fn push(&self, late: LateResult) {
         self.results.borrow_mut().push(late);
     }
 
     /// Removes and returns all queued results.
     #[must_use]
-    pub fn take(&self) -> Vec<Late> {
+    pub fn take(&self) -> Vec<LateResult> {
         self.results.take()
     }
 }

@@ -3,12 +3,12 @@ use super::Mark::{Begin, Commit, Implicit, Join, Rollback};
 use super::*;
 
 struct Server {
-    client: Guard,
+    client: TransactionState,
     status: Status,
 }
 
 impl Transactional for Server {
-    fn guard(&mut self) -> &mut Guard {
+    fn guard(&mut self) -> &mut TransactionState {
         &mut self.client
     }
 
@@ -25,11 +25,11 @@ impl Transactional for Server {
 
 impl Server {
     fn new() -> Self {
-        Self { client: Guard::default(), status: Status::None }
+        Self { client: TransactionState::default(), status: Status::None }
     }
 
     /// A call that ends as given if it is sent. Returns whether it was, and its binding.
-    fn call(&mut self, marks: &[Mark], end: CallEnd, after: Status) -> (bool, Binding) {
+    fn call(&mut self, marks: &[Mark], end: CallEnd, after: Status) -> (bool, StateDependency) {
         let (marks, trace) = (marks.iter().copied().map(Some).collect(), Trace::default());
         let is_sent = before_call(self, marks, &trace).is_ok();
         if is_sent {
@@ -41,7 +41,7 @@ impl Server {
 
     fn begun() -> Self {
         let mut server = Self::new();
-        assert_eq!(server.call(&[Begin], Accepted, Status::Open), (true, Binding::Free));
+        assert_eq!(server.call(&[Begin], Accepted, Status::Open), (true, StateDependency::Free));
         server
     }
 }
@@ -49,14 +49,14 @@ impl Server {
 #[test]
 fn a_statement_can_be_repeated_only_while_its_transaction_can_commit() {
     for (end, after, binding) in [
-        (Rejected, Status::Open, Binding::Free),
-        (Rejected, Status::Failed, Binding::State),
-        (Rejected, Status::None, Binding::State),
-        (NoResponse, Status::None, Binding::State),
+        (Rejected, Status::Open, StateDependency::Free),
+        (Rejected, Status::Failed, StateDependency::State),
+        (Rejected, Status::None, StateDependency::State),
+        (NoResponse, Status::None, StateDependency::State),
     ] {
         assert_eq!(Server::begun().call(&[], end, after), (true, binding));
     }
-    assert_eq!(Server::begun().call(&[Commit], Rejected, Status::None).1, Binding::Commit);
+    assert_eq!(Server::begun().call(&[Commit], Rejected, Status::None).1, StateDependency::Commit);
 }
 
 #[test]
@@ -73,7 +73,10 @@ fn the_rest_of_a_lost_transaction_is_not_sent() {
 #[test]
 fn a_whole_transaction_in_one_call_is_rolled_back_at_its_error() {
     let mut server = Server::new();
-    assert_eq!(server.call(&[Begin, Commit], Rejected, Status::Open), (true, Binding::Free));
+    assert_eq!(
+        server.call(&[Begin, Commit], Rejected, Status::Open),
+        (true, StateDependency::Free)
+    );
     assert_eq!(server.status, Status::None);
     assert!(server.call(&[], Accepted, Status::None).0);
 }

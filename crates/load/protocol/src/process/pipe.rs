@@ -84,7 +84,7 @@ impl Pipe {
             match serde_json::from_slice::<Head>(&line) {
                 Ok(head) => self.deliver(head, line),
                 Err(error) => {
-                    let excerpt = shown(&line);
+                    let excerpt = line_excerpt(&line);
                     break format!("`{name}` wrote an invalid response ({error}): `{excerpt}`");
                 }
             }
@@ -127,7 +127,7 @@ impl Pipe {
         let stderr_tail = self.stderr_tail.borrow();
         let mut lines = stderr_tail.split(|&byte| byte == b'\n').map(<[u8]>::trim_ascii);
         match lines.rfind(|line| !line.is_empty()) {
-            Some(last_line) => format!("{status}: {}", shown(last_line)),
+            Some(last_line) => format!("{status}: {}", line_excerpt(last_line)),
             None => status,
         }
     }
@@ -163,8 +163,7 @@ pub struct Head {
 
 impl Head {
     /// The latency, if the program measured it.
-    // RENAME: latency
-    pub fn took(&self) -> Option<Duration> {
+    pub fn latency(&self) -> Option<Duration> {
         self.us.map(|us| Duration::try_from_secs_f64(us / 1e6).unwrap_or_default())
     }
 }
@@ -182,8 +181,7 @@ pub(super) async fn read_line(from: &mut BufReader<Receiver>) -> io::Result<Vec<
 }
 
 /// The start of a line of output, escaped for an error message.
-// RENAME: line_excerpt
-pub fn shown(line: &[u8]) -> String {
+pub fn line_excerpt(line: &[u8]) -> String {
     let text = String::from_utf8_lossy(&line[..line.len().min(QUOTED_BYTES_MAX)]);
     text.trim().escape_debug().to_string()
 }

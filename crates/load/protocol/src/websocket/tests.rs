@@ -75,7 +75,7 @@ proptest! {
         let mut sent = vec![IS_LAST | IS_COMPRESSED | 2, 126];
         sent.extend(u16::try_from(bytes.len()).unwrap().to_be_bytes());
         sent.extend(&bytes);
-        drop((read(&mut reader, &[&sent]), closing(&bytes).is_ok()));
+        drop((read(&mut reader, &[&sent]), parse_close(&bytes).is_ok()));
     }
 }
 
@@ -97,8 +97,8 @@ fn protocol_violations_are_reported() {
         let broken = read(&mut Reader::default(), &[bytes]).unwrap_err();
         assert!(broken.0 == code && broken.1.contains(why), "{bytes:?}: {broken:?}");
     }
-    assert_eq!(closing(&[3, 232, b'b']), Ok(Some((1000, "b"))));
-    assert!([&[3, 237][..], &[3], &[3, 232, 0xff]].iter().all(|data| closing(data).is_err()));
+    assert_eq!(parse_close(&[3, 232, b'b']), Ok(Some((1000, "b"))));
+    assert!([&[3, 237][..], &[3], &[3, 232, 0xff]].iter().all(|data| parse_close(data).is_err()));
 }
 
 #[test]

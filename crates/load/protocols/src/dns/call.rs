@@ -115,10 +115,10 @@ fn read_name(keys: &Keys<'_>, record_type: RecordType) -> Result<Name, PrepareEr
 /// Encodes a request with a length prefix and the ID 0.
 fn encode_request(query: &Query, keys: &Keys<'_>) -> Result<Vec<u8>, PrepareError> {
     let mut edns = Edns::new();
-    edns.set_max_payload(DATAGRAM_BYTES).set_dnssec_ok(keys.is_set("dnssec"));
+    edns.set_max_payload(DATAGRAM_BYTES).set_dnssec_ok(keys.flag_or_false("dnssec"));
 
     let mut message = Message::new(0, MessageType::Query, OpCode::Query);
-    message.metadata.recursion_desired = keys.is_on("recurse");
+    message.metadata.recursion_desired = keys.flag_or_true("recurse");
     message.add_query(query.clone()).set_edns(edns);
 
     // Only the name varies in size, so it is the cause if the message cannot be encoded.

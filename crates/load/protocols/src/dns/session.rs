@@ -3,7 +3,7 @@
 use hickory_proto::op::{Message, ResponseCode};
 use hyperscale_model::Outcome;
 use hyperscale_net::{DatagramSocket, Failure, Origin};
-use hyperscale_protocol::wire::{Wire, broken, foreign};
+use hyperscale_protocol::wire::{Wire, protocol_violation, wrong_protocol};
 use hyperscale_protocol::{Shared, Trace, VuContext};
 
 use crate::dns::call::{Call, LENGTH_BYTES, Request};
@@ -139,7 +139,7 @@ fn complete_frame_length(input: &[u8], request: &Request) -> Result<Option<usize
     // If the server speaks another protocol, the length means nothing. Checking the ID first
     // avoids waiting for bytes that never come.
     if [id_high, id_low] != request.id() {
-        return Err(foreign("DNS", input));
+        return Err(wrong_protocol("DNS", input));
     }
 
     let length = LENGTH_BYTES + usize::from(u16::from_be_bytes([length_high, length_low]));
@@ -149,15 +149,15 @@ fn complete_frame_length(input: &[u8], request: &Request) -> Result<Option<usize
 /// Parses a message, and verifies that it responds to this request.
 fn parse_response(bytes: &[u8], request: &Request, call: &Call) -> Result<Message, Failure> {
     if !bytes.starts_with(request.id()) || !has_flags(bytes, IS_RESPONSE) {
-        return Err(foreign("DNS", bytes));
+        return Err(wrong_protocol("DNS", bytes));
     }
 
-    let message =
-        Message::from_vec(bytes).map_err(|error| broken(format!("invalid response: {error}")))?;
+    let message = Message::from_vec(bytes)
+        .map_err(|error| protocol_violation(format!("invalid response: {error}")))?;
     match &message.queries[..] {
         [query] if *query == call.query => Ok(message),
         // An error response need not repeat the query.
         [] if message.metadata.response_code != ResponseCode::NoError => Ok(message),
-        _ => Err(broken("the response is for another question")),
+        _ => Err(protocol_violation("the response is for another question")),
     }
 }

@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use hyperscale_model::BlobHash;
-use hyperscale_protocol::process::{HandshakeError, Process, shown, spawn};
+use hyperscale_protocol::process::{HandshakeError, Process, line_excerpt, spawn};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -44,15 +44,16 @@ pub(super) struct Greeting {
 impl Greeting {
     fn read(name: &str, line: &[u8]) -> Result<Self, GreetingError> {
         let malformed =
-            |_syntax| GreetingError::Malformed { name: name.to_owned(), line: shown(line) };
+            |_syntax| GreetingError::Malformed { name: name.to_owned(), line: line_excerpt(line) };
         let greeting: Value = serde_json::from_slice(line).map_err(malformed)?;
 
         // The version is checked first, because a later version may give the rest another shape.
         match greeting.get("needs_protocol").map_or(Some(1), Value::as_u64) {
             Some(1..=VERSION) => serde_json::from_value(greeting).map_err(malformed),
-            Some(0) | None => {
-                Err(GreetingError::InvalidVersion { name: name.to_owned(), line: shown(line) })
-            }
+            Some(0) | None => Err(GreetingError::InvalidVersion {
+                name: name.to_owned(),
+                line: line_excerpt(line),
+            }),
             Some(needed) => Err(GreetingError::NewerVersion { name: name.to_owned(), needed }),
         }
     }

@@ -36,15 +36,15 @@ impl Call {
         let login = read_login(&keys)?;
 
         // `tls` is a flag in a test file, but a script can pass certificates in it.
-        let tls = keys.own_tls();
-        let origin = Origin { is_tls: keys.is_set("tls") || tls.is_some(), host, port };
+        let tls = keys.tls_override();
+        let origin = Origin { is_tls: keys.flag_or_false("tls") || tls.is_some(), host, port };
 
         Ok(Self {
             server: Server { origin, tls, login },
             marks: commands.iter().map(Command::mark).collect(),
             commands,
             is_pipeline: values.get("pipeline").is_some(),
-            as_json: keys.is_set("as_json"),
+            as_json: keys.flag_or_false("as_json"),
         })
     }
 
@@ -61,7 +61,7 @@ impl Call {
         }
 
         // Replies are converted only if something reads the body.
-        let needed = if answer.looks() { replies } else { &[] };
+        let needed = if answer.needs_body() { replies } else { &[] };
         let list: Value =
             needed.iter().map(|reply| reply::to_json(&reply.bytes)).collect::<Result<_, _>>()?;
         answer.keep_message("", list.to_string().as_bytes());
@@ -78,11 +78,13 @@ impl Call {
             Some((Token::Number(number), _)) => {
                 answer.keep_message("", number.to_string().as_bytes())
             }
-            Some((Token::Aggregate(..), _)) if answer.looks() => match reply::to_json(bytes)? {
-                // A string with RESP3 attributes begins like an aggregate.
-                Value::String(text) => answer.keep_message("", text.as_bytes()),
-                value => answer.keep_message("", value.to_string().as_bytes()),
-            },
+            Some((Token::Aggregate(..), _)) if answer.needs_body() => {
+                match reply::to_json(bytes)? {
+                    // A string with RESP3 attributes begins like an aggregate.
+                    Value::String(text) => answer.keep_message("", text.as_bytes()),
+                    value => answer.keep_message("", value.to_string().as_bytes()),
+                }
+            }
             Some((Token::Aggregate(..) | Token::Null, _)) | None => answer.keep_message("", b""),
         }
         Ok(())

@@ -14,7 +14,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use hyperscale_net::{Failure, Origin, TlsOverride, Traffic};
-use hyperscale_protocol::contract::{Effect, Guard, Status, Transactional};
+use hyperscale_protocol::contract::{Effect, Status, TransactionState, Transactional};
 use hyperscale_protocol::wire::{refused, too_large};
 use hyperscale_protocol::{KEPT_BYTES_MAX, Shared, Trace, VuContext};
 
@@ -84,7 +84,7 @@ pub(super) struct Client {
     /// Counts the changes of `settings`, to detect connections that are out of date.
     settings_version: u64,
     /// Whether the test expects an open transaction. The caller maintains this state.
-    transaction: Guard,
+    transaction: TransactionState,
     /// Whether the last call got `MOVED`, `CLUSTERDOWN`, or no reply.
     slots_may_be_stale: bool,
 }
@@ -98,7 +98,7 @@ impl Client {
             last_node: SEED_NODE,
             settings: Vec::new(),
             settings_version: 0,
-            transaction: Guard::default(),
+            transaction: TransactionState::default(),
             slots_may_be_stale: false,
         }
     }
@@ -432,7 +432,7 @@ impl Drop for Client {
 }
 
 impl Transactional for Client {
-    fn guard(&mut self) -> &mut Guard {
+    fn guard(&mut self) -> &mut TransactionState {
         &mut self.transaction
     }
 

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, Stream, clock};
 use hyperscale_protocol::contract::Status;
-use hyperscale_protocol::wire::broken;
+use hyperscale_protocol::wire::protocol_violation;
 use hyperscale_protocol::{KEPT_BYTES_MAX, Shared, Trace};
 
 use crate::redis::command::{Command, Kind, SUBSCRIPTION_COMMANDS, subscription_command};
@@ -159,7 +159,7 @@ impl Connection {
         for rollback in std::mem::take(&mut self.pending_rollback) {
             let reply = self.next_reply(&rollback, subscriptions, shared, trace).await?;
             if let Some(error) = reply.error {
-                return Err(broken(format!("cannot discard a transaction: {error}")));
+                return Err(protocol_violation(format!("cannot discard a transaction: {error}")));
             }
         }
 
@@ -179,7 +179,7 @@ impl Connection {
         if self.received.is_empty() || is_subscribed || self.received.starts_with(reply::PUSH) {
             Ok(())
         } else {
-            Err(broken("unexpected data after the reply"))
+            Err(protocol_violation("unexpected data after the reply"))
         }
     }
 
@@ -281,11 +281,11 @@ impl Connection {
     /// Reads the next complete value, which is a reply or a notice.
     async fn read_value(&mut self, shared: &Shared, trace: &Trace) -> Result<Reply, Failure> {
         let mut scan = Scan::new();
-        while !scan.is_complete(&self.received[self.consumed..]).map_err(broken)? {
+        while !scan.is_complete(&self.received[self.consumed..]).map_err(protocol_violation)? {
             // Earlier values are removed first, so that the limit applies to this value alone.
             self.received.drain(..std::mem::take(&mut self.consumed));
             if self.received.len() > KEPT_BYTES_MAX {
-                return Err(broken(ReplyError::TooLarge));
+                return Err(protocol_violation(ReplyError::TooLarge));
             }
 
             let length = self.stream.read(&shared.scratch).await.map_err(io_failure)?;

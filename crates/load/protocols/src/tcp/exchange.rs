@@ -18,10 +18,10 @@ impl Exchange {
         let end = ResponseEnd::read(keys)?;
 
         Ok(Self {
-            origin: Origin { is_tls: keys.is_set("tls"), host, port },
+            origin: Origin { is_tls: keys.flag_or_false("tls"), host, port },
             send: keys.message()?.unwrap_or_default(),
             end,
-            closes: keys.is_set("close"),
+            closes: keys.flag_or_false("close"),
         })
     }
 

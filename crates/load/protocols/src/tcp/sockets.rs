@@ -8,7 +8,7 @@ use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, Origin, Stream, Traffic};
 use hyperscale_protocol::{
     Answer, EventKind, Keys, PrepareError, Shared, VuContext, connection_of, host_and_port,
-    listened,
+    listened_connections,
 };
 use serde_json::{Value, json};
 
@@ -36,7 +36,7 @@ pub(crate) enum SocketOperation {
 impl SocketOperation {
     /// Returns `None` for a step of a test file, which has no connection numbers.
     pub(super) fn read(values: &Value) -> Result<Option<Self>, PrepareError> {
-        if let Some(ids) = listened(values) {
+        if let Some(ids) = listened_connections(values) {
             // A limit of 0 means that there is no limit.
             let limit = values.get("most").and_then(Value::as_u64).filter(|limit| *limit > 0);
             let limit = limit.and_then(|limit| usize::try_from(limit).ok());
@@ -48,7 +48,10 @@ impl SocketOperation {
         Ok(Some(match (keys.text("to"), keys.message()?) {
             (Some(to), _) => {
                 let (host, port) = host_and_port(&to)?;
-                Self::Connect { id, origin: Origin { is_tls: keys.is_set("tls"), host, port } }
+                Self::Connect {
+                    id,
+                    origin: Origin { is_tls: keys.flag_or_false("tls"), host, port },
+                }
             }
             (None, Some(bytes)) => Self::Send { id, bytes },
             (None, None) => Self::Close { id },

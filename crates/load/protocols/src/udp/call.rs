@@ -38,7 +38,7 @@ impl Call {
         let call = Self {
             origin,
             send,
-            expects_reply: keys.is_set("reply"),
+            expects_reply: keys.flag_or_false("reply"),
             is_dtls,
             psk: read_psk(keys)?,
         };

@@ -31,8 +31,7 @@ impl FromIterator<(String, String)> for Variables {
 impl Variables {
     /// The environment variables of this process.
     #[must_use]
-    // RENAME: from_env
-    pub fn of_process() -> Self {
+    pub fn from_env() -> Self {
         let text = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
         std::env::vars_os().map(|(name, value)| (text(name), text(value))).collect()
     }

@@ -30,8 +30,7 @@ const INSTANCE_TAG: &str = "instance_id";
 
 /// The environment in which a writer runs.
 #[derive(Debug, Clone, Default)]
-// RENAME: WriterContext
-pub struct Site {
+pub struct WriterContext {
     /// The writer's name among the writers of a test, if there are several.
     pub instance: Option<String>,
     /// The backends that the writer may connect to.
@@ -54,7 +53,7 @@ impl SampleWriter {
     /// # Errors
     ///
     /// If an output cannot be opened, or a thread cannot be started.
-    pub fn start(outputs: Vec<SampleOutput>, context: Site) -> Result<Self, StartError> {
+    pub fn start(outputs: Vec<SampleOutput>, context: WriterContext) -> Result<Self, StartError> {
         let mut threads = Vec::new();
         let mut queues = Vec::new();
         for output in outputs {

@@ -130,7 +130,7 @@ pub(crate) fn encode(kind: &str, destination: &str, batches: &[Batch]) -> String
 /// Sends a second with 10 requests to the destination, and waits for the outcome.
 pub(crate) fn deliver_one_second(kind: &str, destination: &str) -> Delivery {
     let mut exporter = Exporter::start(vec![open(kind, destination)]).unwrap();
-    exporter.plan(&plan());
-    exporter.window(&window(0, 10));
+    exporter.set_plan(&plan());
+    exporter.add_window(&window(0, 10));
     exporter.finish(None, Duration::from_secs(60)).remove(0)
 }

@@ -65,7 +65,7 @@ fn status_items(view: &LiveView, state: &State, width: usize) -> Vec<Span<'stati
         let last = format!("! {gaps}, last at {start} for {}", duration(length));
         spans.push(Span::styled(last, WARN));
     }
-    if let Some(problem) = &state.trouble {
+    if let Some(problem) = &state.connection_problem {
         spans.push(Span::styled(format!("! {}", plain(problem)), WARN));
     }
     spans

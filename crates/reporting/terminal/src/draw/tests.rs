@@ -324,7 +324,7 @@ fn no_line_is_wider_than_the_terminal() {
     view.thresholds[1].scope.clone_from(&long);
     view.errors[0] =
         ErrorSummary { step: long.clone(), ..pay_error(&long, 9_999, &"語".repeat(90)) };
-    let mut state = State { trouble: Some(long.clone()), is_paused: true, ..state() };
+    let mut state = State { connection_problem: Some(long.clone()), is_paused: true, ..state() };
     state.on_event(120_000, long);
 
     for panel in [Panel::Steps, Panel::Details, Panel::Errors, Panel::Help] {

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use hyperscale_charset::{Encoding, decode_as, decode_or_guess};
-use hyperscale_data_files::{Doubt, ReadError, TooLarge};
+use hyperscale_data_files::{ReadError, ReadWarning, TooLarge};
 use hyperscale_expr::{EvalError, JsonError, JsonIndex, JsonPath};
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -102,7 +102,9 @@ impl<'n> Compiler<'n> {
             None => decode_or_guess(bytes),
         };
         let text = text.map_err(|error| file.error(ReadError::Encoding(error)))?;
-        Doubt::of_encoding(&text).iter().for_each(|doubt| self.collector.push(file.warning(doubt)));
+        ReadWarning::of_encoding(&text)
+            .iter()
+            .for_each(|doubt| self.collector.push(file.warning(doubt)));
 
         let encoding = text.encoding;
         // Avoid copying a large file only to normalize `\r\n`.

@@ -35,7 +35,7 @@ impl<'n> Compiler<'n> {
         if table.columns.len() > COLUMNS_MAX {
             return Err(file.error(format!("it has more than {COLUMNS_MAX} columns")));
         }
-        table.doubts.iter().for_each(|doubt| self.collector.push(file.warning(doubt)));
+        table.warnings.iter().for_each(|doubt| self.collector.push(file.warning(doubt)));
 
         // Workers of all releases read JSON lines, so the compact packed form is only kept for a
         // table that would otherwise be too large.

@@ -39,7 +39,7 @@ pub(super) async fn restart(vu: &mut impl Behavior, quota: Quota) -> Result<(), 
 
     if vu.run.lifecycle.has_start {
         setup::set_up(vu, quota).await?;
-        vu.net.sessions.keep_cookies();
+        vu.net.sessions.save_initial_cookies();
     }
     Ok(())
 }

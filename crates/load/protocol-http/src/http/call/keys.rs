@@ -19,7 +19,7 @@ use crate::http::call::{
     Submit,
 };
 use crate::http::options::RequestOptions;
-use crate::url_template::Base;
+use crate::url_template::BaseUrl;
 
 /// The name of a key, and its value.
 type Key = (&'static str, JsonTemplate);
@@ -91,7 +91,7 @@ impl HttpCall {
             "method" => self.method = read_constant(value)?,
             "method_from" => self.method_from = Some(read_text(value)?),
             "url" => self.url = read_text(value)?,
-            "base" => self.base = Some(Base::from_text(read_constant(value)?)),
+            "base" => self.base = Some(BaseUrl::from_text(read_constant(value)?)),
             "headers" => self.headers = read_texts(value)?,
             "query" => self.query = read_texts(value)?,
 

@@ -11,7 +11,7 @@ use crate::http::address::Address;
 use crate::http::call::{is_connection_header, is_header_name, is_method};
 use crate::http::digest::Credentials;
 use crate::http::head::{has_word, values};
-use crate::http::options::Like;
+use crate::http::options::ClientRules;
 use crate::http::request::{JOINED_BYTES_MAX, PreparedRequest, contains_header};
 use crate::http::traceparent;
 use crate::request_error::RequestError;
@@ -93,7 +93,7 @@ impl PreparedRequest {
             http2: OnceCell::new(),
             digest,
             wants_token: false,
-            rules: Like::Browser,
+            rules: ClientRules::Browser,
             ignores_cookies: false,
         };
         prepared.bytes = prepared.to_bytes(None, None);
@@ -131,7 +131,7 @@ impl PreparedRequest {
             http2: OnceCell::new(),
             digest: None,
             wants_token: false,
-            rules: Like::Browser,
+            rules: ClientRules::Browser,
             ignores_cookies: true,
         }
     }

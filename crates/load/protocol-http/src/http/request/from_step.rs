@@ -18,7 +18,7 @@ use crate::http::address::origin_of;
 use crate::http::body::{RenderedBody, render_body};
 use crate::http::call::{Auth, Body, HttpCall, is_close, is_method};
 use crate::http::digest::Credentials;
-use crate::http::options::{JavaScriptScope, Like, encoded};
+use crate::http::options::{ClientRules, JavaScriptScope, encoded};
 use crate::http::render::{each_rendered, header_value, rendered};
 use crate::http::request::{PreparedRequest, contains_header};
 use crate::payload::Payload;
@@ -46,8 +46,10 @@ impl PreparedRequest {
         scope: &mut dyn Scope,
     ) -> Result<Self, EvalError> {
         match step.options.like {
-            Like::Postman => Self::render_parts(step, context, &mut JavaScriptScope(scope)),
-            Like::Browser | Like::Jmeter | Like::Curl => Self::render_parts(step, context, scope),
+            ClientRules::Postman => Self::render_parts(step, context, &mut JavaScriptScope(scope)),
+            ClientRules::Browser | ClientRules::Jmeter | ClientRules::Curl => {
+                Self::render_parts(step, context, scope)
+            }
         }
     }
 
@@ -156,7 +158,7 @@ fn render_auth(
         Some(Auth::Bearer(token)) => {
             // Postman omits the header if the token is empty.
             let token = rendered(token, scope)?;
-            if !token.is_empty() || step.options.like != Like::Postman {
+            if !token.is_empty() || step.options.like != ClientRules::Postman {
                 headers.push((NAME.to_owned(), header_value(NAME, format!("Bearer {token}"))?));
             }
         }

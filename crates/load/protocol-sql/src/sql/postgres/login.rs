@@ -7,7 +7,7 @@ use bytes::{Buf as _, BytesMut};
 use fallible_iterator::FallibleIterator as _;
 use hyperscale_net::{Failure, Stream};
 use hyperscale_protocol::Trace;
-use hyperscale_protocol::wire::{Wire, broken, foreign, refused};
+use hyperscale_protocol::wire::{Wire, protocol_violation, refused, wrong_protocol};
 use postgres_protocol::authentication::md5_hash;
 use postgres_protocol::authentication::sasl::{
     ChannelBinding, SCRAM_SHA_256, SCRAM_SHA_256_PLUS, ScramSha256,
@@ -40,7 +40,7 @@ pub(super) async fn negotiate_tls(
     // The response is a single byte: `S` if the server supports TLS, and `N` if not.
     wire.fill(trace).await?;
     if !matches!(&wire.input[..], b"S" | b"N") {
-        return Err(foreign("PostgreSQL", &wire.input));
+        return Err(wrong_protocol("PostgreSQL", &wire.input));
     }
     let is_offered = wire.input.get_u8() == b'S';
 
@@ -78,7 +78,8 @@ impl<'a> Login<'a> {
             ("application_name", "hyperscale"),
         ];
         let from_url = url.query.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-        frontend::startup_message(defaults.into_iter().chain(from_url), out).map_err(broken)?;
+        frontend::startup_message(defaults.into_iter().chain(from_url), out)
+            .map_err(protocol_violation)?;
 
         Ok(Self { server, binding, scram: None, awaits_binding: options.binds_channel })
     }
@@ -95,22 +96,22 @@ impl<'a> Login<'a> {
 
             (Message::AuthenticationOk, _) => Ok(()),
             (Message::AuthenticationCleartextPassword, _) => {
-                frontend::password_message(self.password()?, out).map_err(broken)
+                frontend::password_message(self.password()?, out).map_err(protocol_violation)
             }
             (Message::AuthenticationMd5Password(body), _) => {
                 let user = self.server.url.user.as_deref().unwrap_or_default();
                 let hash = md5_hash(user.as_bytes(), self.password()?, body.salt());
-                frontend::password_message(hash.as_bytes(), out).map_err(broken)
+                frontend::password_message(hash.as_bytes(), out).map_err(protocol_violation)
             }
 
             // In SCRAM, the server sends its mechanisms, a challenge, and then a proof of its own.
             (Message::AuthenticationSasl(offer), _) => self.start_scram(&offer, out),
             (Message::AuthenticationSaslContinue(challenge), Some(scram)) => {
-                scram.update(challenge.data()).map_err(broken)?;
-                frontend::sasl_response(scram.message(), out).map_err(broken)
+                scram.update(challenge.data()).map_err(protocol_violation)?;
+                frontend::sasl_response(scram.message(), out).map_err(protocol_violation)
             }
             (Message::AuthenticationSaslFinal(proof), Some(scram)) => {
-                scram.finish(proof.data()).map_err(broken)?;
+                scram.finish(proof.data()).map_err(protocol_violation)?;
                 self.awaits_binding = false;
                 Ok(())
             }
@@ -131,13 +132,15 @@ impl<'a> Login<'a> {
     ) -> Result<(), Failure> {
         let binds_channel = self.server.options.binds_channel;
         let mechanism = if binds_channel { SCRAM_SHA_256_PLUS } else { SCRAM_SHA_256 };
-        if binds_channel && !offer.mechanisms().any(|name| Ok(name == mechanism)).map_err(broken)? {
+        if binds_channel
+            && !offer.mechanisms().any(|name| Ok(name == mechanism)).map_err(protocol_violation)?
+        {
             return Err(binding_not_offered());
         }
 
         let binding = self.binding.take().unwrap_or_else(ChannelBinding::unsupported);
         let scram = self.scram.insert(ScramSha256::new(self.password()?, binding));
-        frontend::sasl_initial_response(mechanism, scram.message(), out).map_err(broken)
+        frontend::sasl_initial_response(mechanism, scram.message(), out).map_err(protocol_violation)
     }
 
     fn password(&self) -> Result<&'a [u8], Failure> {
@@ -149,7 +152,8 @@ impl<'a> Login<'a> {
 fn channel_binding(stream: &Stream) -> Result<ChannelBinding, Failure> {
     let session = stream.session().ok_or_else(|| refused("`channel_binding=require` needs TLS"))?;
     let hash = session.chain.first().and_then(|certificate| certificate_hash(certificate));
-    hash.map(ChannelBinding::tls_server_end_point).ok_or_else(|| broken("invalid certificate"))
+    hash.map(ChannelBinding::tls_server_end_point)
+        .ok_or_else(|| protocol_violation("invalid certificate"))
 }
 
 fn binding_not_offered() -> Failure {
@@ -178,7 +182,7 @@ impl Backend {
 
     pub(super) fn record_parameter(&mut self, body: &ParameterStatusBody) -> Result<(), Failure> {
         let is_on = body.value().is_ok_and(|value| value == "on");
-        match body.name().map_err(broken)? {
+        match body.name().map_err(protocol_violation)? {
             "in_hot_standby" => self.is_standby = is_on,
             "default_transaction_read_only" => self.is_read_only = is_on,
             _ => {}

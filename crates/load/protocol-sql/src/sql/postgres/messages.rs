@@ -7,7 +7,7 @@ use fallible_iterator::FallibleIterator as _;
 use hyperscale_net::Failure;
 use hyperscale_protocol::KEPT_BYTES_MAX;
 use hyperscale_protocol::contract::Status;
-use hyperscale_protocol::wire::{broken, foreign, too_large};
+use hyperscale_protocol::wire::{protocol_violation, too_large, wrong_protocol};
 use postgres_protocol::IsNull;
 use postgres_protocol::message::backend::{
     DataRowBody, ErrorResponseBody, ReadyForQueryBody, RowDescriptionBody,
@@ -65,7 +65,11 @@ pub(super) fn check_length(header: [u8; 5], input: &[u8]) -> Result<(), Failure>
     }
 
     // The text of another protocol also looks like a huge length.
-    Err(if length[0].is_ascii_graphic() { foreign("PostgreSQL", input) } else { too_large() })
+    Err(if length[0].is_ascii_graphic() {
+        wrong_protocol("PostgreSQL", input)
+    } else {
+        too_large()
+    })
 }
 
 pub(super) struct Column {
@@ -77,7 +81,7 @@ pub(super) fn parse_columns(body: &RowDescriptionBody) -> Result<Vec<Column>, Fa
     let columns = body.fields().map(|field| {
         Ok(Column { name: field.name().to_owned(), shape: json_shape(field.type_oid()) })
     });
-    columns.collect().map_err(broken)
+    columns.collect().map_err(protocol_violation)
 }
 
 /// Chooses the JSON type for an ID in the catalog `pg_type`.
@@ -98,7 +102,7 @@ pub(super) fn add_row(
     rows: &mut Rows<'_>,
 ) -> Result<(), Failure> {
     for (column, range) in columns.iter().zip(body.ranges().iterator()) {
-        let value = range.map_err(broken)?.map(|range| &body.buffer()[range]);
+        let value = range.map_err(protocol_violation)?.map(|range| &body.buffer()[range]);
         rows.add_value(&column.name, column.shape, value);
     }
     rows.end_row();
@@ -136,7 +140,8 @@ impl ServerError {
 
 /// Returns an empty string if the field is missing.
 fn error_field(body: &ErrorResponseBody, kind: u8) -> Result<String, Failure> {
-    let field = body.fields().find(|field| Ok(field.type_() == kind)).map_err(broken)?;
+    let field =
+        body.fields().find(|field| Ok(field.type_() == kind)).map_err(protocol_violation)?;
     Ok(field
         .map(|field| String::from_utf8_lossy(field.value_bytes()).into_owned())
         .unwrap_or_default())

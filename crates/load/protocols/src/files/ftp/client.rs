@@ -11,9 +11,9 @@ use hyperscale_net::{Failure, Origin};
 use hyperscale_protocol::dialog::{Client, TaskError, one_line};
 use hyperscale_protocol::server_url::{Scheme, ServerUrl};
 use hyperscale_protocol::spec::Spec;
-use hyperscale_protocol::wire::{broken, lost, refused};
+use hyperscale_protocol::wire::{lost, protocol_violation, refused};
 use hyperscale_protocol::{
-    Answer, Counts, Files, Keys, PrepareError, Pump, Shared, Trace, VuContext,
+    Answer, BackgroundTask, CountedAs, Files, Keys, PrepareError, Shared, Trace, VuContext,
 };
 use serde_json::Value;
 use suppaftp::tokio::{AsyncRustlsFtpStream, AsyncRustlsStream, TransferStream};
@@ -46,7 +46,7 @@ pub(crate) struct Ftp {
     uses_epsv: bool,
     /// Whether the server has announced that it will close the connection.
     is_closing: bool,
-    _dialing: Pump,
+    _dialing: BackgroundTask,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -62,14 +62,14 @@ fn task_error(error: FtpError, dial_state: &DialState) -> TaskError {
             // The library knows only some codes, so the code is read from the text.
             match text.get(..3).and_then(|code| code.parse().ok()) {
                 Some(code @ 400..600) => return TaskError::Refused(code, text),
-                _ => broken(format!("unexpected reply: {text}")),
+                _ => protocol_violation(format!("unexpected reply: {text}")),
             }
         }
         (_, FtpError::ConnectionError(error)) if error.kind() != ErrorKind::InvalidData => {
             lost(error)
         }
-        (_, FtpError::BadResponse) => broken("the server does not speak FTP"),
-        (_, error) => broken(error),
+        (_, FtpError::BadResponse) => protocol_violation("the server does not speak FTP"),
+        (_, error) => protocol_violation(error),
     };
     TaskError::Failed(failure)
 }
@@ -96,7 +96,7 @@ impl Client for Ftp {
         task::ping(url)
     }
 
-    fn counts(keys: &Value) -> Counts {
+    fn counts(keys: &Value) -> CountedAs {
         task::counts(keys)
     }
 
@@ -159,7 +159,7 @@ impl Client for Ftp {
     }
 
     async fn quit(mut self) -> Result<(), Failure> {
-        self.control.quit().await.map_err(broken)
+        self.control.quit().await.map_err(protocol_violation)
     }
 }
 

@@ -8,8 +8,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use hyperscale_net::{Dialer, Failure, Origin, Stream, Tickets, Verify};
-use hyperscale_protocol::Pump;
-use hyperscale_protocol::wire::{broken, closed};
+use hyperscale_protocol::BackgroundTask;
+use hyperscale_protocol::wire::{closed, protocol_violation};
 use suppaftp::tokio::{AsyncRustlsStream, AsyncTlsConnector};
 use suppaftp::{FtpError, FtpResult};
 use tokio::net::TcpStream;
@@ -47,14 +47,14 @@ pub(super) fn start(
     origin: Origin,
     control: &TcpStream,
     state: Rc<DialState>,
-) -> Result<(DialHandle, Pump), Failure> {
+) -> Result<(DialHandle, BackgroundTask), Failure> {
     let local = control.local_addr().map_err(|_disconnected| closed())?;
     let peer = control.peer_addr().map_err(|_disconnected| closed())?;
     // The library waits for each result, so there is only one request at a time.
     let (sender, mut requests) = mpsc::channel(1);
     let handle = DialHandle(sender);
 
-    let task = Pump::new(async move {
+    let task = BackgroundTask::new(async move {
         // Servers demand that data connections resume the TLS session of the control connection.
         let tickets = Tickets::default();
         while let Some((request, reply_to)) = requests.recv().await {
@@ -89,8 +89,8 @@ pub(super) fn start(
 pub(super) fn into_tcp(stream: Stream) -> Result<TcpStream, Failure> {
     match stream {
         Stream::Tcp(stream) => Ok(stream),
-        Stream::Tls(_) => Err(broken("TLS has begun already")),
-        Stream::Limited(_) => Err(broken("FTP does not support a bandwidth limit")),
+        Stream::Tls(_) => Err(protocol_violation("TLS has begun already")),
+        Stream::Limited(_) => Err(protocol_violation("FTP does not support a bandwidth limit")),
     }
 }
 

@@ -46,5 +46,5 @@ pub(crate) const SPEC: Spec = Spec {
     section: &SECTION,
     example: include_str!("../../../../../../examples/ftp.yaml"),
     schemes: &["ftp", "ftpes", "ftps"],
-    ..Spec::USUAL
+    ..Spec::DEFAULT
 };

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, Stream, Traffic, VuNetwork};
-use hyperscale_protocol::wire::{broken, closed, lost, refused};
-use hyperscale_protocol::{Pump, Shared, Trace};
+use hyperscale_protocol::wire::{closed, lost, protocol_violation, refused};
+use hyperscale_protocol::{BackgroundTask, Shared, Trace};
 use russh::client::{
     AuthResult, Config, Handle, Handler, KeyboardInteractiveAuthResponse as AuthResponse, Msg,
 };
@@ -51,16 +51,16 @@ pub(super) fn failure(error: Error) -> Failure {
         Error::IO(_) | Error::Disconnect | Error::HUP | Error::SendError | Error::RecvError => {
             closed()
         }
-        Error::Version => broken("the server does not speak SSH 2"),
+        Error::Version => protocol_violation("the server does not speak SSH 2"),
         Error::ChannelOpenFailure(_) | Error::RequestDenied => refused(error),
-        error => broken(error),
+        error => protocol_violation(error),
     }
 }
 
 pub(super) struct Connection {
     handle: Handle<HostKeyVerifier>,
     /// Owns the socket. The library's tasks cannot be stopped, but they end with their input.
-    bridge: Pump,
+    bridge: BackgroundTask,
 }
 
 impl Connection {
@@ -196,9 +196,9 @@ impl Connection {
 
 /// Copies between the socket and an in-memory pipe, whose other end is returned for the library.
 /// Dropping the returned task closes the socket.
-fn start_bridge(mut stream: Stream) -> (DuplexStream, Pump) {
+fn start_bridge(mut stream: Stream) -> (DuplexStream, BackgroundTask) {
     let (library_end, mut socket_end) = tokio::io::duplex(2 * CHUNK_BYTES);
-    let bridge = Pump::new(async move {
+    let bridge = BackgroundTask::new(async move {
         let copied = tokio::io::copy_bidirectional_with_sizes(
             &mut stream,
             &mut socket_end,

@@ -8,7 +8,7 @@ use hyperscale_plan::units;
 use hyperscale_protocol::dialog::one_line;
 use hyperscale_protocol::server_url::ServerUrl;
 use hyperscale_protocol::wire::too_large;
-use hyperscale_protocol::{Answer, Counts, Files, KEPT_BYTES_MAX, Keep, Keys, PrepareError};
+use hyperscale_protocol::{Answer, CountedAs, Files, KEPT_BYTES_MAX, Keep, Keys, PrepareError};
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 use url::Url;
@@ -147,7 +147,7 @@ impl Listing {
     /// Appends a chunk of newline-terminated names.
     pub(crate) fn add(&mut self, bytes: &[u8], answer: &Answer<'_>) -> Result<(), Failure> {
         answer.trace.received(bytes.len());
-        if answer.looks() {
+        if answer.needs_body() {
             self.0.extend_from_slice(bytes);
         }
         if self.0.len() > KEPT_BYTES_MAX { Err(too_large()) } else { Ok(()) }
@@ -179,7 +179,7 @@ pub(crate) fn ping(url: &Url) -> Value {
 }
 
 /// Names a script's request after its operation.
-pub(crate) fn counts(keys: &Value) -> Counts {
+pub(crate) fn counts(keys: &Value) -> CountedAs {
     let verb = VERBS.into_iter().find(|verb| keys.get(verb).is_some());
-    Counts::Request(verb.unwrap_or("login").to_owned())
+    CountedAs::Request(verb.unwrap_or("login").to_owned())
 }

@@ -59,7 +59,7 @@ fn grpc_calls_and_cancelled_requests_get_lines_but_custom_metrics_do_not() {
 
 #[test]
 fn a_worker_gives_its_request_log_a_csv_extension() {
-    let output = read("all.csv.gz", &mut Variables::of_process()).unwrap();
+    let output = read("all.csv.gz", &mut Variables::from_env()).unwrap();
 
     assert_eq!(output.extension().unwrap(), "requests.csv.gz");
 }

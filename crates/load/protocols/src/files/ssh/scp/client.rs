@@ -8,8 +8,8 @@ use bytes::{Buf as _, Bytes};
 use hyperscale_net::Failure;
 use hyperscale_protocol::dialog::{Client, TaskError};
 use hyperscale_protocol::spec::Spec;
-use hyperscale_protocol::wire::{broken, closed, foreign, refused};
-use hyperscale_protocol::{Answer, Counts, Files, Keys, PrepareError, Shared, Trace, VuContext};
+use hyperscale_protocol::wire::{closed, protocol_violation, refused, wrong_protocol};
+use hyperscale_protocol::{Answer, CountedAs, Files, Keys, PrepareError, Shared, Trace, VuContext};
 use russh::client::Msg;
 use russh::{Channel, ChannelMsg};
 use serde_json::Value;
@@ -53,7 +53,7 @@ impl Client for Scp {
         server::ping(url)
     }
 
-    fn counts(keys: &Value) -> Counts {
+    fn counts(keys: &Value) -> CountedAs {
         task::counts(keys)
     }
 
@@ -161,7 +161,7 @@ impl RemoteScp {
         // The rest of the line has the mode, the size, and the name.
         let line = self.line().await?;
         let size = line.split(' ').nth(1).and_then(|size| size.parse::<u64>().ok());
-        let mut remaining = size.ok_or_else(|| foreign("SCP", line.as_bytes()))?;
+        let mut remaining = size.ok_or_else(|| wrong_protocol("SCP", line.as_bytes()))?;
         self.send(ACK_MESSAGE).await?;
 
         while remaining > 0 {
@@ -181,7 +181,7 @@ impl RemoteScp {
         match self.take(1).await?.get_u8() {
             found if found == wanted => Ok(()),
             WARNING | FATAL_ERROR => Err(TaskError::Refused(STATUS_REFUSED, self.line().await?)),
-            other => Err(foreign("SCP", &[&[other], &self.input[..]].concat()).into()),
+            other => Err(wrong_protocol("SCP", &[&[other], &self.input[..]].concat()).into()),
         }
     }
 
@@ -193,7 +193,7 @@ impl RemoteScp {
                 byte => line.push(byte),
             }
         }
-        Err(broken(format!("a line has more than {LINE_BYTES_MAX} bytes")))
+        Err(protocol_violation(format!("a line has more than {LINE_BYTES_MAX} bytes")))
     }
 
     /// Reads between 1 and `bytes_max` bytes.

@@ -41,5 +41,5 @@ pub(crate) const SPEC: Spec = Spec {
     section: &SECTION,
     example: include_str!("../../../../../../../examples/scp.yaml"),
     schemes: &["scp"],
-    ..Spec::USUAL
+    ..Spec::DEFAULT
 };

@@ -5,8 +5,8 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use hyperscale_net::Failure;
 use hyperscale_protocol::dialog::{Client, TaskError};
 use hyperscale_protocol::spec::Spec;
-use hyperscale_protocol::wire::{broken, closed};
-use hyperscale_protocol::{Answer, Counts, Files, Keys, PrepareError, Shared, Trace, VuContext};
+use hyperscale_protocol::wire::{closed, protocol_violation};
+use hyperscale_protocol::{Answer, CountedAs, Files, Keys, PrepareError, Shared, Trace, VuContext};
 use russh_sftp::client::RawSftpSession;
 use russh_sftp::client::error::Error;
 use russh_sftp::protocol::{FileAttributes, OpenFlags, StatusCode};
@@ -44,7 +44,7 @@ fn task_error(error: Error) -> TaskError {
             message: format!("the SFTP session has ended: {error}"),
             ..closed()
         }),
-        error => TaskError::Failed(broken(error)),
+        error => TaskError::Failed(protocol_violation(error)),
     }
 }
 
@@ -69,7 +69,7 @@ impl Client for Sftp {
         server::ping(url)
     }
 
-    fn counts(keys: &Value) -> Counts {
+    fn counts(keys: &Value) -> CountedAs {
         task::counts(keys)
     }
 
@@ -89,7 +89,10 @@ impl Client for Sftp {
         let session = RawSftpSession::new(channel.await?.into_stream());
         // The step's timeout applies instead.
         session.set_timeout(u64::MAX);
-        session.init().await.map_err(|error| broken(format!("SFTP does not start: {error}")))?;
+        session
+            .init()
+            .await
+            .map_err(|error| protocol_violation(format!("SFTP does not start: {error}")))?;
         Ok((Self { connection, session: Some(session) }, greeting))
     }
 
@@ -155,7 +158,7 @@ async fn get(
 ) -> Result<(), TaskError> {
     let mut offset = 0;
     let mut parallel_reads = 1;
-    let mut length = u32::try_from(CHUNK_BYTES).map_err(broken)?;
+    let mut length = u32::try_from(CHUNK_BYTES).map_err(protocol_violation)?;
 
     loop {
         let starts = (0..parallel_reads as u64).map(|index| offset + index * u64::from(length));
@@ -164,9 +167,9 @@ async fn get(
 
         for read in join_all(reads).await {
             let Some(read) = none_at_eof(read).map_err(task_error)? else { return Ok(()) };
-            let received = u32::try_from(read.data.len()).map_err(broken)?;
+            let received = u32::try_from(read.data.len()).map_err(protocol_violation)?;
             if !(1..=length).contains(&received) {
-                return Err(broken(format!(
+                return Err(protocol_violation(format!(
                     "the server sent {received} bytes for a read of {length}"
                 ))
                 .into());

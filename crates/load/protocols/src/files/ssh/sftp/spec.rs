@@ -42,5 +42,5 @@ pub(crate) const SPEC: Spec = Spec {
     section: &SECTION,
     example: include_str!("../../../../../../../examples/sftp.yaml"),
     schemes: &["sftp"],
-    ..Spec::USUAL
+    ..Spec::DEFAULT
 };
