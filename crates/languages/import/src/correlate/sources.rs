@@ -8,6 +8,8 @@
 //! *searchable* one is at least unusual enough for a full-text search, such as `4711`. An *amount*
 //! has a name such as `page` or `qty`. The *entity* of a name is its subject: `post` for `post_id`.
 
+use std::collections::BTreeSet;
+
 use hyperscale_plan::CaptureFrom;
 
 use super::extraction::{Extraction, Source, Transform};
@@ -55,7 +57,7 @@ impl Search<'_> {
         candidates.extend(fields.iter().filter_map(|name| self.in_numeric_field(name)));
         candidates.extend(labels.iter().filter_map(|label| self.after_label(label)));
         if self.wanted.is_searchable() {
-            candidates.extend(self.in_text());
+            candidates.extend(self.in_text(&self.coincidental_keys(leaves)));
         }
 
         let verified = candidates.into_iter().filter_map(|candidate| self.verify(candidate));
@@ -247,8 +249,24 @@ impl Search<'_> {
         })
     }
 
+    /// Returns the JSON keys that probably have the value by chance, because another key fits
+    /// better: `total` in `{"id":4813,"total":4813}`.
+    fn coincidental_keys<'l>(&self, leaves: &'l [Leaf]) -> BTreeSet<&'l str> {
+        let fitting_keys: BTreeSet<&str> = leaves
+            .iter()
+            .filter(|leaf| self.in_json(leaf).is_some_and(|found| !found.is_doubtful))
+            .map(|leaf| leaf.key.as_str())
+            .collect();
+        if fitting_keys.is_empty() {
+            return BTreeSet::new();
+        }
+
+        let keys = leaves.iter().map(|leaf| leaf.key.as_str());
+        keys.filter(|key| !fitting_keys.contains(key)).collect()
+    }
+
     /// Proposes CSS selectors, and then regular expressions, for the value's occurrences in the body.
-    fn in_text(&self) -> Vec<Extraction> {
+    fn in_text(&self, coincidental_keys: &BTreeSet<&str>) -> Vec<Extraction> {
         let text = &*self.response.text;
         // Users choose dates and codes that a page shows too.
         let is_doubtful = !self.wanted.is_distinctive() && !is_number(&self.wanted.value);
@@ -259,9 +277,12 @@ impl Search<'_> {
             for (offset, matched) in text.match_indices(&spelling.text).take(OCCURRENCES_MAX) {
                 selectors.extend(self.in_tag(offset));
                 if let Some(pattern) = anchored_pattern(text, offset, matched) {
+                    let is_coincidence = !coincidental_keys.is_empty()
+                        && last_json_key(&text[..offset])
+                            .is_some_and(|key| coincidental_keys.contains(key));
                     regexes.push(Extraction {
                         transforms: spelling.encoding.map(Transform::Decode).into_iter().collect(),
-                        is_doubtful,
+                        is_doubtful: is_doubtful || is_coincidence,
                         ..self.text_match(CaptureFrom::Regex(pattern), &self.variable_name())
                     });
                 }
@@ -286,6 +307,14 @@ impl Search<'_> {
     fn text_match(&self, from: CaptureFrom, name: &str) -> Extraction {
         Extraction { is_likely: self.wanted.is_distinctive(), ..Extraction::new(from, name) }
     }
+}
+
+/// Returns the last key in the beginning of a JSON document.
+fn last_json_key(json: &str) -> Option<&str> {
+    let mut colons = json.rmatch_indices(':');
+    let through_key = colons.find_map(|(offset, _)| json[..offset].trim_end().strip_suffix('"'))?;
+    let (_, key) = through_key.rsplit_once('"')?;
+    Some(key)
 }
 
 /// Returns a likely extraction for the hidden field of a page that has this name and value.

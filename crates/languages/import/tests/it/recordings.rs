@@ -142,6 +142,19 @@ fn a_value_that_a_replay_shows_to_be_new_is_captured_and_named() {
 }
 
 #[test]
+fn an_id_is_not_captured_from_another_field_that_was_equal_by_chance() {
+    let read_item = ("GET /items/4813", "{}");
+    let recording = har(&[("GET /items", r#"{"id":4813,"total":4813}"#), read_item]);
+
+    let found =
+        after_replay(&recording, &[("GET /items", r#"{"id":4813,"total":5120}"#), read_item]);
+
+    assert!(found.text.contains("json: $.id"), "{}", found.text);
+    assert!(!found.text.contains("regex:"), "{}", found.text);
+    assert!(found.report.replay_failures.is_empty(), "{:?}", found.report.replay_failures);
+}
+
+#[test]
 fn an_item_that_has_only_moved_within_a_list_stays() {
     let list = |ids: &[u8]| {
         ids.iter().map(|id| format!("<a href='/item/{id}'>")).collect::<Vec<_>>().concat()
