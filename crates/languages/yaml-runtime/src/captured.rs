@@ -37,8 +37,10 @@ impl CapturedMemory {
     pub(crate) fn update(&mut self, locals: &[Option<Value>]) -> bool {
         let sizes = locals.iter().zip(&self.bytes).map(|(value, captured)| match value {
             Some(Value::Text(text)) => text.len(),
-            Some(Value::List(_) | Value::Map(_)) => *captured,
-            _ => 0,
+            Some(Value::Binary(_) | Value::Written(_) | Value::List(_) | Value::Map(_)) => {
+                *captured
+            }
+            Some(Value::Null | Value::Bool(_) | Value::Int(_) | Value::Float(_)) | None => 0,
         });
         self.reservation.resize(sizes.sum())
     }
@@ -56,5 +58,34 @@ fn heap_bytes(value: &Value) -> usize {
             let contents = entries.iter().map(|(key, value)| key.len() + heap_bytes(value));
             slots * size_of::<(String, usize, Value)>() + contents.sum::<usize>()
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use hyperscale_plan::{CaptureFrom, CaptureIndex, LocalIndex};
+
+    use super::*;
+
+    #[test]
+    fn captured_bytes_use_the_budget_until_their_variable_is_cleared() {
+        let body = vec![0_u8; 1 << 20];
+        let budget = Arc::new(BodyBudget::new(body.len()));
+        let locals = [Some(Value::bytes(&body))];
+        let captures = [Capture {
+            local: LocalIndex(0),
+            from: CaptureFrom::Bytes,
+            default: None,
+            index: CaptureIndex::default(),
+            keeps_previous: false,
+        }];
+        let mut first_vu = CapturedMemory::new(&budget);
+        let mut second_vu = CapturedMemory::new(&budget);
+
+        assert!(first_vu.admit(&captures, &locals));
+        assert!(!second_vu.admit(&captures, &locals));
+
+        assert!(first_vu.update(&[None]));
+        assert!(second_vu.admit(&captures, &locals));
     }
 }
