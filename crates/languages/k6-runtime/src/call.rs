@@ -55,7 +55,7 @@ pub(crate) async fn call_script(
     }
 
     // The instance is taken out of `state`, so that a VU that is interrupted cannot reuse it. An
-    // instance of another script, from an earlier step, is replaced.
+    // instance of another script is replaced.
     let mut script = match state.take().filter(|script| Rc::ptr_eq(&script.source, &op.source)) {
         Some(script) => script,
         None => match Box::pin(load_script_late(vu, op)).await {

@@ -1,5 +1,6 @@
 //! Lets the steps of YAML tests call JavaScript functions.
 
+use std::rc::Rc;
 use std::sync::Arc;
 
 use hyperscale_engine::{Flow, Run, RuntimeError, SavedVu, Vu};
@@ -16,8 +17,8 @@ use crate::op::ScriptOp;
 use crate::runtime::K6Runtime;
 use crate::source::{SharedByCores, Sources};
 
-/// What a VU keeps between calls. It is empty until the init code has run.
-type Instance = Option<Box<ScriptVu>>;
+/// What a VU keeps between calls: one instance of each script whose init code it has run.
+type Instances = Vec<Box<ScriptVu>>;
 
 impl ScriptLanguage for K6Runtime {
     fn loader(&self, run: &Run, shared: &SharedScriptState) -> Box<dyn ScriptLoader> {
@@ -49,8 +50,8 @@ impl ScriptFunction for ScriptOp {
 
     fn instantiate<'a>(&'a self, vu: &'a mut Vu) -> LocalFuture<'a, Option<SavedVu>> {
         Box::pin(async move {
-            let instance: Instance = Some(prepare_script(vu, self).await?);
-            Some(Box::new(instance) as SavedVu)
+            let instances: Instances = vec![prepare_script(vu, self).await?];
+            Some(Box::new(instances) as SavedVu)
         })
     }
 
@@ -65,11 +66,17 @@ impl ScriptFunction for ScriptOp {
         argument: Option<Arc<str>>,
     ) -> LocalFuture<'a, Result<Flow, EvalError>> {
         Box::pin(async move {
-            let saved = instance.get_or_insert_with(|| Box::new(Instance::None));
-            let Some(instance) = saved.downcast_mut::<Instance>() else {
+            let saved = instance.get_or_insert_with(|| Box::new(Instances::new()));
+            let Some(instances) = saved.downcast_mut::<Instances>() else {
                 return Err(EvalError("the VU has the state of another language".to_owned()));
             };
-            call_script(vu, instance, self, argument).await
+
+            let index =
+                instances.iter().position(|script| Rc::ptr_eq(&script.source, &self.source));
+            let mut script = index.map(|index| instances.swap_remove(index));
+            let flow = call_script(vu, &mut script, self, argument).await;
+            instances.extend(script);
+            flow
         })
     }
 }

@@ -25,7 +25,7 @@ pub(crate) struct StepState {
     pub(crate) captured: CapturedMemory,
     /// Its page, cache, and tokens; allocated on first use.
     pub(crate) visit: Option<Box<Visit>>,
-    /// Its script instance, from the first call on.
+    /// Its script instances, from the first call on.
     pub(crate) script: Option<SavedVu>,
     /// The states of its helpers.
     helpers: Box<[Self]>,
