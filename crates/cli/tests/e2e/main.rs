@@ -14,4 +14,5 @@ mod k6_results;
 mod lifecycle;
 mod releases;
 mod reports;
+mod script_steps;
 mod smoke;
