@@ -54,6 +54,7 @@ impl Api {
 
         if operation.is_limited {
             // All callers without a token have the same name, so their address tells them apart.
+            // `needs` is the required access, which is `None` for a public operation.
             let has_token = operation.needs.is_some() && !self.tokens.0.is_empty();
             let key = if has_token {
                 RateLimitKey::Client(caller.client.clone())

@@ -16,16 +16,16 @@ use tokio::time::Instant;
 
 use crate::limits::Limits;
 
-/// Maximum size of any body other than a submission.
+/// Maximum size of a body, except those of `read_large`, such as submissions, drafts, and backups.
 const SMALL_BYTES_MAX: usize = 64 << 10;
 /// Minimum average rate of a body over each [`Limits::body_time`].
 const BYTES_PER_SECOND_MIN: usize = 64 << 10;
 
-/// Memory budget in bytes, shared by all submissions that are being received.
+/// Memory budget in bytes, shared by all large bodies that are being received.
 #[derive(Debug, Clone)]
 pub(crate) struct Budget(Arc<Semaphore>);
 
-/// A submission's share of the budget, released on drop.
+/// A large body's share of the budget, released on drop.
 #[derive(Debug)]
 pub(crate) struct Reservation(Option<OwnedSemaphorePermit>);
 

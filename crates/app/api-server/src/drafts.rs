@@ -97,6 +97,7 @@ fn check_response(
     };
 
     if let Ok(Test { plan, .. }) = test {
+        // An outline estimates the requests and cores of a test without running it.
         let outline = outline(&plan, Assumptions::new(ASSUMED_LATENCY, 1));
         checked.requests = outline.requests.count;
         checked.is_exact = outline.requests.exact;

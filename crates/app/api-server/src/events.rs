@@ -141,7 +141,7 @@ impl EventStream {
         batch
     }
 
-    /// Appends the chart data of a finished job, whose summary replaces the live view. `seen` says
+    /// Appends the result of a finished job, whose summary replaces the live view. `seen` says
     /// which chart data the client has received, and whether it wants custom metrics.
     async fn append_result(&self, seen: ChartCursor, batch: &mut Vec<Event>) {
         let api = &self.api;
@@ -155,6 +155,8 @@ impl EventStream {
         // each time interval) are sent again, because late metrics have completed some of them.
         let is_needed = |(name, _): &(&str, _)| *name != "plan" || seen.is_at_start();
         let encode = |(name, value)| api.sse_event(job, name, &value);
+        // Both functions yield the whole result as named messages: the plan, the windows, every
+        // event of the job's log, the sampled exchanges, the page's texts, and the summary.
         if seen.has_metrics {
             let messages = messages_with(&result, result.windows_with_metrics());
             batch.extend(messages.filter(is_needed).map(encode));

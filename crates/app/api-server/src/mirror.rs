@@ -96,6 +96,7 @@ async fn respond(
     let Some(operation) = path.strip_prefix("/api/v1") else {
         return file_or_redirect(path, job);
     };
+    // With `?charts`, the event stream also carries the data for the page's charts.
     let upstream_path = match operation.strip_prefix(&format!("/jobs/{job}")) {
         Some("/events") => format!("{operation}?charts"),
         Some("/report") => operation.to_owned(),

@@ -54,6 +54,7 @@ fn describe_operation(operation: &Operation, job_id_schema: &Value) -> Value {
         "responses": describe_responses(operation),
     });
 
+    // An operation that needs no access level is public, which an empty `security` expresses.
     if let Some(access) = operation.needs {
         described["x-role"] = json!(role_name(access));
         described["security"] = json!([{ "token": [] }]);

@@ -151,6 +151,7 @@ pub(crate) async fn set_baseline(
         }
     }
 
+    // The history stores the choice of a baseline as an annotation of the run, like a note.
     api.annotate(client, job, AnnotationContent::Baseline { name: run.name.clone() }).await?;
     run.is_baseline = true;
     Ok(Json(run).into_response())

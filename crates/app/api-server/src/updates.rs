@@ -111,6 +111,7 @@ impl Api {
 
         let mut update = JobUpdate { is_over, charts, ..JobUpdate::default() };
         let encoded = &mut update.events;
+        // A window has the metrics of one time interval. `seen` is where the next update starts.
         if let Some(delta) = delta {
             update.charts = Some(delta.seen);
             encoded.extend(delta.plan.iter().map(|plan| self.sse_event(job, "plan", plan)));

@@ -178,6 +178,8 @@ impl Api {
                 Ok(response) => return Ok(response),
                 Err(error) => error,
             };
+            // Only a refusal with a short enough `Retry-After` is retried here. All other errors go
+            // to the caller, even transient ones.
             match retry.decide(error.retry_class()) {
                 RetryDecision::After(pause) => {
                     if pause >= NOTICEABLE_PAUSE {

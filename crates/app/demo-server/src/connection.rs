@@ -92,6 +92,8 @@ where
             }
 
             let (head, body) = input[consumed..consumed + request.len].split_at(request.head_len);
+            // `respond` appends the response to `output` only if it is due now. The paths
+            // `/delay/MS`, `/stall`, and `/reset` request the other deliveries.
             let delivery = respond(counters, &request, head, body, any_path, &mut output);
             consumed += request.len;
             match delivery {

@@ -65,6 +65,7 @@ pub(crate) fn respond(
 
     let delivery = route(&request.method, path, head, body, any_path, &mut writer);
     if matches!(delivery, Delivery::Now) {
+        // An HTTP/1.0 client that has asked for keep-alive needs a header that confirms it.
         if request.promises_keep_alive {
             insert_keep_alive_header(output, start);
         }

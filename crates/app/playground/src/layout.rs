@@ -155,6 +155,7 @@ impl NodeSpec {
         flag("--data-dir", data.display().to_string());
         flag("--log", "info".to_owned());
         flag("--listen", addresses.listen.to_string());
+        // Other nodes send their gossip to a relay, which injects the faults.
         flag("--advertise", addresses.advertise.to_string());
         flag("--api", addresses.api.map(|address| address.to_string()).unwrap_or_default());
 

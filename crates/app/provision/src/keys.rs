@@ -42,6 +42,8 @@ impl Keys {
 
         let mut directories = BTreeMap::new();
         for (index, datacenter) in datacenters.iter().enumerate() {
+            // Each datacenter has one control node, which is its manager and, in the first
+            // datacenter, also the gate. The workers of a datacenter share one certificate.
             for kind in [NodeKind::control(index), NodeKind::Worker] {
                 let roles: &[Role] = match kind {
                     NodeKind::Gate => &[Role::Gate, Role::Manager],

@@ -76,6 +76,8 @@ impl Platform for Kubernetes {
             self.has_permissions = true;
         }
 
+        // A site is one datacenter. Advancing it creates the objects that are due, and returns a
+        // `Wait` for each group of nodes that is not running, with the cause.
         let Some((gate_site, others)) = self.sites.split_first_mut() else { return Ok(Vec::new()) };
         let mut waits = Vec::new();
         for site in others.iter_mut() {

@@ -114,6 +114,7 @@ impl Reader {
 
         // The lock is held until the entry is sent, which keeps the lines of a worker in order.
         let mut last_numbers = self.last_numbers.lock().unwrap_or_else(PoisonError::into_inner);
+        // `line.transcript` identifies the writer. Each writer numbers its own lines.
         let last = last_numbers.entry(line.transcript).or_default();
         if line.number <= *last {
             return;

@@ -337,8 +337,10 @@ impl CapacityArgs {
             iterations_min: template.iterations_min(),
             left_s: self.time_limit.as_secs_f64(),
             trials: Vec::new(),
+            // This will hold the target's statistics from the healthiest trial.
             usual: None,
         };
+        // An order is the rate and the duration of a trial.
         let order = search.next().map_err(|_end| {
             invalid("--time-limit is too short for the first trial; raise it, or --start-rate")
         })?;

@@ -94,6 +94,7 @@ async fn compare_runs(args: &CompareArgs) -> Result<Comparison, Failure> {
     {
         let before = load_run(before, &args.gate).await?;
         let after = load_run(after, &args.gate).await?;
+        // The last argument is empty because there are no earlier runs to estimate noise from.
         return Ok(hyperscale_results::compare::compare(
             before.as_compared_run(),
             after.as_compared_run(),

@@ -48,6 +48,8 @@ pub(crate) async fn demo(mut args: DemoArgs) -> Result<Exit, Failure> {
     let url = format!("http://{}", target.address().map_err(cannot_start)?);
 
     let mut test = Test::from(compile_demo(&url, args.duration)?);
+    // This returns all outputs of the test. If one of them logs failed requests, it also changes
+    // the plan to record those.
     let outs = row_paths::outputs_for(&args.outputs.outs, &mut test.compiled, "")?;
 
     let server = target.handle();

@@ -106,11 +106,13 @@ async fn compile_and_run(
 ) -> Result<u8, Failure> {
     let is_local = args.gate.gate.is_empty() && args.platform.on.is_none();
     let cores = cores_for(processes, is_local);
+    // With `--rate`, tasks start at that rate. Otherwise, users wait between tasks, as in Locust.
     let pace = locust::pace_of(args.rate.as_ref())?;
 
     // The run time and the exit code of failures are left to Locust's own flags.
     let order = RunSettings {
         processes: if is_local { cores } else { None },
+        // The process that has imported the file stays to the end, like Locust's master.
         has_coordinator: true,
         may_use_one_process: false,
         lists_files: false,
@@ -118,6 +120,8 @@ async fn compile_and_run(
         exit_code_of_failures: 0,
         pace,
     };
+    // This runs the file's `init` listeners, and reads its user classes and their load. `Ended`
+    // means that the Python process has exited instead.
     let description = match file.describe(&order) {
         Err(LoadError::Ended(code)) => return Ok(code),
         described => described?,
@@ -155,6 +159,8 @@ async fn run(
     cores: Option<u32>,
     ended: &mut RunOutcome,
 ) -> Result<Exit, Failure> {
+    // This returns all outputs of the test. If one of them logs failed requests, it also changes
+    // the plan to record those.
     let outs = row_paths::outputs_for(&args.outs, &mut test.compiled, "")?;
 
     // Locust prints the progress itself.
@@ -166,6 +172,7 @@ async fn run(
         let is_forced = true;
         let location =
             RunLocation::of(&args.platform, cores, is_forced, &mut test.compiled).await?;
+        // There is no location after `--dry-run`, which only prints the Kubernetes objects.
         let Some(location) = location else { return Ok(Exit::Passed) };
         files::clear(&outs)?;
         return Box::pin(runner::run_job(location, None, test, view, &outs, args.open, ended))
@@ -174,6 +181,7 @@ async fn run(
 
     let Test { mut compiled, locustfile, .. } = test;
     compiled.plan.run.cores = cores;
+    // The workers write raw samples, so the settings of those outputs are sent with the job.
     samples::attach_to_test(&outs, &mut compiled, samples::WorkerLifetime::Persistent)?;
     files::clear(&outs)?;
 

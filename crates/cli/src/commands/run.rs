@@ -64,8 +64,10 @@ pub(crate) struct RunArgs {
 
 /// Runs one test, with `--debug` or under load. Several files or a folder run as a suite.
 pub(crate) async fn run(mut args: Box<RunArgs>) -> Result<Exit, Failure> {
+    // This refuses a comparison only for `--smoke`, which sends too few requests for one.
     refuse_comparison(&args.load, &args.outputs)?;
     args.load.script.behavior.is_local = args.platform.on.is_none();
+    // `Attended` means that this command stays with a locustfile's test until it ends.
     args.load.usage = if args.debug { LocustfileMode::Debug } else { LocustfileMode::Attended };
 
     let source = match &args.sources[..] {
@@ -73,6 +75,8 @@ pub(crate) async fn run(mut args: Box<RunArgs>) -> Result<Exit, Failure> {
         _ => return suite::run(&args).await,
     };
     let mut test = source::load_test(source, &args.load)?;
+    // This returns all outputs of the test. If one of them logs failed requests, it also changes
+    // the plan to record those.
     let outs = row_paths::outputs_for(&args.outputs.outs, &mut test.compiled, source)?;
     if let Some(script) = &test.script {
         k6::warn_of_outs(script, &args.outputs.outs);
@@ -87,6 +91,7 @@ pub(crate) async fn run(mut args: Box<RunArgs>) -> Result<Exit, Failure> {
     let baseline = Baseline::of(&args.outputs, Some(&test.compiled.plan))?;
     // Files of an earlier run are stale, except for one that is this run's baseline.
     let stale = files::without_baseline(&outs, &args.outputs, &test.compiled)?;
+    // There is no location after `--dry-run`, which only prints the Kubernetes objects.
     let Some(location) = prepare_location(&args, &mut test, &stale).await? else {
         return Ok(Exit::Passed);
     };

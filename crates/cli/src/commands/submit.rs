@@ -45,10 +45,13 @@ pub(crate) struct SubmitArgs {
 
 /// Compiles a test and submits it. Without `--watch`, standard output gets only the job's ID.
 pub(crate) async fn submit(mut args: Box<SubmitArgs>) -> Result<Exit, Failure> {
+    // This refuses a comparison only for `--smoke`, which sends too few requests for one.
     refuse_comparison(&args.load, &args.outputs)?;
     args.load.usage = if args.watch { LocustfileMode::Attended } else { LocustfileMode::Detached };
     let Test { mut compiled, script, locustfile } = source::load_test(&args.source, &args.load)?;
     request_resources(&args, &mut compiled.plan.run)?;
+    // This returns all outputs of the test. If one of them logs failed requests, it also changes
+    // the plan to record those.
     let outs = row_paths::outputs_for(&args.outputs.outs, &mut compiled, &args.source)?;
     check_script_flags(&args, script.as_ref())?;
 
@@ -64,6 +67,7 @@ pub(crate) async fn submit(mut args: Box<SubmitArgs>) -> Result<Exit, Failure> {
     // The workers write raw samples, so those outputs are part of the job.
     samples::attach_to_test(&outs, &mut compiled, samples::WorkerLifetime::Persistent)?;
     if !args.outputs.quiet {
+        // The note points out workflows whose iterations are multiplied by their VUs.
         crate::console::iteration_note::announce(&compiled.plan);
     }
 
@@ -71,6 +75,7 @@ pub(crate) async fn submit(mut args: Box<SubmitArgs>) -> Result<Exit, Failure> {
     let job = gate::submit(&api, compiled).await?;
     if !args.watch {
         warn_of_unwatched_outputs(&outs, baseline.as_ref());
+        // This prints the command that fetches any saved values and failed requests later.
         row_files::say_how_to_fetch(&outs, &watching::results_command(&api), job);
         print(&job.to_string())?;
         return Ok(Exit::Passed);

@@ -272,6 +272,7 @@ fn write(
     for file in &files {
         write_file(&file.path, file.content, file.is_private)?;
     }
+    // The first line of the test file points editors to this JSON schema.
     write_schema_beside(&flags.test_file)
 }
 

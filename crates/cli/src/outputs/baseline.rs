@@ -156,6 +156,8 @@ impl Baseline {
         let (inconclusive_reason, comparison) =
             match self.find_and_compare(result, location).await? {
                 Lookup::Compared(mut comparison) => {
+                    // The differences that `--accept` names do not make the comparison
+                    // inconclusive.
                     accept(&mut comparison, &self.accepted);
                     (comparison.inconclusive.clone(), Some(*comparison))
                 }
@@ -197,6 +199,7 @@ impl Baseline {
                 file.run.as_compared_run(),
                 ComparedRun::Result(result),
                 self.tolerance,
+                // A file comes without earlier runs to estimate noise from.
                 &[],
             )),
             (None, HistoryLocation::Gate(api)) => {

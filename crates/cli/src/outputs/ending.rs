@@ -41,6 +41,8 @@ pub(crate) fn show(
         is_stdout_taken: viewing.is_stdout_taken,
         results_command,
     };
+    // `script` is a k6 script. Its dialect is `K6` if it must behave exactly as in k6, and `Own` if
+    // it has the messages and exit codes of `hyperscale run`.
     let shown = match script {
         None => files::write_and_show(outs, result, view),
         Some(script) => match script.settings.dialect {
@@ -50,6 +52,7 @@ pub(crate) fn show(
     };
 
     // The rows are written even if another output has failed. Only one error can be returned.
+    // Rows are the values of `save` steps and the entries in the log of failed requests.
     let written = row_files::write(outs, result, results_command);
     if let (Err(_), Err(failure)) = (&shown, &written) {
         say(&format!("error: {failure}"));

@@ -25,6 +25,8 @@ pub(crate) fn write(
 ) -> Result<(), Failure> {
     let mut failures: Vec<Failure> = Vec::new();
     for out in outs {
+        // A row is one failed request, or the values of one `save`. `Values` is one file of `save`
+        // steps, and `Folder` is a folder for all such files.
         match out.rows() {
             Some(RowOutput::Failures) => failures.extend(write_failure_log(out, result).err()),
             Some(RowOutput::Values(file)) => failures.extend(write_values(out, file, result).err()),

@@ -168,6 +168,8 @@ async fn follow_connection(api: &Api, job: JobId, exporter: &mut Exporter) -> Ne
         match stream.next().await {
             Ok(Some(StreamItem::Plan(plan))) => exporter.set_plan(&plan),
             Ok(Some(StreamItem::Window(window))) => {
+                // A window has the metrics of one time interval. The exporter's notes say which
+                // outputs have started failing or have recovered.
                 exporter.add_window(&window);
                 add_notes(api, job, window.at_ms + window.length_ms, exporter.take_notes()).await;
             }

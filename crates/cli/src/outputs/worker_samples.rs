@@ -49,6 +49,7 @@ impl SampleOutputs for Outputs {
         attempt: AttemptId,
         targets: &Targets,
     ) -> Result<Box<dyn SampleWriter>, Box<dyn std::error::Error + Send + Sync>> {
+        // `settings` has the sample outputs of `--out`, which the client has sent with the job.
         let outputs: Vec<SampleOutput> =
             serde_json::from_str(settings).map_err(|_unknown| OpenError::UnknownSettings)?;
         if outputs.len() > OUTPUTS_MAX {

@@ -41,6 +41,7 @@ pub(crate) async fn conclude_locustfile(
         && let Some(verdict) = verdict_of_master(&result.summary, master_code)
         && verdict.apply(&mut result.summary)
     {
+        // `apply` has lowered the verdict, so the stored run needs the new verdict too.
         amend(result, Some(&verdict), location).await;
     }
 
@@ -95,6 +96,7 @@ pub(crate) fn locust_exit_code(result: &JobResult, master_code: Option<u8>) -> u
         Exit::ThresholdFailed | Exit::Inconclusive if has_thresholds => exit,
         // The thresholds were meant for the whole test, unless only Ctrl-C can end it.
         Exit::Interrupted if has_thresholds && !plan.policies().runs_until_stopped => exit,
+        // Own losses are load or metrics lost by the generator or the cluster, not by the target.
         Exit::Inconclusive if has_rate || summary.has_lost_own_load(max_missing(plan)) => exit,
         // Something other than the test itself has ended the job, such as a lost node.
         _ if summary.cause_kind.as_ref().is_some_and(|kind| kind != "test") => Exit::Failed,

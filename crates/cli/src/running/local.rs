@@ -106,6 +106,8 @@ impl LocalCluster {
         if let Some(relay) = relay {
             relay.connect(&self.api, job);
         }
+        // This starts the live pages and the export of aggregated metrics. Samples, which are
+        // single measurements, go to `writer` instead.
         let streaming = Streaming::without_samples(outs, &self.api, job)?;
 
         let web_address = opens_browser.then(|| self.open(&format!("run.html?run={job}")));

@@ -61,6 +61,7 @@ impl<P: Platform> TemporaryCluster<P> {
         outs: &[Out],
         opens_browser: bool,
     ) -> Result<JobResult, Failure> {
+        // The workers write raw samples, so the settings of those outputs are sent with the job.
         samples::attach_to_test(outs, &mut compiled, samples::WorkerLifetime::Ephemeral)?;
 
         let mut signals = Signals::new()?;

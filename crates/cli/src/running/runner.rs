@@ -124,6 +124,8 @@ pub(crate) async fn run_job(
 ) -> Result<Exit, Failure> {
     let Test { compiled, mut script, locustfile } = test;
     let is_single_process = locustfile.as_ref().is_some_and(Locustfile::runs_users);
+    // An attendant supervises the Python process that has imported the locustfile. That process
+    // either runs all users itself, or coordinates the workers like Locust's master.
     let attendant = locustfile.map(Attendant::begin).transpose()?;
 
     let is_quiet = viewing.display == ProgressStyle::Quiet;
@@ -131,6 +133,7 @@ pub(crate) async fn run_job(
         say(&format!("{warning}\n"));
     }
     if !is_quiet {
+        // The note points out workflows whose iterations are multiplied by their VUs.
         crate::console::iteration_note::announce(&compiled.plan);
     }
 

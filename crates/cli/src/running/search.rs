@@ -83,6 +83,7 @@ impl Searcher {
 
             // This adds the trial to the search, unless its job has failed.
             let Some(updated) = conclude_trial(&mut result) else { return Ok(result) };
+            // The trial's plan carries the search so far, so `updated` has the earlier trials too.
             search = updated;
             if let Some(trial) = search.trials.last() {
                 self.print_progress(began, &format!("  {}", trial_text(trial)));

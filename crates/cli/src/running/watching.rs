@@ -83,6 +83,7 @@ async fn until_ended(
 ) -> Result<Option<JobResult>, Failure> {
     let streaming = Streaming::start(outs, api, job)?;
     let context = RunContext::default();
+    // A new job takes a moment to reach all gates, so it may be unknown for `unknown_grace`.
     let followed =
         follow::follow(api, job, viewing.display, unknown_grace, interrupt, &context).await?;
 
@@ -90,6 +91,7 @@ async fn until_ended(
         FollowOutcome::Ended => {}
         FollowOutcome::Detached => {
             say(&format!("detached: {job} continues\n{}", follow_up_commands(api, job)));
+            // This prints the command that fetches any saved values and failed requests later.
             row_files::say_how_to_fetch(outs, &results_command(api), job);
             return Ok(None);
         }

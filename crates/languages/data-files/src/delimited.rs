@@ -16,6 +16,7 @@ pub(crate) fn read(bytes: &[u8], options: &Options, sink: Sink<'_>) -> Result<Ta
     let mut warnings = Vec::from_iter(ReadWarning::of_encoding(&decoded));
 
     let mut splitter = Splitter::new(&decoded.text);
+    // Excel's files can declare their delimiter in a first line such as `sep=;`.
     let declared = splitter.take_declared_delimiter();
     splitter.skip_through_line(options.skip.unwrap_or(0));
     let delimiter = match options.delimiter.or(declared) {
@@ -33,6 +34,8 @@ pub(crate) fn read(bytes: &[u8], options: &Options, sink: Sink<'_>) -> Result<Ta
     splitter.skips_spaces = options.trim == Some(true);
 
     let kind = FileKind::Delimited { encoding: decoded.encoding, delimiter };
+    // This also detects the title rows and the header. The table has only the columns, the format,
+    // and warnings, because the rows go to `sink`.
     let mut table = rows::read(&mut splitter, kind, &options, sink)?;
     warnings.append(&mut table.warnings);
     table.warnings = warnings;

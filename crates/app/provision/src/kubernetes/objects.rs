@@ -63,6 +63,8 @@ impl Objects {
             control_secret.insert(TOKENS.to_owned(), format!("local:admin:{}", keys.token));
         }
         let mut worker_secret = keys.files(index, NodeKind::Worker);
+        // With this key, a worker encrypts the result of `setup()`, which reaches the client
+        // through the pod's log.
         worker_secret.insert(transcript::KEY.to_owned(), transcript::key_of(keys));
 
         let mut control_pod = control_template(settings, kind, &name, datacenter);

@@ -22,6 +22,8 @@ pub(crate) struct AddArgs {
 
 pub(super) async fn add(args: AddArgs) -> Result<Exit, Failure> {
     let api = gate::api(&args.change.list.gate);
+    // The gates share one replicated ledger, and so do the managers of each datacenter. A spare is
+    // a member of a ledger that does not vote.
     let ledgers = Ledger::all(&voters::fetch_cluster(&api).await?);
 
     let mut members = Vec::new();
@@ -40,6 +42,7 @@ pub(super) async fn add(args: AddArgs) -> Result<Exit, Failure> {
         ));
     }
 
+    // The request lists all voters, so it is built again if another change completes first.
     let build_request = |ledger: &Ledger| {
         let mut nodes = ledger.voters.clone();
         nodes.extend(members.iter().map(|member| member.node));

@@ -58,6 +58,8 @@ pub(super) async fn run(matches: &ArgMatches, mut settings: Settings) -> Result<
     k6::warn(&script.settings.unused_output_warnings(&out_flags));
 
     let source = matches.get_one::<PathBuf>("file").map(|path| path.to_string_lossy());
+    // This returns all outputs of the test. If one of them logs failed requests, it also changes
+    // the plan to record those.
     let outs = row_paths::outputs_for(&out_flags, &mut compiled, &source.unwrap_or_default())
         .map_err(|failure| usage(failure.to_string()))?;
 
@@ -73,6 +75,7 @@ pub(super) async fn run(matches: &ArgMatches, mut settings: Settings) -> Result<
         return Ok(Exit::Passed); // `--dry-run` has printed the Kubernetes objects.
     };
 
+    // Output files of an earlier run are removed, so that they cannot be mistaken for new ones.
     files::clear(&outs)?;
     let test = Test { compiled, script: Some(script), locustfile: None };
     let opens_web_ui = false;

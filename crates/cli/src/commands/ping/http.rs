@@ -110,6 +110,7 @@ async fn connect(
     for &address in addresses {
         match Stream::open(origin, address, connector.as_ref(), timeouts).await {
             Ok((stream, timings)) => {
+                // `hop` collects what `ping` shows about one request and its response.
                 hop.address = Some(address.to_string());
                 hop.connect_us = Some(timings.connect.as_micros());
                 hop.tls_us = timings.tls.map(|time| time.as_micros());

@@ -144,6 +144,7 @@ impl SuiteRunner<'_> {
                 return Err(Failure::new(Exit::Interrupted, "interrupted before its start"));
             }
         };
+        // There is no location after `--dry-run`, which only prints the Kubernetes objects.
         let Some(location) = location else { return Ok(Exit::Passed) };
 
         let mut view = ViewOptions::from(&args.outputs);

@@ -129,6 +129,7 @@ impl JobExport {
                     self.exported_until_ms = window.at_ms + window.length_ms;
                 }
             }
+            // A note says that an output is failing, has recovered, or may lack metrics.
             for note in exporter.take_notes() {
                 self.add_note(note).await;
             }
@@ -136,6 +137,7 @@ impl JobExport {
             if is_over {
                 return self.fetch_result().await;
             }
+            // There are no new windows, or the gate has not yet stored its claim to send them.
             if update.is_none() {
                 self.wait_for_update().await;
             }

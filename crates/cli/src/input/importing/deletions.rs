@@ -187,6 +187,8 @@ fn add_conditions(workflow: &mut Workflow, permissions: &BTreeMap<StepIndex, Per
             });
         }
 
+        // Only deletions have a permission. Status 201 (Created) shows that this run has created
+        // the object.
         let is_allowed = match permissions.get(&request.step) {
             None => return,
             Some(Permission::Never) => Expr::Literal(Value::Bool(false)),

@@ -57,6 +57,7 @@ async fn verify_recording(
 
     for number in 1..=SESSIONS_MAX {
         let Verification { exit, requests } = run_session(number, flags).await?;
+        // `places` maps the name of each step to its location in the recording, such as "entry 3".
         let requests = locate_in_input(requests, &imported.places);
         if exit == Exit::Passed && requests.is_empty() {
             let shown = flags.test_file.display();
