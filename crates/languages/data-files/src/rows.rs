@@ -26,6 +26,7 @@ pub(crate) fn read<'a>(
     let layout = Layout::of(first, options, &mut warnings)?;
     let sampled_rows = sample.data_rows(&layout);
 
+    // A row of dashes, a subtitle, or units below the header gets a warning, but is still data.
     if let [first, others @ ..] = sampled_rows
         && (is_ruler_or_subtitle(first, others) || is_units_row(first, others))
     {

@@ -58,6 +58,8 @@ pub(crate) fn correlate(exchanges: &[Exchange<'_>], requests: &mut [Request], te
     find_password_fields(exchanges, test);
 
     let replays = Replays::new(exchanges, test.options.sessions);
+    // Replay failures describe what went wrong in the last replay. Correlation adds further ones,
+    // for values that were sent as recorded although they need a capture.
     test.report.replay_failures = replays.response_mismatches(exchanges);
 
     let values: Vec<RequestValue> = requests.iter_mut().flat_map(values_of).collect();

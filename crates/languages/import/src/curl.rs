@@ -120,6 +120,7 @@ impl Reader {
                     test.report.leave_out_request(place, &error.to_string());
                 }
             }
+            // The parser makes up this command for a variable that the test must set while it runs.
             ASSIGNMENT_PROGRAM if let Some(output) = &command.output_variable => {
                 if let Some(value) = argument {
                     let variable = output.name.clone();

@@ -88,6 +88,8 @@ struct DocumentBody {
 
 /// Renders the body of the test file, and adds the files that it includes to the test.
 fn render_body(test: &mut Test<'_>) -> DocumentBody {
+    // This also removes the common headers and credentials from the requests, so it must precede
+    // the rendering of the steps.
     let mut body = Mapping::default().with("defaults", defaults::extract(test));
     let mut writer = StepWriter::with_blocks();
     let workflows = render_workflows(test, &mut writer);

@@ -43,6 +43,7 @@ pub(crate) fn read(text: &str, test: &mut Test<'_>) -> Result<(), HarError> {
     let mut requests = Vec::new();
     for exchange in select::exchanges(&log.entries, test) {
         let request = request::translate(&exchange, &issued_cookies, test);
+        // A request is reported and left out if it is invalid, or if the test has too many.
         if let Some(request) = test.admit_request(request) {
             exchanges.push(exchange);
             requests.push(request);

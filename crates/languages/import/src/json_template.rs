@@ -80,6 +80,9 @@ impl JsonTemplate {
     /// Takes the text that this value was parsed from, and replaces the strings in it that have
     /// changed since. Returns `None` if a changed value cannot be found there, because it is a
     /// number or is written with escapes or placeholders.
+    ///
+    /// A request whose body may be signed needs this to keep its exact bytes. Its body is parsed so
+    /// that secrets can be replaced with placeholders, and then gets its formatting back.
     pub(crate) fn with_formatting_of(&self, original: Text) -> Option<Text> {
         let old_values = Self::parse(&original)?.into_texts();
         let new_values = self.clone().into_texts();

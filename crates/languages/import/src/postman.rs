@@ -68,6 +68,7 @@ pub(crate) fn read(text: &str, test: &mut Test<'_>) -> Result<(), PostmanError> 
     reader.sandbox.write_scripts(test);
 
     test.workflows.push(Workflow::single_iteration("collection", steps));
+    // These are defaults for all requests. `like` makes the HTTP client imitate Postman's.
     test.http.extend([
         ("like", Yaml::plain("postman")),
         ("version", Yaml::Text("1.1".to_owned())),

@@ -70,6 +70,7 @@ pub(crate) async fn call_script(
     };
 
     let started = clock::now();
+    // `limit` records a limit of the load generator that was exceeded, such as the body size.
     let limit_hit_before = vu.iteration.limit;
     script.host.position.set(script_position(vu, op));
     let result = match begin_call(&mut script, op, argument) {

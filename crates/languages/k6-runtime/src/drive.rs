@@ -52,6 +52,7 @@ pub(crate) async fn drive_with_timeout(
                 return result;
             }
 
+            // `requested_at` is the end of the last metrics window in which a request ended.
             let is_progressing =
                 run.requested_at().is_some_and(|at| clock::now() < at + SETUP_SILENCE);
             if !may_extend || !is_progressing {
@@ -59,6 +60,7 @@ pub(crate) async fn drive_with_timeout(
             }
             let Some(extension) = extensions.next() else { break };
             timeout += extension;
+            // This makes the leader extend the deadline of the whole job as well.
             run.extend_setup();
         }
     }
@@ -86,6 +88,7 @@ pub(crate) async fn drive_script(
     // Asynchronous operations, such as `http.asyncRequest()`, go on during every wait below. They
     // run on helpers, which borrow the VU's connections.
     let mut open: OpenOperations<'_> = None;
+    // `Done` resumes the script without a value, and also serves for the first step.
     let mut reply = Reply::Done;
 
     loop {

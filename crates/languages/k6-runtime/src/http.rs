@@ -70,6 +70,7 @@ async fn send_batch(
 ) -> Vec<Box<HttpResponse>> {
     // A `Vu` sends one request at a time. Its helpers are further `Vu`s that share its cookies.
     let concurrency = batch_concurrency(&requests, &op.source.settings);
+    // This returns all helpers, but only the first `concurrency` have the VU's current state.
     let mut helpers = vu.lend_helpers(concurrency);
 
     let responses: &RefCell<Vec<_>> = &RefCell::new(requests.iter().map(|_| None).collect());
@@ -85,6 +86,7 @@ async fn send_batch(
     });
     futures_util::future::join_all(senders).await;
 
+    // The VU gets its helpers back, and merges their iteration state into its own.
     vu.take_helpers(helpers, concurrency);
     responses.take().into_iter().flatten().collect()
 }
@@ -177,10 +179,13 @@ async fn send_with_redirects(
         params.redirects.or(op.source.settings.max_redirects).unwrap_or(DEFAULT_MAX_REDIRECTS);
     loop {
         let (method, url) = ready.method_and_url().unwrap_or_default();
+        // `exchange` sends the request through the engine, and the caller evaluates the response.
         let caller = HopCaller::new(Hop { url, method, params }, step, time_left, host);
         let (result, measurements) = exchange(vu, &ready, &caller).await;
         time_left = time_left.saturating_sub(measurements.duration);
 
+        // `net.kept` is the VU's buffer for the last response. The result is the next request, an
+        // error for an invalid location, or `None` if no redirect is followed.
         let redirect = match &result {
             Ok(received) if redirects_left > 0 => ready.redirected(received.status, &vu.net.kept),
             Ok(_) | Err(_) => None,

@@ -64,6 +64,7 @@ async fn load_script(vu: &mut Vu, op: &ScriptOp) -> Result<Box<ScriptVu>, Thrown
     let mut script = Box::new(ScriptVu { js, host, source: Rc::clone(&op.source) });
 
     let environment = Rc::clone(&op.source.environment);
+    // `load` only begins the call. The init code runs in `drive_script`.
     script.js.load(environment).map_err(|error| stack_allocation_error(&error))?;
     match drive_script(vu, &mut script, op).await {
         Ok(_) => Ok(script),

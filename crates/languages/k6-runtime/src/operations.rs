@@ -154,6 +154,7 @@ impl<'a> Operations<'a> {
         if let Some(connection) = connection {
             connection.hand_over(vu, &mut helper);
         }
+        // The feed passes server-sent events to the script while the response is still arriving.
         if is_stream {
             let feed = Rc::<Feed>::default();
             self.feeds.push((pending.id, Rc::clone(&feed)));
@@ -283,6 +284,7 @@ pub(crate) async fn wait_for_event(
     }
 
     let now = clock::now();
+    // `overdue` is how long the timer has already been due, so this time can be in the past.
     let timer_due = (now + until_timer).checked_sub(overdue).unwrap_or(now);
     for listen in &mut listens {
         listen.timeout = until_timer;

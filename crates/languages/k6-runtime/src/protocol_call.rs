@@ -1,4 +1,7 @@
 //! Calls that scripts make with protocols other than HTTP.
+//!
+//! The `keys` of a call are its parameters. The engine's `exchange` makes the call, leaves the
+//! response in the VU's buffer `net.kept`, and has the *caller* evaluate it in `evaluate_try`.
 
 use hyperscale_engine::{
     CallOptions, Caller, Evaluation, InFlight, Role, Run, TryResult, Vu, exchange,
@@ -168,6 +171,7 @@ fn prepare_call(
         let label = run.work.secrets.mask_name(format!("{} {name}", request.protocol).trim_end());
         run.recorder.borrow_mut().part(op.step.step, &label)
     };
+    // A stream counts as one request, from the call that opens it to the call that closes it.
     let role = match counts {
         CountedAs::Request(name) => Role::Request(Some(part(&name))),
         CountedAs::Opens(stream, name) => Role::Opens(stream, part(&name)),

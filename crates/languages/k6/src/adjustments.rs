@@ -68,6 +68,7 @@ impl Loaded {
                 return Err(AdjustError::SeveralLoads(first.clone()));
             }
             let mut kept = scenarios[first].as_object().cloned().unwrap_or_default();
+            // Workload keys, such as `exec` and `env`, say what a scenario runs, and not how much.
             kept.retain(|key, _| is_workload_key(key) || key.eq_ignore_ascii_case("gracefulStop"));
             load.extend(kept);
             scenarios.insert(first.clone(), Value::Object(load));

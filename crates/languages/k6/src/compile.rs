@@ -217,6 +217,8 @@ impl Compiler {
     /// Turns the opened files and the `SharedArray`s into blobs, and lists them in the bundle.
     fn pack_data(&mut self) -> Result<Blobs, OptionsError> {
         let is_local = self.settings.is_local;
+        // This chooses what fits the size limits: everything, the arrays without the files that
+        // only they need, or just the files, from which workers build the arrays again.
         let attachments = if is_local {
             Attachments::for_this_machine(&self.inspected)
         } else {
@@ -256,8 +258,11 @@ impl Compiler {
         let script = self.attach_bundle(&mut blobs)?;
         let dialect = self.bundle.dialect;
         let files = &self.settings.files;
+        // The plan starts with the settings of `ext.hyperscale`, and the `--set` overrides in
+        // `sets`.
         let (mut plan, mut secrets) = extension::base_plan(&self.name, &self.options, sets, files)?;
         plan.scripts = vec![script];
+        // The policies give the result k6's rules, such as failing a test only by its thresholds.
         plan.stated_policies = Some(script_policies(dialect));
         plan.needs.merge(&needs_of(&self.bundle, files.protocols));
 

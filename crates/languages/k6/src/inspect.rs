@@ -90,6 +90,7 @@ fn run_inspection(bundle: &Rc<Bundle>, inspector: &Rc<Inspector>) -> Result<Insp
     let arrays = Arc::<SharedArrays>::default();
     let mut vu = start_vu(bundle, Rc::clone(inspector), &arrays)?;
 
+    // `export` and `functions` only begin a call, whose result comes from `finish_call`.
     vu.export("options")?;
     let options = match finish_call(&mut vu, None)? {
         Some(json) => serde_json::from_str(&json)?,
@@ -217,6 +218,7 @@ fn finish_call(vu: &mut Vu, io: Option<&dyn ScriptIo>) -> Result<Option<String>,
                 completed.push_back(Reply::Ended(id, Box::new(outcome)));
                 Reply::Done
             }
+            // Here, `Done` means that the script's next timer is due, so timers fire at once.
             Ask::Wait(_) => completed.pop_front().unwrap_or(Reply::Done),
         };
     }

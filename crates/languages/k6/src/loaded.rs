@@ -198,6 +198,7 @@ impl Loaded {
                 return Err(SourceError::PackageInArchive(specifier.clone()));
             }
 
+            // Hyperscale has this library built in, so bundling did not fetch it, but k6 needs it.
             if is_built_in && is_url && !remote.contains_key(specifier) {
                 match fetch(specifier) {
                     Ok(code) => {
@@ -310,6 +311,8 @@ impl Input {
                 self.archive.as_ref().map(|archive| archive.env.clone()).unwrap_or_default();
             let variables =
                 Variables::new(archived, &settings.system, &settings.env, &bundled.usage);
+            // VUs on a cluster get only some of the variables. The bundle lists the names of the
+            // others, so that a VU can report an attempt to read one.
             variables.record_withheld(&mut bundled.bundle, &bundled.usage, settings.is_local);
 
             let disk = Disk {
@@ -319,6 +322,7 @@ impl Input {
                 is_uploaded: !settings.never_runs,
             };
             let values = variables.for_vus(settings.is_local);
+            // `inspect` runs the init code. `missing` has the imports that the bundle lacked.
             let (inspected, missing) = inspect(&Rc::new(bundled.bundle.clone()), disk, &values);
 
             if missing.is_subset(&computed) {

@@ -1,4 +1,7 @@
 //! Decides which lines of a log a test sends, and accounts for all others in the report.
+//!
+//! In the report, a *difference* says that the test may not behave like the log, and a *remark*
+//! only informs. A request that is *left out* is a difference, and a *skipped* one is a remark.
 
 use std::collections::BTreeSet;
 
@@ -68,6 +71,7 @@ impl Selection {
             return None;
         }
 
+        // `true` counts the request as translated.
         report.requests.add(true);
         self.record_selected(&entry);
         Some(entry)

@@ -215,6 +215,7 @@ fn json_with_replaced_keys(
     has_replaced_key: &mut bool,
     replace: Replace<'_>,
 ) -> Text {
+    // `Plain` is a number, a boolean, or `null`. `Typed` is an expression that keeps its type.
     match json {
         JsonTemplate::Plain(written) => written.as_str().into(),
         JsonTemplate::Text(text) => json_string(text),

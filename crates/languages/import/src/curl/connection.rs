@@ -90,6 +90,7 @@ pub(super) fn add_shared_setting(
         _ => return None,
     };
 
+    // If an earlier command has set another value, that value stays, and the report says so.
     context.test.share_setting(context.place, setting.key, setting.value, setting.section);
     Some(setting.key)
 }

@@ -84,6 +84,7 @@ impl Scanner<'_, '_> {
 
             let is_last = index + 1 == command_count;
             command.stdin = command.stdin.or(piped_output);
+            // The output is known only for a few simple commands, such as `echo` and `cat`.
             piped_output = if is_last { None } else { command.predicted_output() };
 
             let mentions_curl = command.words.iter().any(|word| word.as_literal() == Some("curl"));

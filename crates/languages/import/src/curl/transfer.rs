@@ -205,6 +205,8 @@ impl Transfer {
         }
 
         if let Some(value) = value_to_send {
+            // This drops headers that the HTTP client writes itself, and turns bearer and basic
+            // credentials into the request's `auth`.
             self.request.add_header(name, value)?;
         }
         Ok(())

@@ -152,6 +152,7 @@ fn set_body(request: &mut Request, data: &PostData<'_>, test: &mut Test<'_>) {
             let note = "the recording has damaged a binary body; replace it with a `file`";
             test.report.note_difference(place, note);
         }
+        // Depending on the content type, this parses the text as JSON or as a form.
         request.set_body((*data.text).into(), &data.mime_type);
     } else if is_multipart {
         let parts =

@@ -236,6 +236,7 @@ impl<'e> Reader<'_, '_, 'e> {
 
             // These affect only order and timing, so a plain group still sends the same requests.
             "RandomOrderController" | "CriticalSectionController" => {
+                // Unread settings are reported as untranslated. The note below already covers them.
                 controller.mark_all_read();
                 let message = format!("the steps of a {kind} run in order, and in all VUs at once");
                 self.note_difference(controller, &message);

@@ -100,6 +100,8 @@ impl Reader<'_, '_, '_> {
         if counter.is_true("CounterConfig.reset_on_tg_iteration") && sharing == Sharing::PerThread {
             self.group.iteration_start.push(assign(&cursor, BEFORE_FIRST));
         }
+        // A counter that all thread groups share continues where the earlier groups end. This also
+        // records how far the current group advances it.
         let used_by_earlier_groups = self.register_cursor_use(&cursor, sharing, scope, counter);
 
         let format = self.constant_property(counter, "CounterConfig.format")?;

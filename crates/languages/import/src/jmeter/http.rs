@@ -121,6 +121,7 @@ impl<'e> Reader<'_, '_, 'e> {
     ) -> Result<Request, HttpError> {
         let method = self.constant_setting(sampler, "method")?;
         let method = if method.is_empty() { "GET" } else { &method };
+        // A verbatim request keeps the exact bytes of its query and body, which may be signed.
         let mut request = self.test.verbatim_request(&sampler.element.place(), method);
         request.name = sampler.element.name().to_owned();
         self.set_charset(&mut request, sampler)?;

@@ -78,6 +78,7 @@ impl Reader<'_, '_, '_> {
         }
         self.add_captures_and_checks(&mut request, scope, Protocol::Sql);
 
+        // `true` counts the request as translated.
         self.test.report.requests.add(true);
         let sql = Sql { connection, query: statement.query, params: statement.params };
         Ok(Step::Sql { request: request.into(), sql })

@@ -37,6 +37,8 @@ impl<'e> Reader<'_, '_, 'e> {
         outer: &Scope<'e>,
     ) -> Vec<Step> {
         let children = self.enabled_children(sampler);
+        // The scope has the elements that apply to the sampler, such as timers and assertions: its
+        // own children, and those of the enclosing elements.
         let scope = self.inner_scope(&children, outer);
         for nested in children.iter().filter(|child| child.is_step()) {
             self.leave_out(nested, "a sampler cannot contain others");

@@ -187,6 +187,7 @@ impl<'e> Reader<'_, '_, 'e> {
     fn apply_authorization_manager(&mut self, request: &mut Request, scope: &Scope<'e>) {
         let Some(manager) = self.effective_manager("AuthManager", scope) else { return };
         // Clearing has no effect, because the credentials are the same in each iteration.
+        // Marking the settings as read keeps them from being reported as untranslated.
         manager.mark_read("AuthManager.clearEachIteration");
         manager.mark_read("AuthManager.controlledByThreadGroup");
 

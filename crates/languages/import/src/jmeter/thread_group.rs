@@ -141,6 +141,7 @@ impl<'e> Reader<'_, '_, 'e> {
         self.set_load(group, &mut workflow);
         if self.group.threads == 0 {
             self.remark(group, "left out: a thread group without threads");
+            // This keeps the group's settings and children from being reported one by one.
             group.mark_subtree_read();
             return None;
         }

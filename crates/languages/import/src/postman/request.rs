@@ -159,7 +159,10 @@ impl Reader<'_, '_> {
             return translation.apply(self.test, request);
         }
 
+        // The discarded translation has added notes and secrets, which are removed again. The
+        // scripts then count as one translated element.
         self.test.roll_back(before_translation);
+        // This also reports variables that rely on Postman's separate scopes, which a test merges.
         record_accesses(self.test, &self.place, &usage.accesses);
         self.test.report.elements.add(true);
         let call = SandboxCall { scripts, phase, usage, raw_request, changed_variables };

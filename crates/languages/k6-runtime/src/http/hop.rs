@@ -98,6 +98,7 @@ impl<'a> HopCaller<'a> {
         let mut meters = host.source.meters.borrow_mut();
         let mut recorder = host.run.recorder.borrow_mut();
         let name = params.name.as_deref();
+        // All requests of a script belong to one step. A part of that step has its own statistics.
         let part = meters.request_parts.find_or_add(&mut recorder, step, method, url, name);
 
         let reads_body = host.source.settings.body_type(params) != BodyAs::Nothing;
@@ -186,6 +187,7 @@ impl Caller for HopCaller<'_> {
             Ok(body) => body,
             Err(failure) => return failed(failure, measurements),
         };
+        // This is the limit of the load generator, if any, that kept the body from the script.
         let limit = if let Body::OverLimit(limit) = body { limit } else { None };
 
         // The script decides which statuses are successful: it can accept a 404, or refuse a 200.

@@ -1,4 +1,6 @@
 //! Builds the HTTP request of a script, or the response to a request that cannot be built.
+//!
+//! A script in *k6's dialect* (`is_k6`) follows k6 wherever Hyperscale would behave differently.
 
 use std::rc::Rc;
 
@@ -106,6 +108,7 @@ pub(super) async fn reject_request(
     if request.url.starts_with("undefined") {
         message.push_str("; if it comes from __ENV, set the variable with -e NAME=VALUE");
     }
+    // This also pauses briefly, so that a VU that sends nothing does not occupy the whole core.
     vu.count_unsent(step, &[], message.clone()).await;
 
     // For k6, a URL without a scheme is valid, and fails only for its unknown protocol.
@@ -113,6 +116,7 @@ pub(super) async fn reject_request(
     let is_k6_dialect = host.source.is_k6;
     let has_scheme = request.url.contains("://");
     let is_valid_url = (is_k6_dialect && !has_scheme) || Address::is_url(&request.url);
+    // The dialects differ for such a URL, which is noted for a warning to the user.
     host.note_difference(Difference::InvalidUrl, || !is_valid_url && has_scheme);
 
     // k6 records no metrics for a URL that it cannot parse.

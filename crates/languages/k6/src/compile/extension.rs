@@ -36,6 +36,8 @@ pub(super) fn not_secret(
 
 /// Builds a plan with the settings that k6 lacks, such as datacenters, by compiling
 /// `ext.hyperscale` as a test file.
+///
+/// `sets` has the paths and values of `--set`, which override those settings.
 pub(super) fn base_plan(
     name: &str,
     options: &Values,

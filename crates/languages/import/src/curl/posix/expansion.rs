@@ -25,6 +25,7 @@ impl Scanner<'_, '_> {
         let name = self.take_while(is_name_char);
         if is_braced {
             let modifier = self.take_while(|c| c != '}');
+            // This consumes the `}`, and fails if the script ends before it.
             self.require_char(line)?;
 
             if let Some(default) = literal_default(modifier) {

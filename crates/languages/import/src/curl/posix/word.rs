@@ -42,6 +42,7 @@ impl Scanner<'_, '_> {
 
                 '\'' => {
                     word.push_text(self.take_while(|c| c != '\'').into());
+                    // This consumes the closing quote, and fails if the script ends before it.
                     self.require_char(line)?;
                 }
                 '"' => word.push_text(self.read_expanded_text(Quoting::DoubleQuotes, nesting)?),

@@ -188,6 +188,8 @@ impl Transfer {
             return;
         }
 
+        // `Request::set_body` parses the data as JSON or as a form if this header says so. Its
+        // second argument is a default for the header, which is not needed here.
         let content_type = request.header("content-type").map(Text::literal_prefix);
         match (content_type, data.as_literal()) {
             // The command has removed the header. A test can send only a file without it, and a

@@ -1,4 +1,7 @@
 //! Controllers that run one child each time that they are reached: Random and Interleave.
+//!
+//! A *pass* is one run through the children of a controller. A *state variable* belongs to a VU and
+//! keeps its value between passes; the last argument of `state_variable` is its initial value.
 
 use super::{Child, Pass, SEQUENTIAL_KINDS};
 use crate::expression::{string_literal, variable};

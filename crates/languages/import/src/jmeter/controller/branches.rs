@@ -88,6 +88,7 @@ impl Reader<'_, '_, '_> {
         let names: Vec<&str> = pass.children.iter().map(|child| child.element.name()).collect();
 
         // The variable first holds the value, so that it is evaluated once, and then the index.
+        // Each VU has its own copy of this variable, which starts at 0.
         let case = self.state_variable(controller, "case", "0");
         let mut steps = std::mem::take(&mut pass.prologue);
         steps.push(assign(&case, &format!("{}.trim()", value.string_expression())));

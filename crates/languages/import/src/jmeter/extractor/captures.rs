@@ -212,6 +212,8 @@ impl Reader<'_, '_, '_> {
         for group in 0..=GROUP_MAX {
             let group_name = format!("{name}_g{group}");
             if self.read_variables.contains(&group_name) {
+                // Without a match, the value is the literal `${name_g1}`, for example, which is
+                // what JMeter sends for an unset variable.
                 let unset = Otherwise::Text(self.test.unset_variable_text(&group_name));
                 Capture::value(&group_name, format!("{groups}[{group}]"), unset).add_to(captures);
             }

@@ -76,6 +76,8 @@ impl Reader<'_, '_, '_> {
             }
             BodyKind::File(file) => {
                 let path = self.constant_property(file, "File.path")?;
+                // The file is copied into the test. A missing one is reported, and its copy is
+                // empty.
                 request.body = Body::File(self.test.copy_file(&request.place, &path));
                 request.set_default_content_type(file.text("File.mimetype"));
             }

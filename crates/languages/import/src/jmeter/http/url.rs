@@ -109,6 +109,8 @@ impl Reader<'_, '_, '_> {
         }
 
         // Only a `PathKind::PathOrUrl` has a fallback origin.
+        // Its URL starts with a variable, and that origin is used if the variable holds just a
+        // path.
         if request.fallback_origin.is_some()
             && !named.is_empty()
             && let Some(Piece::Placeholder(url_start)) = request.url.pieces().first().cloned()

@@ -1,5 +1,9 @@
 //! Evaluates calls of functions and methods symbolically. The resulting [`JsValue`] has an
 //! equivalent expression for the test file, and `None` means that there is none.
+//!
+//! A `Json` value is a part of the response's JSON, and an `Untyped` value has a type that is known
+//! only when the test runs. A statement is *inexact* if its translation can give another result
+//! than JavaScript.
 
 use hyperscale_plan::CaptureFrom;
 use oxc::ast::ast::{Argument, CallExpression, Expression};
