@@ -30,6 +30,7 @@ pub fn compile_step_script(
     let Bundled { mut bundle, usage, folders } =
         bundle(path, None, files, fetch, &ComputedImports::new()).map_err(SourceError::Bundle)?;
 
+    // The init code gets only the environment variables that the script's source names.
     let mut variables = BTreeMap::new();
     for name in usage.names {
         if let Some(value) = environment(&name) {
@@ -44,6 +45,7 @@ pub fn compile_step_script(
     // if there are variables, only the files are uploaded, and workers build the arrays again.
     let attachments =
         if variables.is_empty() { Attachments::for_gate(&inspected) } else { Attachments::Files };
+    // Packing also writes the hashes of the files and arrays into the bundle.
     let blobs = attachments.pack(&mut bundle, &inspected, None).map_err(OptionsError::Attach)?;
     bundle.options = json!({});
 

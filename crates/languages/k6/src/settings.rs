@@ -183,6 +183,7 @@ impl Settings {
             .map(|setting| setting.key)
             .collect();
         given.retain(|_, value| !value.is_null());
+        // `normalize_case` corrects the known keys in place, and returns the unknown ones.
         for name in normalize_case(&mut given, &known) {
             given.shift_remove(&name);
             notices.push(Notice::Warning(format!("{source} has an unknown option `{name}`")));

@@ -174,6 +174,7 @@ async fn exchange(
     let mut settings = NetSettings::default();
     settings.tls.insecure = is_insecure;
     let protocols = Protocols::of_client(&settings, &HttpSettings::default(), &Secrets::default());
+    // This applies the proxies that the environment variables name.
     protocols.dialer().use_environment();
 
     let mut response = KeptResponse::default();
@@ -196,6 +197,7 @@ async fn exchange(
             }
             _ => {
                 let url = request.method_and_url().map_or("", |(_, url)| url).to_owned();
+                // This decompresses the body according to its `Content-Encoding`.
                 let body = readable_body(&response).0.into_owned();
                 return Ok(Received { url, status, head: response.head.clone(), body });
             }

@@ -248,6 +248,7 @@ fn parse_threshold(
         after: abort_delay,
         during: None,
         for_at_least: Duration::ZERO,
+        // k6 evaluates a threshold regardless of the sample size, and treats missing data as 0.
         uses_k6_rules: true,
         starts_at_zero: false,
     })

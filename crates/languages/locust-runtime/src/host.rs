@@ -159,6 +159,8 @@ impl PythonHost {
     pub(crate) fn on_frame(&self, number: u32, frame: FromPython<'_>) {
         match frame {
             FromPython::Request(request) => self.on_request(number, &request),
+            // A verdict is the final result of a request that the engine has sent. A sample reports
+            // a request that Python has sent itself.
             FromPython::Verdict(verdict) => self.requests.apply_verdict(number, verdict),
             FromPython::Sample(sample) => self.on_sample(number, sample),
             FromPython::Trust(ca_pem) => {
@@ -166,6 +168,8 @@ impl PythonHost {
             }
             FromPython::Close(pool) => self.with_user(number, |user| user.close_pool(pool)),
 
+            // `Done` ends a task or `on_start`, and has the time that the user wants to wait next.
+            // `Gone` means that the user itself has ended.
             FromPython::Done(wait) => {
                 self.with_user(number, |user| user.on_end(TaskEnd::Done(wait)))
             }

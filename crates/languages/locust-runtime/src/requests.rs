@@ -95,6 +95,7 @@ impl Requests {
     /// Sends a request in a task of its own, which then passes the response to Python.
     pub(crate) fn send(self: &Rc<Self>, number: u32, user: Rc<User>, request: &Request<'_>) {
         let Ok(address) = Address::parse(&String::from_utf8_lossy(request.url)) else {
+            // Python then sends this request itself, and also later ones to the same host.
             return self.respond(number, &Response::DECLINED);
         };
         user.has_requested.set(true);
@@ -107,6 +108,7 @@ impl Requests {
         self.open.borrow_mut().insert(number, open);
 
         let requests = Rc::clone(self);
+        // `trust` is the number under which Python has registered a set of CAs.
         let trusted = self.clients_by_trust.borrow().get(&request.trust).cloned();
         let pool = PoolKey { pool: request.pool, trust: request.trust };
         let timeouts = Timeouts { connect: request.connect, silence: request.silence };
@@ -250,6 +252,8 @@ pub(crate) fn count_sample(class: &UserClass, user: Option<&User>, sample: Sampl
     let outcomes = String::from_utf8_lossy(sample.outcomes);
     let mut outcomes = outcomes.split(',');
     let outcome = outcome_named(outcomes.next().unwrap_or_default());
+    // A label is the request's type and name in Locust. Many labels can share a step of the plan,
+    // so each is counted as a separate part of that step.
     let (step, part) = class.part(sample.label);
     class.count_timed_in_python(part);
 

@@ -153,6 +153,7 @@ async fn close_class(host: &PythonHost, class: &Rc<UserClass>) {
 
     class.is_closing.set(true);
     host.wait_until(|| class.users.get() == 0 || is_out_of_time()).await;
+    // Count the requests that are still open, and record the time at which the class's load ended.
     host.requests.abandon(class).await;
     class.note_end();
     let has_unfinished_users = class.users.get() > 0;

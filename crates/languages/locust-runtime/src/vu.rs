@@ -71,6 +71,7 @@ impl UserVu {
         self.vu.iteration.has_requested = user.has_requested.take();
         // If the load generator could not send a request, the exception is not the target's fault.
         if has_raised && unsent.is_none() {
+            // An exception fails the iteration in the same way as an `assert` in a test file.
             self.vu.note_failed(FailedBy::Rule);
         }
 

@@ -79,6 +79,7 @@ pub fn sample_call(
     let trace = &call.trace;
     #[expect(clippy::cast_precision_loss, reason = "metrics are floating")]
     let of_call = [
+        // `call.from` is the time at which the request was due, which can precede its start.
         (LATENCY, milliseconds(end.saturating_duration_since(call.from))),
         (K6Metric::DataSent.sampled(), trace.bytes_out.get() as f64),
         (K6Metric::DataReceived.sampled(), trace.bytes_in.get() as f64),

@@ -48,10 +48,13 @@ pub(crate) fn compile_workflow(
     let plan = run.plan();
     let workflow = run.workflow();
 
+    // The first core to get here reads the data rows and creates the counters of `sequence()`. The
+    // worker's other cores that run this load reuse them.
     let shared: Arc<SharedByCores> = run.shared().unwrap_or_default();
     let rows = shared.rows.get_or_init(|| Ok(Arc::new(Rows::read(plan, &work.blobs)?)));
     let sequences = shared.sequences.get_or_init(|| Arc::new(Sequences::new(workflow, work)));
 
+    // A visit is the browser-like state of a VU: its last HTML page, cache, and OAuth tokens.
     let uses = VisitFeatures::of(workflow);
     let mut compiler = Compiler {
         run,
@@ -311,6 +314,7 @@ impl Compiler<'_> {
 
         let http = HttpCall::read(&step.call)?;
         let is_http = http.is_some();
+        // `like` is the client that the request imitates, such as a browser or JMeter.
         let (like, cache) =
             http.map(|http| (http.options.like, http.options.cache)).unwrap_or_default();
 

@@ -87,6 +87,7 @@ impl StepVu {
         if !rule.is_logged.replace(true) {
             run.log(&format!("iteration failed: {}", describe(self)));
         }
+        // The failure counts like a request, so an iteration pauses here at most once.
         if !std::mem::replace(&mut self.iteration.has_requested, true) {
             // Without a pause, a VU that sends nothing would occupy the whole core.
             clock::sleep_until(clock::now() + UNSENT_PAUSE).await;

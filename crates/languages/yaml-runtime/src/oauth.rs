@@ -133,6 +133,7 @@ impl StepVu {
         let grant = match self.token_request(oauth, None) {
             Ok(grant) => grant,
             Err(error) => {
+                // This counts a failed request, and also pauses the VU briefly.
                 self.count_unsent(oauth.step, &[], error.0).await;
                 return false;
             }
@@ -237,6 +238,7 @@ impl StepVu {
             return Err(NoToken::Failed);
         };
 
+        // Register the token as a credential, so that recorded requests do not reveal it.
         self.run.mask_authorization(&token.authorization);
         slot.after_failure.note_success();
         if let Some(throttled) = self.program.throttled.borrow().get(&oauth.step) {

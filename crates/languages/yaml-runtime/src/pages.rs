@@ -32,6 +32,7 @@ impl StepVu {
         call: &PageCall,
     ) -> StepOutcome {
         let run = Rc::clone(&self.run);
+        // The visit holds the VU's last HTML page and its cache. A clone shares both.
         let visit = self.state.visit.get_or_insert_default().clone();
         // A form can come from an earlier page, but resources belong only to the last response.
         if call.is_for_resources() && !visit.is_page_current {
@@ -54,6 +55,7 @@ impl StepVu {
             },
             Err(error) => {
                 self.count_unsent(request.step.step, &request.step.checks, error.0).await;
+                // Unlike `Failed`, this outcome never lets the iteration continue.
                 StepOutcome::MissingValue
             }
         }
@@ -93,6 +95,8 @@ impl StepVu {
         let queue = RefCell::new(requests.into_iter());
         let next = || queue.borrow_mut().next();
 
+        // Helpers are additional VUs that act with this VU's state. The list may be longer than
+        // `count`, but only the first `count` helpers have received that state.
         let mut helpers = self.lend_helpers(count);
         let loads = helpers[..count].iter_mut().map(async |helper: &mut Self| {
             let mut worst = StepOutcome::Ok;

@@ -79,8 +79,11 @@ impl StepVu {
                 return StepOutcome::MissingValue;
             }
 
+            // The engine sends, retries, and counts the request. It calls `evaluate_try` below for
+            // the checks and captures.
             let RequestEnd { outcome, is_unwritten } = exchange(self, prepared, request).await;
             if request.keeps_page {
+                // Later steps take forms and resources from the last HTML page.
                 self.keep_page(outcome);
             }
             self.net.kept.free_large();
@@ -273,6 +276,8 @@ impl Caller for Request {
             if let Err(failure) = &try_result.result
                 && matches!(failure.outcome, Outcome::Timeout | Outcome::Reset)
             {
+                // `values` are the protocol's own metrics. Those that the interrupted call could
+                // not measure are counted as unrecorded.
                 let TryResult { values, silence, .. } = &try_result;
                 streams::count_unfinished(&vu.run, &self.series, values, *silence);
             }

@@ -164,8 +164,10 @@ fn compile_with(
 
     overrides::apply(&mut root, options.sets, &mut collector);
     edits.add_thresholds(&mut root, &mut sources);
+    // Includes and environments are already merged, so `--set` can no longer change those sections.
     environments::refuse_late_keys(&mut root, &mut collector);
     vars::warn_of_unread(&root, &declared_vars, &includes, options, &mut collector);
+    // Remove unused definitions of included files, so that their secrets and data are not required.
     unused::drop_unused(&mut root, &includes, options);
     edits.remove_left_out(&mut root);
 

@@ -73,6 +73,7 @@ impl Validator<'_> {
             let place = Place::of_key(key, topic);
             match keys_of(self.protocols, section).find(|known| known.name == place.key) {
                 Some(known) => {
+                    // Record the key and its chosen word among the features that the test needs.
                     let is_chosen = |choice: &str| self.consts.has_text(value, choice);
                     add_key(self.needs, section, known, &is_chosen);
                     self.check_value(value, &known.kind, place);

@@ -27,6 +27,8 @@ pub(super) fn notice_for(
         return Some(Notice::Refusal(format!("{subject} is invalid: {why}")));
     }
 
+    // A value that turns a feature off needs no notice. Neither does `extended`, the compatibility
+    // mode in which scripts always run.
     let requests_default =
         value == false || ["", "none", "extended"].iter().any(|word| value == word);
     if requests_default {
@@ -43,6 +45,7 @@ pub(super) fn notice_for(
     }
 
     let text = |why: &str| format!("{subject} has no effect here; {why}");
+    // `Dialect::K6` is the command `hyperscale k6`, and `Dialect::Own` is any other command.
     match (setting.effect, dialect) {
         (Effect::Applied(_), _) | (Effect::AppliedInK6(_), Dialect::K6) => None,
         (Effect::AppliedInK6(_), Dialect::Own) => {

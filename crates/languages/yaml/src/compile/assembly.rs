@@ -60,6 +60,8 @@ impl<'n> Compiler<'n> {
         plan.stated_policies = Some(lifecycle.policies());
         self.warn_of_unused_blocks(file);
         self.read_outputs(file);
+        // `needs` lists the features that a worker must support, including functions in
+        // expressions.
         add_functions(&mut self.needs, &plan.workflows);
         self.move_tables_into(&mut plan);
 
@@ -67,12 +69,18 @@ impl<'n> Compiler<'n> {
         plan.net.bandwidth = self.bandwidth_limits(file, &plan);
         plan.run = self.run_settings(file, &plan);
         self.check_data_use(file, &plan);
+        // A pausing VU cannot start an iteration, so this raises each default `max_vus`.
         self.allow_for_think_time(file, &mut plan);
+        // A ceiling is the most that a running load may be scaled to.
         self.check_ceilings(file, &plan);
         plan.thresholds = self.thresholds(file, &plan);
+        // If steps such as `assert` can fail iterations and no threshold covers that, this adds
+        // implied thresholds.
         self.add_iteration_thresholds(file, &mut plan);
 
         if !self.collector.has_errors() {
+            // This masks step names, embeds the masked source if it fits, and reports a plan that
+            // is too large or cannot be decoded again.
             self.prepare_for_storage(&mut plan, text);
         }
         plan

@@ -46,6 +46,7 @@ impl<'n> Compiler<'n> {
 
         let mut keys = self.written_keys(spec.section, written)?;
         self.add_derived_keys(spec, step, &mut keys)?;
+        // An object without placeholders becomes constant JSON text, which can be checked in full.
         let mut object = fold_constant(JsonTemplate::Object(keys.values.clone()));
         if let Err(draft) = check_call(protocol, step, &object, &keys.files) {
             self.collector.push_once(draft);

@@ -53,6 +53,8 @@ impl<'n> Compiler<'n> {
             CaptureFrom::Value(expr) => self.duration_unit(expr),
             _ => None,
         };
+        // The origin decides how a relative URL in this variable is resolved. The unit allows a
+        // warning if the value is recorded in a metric with another unit of time.
         self.note_assignment(local, ValueOrigin::Response);
         self.note_duration(local, unit);
         Some(Capture { local, from, default, index, keeps_previous })

@@ -58,6 +58,7 @@ impl<'n> Compiler<'n> {
         let url = self.url(fields.get("token_url")?)?;
         Some(HttpCall {
             method: "POST".to_owned(),
+            // Only a URL that starts with a placeholder has a base, in case it turns out relative.
             base: self.base_of(&url),
             url,
             headers: vec![("accept".to_owned(), Template::literal("application/json"))],

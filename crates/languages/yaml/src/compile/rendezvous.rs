@@ -32,6 +32,8 @@ impl Compiler<'_> {
         let period = self.read(pause.get("every"), Consts::positive_duration);
         let first = self.read(pause.get("until"), Consts::positive_duration).or(period)?;
 
+        // The instant is in milliseconds since the start of the workflow. With `every`, it moves by
+        // one period for each iteration that the VU has already run.
         let mut instant = milliseconds(first);
         if let Some(period) = period {
             let iteration = Expr::Var(Var::VuIteration);

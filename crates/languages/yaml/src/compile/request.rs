@@ -41,6 +41,7 @@ impl<'n> Compiler<'n> {
         let fields = step.fields;
         let line = self.request_line(step)?;
         let default_name = |compiler: &mut Self| compiler.default_request_name(step, &line);
+        // The index identifies the step's name, under which its metrics are recorded.
         let index = self.register_step(default_name, step.key, fields, context);
         let timeout = self.request_timeout(fields, context);
         let redirects = self.read_integer(fields.get("redirects"), 0, REDIRECTS_MAX);
@@ -64,6 +65,7 @@ impl<'n> Compiler<'n> {
             // A method with placeholders goes into `method_from`, which takes precedence.
             method: line.method.as_literal().unwrap_or("GET").to_owned(),
             method_from: line.method.as_literal().is_none().then_some(line.method),
+            // Only a URL that starts with a placeholder has a base, in case it turns out relative.
             base: self.base_of(&url),
             url,
             headers,

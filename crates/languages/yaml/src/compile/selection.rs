@@ -81,6 +81,8 @@ fn find_workflow(plan: &Plan, name: &str) -> Result<WorkflowIndex, SelectionErro
     }
 }
 
+/// Returns the named workflows with their dependencies and cleanups, and the test's top-level
+/// `setup` and `teardown` (its lifecycle workflows).
 fn running_workflows(plan: &Plan, named: &BTreeSet<WorkflowIndex>) -> BTreeSet<WorkflowIndex> {
     let mut running = named.clone();
     running.extend(named.iter().flat_map(|index| plan.dependencies_of(*index)));

@@ -146,6 +146,8 @@ impl<'n> Compiler<'n> {
     fn action(&mut self, step: WrittenStep<'n>, context: &mut StepContext<'n>) -> Option<Action> {
         if is_http(step.action) {
             let request = self.http_request(step, context)?;
+            // If the step has `resources`, a second request step loads the page's images and the
+            // like.
             return self.with_resources(request, step.fields, context);
         }
         if let Some(protocol) = self.options.protocols.find(step.action) {
@@ -160,6 +162,7 @@ impl<'n> Compiler<'n> {
             "pause" => self.pause_step(value),
             "assert" => Some(self.assert_step(key, value)),
             "save" => self.save_step(key, value),
+            // These messages get no warning about other tools' placeholders, such as `{{name}}`.
             "log" => self.template_without_warnings(value).map(Action::Log),
             "fail" => self.template_without_warnings(value).map(Action::Fail),
             "set" => self.set_step(step),

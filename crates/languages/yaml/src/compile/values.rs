@@ -179,6 +179,7 @@ impl Compiler<'_> {
     fn json_scalar(&mut self, node: &Node, scalar: &Scalar) -> Option<JsonTemplate> {
         if !has_placeholder(node) {
             let value = scalar_value(scalar);
+            // A code only looks like a number, such as `01234`, `+4915112345678` or `0x1F`.
             if matches!(&value, Value::Written(number) if number.is_code()) {
                 let message = format!(
                     "`{}` is not a number in JSON, so it is sent as text",

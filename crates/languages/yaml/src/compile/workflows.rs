@@ -72,10 +72,12 @@ impl<'n> Compiler<'n> {
             self.warn_of_missed_rendezvous(outline.fields, &workflow);
             self.warn_of_fail_without_abort(outline.fields, &workflow);
             self.refuse_restart_in_each_vu(outline.fields, &workflow);
+            // Later workflows must know which of this workflow's variables hold a timestamp.
             self.publish_times(outline.index);
             workflows.push(workflow);
         }
 
+        // The top-level `setup` implicitly publishes the variables that other workflows read.
         lifecycle.publish_used_variables(&mut workflows);
         workflows
     }
@@ -94,6 +96,7 @@ impl<'n> Compiler<'n> {
             self.collector.push_once(draft.link("workflows"));
         }
 
+        // The top-level `setup` goes before the written workflows, and `teardown` after them.
         let entries = lifecycle.around(written);
         if entries.len() > WORKFLOWS_MAX {
             let message = format!("a test can have up to {WORKFLOWS_MAX} workflows");
@@ -250,6 +253,8 @@ impl<'n> Compiler<'n> {
 
         // `each_vu` and `finally` have no think time.
         self.defaults.pause = None;
+        // A VU first copies each variable of the top-level `setup` that this workflow also assigns,
+        // such as a token that it renews.
         let mut vu_setup = self.copies_of_shared_variables();
         vu_setup.extend(self.nested_steps(each_vu, "setup", &mut context));
         let vu_teardown = self.nested_steps(each_vu, "teardown", &mut context);

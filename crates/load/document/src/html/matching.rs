@@ -323,6 +323,7 @@ impl selectors::Element for Candidate<'_> {
         _: &mut MatchingContext<'_, Html>,
     ) -> bool {
         match pseudo {
+            // This is a state that needs a user, such as `:hover`.
             PseudoClass::Never => false,
             PseudoClass::Input => self.is_one_of(INPUTS),
             PseudoClass::Link => self.is_link(),

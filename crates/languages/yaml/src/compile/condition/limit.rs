@@ -38,6 +38,7 @@ fn parse_in_unit(token: Token<'_>, unit: &Unit) -> Result<f64, ConditionError> {
     let parsed = if *unit == Unit::SECONDS {
         units::duration(text).map(|duration| duration.as_secs_f64())
     } else if *unit == Unit::SHARE {
+        // A share is a fraction, so `1%` becomes 0.01.
         units::share(text)
     } else if *unit == Unit::BYTES {
         parse_bytes(text)

@@ -34,6 +34,8 @@ impl Compiler<'_> {
                 let message = format!("the data source `{name}` is never used");
                 self.collector.push(Draft::warning(key.span, message).link("data"));
             }
+            // Without `per`, a VU gets a new row in each iteration, which the author may not
+            // expect.
             if !Fields::of(node).has("per") {
                 self.warn_of_changing_row(plan, index, name, key.span);
             }

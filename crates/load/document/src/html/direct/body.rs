@@ -110,6 +110,8 @@ impl DirectBuilder<'_> {
     /// Handles an end tag that does not simply close the current element. The `match` gives the
     /// level of the element to close, or `None` if nothing is left to close, as after a stray tag.
     pub(super) fn end_in_body(&mut self, kind: Kind, name: u32) -> Option<()> {
+        // `find_open` searches outward for an element that matches its first argument, and stops at
+        // a boundary that matches its second.
         let is_named = |open: &OpenElement| self.is_same_name(open.name, name);
         let level = match kind {
             Kind::Unsupported => return None,
