@@ -156,6 +156,7 @@ impl BodyCompiler {
                 if self.place == Place::JsonValue && is_column && value.ty == Ty::Text {
                     self.body.warnings.push(quoted_column_warning(at.clone(), source));
                 }
+                // `fold` evaluates a constant expression now, and turns it into a literal.
                 fold(&at, self.place.escaped(value.expr), Ty::Text, names)?.expr
             }
         };
@@ -163,6 +164,7 @@ impl BodyCompiler {
         // A constant becomes part of the surrounding text.
         match expr {
             Expr::Literal(value) => {
+                // The budget limits the total size of the test's constants.
                 names.budget.take(&at, value.weight())?;
                 self.push_text(&value.to_string());
             }

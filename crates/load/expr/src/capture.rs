@@ -111,6 +111,7 @@ impl CompiledCapture {
             Extractor::Cookie(name) => {
                 choose(response.cookie(name).as_deref().map(Value::text).into_iter(), index, random)
             }
+            // The caller evaluates an expression itself, because that needs the variables.
             Extractor::Value => None,
 
             // Single values also go through `choose`, so that `All` gives a list.

@@ -65,6 +65,8 @@ pub fn compile_pieces(
             position = dollar + "$${".len();
         } else if text[dollar..].starts_with("${") {
             let Placeholder { ast, end } = parse_placeholder(text, dollar)?;
+            // `check` also evaluates a constant expression to a literal, whose size counts against
+            // a limit for the whole test.
             let expr = check(&ast, names)?.expr;
             if let Expr::Literal(value) = &expr {
                 names.budget.take(&ast.at, value.weight())?;

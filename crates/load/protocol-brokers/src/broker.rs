@@ -64,6 +64,8 @@ impl<B: Broker> Protocol for BrokerProtocol<B> {
     }
 
     fn prepare(keys: &Value, _files: &Files) -> Result<Call<B>, PrepareError> {
+        // Scripts identify their connections by numbers, called sockets. A call with the key
+        // `listen` only waits for an event on one of them.
         if let Some(sockets) = listened_connections(keys) {
             return Ok(Call::Listen(sockets));
         }
@@ -126,6 +128,7 @@ impl<B: Broker> Protocol for BrokerProtocol<B> {
         let peer = &mut session.peers[peer_index];
 
         // The response is empty until a message arrives. `Refused` also means "not sent yet".
+        // The effect records whether the call has changed data on the server.
         answer.keep_message("", b"");
         answer.trace.effect.set(Some(Effect::Refused));
 

@@ -141,6 +141,8 @@ impl Broker for Mqtt {
     ) -> Result<Option<Delivery>, Failure> {
         let mut payload = message.payload.clone();
         let mut headers = message.headers.clone();
+        // The stamp has the time and a sequence number, from which consumers measure latency and
+        // losses. MQTT has no partitions, so the partition is always 0.
         if let Some(stamp) = stamper.next_stamp(message, 0) {
             match self.version {
                 Version::V5 => headers.push((STAMP_HEADER.to_owned(), stamp)),

@@ -164,6 +164,7 @@ impl Broker for Nats {
                 self.write(&operation)?;
                 // An error can arrive after the step has ended, and must still count for it.
                 self.in_flight.has_unconfirmed_messages.set(true);
+                // The empty string is the exchange, which only AMQP has.
                 self.link.state.borrow_mut().senders.record_publish(trace.step(), "", message);
             }
         }

@@ -173,6 +173,7 @@ impl Protocol for Grpc {
         answer: &mut Answer<'_>,
     ) -> Result<Outcome, Failure> {
         match call {
+            // `Dial` and `AwaitServer` only connect, as `connect()` in a script does.
             Call::Dial(server) => {
                 session.core.connection(server, answer).await.map(|_| Outcome::Ok)
             }

@@ -349,6 +349,8 @@ impl Scanner<'_> {
                 if self.depth == DEPTH_MAX {
                     return None;
                 }
+                // A span is the extent of a list or an object. While it is open, `next` is its
+                // parent's index. Afterward, `next` is the index of the first span after its end.
                 let parent = std::mem::replace(&mut self.innermost, span_count);
                 self.spans.push(Span { end: 0, next: parent });
                 self.object_levels = self.object_levels << 1 | u128::from(is_brace);

@@ -74,6 +74,8 @@ fn runtime_variable(name: &str, runtime: &WorkflowNames) -> Option<Typed> {
 
 /// Explains why a name that exists did not resolve here. Returns `None` if it does not exist.
 fn misused_name(name: &str, at: &Range<usize>, names: &Names<'_>) -> Option<ExprError> {
+    // `runtime` is absent where only a constant is allowed. `declared` still lists the data sources
+    // and variables there.
     let needs_constant = names.runtime.is_none();
     let is_set_at_run_time = GLOBAL_NAMES.contains(&name) || names.declared.contains(name);
     if needs_constant && is_set_at_run_time {

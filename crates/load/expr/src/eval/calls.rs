@@ -44,6 +44,7 @@ pub(super) fn call(
             let name = required_text(name, scope)?;
             Ok(scope.cookie(&name)?.as_deref().map_or(Value::Null, Value::text))
         }
+        // A stamp is text for a message, from which the receiver measures the delivery time.
         (Function::Stamp, []) => scope.stamp().map(|stamp| Value::text(&stamp)),
         (Function::Sequence, [name]) => {
             let name = required_text(name, scope)?;

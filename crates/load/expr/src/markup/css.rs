@@ -63,6 +63,8 @@ impl Css {
         let text = response.text()?;
         let media_type = media_type(response);
         if media_type.ends_with("xml") && !media_type.contains("html") && !text.is_empty() {
+            // `record_on` marks the body as unreadable, so that a capture's `default` cannot hide
+            // the error.
             return Err(MarkupError::CssOnXml.record_on(response));
         }
 

@@ -114,6 +114,7 @@ impl Broker for Amqp {
             self.bind_temporary_queue(topic, options).await?
         };
 
+        // A consumer of an unfiltered RabbitMQ stream gets every message, so gaps count as losses.
         let arguments = &options.consumer_arguments;
         self.link.state.borrow_mut().inboxes[inbox].reads_whole_stream =
             arguments.contains_key("x-stream-offset") && !arguments.contains_key("x-stream-filter");

@@ -60,6 +60,8 @@ impl DeliveryCounter {
             outcomes: OnceCell::new(),
         });
 
+        // A credit was wrong if its message arrived before it was known to be void. `record`
+        // returns the change in losses, or `None` for a duplicate.
         let mut arrivals = locked(&stream.arrivals);
         let wrong_credits = arrivals.add_voids(&stamp.voids);
         let Some(lost_in_gaps) = arrivals.record(stamp.number, delivery.assignment) else {

@@ -161,6 +161,7 @@ fn poll_completion(
         return Poll::Pending;
     }
 
+    // Full inboxes end the connection too. `poll_failure` is now always ready with the reason.
     state.has_ended = true;
     state.poll_failure(cx).map(|failure| match failure.outcome {
         // The broker has refused something else, and may well have processed this request.

@@ -192,6 +192,7 @@ impl<B: Broker> Peer<B> {
             let start = clock::now();
             self.client =
                 Some(Box::pin(B::open(shared, &self.server, &self.state, vu, trace)).await?);
+            // The login counts as part of the connect time.
             trace.logged_in(start);
             self.watch = Some(trace.watch());
         }
@@ -278,9 +279,12 @@ impl<B: Broker> Peer<B> {
         trace.effect.set(Some(Effect::Done));
         self.unconfirmed = None;
         if is_stored {
+            // The messages are reported as sent, so that the gate can find those that never arrive.
             self.stamper.expect_deliveries(&self.state.borrow().senders.late.deliveries);
         }
 
+        // Settling makes the sequence numbers final. If the messages were not stored, later stamps
+        // (the headers that carry these numbers) tell consumers not to expect them.
         let revoked_credits = f64::from(self.stamper.settle(is_stored));
         let sent = if is_stored { count } else { 0.0 };
         if let Some(receivers) = message.receivers {

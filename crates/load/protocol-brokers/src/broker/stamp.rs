@@ -68,6 +68,8 @@ impl Stamper {
         }
         let has_receivers = message.receivers.is_some();
         if has_receivers && stream.outcomes.is_none() {
+            // Through the ledger, consumers on this worker learn which numbers are void without
+            // waiting for a later stamp.
             stream.outcomes = Some(self.ledger.add_stream(stream.id, stream.settled));
         }
         stream.last += 1;

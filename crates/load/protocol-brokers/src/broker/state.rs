@@ -120,6 +120,8 @@ impl ConnectionState {
             )));
         }
 
+        // `deliveries` tracks whether sent messages arrive. `listen` registers this connection as a
+        // recipient, and notes which of the metrics a missing message leaves uncertain.
         let deliveries = &self.senders.late.deliveries;
         if self.listener.is_none() && deliveries.is_on() {
             self.listener = Some(deliveries.listen(StampKind::Header, METRICS));

@@ -211,6 +211,7 @@ impl Kafka {
     ) -> Result<BTreeMap<i32, Vec<Record>>, Failure> {
         let partition_count = u32::try_from(leaders.len()).map_err(protocol_violation)?;
         let now_ms = clock::wall_millis().cast_signed();
+        // Messages without a key share one partition, which rotates among those with a leader.
         let keyless_partition = self.rotation.partition(leaders);
 
         let mut records_by_partition = BTreeMap::<i32, Vec<Record>>::new();

@@ -158,6 +158,8 @@ impl Consumer {
             }
         }
 
+        // This also starts a new period for counting losses. Messages that other members consumed
+        // in the meantime leave a gap, but are not lost.
         self.fetcher.start_assignment(offsets);
         Ok(joined)
     }
@@ -179,6 +181,7 @@ impl Consumer {
             // A new round begins once the partition has a leader.
             let Some(leader) = find_leader(leaders, partition)? else { continue };
 
+            // `reset_offset` returns false if the partition's leader has changed.
             let has_offset = self.fetcher.next_offsets.borrow().contains_key(&partition);
             if !has_offset
                 && !self.fetcher.reset_offset(cluster, leader, partition, since_ms).await?
@@ -205,6 +208,8 @@ impl Consumer {
     ) -> Result<(), Failure> {
         let mut fetches = Vec::with_capacity(targets.len());
         for FetchTarget { leader, partitions } in targets {
+            // Each fetch has its own connection, because a waiting fetch would delay other
+            // requests.
             let connections = cluster.for_background_task();
             fetches.push(Box::pin(self.fetcher.fetch(connections, leader, partitions)));
         }

@@ -88,6 +88,7 @@ pub(super) fn read(keys: &Keys<'_>, step: &mut Step) -> Result<(Login, Options),
 
     let keep_alive = keys.number("keep_alive")?.unwrap_or(DEFAULT_KEEP_ALIVE_SECONDS);
     let login = Login { version, client_id: keys.text("client_id"), keep_alive, will };
+    // A step that subscribes to its own topic waits for its own message, not a retained one.
     let is_round_trip = match (&step.subscribe, &step.publish) {
         (Some(filter), Some(message)) => filter::matches(filter, &message.topic),
         _ => false,

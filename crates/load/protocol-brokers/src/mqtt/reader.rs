@@ -30,6 +30,8 @@ pub(super) fn read(
                     _ => Outgoing::PubRec(id).write(version, out)?,
                 }
                 // The publisher may use MQTT 3 even if this connection does not.
+                // MQTT 3 has no headers, so the stamp (send time and sequence number) follows the
+                // payload.
                 trailer::move_stamp_to_headers(&mut delivery);
                 route_message(*delivery, is_retained, state)?;
             }

@@ -202,6 +202,8 @@ fn on_error(text: &str, in_flight: &InFlight, state: &mut ConnectionState) -> Re
     let server_disconnects = lowercase.starts_with("maximum payload");
     if in_flight.has_unconfirmed_messages.get() || in_flight.fences.get() > 0 {
         // The step that published the message has already ended.
+        // The failure counts for the step with the most similar subject, and the message no longer
+        // counts as sent. The empty string is the exchange, which only AMQP has.
         state.senders.report_refusal("", subject, refused(text));
     } else if awaited == Awaited::Nothing {
         return Err(refused(text));
@@ -213,6 +215,7 @@ fn on_error(text: &str, in_flight: &InFlight, state: &mut ConnectionState) -> Re
         }
     }
 
+    // The refusal has counted for one step, so the disconnect must not fail another.
     state.was_ended_by_refusal |= server_disconnects;
     Ok(())
 }

@@ -66,6 +66,7 @@ impl Client {
         self.connection.send(Kind::Text, message.as_bytes(), answer).await?;
 
         let (outcome, results) = loop {
+            // The messages and bytes that have arrived so far count toward this step's metrics.
             self.connection.report_arrivals(answer);
             if let Some(Operation { outcome: Some(outcome), results, .. }) =
                 &mut self.transport.borrow_mut().operation

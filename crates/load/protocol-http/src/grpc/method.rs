@@ -163,10 +163,13 @@ impl Method {
         } else {
             encode_request(&descriptor, self.message.as_ref()).map_err(PrepareError::protocol)?
         };
+        // An oversized request is not an error here. Each call reports this status instead of
+        // sending.
         let too_large = self.limits.refuses_to_send(&body);
 
         Ok(self.resolved.get_or_init(|| ResolvedMethod {
             request: Request {
+                // Without an index, connections do not cache the encoded headers.
                 index: None,
                 fields: self.headers.clone(),
                 body: body.into(),

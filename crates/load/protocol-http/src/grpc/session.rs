@@ -68,6 +68,7 @@ impl Session {
                     stream.round_trip(core, send.as_ref(), expect.as_deref(), answer).await;
 
                 // This step reports the stream's end, so the watch must not count it again.
+                // A watch counts the failure of a stream if no step notices it.
                 if !matches!(result, Ok(Outcome::Ok)) && stream.duplex.is_over() {
                     stream.watch.turn_off();
                 }
@@ -81,7 +82,9 @@ impl Session {
                 }
                 stream.watch.turn_off();
 
+                // The pace records when data arrives, to detect a stalled stream.
                 stream.duplex.set_pace(answer.trace.pace());
+                // A method that takes exactly one message gets an empty one if none was sent.
                 stream.send_required_message(answer).await?;
                 stream.half_close();
 
@@ -94,6 +97,8 @@ impl Session {
             // ignored.
             StreamOp::Send(message) => {
                 if let Some(stream) = self.streams.get_mut(&id) {
+                    // A stream that the server refused unprocessed is reopened, and its messages
+                    // are resent.
                     stream.reopen_if_refused(core, answer).await?;
                     stream.send(message, answer).await?;
                 }

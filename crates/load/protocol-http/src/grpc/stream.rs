@@ -61,6 +61,7 @@ impl Stream {
         method: &Method,
         answer: &mut Answer<'_>,
     ) -> Result<Self, Failure> {
+        // If the message types are not known yet, this asks the server through reflection.
         let resolved = resolve_method(core, method, answer).await?.clone();
         let deadline = method.deadline.map(|timeout| clock::now() + timeout);
 
@@ -185,6 +186,7 @@ impl Stream {
             self.send(message, answer).await?;
         }
 
+        // A step that only sends is one-way: its duration says nothing about the target.
         answer.trace.is_one_way.set(expect.is_none());
         let Some(text) = expect else { return Ok(Outcome::Ok) };
         self.send_required_message(answer).await?;

@@ -125,6 +125,8 @@ impl Connection {
         // After an error or a cancellation, a response may still arrive.
         self.is_reusable = false;
 
+        // `upload` is the part of the request that is not written yet. It is sent while the
+        // response is awaited, whenever there is nothing to read.
         let mut upload =
             poll_fn(|cx| Poll::Ready(self.start_request(cx, request, deferred_body, answer)))
                 .await
@@ -154,6 +156,7 @@ impl Connection {
             }
         };
         if let Some(upload) = &mut upload {
+            // Sending stops after a status of 300 or above, or if the body still awaits status 100.
             upload.on_response(response.status);
         }
 
@@ -284,6 +287,7 @@ fn read_head(
                 if let Some(upload) = upload
                     && head.response.status == 100
                 {
+                    // A body that has waited for `100 Continue` may now be sent.
                     upload.release(answer.trace);
                 }
                 start += head.len;

@@ -114,6 +114,8 @@ fn consume_chunks(
             Chunk::Data { left } => {
                 let taken = usize::try_from(*left).unwrap_or(bytes.len()).min(bytes.len());
                 *left -= taken as u64;
+                // This stores the body up to `limit`, or none of it for `None`. All bytes are still
+                // counted, and passed to streaming consumers such as the event parser.
                 kept.add(limit, &bytes[..taken]);
                 bytes = &bytes[taken..];
                 if *left == 0 {

@@ -108,6 +108,7 @@ fn interpret(
             is_keep_alive |= has_word(value, b"keep-alive");
             is_close |= has_word(value, b"close");
         } else {
+            // This keeps only the headers that the client acts on, such as `location`.
             response.add_header(name.as_bytes(), value);
         }
     }

@@ -166,6 +166,8 @@ impl PreparedRequest {
         secrets: &Secrets,
     ) -> Result<Self, RequestError> {
         let mut redirect = Redirect::new(&self.method, &self.url, status, location)?;
+        // A step can imitate JMeter, Postman, or curl, which differ from browsers in when they
+        // change the method and drop the body.
         redirect = redirect.by_rules_of(self.rules, &self.method, status);
         if self.is_from_script {
             // Scripts behave as in k6, which uses Go's HTTP client.

@@ -81,6 +81,7 @@ impl Session {
             keep => keep,
         };
         if let Some(events) = &answer.kept.events {
+            // The pace records when events arrive, to detect a stalled stream.
             events.borrow_mut().pace = Some(Rc::clone(answer.trace.pace()));
         }
 
@@ -102,6 +103,7 @@ impl Session {
             && outcome_of(response.status) == Outcome::Ok
         {
             check_event_stream(response.status, &answer.kept.head)?;
+            // The step fails if the stream ended before `count` or `until` was reached.
             events.borrow().check()?;
         }
         Ok(response)
@@ -342,6 +344,7 @@ async fn exchange_http1(
             .await;
         connection.start_idle_time(settings);
 
+        // A server can also announce with status 408 that it has closed an idle connection.
         let is_stale = match &result {
             Ok(response) => connection.has_timed_out(response.status),
             Err(failure) => failure.is_stale,
@@ -452,6 +455,8 @@ async fn exchange_multiplexed(
             pool.retire(&connection);
         }
 
+        // `after` counts the resend, or returns `None` if the failure is final. It also allows one
+        // resend if the connection was stale, which means that the server had closed it.
         let pause = match connection.exchange(&request, answer).await {
             Ok(reply) => return Ok(Some(reply.response)),
             Err(failure) => resend.after(&failure, answer.trace).ok_or(failure)?,

@@ -102,6 +102,7 @@ impl PreparedRequest {
 
     /// Wraps an HTTP/1.1 request that another client has serialized. That client also handles
     /// cookies, redirects, and authentication, so they are all turned off here.
+    /// The Locust runtime sends its requests this way.
     pub(crate) fn verbatim(address: Address, head: &[u8], body: &[u8]) -> Self {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         let method = text(head.split(|&byte| byte == b' ').next().unwrap_or_default());

@@ -61,6 +61,8 @@ impl PreparedRequest {
         scope: &mut dyn Scope,
     ) -> Result<Self, EvalError> {
         let encoding = step.options.encoding()?;
+        // `like` names the client whose rules the step follows: a browser, JMeter, Postman, or
+        // curl.
         let mut url = url_template::render_with_rules(
             step.options.like,
             &step.url,
@@ -152,6 +154,7 @@ fn render_auth(
         None | Some(Auth::OAuth2(_) | Auth::Aws(_)) => {}
         Some(Auth::Digest { user, password }) => {
             // The password needs no check, because only its hash is sent.
+            // `header_value` rejects control characters, which could inject a header.
             let user = header_value(NAME, rendered(user, scope)?)?;
             return Ok(Some(Rc::new(Credentials { user, password: rendered(password, scope)? })));
         }
