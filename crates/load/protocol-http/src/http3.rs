@@ -150,6 +150,8 @@ impl Connection {
         let status = response.status();
         let head = record_head(&response, answer);
 
+        // Without a limit, the body is not stored. `add` still counts it, and passes it to any
+        // event parser.
         let limit = answer.keep.limit(status.as_u16());
         while let Some(mut data) = stream.recv_data().await.map_err(stream_failure)? {
             answer.trace.received(data.remaining());

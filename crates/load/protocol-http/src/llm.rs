@@ -193,6 +193,7 @@ impl Protocol for Llm {
         session.drop_broken();
         // This protocol has its own connections, but shares the VU's bandwidth limit.
         session.network.link.clone_from(&vu.network.link);
+        // For a stream, this feeds the event parser that `track_reply` has put in `answer`.
         let response = session.send_with_parser(HttpClient::of(vu)?, &request, answer).await?;
         let end = clock::now();
         answer.keep = original_keep;

@@ -155,6 +155,7 @@ impl Session {
             Box::pin(client.clean_up_session(http, servers.swap_remove(index))).await;
         }
 
+        // A step without `method_and_params` only closes, so it never opens a session.
         let index = match servers.iter().position(|server| server.has_url(&call.endpoint.url)) {
             Some(index) => {
                 servers[index].update(&call.endpoint, vu.token);

@@ -71,6 +71,7 @@ impl ScriptCall {
             }
         }
         let call = registered.prepare(&keys, &files)?;
+        // This is what the call counts as in the statistics, such as a message.
         let counts = registered.counts(&keys);
 
         // From here on, the keys are only for display. A message on an open connection is shown in

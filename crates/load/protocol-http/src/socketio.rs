@@ -158,6 +158,7 @@ impl Protocol for SocketIo {
             (Action::Connect(connect), _) => {
                 if let Some(index) = found {
                     let mut previous = clients.swap_remove(index);
+                    // Messages that arrived since the last step still count in the metrics.
                     previous.connection.report_arrivals(answer);
                     previous.close().await;
                 }

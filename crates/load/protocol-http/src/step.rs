@@ -78,6 +78,7 @@ impl PlannedCall {
     /// # Errors
     /// If it is invalid, or this worker cannot or may not run it.
     pub fn new(call: &Call, context: Context<'_>) -> Result<Self, EvalError> {
+        // Such a step submits a form of the VU's last page, or fetches that page's resources.
         if let Some(call) = PageCall::of(call) {
             return Ok(Self::FromPage(call));
         }

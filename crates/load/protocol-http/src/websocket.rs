@@ -181,7 +181,9 @@ impl Protocol for WebSocket {
             }
             Action::RoundTrip { send, expect } => {
                 let connection = session.connections.get(socket).ok_or_else(not_connected)?;
+                // This step reports the metrics of the messages that arrived since the last step.
                 connection.report_arrivals(answer);
+                // The duration of a step that only sends says nothing about the target.
                 answer.trace.is_one_way.set(expect.is_none());
 
                 // Messages that arrived before the step sent its own cannot be the reply.

@@ -192,6 +192,7 @@ pub(crate) fn before_call(
     state.drop_closed();
     let status = state.status();
     let is_open = status != Status::None;
+    // `guard` returns the client's record of the transaction that the test expects.
     let client = state.guard();
     if !trace.is_retry.get() {
         client.was_expected = client.is_expected;
@@ -200,6 +201,7 @@ pub(crate) fn before_call(
     // A call that starts with `BEGIN` or `ROLLBACK` does not need the previous transaction.
     let continues_transaction =
         client.was_expected && !matches!(marks.first, Some(Mark::Begin | Mark::Rollback));
+    // An orphan is a transaction that was rolled back at the end of an earlier iteration.
     let commits_orphan = client.is_orphaned && marks.commits && !marks.opens;
     client.apply_marks(marks);
 

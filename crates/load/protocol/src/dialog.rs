@@ -166,6 +166,7 @@ impl<C: Client> Protocol for Dialog<C> {
                 let start = clock::now();
                 let opened = Box::pin(C::open(&session.shared, &call.server, vu, answer.trace));
                 let (client, greeting) = opened.await?;
+                // The greeting and the login count as connect time, not as the first response byte.
                 answer.trace.logged_in(start);
                 answer.keep_message("", greeting.as_bytes());
                 (call.server.clone(), client)

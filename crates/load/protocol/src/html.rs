@@ -41,6 +41,7 @@ pub fn page_text(kept: &KeptResponse, secrets: &Secrets, max: usize) -> Option<S
 
 /// A line for the title and for each block of text.
 fn visible_text(markup: &str) -> String {
+    // The callback limits the size and the depth of the tree.
     let tree = html::parse(markup, &mut html::is_within_limits);
     let mut text = String::new();
 

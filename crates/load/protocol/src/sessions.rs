@@ -120,6 +120,8 @@ impl<P: Protocol> AnyCall for TypedCall<P> {
             // the attempt starts without any.
             let trace = answer.trace;
             trace.effect.set(P::UNKNOWN.map(|_| Effect::Refused));
+            // `UNKNOWN` names the metric for calls with an unknown effect. The counter acts when it
+            // is dropped, so it also covers a call that is cancelled.
             let counter = &mut UnknownEffectCounter { answer, metric: P::UNKNOWN };
 
             // A call that belongs to a lost transaction fails here, without being sent.

@@ -214,6 +214,8 @@ fn record_reply(
     // If the program has measured the latency, the rest of the round trip is overhead.
     if let Some(latency) = head.latency() {
         let overhead = received_at.saturating_duration_since(sent_at).saturating_sub(latency);
+        // `own_time` is excluded from the step's latency. `late` is the delay with which the client
+        // noticed the response.
         answer.own_time += overhead;
         answer.late = Some(overhead);
     }

@@ -197,6 +197,7 @@ impl Protocol for Redis {
             trace.effect.set(Some(Effect::Refused));
         }
 
+        // `rare` has the fields of the trace that most calls do not need.
         trace.rare().error_code.replace(rejection.code.to_owned());
         rejection.message.clone_into(&mut answer.reason);
         Ok(Outcome::Rejected)

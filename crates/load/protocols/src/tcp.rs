@@ -197,6 +197,7 @@ impl Protocol for Tcp {
         if !call.closes {
             let origin = call.origin.clone();
             let received = received[length..].to_vec();
+            // The watch lets a reset count as a failure even if no later step notices it.
             let watch = watch.unwrap_or_else(|| answer.trace.watch());
             session.idle.push(IdleConnection { origin, stream, received, reset, watch });
             return Ok(Outcome::Ok);
@@ -204,6 +205,7 @@ impl Protocol for Tcp {
 
         // This step closes the connection, so it is the last chance to report a reset. But after a
         // complete response, the server may end the connection in any way.
+        // `hand_to_step` returns the failure only if it has not been counted yet.
         if !call.expects_response()
             && let Some(watch) = watch
             && let Some(failure) = watch.hand_to_step(|| abnormal_end(&stream, &mut reset))

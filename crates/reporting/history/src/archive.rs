@@ -116,6 +116,7 @@ impl History {
         now: WallTime,
         retention: Retention,
     ) -> Result<Vec<JobId>> {
+        // A catalog lists runs without their results. Its `marks` are the notes and baselines.
         let own = self.catalog()?;
 
         // A run is worth copying only if it would survive among the runs of both histories.
@@ -187,6 +188,7 @@ impl History {
             parsed_runs.insert(run.job, (run, result));
         }
 
+        // This also stores the archive's notes and baselines.
         let wanted = self.reconcile(&catalog, now, retention)?;
 
         let mut merged = Merged::default();

@@ -160,6 +160,7 @@ impl BaselineChain {
         let mut comparison = self.compare(current, candidate, tolerance)?;
         if candidate.summary.verdict != Verdict::Inconclusive {
             // A test whose steps or load have changed becomes the norm.
+            // With these differences accepted, what the runs have in common decides.
             accept(&mut comparison, &[MismatchKind::Steps, MismatchKind::Load]);
         } else if comparison.is_alarming() {
             // A usable run is inconclusive only because of its own comparison with a baseline. The

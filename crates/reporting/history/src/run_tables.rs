@@ -91,6 +91,7 @@ fn remove_result(transaction: &Transaction<'_>, job: &str) -> Result<()> {
 
 /// Adds the row in `runs`, with which runs are listed, searched, and expired without parsing their
 /// results. `json_bytes` is what the run counts against the history's size limit.
+/// `test` is the hash that runs of the same test share.
 fn insert_overview(
     transaction: &Transaction<'_>,
     result: &JobResult,

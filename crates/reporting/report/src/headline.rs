@@ -22,6 +22,8 @@ const MANY_FROM: u64 = 20;
 /// The verdict in a line.
 #[must_use]
 pub fn headline(summary: &Summary) -> String {
+    // The verdict decides if the job completed, lost its Locust master, or takes its exit code from
+    // another tool's rules. Otherwise, the line gives the cause of the early end.
     let is_decided = summary.is_decided_by_verdict();
     let mut line = if is_decided { verdict_text(summary) } else { status_text(summary) };
 

@@ -94,6 +94,7 @@ impl<'a> Upload<'a> {
         };
         for part in &mut self.parts[..sendable_parts] {
             let length = part.len();
+            // The stream advances `part` past what it has written, even if it returns `Pending`.
             let sent = stream.poll_send(cx, part);
             trace.sent(length - part.len());
             if ready!(sent).is_err() {

@@ -35,6 +35,8 @@ pub(crate) struct Connection {
 
 impl Connection {
     /// Starts HTTP/2 on a transport that was just opened. `scratch` is the core's read buffer.
+    /// `limit` is the number of streams that the server last allowed. It applies until this
+    /// connection receives its own settings.
     pub(crate) fn new(
         transport: Transport,
         scratch: &Rc<RefCell<Box<[u8]>>>,
@@ -48,6 +50,7 @@ impl Connection {
         let io_task = BackgroundTask::new(async move {
             let mut transport = transport;
             let reason = poll_fn(|cx| drive_io(&task_state, cx, &mut transport, &scratch)).await;
+            // The 0 is the last stream that may continue, so all streams fail.
             task_state.borrow_mut().shut_down(0, &reason);
         });
 
@@ -140,6 +143,7 @@ impl Connection {
             Keep::Nothing | Keep::Failed(_) => answer.kept.empty_like_unbudgeted(),
             Keep::All(_) => answer.kept.empty_like(),
         };
+        // This only queues the frames, which the I/O task writes.
         let StartedStream { id, header_bytes } = state.send(request, answer.keep, kept);
 
         // A streaming call records when its data arrives, to detect a stall. For server-sent

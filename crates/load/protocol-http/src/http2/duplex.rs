@@ -120,6 +120,7 @@ impl Duplex {
         };
 
         let message = take_message(&mut stream.kept.body, &mut self.read_offset, message_length);
+        // A stream has a result once it has ended, and then needs no more window updates.
         if stream.result.is_some() {
             return Poll::Ready(message);
         }

@@ -60,6 +60,7 @@ impl<S: Deref<Target = RefCell<State>>> Exchange<S> {
         match answer.keep {
             Keep::Nothing => {}
             // The stream's buffer has no memory budget, so it must not replace the VU's.
+            // In this mode, only error responses are stored, as examples of failures.
             Keep::Failed(_) => answer.kept.copy(&stream.kept),
             Keep::All(_) => std::mem::swap(answer.kept, &mut stream.kept),
         }

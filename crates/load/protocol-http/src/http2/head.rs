@@ -63,6 +63,7 @@ impl Head {
             b"grpc-message" => {
                 self.grpc_message = percent_decode(value).decode_utf8_lossy().into_owned()
             }
+            // The guard also records the header, if it is one that the client acts on.
             _ if self.response.add_header(name, value) => {}
             _ => return self.store_line(name, value),
         }

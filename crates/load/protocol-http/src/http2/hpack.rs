@@ -185,6 +185,7 @@ impl Decoder {
                 let name_index = take_int(&mut bytes, prefix)?;
                 uses_dynamic_table |= name_index > STATIC.len();
 
+                // A literal either spells out its name, or takes the name of a table entry.
                 let has_name = name_index == NO_INDEX;
                 let name = if has_name { take_string(&mut bytes, name_buffer)? } else { &[] };
                 let value = take_string(&mut bytes, value_buffer)?;

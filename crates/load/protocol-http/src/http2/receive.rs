@@ -57,6 +57,8 @@ impl State {
             self.partial_frame = rest.to_vec();
         }
 
+        // Pings and settings must be acknowledged. Without a limit, those responses would pile up
+        // in memory if the server never read them.
         if self.ack_bytes > ACKS_BYTES_MAX {
             return Err(EndReason::ProtocolError("the server sends without reading"));
         }
@@ -85,6 +87,8 @@ impl State {
             GOAWAY => {
                 let last_stream = u32_at(payload, 0)? & ID_MAX;
                 let code = u32_at(payload, 4)?;
+                // Streams up to `last_stream` may still finish. Later ones fail, and no new ones
+                // start.
                 self.shut_down(last_stream, &EndReason::GoAway { last_stream, code });
             }
             WINDOW_UPDATE => self.on_window_update(id, payload)?,
@@ -245,6 +249,7 @@ impl State {
             HEADER_TABLE_SIZE => self.encoder.limit_table(size),
             MAX_CONCURRENT_STREAMS => {
                 self.max_streams = size;
+                // New connections use this limit until their own settings arrive.
                 self.known_limit.set(size);
             }
             INITIAL_WINDOW_SIZE => {

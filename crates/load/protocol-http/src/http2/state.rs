@@ -160,6 +160,7 @@ impl State {
                 return;
             }
 
+            // `is_open` means that the VU may add to the body, as in a streaming gRPC call.
             let ends_request = *sent + length == payload.len() && !stream.is_open;
             let flags = if ends_request { END_STREAM } else { 0 };
             put_frame_header(&mut self.out, DATA, flags, id, length);

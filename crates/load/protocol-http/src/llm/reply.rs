@@ -240,6 +240,7 @@ impl Reply {
     }
 
     /// Validates a reply whose response ended at `end`, and returns all of its metric samples.
+    /// Each sample is the index of a metric and a value.
     pub(super) fn finish(
         &mut self,
         end: Instant,

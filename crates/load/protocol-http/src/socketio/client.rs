@@ -45,7 +45,9 @@ impl Client {
         let transport =
             Rc::new(RefCell::new(Transport { last_heard: clock::now(), silence_max: None }));
         let settings = Settings {
+            // The layer sees each message on arrival, even while no step is running.
             layer: Some(Rc::clone(&transport) as _),
+            // Waiting for one event leaves the other events queued for later steps.
             keeps_skipped: true,
             metrics: SocketIo::SPEC.metrics,
             ..Settings::default()
@@ -91,12 +93,14 @@ impl Client {
         expect: Option<&Expect>,
         answer: &mut Answer<'_>,
     ) -> Result<(), Failure> {
+        // This step reports the metrics of the messages that arrived since the last step.
         self.connection.report_arrivals(answer);
 
         // Events that arrived before the step emitted its own cannot be the reply.
         let from = if emit.is_some() { self.connection.next_sequence() } else { OLDEST_MESSAGE };
         if let Some(Emit { data, wants_ack }) = emit {
             self.connection.ensure_open()?;
+            // The duration of a step that only sends says nothing about the target.
             answer.trace.is_one_way.set(!wants_ack && expect.is_none());
 
             // An ID asks the server to acknowledge the event.

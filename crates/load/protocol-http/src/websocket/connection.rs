@@ -66,8 +66,11 @@ impl WebSocketConnection {
 
         let mut socket = Socket::new(stream, reader, layer);
         socket.delivers_pings = delivers_pings;
+        // A stamp is an ID and a time that the sending VU embeds in a message. Receivers use it to
+        // measure the delivery time.
         socket.inbox.listen_for_stamps(metrics, &core.shared.late, answer.trace.step());
         // The first frames may have arrived together with the handshake response.
+        // The result is `Some` only if those frames end the connection.
         socket.inbox.end = socket.receive(core, &first_bytes);
 
         let shared = Rc::new(SharedSocket { socket: RefCell::new(socket), changed: Notify::new() });
@@ -175,6 +178,8 @@ impl WebSocketConnection {
             // A timeout drops this future, so the metrics must be up to date before each wait.
             self.report_arrivals(answer);
 
+            // This also sets `answer.reason`. Unless `keeps_skipped` is set, it drops all messages
+            // before the match, or the whole queue if none matches.
             let found = self.shared.socket.borrow_mut().inbox.take_matching(
                 from,
                 self.keeps_skipped,

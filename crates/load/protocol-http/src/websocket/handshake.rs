@@ -159,6 +159,7 @@ impl Handshake {
         }
 
         let reader = self.offer(&key).negotiate(&kept.head).map_err(protocol_violation)?;
+        // A 101 response has no body, so any bytes after its head are WebSocket frames.
         Ok(Upgraded { stream: connection.into_stream(), reader, first_bytes: kept.body })
     }
 
@@ -200,6 +201,7 @@ impl Handshake {
 
         let request = self.to_bytes(key, cookies);
         let mut connection = Connection::new(stream, &Rc::new(origin));
+        // The request has no body, and `false` says that its method is not `HEAD`.
         let response = connection
             .exchange(&request, DeferredBody::default(), false, &shared.scratch, answer)
             .await?;

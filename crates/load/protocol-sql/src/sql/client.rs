@@ -121,6 +121,7 @@ impl Protocol for Sql {
     ) -> Result<Outcome, Failure> {
         let Session { core, databases } = session;
         let database = database_for(databases, &call.server);
+        // A step without a query closes the VU's session at this database.
         let Some((query, statements)) = &call.query else {
             database.close().await;
             databases.retain(|known| known.server != call.server);
@@ -132,6 +133,7 @@ impl Protocol for Sql {
         answer.keep_message("", b"");
         let mut rows = Rows::new(if answer.needs_body() { Some(&mut *answer.kept) } else { None });
         let result = database.run(query, statements, core, vu, &mut rows, trace).await;
+        // This completes the JSON body with the count, the last generated ID, and any SQL error.
         let row_count = rows.finish(result.as_ref().ok().and_then(Option::as_ref));
 
         match result {

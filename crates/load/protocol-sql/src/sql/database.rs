@@ -80,10 +80,13 @@ impl Database {
         rows: &mut Rows<'_>,
         trace: &Trace,
     ) -> Result<Option<SqlError>, Failure> {
+        // This is the transaction status, so `Status::None` means that no transaction is open.
         let status_before = self.status();
         let binding_before = trace.binding.get();
         self.open = Some(self.take_connection(&core.shared, vu, trace).await?);
 
+        // The query is refused if it may need state that ended with an earlier connection, such as
+        // a lock, a variable, or a generated ID.
         if let Err(lost) = self.state.check_query(query, statements) {
             // The rest of a transaction must not commit without this query.
             if status_before != Status::None {

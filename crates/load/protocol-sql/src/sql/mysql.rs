@@ -114,6 +114,7 @@ impl Connection {
         let greeting = connection.parse::<HandshakePacket<'_>>(())?.into_owned();
         connection.id = greeting.connection_id();
 
+        // This fails if the URL requires TLS and the server does not offer it.
         let is_tls =
             tls.should_start(greeting.capabilities().contains(CapabilityFlags::CLIENT_SSL))?;
         if is_tls {
@@ -341,6 +342,7 @@ impl Connection {
         self.codec.reset_seq_id();
         self.packet.clear();
         request.serialize(&mut self.packet);
+        // The library encodes decimals as strings, which the server would compare as text.
         values::mark_decimals(&mut self.packet, params);
         self.queue_payload()?;
         Ok(None)
@@ -421,6 +423,7 @@ impl Connection {
     ) -> Result<(), Failure> {
         rows.count = rows.count.saturating_add(1);
         let Some(columns) = columns else { return Ok(()) };
+        // The library would panic on a binary value of a type that is internal to the server.
         if format == RowFormat::Binary && columns.iter().any(values::has_internal_type) {
             return Err(protocol_violation("a column has an unsupported type"));
         }

@@ -93,6 +93,8 @@ impl Connection {
             connection.flush(trace).await?;
             match connection.next_message(trace).await? {
                 Message::ReadyForQuery(_) => {
+                    // If the URL requires channel binding, which ties the login to the TLS
+                    // certificate, the server must not skip it.
                     login.check_binding()?;
                     return Ok(connection);
                 }

@@ -91,6 +91,7 @@ impl SessionState {
     }
 
     /// Records what a query has done to the session. `status` is the transaction status after it.
+    /// A setting is a statement that changes only the session, such as `SET`.
     pub(super) fn record_query(
         &mut self,
         query: &Query,

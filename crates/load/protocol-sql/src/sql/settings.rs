@@ -139,6 +139,7 @@ impl Settings {
     }
 
     /// Refuses a query that would read a lost variable before assigning it.
+    /// `is_setting` says that the query is a single statement that changes only the session.
     pub(super) fn check_variables(
         &mut self,
         query: &str,

@@ -108,6 +108,7 @@ impl Client {
     }
 
     /// Sends commands, follows redirections, and returns the final reply to each command.
+    /// An error reply, including a redirection that cannot be followed, is returned as a reply.
     pub(super) async fn run(
         &mut self,
         commands: &[Command],
@@ -379,6 +380,7 @@ impl Client {
     ) -> Result<(), Failure> {
         let node = &mut self.nodes[index];
         let is_subscribed = !node.subscriptions.is_empty();
+        // This fails if the server has sent surplus data that cannot be a pushed message.
         connection.finish_exchange(is_subscribed)?;
 
         for setting in std::mem::take(&mut connection.new_settings) {

@@ -84,6 +84,7 @@ pub(super) fn first_token(bytes: &[u8]) -> Result<Option<(Token<'_>, usize)>, Re
         _ if text == b"-1" => Token::Null,
         // An array, a set, or a push.
         b'*' | b'~' | b'>' => Token::Aggregate(Shape::List, length()?),
+        // These two lengths count pairs. Attributes also include the value that they describe.
         b'%' => Token::Aggregate(Shape::Map, 2 * length()?),
         b'|' => Token::Aggregate(Shape::Attributes, 2 * length()? + 1),
         _ => return bulk_token(*kind, bytes, line_length, length()?),

@@ -35,6 +35,7 @@ impl Sessions {
     ) -> Result<Outcome, Failure> {
         let scratch = &*shared.scratch;
         let mut reusable = self.take_session(call);
+        // `is_open` also discards the messages that have arrived, which cannot be the reply.
         if let Some(session) = &mut reusable
             && !session.dtls.is_open(scratch).await
         {

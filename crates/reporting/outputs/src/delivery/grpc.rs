@@ -47,6 +47,7 @@ pub(super) async fn call(
     let response = response.map_err(Failure::transient)?;
 
     let reply = response.body().get(PREFIX_BYTES..).unwrap_or_default();
+    // This fails on an HTTP error, and on a successful reply that reports rejected data.
     ResponseRules::OtlpProtobuf.classify(response.status(), response.headers(), reply)?;
     check_grpc_status(response.headers())
 }

@@ -99,6 +99,7 @@ impl Format for Csv {
             text = columns.join(",") + "\n";
         }
 
+        // Each row is a JSON object for a step, the load of a datacenter, or a metric.
         for row in rows::from_batch(batch) {
             if self.layout == Layout::Basic {
                 self.warn_once_of_lost_details(&row);

@@ -68,6 +68,7 @@ struct Database {
 impl LocalClient for Database {
     fn send<'a>(&'a mut self, lines: &'a [u8]) -> SendFuture<'a> {
         Box::pin(async {
+            // Each line is one row as JSON. The details are the rows for the optional tables below.
             let details = Details::from_rows(&rows::parse(lines)?);
             let lines = String::from_utf8_lossy(lines);
             let json_array = format!("[{}]", lines.trim_end().replace('\n', ","));

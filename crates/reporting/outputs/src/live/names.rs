@@ -101,6 +101,8 @@ pub(crate) fn dimensions(
 
         for (name, value) in pairs {
             let mut name = (rules.sanitize)(name);
+            // Two names collide if the backend stores them alike, even if they are sent
+            // differently.
             while !taken.insert((rules.stored_form)(&name)) {
                 name.insert_str(0, prefix);
             }

@@ -83,6 +83,8 @@ impl SampleCounters {
         let unresolved = self.queued.load(SeqCst).saturating_sub(over_limit + dropped + sent);
         let pending = if has_ended { 0 } else { unresolved };
 
+        // `Backlog` samples found the output's queue full. `Series` samples needed a new series
+        // beyond the limit.
         let counts = [
             (LossCause::Backlog, self.backlog.load(SeqCst)),
             (LossCause::Series, over_limit),

@@ -133,6 +133,7 @@ struct Queue {
 }
 
 impl SampleSink for Distributor {
+    /// Updates the VU counts, and queues a core's samples for every output that has room.
     fn take(&self, mut batch: SampleBatch) {
         self.test.get_or_init(|| Arc::clone(&batch.test));
         self.vus.fetch_add(batch.vus_change, Relaxed);

@@ -170,6 +170,7 @@ async fn log_in(
     handle: DialHandle,
 ) -> FtpResult<AsyncRustlsFtpStream> {
     let host = &url.origin.host;
+    // `ftps` uses TLS from the first byte, while `ftpes` upgrades after the greeting.
     let mut control = match url.scheme {
         "ftps" => {
             AsyncRustlsFtpStream::connect_secure_implicit_with_stream(stream, handle.clone(), host)
@@ -193,6 +194,8 @@ async fn log_in(
     }
     control.transfer_type(FileType::Binary).await?;
     control.set_mode(Mode::ExtendedPassive);
+    // The library calls this closure to open each data connection. Only the announced port is used,
+    // and the host is that of the control connection.
     Ok(control.passive_stream_builder(move |address| Box::pin(handle.clone().dial(address.port()))))
 }
 
