@@ -15,6 +15,7 @@ use crate::native::Opaque;
 use crate::{calls, csv, data, decoder, event_loop, html, jar, requests, response};
 
 /// Builds the one `host` object that all VUs of a realm share.
+/// A realm is a QuickJS runtime in which the VUs of one thread take turns.
 pub(crate) fn host_object<'js>(ctx: &Ctx<'js>, bundle: &Bundle) -> Result<Object<'js>> {
     let host = HostObject::new(ctx)?;
     metrics::register(&host)?;

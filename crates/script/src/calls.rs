@@ -65,6 +65,7 @@ pub(crate) fn finish_step<'js>(ctx: &Ctx<'js>, reply: Reply) -> Result<Object<'j
     object.set("error", error)?;
     object.set("status", response.status)?;
 
+    // A body that could not be decoded throws only when the script reads it.
     if let Some(body) = response.body {
         if let Some(reason) = response.unreadable {
             set_unreadable_body(&object, reason)?;

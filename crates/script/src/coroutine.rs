@@ -137,6 +137,8 @@ impl<R> Task<R> {
             return TaskStatus::Finished(self.result.take());
         };
 
+        // A time slice is how long a VU may run before it must yield to the others. The compute
+        // time adds up the slices since its last wait, and ends the call at `compute_time_max`.
         if self.gets_new_slice {
             vu.control.slice_started_at.set(now());
         }

@@ -265,6 +265,7 @@ fn read_records<'js>(
     dialect: CsvDialect,
 ) -> Result<Array<'js>> {
     let text = text.to_string_lossy()?;
+    // This throws if the VU must end, or if the extra bytes exceed its memory limit.
     check_vu_limits(&ctx, dialect.parsing_overhead(&text))?;
 
     let mut marked = Vec::new();

@@ -107,6 +107,7 @@ fn read_options<'js>(
         if extras.get::<_, Option<bool>>("lacksUrl")? == Some(true) {
             return Err(ArgumentError::InvalidUrl(InvalidUrl::NotAString));
         }
+        // `mistake` says why the script's body could not be encoded.
         if let Some(message) = extras.get("mistake")? {
             return Err(InvalidValue::Body(message).into());
         }

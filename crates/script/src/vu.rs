@@ -307,6 +307,8 @@ impl ExportCall {
         state.unhandled_rejections.borrow_mut().clear();
         state.is_past_init.set(true);
 
+        // `call_export` is our JavaScript wrapper, which prepares the VU and calls the function.
+        // `settle` runs the event loop, and replaces a promise with its result.
         let arguments = (function, argument, iteration, group, resets_event_loop);
         let result: Value<'_> = self.entry_points.call_export.get(ctx)?.call(arguments)?;
         let result = settle(ctx.clone(), result, self.entry_points.handle_event.get(ctx)?)?;

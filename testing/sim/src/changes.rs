@@ -154,6 +154,8 @@ impl World {
         let mut voters = self.peers_at(role, dc_index);
         let counts: Vec<usize> =
             [1, 3, 5].into_iter().filter(|count| *count != voters.len()).collect();
+        // A cluster is healthy if each node runs and has exactly these voters in its ledger, and no
+        // lost node awaits its replacement.
         let are_all_voting = voters.iter().all(|voter| self.votes_among(*voter, &voters));
         let Some(count) = self.changes.pick(&counts) else { return };
         if !are_all_voting || self.lost.contains_key(&dc_index) {
@@ -166,6 +168,7 @@ impl World {
         }
         while voters.len() < count {
             // The node starts either with a list of all nodes or as a spare.
+            // `founders` is the number of nodes with which it would create a ledger; 0 only joins.
             let founders = if self.changes.random.chance(0.5) { count } else { 0 };
             let node = self.join(role, dc_index, founders);
             let pause = Duration::from_millis(self.changes.random.below(10_000));
@@ -233,6 +236,7 @@ impl World {
     /// Repeats the request for a resize, and returns true when the resize is complete.
     ///
     /// Once any voter reports the change as complete, the other nodes are removed with their disks.
+    /// `stored` has the jobs whose results the gates had stored when the resize began.
     fn follow_resize(
         &mut self,
         dc_index: ClusterKey,

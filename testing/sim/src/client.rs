@@ -193,6 +193,7 @@ impl Submission {
                 let workflow = cancel.and_then(|cancel| cancel.workflows.get(which).cloned());
                 Observation::Cancelled { job: view.job, workflow }
             }
+            // Steering pauses, resumes, or scales the job. These requests are sent in order.
             (Purpose::Steer, Reply::Job(view)) => {
                 let steer = self.test.steers.get(self.steered);
                 self.steered += 1;
@@ -271,6 +272,8 @@ impl Submission {
         if let Some(cancel) = &self.test.cancel
             && now >= self.test.submit_at + cancel.after
         {
+            // `which` is an index into the workflows to cancel. If the list is empty, `workflow` is
+            // `None`, which cancels the whole job.
             for &which in &self.cancels {
                 if !is_waiting(Purpose::Cancel(which)) {
                     let workflow = cancel.workflows.get(which).cloned();

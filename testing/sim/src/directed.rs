@@ -147,6 +147,7 @@ impl World {
         }
         assert_eq!(self.violation(), None, "at {}", self.now);
 
+        // Several gates may store the result of a job, and their copies must agree.
         let gates = self.all(Role::Gate);
         let results = gates.iter().flat_map(|gate| {
             let disk = self.hosts[gate].disk.content();

@@ -158,6 +158,7 @@ impl Engine {
                 }
             }
             EngineCommand::Lease { until } => self.renew_lease(now, until),
+            // Steering is the state of the job's pauses and scaling.
             EngineCommand::Steer { attempt, steering } => {
                 self.step(now, attempt);
                 if let Some(run) = self.runs.get_mut(&attempt)
@@ -168,6 +169,8 @@ impl Engine {
             }
 
             // These commands change the unique rows and shared iterations that an attempt may use.
+            // A draw takes the rows or the iteration number for one iteration. Here, `until` is the
+            // end of the leased draws, and not a time.
             EngineCommand::LeaseRows { attempt, until } => {
                 self.step(now, attempt);
                 let run = self.runs.get_mut(&attempt);
@@ -182,12 +185,16 @@ impl Engine {
                 }
             }
             EngineCommand::TakeBack { attempt, keep } => {
+                // The attempt gives up half of its unused draws for other attempts, but keeps at
+                // least `keep`. The event reports the range that it gave up, which may be empty.
                 let run = self.runs.get_mut(&attempt);
                 let draws = run.and_then(|run| Some(run.draws.as_mut()?.take_back(keep)));
                 self.events.extend(draws.map(|draws| EngineEvent::TakenBack { attempt, draws }));
             }
 
             EngineCommand::Stop { attempt, mode, within } => self.stop(now, attempt, mode, within),
+            // The attempt starts iterations up to the time `at` of its schedule, and then stops.
+            // Another attempt continues the load from there.
             EngineCommand::HandOver { attempt, at, within: _ } => {
                 self.end_stall(now, attempt);
                 if let Some(run) = self.runs.get_mut(&attempt) {
@@ -279,6 +286,8 @@ impl Engine {
                     run.phase = Phase::Prepared;
                     self.events.push(EngineEvent::Prepared { attempt: id });
                 }
+                // A quirk is unusual behavior that the simulator gives to an attempt. A slow
+                // preparation that shows progress lets the worker request more time.
                 Phase::Preparing { .. } if now >= run.next_step && run.quirk.is_some() => {
                     run.next_step = now + IDLE_STEP;
                     if let Some(Quirk::Slow { shows_progress: true, .. }) = run.quirk {
@@ -311,6 +320,7 @@ impl Engine {
         let is_core_lost = matches!(end, AttemptEnd::CoreLost { .. });
 
         if let Some(open_requests) = &mut run.open_requests {
+            // This records the responses that are due, and all other requests as cancelled.
             open_requests.cut(&mut run.recorder, now);
         } else if has_run && ending == Ending::Abrupt && now < self.lease_until {
             // Without a target, nothing is in flight, so an interrupted iteration is made up in two
@@ -321,6 +331,7 @@ impl Engine {
 
         let are_metrics_lost = is_core_lost && self.behavior.has(Mutation::HoardWindows);
         if (has_run || matches!(run.phase, Phase::CleaningUp { .. })) && !are_metrics_lost {
+            // The last window reports zero active VUs.
             let stats = WindowStats { is_last: true, ..run.take_stats(now, 0) };
             self.events.push(run.window_event(stats));
         }

@@ -432,6 +432,7 @@ impl Host {
 
     /// Passes outputs between the role and its ledger or engine until neither has any left.
     fn pump(&mut self, now: Time, effects: &mut Vec<Effect>) {
+        // Deleted blobs stay visible to the oracle only until the node's next input.
         self.disk.content_mut().dropped.clear();
 
         for _ in 0..=ROUNDS_MAX {
@@ -451,6 +452,7 @@ impl Host {
                 PumpResult::Progressed => {}
                 PumpResult::Idle => return,
                 PumpResult::Stopped => {
+                    // The oracle still needs the node's state to check its last effects.
                     self.crashed_node = self.node.take();
                     self.crash();
                     return;

@@ -83,8 +83,11 @@ fn parse_arguments(mut words: impl Iterator<Item = String>) -> Result<Arguments,
             }
             "--world" => options.kind = parse_world(value()?)?,
             "--mutation" => options.mutation = Some(value()?.parse()?),
+            // This crashes leaders and job owners periodically, in addition to other faults.
             "--falls" => options.falls = true,
             "--no-faults" => options.faults = false,
+            // `--shrink` prints the next three flags: the second at which faults end, the kinds of
+            // fault to leave out, and a bit mask of single faults to skip, in order of occurrence.
             "--calm" => options.calm = Some(value()?.parse().map_err(ArgumentError::InvalidCalm)?),
             "--without" => options.without |= parse_fault_mask(&value()?)?,
             "--skip" => {
@@ -129,6 +132,7 @@ fn parse_seeds(text: &str) -> Result<Range<u64>, ArgumentError> {
 }
 
 /// Injects each mutation in turn, and prints how many seeds it takes to detect it.
+/// A mutation is a deliberate bug, which some invariant must detect.
 fn try_mutations(arguments: &Arguments) -> ExitCode {
     let mut unseen = 0u8;
     for &mutation in Mutation::ALL {
@@ -176,6 +180,7 @@ fn sweep(arguments: &Arguments) -> ExitCode {
         totals.seeds += 1;
         totals.violations += u64::from(outcome.violation.is_some());
         totals.simulated += outcome.virtual_time;
+        // Twin runs run a test with and without faults. This counts how their verdicts compare.
         if let Some(twins) = outcome.twins {
             *totals.twins.entry(twins.to_string()).or_default() += 1;
         }

@@ -156,6 +156,8 @@ mutations! {
 
 impl Mutation {
     /// The kind of world that can detect this mutation.
+    /// `Local` has one gate and one manager, `Cluster` may have several, and `Twins` compares the
+    /// verdicts of a test with and without faults.
     #[must_use]
     pub const fn kind(self) -> Kind {
         match self {

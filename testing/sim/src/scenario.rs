@@ -86,6 +86,8 @@ impl Scenario {
         };
 
         let mut tests = draw_tests(&mut random, seed, datacenters.len(), kind);
+        // Sharing decides how jobs get cores, and also changes the demand and times of the tests.
+        // Quirks are unusual behavior of attempts, such as stalls.
         let (sharing, quirks) = Sharing::draw(seed, with_faults, &mut tests);
         behavior.quirks = quirks;
 

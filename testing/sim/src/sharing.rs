@@ -130,6 +130,7 @@ fn vary_demand(random: &mut SplitMix, test: &mut Test, cores_max: u32) {
         {
             *duration *= between_u32(random, 1, 3);
             if random.chance(0.3) {
+                // The ceiling allows scaling up to 300 % of the planned load.
                 workflow.ceiling = Some(300);
                 let after = test.steers.last().map_or(Duration::ZERO, |last| last.after);
                 test.steers.push(SteerRequest {

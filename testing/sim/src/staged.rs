@@ -53,6 +53,7 @@ pub(crate) fn test(number: usize, submit_at: u64, load: Load) -> Test {
 
 /// A scenario without random faults.
 pub(crate) fn scenario(gates: usize, datacenters: Vec<Datacenter>, tests: Vec<Test>) -> Scenario {
+    // Each VU runs two iterations per second, and all probabilities of failure are zero.
     let behavior = Behavior {
         quirks: Default::default(),
         pace: 2.0,

@@ -48,6 +48,7 @@ impl fmt::Display for Twins {
 /// covers both runs. There is no comparison if a run violates another invariant.
 pub(crate) fn run(seed: u64, options: &Options) -> (RunRecord, Option<Twins>) {
     let mut case = Case::draw(seed);
+    // Bit `n` of `options.skip` leaves out fault `n`, which is how a failing seed is shrunk.
     let kept = case
         .faults
         .iter()

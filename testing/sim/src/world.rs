@@ -312,6 +312,7 @@ impl World {
             Event::Resume { node } => self.resume(node),
             Event::Heal { edges } => {
                 self.network.cuts.retain(|edge| !edges.contains(edge));
+                // The frames that these cuts have held back now continue to their receivers.
                 self.release();
             }
             Event::CutFadedLink { edge, period } => self.cut_faded_link(edge, period),

@@ -247,6 +247,7 @@ fn threshold_case(threshold: &ThresholdView, job_verdict: Verdict) -> TestCase<'
 /// A failed or inconclusive threshold counts as such only if the job has the same verdict, and is
 /// skipped otherwise. For example, a capacity search can succeed although its last trial failed.
 fn threshold_outcome(threshold: &ThresholdView, job_verdict: Verdict) -> CaseOutcome<'static> {
+    // `not_judged` is the reason why the threshold is inconclusive.
     if let Some(reason) = &threshold.not_judged {
         let message = format!("inconclusive: {reason}");
         return match job_verdict {

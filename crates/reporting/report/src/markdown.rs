@@ -28,6 +28,7 @@ pub fn markdown(result: &JobResult) -> String {
         vec![format!("### {} {}", sign(summary), inline_code(&view.name)), verdict(&view.headline)];
 
     parts.extend(key_metric_table(&view));
+    // The scope says what the statistics cover, for example that they exclude the warm-up.
     parts.extend(view.scope.as_deref().map(inline_code));
     parts.extend(threshold_table(&view.thresholds));
     parts.extend(

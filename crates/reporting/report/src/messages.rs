@@ -42,6 +42,7 @@ fn texts(result: &JobResult) -> Value {
     // The page renders `report`. Other clients of the API may read `metrics`, `notes`, and
     // `caveats`.
     let listed = summary.metrics.iter().filter(|metric| metric.is_listed(&result.plan));
+    // `summary.rows` says how many unique rows of each data source were sent and are left.
     let metrics: Vec<String> =
         listed.map(metric_text).chain(summary.rows.iter().map(rows_text)).collect();
     let notes = report
@@ -52,6 +53,9 @@ fn texts(result: &JobResult) -> Value {
         .chain(uncovered_failures_text(summary));
     let notes: Vec<String> = notes.map(|note| note + ".").collect();
 
+    // Caveats say where much of the load did not do what the test describes. `target` has the
+    // metrics that were scraped from the target, `own` has charts of the test's metrics, and `idle`
+    // has the times in which the job waited or was paused.
     json!({
         "report": report,
         "metrics": metrics,

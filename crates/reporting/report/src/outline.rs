@@ -132,6 +132,7 @@ pub fn outline_with(
     assumptions: Assumptions,
     estimate: &dyn Fn(&Workflow) -> IterationEstimate,
 ) -> Outline {
+    // Each workflow follows its dependencies. Only a plan with a cycle has no such order.
     let order = plan.start_order().unwrap_or_default();
     let periods = schedule(plan, &order);
     let latency = Duration::from_millis(assumptions.latency_ms);

@@ -50,6 +50,7 @@ fn lay_out(result: &JobResult, wrapping: Wrapping) -> String {
 
     screen.sentence("", &view.headline);
     screen.sentence(" ", &format!("{}  {}", view.name, result.summary.job));
+    // The scope says what the statistics cover, for example that they exclude the warm-up.
     if let Some(scope) = &view.scope {
         screen.sentence(" ", scope);
     }

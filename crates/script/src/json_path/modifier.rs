@@ -43,6 +43,8 @@ impl<'p> Modifier<'p> {
     }
 
     /// Transforms a JSON value. An empty text stands for a missing value, also in the result.
+    /// `evaluate(json, path)` looks up a path. `@flatten` uses it to read its own argument, such as
+    /// `{"deep":true}`.
     pub(super) fn apply(&self, json: &str, evaluate: Evaluate) -> String {
         let is_scalar = !json.is_empty() && !json.starts_with(['{', '[']);
         match self.name {

@@ -93,6 +93,7 @@ pub(crate) fn read_tags(
     }
 
     let mut tags = Vec::new();
+    // The closure returns the number of bytes that it has copied, which count toward a limit.
     for_each_entry(object, |name, value| {
         // By default, a tag without a value is left out. k6 rejects it like any other invalid type.
         if is_nullish(&value) && !state.follows_k6(object.ctx(), Difference::EmptyTag) {

@@ -81,6 +81,8 @@ fn run_with_hash<D: Digest + FixedOutputReset + AssociatedOid>(call: &Call<'_>) 
     let pss = Pss::<D>::new_with_salt(salt_bytes);
     let pkcs1 = Pkcs1v15Sign::new::<D>();
 
+    // `inputs()` fills in empty slices for what the script has left out, such as the label. A wrong
+    // signature is not an error: `verify` returns one byte, which is 1 if it is valid and 0 if not.
     let output = match (call.operation, call.algorithm, call.inputs()) {
         ("encrypt", "RSA-OAEP", [key, data, label]) => {
             public_key(key)?.encrypt(&mut SysRng, oaep(label), data)

@@ -39,6 +39,8 @@ fn tmo_07_distant_nodes_are_not_considered_late_or_dead() {
             *offers.entry(format!("{:?}", offer.part)).or_default() += 1;
         }
     }
+    // Each of the eight jobs has a part in both datacenters. A gate would repeat an offer if it
+    // took the slow response for a lost one.
     assert_eq!(offers.len(), 16);
     assert!(offers.values().all(|times| *times == 1), "an offer is not taken for lost: {offers:?}");
 }
@@ -68,6 +70,7 @@ fn parts_of_a_job_start_at_once_however_far_apart_their_datacenters_are() {
     let jobs = (0..8).map(|n| test(n, 30 + n as u64 * 4, arrivals(10.0, seconds(3)))).collect();
     let datacenters = vec![datacenter(1, &[2, 2]), datacenter(1, &[2, 2])];
     let mut world = world(scenario(1, datacenters, jobs), 1, None);
+    // The node IDs of the second datacenter start at 200.
     let is_far = |node: NodeId| node.0 >= 200;
     for (&(a, b), link) in &mut world.network.links {
         if is_far(a) != is_far(b) {
@@ -85,6 +88,7 @@ fn parts_of_a_job_start_at_once_however_far_apart_their_datacenters_are() {
         }
     }
     assert_eq!(starts.len(), 8);
+    // This is how many milliseconds after the near part the far part starts.
     let late = |of_job: &BTreeMap<bool, Time>| {
         of_job[&true].as_nanos() as f64 / 1e6 - of_job[&false].as_nanos() as f64 / 1e6
     };

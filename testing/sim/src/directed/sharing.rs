@@ -172,6 +172,7 @@ fn bpr_05_an_overloaded_leader_gets_longer_windows_refuses_new_parts_and_loses_n
             world.delivered.iter().filter(move |(when, ..)| (at(from)..at(to)).contains(when));
         delivered.map(|(.., message)| message)
     };
+    // A delta is a message with metrics, and its span is the number of one-second windows in it.
     let spans = |from, to| -> BTreeSet<u32> {
         let deltas = during(from, to).filter_map(|message| match message {
             Message::Delta(delta) => Some(delta.span),

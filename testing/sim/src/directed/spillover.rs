@@ -91,6 +91,7 @@ fn dsp_07_a_waiting_job_moves_to_free_cores_and_counts_once() {
     world.run_until(at(100));
     assert_eq!(world.violation(), None);
 
+    // With `Returned`, a gate takes back a waiting part that another datacenter can run sooner.
     let asked_back: BTreeSet<(NodeId, JobId)> = (world.delivered.iter())
         .filter_map(|(_, _, to, message)| match message {
             Message::GateToManager(GateToManager::StopPart {

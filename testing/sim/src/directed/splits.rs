@@ -81,6 +81,8 @@ fn ldr_07_when_managers_split_only_the_majority_gives_load() {
     world.run_until(at(10));
     let old = world.leading_manager().unwrap();
     let fence = world.fence_of_leader(old).unwrap();
+    // Nodes 110 and 111 are two of the four workers. `split` cuts all links between nodes for which
+    // its closure returns different numbers.
     let with_old = [old, NodeId(110), NodeId(111)];
 
     world.split(|node| usize::from(with_old.contains(&node)));
@@ -109,6 +111,7 @@ fn ldr_04_a_leader_that_loses_gates_one_by_one_commits_while_it_has_a_quorum() {
     let leader = world.leading_gate().unwrap();
     let others: Vec<NodeId> =
         world.all(Role::Gate).into_iter().filter(|gate| *gate != leader).collect();
+    // Each lost gate is alone in its own partition, and all other nodes are in partition 0.
     let lose = |world: &mut World, lost: &[NodeId]| {
         let lost = lost.to_vec();
         world.split(|node| lost.iter().position(|gate| *gate == node).map_or(0, |at| at + 1));
@@ -175,6 +178,7 @@ fn fed_06_a_datacenter_that_no_gate_reaches_goes_on_and_its_results_count_once()
     jobs.iter_mut().for_each(|job| job.plan.workflows[0].cores = Some(2));
     let mut world = world(scenario(3, datacenters, jobs), 6, None);
     world.run_until(at(8));
+    // The node IDs of the second datacenter start at 200.
     let far = |node: NodeId| node.0 >= 200;
     let sent = |world: &World| world.oracle.requests_of(far);
     let before = sent(&world);
@@ -210,6 +214,7 @@ fn syn_09_a_manager_that_was_cut_off_catches_up_with_what_it_missed_and_little_m
     let behind = world.applied(cut);
     let ahead = world.applied(leader);
     assert!(ahead > behind + 40, "{ahead} entries, {behind} of them known");
+    // This is the size of the missed entries in the ledger of datacenter 0.
     let missed = world.oracle.entry_bytes(0, behind + 1..=ahead);
     world.heal();
     let healed = world.now;

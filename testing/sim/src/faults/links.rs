@@ -143,6 +143,8 @@ impl World {
         let period = Duration::from_millis(20_000 + self.random.below(160_000));
         self.network.cuts.extend(edges.iter().copied());
         self.cut_gate_until = self.now + period + HANDED_OVER_WITHIN;
+        // To excuse delays is to postpone the oracle's deadlines. Control delays include those
+        // between gates and managers.
         self.excuse_control_delays(HANDED_OVER_WITHIN);
         self.schedule(period, Event::Heal { edges });
         for edge in links {

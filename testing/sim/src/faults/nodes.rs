@@ -118,6 +118,7 @@ impl World {
         }
 
         let pause = if self.is_calm { Duration::from_secs(1) } else { self.draw_fault_duration() };
+        // The oracle postpones the deadlines that depend on this node.
         self.excuse_delays_of(node, pause);
 
         let is_worker = self.role(node) == Some(Role::Worker);
@@ -139,6 +140,8 @@ impl World {
                 && self.random.chance(0.5)
                 && let Some(host) = self.hosts.get(&node)
             {
+                // This only hides the ledger. The node refuses its next start, and the operator
+                // then puts the ledger back.
                 host.disk.content_mut().lose_ledger();
             }
             self.schedule(pause, Event::Start { node });

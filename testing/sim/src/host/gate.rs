@@ -69,6 +69,8 @@ impl Host {
                 gate.handle(now, Input::Disconnected { node: peer });
             }
             Stimulus::Message { from, message } => {
+                // The channel reassembles the ledger's messages and passes them to the ledger. It
+                // returns only messages that are for the gate.
                 if let Some(message) = channel.receive(now, ledger, from, message) {
                     gate.handle(now, Input::Message { from, message });
                 }
@@ -109,6 +111,8 @@ impl Host {
         for output in ledger_outputs {
             match output {
                 LedgerOutput::Committed { index, entry, proposal } => {
+                    // Both effects are for the oracle: `Logged` gives it the entry, and `Decided`
+                    // says that the committed state may have changed.
                     effects.push(Effect::Logged { index, entry: entry.clone() });
                     gate.handle(now, Input::Committed { index, entry, proposal });
                     effects.push(Effect::Decided);
@@ -139,6 +143,7 @@ impl Host {
         let outputs: Vec<Output> = gate.drain().collect();
         has_outputs |= !outputs.is_empty();
         for output in outputs {
+            // A fault can make the node crash after a number of outputs. The rest are then lost.
             if self.crashes_at_output()
                 || self.apply_gate_output(now, output, ledger, effects).is_break()
             {
@@ -166,6 +171,7 @@ impl Host {
             }
             Output::Propose { proposal, mut entry } => {
                 if self.has(Mutation::ForgetLeftOut) {
+                    // The entry loses its list of the datacenters that the job runs without.
                     hide_left_out(&mut entry);
                 }
                 ledger.handle(now, LedgerInput::Propose { proposal, entry });
@@ -196,6 +202,7 @@ impl Host {
                     self.disk.content_mut().checkpoints.insert(job, kept);
                 }
             }
+            // A checkpoint has a job's metrics, and each change adds to the last checkpoint.
             Output::StoreChange { job, mark, change } => {
                 if let Some((_, changes)) = self.disk.content_mut().checkpoints.get_mut(&job)
                     && !self.has(Mutation::LoseChanges)
@@ -215,6 +222,7 @@ impl Host {
             // Exits and errors. The simulator corrupts no data, so unreadable data is a bug.
             Output::Removed | Output::Leave => return ControlFlow::Break(()),
             Output::Outdated => {
+                // The gate has found that its disk is an old copy, so it must be replaced.
                 effects.push(Effect::Outdated);
                 return ControlFlow::Break(());
             }

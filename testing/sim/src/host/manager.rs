@@ -66,6 +66,8 @@ impl Host {
                 manager.handle(now, Input::Disconnected { node: peer });
             }
             Stimulus::Message { from, message } => {
+                // The channel reassembles the ledger's messages and passes them to the ledger. It
+                // returns only messages that are for the manager.
                 if let Some(message) = channel.receive(now, ledger, from, message) {
                     manager.handle(now, Input::Message { from, message });
                 }
@@ -102,6 +104,7 @@ impl Host {
         let outputs: Vec<Output> = manager.drain().collect();
         has_outputs |= !outputs.is_empty();
         for output in outputs {
+            // A fault can make the node crash after a number of outputs. The rest are then lost.
             if self.crashes_at_output()
                 || self.apply_manager_output(now, output, manager, ledger, effects).is_break()
             {
@@ -122,6 +125,8 @@ impl Host {
     ) -> ControlFlow<()> {
         match output {
             LedgerOutput::Committed { index, entry, proposal } => {
+                // Both effects are for the oracle: `Logged` gives it the entry, and `Decided` says
+                // that the committed state may have changed.
                 effects.push(Effect::Logged { index, entry: entry.clone() });
                 manager.handle(now, Input::Committed { index, entry, proposal });
                 effects.push(Effect::Decided);
@@ -137,6 +142,7 @@ impl Host {
                 manager.handle(now, Input::Leadership { leads, leader });
             }
             LedgerOutput::Confirmed { until } => {
+                // A majority has confirmed this leader, whose lease lasts until this time.
                 self.confirmed_until = until;
                 let is_endless = self.has(Mutation::ServeUnconfirmed)
                     || self.has(Mutation::IgnoreLeadershipLoss);
@@ -200,6 +206,8 @@ impl Host {
             // Messages to other nodes, and writes to the disk.
             Output::Send { to, message } => effects.push(Effect::Send { to, message }),
             Output::ConfirmExit { process, asked_by } => {
+                // The world checks whether a worker's process has certainly ended, and if so,
+                // confirms that to the manager `asked_by`.
                 effects.push(Effect::ConfirmExit { token: process.token, asked_by });
             }
             Output::StoreBlob { hash, bytes } => {
@@ -212,6 +220,7 @@ impl Host {
             // Exits and errors. The simulator corrupts no data, so unreadable data is a bug.
             Output::Removed | Output::Leave => return ControlFlow::Break(()),
             Output::Outdated => {
+                // The manager has found that its disk is an old copy, so it must be replaced.
                 effects.push(Effect::Outdated);
                 return ControlFlow::Break(());
             }

@@ -83,6 +83,7 @@ impl Tampering {
             Message::BetweenPeers(BetweenPeers::PeerStatus(ref mut status))
                 if mutation == Mutation::KeepJobs =>
             {
+                // A job moves only to a gate that is known to reach its datacenters.
                 status.reached.clear()
             }
             _ => {}
@@ -105,8 +106,10 @@ impl Tampering {
                 offer.tenant.cores_max = None;
             }
             (Mutation::KeepStocks, GateToManager::SupplyPart { orders, .. }) => {
+                // The datacenter never passes spare rows or iterations on to another one.
                 orders.iter_mut().for_each(|order| order.transfer_request = None);
             }
+            // Workflows then wait for their dependencies only in their own datacenter.
             (Mutation::WaitAlone, GateToManager::OfferPart(offer)) => offer.is_shared = false,
 
             // A stop with a higher fencing token than the first offer comes from a later owner.
@@ -134,6 +137,8 @@ impl Tampering {
                 result.report.gaps.clear();
             }
             (Mutation::IgnoreLostRequests, ManagerToGate::PartEnded(result)) => {
+                // A gap is a period of missing load. One in which unreported requests may have been
+                // sent, as on a lost worker, now looks like load that never ran.
                 let lost = result.report.gaps.iter_mut().filter(|gap| gap.cause.hides_requests());
                 lost.for_each(|gap| gap.cause = LoadCause::NotPlaced);
             }
@@ -155,6 +160,7 @@ impl Tampering {
             ) => return None,
 
             (Mutation::ProgressByFence, ManagerToGate::PartReport(report)) => {
+                // Reports are numbered as they arrive, so a delayed one counts as the newest.
                 self.reports += 1;
                 report.seq = ProgressSeq(self.reports);
             }
@@ -259,8 +265,10 @@ fn tamper_manager_command(mutation: Mutation, message: &mut ManagerToWorker, now
         (Mutation::EarlyRedispatch, ManagerToWorker::LeaseGranted { lease, .. }) => {
             *lease = Duration::from_secs(10);
         }
+        // The worker then counts its lease from the arrival of the grant, which is too late.
         (Mutation::StretchLease, ManagerToWorker::LeaseGranted { sent_at, .. }) => *sent_at = now,
         (Mutation::KeepCores, ManagerToWorker::LeaseGranted { orders, .. }) => {
+            // These are the attempts that must give up their cores.
             orders.move_on.clear();
         }
 
@@ -272,6 +280,8 @@ fn tamper_manager_command(mutation: Mutation, message: &mut ManagerToWorker, now
                 *share *= 2;
             }
         }
+        // A recall asks for unused rows or iterations back. `Scarce` means that none are free but
+        // attempts still hold some, while `UsedUp` means that none will come.
         (Mutation::KeepDraws, ManagerToWorker::SupplyAttempt { order, .. }) => order.recall = None,
         (Mutation::EndWhenScarce, ManagerToWorker::SupplyAttempt { order, .. })
             if order.supply == Supply::Scarce =>
@@ -296,11 +306,14 @@ fn tamper_assignment(mutation: Mutation, assignment: &mut Assignment) {
             assignment.iterations_done = 0;
             assignment.rows.until = 0;
         }
+        // `load_sent` is how far earlier attempts may have run the schedule, so zero repeats their
+        // load. Only a shard that was split from others has ancestors.
         Mutation::RelieveEarly => assignment.load_sent = Duration::ZERO,
         Mutation::SplitEarly if assignment.ancestor_attempts > 0 => {
             assignment.load_sent = Duration::ZERO
         }
         Mutation::DrawAgain if is_takeover => {
+            // `firsts` has the number at which a batch starts in each pool of rows or iterations.
             for batch in assignment.rows.batches.iter_mut().flatten() {
                 batch.firsts.fill(0);
             }

@@ -325,6 +325,7 @@ impl PlacedWorkflow<'_> {
             && *status == EndStatus::Completed
             && ended_at + TIME_LIMIT_MARGIN < started + load.duration();
         // With work pools, what others held may have come back since; WRK-2 covers these loads.
+        // `free_draws` is `Some` exactly if the workflow takes its rows or iterations from pools.
         if !has_completed_early || part.free_draws(index).is_some() {
             return Ok(());
         }

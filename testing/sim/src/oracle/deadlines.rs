@@ -117,6 +117,7 @@ impl DeadlineChecker {
         }
 
         let is_done = job.is_stopping() || part.stop.is_some() || part.ended.is_some();
+        // Faults excuse delays until `excused_until.all`, so the deadline counts from no earlier.
         let has_time = now <= excused_until.all.max(*since) + STEERED_WITHIN;
         if !is_done && !has_time && part.steering.version < wanted {
             let has = part.steering.version;

@@ -77,6 +77,7 @@ impl Oracle {
         }
 
         // The loss of a ledger is a valid cause at any later time.
+        // A part is missing if the gates ended it without a final report from its datacenter.
         let is_missing = job.parts.iter().any(|(target, end)| {
             end.as_ref().is_some_and(|end| end.is_missing)
                 && !self.lost_ledgers.was_ever_lost(&target.datacenter)

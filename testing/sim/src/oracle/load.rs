@@ -33,6 +33,7 @@ struct AllowedSteerings {
 
 impl Oracle {
     /// Records and checks the load that an attempt sent during `period`, which is in world time.
+    /// Until `excused_until`, faults may have kept new steering from reaching the attempt.
     pub(crate) fn on_load(
         &mut self,
         excused_until: Time,
@@ -47,6 +48,7 @@ impl Oracle {
             return Err(violation!(Unnumbered, "{} has no load", sent.attempt));
         };
 
+        // No request may be sent long after the part was stopped, whatever the faults.
         if sent.requests > 0 {
             for facts in &self.committed {
                 facts.check_stopped(sent.attempt, period.start)?;
@@ -77,6 +79,7 @@ impl Oracle {
     }
 
     /// Checks that no unique row and no shared iteration is drawn twice.
+    /// A draw has what one iteration takes: a row of each unique source, and its shared number.
     fn record_draws(&mut self, plan: &Plan, sent: &SentLoad) -> CheckResult {
         let attempt = sent.attempt;
         let shard = attempt.shard;
@@ -136,6 +139,8 @@ impl Oracle {
         let due_before = |load_time| truth.slice.count(arrivals.due_before(load_time));
         let planned =
             due_before(sent.load_time.end).saturating_sub(due_before(sent.load_time.start));
+        // An amount is the level to which a workflow is scaled; `share()` is 1 for the planned
+        // load.
         let amounts = unpaused.iter().map(|steering| steering.amounts.get(&id.shard.workflow));
         #[expect(clippy::cast_precision_loss, reason = "starts are few")]
         let most = amounts

@@ -26,6 +26,7 @@ impl Oracle {
     }
 
     /// Records the metrics that a worker reports. A delta that is sent again must be unchanged.
+    /// A delta is a numbered message with an attempt's metrics since the previous one.
     fn record_delta(&mut self, node: NodeId, delta: &Delta) -> CheckResult {
         let truth = self.attempts.entry(delta.attempt).or_default();
         if truth.runs_on.is_none_or(|(worker, _)| worker != node) {

@@ -133,6 +133,7 @@ impl Oracle {
         let hosts =
             world.hosts.values().filter(|host| host.is_awake() && host.dc_index == Some(dc_index));
         let managers = hosts.clone().filter_map(Host::manager);
+        // `leading()` is a leader's fencing token, which grows with each new leader.
         let Some(manager) = managers.max_by_key(|manager| manager.leading()) else { return Ok(()) };
 
         let jobs = &self.jobs;

@@ -42,6 +42,8 @@ impl Oracle {
 
         // Only views from the same owner are compared. A new owner may lack data that the previous
         // owner showed but had not replicated.
+        // The owner is the gate that runs the job. A restart (`boot`) or a new fencing token makes
+        // the same gate count as a new owner.
         let Some(gate) = host.gate() else { return Ok(()) };
         let Some((_, fence)) = gate.owned().find(|(owned, _)| *owned == job) else {
             return Ok(());
@@ -92,6 +94,7 @@ impl Oracle {
                 // The job may have expired since the response was sent.
                 let Some(committed) = self.gates.jobs.get(job) else { return Ok(()) };
 
+                // `scaled` is the number of workflows that the request has scaled.
                 let is_requested =
                     |steer: &Steer| steer.pause == *pause && steer.amounts.len() == *scaled;
                 if !committed.steers.iter().any(|(_, steer)| is_requested(steer)) {

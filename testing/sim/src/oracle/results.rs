@@ -69,6 +69,7 @@ impl Oracle {
     /// Checks the number of requests in a result. It is at most what was sent, and at least what
     /// gates have acknowledged. Unless metrics were lost, it equals the sum of each attempt's
     /// deltas up to the last one that the end of its part lists.
+    /// A delta is a numbered message with an attempt's metrics since the previous one.
     fn check_request_total(
         &self,
         world: WorldView<'_>,
@@ -93,6 +94,7 @@ impl Oracle {
             let Some(end) = end else {
                 return Err(violation!(Unnumbered, "{id} ended before its parts"));
             };
+            // A part is missing if its datacenter never reported its end.
             has_all_parts &= !end.is_missing;
             for (attempt, DeltaSeq(last)) in &end.attempts {
                 let Some(truth) = self.attempts.get(attempt) else { continue };

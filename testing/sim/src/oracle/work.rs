@@ -96,6 +96,7 @@ impl<'a> Supplies<'a> {
     /// Whether a leader has a free number of a pool, or an open attempt can spare one.
     fn has_number_for(&self, reader: &PoolReader<'_>, index: usize, pool: &WorkPool) -> bool {
         let own_part = reader.preparation.assignment.attempt.shard.part_id();
+        // A pool is shared if its numbers can move between the job's parts in several datacenters.
         let (first_target, _) = &self.gates.jobs[&own_part.job].parts[0];
         let is_shared = first_target.work_pools[index].is_shared;
         let can_supply = |part: PartId| {

@@ -346,6 +346,7 @@ fn draw_clean_ups(seed: Time, plan: &mut Plan) {
 }
 
 /// Draws pauses, most of which are resumed, and scale amounts that are valid for each load.
+/// The time `after` of each request counts from the job's submission.
 fn draw_steers(random: &mut SplitMix, plan: &Plan) -> Vec<SteerRequest> {
     if random.chance(0.4) {
         return Vec::new();

@@ -183,6 +183,7 @@ impl Case {
                 return Err(self.failure(world.now, &error));
             }
 
+            // The times of faults count from the first load, which may not have started yet.
             let load_start = target.borrow().zero;
             while let Some(fault) = faults.next_if(|fault| fault.is_due(world.now, load_start)) {
                 world.inflict(fault);

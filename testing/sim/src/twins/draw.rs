@@ -99,6 +99,7 @@ impl Case {
     /// Adds one or two workflows. Returns their highest load together, in requests per second.
     fn draw_workflows(&mut self, random: &mut SplitMix, times: &Times) -> f64 {
         let datacenters = u32::try_from(self.datacenters).unwrap_or(1);
+        // With `Split::Each`, every datacenter runs the whole load.
         let copies = if self.plan.run.split == Split::Each { datacenters } else { 1 };
         let graceful_stop = seconds(one_of(random, &[0, 2, 5]));
 
@@ -159,6 +160,7 @@ impl Case {
     fn draw_fault(&self, random: &mut SplitMix, times: &Times) -> Fault {
         let dc_index = pick(random, self.datacenters);
         if self.datacenters > 1 && random.chance(0.12) {
+            // A fault without a time occurs before the job is submitted.
             return Fault {
                 at: None,
                 victim: Victim::Datacenter(dc_index),
@@ -172,6 +174,7 @@ impl Case {
 
         let longest = one_of(random, &[8_000, 25_000, 120_000]);
         let period = Duration::from_millis(between(random, 1_000, longest));
+        // A node restarts after `Crash`, but not after `Kill`.
         let harm = match one_of(
             random,
             &[Harm::Crash, Harm::Kill, Harm::Freeze(period), Harm::CutOff(period)],

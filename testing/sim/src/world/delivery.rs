@@ -28,6 +28,8 @@ impl World {
 
         let Frame { from, to, .. } = frame;
         if frame.is_late_copy {
+            // A delayed duplicate may name departed nodes, so the receiver gets more time to forget
+            // them.
             self.oracle.departed.on_late_message(self.now, to);
         }
         let mut message = match self.decode(&frame) {
@@ -143,6 +145,7 @@ impl World {
             ..
         }) = &message
         {
+            // The oracle records the end of the lease. `sent_at` is on the worker's own clock.
             self.oracle.on_lease(to, *sent_at + *lease);
         }
         self.finish_input(to, effects);

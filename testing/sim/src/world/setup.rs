@@ -59,6 +59,7 @@ impl World {
         if world.scenario.faults.lose_datacenter {
             world.plan_ledger_loss();
         }
+        // `falls` crashes leaders and job owners periodically, in addition to other faults.
         if options.falls {
             world.schedule(LEADER_CRASH_INTERVAL, Event::CrashLeader);
         }
@@ -172,12 +173,14 @@ impl World {
         let is_ledger_missing = (self.hosts.get(&node))
             .is_some_and(|host| !host.is_up() && host.disk.content().is_ledger_missing());
         if is_ledger_missing && !self.tampering.is(Mutation::StartEmpty) {
+            // This also restores the ledger, as an operator would, and schedules another start.
             return self.refuse_start(node);
         }
 
         let clock = self.draw_clock(node);
         let seed = self.random.next_u64();
         let dc_index = self.hosts.get(&node).and_then(|host| host.dc_index);
+        // Only twin runs have a modeled target. The route is the engine's access to it.
         let route = self.scenario.target.clone().zip(dc_index);
         let route = route.map(|(target, dc_index)| Route { target, worker: node, dc_index, clock });
         let engine = Engine::new(self.scenario.behavior, self.random.fork(), route);

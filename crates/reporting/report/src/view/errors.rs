@@ -33,6 +33,7 @@ pub fn error_table(errors: &[ErrorSummary]) -> Table {
         // An example is useless if it is empty or only repeats the cause.
         let examples = [&error.recent_example, &error.first_example];
         let example = examples.into_iter().find(|example| !error.cause.contains(example.as_str()));
+        // `fraction` is relative to the step's requests. The times count from the job's start.
         table.rows.push(vec![
             Cell::text(&error.step),
             Cell::text(&error_name(error)),

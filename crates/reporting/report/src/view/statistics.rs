@@ -34,6 +34,7 @@ pub(super) fn step_table(steps: &[StepSummary]) -> Table {
             Cell::count(totals.requests),
             Cell::percentage(totals.failed, totals.ended()),
         ];
+        // `Cell::latency` takes `latency_us` only to show a placeholder if it has no samples.
         row.extend(
             [min, mean, p50, p90, p95, p99, max].map(|time| Cell::latency(latency_us, time)),
         );
@@ -112,6 +113,7 @@ pub(super) fn worker_table(summary: &Summary) -> Table {
             Cell::percentage(worker.failed, completed),
         ];
         row.extend(percentiles(&worker.latency_us));
+        // The CPU column shows the mean utilization of the worker's busiest core.
         row.push(Cell::fraction(worker.busy_share));
         table.rows.push(row);
     }

@@ -60,10 +60,12 @@ pub(super) fn rows(thresholds: &[ThresholdView], headline: &str) -> Vec<Threshol
         {
             remarks.push(format!("detected at {}", job_time(since_ms)));
         }
+        // Hyperscale adds implicit thresholds. They can fail a test, but cannot make it pass.
         if threshold.is_implicit {
             remarks.push("(implicit)".to_owned());
         }
 
+        // `plain` makes a text safe to print: the result has no control characters.
         rows.push(ThresholdRow {
             state: ThresholdState::of(threshold),
             label: plain(&threshold.label()),

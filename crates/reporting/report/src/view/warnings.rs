@@ -26,6 +26,8 @@ pub(super) fn beside_headline(result: &JobResult, headline: &str) -> Vec<String>
     let summary = &result.summary;
 
     // Load that was not sent as planned.
+    // An account compares a workflow's planned and actual load. A gap is a period in which some of
+    // the planned load was not sent.
     let mut warnings: Vec<String> =
         summary.account.iter().flat_map(|account| load_texts(account, headline)).collect();
     warnings.extend(summary.gaps.iter().map(gap_text));
@@ -50,6 +52,7 @@ pub(super) fn beside_headline(result: &JobResult, headline: &str) -> Vec<String>
     }
     warnings.extend(summary.scrape_problems.iter().chain(&summary.script_warnings).cloned());
 
+    // `plain` makes a text safe to print: the result has no control characters.
     warnings.iter().map(|warning| plain(warning)).collect()
 }
 
