@@ -19,9 +19,10 @@ pub(crate) enum RateLimitKey {
 pub struct Limits {
     /// Rate limit per client and operation; unlimited if absent.
     pub rate: Option<Rate>,
-    /// Maximum body size of a submission; other requests are limited to 64 KiB.
+    /// Maximum body size of a large request, such as a submission, a draft, or a part of a backup.
+    /// Other requests are limited to 64 KiB.
     pub body_bytes: usize,
-    /// Memory for all submissions that are being received.
+    /// Memory for all large requests that are being received.
     pub all_body_bytes: usize,
     /// Maximum time until the head of a connection's first request is complete.
     pub head_time: Duration,

@@ -49,8 +49,8 @@ impl Streaming {
         Ok(streaming)
     }
 
-    /// Starts the live pages and the export of aggregated metrics. Returns `None` if there is no
-    /// export to finish. A local run calls this directly, because it reports lost samples itself.
+    /// Starts the live pages and the export of aggregated metrics. Returns `None` if
+    /// there is no export to finish. A local run calls this directly, because it reports lost samples itself.
     pub(crate) fn without_samples(
         outs: &[Out],
         api: &Api,

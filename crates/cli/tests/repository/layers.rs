@@ -208,7 +208,7 @@ fn the_engine_knows_no_language_and_only_the_call_path_of_http() {
         }
     }
 
-    assert_eq!(Vec::from_iter(imported), ["Protocols", "Ready", "Sessions"]);
+    assert_eq!(Vec::from_iter(imported), ["PreparedCall", "Protocols", "Sessions"]);
 }
 
 #[test]

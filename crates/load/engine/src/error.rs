@@ -14,7 +14,7 @@ pub(crate) enum PrepareError {
     #[error("this worker does not know the language of the test")]
     UnknownLanguage,
     #[error(transparent)]
-    ProtocolSettings(hyperscale_protocol_http::HttpSettingsError),
+    ProtocolSettings(Box<dyn Error>),
     #[error(transparent)]
     Runtime(RuntimeError),
 }

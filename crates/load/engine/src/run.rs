@@ -399,7 +399,7 @@ fn new_protocols(
         late: Default::default(),
     };
     Protocols::new(shared, &work.plan.protocols, &work.secrets)
-        .map_err(PrepareError::ProtocolSettings)
+        .map_err(|error| PrepareError::ProtocolSettings(error.into()))
 }
 
 /// Returns the variables of a workflow that do not belong to the setup of its VUs.

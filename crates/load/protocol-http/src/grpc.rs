@@ -33,6 +33,7 @@ use url::Url;
 use crate::grpc::call::{Call, StreamOp};
 use crate::grpc::channel::Core;
 use crate::grpc::invoke::complete_call;
+use crate::grpc::reflection::resolve_method;
 use crate::grpc::session::Session;
 
 // The exponential backoff that gRPC prescribes between connection attempts.
@@ -191,7 +192,9 @@ impl Protocol for Grpc {
             // VUs share the prepared method, so a VU with an OAuth token works on a copy.
             Call::Complete(method) => {
                 let authorized = method.with_token(vu.token);
-                complete_call(&session.core, authorized.as_ref().unwrap_or(method), answer).await
+                let method = authorized.as_ref().unwrap_or(method);
+                let resolved = resolve_method(&session.core, method, answer).await?;
+                complete_call(&session.core, method, resolved, answer).await
             }
             Call::Stream { id, operation: StreamOp::Open(method) }
                 if let Some(authorized) = method.with_token(vu.token) =>

@@ -76,8 +76,8 @@ impl Location {
     }
 }
 
-/// Masks the password in text that starts with `user:password@`. Returns `None` if there is no
-/// password, or if it has a placeholder such as `${secrets.NAME}`.
+/// Masks the password in text that starts with `user:password@`. Returns `None` if
+/// there is no password, or if it has a placeholder such as `${secrets.NAME}`.
 fn mask_password(after_scheme: &str) -> Option<String> {
     let authority = after_scheme.split([' ', '/', '"', '\'']).next()?;
     let (credentials, _host) = authority.rsplit_once('@')?;

@@ -87,6 +87,7 @@ pub(crate) struct Inbox {
     /// Whether its step waits for a message of its own, and not for one that MQTT has retained.
     pub(crate) skips_retained: bool,
     /// Whether it reads an AMQP stream without a filter, and therefore gets every message.
+    #[cfg(feature = "amqp")]
     pub(crate) reads_whole_stream: bool,
     /// Names a temporary JetStream consumer, so that a new connection finds it again.
     pub(crate) random_id: u64,

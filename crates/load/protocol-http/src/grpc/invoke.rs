@@ -5,7 +5,6 @@ use std::time::Instant;
 
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, clock};
-use hyperscale_protocol::wire::protocol_violation;
 use hyperscale_protocol::{Answer, KEPT_BYTES_MAX, Keep, KeptResponse};
 use serde_json::{Value, json};
 
@@ -13,7 +12,6 @@ use crate::grpc::channel::{Core, Server};
 use crate::grpc::errors::ResponseError;
 use crate::grpc::messages::ResponseType;
 use crate::grpc::method::{Method, ResolvedMethod};
-use crate::grpc::reflection::describe_service;
 use crate::grpc::status::{Status, invalid_response};
 use crate::http::head::values;
 use crate::http::resend::Resend;
@@ -23,9 +21,9 @@ use crate::http2::{Reply, Request};
 pub(super) async fn complete_call(
     core: &Core,
     method: &Method,
+    resolved: &ResolvedMethod,
     answer: &mut Answer<'_>,
 ) -> Result<Outcome, Failure> {
-    let resolved = resolve_method(core, method, answer).await?;
     // A request that exceeds the client's size limit is not sent.
     if let Some(status) = resolved.too_large.clone() {
         return Ok(status.report(answer));
@@ -50,23 +48,6 @@ pub(super) async fn complete_call(
         replace_body_with_json(&resolved.output, outcome, answer)?;
     }
     Ok(outcome)
-}
-
-/// Returns the types of a method, and asks the server for them if they are not known yet.
-pub(super) async fn resolve_method<'a>(
-    core: &Core,
-    method: &'a Method,
-    answer: &mut Answer<'_>,
-) -> Result<&'a ResolvedMethod, Failure> {
-    if let Some(resolved) = method.resolved.get() {
-        return Ok(resolved);
-    }
-
-    let start = clock::now();
-    let service = Box::pin(describe_service(core, method)).await?;
-    // Reflection does not count toward the step's latency.
-    answer.own_time = clock::now() - start;
-    method.resolve(&service).map_err(protocol_violation)
 }
 
 /// Sends a request, and resends it for as long as the server refuses it without processing it.

@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use base64::Engine as _;
 use hyperscale_model::Outcome;
-use hyperscale_net::Failure;
+use hyperscale_net::{Failure, clock};
 use hyperscale_protocol::wire::protocol_violation;
 use hyperscale_protocol::{Answer, KEPT_BYTES_MAX, Keep, KeptResponse, PrepareError, Trace};
 use prost_reflect::prost::Message as _;
@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use crate::grpc::channel::{Core, ReflectedService};
 use crate::grpc::errors::SchemaError;
 use crate::grpc::invoke::complete_call;
-use crate::grpc::method::Method;
+use crate::grpc::method::{Method, ResolvedMethod};
 use crate::grpc::schema::{built_in_schema, link_reflected_files};
 use crate::grpc::status;
 
@@ -72,11 +72,25 @@ impl ReflectionError {
     }
 }
 
-/// Returns the descriptor of a method's service. Each CPU core fetches it once per server.
-pub(super) async fn describe_service(
+/// Returns the types of a method, and asks the server for them if they are not known yet.
+pub(super) async fn resolve_method<'a>(
     core: &Core,
-    method: &Method,
-) -> Result<ServiceDescriptor, Failure> {
+    method: &'a Method,
+    answer: &mut Answer<'_>,
+) -> Result<&'a ResolvedMethod, Failure> {
+    if let Some(resolved) = method.resolved.get() {
+        return Ok(resolved);
+    }
+
+    let start = clock::now();
+    let service = Box::pin(describe_service(core, method)).await?;
+    // Reflection does not count toward the step's latency.
+    answer.own_time = clock::now() - start;
+    method.resolve(&service).map_err(protocol_violation)
+}
+
+/// Returns the descriptor of a method's service. Each CPU core fetches it once per server.
+async fn describe_service(core: &Core, method: &Method) -> Result<ServiceDescriptor, Failure> {
     let Method { server, service, .. } = method;
 
     // The lock is held while fetching, so that other VUs wait instead of sending the same queries.
@@ -138,15 +152,17 @@ async fn send_query(
     query: &Value,
 ) -> Result<Value, ReflectionError> {
     let call = method.for_reflection(reflection_service, "ServerReflectionInfo", json!([query]));
-    if let Some(service) = built_in_schema()?.get_service_by_name(reflection_service) {
-        call.resolve(&service)?;
-    }
+    #[expect(clippy::expect_used, reason = "both versions are compiled into the program")]
+    let service = built_in_schema()?
+        .get_service_by_name(reflection_service)
+        .expect("the built-in schema has the reflection services");
+    let resolved = call.resolve(&service)?;
 
     // A separate trace keeps the query out of the step's metrics.
     let trace = Trace::default();
     let mut kept = KeptResponse::default();
     let mut answer = Answer::new(&trace, Keep::All(KEPT_BYTES_MAX), &mut kept, None);
-    let result = complete_call(core, &call, &mut answer).await;
+    let result = complete_call(core, &call, resolved, &mut answer).await;
     let outcome = result.map_err(|failure| match failure.outcome {
         Outcome::Protocol => ReflectionError::InvalidResponse(failure),
         _ => ReflectionError::Unavailable(failure),

@@ -17,9 +17,9 @@ use serde_json::Value;
 
 use crate::grpc::channel::{Core, Server};
 use crate::grpc::framing::{framed_length, unframe};
-use crate::grpc::invoke::resolve_method;
 use crate::grpc::messages::encode_message;
 use crate::grpc::method::{Method, ResolvedMethod};
+use crate::grpc::reflection::resolve_method;
 use crate::grpc::status::Status;
 use crate::http::resend::Resend;
 use crate::http2::Duplex;

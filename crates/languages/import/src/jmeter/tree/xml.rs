@@ -3,7 +3,7 @@
 //! The XML inside an element holds only its properties. Its children are in the `hashTree` that
 //! follows it:
 //!
-//! ```xml
+//! ```text
 //! <hashTree>
 //!   <LoopController> <stringProp name="LoopController.loops">3</stringProp> </LoopController>
 //!   <hashTree> <HTTPSamplerProxy/> <hashTree/> </hashTree>
