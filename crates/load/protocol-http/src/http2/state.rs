@@ -150,13 +150,13 @@ impl State {
     /// the server enlarges a window.
     pub(super) fn send_body(&mut self, id: u32) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
-        let Some(PendingBody { payload, sent }) = &mut stream.body else { return };
-        let was_delayed = *sent > 0;
+        let Some(PendingBody { payload, sent, was_delayed }) = &mut stream.body else { return };
 
         while *sent < payload.len() {
             let window = usize::try_from(stream.send_window.min(self.send_window)).unwrap_or(0);
             let length = window.min(PAYLOAD_BYTES_MAX).min(payload.len() - *sent);
             if length == 0 {
+                *was_delayed = true;
                 return;
             }
 
@@ -172,8 +172,8 @@ impl State {
             self.send_window -= used;
         }
 
-        stream.body = None;
         stream.sent_at = was_delayed.then(clock::now);
+        stream.body = None;
         if stream.is_duplex {
             // The VU may be waiting to send its next message.
             stream.wake();
@@ -205,7 +205,7 @@ impl State {
 
         let payload = Payload::from(unsent);
         if !payload.is_empty() {
-            stream.body = Some(PendingBody { payload, sent: 0 });
+            stream.body = Some(PendingBody { payload, sent: 0, was_delayed: false });
             self.send_body(id);
         } else if is_last {
             put_frame_header(&mut self.out, DATA, END_STREAM, id, 0);

@@ -57,6 +57,8 @@ pub(super) struct PendingBody {
     pub(super) payload: Payload,
     /// The number of bytes that are already in frames.
     pub(super) sent: usize,
+    /// Whether it has had to wait for flow control.
+    pub(super) was_delayed: bool,
 }
 
 impl Stream {
@@ -73,8 +75,11 @@ impl Stream {
             first_byte: None,
             bytes_in: 0,
             result: None,
-            body: (!request.body.is_empty())
-                .then(|| PendingBody { payload: request.body.clone(), sent: 0 }),
+            body: (!request.body.is_empty()).then(|| PendingBody {
+                payload: request.body.clone(),
+                sent: 0,
+                was_delayed: false,
+            }),
             abandoned_bytes: 0,
             is_open: request.is_open,
             is_duplex: request.is_open,

@@ -60,6 +60,17 @@ fn a_body_goes_out_as_far_as_the_windows_allow() {
 }
 
 #[test]
+fn a_body_that_finds_the_window_closed_is_sent_only_when_it_opens() {
+    let (mut state, first) = begun(&[7; 65_535]);
+    let second = state.send(&request(None, b"late"), Keep::Nothing, KeptResponse::default()).id;
+
+    state.receive(&frame(WINDOW_UPDATE, 0, 0, &100u32.to_be_bytes())).unwrap();
+
+    assert!(state.streams[&first].sent_at.is_none());
+    assert!(state.streams[&second].sent_at.is_some());
+}
+
+#[test]
 fn requests_that_the_server_has_not_seen_may_go_out_again() {
     let (mut state, first) = begun(b"");
     let second = state.send(&request(None, b""), Keep::Nothing, KeptResponse::default()).id;
