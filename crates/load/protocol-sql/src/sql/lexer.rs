@@ -9,7 +9,7 @@ pub(super) struct StatementText<'a> {
 /// Splits a query at its semicolons, and ignores the content of comments and quotes.
 pub(super) fn split_statements(query: &str, is_postgres: bool) -> Vec<StatementText<'_>> {
     let mut statements = Vec::new();
-    let mut words = Vec::new();
+    let mut words: Vec<String> = Vec::new();
     let mut statement_start = 0;
     let mut position = 0;
 
@@ -27,7 +27,9 @@ pub(super) fn split_statements(query: &str, is_postgres: bool) -> Vec<StatementT
             statement_start = position;
         } else {
             // PostgreSQL has backslash escapes only in literals that are written as `E'…'`.
-            let has_escapes = !is_postgres || query[..position].ends_with(['e', 'E']);
+            let follows_e = query[..position].ends_with(['e', 'E'])
+                && words.last().is_some_and(|word| word == "e");
+            let has_escapes = !is_postgres || follows_e;
             let skipped = comment_or_quote_length(rest, is_postgres, has_escapes);
             position += skipped.unwrap_or(character.len_utf8());
         }
@@ -82,4 +84,18 @@ fn quoted_length(text: &str, quote: u8, has_escapes: bool) -> usize {
         is_escaped = has_escapes && byte == b'\\' && !is_escaped;
     }
     text.len()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_word_e_gives_a_literal_of_postgresql_escapes() {
+        let after_keyword = split_statements(r"SELECT 'a' LIKE 'a' ESCAPE'\'; COMMIT", true);
+        let after_prefix = split_statements(r"SELECT E'\'; COMMIT'", true);
+
+        assert_eq!(after_keyword.len(), 2);
+        assert_eq!(after_prefix.len(), 1);
+    }
 }
