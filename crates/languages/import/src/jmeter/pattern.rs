@@ -55,6 +55,10 @@ fn adjust_escapes(perl: &str) -> String {
                 pattern.push(c);
                 class_start = Some(pattern.len() + usize::from(rest.starts_with('^')));
             }
+            ('[', Some(_)) if let Some(class) = posix_class(rest) => {
+                pattern.extend(["[", class]);
+                chars = rest[class.len()..].chars();
+            }
             // As the first member of a class, `]` is literal.
             (']', Some(start)) if start < pattern.len() => {
                 pattern.push(c);
@@ -70,6 +74,13 @@ fn adjust_escapes(perl: &str) -> String {
         }
     }
     pattern
+}
+
+/// Returns the rest of a class such as `[:alpha:]`, which means the same in both syntaxes.
+fn posix_class(after_bracket: &str) -> Option<&str> {
+    let (name, _) = after_bracket.strip_prefix(':')?.split_once(":]")?;
+    let is_name = name.trim_start_matches('^').bytes().all(|byte| byte.is_ascii_lowercase());
+    (is_name && !name.is_empty()).then(|| &after_bracket[..name.len() + "::]".len()])
 }
 
 /// Returns the bounds, such as `2,5`, if the text after a `{` continues a quantifier.
@@ -135,4 +146,15 @@ fn segment_end(text: &str) -> usize {
         }
     }
     text.len()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_bracket_in_a_class_is_literal_unless_it_starts_a_posix_class() {
+        assert_eq!(adjust_escapes("[[:alpha:]&]+"), r"[[:alpha:]\&]+");
+        assert_eq!(adjust_escapes("[[:]+"), r"[\[:]+");
+    }
 }
