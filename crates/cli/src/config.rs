@@ -273,6 +273,7 @@ fn match_line(
         return Err(ParseError::Setting(failure));
     }
 
+    // Clap quotes the invalid value, which can be a URL with a password.
     if let Some(ContextValue::String(value)) = error.get(ContextKind::InvalidValue) {
         error.insert(ContextKind::InvalidValue, ContextValue::String(redact_credentials(value)));
     }

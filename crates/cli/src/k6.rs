@@ -218,7 +218,8 @@ fn flag_values(args: &LoadArgs) -> Result<Values, Failure> {
 /// Converts the flags that each correspond to one setting. A flag that is not given is left out, so
 /// that it does not override the script's options.
 fn equivalent_settings(args: &LoadArgs) -> Result<Values, Failure> {
-    // The pattern is exhaustive, so that a new flag cannot be forgotten.
+    // The pattern is exhaustive, so that a new flag cannot be forgotten. `script_settings` applies
+    // `tags` and `behavior`.
     let ScriptArgs {
         stages,
         tags: _,
@@ -242,6 +243,7 @@ fn equivalent_settings(args: &LoadArgs) -> Result<Values, Failure> {
 
     let stages = (!stages.is_empty()).then(|| hyperscale_k6::parse_stages(&stages.join(",")));
     let rps = args.rps.as_deref().map(units::rate);
+    // The flag has the same syntax as k6's environment variable for this option.
     let dns = options.dns.as_deref().map(|dns| Form::Dns.parse_variable(dns));
     let stats =
         trend_stats.as_deref().map(|list| list.split(',').map(str::trim).collect::<Value>());

@@ -48,10 +48,12 @@ impl Drop for InFlight {
 impl Api {
     /// Runs all checks, and attaches the [`Caller`] to the request for its handler.
     fn admit(&self, operation: &Operation, request: &mut Request) -> Result<InFlight, Problem> {
+        // The server attaches a `Peer`, the client's address and connection, to each request.
         let peer = request.extensions().get::<Peer>();
         let address = peer.map_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED), |peer| peer.address);
         let caller = self.authorize(operation, request, address)?;
 
+        // Health checks and operations that stop load are never rate-limited.
         if operation.is_limited {
             // All callers without a token have the same name, so their address tells them apart.
             // `needs` is the required access, which is `None` for a public operation.
@@ -63,16 +65,19 @@ impl Api {
             };
             self.check_rate_limit(key, operation.id)?;
         }
+        // Requiring JSON keeps other websites from posting through a user's browser.
         if operation.method == "post" {
             body::check_content_type(request)?;
         }
 
-        // Some connections are reserved for vital operations, such as stopping a job.
+        // Some connections are reserved for vital operations: health checks, and those that control
+        // the system. Any other request needs a slot until its response is sent.
         if !operation.is_vital() && peer.is_some_and(|peer| !peer.connection.claim_ordinary_slot())
         {
             self.shared.counts.connections_refused.fetch_add(1, Ordering::Relaxed);
             return Err(server::too_many_connections());
         }
+        // The class is the operation's priority when an overloaded gate refuses requests.
         let in_flight = self.shed_or_admit(operation.class)?;
 
         request.extensions_mut().insert(caller);

@@ -115,7 +115,8 @@ impl Connections {
         self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Admits a connection; `None` if the limit is reached and no connection is idle.
+    /// Admits a connection; `None` if the limit is reached and no connection is idle. The server
+    /// calls this for each accepted socket, and counts displacements in a metric.
     pub(crate) fn open(self: &Arc<Self>, from: IpAddr) -> Option<Opened> {
         let network = network_of(from);
         let mut table = self.table();

@@ -83,6 +83,7 @@ fn load_weight(split: &Split, view: &DatacenterView) -> f64 {
 }
 
 /// Builds the response to a check: the draft's problems and, if it is valid, its planned load.
+/// `known` lists the cluster's datacenters with their free cores.
 fn check_response(
     Outcome { test, problems, variables }: Outcome,
     known: &[DatacenterView],
@@ -97,16 +98,19 @@ fn check_response(
     };
 
     if let Ok(Test { plan, .. }) = test {
-        // An outline estimates the requests and cores of a test without running it.
+        // An outline estimates the requests and cores of a test without running it. The 1 is the
+        // number of cores per worker; the resulting number of workers is not used here.
         let outline = outline(&plan, Assumptions::new(ASSUMED_LATENCY, 1));
         checked.requests = outline.requests.count;
+        // The count is exact if it does not depend on the target.
         checked.is_exact = outline.requests.exact;
         checked.datacenters = estimate_datacenters(&plan, outline.cores, known);
 
         let views = checked.datacenters.iter();
         let shares =
             views.map(|view| Share { name: view.name.clone(), share: view.share }).collect();
-        // There is no job yet, so its ID is a placeholder. The client has the file already.
+        // A `ChartPlan` has what the client needs to draw the planned load. The job does not exist
+        // yet, so it has a placeholder ID and no start time. The client has the file already.
         let plan = ChartPlan::of(JobId::from_u128(0), &plan, None, shares);
         checked.plan = Some(ChartPlan { file: None, ..plan });
     }

@@ -167,6 +167,7 @@ impl EventStream {
         // Notes that users added after the job's end are stored only in the history.
         match api.query_history::<Vec<Annotation>>(HistoryRequest::Notes(job)).await {
             Ok(notes) => {
+                // This skips the notes that are already among the result's events.
                 let notes = notes_as_events(&notes, &result.events);
                 batch.extend(notes.map(|event| api.sse_event(job, "event", &event)));
             }

@@ -201,6 +201,7 @@ pub(crate) async fn result_of(
             // A client can change the verdict with a note, for example after a comparison with a
             // baseline. The history includes such verdicts, but a result in memory does not.
             let notes = api.read_history(move |history| history.notes(job)).await?;
+            // Only the notes of the client that submitted the job can have a verdict.
             for verdict in Vec::from_iter(ClientVerdict::noted(&result, &notes)) {
                 verdict.apply(&mut Arc::make_mut(&mut result).summary);
             }

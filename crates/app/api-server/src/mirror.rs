@@ -51,6 +51,7 @@ fn message_response(status: StatusCode, detail: &str) -> BoxedResponse {
 ///
 /// If the listener breaks.
 pub async fn mirror(api: Api, job: JobId, listener: TcpListener) -> std::io::Result<()> {
+    // The CLI's dashboard output calls this, with a client for the job's gate as `api`.
     let is_loopback = listener.local_addr()?.ip().is_loopback();
     let mut connections = JoinSet::new();
     loop {
@@ -88,6 +89,7 @@ async fn respond(
     let refused =
         || message_response(StatusCode::FORBIDDEN, "This page only shows the running test.");
     // A listener on the loopback is private, so other websites must not reach it through a browser.
+    // `is_local` checks the `Host` and `Origin` headers, not the client's address.
     if head.method != Method::GET || (is_loopback && !is_local(&head.headers)) {
         return refused();
     }
@@ -104,8 +106,10 @@ async fn respond(
         Some(_) | None => return refused(),
     };
 
+    // A browser that reconnects sends this header, so that the event stream resumes.
     let last_event = head.headers.get("last-event-id");
     let last_event = last_event.and_then(|id| id.to_str().ok()?.parse().ok());
+    // The request has no body. An error status from the gate also becomes an `Err`.
     match api.send(Method::GET, &upstream_path, last_event, None).await {
         Ok(response) => boxed(response),
         Err(error) => message_response(StatusCode::BAD_GATEWAY, &error.to_string()),

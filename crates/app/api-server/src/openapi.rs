@@ -10,6 +10,7 @@ use crate::tokens::Access;
 #[must_use]
 pub fn document() -> Value {
     let schemas = schemas();
+    // The path parameter `{job}` has the same schema as the ID in a job's description.
     let job_id_schema = &schemas["JobView"]["properties"]["job"];
 
     let mut paths = Map::new();
@@ -66,6 +67,7 @@ fn describe_operation(operation: &Operation, job_id_schema: &Value) -> Value {
     if !parameters.is_empty() {
         described["parameters"] = json!(parameters);
     }
+    // `body` is the name of the request's schema in `schemas.json`.
     if let Some(name) = operation.body {
         described["requestBody"] = json!({
             // A job can be cancelled without a body.

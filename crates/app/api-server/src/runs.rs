@@ -128,7 +128,8 @@ pub(crate) async fn compare(
 }
 
 /// Makes a run the baseline of its test. This replaces the current baseline, so a client other than
-/// an admin must own both.
+/// an admin must own both. A baseline is the run that later runs with the same test name are
+/// compared with by default.
 pub(crate) async fn set_baseline(
     State(api): State<Api>,
     Extension(Caller { client, access }): Extension<Caller>,

@@ -184,6 +184,8 @@ async fn serve_connection(
         return;
     }
 
+    // Each request carries this, for rate limits, connection slots, and the login cookie's `Secure`
+    // attribute.
     let peer =
         Peer { address: from.ip(), connection: Arc::clone(&connection), has_tls: tls.is_some() };
     // The TLS handshake counts towards the time for the first request.

@@ -69,7 +69,8 @@ impl Tokens {
         Ok(format!("{COOKIE}={value}; Path=/; HttpOnly; SameSite=Strict; Max-Age={COOKIE_SECONDS}"))
     }
 
-    /// Authenticates a request, and checks that it has the `needed` access.
+    /// Authenticates a request, and checks that it has the `needed` access. Rate limits and the
+    /// ownership of jobs use the returned client.
     pub(crate) fn check(&self, headers: &HeaderMap, needed: Access) -> Result<Caller, Problem> {
         if self.0.is_empty() {
             check_origin(headers)?;

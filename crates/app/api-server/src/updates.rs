@@ -112,6 +112,7 @@ impl Api {
         let mut update = JobUpdate { is_over, charts, ..JobUpdate::default() };
         let encoded = &mut update.events;
         // A window has the metrics of one time interval. `seen` is where the next update starts.
+        // `plan` is the planned load, and `target` has the tested system's own metrics.
         if let Some(delta) = delta {
             update.charts = Some(delta.seen);
             encoded.extend(delta.plan.iter().map(|plan| self.sse_event(job, "plan", plan)));

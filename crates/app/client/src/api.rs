@@ -194,7 +194,9 @@ impl Api {
         }
     }
 
-    /// Tries the gates in turn until one responds without a transient error.
+    /// Tries the gates in turn until one responds without a transient error. An error is transient
+    /// if the request may succeed later or at another gate, as after a failed connection. The next
+    /// request starts with the gate that responded.
     async fn send_with_failover(
         &self,
         method: &Method,

@@ -137,6 +137,7 @@ impl FollowTask {
                 Ok(Some(item)) => item,
                 // The gate closed the stream before the job ended.
                 Ok(None) => return None,
+                // The connection has broken or gone silent, or the gate cannot serve the job now.
                 Err(error) if error.is_transient() => {
                     return self.report_outage(error).await.err().map(Progress::Lost);
                 }

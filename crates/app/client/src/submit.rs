@@ -40,7 +40,9 @@ impl Api {
     }
 }
 
-/// Retries a submission with one new idempotency key, until a gate accepts or rejects it.
+/// Retries a submission with one new idempotency key, until a gate accepts or rejects it. `send`
+/// makes one attempt with that key: over HTTP or, for a local run, directly to the gate in this
+/// process. Transient errors are returned after `TRIES_MAX` attempts.
 pub async fn submit_with(
     mut send: impl AsyncFnMut(&str) -> Result<JobId, ApiError>,
 ) -> Result<JobId, SubmitError> {

@@ -81,6 +81,7 @@ where
         }
 
         let mut consumed = 0;
+        // `parse` returns `None` until a request has arrived with its whole body.
         while let Some(request) = parse(&input[consumed..])? {
             has_request = true;
             if let Some(key) = &request.websocket_key

@@ -24,7 +24,8 @@ pub(crate) enum Protocol {
     WebSocket { key: String, rest: Vec<u8> },
 }
 
-/// Echoes what the client sends, until it closes the connection.
+/// Echoes what the client sends, until it closes the connection. `Lines` is plain text that is not
+/// HTTP. The `counters` are served at `/_target/stats`.
 pub(crate) async fn serve<S>(
     mut stream: S,
     protocol: Protocol,
@@ -55,6 +56,7 @@ where
             stream.write_all(head.as_bytes()).await?;
             stream.flush().await?;
 
+            // `rest` was read after the handshake request. `None` selects the default limits.
             let mut socket =
                 WebSocketStream::from_partially_read(stream, rest, Role::Server, None).await;
             while let Some(Ok(message)) = socket.next().await {
@@ -129,6 +131,7 @@ async fn echo_request(
     let mut response = http::Response::new(());
     response.headers_mut().extend(content_type.map(|content_type| (CONTENT_TYPE, content_type)));
     counters.count_response(body.len());
+    // The last argument of both calls says whether the frame ends the stream.
     let mut response_body = respond.send_response(response, false)?;
     response_body.send_data(body.into(), !is_grpc)?;
     if is_grpc {

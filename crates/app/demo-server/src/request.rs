@@ -21,7 +21,9 @@ pub(crate) struct Request {
     pub(crate) websocket_key: Option<String>,
 }
 
-/// Parses the request at the start of `bytes`. Returns `None` until its whole body has arrived.
+/// Parses the request at the start of `bytes`. Returns `None` until its whole body has arrived. If
+/// a connection's first bytes are text that causes an error, the caller passes the connection to an
+/// echo server. Any other error ends the connection.
 pub(crate) fn parse(bytes: &[u8]) -> io::Result<Option<Request>> {
     let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
     let mut request = httparse::Request::new(&mut headers);

@@ -31,7 +31,8 @@ const JSON_TYPE: (&str, &str) = ("content-type", "application/json");
 const EVENT_STREAM_TYPE: (&str, &str) = ("content-type", "text/event-stream");
 
 /// Counts a request, and appends its response to `output` if that is due now. `head` and `body` are
-/// the bytes of the request.
+/// the bytes of the request. The caller carries out any other `Delivery`, because it owns the
+/// connection.
 pub(crate) fn respond(
     counters: &Counters,
     request: &Request,
@@ -118,6 +119,7 @@ fn route(
         ("reset", _) => return Delivery::Reset,
 
         _ if any_path => writer.write(200, &[JSON_TYPE], JSON),
+        // The shop is the sample application that `hyperscale demo` tests.
         ("shop", _) => writer.write_shop_response(&shop::respond(method, path, head, body)),
         _ => writer.write(404, &[], b"no such path"),
     }

@@ -131,7 +131,8 @@ impl NodeSpec {
         self.datacenter == other.datacenter
     }
 
-    /// The command-line arguments of the node.
+    /// The command-line arguments of the node. They follow `hyperscale`, and begin with the role as
+    /// the subcommand. `directory` is the playground's, and `cores` applies only to a worker.
     pub(super) fn arguments(
         &self,
         directory: &Path,

@@ -90,6 +90,7 @@ impl Playground {
             drop(ports);
             playground.start_node(index)?;
         }
+        // If this process is killed, the next playground finds leftover nodes through this file.
         playground.write_state()?;
         Ok(playground)
     }
@@ -187,6 +188,7 @@ impl Playground {
                 format!("resumed {name}")
             }
             ControlRequest::Restart { name } => {
+                // If the node is still running, this kills it first.
                 self.start_node(self.index_of(&name)?)?;
                 format!("started {name}")
             }

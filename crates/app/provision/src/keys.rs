@@ -36,6 +36,8 @@ impl Keys {
     }
 
     fn generate(datacenters: &[String]) -> Result<Self, Box<dyn std::error::Error>> {
+        // `make_authority` and `make_node` write files: certificates, and the cluster's shared
+        // keys. Only the nodes' files are read back, so the CA's key is deleted with `root`.
         let root = tempfile::tempdir()?;
         let authority = root.path().join("ca");
         make_authority(&authority, CLUSTER)?;
@@ -65,6 +67,7 @@ impl Keys {
 
         let mut token = [0; 24];
         getrandom::fill(&mut token)?;
+        // With this key, workers encrypt the result of `setup()` before they print it.
         let mut transcript = [0; 32];
         getrandom::fill(&mut transcript)?;
         // Forty random bits make ten hexadecimal digits.

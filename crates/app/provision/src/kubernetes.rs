@@ -68,6 +68,8 @@ impl Kubernetes {
 }
 
 impl Platform for Kubernetes {
+    /// Creates what can be created now, and returns why nodes are not running. It is polled during
+    /// startup, and during the test to detect lost nodes.
     async fn advance(&mut self) -> Result<Vec<Wait>, Error> {
         if !self.has_permissions {
             for site in &self.sites {
@@ -81,6 +83,7 @@ impl Platform for Kubernetes {
         let Some((gate_site, others)) = self.sites.split_first_mut() else { return Ok(Vec::new()) };
         let mut waits = Vec::new();
         for site in others.iter_mut() {
+            // These sites have no gate, so they need no addresses of other managers.
             waits.extend(site.advance(&[]).await?);
         }
 
@@ -89,6 +92,8 @@ impl Platform for Kubernetes {
         let Some(managers) = managers else { return Ok(waits) };
         waits.extend(gate_site.advance(&managers).await?);
 
+        // The client reaches the gate through `kubectl port-forward`. This stays `None` until the
+        // gate's pod runs.
         if self.forward.is_none() {
             self.forward = gate_site.forward(&self.token);
         }

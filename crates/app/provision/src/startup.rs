@@ -39,10 +39,12 @@ pub async fn until_ready(
     let mut tracker = WaitTracker::default();
     loop {
         let polled_at = Instant::now();
+        // Each call also creates the nodes that can start by now.
         let mut waits = tokio::select! {
             waits = platform.advance() => waits?,
             never = report_silence(&report) => match never {},
         };
+        // This is `None` until the platform has a connection to the gate.
         let gate = platform.gate();
         let ready_workers = match &gate {
             Some(gate) => count_ready_workers(gate, wanted, &mut waits).await,
@@ -292,6 +294,8 @@ enum Decision {
 }
 
 /// Decides whether the test starts. It waits for missing workers as long as waiting can help.
+/// `ready_workers` and the numbers in `wanted` are per datacenter. `now` is the time since the
+/// first poll.
 fn decide(
     wanted: &ClusterSpec,
     ready_workers: &[u32],

@@ -105,7 +105,8 @@ impl Reader {
         Self { seal: Seal::new(&keys.transcript), destination, last_numbers: Mutex::default() }
     }
 
-    /// Processes a line of a worker's output. Blocks while the transcript is full.
+    /// Processes a line of a worker's output. Blocks while the transcript is full. The destination
+    /// prints the test's log for the user.
     pub(crate) fn read(&self, text: &str) {
         // The output also contains the worker's own log.
         let Ok(line) = serde_json::from_str::<Line>(text) else {

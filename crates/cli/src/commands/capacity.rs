@@ -156,8 +156,10 @@ pub(crate) async fn capacity(mut args: Box<CapacityArgs>) -> Result<Exit, Failur
     };
 
     let searcher = args.searcher(test, load)?;
+    // This only builds the first trial's test, so that it can be checked before nodes start.
     let first_trial = searcher.first();
     source::check_protocols(&first_trial.plan)?;
+    // The baseline is the earlier run to compare the result with, if the flags ask for one.
     let baseline = Baseline::of(&args.outputs, Some(&first_trial.plan))?;
 
     // Remove the files of an earlier run, except for one that is this search's baseline.
@@ -172,12 +174,14 @@ pub(crate) async fn capacity(mut args: Box<CapacityArgs>) -> Result<Exit, Failur
     match location {
         RunLocation::Local { cores } => {
             if !args.force {
+                // This probes the target from this machine, and fails if it does not respond.
                 reach::check(&first_trial.plan, &first_trial.secrets, Checker::Client).await?;
             }
             Box::pin(search_locally(&args, cores, &searcher, reporter, history.as_ref())).await
         }
         RunLocation::Kubernetes { settings, wanted, is_forced } => {
             let keys = Keys::new(&wanted.datacenters)?;
+            // With `None`, the workers' logs are not read.
             let platform = Kubernetes::new(&settings, &keys, None).await?;
             let client_timeout = settings.client_timeout;
             let mut remote =
@@ -323,6 +327,7 @@ impl CapacityArgs {
 
     /// Checks that the test and the flags allow a search, and plans its first trial.
     fn searcher(&self, test: Compiled, load: LoadArgs) -> Result<Searcher, Failure> {
+        // The template produces the test's plan for any rate, which it divides among the workflows.
         let template = TrialTemplate::of(test.plan.clone(), self.vus)
             .map_err(|error| invalid(error.to_string()))?;
         let start_rate = self.first_rate(&test, &template)?;
@@ -334,6 +339,7 @@ impl CapacityArgs {
             max_rate: self.max_rate,
             trial_s: self.trial.as_secs_f64(),
             warm_up_s: self.warm_up.or(test_warm_up).unwrap_or(WARM_UP).as_secs_f64(),
+            // The thresholds' percentiles need this number of samples, such as 1,000 for p99.
             iterations_min: template.iterations_min(),
             left_s: self.time_limit.as_secs_f64(),
             trials: Vec::new(),

@@ -70,12 +70,14 @@ pub(crate) enum CertCommand {
 pub(crate) fn cert(command: CertCommand) -> Result<Exit, Failure> {
     let written_path: PathBuf = match command {
         CertCommand::Init { out, cluster } => {
+            // Besides the CA, this creates the cluster key and the gossip key.
             make_authority(&out, &cluster).map_err(|error| start_failure(&error.into()))?;
             out
         }
         CertCommand::Node { ca, out, roles, datacenter, cluster, days } => {
             let roles: Vec<Role> = roles.iter().filter_map(|name| role(name)).collect();
             let validity = DAY * days;
+            // This also copies the CA's certificate and the shared keys that the node needs.
             make_node(&ca, &out, &cluster, &datacenter, &roles, validity)
                 .map_err(|error| start_failure(&error.into()))?;
             out

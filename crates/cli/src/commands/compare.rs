@@ -162,13 +162,16 @@ async fn compare_in_history(
 
 /// Says why the history has no run to compare the run `after` with.
 async fn explain_missing_baseline(after: &str, gate: &GateArgs) -> Result<String, Failure> {
+    // `after` is a job ID or `last`.
     let job = history::resolve_job(after, gate).await?;
+    // `find` searches several fields, such as labels, so other runs can match too.
     let by_id = Query { find: Some(job.to_string()), ..Query::default() };
     let found = list_runs(job, &by_id, gate).await?;
     let Some(run) = found.runs.iter().find(|run| run.job == job) else {
         return Ok(format!("{job} is not in the history"));
     };
 
+    // The history has found no baseline, so it has skipped all earlier runs of this test.
     let earlier = Query {
         test: Some(run.name.clone()),
         before: Some(job),

@@ -44,22 +44,26 @@ pub(crate) async fn demo(mut args: DemoArgs) -> Result<Exit, Failure> {
     let cannot_start =
         |error: std::io::Error| Failure::caused(Exit::Io, "cannot start the demo server", &error);
     let address = std::net::SocketAddr::from(([127, 0, 0, 1], 0));
+    // `None` means no TLS.
     let target = Target::bind(address, None).await.map_err(cannot_start)?;
     let url = format!("http://{}", target.address().map_err(cannot_start)?);
 
     let mut test = Test::from(compile_demo(&url, args.duration)?);
     // This returns all outputs of the test. If one of them logs failed requests, it also changes
-    // the plan to record those.
+    // the plan to record those. The test's path is empty, because the demo is built in.
     let outs = row_paths::outputs_for(&args.outputs.outs, &mut test.compiled, "")?;
 
     let server = target.handle();
     tokio::spawn(target.serve());
     say(&format!("target at {url}"));
 
+    // The baseline is the earlier run to compare the result with, if the flags ask for one.
     let baseline = Baseline::of(&args.outputs, Some(&test.compiled.plan))?;
     let location = RunLocation::Local { cores: None };
     let view = (&args.outputs).into();
     let opens_web_ui = false;
+    // This starts nodes in this process, runs the test, and shows the result. The last argument
+    // receives the result, which is not needed here.
     let exit =
         Box::pin(runner::run(location, baseline, test, view, &outs, opens_web_ui, &mut None))
             .await?;

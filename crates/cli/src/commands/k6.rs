@@ -41,6 +41,7 @@ pub(crate) async fn k6(name: &'static str, words: &[OsString]) -> Result<Exit, F
 
 /// Parses the arguments after `name`, which is `k6` or `hyperscale k6`, and runs their subcommand.
 async fn dispatch(name: &'static str, words: &[OsString]) -> Result<Exit, Failure> {
+    // This is the clap definition of k6's subcommands and flags.
     let mut root = line::root(name);
     let matches = match root.try_get_matches_from_mut(words) {
         Ok(matches) => matches,
@@ -61,6 +62,7 @@ async fn dispatch(name: &'static str, words: &[OsString]) -> Result<Exit, Failur
             print(&version.to_string())
         }
         Some(("version", _)) => print(&version()),
+        // For a k6 command that Hyperscale lacks, the message says what to do instead.
         Some((other, _)) => Err(usage(line::refusal(other))),
         None if matches.get_flag("version") => print(&version()),
         None => print(root.render_help().to_string().trim_end()),

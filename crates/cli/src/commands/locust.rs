@@ -71,6 +71,7 @@ pub(crate) async fn locust(words: &[OsString]) -> Result<u8, Failure> {
     }
 
     process::raise_descriptor_limit();
+    // This starts the Python process, which imports the file and parses the arguments.
     let (file, options) = match Locustfile::open(&invocation) {
         // Locust has printed its own message, such as its help, and has exited.
         Err(LoadError::Ended(code)) => return Ok(code),
@@ -114,7 +115,9 @@ async fn compile_and_run(
         processes: if is_local { cores } else { None },
         // The process that has imported the file stays to the end, like Locust's master.
         has_coordinator: true,
+        // The number of processes is not reduced for a file that needs a single one.
         may_use_one_process: false,
+        // A local test needs no list of the files to upload.
         lists_files: false,
         seconds: None,
         exit_code_of_failures: 0,
@@ -128,11 +131,14 @@ async fn compile_and_run(
     };
     let test = locust::compile(file, description, pace, &args.thresholds, &args.sets)?;
 
+    // `command` selects Locust's rules for the exit code. `run` fills in the other fields.
     let mut ended = RunOutcome { command: LocustCommand::Locust, ..RunOutcome::default() };
     let exit = run(args, test, cores, &mut ended).await?;
 
     Ok(match &ended.result {
         Some(result) if exit == files::exit_of(&result.summary) => {
+            // A nonzero code from Locust takes precedence. Otherwise, the result can still fail the
+            // command, for example by a threshold or by lost load.
             locust_exit_code(result, ended.locust_code)
         }
         // The job has no result, or something failed afterwards, such as writing an output.
@@ -174,7 +180,9 @@ async fn run(
             RunLocation::of(&args.platform, cores, is_forced, &mut test.compiled).await?;
         // There is no location after `--dry-run`, which only prints the Kubernetes objects.
         let Some(location) = location else { return Ok(Exit::Passed) };
+        // Output files of an earlier run must not be mistaken for new ones.
         files::clear(&outs)?;
+        // `None` means no baseline to compare the result with.
         return Box::pin(runner::run_job(location, None, test, view, &outs, args.open, ended))
             .await;
     }
@@ -182,11 +190,14 @@ async fn run(
     let Test { mut compiled, locustfile, .. } = test;
     compiled.plan.run.cores = cores;
     // The workers write raw samples, so the settings of those outputs are sent with the job.
+    // `Persistent` means that the workers and their files outlive the test.
     samples::attach_to_test(&outs, &mut compiled, samples::WorkerLifetime::Persistent)?;
     files::clear(&outs)?;
 
     let api = gate::api(&args.gate);
     let job = gate::submit(&api, compiled).await?;
     say(&format!("submitted as {job}; what users print is in the logs of the workers"));
+    // Locust's coordinating process stays on this machine until the job ends, so Ctrl-C stops the
+    // job. `None` again means no baseline.
     watching::watch_locust_job(&api, job, view, outs, None, locustfile, ended).await
 }

@@ -162,6 +162,7 @@ fn upload_lines(uploads: &[Upload]) -> String {
 
 /// Formats the totals, then each workflow in start order, then what applies to the whole test.
 fn outline_text(outline: &Outline) -> String {
+    // `planned_ms` follows from the workflows' loads, and `deadline_ms` is the job's time limit.
     let mut lines = vec![format!(
         "{}: {}, {}, at most {} (deadline {})",
         outline.name,
@@ -200,6 +201,7 @@ fn push_workflow(lines: &mut Vec<String>, workflow: &WorkflowOutline) {
 
     // The workflows that this one waits for can end early, so its start is an upper bound.
     let latest = if workflow.after.is_empty() { "" } else { " at the latest," };
+    // A workflow with a fixed number of iterations ends as soon as they are done.
     let most = if workflow.ends_early { " at most" } else { "" };
     lines.push(format!(
         "  when        +{}{latest} for{most} {}",

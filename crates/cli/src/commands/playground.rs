@@ -206,6 +206,7 @@ async fn send_command(command: PlaygroundCommand) -> Result<Exit, Failure> {
         PlaygroundCommand::Heal { place } => (place, ControlRequest::Heal),
     };
 
+    // The playground listens on a Unix socket in its directory.
     let (message, state) = send_request(&directory(&place)?, &request).await?;
     match request {
         ControlRequest::List if as_json => print_json(&state)?,
@@ -224,10 +225,12 @@ async fn run(
     let mut signals = Signals::new()?;
     let directory = directory(place)?;
     let is_temporary = place.dir.is_none();
+    // This clears a dead playground's files from the default directory. A `--dir` must be empty.
     prepare_directory(&directory, is_temporary).await?;
     // Removes the default directory on every exit path.
     let _cleanup = is_temporary.then(|| RemoveOnDrop(directory.clone()));
 
+    // Subcommands such as `playground kill` arrive on this Unix socket.
     let mut control = ControlServer::listen(&directory)?;
     let mut cluster = Playground::start(shape, worker_options, &directory).await?;
     tokio::select! {
@@ -320,7 +323,8 @@ fn default_directory() -> Option<PathBuf> {
     Some(state_home.join("hyperscale").join("playground"))
 }
 
-/// A summary of the cluster, with commands to try.
+/// A summary of the cluster, with commands to try. `directory` is the value of `--dir`, which the
+/// suggested commands must repeat.
 fn introduction(playground: &PlaygroundState, shape: Topology, directory: Option<&Path>) -> String {
     let Topology { gates, datacenters, managers, workers, cores, .. } = shape;
     let counted = |count: u32, word: &str| match count {

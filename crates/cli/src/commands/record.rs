@@ -55,6 +55,7 @@ pub(crate) async fn record(args: RecordArgs) -> Result<Exit, Failure> {
     let browser = args.browser.clone().or_else(installed).ok_or_else(|| {
         Failure::new(Exit::Invalid, "found no Chromium, Chrome or Edge; name one with --browser")
     })?;
+    // The browser gets an empty profile, without the user's cookies and cache.
     let profile = tempfile::tempdir().map_err(cannot_run)?;
     let mut signals = Signals::new()?;
     let bytes = record_har(&browser, profile.path(), &args.url, &mut signals).await?;
@@ -67,6 +68,7 @@ pub(crate) async fn record(args: RecordArgs) -> Result<Exit, Failure> {
         let is_private = true;
         write_file(path, &bytes, is_private)?;
     }
+    // A recording has no Postman environment, no settings for a log replay, and no files to read.
     let input =
         Input { name: "the recording", bytes, environment: None, replay: None, directory: None };
     Box::pin(import_to_file(input, &args.flags)).await
@@ -139,6 +141,7 @@ async fn relay_messages(
         send_commands(recorder, &mut input)?;
         let received = tokio::select! {
             () = signals.next() => {
+                // This only queues a command, which the next iteration sends.
                 recorder.close();
                 continue;
             }

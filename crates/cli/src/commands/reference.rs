@@ -43,6 +43,8 @@ fn all_topics(pages: &[ReferencePage]) -> impl Iterator<Item = &ReferenceTopic> 
 
 /// Finds topics by their name, or else by their page, a word of their name, or one of their entries.
 fn find_topics<'p>(pages: &'p [ReferencePage], query: &str) -> Vec<&'p ReferenceTopic> {
+    // A topic's name is its heading as a link target, such as `each-vu`. Its anchor is the name
+    // that error messages use, and several topics can share one.
     let wanted = query.to_lowercase().replace([' ', '_'], "-").replace('.', "");
     let by_name: Vec<&ReferenceTopic> = all_topics(pages)
         .filter(|topic| topic.name == wanted || topic.anchor == Some(wanted.as_str()))

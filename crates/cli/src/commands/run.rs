@@ -66,6 +66,7 @@ pub(crate) struct RunArgs {
 pub(crate) async fn run(mut args: Box<RunArgs>) -> Result<Exit, Failure> {
     // This refuses a comparison only for `--smoke`, which sends too few requests for one.
     refuse_comparison(&args.load, &args.outputs)?;
+    // In a local run, a script's VUs get all environment variables, not only those that are named.
     args.load.script.behavior.is_local = args.platform.on.is_none();
     // `Attended` means that this command stays with a locustfile's test until it ends.
     args.load.usage = if args.debug { LocustfileMode::Debug } else { LocustfileMode::Attended };
@@ -96,6 +97,8 @@ pub(crate) async fn run(mut args: Box<RunArgs>) -> Result<Exit, Failure> {
         return Ok(Exit::Passed);
     };
     let view = (&args.outputs).into();
+    // This starts nodes, runs the test, and shows the result. The last argument receives the
+    // result, which only a suite needs.
     Box::pin(runner::run(location, baseline, test, view, &outs, args.open, &mut None)).await
 }
 

@@ -51,6 +51,8 @@ pub(crate) async fn node(args: &NodeArgs, roles: &[Role]) -> Result<Exit, Failur
     let api_tls =
         api_certs.map(ApiCertificate::read).transpose().map_err(|error| start_failure(&error))?;
 
+    // Without `--certs`, this may create development certificates. `identity` keeps their temporary
+    // directory, if any, until the node stops.
     let identity = certificates::load_identity(args, &roles)?;
     let mut config = node_config::build(args, &roles, identity.certificates, timers, allowances)?;
 
@@ -72,6 +74,7 @@ pub(crate) async fn node(args: &NodeArgs, roles: &[Role]) -> Result<Exit, Failur
     if let Some(gate) = node.gate()
         && !outs.is_empty()
     {
+        // This streams the live metrics of the gate's jobs to the backends of `--out`.
         tokio::spawn(exports::export_all_jobs(gate, outs));
     }
     endpoints.serve(&node);

@@ -47,6 +47,7 @@ pub(crate) struct SubmitArgs {
 pub(crate) async fn submit(mut args: Box<SubmitArgs>) -> Result<Exit, Failure> {
     // This refuses a comparison only for `--smoke`, which sends too few requests for one.
     refuse_comparison(&args.load, &args.outputs)?;
+    // Loading a locustfile depends on whether this command stays until the test ends.
     args.load.usage = if args.watch { LocustfileMode::Attended } else { LocustfileMode::Detached };
     let Test { mut compiled, script, locustfile } = source::load_test(&args.source, &args.load)?;
     request_resources(&args, &mut compiled.plan.run)?;
@@ -64,7 +65,8 @@ pub(crate) async fn submit(mut args: Box<SubmitArgs>) -> Result<Exit, Failure> {
     for warning in &compiled.warnings {
         say(&format!("{warning}\n"));
     }
-    // The workers write raw samples, so those outputs are part of the job.
+    // The workers write raw samples, so those outputs are part of the job. `Persistent` means that
+    // the workers and their files outlive the test.
     samples::attach_to_test(&outs, &mut compiled, samples::WorkerLifetime::Persistent)?;
     if !args.outputs.quiet {
         // The note points out workflows whose iterations are multiplied by their VUs.
@@ -91,6 +93,7 @@ pub(crate) async fn submit(mut args: Box<SubmitArgs>) -> Result<Exit, Failure> {
                 .await?;
         return Ok(ended.exit(exit));
     }
+    // A new job takes a moment to reach all gates, so "unknown job" is retried for this timeout.
     watching::watch_job(&api, job, PROPAGATION_TIMEOUT, view, outs, baseline, script.as_ref()).await
 }
 

@@ -68,6 +68,8 @@ async fn listen(args: TargetArgs) -> Result<Exit, Failure> {
     target.any_path = args.any_path;
     let address = target.address().map_err(|error| cannot_listen(args.listen, &error))?;
 
+    // The handlers are installed first, because a script may stop the server right after the
+    // announcement.
     let mut signals = Signals::of(&[SignalKind::interrupt(), SignalKind::terminate()])?;
     // Scripts wait for this line.
     drop(writeln!(std::io::stdout(), "listening on {scheme}://{address}"));

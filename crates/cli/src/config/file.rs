@@ -69,7 +69,7 @@ impl File {
     }
 
     /// Checks the keys and their types, and reports all mistakes at once. The values themselves are
-    /// checked later, by the parsers of their flags.
+    /// checked later, by the parsers of their flags. `name` is the file's path, for error messages.
     fn parse(name: &str, text: &str) -> Result<Self, Failure> {
         let table = DeTable::parse(text).map_err(|error| {
             let position = position_at(name, text, error.span().map_or(0, |span| span.start));

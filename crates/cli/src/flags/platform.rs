@@ -74,7 +74,8 @@ pub(crate) struct PlatformArgs {
 
 impl PlatformArgs {
     /// The nodes to start for a test. A test that does not choose its datacenters is changed to use
-    /// all.
+    /// all. `Settings` describes the Kubernetes objects, and `ClusterSpec` says which nodes to wait
+    /// for.
     pub(crate) fn settings(&self, test: &mut Compiled) -> Result<(Settings, ClusterSpec), Failure> {
         let workers = self.workers.unwrap_or(1);
         let min_workers = self.min_workers.unwrap_or(workers);
@@ -95,6 +96,7 @@ impl PlatformArgs {
             workers,
             cpu: self.worker_cpu,
             memory: self.worker_memory,
+            // Blobs are the test's files. The memory of the gate and the managers grows with them.
             data_bytes: test.blobs.iter().map(|(_, bytes)| bytes.len() as u64).sum(),
             patch: self.pod_patch.as_deref().map(Patch::read).transpose()?,
             has_load_balancers: self.load_balancer,

@@ -193,6 +193,7 @@ fn translate(
 ) -> Result<Imported, Failure> {
     let accounts = read_accounts(flags)?;
     let run = || {
+        // The importer names the directories `NAME.files` and `NAME.secrets` after this.
         let name = flags.test_file.file_stem().unwrap_or_default().to_string_lossy();
         let options = Options {
             name: &name,
@@ -245,7 +246,8 @@ fn read_below(directory: &Path, path: &str) -> Option<Vec<u8>> {
 }
 
 /// Writes a test with its supporting files. It replaces `earlier`, the version that this command
-/// has written before, even without `--force`.
+/// has written before, even without `--force`. There is an earlier version when `--verify` updates
+/// the test after a run.
 fn write(
     imported: &Imported,
     flags: &ImportFlags,

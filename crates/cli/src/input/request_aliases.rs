@@ -11,8 +11,10 @@ use crate::flags::load::LoadArgs;
 pub(super) fn alias_warning(test: &Test, args: &LoadArgs) -> Option<Diagnostic> {
     // For a script, `--rps` does limit requests.
     let rps = args.rps.as_deref().filter(|_| test.script.is_none());
+    // `iterations_alias` is set if the user has spelled `--iterations` as `--requests` or `-n`.
     let alias = if rps.is_some() { "--rps" } else { args.iterations_alias? };
 
+    // The load flags apply to a workflow that `--workflow` selects and that does not just run once.
     let selected = &args.adjust.workflows;
     let workflow = test.compiled.plan.workflows.iter().find(|workflow| {
         !matches!(workflow.load, Load::Once { .. })
@@ -53,6 +55,7 @@ pub(super) fn alias_warning(test: &Test, args: &LoadArgs) -> Option<Diagnostic> 
         message: format!("{alias} counts iterations, and {explanation}"),
         location: None,
         notes: Vec::new(),
+        // This names a topic of `hyperscale reference`.
         link: Some("load"),
     })
 }

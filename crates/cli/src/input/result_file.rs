@@ -95,6 +95,7 @@ fn parse(bytes: &[u8]) -> Result<StoredRun, ResultFileError> {
     let keys = top_level_keys(text)?;
     let has = |key| keys.contains_key(key);
     let stored = if has("summary") && has("plan") {
+        // This also converts a result from the format of an earlier release.
         StoredRun::Result(hyperscale_migrate::result_from_json(text.as_bytes())?.into())
     } else if has("schema") && has("job") {
         let Version { schema } = serde_json::from_str(text)?;

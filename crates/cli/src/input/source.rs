@@ -133,6 +133,8 @@ pub(crate) fn load_file(source: &str, args: &LoadArgs) -> Result<Test, Failure> 
     }
 
     if is_locustfile(source) {
+        // The overrides come from `--set` and `--bandwidth`, and then from flags such as
+        // `--insecure`. `setting_overrides` also rejects the flags that are only for k6 scripts.
         let mut sets = args.overrides();
         sets.extend(setting_overrides(TestKind::Locustfile, args)?);
         return crate::locust::load_locustfile(source, args, &sets);
@@ -186,6 +188,8 @@ fn compile_yaml(source: &str, file: &TestFile, args: &LoadArgs) -> Result<Compil
         return Err(Failure::invalid(message));
     }
 
+    // The overrides come from `--set` and `--bandwidth`, and then from flags such as `--header`.
+    // `setting_overrides` also rejects the flags that are only for k6 scripts.
     let mut sets = args.overrides();
     sets.extend(args.environment.iter().map(|name| format!("environment={name}")));
     sets.extend(setting_overrides(TestKind::Yaml, args)?);
@@ -200,6 +204,7 @@ fn compile_yaml(source: &str, file: &TestFile, args: &LoadArgs) -> Result<Compil
     drop(written.blobs);
 
     let mut compiled = file.compile(&sets, args)?;
+    // The user gets a warning if the new load drops a part of the old one, such as its stages.
     let workflows = written.plan.workflows.iter().zip(&compiled.plan.workflows);
     compiled
         .warnings

@@ -47,7 +47,8 @@ impl SuiteFiles {
 
     /// Adds the YAML tests of a folder. Other tests in it are recorded as skipped, unless they are
     /// among the `sources`, so that a passing suite does not hide them. Files that are not tests
-    /// are only mentioned.
+    /// are only mentioned. `environment` is the selected entry of a test's `environments`, which
+    /// can add workflows.
     fn add_folder(
         &mut self,
         folder: &str,
@@ -63,6 +64,7 @@ impl SuiteFiles {
             if is_yaml(&path) {
                 match TestFile::read(&name)?.role(environment) {
                     FileRole::Test => self.tests.push(name),
+                    // A library is only meant to be included, and a foreign file is another tool's.
                     FileRole::Library => say(&format!("left out: {name}, which has no workflows")),
                     FileRole::Foreign(kind) => {
                         say(&format!("left out: {name}, which is {kind} and not a test"));

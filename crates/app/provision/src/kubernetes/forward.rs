@@ -111,6 +111,7 @@ async fn forward_once(
         }
     };
 
+    // `on_line` gets kubectl's standard output. Dropping `forward` ends the process.
     let started =
         kubectl.start(&["port-forward", "--address=127.0.0.1", resource, &ports], on_line);
     let mut forward = match started {

@@ -51,15 +51,19 @@ pub(super) struct Objects {
 impl Objects {
     /// Prepares the objects for the datacenter at `index` in the list of contexts.
     pub(super) async fn new(settings: &Settings, keys: &Keys, index: usize) -> Result<Self, Error> {
+        // This is `Gate` for the first datacenter, and `Manager` for the others.
         let kind = NodeKind::control(index);
+        // `keys.run` is a random ID, which keeps the objects of concurrent runs apart.
         let name = match settings.contexts.len() {
             1 => format!("hyperscale-{}", keys.run),
             _ => format!("hyperscale-{}-{index}", keys.run),
         };
         let datacenter = &settings.contexts[index].datacenter;
 
+        // Each Secret starts with the files of the node's `--certs` directory.
         let mut control_secret = keys.files(index, kind);
         if kind == NodeKind::Gate {
+            // The format is `CLIENT:ROLE:TOKEN`.
             control_secret.insert(TOKENS.to_owned(), format!("local:admin:{}", keys.token));
         }
         let mut worker_secret = keys.files(index, NodeKind::Worker);
@@ -69,11 +73,13 @@ impl Objects {
 
         let mut control_pod = control_template(settings, kind, &name, datacenter);
         let mut worker_pod = worker_template(settings, &name, datacenter);
+        // This is the user's `--pod-patch`.
         if let Some(patch) = &settings.patch {
             control_pod = patch.apply(&control_pod, CONTROL).await?;
             worker_pod = patch.apply(&worker_pod, WORKER).await?;
         }
-        // This comes after the patch, with which a user can opt in to a service mesh.
+        // This comes after the patch, with which a user can opt in to a service mesh. Otherwise,
+        // pods opt out, because a mesh's proxy adds latency and hides failures by retrying.
         mesh::opt_out(&mut control_pod);
         mesh::opt_out(&mut worker_pod);
 
@@ -260,7 +266,7 @@ struct Pod {
 
 impl Pod {
     /// Builds the pod template. It meets the `restricted` Pod Security level, and sets no user,
-    /// because OpenShift assigns one.
+    /// because OpenShift assigns one. `name` is the name of the Job.
     fn template(mut self, name: &str, datacenter: &str, image: &str) -> Value {
         let secret = format!("{name}-{}", self.component);
         // The name of a datacenter has no `$`, which Kubernetes would expand.
@@ -298,6 +304,7 @@ impl Pod {
                         { "name": "certs", "mountPath": "/certs", "readOnly": true },
                         { "name": "tmp", "mountPath": "/tmp" },
                     ],
+                    // The end of the log then appears in the pod's status, to explain a crash.
                     "terminationMessagePolicy": "FallbackToLogsOnError",
                     "securityContext": {
                         "readOnlyRootFilesystem": true,

@@ -101,7 +101,8 @@ impl Snapshot {
             .map(|event| text(&event["message"]))
     }
 
-    /// The reason why a pod is not running, or has restarted. Returns `None` for a healthy pod.
+    /// The reason why a pod is not running, or has restarted. Returns `None` for a healthy pod. The
+    /// user sees the reason, and its cause decides how long the startup waits for the pod.
     fn pod_reason(&self, pod: &Value, component: &str) -> Option<Reason> {
         if let Some(message) = removal_message(pod) {
             return Some(Reason::for_one_pod(Cause::Removed, message));
@@ -121,6 +122,7 @@ impl Snapshot {
         // The pod is no longer unschedulable, so a warning from the scheduler is outdated.
         match self.warning(pod) {
             Some(warning) if !warning.contains("nodes are available") => {
+                // `Setup` covers problems with the pod's volumes, network, or settings.
                 Some(Reason::for_one_pod(Cause::Setup, warning))
             }
             _ => {

@@ -153,6 +153,8 @@ impl Site {
         let snapshot = self.snapshot().await?;
         let mut waits = Vec::new();
 
+        // The ReplicaSet is created only after the control pod was scheduled. From then on, a
+        // missing control pod is reported as removed, and not as still starting.
         let was_control_pod_scheduled = self.has_replica_set;
         if let Some(reason) = snapshot.control_reason(was_control_pod_scheduled) {
             waits.push(self.wait_from(self.objects.kind, reason));

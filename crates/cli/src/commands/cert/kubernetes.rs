@@ -175,6 +175,7 @@ async fn load_or_create_ca(
             )));
         }
     };
+    // The functions that sign certificates read the CA from a directory.
     write_temporary_files(&files)
         .map_err(|error| Failure::caused(Exit::Io, "cannot write temporary files", &error))
 }

@@ -48,6 +48,8 @@ pub(super) async fn add(args: AddArgs) -> Result<Exit, Failure> {
         nodes.extend(members.iter().map(|member| member.node));
         Resize { datacenter: ledger.datacenter.clone(), voters: nodes.len(), nodes }
     };
+    // This sends the request, waits for the change unless `--no-wait` is given, and prints the
+    // outcome.
     voters::change(&api, ledger, &build_request, &args.change).await
 }
 

@@ -51,6 +51,7 @@ pub(super) async fn backup(BackupArgs { file, gate }: BackupArgs) -> Result<Exit
         let archive: Archive = api.get(&page).await.map_err(|error| api_failure(&error))?;
         write_line(&mut temporary, &archive).map_err(unwritable)?;
         runs += archive.runs() as u64;
+        // These are the IDs of the runs that the gate has left out of the page.
         damaged.extend(archive.damaged.iter().map(ToString::to_string));
         next_page = archive.next.map(|last| format!("/cluster/backup?after={last}"));
     }

@@ -56,6 +56,7 @@ pub(super) async fn drain(args: DrainArgs) -> Result<Exit, Failure> {
         Err(_name) => resolve_name(&api, &node).await?,
     };
 
+    // The node to drain may be the same gate that serves this command's requests.
     let is_responding_gate = fetch_cluster(&api).await?.gate == node;
 
     let deadline = Instant::now() + within;

@@ -62,6 +62,8 @@ pub(crate) fn keys(command: KeysCommand) -> Result<Exit, Failure> {
         KeysCommand::Drop(of) => (of, KeyStep::Drop),
     };
 
+    // This changes only local files, and none if any directory is not ready for the step. It
+    // returns the resulting keys of each directory.
     let changed = change_keys(&directories, step)
         .map_err(|error| key_failure("cannot change the keys", &error))?;
     let mut rows = Vec::new();

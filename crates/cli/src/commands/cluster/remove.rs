@@ -52,7 +52,8 @@ fn resolve_name(view: &ClusterView, name: &str) -> Result<NodeId, Failure> {
     Ok(node)
 }
 
-/// Removes a node, and waits until it has lost its vote.
+/// Removes a node, and waits until it has lost its vote. The gates vote on the entries of a
+/// replicated log, their ledger, and so do the managers of each datacenter.
 pub(super) async fn remove(args: RemoveArgs) -> Result<Exit, Failure> {
     let RemoveArgs { node, list } = args;
     let api = gate::api(&list.gate);

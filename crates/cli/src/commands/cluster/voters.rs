@@ -151,7 +151,8 @@ async fn commit(api: &Api, ledger: &Ledger, request: &Resize) -> Result<(), Fail
 }
 
 /// Commits a voter change unless it is already in effect, and waits for it to complete. If another
-/// change completes meanwhile, `build_request` computes the request again from the new state.
+/// change completes meanwhile, `build_request` computes the request again from the new state. `add`
+/// needs this, because its request lists all current voters together with the new ones.
 pub(super) async fn change(
     api: &Api,
     ledger: &Ledger,
@@ -184,6 +185,8 @@ pub(super) async fn change(
     }
 }
 
+/// Prints the requested number of voters, or the whole cluster status as JSON. Unless `is_done`,
+/// the change is committed but has not taken effect yet.
 fn print_outcome(
     view: &ClusterView,
     request: &Resize,
@@ -207,6 +210,7 @@ fn print_outcome(
         )))?;
     }
 
+    // A majority of 4 is 3, so 4 voters tolerate one failure, as 3 voters do.
     if count.is_multiple_of(2) {
         say(&format!("warning: {count} voters tolerate no more failures than {}", count - 1));
     }

@@ -48,8 +48,11 @@ pub(super) struct OwnArgs {
 /// Compiles the script and runs it. `settings` has k6's flags; Hyperscale's are read here.
 pub(super) async fn run(matches: &ArgMatches, mut settings: Settings) -> Result<Exit, Failure> {
     let own = OwnArgs::from_arg_matches(matches).map_err(|error| usage(error.to_string()))?;
+    // Local VUs get all of the script's environment. On a cluster, VUs get only the variables that
+    // the user or the script names.
     settings.is_local = own.gate.gate.is_empty() && own.platform.on.is_none();
     settings.not_secret.clone_from(&own.not_secret);
+    // This converts k6's outputs to values of `hyperscale run --out`.
     let out_flags = outs::translate(&settings).map_err(|error| usage(error.to_string()))?;
     let view = view_options(&settings);
 
@@ -79,6 +82,8 @@ pub(super) async fn run(matches: &ArgMatches, mut settings: Settings) -> Result<
     files::clear(&outs)?;
     let test = Test { compiled, script: Some(script), locustfile: None };
     let opens_web_ui = false;
+    // This starts nodes, runs the test, and shows the result. `None` means no baseline to compare
+    // with. The last argument receives the result, which is not needed here.
     Box::pin(runner::run(location, None, test, view, &outs, opens_web_ui, &mut None)).await
 }
 

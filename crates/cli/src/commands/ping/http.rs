@@ -99,6 +99,7 @@ async fn connect(
     hop: &mut Hop,
 ) -> Result<Stream, PhaseError> {
     let connector = if origin.is_tls {
+        // This connector offers only HTTP/1.1 in the handshake.
         let connector = probe_connector(&Tls { insecure: args.insecure, ..Tls::default() });
         Some(connector.map_err(|error| PhaseError { phase: "tls", why: error.to_string() })?)
     } else {
@@ -114,6 +115,7 @@ async fn connect(
                 hop.address = Some(address.to_string());
                 hop.connect_us = Some(timings.connect.as_micros());
                 hop.tls_us = timings.tls.map(|time| time.as_micros());
+                // The second argument says whether the certificate was verified.
                 hop.tls = stream.session().map(|session| tls_details(session, !args.insecure));
                 return Ok(stream);
             }
@@ -150,7 +152,9 @@ async fn exchange(
 
     let sent = now();
     let outcome = {
+        // With `None`, no transcript of the exchange is recorded.
         let mut sink = Answer::new(&trace, Keep::All(BODY_BYTES_KEPT), &mut kept, None);
+        // `bytes` includes the body, so the separately written `DeferredBody` is empty.
         let exchange =
             connection.exchange(&bytes, DeferredBody::default(), is_head, &read_buffer, &mut sink);
         tokio::time::timeout(timeout, exchange).await
@@ -161,6 +165,7 @@ async fn exchange(
     let why = match outcome {
         Ok(Ok(response)) => {
             hop.body_us = first_byte.map(|at| at.elapsed().as_micros());
+            // `follow_redirect` builds the next request from this.
             hop.redirect = response.location().map(str::to_owned);
             return Ok(());
         }

@@ -32,7 +32,8 @@ pub(super) async fn ping(url: &Url, call: Rc<dyn AnyCall>, args: &PingArgs) -> H
     hop
 }
 
-/// Makes the call with the client that VUs use, and records in `hop` how far it got.
+/// Makes the call with the client that VUs use, and records in `hop` how far it got. `ping` prints
+/// the hop afterward. `address` is only for that output, because `call` has its own destination.
 async fn exchange(
     call: &dyn AnyCall,
     address: String,
@@ -51,6 +52,7 @@ async fn exchange(
     // The call writes timings and sizes to `trace`, and the response to `kept`.
     let trace = Trace::default();
     let mut kept = KeptResponse::default();
+    // With `None`, no transcript of the exchange is recorded.
     let mut sink = Answer::new(&trace, Keep::All(SHOWN_BYTES), &mut kept, None);
 
     let started = now();

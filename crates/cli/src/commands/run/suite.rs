@@ -135,16 +135,18 @@ impl SuiteRunner<'_> {
             Some(test) => (test, member.outs),
             None => compile_one(args, &member.file, &self.out_flags)?,
         };
+        // If the flags ask for it, each test is compared with its own baseline run in the history.
         let baseline = Baseline::of(&args.outputs, Some(&test.compiled.plan))?;
 
-        // The suite has removed stale output files at its start, so none are passed here.
+        // The suite has removed stale output files at its start, so none are passed here. For a
+        // local run, this also checks that the target responds, which can take a while.
         let location = tokio::select! {
             location = prepare_location(args, &mut test, &[]) => location?,
             () = self.signals.next() => {
                 return Err(Failure::new(Exit::Interrupted, "interrupted before its start"));
             }
         };
-        // There is no location after `--dry-run`, which only prints the Kubernetes objects.
+        // Only `--dry-run` yields no location, and `refuse_flags` has rejected that flag.
         let Some(location) = location else { return Ok(Exit::Passed) };
 
         let mut view = ViewOptions::from(&args.outputs);

@@ -73,6 +73,7 @@ impl Endpoints {
     }
 
     /// Prints each address, and serves it in the background. If a server fails, the node goes on.
+    /// The node's observer supplies its metrics and its health.
     pub(super) fn serve(self, node: &Node) {
         if let (Some(socket), Some(gate)) = (self.api, node.gate()) {
             spawn_api(socket, gate, self.api_tls, self.tokens.clone(), self.limits);

@@ -86,7 +86,8 @@ impl JobExport {
             Err(error) => return tracing::error!(%job, %error, "cannot start a thread for outputs"),
         };
 
-        // The last windows of a job are only in its result.
+        // The last windows of a job are only in its result. The exporter ignores windows that it
+        // has received before.
         let result = self.export_live_windows(&mut exporter).await;
         if let Some(result) = &result {
             for window in result.windows_with_metrics() {
@@ -94,6 +95,8 @@ impl JobExport {
             }
         }
 
+        // `finish` blocks while it sends the queued metrics, and returns one delivery report for
+        // each output. A partial delivery has lost some data.
         let flush =
             move || exporter.finish(result.as_ref().map(|result| &result.summary), FINISH_MAX);
         match tokio::task::spawn_blocking(flush).await {
@@ -109,6 +112,7 @@ impl JobExport {
     /// Passes new windows to the exporter until the job ends, and returns its result. Returns
     /// `None` if the gate refuses, as it does once another gate has taken over the job.
     async fn export_live_windows(&mut self, exporter: &mut Exporter) -> Option<Arc<JobResult>> {
+        // The cursor starts before the first window, and also requests the test's custom metrics.
         let mut cursor = ChartCursor::WITH_METRICS;
         loop {
             let request = Request::Export { job: self.job, fence: self.fence, after: cursor };
@@ -137,7 +141,8 @@ impl JobExport {
             if is_over {
                 return self.fetch_result().await;
             }
-            // There are no new windows, or the gate has not yet stored its claim to send them.
+            // There are no new windows, or the gate has not yet stored its claim to send them. The
+            // claim tells a later owner which windows may have been sent.
             if update.is_none() {
                 self.wait_for_update().await;
             }

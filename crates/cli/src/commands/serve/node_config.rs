@@ -43,6 +43,7 @@ pub(super) fn build(
         join: args.join.clone(),
         peers: args.peers.clone(),
         gates: args.gates.clone(),
+        // A spare only joins the replicated ledger of its peers, and never creates one.
         is_spare: args.start_as == "spare",
         has_fixed_voters: args.voters == "fixed",
         certificates,
@@ -50,8 +51,10 @@ pub(super) fn build(
         environment: args.environment.clone(),
         datacenter: DatacenterId::from(args.datacenter.as_str()),
         data_dir: args.data_dir.clone(),
+        // The node opens its own store of finished runs.
         history: None,
         retention: Retention { age: args.history, bytes: mib_to_bytes(args.history_mib.into()) },
+        // Only a worker uses this number.
         cores: if roles.contains(&Role::Worker) { cores::of(args.cores) } else { 1 },
         memory: args.memory,
         container: args.container.clone(),
@@ -61,8 +64,10 @@ pub(super) fn build(
         start_margin: START_MARGIN,
         otlp: args.otlp_endpoint.clone(),
         transcript,
+        // Without a directory, the worker refuses jobs that write raw samples to files.
         sampling: worker_samples::sampling(args.samples_dir.clone()),
         allowances,
+        // This decides how many cores a job gets if it does not request a number.
         sizing: args.sharing.sizing(),
         quota: quota(args),
     })

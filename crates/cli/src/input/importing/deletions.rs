@@ -168,6 +168,7 @@ fn add_conditions(workflow: &mut Workflow, permissions: &BTreeMap<StepIndex, Per
     let mut statuses = BTreeMap::new();
     for permission in permissions.values() {
         if let Permission::IfCreatedBy(creator) = permission {
+            // `locals` has the names of the workflow's variables, which steps refer to by index.
             let local = LocalIndex(u16::try_from(workflow.locals.len()).unwrap_or(u16::MAX));
             workflow.locals.push(format!("status_of_step_{}", creator.get()));
             statuses.insert(*creator, local);
@@ -177,6 +178,7 @@ fn add_conditions(workflow: &mut Workflow, permissions: &BTreeMap<StepIndex, Per
     walk::steps_mut(workflow, &mut |Step { action, when, .. }| {
         let Action::Request(request) = action else { return };
         if let Some(&local) = statuses.get(&request.step) {
+            // Without a default, a capture that finds no value would fail the request.
             let default = Some(Value::Int(0));
             request.captures.push(Capture {
                 local,
@@ -197,6 +199,7 @@ fn add_conditions(workflow: &mut Workflow, permissions: &BTreeMap<StepIndex, Per
                 Expr::Binary(BinaryOp::Equal, status.into(), Expr::Literal(Value::Int(201)).into())
             }
         };
+        // `when` is the condition under which the step runs.
         *when = Some(match when.take() {
             Some(own) => Expr::Binary(BinaryOp::And, own.into(), is_allowed.into()),
             None => is_allowed,

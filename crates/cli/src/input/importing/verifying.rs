@@ -74,6 +74,7 @@ async fn verify_recording(
 
         // A failure does not count if the test has changed, because the change may have fixed it.
         if !has_changed {
+            // `replay_failures` lists how the last session has differed from the recording.
             if exit != Exit::Passed || !next.report.replay_failures.is_empty() {
                 return Ok(report_failure(&next.report, exit));
             }

@@ -155,6 +155,7 @@ fn ramping_load(args: &LoadArgs) -> Result<Option<Value>, Failure> {
         )));
     }
 
+    // The flag has k6's syntax, `DURATION:VUS`. A test file has other names for the two keys.
     let k6_stages =
         hyperscale_k6::parse_stages(&args.script.stages.join(",")).map_err(Failure::invalid)?;
     let stages: Value = k6_stages

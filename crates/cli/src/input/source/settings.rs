@@ -27,7 +27,8 @@ impl TestKind {
 
 /// Converts the flags other than the load into the top-level keys of a test file.
 pub(super) fn settings_from_flags(kind: TestKind, args: &LoadArgs) -> Result<Value, Failure> {
-    // The pattern is exhaustive, so that a new flag cannot be ignored by accident.
+    // The pattern is exhaustive, so that a new flag cannot be ignored by accident. Those with `_`
+    // are applied elsewhere. `script` has the flags from k6, some of which work for all tests.
     let LoadArgs {
         vus: _,
         duration: _,
@@ -63,6 +64,7 @@ pub(super) fn settings_from_flags(kind: TestKind, args: &LoadArgs) -> Result<Val
         settings["defaults"]["http"]["redirects"] = json!(max);
     }
     if script.options.no_connection_reuse {
+        // This limits the requests per connection.
         settings["defaults"]["http"]["max_requests"] = json!(1);
     }
     if let Some(agent) = &script.options.user_agent {
