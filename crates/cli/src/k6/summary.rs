@@ -33,7 +33,8 @@ impl ScriptIo for LocalHost {
 
 /// Shows k6's summary, or writes what the script's `handleSummary()` returns instead.
 ///
-/// Returns the text of the built-in summary, unless the script has replaced or disabled it.
+/// Returns the text of the built-in summary, unless the script has replaced or disabled it. The
+/// caller uses that text to avoid repeating its warnings.
 pub(crate) fn show(
     script: &Script,
     result: &JobResult,
@@ -45,6 +46,8 @@ pub(crate) fn show(
 
     // In k6, the export is part of the summary, and its failure does not change the exit code.
     if let Some(path) = settings.text("summaryExport") {
+        // With the dialect `K6`, the command must behave as k6 does. With `Own`, it has the
+        // messages and exit codes of `hyperscale run`.
         match settings.dialect {
             Dialect::Own => export(script, result, path)?,
             Dialect::K6 if is_disabled => {
@@ -65,6 +68,7 @@ pub(crate) fn show(
             }
             return Ok(None);
         }
+        // The script has no `handleSummary()`, or that function has returned nothing.
         Ok(None) => {}
         Err(error) => {
             say(&format!("error: handleSummary() failed, so here is the usual summary: {error}"))

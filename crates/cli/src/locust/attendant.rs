@@ -86,6 +86,8 @@ impl Attendant {
         };
 
         if is_lost {
+            // This is ` at FILE:LINE` if Python has dumped a stack with the test's code, and
+            // otherwise empty.
             let place = file.process().take_stack_location();
             say(&format!("inconclusive: the locustfile's coordinator ended{place} ({status})"));
             return Ok(None);

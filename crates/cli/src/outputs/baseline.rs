@@ -145,6 +145,7 @@ impl Baseline {
         self.file.is_some() || self.tolerance.is_some()
     }
 
+    /// Compares a result with its baseline, and records the comparison in the result's summary.
     async fn evaluate(
         &self,
         result: &mut JobResult,
@@ -165,6 +166,7 @@ impl Baseline {
             };
 
         let summary = &mut result.summary;
+        // The headline and the JUnit report show this reason, even if the verdict stays the same.
         summary.not_compared = inconclusive_reason
             .map(|reason| format!("the run could not be compared with a baseline: {reason}"));
 
@@ -186,14 +188,16 @@ impl Baseline {
         })
     }
 
-    /// Compares a result with the baseline file, or else with the baseline that its history
-    /// chooses.
+    /// Compares a result with the baseline file, or else lets its history choose: the run that is
+    /// marked as the test's baseline, or else the last good run.
     async fn find_and_compare(
         &self,
         result: &JobResult,
         location: HistoryLocation<'_>,
     ) -> Result<Lookup, Failure> {
         let job = result.summary.job;
+        // The `None` in both calls of the method `compare` leaves that choice to the history.
+        // `with_run` returns the local history only if the history has this run.
         let comparison = match (&self.file, location) {
             (Some(file), _) => Some(compare(
                 file.run.as_compared_run(),

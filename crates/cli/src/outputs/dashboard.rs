@@ -48,6 +48,7 @@ pub(crate) enum DashboardError {
 }
 
 /// Reads the argument, such as `port=5665&open`, and the environment variables that it overrides.
+/// `variables` tracks which names are read, and collects warnings for the caller to print.
 pub(crate) fn parse(
     argument: &str,
     variables: &mut Variables,

@@ -26,7 +26,7 @@ impl From<&OutputArgs> for ViewOptions {
 }
 
 /// Shows a result and writes its files. `results_command` is the command that shows it again,
-/// without the job ID.
+/// without the job ID. It is `None` if no history stores the result.
 pub(crate) fn show(
     script: Option<&Script>,
     result: &JobResult,
@@ -34,6 +34,7 @@ pub(crate) fn show(
     viewing: ViewOptions,
     results_command: Option<&str>,
 ) -> Result<Exit, Failure> {
+    // These are the screenshots that a cluster has returned. Errors are only printed.
     screenshots::write_all(result);
 
     let view = SummaryView {

@@ -179,6 +179,8 @@ pub(super) fn check_writable(path: &Path, subject: &str) -> Result<(), Failure> 
 
     let destination = directory.unwrap_or(Path::new("."));
     // Standard output and devices are written in place, so their directory need not be writable.
+    // Even an existing file needs a writable directory, because `write_atomically` creates a
+    // temporary file there.
     let needs_directory = path.as_os_str() != "-" && (path.is_file() || !path.exists());
     if needs_directory
         && let Err(error) = rustix::fs::access(destination, rustix::fs::Access::WRITE_OK)

@@ -94,7 +94,9 @@ fn flags_for_result(result: &JobResult) -> Vec<&'static str> {
     flags
 }
 
+/// Writes the file of `--out failures` as JSON Lines, and says how many requests it lacks.
 fn write_failure_log(out: &Out, result: &JobResult) -> Result<(), Failure> {
+    // Workers send their failed requests only if the job was submitted with this setting.
     if !result.plan.run.logs_failures {
         let message = format!(
             "the job has not logged its failed requests; give {FAILURES_FLAG} to `run` or \
@@ -103,6 +105,8 @@ fn write_failure_log(out: &Out, result: &JobResult) -> Result<(), Failure> {
         return Err(Failure::invalid(message));
     }
 
+    // `saved_rows` has the logged failures too, and not only the values of `save` steps. `left_out`
+    // becomes the job's number of failed requests minus the logged ones.
     let formatted = row_formats::failure_log(&result.saved_rows, result.summary.totals.failed);
     let content = write_content(out, formatted)?;
 
@@ -156,6 +160,8 @@ fn write_values(out: &Out, file: &SavedFile, result: &JobResult) -> Result<(), F
         ));
     }
 
+    // Each count is a number of rows that are in the file. `data` is the section with which a later
+    // test would read the file.
     let caveats = [
         (content.masked, "in which a secret is masked; declare it in the later test instead"),
         (content.formulas, "with text that a spreadsheet would run as a formula"),

@@ -96,6 +96,7 @@ pub(crate) fn attach_to_test(
 /// Refuses an output whose samples could never reach the user. If they go somewhere else than in a
 /// local run, prints where.
 fn check_for_cluster(output: &SampleOutput, workers: WorkerLifetime) -> Result<(), Failure> {
+    // An output without a file sends its samples to a metrics backend.
     let Some(path) = output.file() else {
         if output.is_loopback() {
             say(&format!("warning: --out {}: each worker sends to its own machine", output.name()));

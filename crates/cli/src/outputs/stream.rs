@@ -49,8 +49,9 @@ impl Streaming {
         Ok(streaming)
     }
 
-    /// Starts the live pages and the export of aggregated metrics. Returns `None` if
-    /// there is no export to finish. A local run calls this directly, because it reports lost samples itself.
+    /// Starts the web dashboards, each on its own port, and the export of aggregated metrics.
+    /// Returns `None` if there is no export to finish. Samples, which are single measurements, are
+    /// not handled here. A local run calls this directly, because it reports lost samples itself.
     pub(crate) fn without_samples(
         outs: &[Out],
         api: &Api,
@@ -101,7 +102,7 @@ impl Streaming {
 }
 
 /// Sends the remaining metrics and the summary, and prints which outputs have lost data. If that is
-/// slow, the user can skip it.
+/// slow, the user can skip it. `summary` is `None` if the job's result could not be fetched.
 async fn flush(exporter: Exporter, summary: Option<Summary>) -> Result<(), Failure> {
     // Use a plain thread, so that the process can exit without waiting for it.
     let (sender, mut receiver) = tokio::sync::oneshot::channel();
@@ -123,6 +124,7 @@ async fn flush(exporter: Exporter, summary: Option<Summary>) -> Result<(), Failu
     };
 
     let deliveries = deliveries.map_err(|error| export_failure(&error))?;
+    // Each output has one delivery, which is partial if the output has lost any data.
     for delivery in deliveries.iter().filter(|delivery| delivery.is_partial()) {
         say(&delivery.to_string());
     }
@@ -154,6 +156,7 @@ enum Next {
 /// Subscribes to a job's metrics, and feeds them to the exporter for as long as the connection
 /// lasts.
 async fn follow_connection(api: &Api, job: JobId, exporter: &mut Exporter) -> Next {
+    // `charts` opens the job's event stream from its start, with the metrics included.
     let mut stream = match api.charts(job).await {
         Ok(stream) => stream,
         // A new job takes a moment to reach all gates.
@@ -166,6 +169,7 @@ async fn follow_connection(api: &Api, job: JobId, exporter: &mut Exporter) -> Ne
 
     loop {
         match stream.next().await {
+            // The exporter ignores all metrics until it has the planned load.
             Ok(Some(StreamItem::Plan(plan))) => exporter.set_plan(&plan),
             Ok(Some(StreamItem::Window(window))) => {
                 // A window has the metrics of one time interval. The exporter's notes say which
@@ -175,6 +179,7 @@ async fn follow_connection(api: &Api, job: JobId, exporter: &mut Exporter) -> Ne
             }
             Ok(Some(StreamItem::Event(_) | StreamItem::View(_))) => {}
             Ok(Some(StreamItem::End)) => return Next::Stop,
+            // The connection has closed before the end of the job.
             Ok(None) => return Next::Reconnect,
             Err(error) if error.is_transient() => return Next::Reconnect,
             Err(error) => {

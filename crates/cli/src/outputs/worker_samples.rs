@@ -56,7 +56,8 @@ impl SampleOutputs for Outputs {
             return Err(OpenError::TooMany.into());
         }
 
-        // This name is unique within the job, and keeps the data of its attempts apart.
+        // This name is unique within the job, and keeps the data of its attempts apart. `part` is
+        // the index of the datacenter, and `number` increases when a shard is placed again.
         let AttemptId { shard, number } = attempt;
         let instance =
             format!("{}-{}-{}-{}", shard.part.0, shard.workflow.0, shard.shard.0, number.0);
@@ -74,6 +75,7 @@ impl SampleOutputs for Outputs {
             });
         }
 
+        // `targets` limits the metrics backends to which the outputs may connect.
         let site = WriterContext { instance: Some(instance), targets: targets.clone() };
         let writer = hyperscale_outputs::SampleWriter::start(placed, site)?;
         Ok(Box::new(Writer(writer)))

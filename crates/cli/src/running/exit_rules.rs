@@ -23,7 +23,9 @@ pub(crate) enum LocustCommand {
     Locust,
 }
 
-/// Applies the exit code of a locustfile's master, which is `None` if the master was lost.
+/// Applies the exit code of a locustfile's master, which is `None` if the master was lost. The
+/// master is the Python process on this machine that has imported the locustfile. `location` is the
+/// history that stores the run.
 pub(crate) async fn conclude_locustfile(
     result: &mut JobResult,
     master_code: Option<u8>,
@@ -83,6 +85,7 @@ pub(crate) fn locust_exit_code(result: &JobResult, master_code: Option<u8>) -> u
     let JobResult { plan, summary, .. } = result;
     // The compiler adds an implicit threshold, which the user has not asked for.
     let has_thresholds = !plan.thresholds.iter().all(is_implicit_threshold);
+    // Like thresholds, a load with an arrival rate is something that Locust lacks.
     let has_rate = plan.workflows.iter().any(|workflow| workflow.load.peak_rate().is_some());
 
     // Stopping early is normal in Locust, but must not hide a failed or inconclusive verdict.
@@ -97,6 +100,7 @@ pub(crate) fn locust_exit_code(result: &JobResult, master_code: Option<u8>) -> u
         // The thresholds were meant for the whole test, unless only Ctrl-C can end it.
         Exit::Interrupted if has_thresholds && !plan.policies().runs_until_stopped => exit,
         // Own losses are load or metrics lost by the generator or the cluster, not by the target.
+        // `max_missing` is the fraction of the load that the test allows to be missing.
         Exit::Inconclusive if has_rate || summary.has_lost_own_load(max_missing(plan)) => exit,
         // Something other than the test itself has ended the job, such as a lost node.
         _ if summary.cause_kind.as_ref().is_some_and(|kind| kind != "test") => Exit::Failed,
@@ -107,6 +111,7 @@ pub(crate) fn locust_exit_code(result: &JobResult, master_code: Option<u8>) -> u
         }
         _ => exit,
     };
+    // Only an invalid test and a failed script have other numbers in Locust.
     exit.code_in_locust()
 }
 

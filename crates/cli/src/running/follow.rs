@@ -30,7 +30,8 @@ pub(crate) enum FollowOutcome {
 }
 
 /// Follows a job to its end. If `interrupt` stops the job, the first signal does so gracefully and
-/// the second at once. For `unknown_grace`, the gate may report the job as unknown.
+/// the second at once. For `unknown_grace`, the gate may report the job as unknown. That allows for
+/// a new job that has not reached all gates yet.
 pub(crate) async fn follow(
     api: &Api,
     job: JobId,
@@ -44,6 +45,7 @@ pub(crate) async fn follow(
     let mut filter = EventFilter { is_local: context.is_local, has_ended: false };
     let mut redraw = tokio::time::interval(DRAW_EVERY);
     redraw.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    // The follower reads the job's event stream, and reconnects by itself.
     let mut follower = Follower::start(api.clone(), job, unknown_grace);
 
     loop {
@@ -54,6 +56,7 @@ pub(crate) async fn follow(
                 }
                 None
             }
+            // The display counts the signals, and turns each into `Detach` or `Stop`.
             () = signals.next() => Some(output.interrupt()),
             input = output.input() => output.on_input(input),
             _ = redraw.tick() => {
@@ -70,6 +73,7 @@ pub(crate) async fn follow(
                 let steering = Steering { pause: Some(pause), ..Steering::default() };
                 steer(api, job, steering, &mut output).await;
             }
+            // `scale` has pairs of a workflow's name and its new amount of load.
             Some(Command::Scale(scale)) => {
                 let steering =
                     Steering { scale: scale.into_iter().collect(), ..Steering::default() };

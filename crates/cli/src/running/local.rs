@@ -54,7 +54,10 @@ impl LocalCluster {
         history: Option<History>,
         transcript: Option<Transcript>,
     ) -> Result<Self, Failure> {
+        // `None` gives the worker no directory for sample files. Instead, `run` opens the sample
+        // outputs, and connects them to the worker through the shared `sampling.sink`.
         let sampling = crate::outputs::worker_samples::sampling(None);
+        // The runtimes are the test languages, and `capabilities` says what the worker can run.
         let config = NodeConfig {
             runtimes: RUNTIMES,
             capabilities,
@@ -106,13 +109,16 @@ impl LocalCluster {
         if let Some(relay) = relay {
             relay.connect(&self.api, job);
         }
-        // This starts the live pages and the export of aggregated metrics. Samples, which are
-        // single measurements, go to `writer` instead.
+        // This starts the export of aggregated metrics, and each dashboard of
+        // `--out k6-web-dashboard` on its own port. Samples, which are single measurements, go to
+        // `writer` instead.
         let streaming = Streaming::without_samples(outs, &self.api, job)?;
 
         let web_address = opens_browser.then(|| self.open(&format!("run.html?run={job}")));
         let context = RunContext { is_local: true, web_address };
         let interrupt = Interrupt::Stops;
+        // `Duration::ZERO` is the time for which the gate may report the job as unknown. None is
+        // needed, because the only gate has just accepted the job.
         let followed =
             follow::follow(&self.api, job, display, Duration::ZERO, interrupt, &context).await?;
         if let FollowOutcome::Lost(failure) = followed {
@@ -133,10 +139,13 @@ impl LocalCluster {
     /// Submits directly to the gate: over HTTP, the test's files would be in memory several times.
     pub(crate) async fn submit(&self, compiled: Compiled) -> Result<JobId, Failure> {
         let Compiled { plan, secrets, blobs, .. } = compiled;
+        // The HTTP API, which is bypassed here, would apply this check.
         source::check_protocols(&plan)?;
         let blobs: Vec<Bytes> = blobs.into_iter().map(|(_, bytes)| bytes.into()).collect();
         let gate = gate_of(&self.node)?;
 
+        // This retries transient errors with the same idempotency `key`, so that at most one job
+        // starts. The blobs are the contents of the test's files.
         hyperscale_client::submit_with(async |key| {
             let request = Request::Submit {
                 key: key.to_owned(),
@@ -146,7 +155,8 @@ impl LocalCluster {
             };
             match gate.ask(ClientId::from(LOCAL_CLIENT), request).await {
                 Ok(Reply::Accepted { job }) => Ok(job),
-                // Ignore the suggested delay: the local gate becomes ready much sooner.
+                // Ignore the suggested delay: the local gate becomes ready much sooner. Also,
+                // `submit_with` does not retry an error that has such a delay.
                 Ok(Reply::Error(error)) => {
                     Err(ApiError::Refused(Problem { retry_after_seconds: None, ..error.into() }))
                 }

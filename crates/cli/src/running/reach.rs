@@ -110,6 +110,7 @@ async fn probe(
 
     let invalid = |problem: String| NetFailure::new(Outcome::Protocol, problem);
     let http = HttpSettings::read(&plan.protocols).map_err(|error| invalid(error.to_string()))?;
+    // `Protocols` is the engine's HTTP client, here without the rules that restrict a worker.
     let protocols = Protocols::of_client(&settings, &http, secrets);
 
     let mut loads = plan.workflows.iter().map(|workflow| &workflow.load);
@@ -118,6 +119,7 @@ async fn probe(
     let only_reads = call.is_some_and(|call| ["GET", "HEAD"].contains(&&*call.method));
 
     if is_long && only_reads {
+        // The two empty arguments mean that the probe has no files of the test and no plugin rules.
         let planned = PlannedCall::new(
             &request.call,
             protocols.context(hyperscale_protocols::ALL, &BTreeMap::new(), &[]),
@@ -153,7 +155,8 @@ async fn send(
     protocols: &Protocols,
     timeout: Duration,
 ) -> Result<(), NetFailure> {
-    // The call records its progress in `trace`. No byte of the body is kept.
+    // The call records its progress in `trace`. No byte of the body is kept. `sessions` holds
+    // connections and cookies, and `None` means that no transcript is recorded.
     let trace = Trace::default();
     let mut kept = KeptResponse::default();
     let mut sessions = Sessions::default();

@@ -62,6 +62,7 @@ impl<P: Platform> TemporaryCluster<P> {
         opens_browser: bool,
     ) -> Result<JobResult, Failure> {
         // The workers write raw samples, so the settings of those outputs are sent with the job.
+        // `Ephemeral` refuses sample files, which would be removed with the workers.
         samples::attach_to_test(outs, &mut compiled, samples::WorkerLifetime::Ephemeral)?;
 
         let mut signals = Signals::new()?;
@@ -75,6 +76,7 @@ impl<P: Platform> TemporaryCluster<P> {
         if let Some(relay) = relay {
             relay.connect(&api, job);
         }
+        // This starts the web dashboards and the export to metrics backends, if `outs` has any.
         let streaming = Streaming::start(outs, &api, job)?;
         let page = format!("run.html?run={job}");
         let web_address = opens_browser.then(|| browser::open(&api.origin(), &page, &self.token));
@@ -174,6 +176,8 @@ impl<P: Platform> TemporaryCluster<P> {
 
         // If the check itself cannot run, the test still starts.
         for datacenter in &self.wanted.datacenters {
+            // `execute` runs `hyperscale reach` on one worker, with `input` as its standard input,
+            // and returns its exit code and its output.
             let why = match self.platform.execute(datacenter, "reach", input.clone()).await {
                 Ok((0, _)) => continue,
                 Ok((code, output)) if code == Exit::NoResponse as i32 => {
@@ -267,6 +271,8 @@ async fn until_ended(
     signals: &mut Signals,
 ) -> Result<JobResult, Failure> {
     loop {
+        // For `PROPAGATION_TIMEOUT`, the gate may report the job as unknown. `follow` handles
+        // signals and short outages itself, and returns `Lost` once it has given up.
         let followed =
             follow::follow(api, job, display, PROPAGATION_TIMEOUT, Interrupt::Stops, context)
                 .await?;

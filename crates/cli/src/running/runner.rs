@@ -137,6 +137,8 @@ pub(crate) async fn run_job(
         crate::console::iteration_note::announce(&compiled.plan);
     }
 
+    // The history is this machine's database of results. If it cannot be opened, the test still
+    // runs.
     let history = history::open_or_create();
     let results_command = history.is_some().then_some("hyperscale results");
 
@@ -166,6 +168,7 @@ pub(crate) async fn run_job(
             run.in_this_process(compiled, cores, history).await
         }
         RunLocation::Kubernetes { settings, wanted, is_forced } => {
+            // The gate applies this check too, but only after the whole cluster has started.
             source::check_protocols(&compiled.plan)?;
             let mut remote =
                 prepare_cluster(&settings, wanted, is_forced, run.transcript()).await?;
@@ -264,7 +267,8 @@ impl Run<'_> {
 
     /// Decides the final verdict, shows the result, and writes its files.
     async fn finish(mut self, mut result: JobResult) -> Result<Exit, Failure> {
-        // The locustfile, the script, and the baseline can each lower the job's verdict.
+        // The locustfile, the script, and the baseline can each lower the job's verdict. The stored
+        // run is then updated. It is in this machine's history even after a run on a cluster.
         let history = HistoryLocation::Local;
         if let Some(attendant) = self.attendant {
             self.ended.locust_code = attendant.finish().await?;
@@ -277,7 +281,8 @@ impl Run<'_> {
         let comparison = baseline::evaluate_and_store(self.baseline, &mut result, history).await?;
         let result = &*self.ended.result.insert(result);
 
-        // The log ends first, so that none of its lines appears within the summary.
+        // The log ends first, so that none of its lines appears within the summary. This also gives
+        // the script the value of its `setup()`, which `handleSummary()` needs.
         if let Some(log) = self.log {
             log.finish(self.script.as_deref_mut(), result)?;
         }

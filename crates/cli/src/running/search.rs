@@ -59,6 +59,7 @@ impl Searcher {
         let mut search = self.search.clone();
         let mut order = self.order;
         let began = Instant::now();
+        // `left_s` is the search's remaining time budget. It orders only trials that fit into it.
         let deadline = began + Duration::from_secs_f64(search.left_s);
         let mut signals = Signals::new()?;
 
@@ -66,6 +67,8 @@ impl Searcher {
         let mut failing_trial: Option<Box<JobResult>> = None;
 
         loop {
+            // An attendant supervises a locustfile's Python process, and its relay carries the
+            // messages between that process and the workers.
             let attendant = self.start_locust_process()?;
             let job = submit(self.trial(&search, order)).await?;
             if let Some(attendant) = &attendant {
@@ -94,6 +97,7 @@ impl Searcher {
             order = match next_trial(&search, &result, cancelled) {
                 Ok(next) => next,
                 Err(end) => {
+                    // This gives the last trial's result the verdict of the whole search.
                     end_search(&mut result, &search, end);
                     result.failing_trial =
                         failing_trial.filter(|trial| Some(trial.summary.job) == failing_job);
@@ -165,6 +169,7 @@ async fn watch_trial(
     deadline: Instant,
     signals: &mut Signals,
 ) -> Result<Option<CancelReason>, Failure> {
+    // A new job takes a moment to reach all gates, so it may be unknown for `PROPAGATION_TIMEOUT`.
     let mut follower = Follower::start(api.clone(), job, PROPAGATION_TIMEOUT);
     let mut monitor = OverloadMonitor::of(order);
     let mut cancelled = None;
@@ -193,7 +198,8 @@ async fn watch_trial(
         };
         cancelled = Some(reason);
 
-        // An error is not fatal, because the trial also ends by itself.
+        // An error is not fatal, because the trial also ends by itself. Without a workflow, the
+        // whole job is cancelled. The loop then waits for its end.
         let cancellation = Cancellation { workflow: None, now: is_ending };
         let response = api.post::<JobView>(&format!("/jobs/{job}/cancel"), &cancellation).await;
         if let Err(error) = response {

@@ -72,7 +72,8 @@ pub(crate) async fn watch_locust_job(
 }
 
 /// Shows a job's progress and feeds the live outputs until it ends. Returns its result, or `None`
-/// if the user has detached from it.
+/// if the user has detached from it. The live outputs are web dashboards and metrics backends.
+/// `interrupt` says whether Ctrl-C stops the job or detaches from it.
 async fn until_ended(
     api: &Api,
     job: JobId,
@@ -82,6 +83,7 @@ async fn until_ended(
     interrupt: Interrupt,
 ) -> Result<Option<JobResult>, Failure> {
     let streaming = Streaming::start(outs, api, job)?;
+    // The default describes a job on a cluster, without a link to the web UI.
     let context = RunContext::default();
     // A new job takes a moment to reach all gates, so it may be unknown for `unknown_grace`.
     let followed =

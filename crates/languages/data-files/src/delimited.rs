@@ -18,6 +18,7 @@ pub(crate) fn read(bytes: &[u8], options: &Options, sink: Sink<'_>) -> Result<Ta
     let mut splitter = Splitter::new(&decoded.text);
     // Excel's files can declare their delimiter in a first line such as `sep=;`.
     let declared = splitter.take_declared_delimiter();
+    // `skip` counts from the start of the file, so it includes a line with `sep=`.
     splitter.skip_through_line(options.skip.unwrap_or(0));
     let delimiter = match options.delimiter.or(declared) {
         Some(delimiter) => delimiter,
@@ -31,6 +32,7 @@ pub(crate) fn read(bytes: &[u8], options: &Options, sink: Sink<'_>) -> Result<Ta
     {
         options.trim = Some(true);
     }
+    // This only allows spaces before an opening quote. `rows::read` trims the values.
     splitter.skips_spaces = options.trim == Some(true);
 
     let kind = FileKind::Delimited { encoding: decoded.encoding, delimiter };

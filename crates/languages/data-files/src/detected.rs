@@ -41,6 +41,7 @@ impl fmt::Display for Delimiter {
 }
 
 impl fmt::Display for DetectedFormat {
+    /// Describes the format in one line, which `hyperscale plan` shows for each data file.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.kind {
             FileKind::Delimited { encoding, delimiter } => {

@@ -21,6 +21,8 @@ pub(crate) fn read<'a>(
 ) -> Result<Table, ReadError> {
     let sample = Sample::read(records, options)?;
     let mut warnings = Vec::new();
+    // `title_rows` counts the records above the table. An empty file gets an empty first record.
+    // The layout has the columns, which come from that record unless the user has named them.
     let no_record = Record::default();
     let first = sample.records.get(sample.title_rows).unwrap_or(&no_record);
     let layout = Layout::of(first, options, &mut warnings)?;

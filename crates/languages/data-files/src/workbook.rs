@@ -39,6 +39,7 @@ pub(crate) fn read(bytes: &[u8], options: &Options, sink: Sink<'_>) -> Result<Ta
         is_exhausted: false,
     };
     let kind = FileKind::Workbook { sheet: choice.name.clone() };
+    // This finds the header row. The table has only the columns, the format, and warnings.
     let table = rows::read(&mut sheet, kind, options, sink);
     let has_empty_cells = sheet.has_empty_cells;
     drop(sheet);
@@ -176,6 +177,8 @@ impl Sheet<'_, '_> {
             let format =
                 self.cells.styles().get(style_id).and_then(|style| style.number_format.as_ref());
             let format = format.map_or("", |format| &format.format_code);
+            // This fails for a cell with an error such as `#N/A`, and for a number so large that it
+            // may have been rounded.
             let text = cell_text(cell.get_value(), format, position)?;
             if !text.trim().is_empty() {
                 return Ok(Some(TextCell { line, column: column as usize, text }));

@@ -86,6 +86,8 @@ impl Capture {
             return;
         };
 
+        // `earlier_value` is an expression. The captures that follow must read it in place of the
+        // variable, which the earlier capture no longer sets.
         let earlier = &mut captures[position];
         let earlier_otherwise = earlier.otherwise.clone();
         let earlier_value = earlier.redirect_to(format!("{name} {position} before"));

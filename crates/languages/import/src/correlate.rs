@@ -55,8 +55,10 @@ const PARSED_BODIES_MAX: usize = 20;
 /// Replaces the values that the server issued with variables, and adds the captures that set those
 /// variables. `requests` and `exchanges` correspond by index.
 pub(crate) fn correlate(exchanges: &[Exchange<'_>], requests: &mut [Request], test: &mut Test<'_>) {
+    // Later passes use these names too, to find the login and to move passwords into secrets.
     find_password_fields(exchanges, test);
 
+    // `sessions` has the traffic of each replay so far, and is empty for the first import.
     let replays = Replays::new(exchanges, test.options.sessions);
     // Replay failures describe what went wrong in the last replay. Correlation adds further ones,
     // for values that were sent as recorded although they need a capture.
@@ -82,6 +84,7 @@ pub(crate) fn correlate(exchanges: &[Exchange<'_>], requests: &mut [Request], te
     correlator.captures.add_to(requests);
 
     test.report.replay_failures.dedup();
+    // The empty place makes each note apply to the input as a whole.
     for note in test.report.inconclusive_values.clone() {
         test.report.note_difference("", &note);
     }
@@ -145,6 +148,7 @@ impl Correlator<'_, '_> {
     /// is distinctive, as a token is, or if its name has an entity, as `post_id` has `post`.
     fn resolve(&mut self, wanted: &RequestValue, request_index: usize) -> Resolution {
         let place = &self.exchanges[request_index].place;
+        // The key includes the entity unless the value is distinctive, so post 7 and user 7 differ.
         let key = wanted.key();
         let known = self.known.get(&key);
         let is_captured = known.is_some_and(|known| known.replacement.is_some());
@@ -242,13 +246,15 @@ impl Correlator<'_, '_> {
         replacement
     }
 
-    /// Returns the first source that a replay confirms, or else the first likely one.
+    /// Returns the first source that a replay confirms, or else the first likely one. In the second
+    /// case, a doubtful source that has changed is reported under `place`, the request's location.
     fn choose_source<'s>(
         &mut self,
         wanted: &RequestValue,
         place: &str,
         sources: &'s [Source],
     ) -> Option<&'s Source> {
+        // Before the first replay, all sources count as working, and none as changed.
         let working = sources.iter().filter(|source| {
             !self.replays.finds_nothing(source, &self.responses[source.response_index])
         });
@@ -325,10 +331,13 @@ impl Correlator<'_, '_> {
             return;
         }
 
+        // These are the earlier responses that may contain the value, best first.
         let candidates = self.index.candidate_responses(wanted, request_index);
         let reason = if equals_earlier_id {
             "equals an ID of another name in a response"
         } else if let Some(&response_index) = candidates.first() {
+            // The last replay has failed if it sent the recorded value, although this response no
+            // longer contained it.
             let failure =
                 self.replays.stale_value_without_source(request_index, wanted, response_index);
             self.test.report.replay_failures.extend(failure);

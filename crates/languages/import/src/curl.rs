@@ -153,6 +153,8 @@ impl Reader {
 
         let first_step = self.steps.len();
         for (index, options) in options.split(|option| option.name == "next").enumerate() {
+            // This also reports unsupported options, and adds those for connections to the test's
+            // defaults. The cookie files are those of `--cookie` and `--cookie-jar`.
             let transfer = Transfer::new(context, options.to_vec());
             if index > 0 && !transfer.cookie_files.is_empty() {
                 context.note_difference("after --next, cookies are read as in a new command");

@@ -91,6 +91,8 @@ fn render_body(test: &mut Test<'_>) -> DocumentBody {
     // This also removes the common headers and credentials from the requests, so it must precede
     // the rendering of the steps.
     let mut body = Mapping::default().with("defaults", defaults::extract(test));
+    // This writer moves repeated steps into blocks. It also collects `places`: the name of each
+    // request with its location in the input, which links a verification run to its recording.
     let mut writer = StepWriter::with_blocks();
     let workflows = render_workflows(test, &mut writer);
 
@@ -110,6 +112,8 @@ fn render_body(test: &mut Test<'_>) -> DocumentBody {
     let thresholds = test.thresholds.iter().map(|&threshold| Yaml::Text(threshold.to_owned()));
     let body =
         body.with("workflows", workflows).with("thresholds", Yaml::List(thresholds.collect()));
+    // `with` has omitted the empty sections. `into_block` means YAML's block style, with a line for
+    // each key, and is unrelated to blocks of steps.
     let text = body.into_block().to_document();
     used_env.extend(env_variables_in(&text));
 
@@ -123,6 +127,7 @@ fn render_workflows(test: &mut Test<'_>, writer: &mut StepWriter) -> Yaml {
         if !workflow.publishes {
             workflow.name = test.names.unique(&identifier(&workflow.name), '_');
         }
+        // Steps that repeat in any workflow become blocks, so all are counted before rendering.
         writer.count_occurrences(&workflow.steps);
     }
     let published: Vec<Yaml> = test.workflows.iter_mut().map(published_variables).collect();
@@ -130,6 +135,7 @@ fn render_workflows(test: &mut Test<'_>, writer: &mut StepWriter) -> Yaml {
     let mut section = Vec::new();
     let mut size = 0;
     for (workflow, published) in test.workflows.iter().zip(published) {
+        // The scope keeps the names of the steps unique, and 1 is their nesting level.
         let mut scope = Scope::of_workflow(&workflow.name);
         let setup = writer.render_steps(&workflow.setup, &mut scope, 1);
         let mut steps = writer.render_steps(&workflow.steps, &mut scope, 1);
@@ -140,6 +146,7 @@ fn render_workflows(test: &mut Test<'_>, writer: &mut StepWriter) -> Yaml {
             steps = writer.move_into_blocks(steps);
         }
 
+        // `with` omits a key whose value is an empty collection.
         let keys = Mapping::default()
             .with("after", start_condition(workflow, &test.workflows))
             .with("load", workflow.load.clone())

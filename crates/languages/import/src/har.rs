@@ -41,6 +41,8 @@ pub(crate) fn read(text: &str, test: &mut Test<'_>) -> Result<(), HarError> {
     // The two lists correspond by index.
     let mut exchanges = Vec::new();
     let mut requests = Vec::new();
+    // The selection leaves out entries such as static files and requests to other sites. It also
+    // proposes the test's target.
     for exchange in select::exchanges(&log.entries, test) {
         let request = request::translate(&exchange, &issued_cookies, test);
         // A request is reported and left out if it is invalid, or if the test has too many.

@@ -47,6 +47,7 @@ pub(crate) fn parse_for_test(
     let folder = Path::new(test).parent().unwrap_or(Path::new(""));
     let mut test_flags = Vec::new();
     for (kind, path) in test_outputs {
+        // For `http` and `webhook`, the path names a template for the requests that they send.
         if Output::reads_file(kind) {
             // Like every file that a test reads, a request template is relative to the test file.
             test_flags.push(format!("{kind}={}", folder.join(path).display()));
@@ -97,7 +98,8 @@ fn is_same_file(left: &Path, right: &Path) -> bool {
 }
 
 /// Parses an output that also reads k6's environment variables: a sample output, or the dashboard,
-/// which can be both a live page and a report. Returns `None` for any other kind.
+/// which can be both a live page and a report. Returns `None` for any other kind. A sample output,
+/// such as `k6-json`, records each single measurement.
 fn parse_k6_output(kind: &str, argument: &str) -> Result<Option<Vec<Out>>, Failure> {
     let mut variables = Variables::from_env();
     let mut outs = Vec::new();
@@ -120,6 +122,7 @@ fn parse_k6_output(kind: &str, argument: &str) -> Result<Option<Vec<Out>>, Failu
         return Ok(None);
     }
 
+    // Parsing has collected these warnings, for example about settings without an effect.
     for warning in variables.warnings() {
         say(&format!("warning: --out {kind}: {warning}"));
     }

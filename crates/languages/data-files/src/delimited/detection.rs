@@ -10,12 +10,14 @@ use crate::{Options, ReadWarning, layout};
 const DELIMITERS: [u8; 4] = *b",;\t|";
 
 /// Splits the first records with each candidate, and returns the one that gives the best table.
-/// Adds a warning if another candidate is plausible too. Files with one column get a comma.
+/// Adds a warning if another candidate is plausible too. Files with one column get a comma. `start`
+/// is positioned after the skipped lines. A title is a record above the header row.
 pub(super) fn detect_delimiter(
     start: &Splitter<'_>,
     options: &Options,
     warnings: &mut Vec<ReadWarning>,
 ) -> u8 {
+    // `columns` has the names that the user has given to the columns.
     if options.columns.as_ref().is_some_and(|columns| columns.len() == 1) {
         return b',';
     }

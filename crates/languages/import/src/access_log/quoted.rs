@@ -148,7 +148,8 @@ fn haproxy(line: &QuotedLine<'_>, time: &Around<'_, Timestamp>) -> Option<Entry>
     })
 }
 
-/// Parses `[TIME] "REQUEST" STATUS FLAGS … "FORWARDED-FOR" "AGENT" "ID" "HOST" "UPSTREAM"`.
+/// Parses `[TIME] "REQUEST" STATUS FLAGS … "FORWARDED-FOR" "AGENT" "ID" "HOST" "UPSTREAM"`. Returns
+/// `None` for a line in another format.
 fn envoy(line: &QuotedLine<'_>, time: &Around<'_, Timestamp>) -> Option<Entry> {
     let columns: Vec<&str> = words(line.after.split('"').next()?).take(4).collect();
     let [_status, flags, bytes_or_details, _] = columns[..] else { return None };
@@ -161,6 +162,7 @@ fn envoy(line: &QuotedLine<'_>, time: &Around<'_, Timestamp>) -> Option<Entry> {
     let is_istio = bytes_or_details.parse::<u64>().is_err();
     let values: Vec<&str> = quoted_values(line.after).skip(usize::from(is_istio)).take(5).collect();
     let [forwarded_for, agent, _id, host, _upstream] = values[..] else { return None };
+    // After the last quote, Istio logs the upstream cluster, two local addresses, and the peer.
     let peer = line.after.rsplit('"').next()?.split_whitespace().nth(3);
     let address = match peer {
         Some(peer) if is_istio && forwarded_for == "-" => peer,
@@ -170,6 +172,7 @@ fn envoy(line: &QuotedLine<'_>, time: &Around<'_, Timestamp>) -> Option<Entry> {
     Some(Entry {
         format: "Envoy",
         time: time.field,
+        // Equal clients share a session in a replay. This format has no user name.
         client: Client::new(address, "", agent),
         request: LoggedRequest { host: host_name(host), ..LoggedRequest::parse(line.field)? },
         status: Some(status_of(line)?),

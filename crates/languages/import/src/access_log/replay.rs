@@ -55,12 +55,15 @@ impl Rows {
         Ok(())
     }
 
-    /// Adds the table to the test, and returns a workflow with a step for each pattern.
+    /// Adds the table to the test, and returns a workflow with a step for each pattern. A pattern
+    /// is a method and a path with its IDs generalized, such as `GET /items/:id`.
     pub(super) fn into_workflow(
         self,
         patterns: &[(Pattern, Traffic)],
         test: &mut Test<'_>,
     ) -> Result<Workflow, ReplayTooLarge> {
+        // With this load, each row starts one iteration at its time. `session` names the column by
+        // which the rows of one client go to the same VU.
         let mut load = vec![("replay", SOURCE), ("unit", "ms"), ("speed", "1")];
         if self.has_sessions {
             load.push(("session", "session"));

@@ -82,7 +82,8 @@ impl Selection {
         self.last_second.saturating_sub(self.first_second) + 1
     }
 
-    /// Adds the notes that concern the whole log.
+    /// Adds the notes that concern the whole log. The first argument of a note is its place, which
+    /// is empty for the whole log. Equal notes merge into one line that lists their places.
     pub(super) fn summarize(&self, report: &mut Report) {
         for assumption in &self.assumptions {
             report.note_difference("", assumption);

@@ -147,6 +147,7 @@ impl Index {
             is_number: json.is_number(),
         };
 
+        // `add` ignores the values that no request sends.
         match json {
             Value::String(text) => self.leaves.add(text, response_index, leaf),
             Value::Number(_) => self.leaves.add(&json.to_string(), response_index, leaf),
@@ -159,6 +160,7 @@ impl Index {
             }
             Value::Object(members) => {
                 for (name, member) in members {
+                    // With an empty base, this gives just the JSONPath segment: `.id` or `["a-b"]`.
                     path.push_str(&member_path("", name));
                     self.add_leaves(response_index, member, path, key, name);
                     path.truncate(path_length);

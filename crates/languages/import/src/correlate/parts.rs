@@ -209,7 +209,8 @@ fn fields_with_replaced_keys(fields: &Fields, replace: Replace<'_>) -> Option<Te
     Some(Text::joined(pairs, "&"))
 }
 
-/// Serializes JSON, and sets `has_replaced_key` if something in one of its keys is replaced.
+/// Serializes JSON, and sets `has_replaced_key` if something in one of its keys is replaced. The
+/// values were replaced earlier, and their placeholders are encoded as JSON when the test runs.
 fn json_with_replaced_keys(
     json: &JsonTemplate,
     has_replaced_key: &mut bool,

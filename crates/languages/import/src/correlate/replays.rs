@@ -84,8 +84,9 @@ impl<'a> Replays<'a> {
         source.extraction.value(&step.response)?.is_empty().then_some(step.name)
     }
 
-    /// Returns a failure message if the last replay sent a value as it was recorded, although one of
-    /// the value's sources had a new value, or its best source no longer had any.
+    /// Returns a failure message if the last replay sent a value as it was recorded, although one
+    /// of the value's sources had a new value, or its best source no longer had any. `wanted` is
+    /// that value, and `sources` has the best source first.
     pub(super) fn stale_value(
         &self,
         request_index: usize,
@@ -110,6 +111,7 @@ impl<'a> Replays<'a> {
 
         let best = sources.first()?;
         let ReplayedStep { name, response, .. } = self.last_replay_of(best.response_index)?;
+        // `is_generated` means that the name or the form of the value suggests a token.
         let is_gone = wanted.is_generated()
             && best.extraction.value(response).is_none()
             && !response.text.contains(&wanted.value);

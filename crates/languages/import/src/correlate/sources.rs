@@ -104,7 +104,8 @@ impl Search<'_> {
         let may_be_renamed =
             (has_id_key || has_counter_key) && !wanted.is_amount() && !leaf.path.contains('[');
 
-        // The three levels of evidence, from the strongest to the weakest.
+        // The three levels of evidence, from the strongest to the weakest. `is_id` goes by the
+        // value's name or its place in a URL. A numbered link is a value such as `/orders/7`.
         let is_likely = wanted.is_distinctive()
             || wanted.is_numbered_link()
             || (is_same_entity && has_id_key && wanted.is_id());
@@ -122,6 +123,7 @@ impl Search<'_> {
         let is_plain_id = has_id_key && key_words.len() <= 1;
         let name = if is_plain_id { self.variable_name() } else { leaf.key.clone() };
         Some(Extraction {
+            // The captured value is converted if a request sends it with another JSON type.
             is_number: leaf.is_number,
             is_likely,
             is_doubtful: !is_plausible,
@@ -197,7 +199,9 @@ impl Search<'_> {
         Some(transforms)
     }
 
-    /// Proposes the headers that may contain the value. Cookies are read from the cookie jar instead.
+    /// Proposes the headers that may contain the value. Cookies are read from the cookie jar
+    /// instead. If the value is a number, `labels` has the texts that precede it in the response,
+    /// such as `orders/`.
     fn in_headers(&self, labels: &[Label]) -> Vec<Extraction> {
         let wanted = self.wanted;
         let mut candidates = Vec::new();

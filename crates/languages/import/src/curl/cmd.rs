@@ -127,6 +127,7 @@ impl CommandLine {
                 let word = current.get_or_insert_default();
                 match c {
                     '\\' => word.push_str(&self.unescape_backslashes(&mut chars)),
+                    // Within quotes, a doubled quote is a literal one.
                     '"' if is_quoted && chars.next_if_eq(&'"').is_some() => word.push_char('"'),
                     '"' => is_quoted = !is_quoted,
                     _ => word.push_char(c),

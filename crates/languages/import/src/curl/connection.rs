@@ -63,7 +63,8 @@ impl Setting {
 }
 
 /// Adds the setting for an option to the test's defaults, and returns its key. Returns `None` if
-/// the option is of another kind, or if a test cannot express its value.
+/// the option is of another kind, or if a test cannot express its value. The keys are counted, to
+/// report settings that only some commands ask for. `option` is a long name without the dashes.
 pub(super) fn add_shared_setting(
     context: &mut CommandContext<'_, '_>,
     option: &str,
@@ -79,6 +80,7 @@ pub(super) fn add_shared_setting(
         "key" => Setting::tls("key", private_key_secret(context, value)?),
 
         "http1.1" => Setting::http("version", string("1.1")),
+        // With this option, curl still falls back to HTTP/1.1.
         "http2" => Setting::http("version", string("auto")),
         "http2-prior-knowledge" => Setting::http("version", string("2")),
         "http3-only" => Setting::http("version", string("3")),

@@ -67,6 +67,8 @@ pub(super) fn parse_part(
     let attributes = Attributes::parse(context, rest);
 
     let file = word.literal_prefix();
+    // `copy_file` returns the path of a copy beside the test, which is empty if the file is
+    // missing. `require_text` returns the content, and fails for a missing or binary file.
     let text = match marker {
         Some('(') => return Err(OptionError::NestedFormParts),
         Some('@') if file.contains(',') => return Err(OptionError::SeveralFormFiles),
@@ -102,6 +104,7 @@ impl Attributes {
             let text = text.trimmed();
             let key = ATTRIBUTE_KEYS.into_iter().find(|key| text.literal_prefix().starts_with(key));
             let (value, after_value) = split_first_word(&text.skip_bytes(key.map_or(0, str::len)));
+            // An attribute cannot have placeholders, so its value ends before the first one.
             let value = value.literal_prefix();
 
             match key {

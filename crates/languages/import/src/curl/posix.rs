@@ -58,6 +58,7 @@ impl Scanner<'_, '_> {
                 nesting.closer = Some(')');
             }
 
+            // This stops before the separator, such as `;`, a line break, or the subshell's `)`.
             let pipeline = self.read_pipeline(nesting)?;
             if self.peek() == Some(')') {
                 nesting.closer = None;

@@ -46,6 +46,8 @@ fn add_statement(
     let words = if is_assignment { &words[2..] } else { words };
     let program = words.first().map_or("", Word::literal_prefix).to_lowercase();
 
+    // `bracketed_values` has the strings and variables within a word's `(…)` or `@{…}`, such as the
+    // arguments of a cookie. The code in the brackets is not evaluated.
     match (program.as_str(), words) {
         ("new-object", [_, class]) if class.literal_prefix().ends_with("Session") => {
             session_options.clear();
@@ -60,6 +62,7 @@ fn add_statement(
             session_options.extend(["--cookie".into(), name.clone().and("=").and(value.clone())]);
         }
         (_, [value]) if is_assignment && value.bracketed_values.is_empty() => {
+            // This adds no step. The parser inserts the value wherever the variable is used.
             scanner.assign(variable, value.text.clone());
         }
         ("invoke-webrequest" | "invoke-restmethod" | "iwr" | "irm", [_, arguments @ ..]) => {

@@ -65,7 +65,8 @@ impl Transfer {
         self.values.get(name).map(Text::literal_prefix)
     }
 
-    /// Stores an option in the field for its kind.
+    /// Stores an option in the field for its kind. An error becomes a note in the report, and the
+    /// request is still imported.
     fn add_option(
         &mut self,
         context: &mut CommandContext<'_, '_>,
@@ -78,8 +79,10 @@ impl Transfer {
         }
 
         match name {
+            // These options, such as `--silent`, need neither a translation nor a note.
             _ if is_harmless(name) => {}
-            // `--no-…` restores the default, except that ALPN is on by default.
+            // `--no-…` removes a stored switch. `--no-alpn` turns off a default instead, so it goes
+            // on to the last arm, which reports it.
             _ if is_negated && name != "alpn" => {
                 self.switches.remove(name);
             }

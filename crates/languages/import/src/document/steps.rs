@@ -216,6 +216,7 @@ impl StepWriter {
                 return self.render_steps(steps, scope, depth);
             }
             Step::Group { name, steps } => {
+                // `label` makes the name valid. If it is taken, it gets a space and a number.
                 let name = scope.names.unique(&label(name), ' ');
                 let steps = self.render_steps(steps, &mut scope.for_group(&name), depth + 1);
                 container("group", Mapping::of("name", Yaml::literal(&name)), steps)
@@ -242,6 +243,7 @@ impl StepWriter {
             }
             Step::Choose(choices) => self.render_choices(choices, scope, depth),
         };
+        // `into_block` means YAML's block style, and does not create a block of steps.
         keys.map(Mapping::into_block).into_iter().collect()
     }
 

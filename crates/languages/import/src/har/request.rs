@@ -45,7 +45,9 @@ pub(super) fn translate(
     }
     note_missing_body(&request, exchange, test);
 
+    // Grouping later splits this name at its first space, and names a group after the subject.
     request.name = format!("{} {}", verb_of(&request, exchange), subject_of(&request, &url));
+    // With `--resources`, a page's step also loads its images and other static files.
     request.has_resources = test.options.has_resources && exchange.is_page();
     add_checks(&mut request, exchange);
     request
@@ -152,7 +154,8 @@ fn set_body(request: &mut Request, data: &PostData<'_>, test: &mut Test<'_>) {
             let note = "the recording has damaged a binary body; replace it with a `file`";
             test.report.note_difference(place, note);
         }
-        // Depending on the content type, this parses the text as JSON or as a form.
+        // Depending on the content type, this parses the text as JSON or as a form. `mime_type`
+        // becomes the `content-type` if the request has none.
         request.set_body((*data.text).into(), &data.mime_type);
     } else if is_multipart {
         let parts =

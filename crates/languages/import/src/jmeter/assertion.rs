@@ -95,10 +95,15 @@ impl Reader<'_, '_, '_> {
     }
 
     /// Translates a JSON Assertion: a path must exist and, optionally, have a certain value.
+    /// Returns the condition of the check, as an expression.
     fn json_assertion(&mut self, assertion: &Element) -> Result<String, AssertionError> {
+        // The path must be known during the import, but the expected value may have variables.
+        // Reading a property keeps it from being reported as untranslated, so even unneeded ones
+        // are read.
         let path = self.constant_property(assertion, "JSON_PATH")?;
         let path = string_literal(&translate_json_path(&path)?);
         let expected = self.template_property(assertion, "EXPECTED_VALUE");
+        // A missing property is empty, so a regular expression is the default.
         let is_regex = assertion.text("ISREGEX") != "false";
         let expects_null = assertion.is_true("EXPECT_NULL");
         let asserts_value = assertion.is_true("JSONVALIDATION");

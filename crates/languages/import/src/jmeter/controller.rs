@@ -83,6 +83,8 @@ impl<'e> Reader<'_, '_, 'e> {
         children: &[&'e Element],
         outer: &Scope<'e>,
     ) -> Pass<'e> {
+        // This also reports the other children that cannot be translated. `is_step` is true for
+        // controllers and samplers.
         let scope = self.inner_scope(children, outer);
         let mut pass = Pass { prologue: self.prologue(children, &scope), ..Pass::default() };
         if !children.iter().any(|child| child.is_step()) {
@@ -159,9 +161,14 @@ impl<'e> Reader<'_, '_, 'e> {
         }
 
         let mut scope = outer.clone();
+        // The flag says that an iteration may skip or repeat the children. Data sets and counters
+        // then cannot assume one value per iteration, and an extractor's list of matches may be
+        // unset.
         scope.is_in_loop_or_branch |= !SEQUENTIAL_KINDS.contains(&controller.kind());
         let children = self.enabled_children(controller);
         let mut pass = self.translate_children(&children, &scope);
+        // The resets do not run here. They are passed up to any enclosing If Controller, which runs
+        // them when its condition is false, as JMeter does.
         parent.resets.extend_from_slice(&pass.resets);
 
         let result = self.control_flow(controller, &mut pass, parent);
@@ -208,7 +215,8 @@ impl<'e> Reader<'_, '_, 'e> {
     }
 
     /// Takes the steps out of a pass, and wraps them in the logic of their controller. After an
-    /// error, the pass still has its steps.
+    /// error, the pass still has its steps. `parent` is the pass that contains the controller. It
+    /// receives the steps that reset the controller's state or count the parent's passes.
     fn control_flow(
         &mut self,
         controller: &Element,

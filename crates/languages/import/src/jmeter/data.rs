@@ -95,6 +95,7 @@ impl Reader<'_, '_, '_> {
         let name = self.constant_property(counter, "CounterConfig.name")?;
         let range = self.read_counter_range(counter)?;
 
+        // `BEFORE_FIRST` is the initial value, -1, because a cursor advances before it is read.
         let cursor = self.state_variable(counter, &format!("{name} count"), BEFORE_FIRST);
         let sharing = Sharing::per_thread_if(counter.is_true("CounterConfig.per_user"));
         if counter.is_true("CounterConfig.reset_on_tg_iteration") && sharing == Sharing::PerThread {
@@ -106,6 +107,7 @@ impl Reader<'_, '_, '_> {
 
         let format = self.constant_property(counter, "CounterConfig.format")?;
         let period = range.period()?;
+        // This adds the pending step that advances the cursor, and returns an expression for it.
         let mut count = self.advance_cursor(&cursor, sharing);
         if used_by_earlier_groups > 0 {
             count = format!("({count} + {used_by_earlier_groups})");
@@ -176,7 +178,8 @@ impl Reader<'_, '_, '_> {
 }
 
 /// Returns an expression that formats a non-negative integer like Java's `DecimalFormat`. Only a
-/// prefix, digits, and a suffix are supported: `user_000` turns 7 into `user_007`.
+/// prefix, digits, and a suffix are supported: `user_000` turns 7 into `user_007`. `number` is an
+/// expression too, and the result may evaluate it twice.
 fn format_number(number: &str, format: &str) -> Result<String, DataError> {
     const DIGITS: [char; 2] = ['0', '#'];
     const UNSUPPORTED_SYMBOLS: [char; 6] = ['\'', '%', ';', '.', ',', '¤'];

@@ -211,6 +211,7 @@ impl Reader<'_, '_, '_> {
         element: &Element,
         request: &mut Request,
     ) -> Result<(), ExtractorError> {
+        // JMeter's setting "Apply to" selects the response or a variable as the input.
         if self.read_apply_to(element, "Sample.scope", request)? != ApplyTo::Response {
             return Err(ExtractorError::JsonInVariable);
         }
@@ -233,6 +234,8 @@ impl Reader<'_, '_, '_> {
             let number = self.template(numbers.next().unwrap_or_default(), element);
             let path = self.constant_value(&path).ok_or(ExtractorError::VariablePath)?;
             let path = translate_json_path(&path)?;
+            // The expression is a plain integer only if the text is constant. 0, which an empty
+            // text also gives, selects a random match, and a negative number selects all.
             let Ok(number) = self.integer_expression(&number).parse() else {
                 return Err(ExtractorError::VariableMatchNumber);
             };

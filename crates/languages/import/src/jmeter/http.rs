@@ -225,6 +225,8 @@ impl<'e> Reader<'_, '_, 'e> {
                 // A `host` header that repeats the URL would be wrong for any other target.
                 let is_redundant_host = name == "host"
                     && request.url.to_template().contains(&format!("://{}", value.to_template()));
+                // `add_header` drops headers that the HTTP client writes itself, and turns bearer
+                // and basic credentials into the request's `auth`.
                 if !is_overridden
                     && !is_redundant_host
                     && let Err(error) = request.add_header(&name, value)

@@ -62,6 +62,7 @@ impl Reader<'_, '_, '_> {
         let connection = self.read_connection(sampler)?;
         let statement = self.read_statement(sampler, dialect(&connection))?;
 
+        // The place is the sampler's location for the report. The HTTP method stays empty.
         let mut request = Request::new(&sampler.place(), "");
         request.name = sampler.name().to_owned();
         let timeout = self.unsigned_property(sampler, "queryTimeout")?;
@@ -70,6 +71,8 @@ impl Reader<'_, '_, '_> {
         }
         request.captures = self.column_captures(sampler, &statement)?;
 
+        // The scope has the elements that apply to this sampler. A `TextExtractor` is any extractor
+        // but the JSON Extractor.
         let reads_text =
             |element: &Element| element.is_assertion() || TextExtractor::of(element).is_some();
         if scope.outermost_first().any(reads_text) {

@@ -124,6 +124,8 @@ impl Reader<'_, '_, '_> {
         };
 
         // If the plan reads `matchNr`, a JSON Extractor sets its list to `null` for an empty body.
+        // Apart from that, `captured_lists` has the lists that every iteration has set by this
+        // step.
         let may_be_null = !self.group.captured_lists.contains(base) || part == "matchNr";
         Some(if may_be_null { format!("({list} == null ? {unset} : {value})") } else { value })
     }

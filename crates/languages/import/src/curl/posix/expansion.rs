@@ -41,6 +41,8 @@ impl Scanner<'_, '_> {
         Ok(match name {
             "" => "$".into(),
             "RANDOM" => Text::placeholder("random_int(0, 32767)".to_owned()),
+            // A variable that the script has not assigned gives a placeholder, which later becomes
+            // an environment variable or a secret of the test.
             _ => self.variable_value(name),
         })
     }
@@ -56,7 +58,8 @@ impl Scanner<'_, '_> {
             return Err(CurlError::NestedTooDeeply { line, limit: DEPTH_MAX });
         }
 
-        // Only the first pipeline is used. Further ones are parsed just to find the end.
+        // Only the first pipeline is used. Further ones are parsed just to find the end. Each stops
+        // before its separator, which `require_char` consumes.
         let nesting = Nesting { closer: Some(closer), depth: outer.depth + 1 };
         let mut pipeline = self.read_pipeline(nesting)?;
         let is_only_pipeline = self.peek() == Some(closer);

@@ -29,7 +29,8 @@ struct HereDocument {
 
 impl Scanner<'_, '_> {
     /// Reads the commands of a pipeline, and stops before the character that ends it. The result
-    /// has at least one command, which may have no words.
+    /// has at least one command, which may have no words. `nesting.closer` is the `)` or backtick
+    /// that closes an enclosing subshell or substitution.
     pub(super) fn read_pipeline(&mut self, nesting: Nesting) -> Result<Vec<Command>, CurlError> {
         let mut pipeline = Pipeline::default();
 
@@ -97,11 +98,14 @@ impl Scanner<'_, '_> {
         self.take_while(|c| c == ' ');
 
         let is_quoted = self.rest.starts_with(['\'', '"', '\\']);
+        // An unquoted variable can expand to several words. A name ends before the first value that
+        // is not known until the test runs.
         let target = Text::joined(self.read_word(nesting)?, " ");
         let name = target.literal_prefix().to_owned();
 
         match operator {
             "<" => pipeline.current.stdin = Some(Stream::File(name)),
+            // A later curl command that sends this file looks for the command that has written it.
             ">" | ">>" if !is_stderr => pipeline.current.output_file = Some(name),
             "<<<" => pipeline.current.stdin = Some(Stream::Text(target.and("\n"))),
             "<<" | "<<-" => {

@@ -21,7 +21,8 @@ pub(super) fn ends_word(c: char) -> bool {
 
 impl Scanner<'_, '_> {
     /// Reads one word of the script. The shell splits an unquoted expansion at its spaces, so the
-    /// result can be several words, or none.
+    /// result can be several words, or none. `nesting.closer`, the `)` or backtick of an enclosing
+    /// construct, also ends the word.
     pub(super) fn read_word(&mut self, nesting: Nesting) -> Result<Vec<Text>, CurlError> {
         let line = self.line;
         let is_assignment = self.rest.trim_start_matches(is_name_char).starts_with('=');
@@ -46,6 +47,7 @@ impl Scanner<'_, '_> {
                     self.require_char(line)?;
                 }
                 '"' => word.push_text(self.read_expanded_text(Quoting::DoubleQuotes, nesting)?),
+                // This is bash's `$'…'`, in which escapes such as `\n` apply.
                 '$' if self.consume("'") => {
                     word.push_text(self.read_ansi_c_string()?.as_str().into());
                 }
@@ -77,6 +79,7 @@ impl Scanner<'_, '_> {
 
         let mut text = Text::default();
         while ends_with_quote || !self.rest.is_empty() {
+            // If the input ends here, `require_char` reports an unclosed quote in `line`.
             match self.require_char(line)? {
                 '"' if ends_with_quote => break,
                 '$' => text = text.and(self.read_expansion(nesting)?),

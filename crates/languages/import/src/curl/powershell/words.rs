@@ -112,6 +112,8 @@ fn leading_variable(code: &str) -> Option<String> {
 }
 
 /// Reads from after an opening bracket through its closing bracket, and adds that to the word.
+/// Strings, variables, and the bare words of a hash table go to `bracketed_values`, from which
+/// headers and cookies are later taken. Everything else goes to `text`.
 fn read_brackets(
     scanner: &mut Scanner<'_, '_>,
     word: &mut Word,

@@ -25,7 +25,8 @@ const TRANSIENT_FAILURES: [&str; 7] = ["timeout", "408", "429", "500", "502", "5
 const RETRY_DELAY_DEFAULT_MS: u64 = 1_000;
 
 impl Transfer {
-    /// Returns a request for each URL.
+    /// Returns a request for each URL. Problems do not stop the import: `note_difference` lists
+    /// them in the report.
     pub(in crate::curl) fn into_requests(
         mut self,
         context: &mut CommandContext<'_, '_>,
@@ -52,6 +53,8 @@ impl Transfer {
         self.set_retries(context);
         self.request.timeout_ms = self.duration_ms(context, "max-time");
 
+        // This also expands patterns such as `[1-3]`. `auth` is applied there, because it overrides
+        // the credentials in each URL.
         self.requests_for_urls(context, auth.as_ref())
     }
 
@@ -201,7 +204,8 @@ impl Transfer {
                 context.note_difference("a body with variables has a `content-type`");
                 request.set_body(data, "");
             }
-            // Browsers copy a multipart body as raw data, with its boundaries.
+            // Browsers copy a multipart body as raw data, with its boundaries. `parts` returns
+            // `None` for any other body, and adds the uploaded files to the test.
             (Some(content_type), Some(literal))
                 if let Some(parts) =
                     multipart::parts(context.test, context.place, content_type, literal) =>

@@ -66,7 +66,8 @@ impl Transfer {
         let query = Text::joined(own_query.into_iter().chain(self.query.clone()), "&");
 
         let mut request = self.request.clone();
-        // This also moves a `user:password@` from the URL into the request's `auth`.
+        // This also moves a `user:password@` from the URL into the request's `auth`. The `?` is
+        // dropped if the query is empty.
         request.set_url(&self.with_upload_name(url).and("?").and(query));
         self.choose_credentials(&mut request, auth);
         self.record_host_addresses(context, &request.url);

@@ -91,6 +91,8 @@ impl Reader<'_, '_, '_> {
         if assertion.is_true("Assertion.assume_success") {
             self.remark(assertion, "without a response, a request fails despite \"Ignore Status\"");
             // JMeter marks the sample as successful here, which also undoes earlier assertions.
+            // `ANY_STATUS` is a check that accepts every status. Without it, a status of 400 or
+            // above would fail the request.
             request.checks = vec![ANY_STATUS.to_owned().into()];
         }
         Ok(combine(&subject, &comparisons, &rules))

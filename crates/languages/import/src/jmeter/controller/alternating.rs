@@ -82,7 +82,8 @@ impl Reader<'_, '_, '_> {
         parent.resets.push(assign(&next, "0"));
 
         let count = turns.len().max(1);
-        // All VUs share a `sequence`. The misspelling is JMeter's.
+        // `sequence(NAME)` is a counter that all VUs share. The name of the variable `current`
+        // serves only to identify it. The misspelling is JMeter's.
         let chosen = if controller.is_true("InterleaveControl.accrossThreads") {
             format!("sequence({}) % {count}", string_literal(&current))
         } else {

@@ -33,6 +33,8 @@ impl Reader<'_, '_, '_> {
 
         // "Evaluate for all children" makes a difference only if they can change the result.
         if !evaluates_for_all_children || !may_change_condition(pass, &condition) {
+            // This takes the prologue and the children. The reset precedes them, because they could
+            // make the condition false.
             let mut steps = pass.take_steps();
             steps.extend(on_leaving);
             return Ok(vec![reset_if_false, Step::If { condition, steps }]);

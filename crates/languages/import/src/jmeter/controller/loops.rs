@@ -44,7 +44,7 @@ impl Reader<'_, '_, '_> {
         pass: &mut Pass<'_>,
     ) -> Result<Vec<Step>, ControllerError> {
         // JMeter runs a Once Only Controller again each time that its loop starts, except in a
-        // ForEach Controller.
+        // ForEach Controller. The resets clear the "done" flags of those among the direct children.
         let mut steps = Vec::new();
         if controller.kind() != "ForeachController" {
             steps.extend_from_slice(&pass.once_only_resets);

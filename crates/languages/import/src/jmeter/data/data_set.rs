@@ -89,10 +89,13 @@ impl Reader<'_, '_, '_> {
     ) -> Result<(), DataError> {
         let file = self.constant_property(element, "filename")?.trim().to_owned();
         let table = self.read_table(element, &file)?;
-        // Variables that are named in the header of the file were unknown until now.
+        // Variables that are named in the header of the file were unknown until now. This keeps
+        // later elements from treating them as constants.
         self.assigned_variables.extend(table.variables.iter().cloned());
         let data_set = DataSet::new(element, file, table);
 
+        // `register_cursor_use` adds a cursor to this map if all thread groups share it, so the
+        // lookup must come first.
         let is_cursor_new = !self.group.cursor_advances.contains_key(&data_set.cursor);
         // The offset is the number of rows that earlier thread groups use up.
         let offset = self.register_cursor_use(&data_set.cursor, data_set.sharing, scope, element);
@@ -107,6 +110,8 @@ impl Reader<'_, '_, '_> {
             return Ok(());
         }
 
+        // This copies the table into the test. `None` omits the source's `pick` order, because the
+        // cursor selects the rows.
         let source = self.data_sources.declare(self.test, &data_set.file, &data_set.table, None);
         let position = if waits_for_rewind {
             self.advance_row_unless_at_end(&data_set, &source, offset)

@@ -100,12 +100,15 @@ impl Reader<'_, '_, '_> {
         output: &Output,
         captures: &mut Vec<Capture>,
     ) {
+        // `otherwise` says what the variable gets without a match. `add_to` appends a capture, and
+        // redirects any earlier capture of the same variable to a temporary one.
         let name = &output.name;
         let otherwise = prepare_default(output, captures);
         let match_list = self.capture_match_list(search, output, captures);
 
         let is_random = output.number == MatchNumber::Random;
         if search.is_in_response() && (is_random || output.number == MatchNumber::FIRST) {
+            // A capture without an index takes the first match.
             let index = (is_random && !search.is_singular()).then_some("random");
             search.capture(name, index, otherwise).add_to(captures);
             return;
@@ -202,6 +205,8 @@ impl Reader<'_, '_, '_> {
         Capture::value(&stored, chosen, Otherwise::Null).add_to(captures);
         let groups = variable(&stored);
 
+        // `chosen`, `groups`, and `value` are expressions, which the test evaluates. The template
+        // is JMeter's, such as `$1$-$2$`.
         let mut value = template.apply(&groups);
         if !template.uses_match() {
             // Even a template of fixed text applies only if there is a match.

@@ -53,7 +53,8 @@ impl<'e> BodyKind<'e> {
 }
 
 impl Reader<'_, '_, '_> {
-    /// Sets the body of a request and, unless a header has done so, its `content-type`.
+    /// Sets the body of a request and, unless a header has done so, its `content-type`. A multipart
+    /// body gets that header from the HTTP client, which chooses the boundary.
     pub(super) fn set_body(
         &mut self,
         request: &mut Request,

@@ -108,9 +108,8 @@ impl Reader<'_, '_, '_> {
             self.note_difference(sampler.element, message);
         }
 
-        // Only a `PathKind::PathOrUrl` has a fallback origin.
-        // Its URL starts with a variable, and that origin is used if the variable holds just a
-        // path.
+        // Only a `PathKind::PathOrUrl` has a fallback origin. Its URL starts with a variable, and
+        // that origin is used if the variable holds just a path.
         if request.fallback_origin.is_some()
             && !named.is_empty()
             && let Some(Piece::Placeholder(url_start)) = request.url.pieces().first().cloned()
@@ -120,9 +119,13 @@ impl Reader<'_, '_, '_> {
         } else if let Some(fields) = unencoded_fields(&named)
             && is_grouped_by_name(&[&request.query[..], &fields].concat())
         {
+            // The key `query` has one list of values for each name. That keeps the order here,
+            // because equal names are adjacent.
             request.query.extend(fields);
         } else {
             let query = self.encode_query(request, sampler, &named);
+            // This still makes entries of `query` if the text can be decoded without changing the
+            // request. Otherwise, it moves the whole query into the URL.
             request.add_query(&query);
         }
     }
