@@ -84,6 +84,8 @@ pub(crate) struct Checkpoint {
 }
 
 impl<'a> Test<'a> {
+    /// Returns an empty test for the reader of `format` to fill. Its only threshold limits the
+    /// error rate of requests.
     pub(crate) fn new(format: Format, options: &'a Options<'a>) -> Self {
         Self {
             options,

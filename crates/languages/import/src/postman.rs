@@ -65,10 +65,12 @@ pub(crate) fn read(text: &str, test: &mut Test<'_>) -> Result<(), PostmanError> 
         reader.define_variables(&variables, Scope::Environment);
     }
     let steps = reader.read_item(collection, Inherited::default());
+    // This adds the file with the scripts that run as JavaScript, if there are any.
     reader.sandbox.write_scripts(test);
 
     test.workflows.push(Workflow::single_iteration("collection", steps));
-    // These are defaults for all requests. `like` makes the HTTP client imitate Postman's.
+    // These are defaults for all requests. `like` selects Postman's rules for redirects and for
+    // values in requests.
     test.http.extend([
         ("like", Yaml::plain("postman")),
         ("version", Yaml::Text("1.1".to_owned())),

@@ -132,6 +132,7 @@ impl Recorder {
         Ok(())
     }
 
+    /// Handles the browser's reply to one of our commands.
     fn on_command_result(&mut self, message: &Value) -> Result<(), BrowserSetupError> {
         let Some(pending) = message["id"].as_u64().and_then(|id| self.pending.remove(&id)) else {
             return Ok(());

@@ -114,6 +114,7 @@ impl<'t, 'a> Resolver<'t, 'a> {
 
         let before_captures = self.assigned.checkpoint();
         for capture in &mut request.captures {
+            // Only this kind of capture has an expression, and so can refer to variables.
             if let Source::Value(expr) = &mut capture.from {
                 self.resolve_expression(expr);
             }

@@ -42,6 +42,8 @@ pub(crate) async fn call_script(
     // Apart from its requests, a script waits only for its own timers, limits, and listeners, so
     // the engine must not count the VU as blocked.
     let _declared = vu.declare_wait();
+    // In `op`, `step` is the call as the plan describes it, and `source` is the script on this
+    // core. `argument` is JSON: the data of `setup()`, or the input of a `script` step.
     let part = op.step.part;
 
     // The data of `setup()` is missing if that has failed. There is then nothing to clean up.
@@ -58,6 +60,7 @@ pub(crate) async fn call_script(
     // instance of another script is replaced.
     let mut script = match state.take().filter(|script| Rc::ptr_eq(&script.source, &op.source)) {
         Some(script) => script,
+        // This creates an instance and runs its init code, whose time counts as lag.
         None => match Box::pin(load_script_late(vu, op)).await {
             Ok(script) => script,
             // This VU would use up iterations without running them.
@@ -72,6 +75,7 @@ pub(crate) async fn call_script(
     let started = clock::now();
     // `limit` records a limit of the load generator that was exceeded, such as the body size.
     let limit_hit_before = vu.iteration.limit;
+    // The script reads these numbers, for example as `__VU` and `__ITER`.
     script.host.position.set(script_position(vu, op));
     let result = match begin_call(&mut script, op, argument) {
         // Boxed, so that these rare cases do not make every call's future larger.

@@ -45,6 +45,7 @@ pub(crate) async fn drive_with_timeout(
         let run = Rc::clone(&vu.run);
         let started = clock::now();
         let mut call = pin!(drive_script(vu, script, op));
+        // `extension_after(n)` is the time to add after n extensions, or `None` if none is left.
         let mut extensions = (0..).map_while(extension_after);
         loop {
             let deadline = (started + timeout).into();
@@ -124,6 +125,7 @@ pub(crate) async fn drive_script(
                 requeue_task().await;
                 reply
             }
+            // This is a blocking call of a protocol other than HTTP.
             Next::Asks(Ask::Call(request)) => {
                 // A call can fail without waiting, and must not starve the core's other tasks.
                 consume_budget().await;
@@ -132,11 +134,13 @@ pub(crate) async fn drive_script(
                 ))
             }
 
+            // This starts an asynchronous operation. A later `Wait` gets its result, under `id`.
             Next::Asks(Ask::Start(id, operation)) => {
                 let operations =
                     open.get_or_insert_with(|| Operations::new(op, &script.host).into());
                 Box::pin(operations.start(vu, id, *operation, script.js.call_tags())).await
             }
+            // The script's event loop is idle until a result, a message, or its next timer.
             Next::Asks(Ask::Wait(wait)) => {
                 // If there is always another message, this wait never yields by itself.
                 consume_budget().await;

@@ -121,9 +121,11 @@ async fn send_request(
     // The parameters are taken out, so that they can be read while the request is changed.
     let given_params = request.options.take();
     let params = given_params.as_deref().unwrap_or(&op.source.default_options);
+    // Without a jar in the parameters, the VU keeps its own, and there is nothing to restore.
     let previous_jar = use_jar(vu, params.jar.as_ref());
     let mut response = send_with_redirects(vu, &mut request, params, requester, op).await;
     restore_jar(vu, previous_jar);
+    // This decides whether the script gets the body as text, as bytes, or not at all.
     response.body_as = settings.body_type(params);
 
     // The status 0 means that there was no response. Requests that fail without waiting must not
@@ -163,6 +165,7 @@ async fn send_with_redirects(
 ) -> Box<HttpResponse> {
     let host = requester.host;
     let step = op.step.step;
+    // These are only for the script to see in the response, and describe the first hop.
     let sent_cookies = cookies_to_send(vu, &request.url, params, host);
     let mut ready = match prepare_request(request, params, host) {
         Ok(ready) => ready,
@@ -196,8 +199,10 @@ async fn send_with_redirects(
         let due = measurements.due.unwrap_or_else(clock::now);
         let mut response = host.run.in_window_of(due, || {
             if is_first_hop && matches!(redirect, Some(Ok(_))) {
+                // This counts the request as redirected, in the statistics of its name or URL.
                 host.run.recorder.borrow_mut().redirected(step, Some(caller.part));
             }
+            // The engine has counted the hop. This adds k6's metrics, and builds the response.
             count_hop(vu, Hop { url, method, params }, result, measurements, requester)
         });
 

@@ -112,6 +112,8 @@ impl VuHost {
             receiving,
             (K6Metric::HttpReqFailed as usize, f64::from(u8::from(!is_expected))),
         ];
+        // `count` takes the index of each metric, and times in seconds. `http_req_failed` must be
+        // last, so that it can be cut off here.
         let counted = if counts_failures { &values[..] } else { &values[..values.len() - 1] };
 
         if let Some(name) = &hop.params.name

@@ -45,6 +45,7 @@ pub(crate) fn script_position(vu: &Vu, op: &ScriptOp) -> VuPosition {
     }
 }
 
+/// Creates an instance for the VU, and runs its init code.
 async fn load_script(vu: &mut Vu, op: &ScriptOp) -> Result<Box<ScriptVu>, Thrown> {
     let host = Rc::new(new_host(vu, op));
     // A VU that an arrival rate adds on demand raises the metric `vus_max`.
@@ -57,12 +58,14 @@ async fn load_script(vu: &mut Vu, op: &ScriptOp) -> Result<Box<ScriptVu>, Thrown
         return Err(exception(message.clone()));
     }
 
+    // The program is the compiled script, which many VUs can share. `js` is this VU's instance.
     let program =
         op.source.program(vu.position.vu).map_err(|error| exception(error.to_string()))?;
     let js =
         program.vu(Rc::<VuHost>::clone(&host)).map_err(|error| exception(error.to_string()))?;
     let mut script = Box::new(ScriptVu { js, host, source: Rc::clone(&op.source) });
 
+    // These are the variables of `__ENV`, as JSON.
     let environment = Rc::clone(&op.source.environment);
     // `load` only begins the call. The init code runs in `drive_script`.
     script.js.load(environment).map_err(|error| stack_allocation_error(&error))?;

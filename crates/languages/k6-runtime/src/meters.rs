@@ -94,6 +94,7 @@ impl Meters {
         recorder: &mut Recorder,
     ) -> Self {
         let in_thresholds = plan.thresholds.iter().map(|threshold| threshold.metric.as_str());
+        // These include the entries of the option `thresholds` that have no conditions.
         let in_metrics = plan.metrics.iter().map(|metric| metric.name.as_str());
         let named = in_thresholds.chain(in_metrics).chain([DEFAULT_SUBMETRIC]);
         let mut submetrics: Vec<_> = named.filter_map(parse_submetric).collect();
@@ -106,6 +107,7 @@ impl Meters {
             checks: BTreeMap::new(),
             groups: BTreeMap::new(),
             messages: BTreeMap::new(),
+            // HTTP requests use this to find the statistics of their name or URL.
             request_parts: RequestParts::new(secrets),
             workflow: workflow.to_owned(),
             secrets: secrets.clone(),

@@ -149,6 +149,8 @@ impl<'a> Operations<'a> {
             return;
         }
 
+        // A lent helper takes the VU's HTTP connections. Idle helpers go back first, so that their
+        // connections are reused.
         self.return_idle_helpers(vu);
         let mut helper = Box::new(vu.lend_helper());
         if let Some(connection) = connection {
@@ -294,6 +296,7 @@ pub(crate) async fn wait_for_event(
     // connections. The VU makes the first of these calls, and helpers make the others.
     let protocols: Vec<Option<&str>> =
         listens.iter().skip(1).map(|listen| protocol_name(&vu.run, listen)).collect();
+    // A spare helper has none of the VU's state or connections. `keep_helper` gives it back.
     let mut helpers: Vec<Vu> = protocols.iter().map(|_| vu.spare_helper()).collect();
     swap_connections(vu, &mut helpers, &protocols);
 

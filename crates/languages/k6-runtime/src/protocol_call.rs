@@ -24,6 +24,7 @@ pub(crate) async fn call_protocol(
     mut request: ProtocolAsk,
     op: &ScriptOp,
 ) -> CallResponse {
+    // A listening call waits for a message on connections that the script holds open.
     let is_listening = listened_connections(&request.keys).is_some();
     let (ready, caller) = match prepare_call(&mut request, &vu.run, op) {
         Ok(prepared) => prepared,
@@ -32,6 +33,7 @@ pub(crate) async fn call_protocol(
             return CallResponse { error, is_invalid: true, ..CallResponse::default() };
         }
     };
+    // If the script passes a cookie jar, it replaces that of the VU for this call.
     let previous_jar = use_jar(vu, request.jar.as_ref());
     vu.net.kept.clear();
 
@@ -65,6 +67,7 @@ impl Caller for ProtocolCall {
         self.options
     }
 
+    /// Returns the outcome under which the engine counts the call, with the script's response.
     fn evaluate_try(
         &self,
         vu: &mut Vu,
@@ -84,6 +87,7 @@ impl Caller for ProtocolCall {
             && call.trace.bytes_out.get() == 0;
 
         let kept = &mut vu.net.kept;
+        // An event is a message, a ping, a pong, or the end of an open connection.
         let event = kept.event.take();
         let has_body = matches!(outcome, Outcome::Ok | Outcome::Http4xx | Outcome::Http5xx);
         let is_binary = match event {
@@ -159,10 +163,12 @@ fn prepare_call(
     run: &Run,
     op: &ScriptOp,
 ) -> Result<(PreparedCall, ProtocolCall), ScriptCallError> {
+    // Some parameters name uploaded files, which the protocol finds by their hashes.
     let mut files_by_key = Vec::new();
     for (key, files) in &request.files {
         files_by_key.push((key.as_str(), file_hashes(files, op)?));
     }
+    // The protocol validates the parameters, and says in `counts` how the call is counted.
     let ScriptCall { ready, counts, metrics } =
         ScriptCall::new(&request.protocol, request.keys.take(), &files_by_key, run.context())?;
 
@@ -183,6 +189,7 @@ fn prepare_call(
         step: op.step.step,
         role,
         timeout: request.timeout,
+        // The test's first-byte timeout does not apply.
         limits_first_byte: false,
         keep: Keep::All(KEPT_BYTES_MAX),
     };

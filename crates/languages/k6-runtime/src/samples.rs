@@ -117,6 +117,7 @@ impl VuHost {
                 Some((meters.sampled(metric)?, value))
             }
         });
+        // This runs the filter above, and so sets `ends_iteration`.
         sampler.record(values, write_tags);
 
         if ends_iteration && defers_traffic {
@@ -133,6 +134,8 @@ impl VuHost {
         system_tag: impl Fn(&str) -> Option<Cow<'a, str>>,
         tags: &mut TagWriter<'_>,
     ) {
+        // If a name repeats, its first value wins. So the tags that were passed with the sample
+        // override those of the VU, and both override the system tags.
         given.own.iter().chain(given.vu).for_each(|(name, value)| tags.tag(name, value));
 
         let position = self.position.get();

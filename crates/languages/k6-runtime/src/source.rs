@@ -100,6 +100,7 @@ impl Sources {
     /// Reads a script's bundle, which the client has uploaded with its modules and options.
     fn read(&self, step: &ScriptStep, work: &Work) -> Result<Source, SourceError> {
         let script = work.plan.scripts.get(step.script.get()).ok_or(SourceError::MissingScript)?;
+        // `blobs` has the uploaded files of the job, by their hashes.
         let bytes = work.blobs.get(&script.bundle).ok_or(SourceError::MissingCode)?;
         let bundle: Bundle = serde_json::from_slice(bytes).map_err(SourceError::InvalidBundle)?;
         let settings =

@@ -68,6 +68,8 @@ fn ramp_spans(
             } else if let Some(restarted) = spans.get_mut((vus_before + step - 1) as usize) {
                 restarted.until = whole.until;
             } else {
+                // `time_of` is the time of a step within its stage. Rounding to the nearest number
+                // of VUs makes it half a step earlier than `Reached`.
                 let started = stage_start + rounding.time_of(step, steps, stage.over);
                 spans.push(Span { count: 1, from: started, ..whole });
             }
@@ -117,7 +119,8 @@ impl Assignment {
 }
 
 /// Gives each initial VU, in the order of their starts, the lowest number that is free. So there
-/// are only as many numbers as VUs run at once. Returns a map for each workflow.
+/// are only as many numbers as VUs run at once. Returns a map for each workflow. Also adds the
+/// numbers to `assigned`, so that VUs that are added on demand can avoid them.
 fn number_initial_vus(workflows: &[PlannedVus], assigned: &mut Vec<Assignment>) -> Vec<NumberMap> {
     let mut spans = Vec::new();
     for (workflow, vus) in workflows.iter().enumerate() {

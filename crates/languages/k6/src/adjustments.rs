@@ -53,6 +53,7 @@ impl Loaded {
 
         // As in k6, load flags have replaced all scenarios with one that is called `default`. The
         // names refer to the scenarios as written, and the selected one then gets that new load.
+        // `options` are merged from all sources, and `script_options` are only the script's own.
         let merged = definitions(&self.options);
         let written = definitions(&self.script_options);
         let is_replaced = self.script_options.contains_key("scenarios") && merged != written;
@@ -75,6 +76,7 @@ impl Loaded {
             self.notices.retain(|notice| !is_about_replaced_scenarios(notice));
         }
 
+        // A shortcut such as `duration` would conflict with `scenarios`.
         self.options.retain(|key, _| !LOAD_DEFINITIONS.contains(&key.as_str()));
         self.options.insert("scenarios".to_owned(), Value::Object(scenarios));
         Ok(others)

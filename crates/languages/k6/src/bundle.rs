@@ -58,7 +58,8 @@ pub fn variable_names(path: &Path, files: &Files, fetch: Fetch<'_>) -> BTreeSet<
 }
 
 /// Compiles the script at `entry` and every module that it imports, directly or not. `piped_source`
-/// is the code of a script that is not in a file.
+/// is the code of a script that is not in a file. `fetch` gets the modules that are imported by
+/// URL, and `computed` has the imports that earlier runs of the init code have revealed.
 pub(crate) fn bundle(
     entry: &Path,
     piped_source: Option<&str>,
@@ -166,11 +167,13 @@ impl Bundler<'_> {
             analysis.optional.insert(computed.specifier.clone());
         }
         for import in &analysis.imports {
+            // An optional import is resolved only at run time, so its target may be missing.
             let is_optional = analysis.optional.contains(&import.specifier);
             let target = self.link_import(&source, import, is_optional)?;
             module.imports.insert(import.specifier.clone(), target);
         }
 
+        // The init code's `open()` resolves relative paths from the folder of its module.
         if let Location::File(path) = &source.location {
             let folder = path.parent().unwrap_or(&self.root).to_owned();
             self.output.folders.insert(source.name.clone(), folder);
@@ -199,6 +202,7 @@ impl Bundler<'_> {
                 self.pending.push(location);
                 Ok(name)
             }
+            // The resolver has written this module itself, such as one for `hyperscale/PROTOCOL`.
             Ok(Target::Generated(module)) => {
                 self.output.bundle.modules.insert(specifier.clone(), module);
                 Ok(specifier.clone())

@@ -87,12 +87,15 @@ struct Compiler {
 
 impl Compiler {
     fn new(loaded: Loaded) -> Result<Self, CompileError> {
+        // An execution segment is the part of the load that one of several processes runs.
         let segment = loaded.segment()?;
         let summary_timeout = loaded.summary_timeout()?.unwrap_or(SUMMARY_TIMEOUT);
         let scenarios = scenario::scale_to_segment(loaded.scenarios()?, segment.as_ref());
 
         let Loaded { name, settings, bundle, inspected, variables, options, mut notices, .. } =
             loaded;
+        // A refusal is a notice for which `hyperscale k6` does not run the test, such as a duration
+        // of 0. Unread keys are nested options that have no effect.
         notices.extend(notices::scenario_refusals(&scenarios, &options));
         let warnings = notices::unread_keys(&options);
 
@@ -216,6 +219,7 @@ impl Compiler {
 
     /// Turns the opened files and the `SharedArray`s into blobs, and lists them in the bundle.
     fn pack_data(&mut self) -> Result<Blobs, OptionsError> {
+        // Local VUs run in this process. Otherwise, the blobs are uploaded to a cluster's gate.
         let is_local = self.settings.is_local;
         // This chooses what fits the size limits: everything, the arrays without the files that
         // only they need, or just the files, from which workers build the arrays again.
@@ -264,6 +268,7 @@ impl Compiler {
         plan.scripts = vec![script];
         // The policies give the result k6's rules, such as failing a test only by its thresholds.
         plan.stated_policies = Some(script_policies(dialect));
+        // Workers must have the built-in modules and the protocols that the script imports.
         plan.needs.merge(&needs_of(&self.bundle, files.protocols));
 
         self.add_thresholds(&mut plan)?;
@@ -282,6 +287,7 @@ impl Compiler {
 
         self.add_variables_and_secrets(&mut plan, &mut secrets)?;
         plan.validate()?;
+        // The fields after `blobs` are not used for scripts, whose warnings go into `Script`.
         Ok(Compiled {
             plan,
             secrets,

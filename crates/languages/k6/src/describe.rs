@@ -60,7 +60,8 @@ pub(crate) fn options(given: &Values) -> Values {
     .collect()
 }
 
-/// Writes one option in k6's canonical form. An invalid value stays as it is.
+/// Writes one option in k6's canonical form. An invalid value stays as it is. `form` is the syntax
+/// of the option's values.
 fn option(key: &str, form: Form, value: &Value) -> Value {
     match (key, form, value) {
         // `dns` has its keys even if it is not set.
@@ -68,6 +69,8 @@ fn option(key: &str, form: Form, value: &Value) -> Value {
         (_, _, Value::Null) => Value::Null,
         (_, Form::Time, _) => field("duration", value),
         (_, Form::Stages, _) => field("stages", value),
+        // `Bounds` writes fractions with commas, as in the sequence `0,1/3,1`, but an execution
+        // segment has the form `0:1/3`.
         (_, Form::Segment, _) => Bounds::of_segment(value).map_or_else(
             |_invalid| value.clone(),
             |bounds| json!(bounds.to_string().replace(',', ":")),

@@ -90,7 +90,8 @@ fn run_inspection(bundle: &Rc<Bundle>, inspector: &Rc<Inspector>) -> Result<Insp
     let arrays = Arc::<SharedArrays>::default();
     let mut vu = start_vu(bundle, Rc::clone(inspector), &arrays)?;
 
-    // `export` and `functions` only begin a call, whose result comes from `finish_call`.
+    // `export` and `functions` only begin a call, whose result comes from `finish_call`. With
+    // `None`, the call has no network.
     vu.export("options")?;
     let options = match finish_call(&mut vu, None)? {
         Some(json) => serde_json::from_str(&json)?,

@@ -65,6 +65,7 @@ impl Loaded {
         let Initialized { bundled, variables, mut inspected, remote } =
             input.initialize(&settings, fetch)?;
 
+        // An unknown `K6_*` variable gets no notice if the script reads it itself.
         let mut notices = settings.notices(|name| bundled.usage.names.contains(name));
         let exported = input.options(inspected.options.take())?;
         let entry = bundled.bundle.modules.get(&bundled.bundle.entry);
@@ -73,6 +74,8 @@ impl Loaded {
             notices.push(Notice::Warning(text.to_owned()));
         }
 
+        // Unknown options are dropped with a warning. In the merge, flags and variables override
+        // the script, which overrides the configuration file.
         let script_options =
             settings.normalize_options(exported, "the script", &[Scope::Script], &mut notices);
         let mut options = settings.merge_options(&script_options, &mut notices);
@@ -189,6 +192,7 @@ impl Loaded {
         fetch: Fetch<'_>,
     ) -> Result<BTreeMap<String, String>, SourceError> {
         let mut remote = self.remote.clone();
+        // The specifier is the import as it was written, and the target is the module's name.
         for (specifier, target) in self.bundle.modules.values().flat_map(|module| &module.imports) {
             let is_url = specifier.contains("://");
             let is_built_in = !self.bundle.modules.contains_key(target);
@@ -315,6 +319,7 @@ impl Input {
             // others, so that a VU can report an attempt to read one.
             variables.record_withheld(&mut bundled.bundle, &bundled.usage, settings.is_local);
 
+            // This tells `open()` where the files are. Uploaded files have a size limit.
             let disk = Disk {
                 folders: bundled.folders.clone(),
                 root: self.archive.as_ref().map(|archive| archive.root.clone()),

@@ -27,6 +27,7 @@ pub fn compile_step_script(
     environment: &dyn Fn(&str) -> Option<String>,
     fetch: Fetch<'_>,
 ) -> Result<ScriptCode, CompileError> {
+    // `None` means that the script is read from its file, and not from a pipe.
     let Bundled { mut bundle, usage, folders } =
         bundle(path, None, files, fetch, &ComputedImports::new()).map_err(SourceError::Bundle)?;
 
@@ -37,7 +38,9 @@ pub fn compile_step_script(
             variables.insert(name, value);
         }
     }
+    // This tells `open()` where the files are. Only a script in an archive has a `root`.
     let disk = Disk { folders, root: None, files: files.clone(), is_uploaded: true };
+    // `inspect` runs the init code. Modules that it requires by computed names are not added.
     let (inspected, _missing_imports) = inspect(&Rc::new(bundle.clone()), disk, &variables);
     let inspected = inspected?;
 
@@ -45,7 +48,8 @@ pub fn compile_step_script(
     // if there are variables, only the files are uploaded, and workers build the arrays again.
     let attachments =
         if variables.is_empty() { Attachments::for_gate(&inspected) } else { Attachments::Files };
-    // Packing also writes the hashes of the files and arrays into the bundle.
+    // Packing also writes the hashes of the files and arrays into the bundle. `None` means that the
+    // arrays are not encrypted.
     let blobs = attachments.pack(&mut bundle, &inspected, None).map_err(OptionsError::Attach)?;
     bundle.options = json!({});
 
@@ -54,6 +58,7 @@ pub fn compile_step_script(
         files: blobs.into_values().collect(),
         // A worker of release 0.2.0 would ignore uploaded arrays.
         has_additions: !bundle.arrays.is_empty(),
+        // These are the built-in modules and the protocols that workers must have.
         needs: needs_of(&bundle, files.protocols),
         functions: inspected.functions,
     })

@@ -103,7 +103,8 @@ impl Segment {
     /// Scales the VUs, iterations and rates of a load to this segment. Returns `None` if nothing of
     /// the load is left.
     pub(crate) fn load(&self, whole: &Load) -> Option<Load> {
-        // Rates are scaled so that this segment gets a whole number of the arrivals.
+        // Rates are scaled so that this segment gets a whole number of the arrivals. An arrival is
+        // a start of an iteration, which only loads with a rate plan in advance.
         let arrivals = whole.arrivals().map(|arrivals| arrivals.total()).filter(|total| *total > 0);
         #[expect(clippy::cast_precision_loss, reason = "counts are far below 2^53")]
         let share =

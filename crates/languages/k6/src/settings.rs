@@ -76,6 +76,7 @@ impl Settings {
         let mut settings =
             Self { dialect, files: Files::local(protocols), flags, ..Self::default() };
         for (key, value) in &settings.flags {
+            // `notice_for` returns a notice only if the flag is invalid or is not applied.
             let Some(setting) = Setting::of_key(key) else { continue };
             let subject = format!("--{}", setting.flag);
             settings.notices.extend(notice_for(dialect, setting, &subject, value));
@@ -307,6 +308,8 @@ impl Settings {
         ];
 
         let mut options = Values::new();
+        // With this feature of k6, the `tags` of all sources are combined instead of replaced, and
+        // an extra tag marks the metrics of the run.
         let merges_tags = self.list("features").contains(&MERGE_RUN_TAGS);
         if merges_tags {
             options.insert("tags".to_owned(), Value::from_iter([(MERGE_RUN_TAGS_MARK, "true")]));

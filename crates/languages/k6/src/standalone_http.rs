@@ -178,11 +178,13 @@ async fn exchange(
     protocols.dialer().use_environment();
 
     let mut response = KeptResponse::default();
+    // This holds the connections and the cookies from one redirect to the next.
     let mut sessions = Sessions::default();
     loop {
         // The call writes its status into `trace`, and its headers and body into `response`.
         let trace = Trace::default();
         response.clear();
+        // With `None`, it takes no notes for a transcript.
         let mut sink = Answer::new(&trace, Keep::All(KEPT_BYTES_MAX), &mut response, None);
         request
             .call(&protocols, &mut sessions, &mut sink)
@@ -190,6 +192,8 @@ async fn exchange(
             .map_err(|failure| SendError::Exchange(failure.message))?;
 
         let status = trace.status.get().unwrap_or(0);
+        // This gives the next request, an error for an invalid location, or `None` if the response
+        // is not a redirect.
         match request.redirected(status, &response) {
             Some(next) if redirects_left > 0 => {
                 request = next?;

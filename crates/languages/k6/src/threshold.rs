@@ -243,9 +243,11 @@ fn parse_threshold(
         op,
         value,
         unit: aggregate.unit(kind, &unit),
+        // The series of a submetric has only the matching samples, so it needs no filter.
         filter: Filter::default(),
         abort: condition["abortOnFail"] == true,
         after: abort_delay,
+        // The threshold covers the whole test, and need not fail for a while before it aborts.
         during: None,
         for_at_least: Duration::ZERO,
         // k6 evaluates a threshold regardless of the sample size, and treats missing data as 0.

@@ -123,6 +123,8 @@ pub fn changed_test_file(
         sets,
         environment,
         read_file: &read_file,
+        // This bundles the file of a `script` step, downloads the modules that it imports by URL,
+        // and runs its init code.
         read_script: &|path| {
             let files = Files::local(protocols);
             hyperscale_k6::compile_step_script(
@@ -136,7 +138,8 @@ pub fn changed_test_file(
     };
 
     let compiled = compile_adjusted(text, &options, adjustments).map_err(LoadError::Invalid)?;
-    // The key of a certificate may be among the missing secrets.
+    // The key of a certificate may be among the missing secrets. A test that is only checked may
+    // lack secrets, which are then empty.
     if adjustments.may_lack_secrets && compiled.secrets.0.values().any(String::is_empty) {
         return Ok(compiled);
     }

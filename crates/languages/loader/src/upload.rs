@@ -91,6 +91,7 @@ impl Upload {
     }
 
     /// Compiles a YAML test, and records the names of the variables that the compiler asks for.
+    /// `sent_paths` lists the uploaded files, so that the error for a missing file can suggest one.
     fn compile_test_file(
         &self,
         files: &Files,

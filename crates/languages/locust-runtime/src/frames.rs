@@ -182,6 +182,7 @@ impl<'a> Reader<'a> {
         let pool = self.u32()?;
         let trust = self.u32()?;
         let is_direct = self.u8()? != 0;
+        // The second `?` makes a frame without a timeout invalid.
         let connect = self.time()??;
         let silence = self.time()??;
 

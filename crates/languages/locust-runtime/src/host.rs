@@ -178,16 +178,19 @@ impl PythonHost {
                 self.with_user(number, |user| user.problems.borrow_mut().has_raised = true);
                 self.with_class(number, |class| class.count_exception(&text));
             }
+            // A task had been waiting for `time`, outside any request, when its user was stopped.
             FromPython::Stuck(time, text) => {
                 self.with_class(number, |class| class.count_stuck(time, &text))
             }
             FromPython::Warning(text) => self.with_class(number, |class| class.warn(&text)),
 
             FromPython::Pong { now, idle } => self.on_pong(number, ClockReading { now, idle }),
+            // The coordinator is the process that acts as Locust's master.
             FromPython::CoordinatorMessage(bytes) => {
                 self.with_class(number, |class| class.run.send_to_coordinator(bytes.to_vec()));
             }
 
+            // These two frames follow the listeners of `test_start` and of `test_stop`.
             FromPython::Ready => self.advance(Phase::Ready),
             FromPython::Ended => self.advance(Phase::Ended),
             FromPython::Quit(reason) => self.abort(Abort::Script, &reason, Stop::Graceful),

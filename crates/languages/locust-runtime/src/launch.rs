@@ -80,6 +80,8 @@ fn spawn_python(
         if launch.shares_output { None } else { Some(io::pipe().map_err(LaunchError::Connect)?) };
     let (output_reader, output) = pipe.unzip();
 
+    // On the client's machine, the settings name the Python that has read the locustfile. On a
+    // cluster, `spawn` searches for one, and the test's files come in an archive.
     let interpreter = private["interpreter"].as_str();
     let archive = task.archive.map(|hash| uploaded_file(run, hash)).transpose()?;
     let (process, [socket]) =

@@ -98,11 +98,15 @@ impl Requests {
             // Python then sends this request itself, and also later ones to the same host.
             return self.respond(number, &Response::DECLINED);
         };
+        // The user's VU passes this flag to the engine when the task ends.
         user.has_requested.set(true);
+        // These bytes are sent as they are. Python handles cookies, redirects, and authentication.
         let ready = PreparedCall::verbatim(address, request.head, request.body);
         let mut call = self.begin_or_continue(number, &user, request.label);
 
         let (interrupt, interrupted) = oneshot::channel();
+        // The path only selects a counter. A direct request has skipped the preparation by Python's
+        // library `requests`.
         let path = if request.is_direct { RequestPath::Direct } else { RequestPath::Prepared };
         let open = OpenRequest { user: Rc::clone(&user), path, state: State::Sending(interrupt) };
         self.open.borrow_mut().insert(number, open);
@@ -157,6 +161,8 @@ impl Requests {
         duration: Duration,
         failure: Option<Failure>,
     ) {
+        // The user's VU passes these problems to the engine when the task ends. `unsent` is the
+        // cause if the load generator itself could not send the request, which is missing load.
         let mut problems = user.problems.borrow_mut();
         problems.unsent = problems.unsent.or(call.unsent());
 
@@ -246,7 +252,8 @@ fn is_failure(state: &State, verdict: &Verdict<'_>) -> bool {
     }
 }
 
-/// Counts a request that Python has sent and timed.
+/// Counts a request that Python has sent and timed. `user` is `None` if the request belongs to no
+/// known user.
 pub(crate) fn count_sample(class: &UserClass, user: Option<&User>, sample: Sample<'_>) {
     // The final outcome comes first, and then that of each failed attempt: `ok,http_5xx 503`.
     let outcomes = String::from_utf8_lossy(sample.outcomes);
@@ -264,6 +271,7 @@ pub(crate) fn count_sample(class: &UserClass, user: Option<&User>, sample: Sampl
     let Some(duration) = sample.duration else {
         return class.run.count_untimed(step, Some(part), outcome, &sample.message, clock::now());
     };
+    // `sample_call` writes the values for outputs, and `wait` identifies the user's VU.
     let call =
         DeferredRequest::begin(&class.run, (step, part), sample_call, user.map(|user| &user.wait));
     call.trace().status.set(Some(sample.status).filter(|status| *status > 0));

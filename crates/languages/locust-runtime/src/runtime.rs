@@ -151,6 +151,7 @@ async fn close_class(host: &PythonHost, class: &Rc<UserClass>) {
         now + CLOSE_MARGIN >= deadline
     };
 
+    // This makes the supervisor give up sooner on a blocked process.
     class.is_closing.set(true);
     host.wait_until(|| class.users.get() == 0 || is_out_of_time()).await;
     // Count the requests that are still open, and record the time at which the class's load ended.
@@ -167,6 +168,7 @@ async fn close_class(host: &PythonHost, class: &Rc<UserClass>) {
     if is_last_class {
         // Python now runs the listeners of `test_stop`. The wait also ends when they have finished.
         host.advance(Phase::Ending);
+        // The number 0 addresses the whole process, and not a user.
         host.send(ToPython::End, 0, &[]);
         host.wait_until(is_out_of_time).await;
     }
@@ -182,6 +184,7 @@ async fn close_class(host: &PythonHost, class: &Rc<UserClass>) {
     if is_last_class {
         // The first process still has to write Locust's results. Its client ends it.
         if !is_first_process {
+            // This kills the process, and removes its files.
             host.process.end();
         }
         host.advance(Phase::Ended);

@@ -112,6 +112,7 @@ impl Watchdog<'_> {
         match host.phase() {
             // Installing packages can take long, and must not look like a stalled preparation.
             Phase::Starting => host.classes().iter().for_each(|class| class.run.note_progress()),
+            // The file is loaded, but no user has started yet.
             Phase::Ready => host.ping(&class),
             Phase::Running => {
                 host.ping(&class);
@@ -180,6 +181,7 @@ impl Watchdog<'_> {
     /// first, and fails the job in the end.
     fn check_silence(&mut self, class: &UserClass) {
         let host = self.host;
+        // `read_frames` resets the counter whenever bytes arrive.
         let ticks = self.silent_ticks.get() + 1;
         self.silent_ticks.set(ticks);
 
@@ -196,9 +198,11 @@ impl Watchdog<'_> {
         let is_newly_blocked = ticks == BLOCKED_TICKS;
         let silence = TICK * ticks;
         for class in host.classes() {
+            // No VU could run in this time, so it counts as missing load.
             class.run.count_frozen(if is_newly_blocked { silence } else { TICK });
         }
 
+        // A class is closing once its VUs have ended, while it waits for `on_stop`.
         let ticks_max = if class.is_closing.get() { HUNG_TICKS_WHILE_CLOSING } else { HUNG_TICKS };
         if is_newly_blocked {
             self.blocked_at = host.process.take_stack_location();

@@ -52,6 +52,7 @@ impl UserVu {
 
     /// Waits until Python has finished `on_start` or a task, and passes its problems to the engine.
     async fn await_end(&mut self, user: &User) -> TaskEnd {
+        // The engine counts the iteration in the metrics window of this time.
         self.vu.iteration.first_due = Some(clock::now());
         // A task may loop forever, and can then stop only at one of its own calls of `wait()`. So
         // Python must learn during the task that the engine wants to remove this VU.
@@ -65,6 +66,8 @@ impl UserVu {
             }
         };
 
+        // With `unsent`, the engine counts the iteration as missing load. `limit` is a limit of
+        // Hyperscale, such as the body size, that a response has exceeded.
         let TaskProblems { has_raised, has_failed_request, unsent, limit } = user.problems.take();
         self.vu.iteration.unsent = unsent;
         self.vu.iteration.limit = limit;
@@ -75,7 +78,8 @@ impl UserVu {
             self.vu.note_failed(FailedBy::Rule);
         }
 
-        // A user whose login was refused may notice that only in its next task.
+        // A user whose login was refused may notice that only in its next task. So `on_gone` still
+        // needs the failure. `Done` means that the user has not ended.
         if matches!(end, TaskEnd::Done(_)) && self.vu.iteration.has_requested {
             self.had_failed_request = false;
         }

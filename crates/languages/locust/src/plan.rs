@@ -103,6 +103,8 @@ fn generate_test_file(
     test: &Description,
     options: PlanOptions<'_>,
 ) -> Result<GeneratedFile, PlanError> {
+    // The pace selects the kind of load: users over time, a number of iterations, or a rate.
+    // Classes without any load are left out.
     let loads = class_loads(test, options.pace);
     if loads.is_empty() {
         return Err(PlanError::NoUsers);
@@ -128,6 +130,7 @@ fn generate_test_file(
 
     let content = json!({
         "name": test.name,
+        // Python serializes requests as HTTP/1.1, so the runtime refuses any other version.
         "defaults": { "http": { "version": "1.1" } },
         "run": { "deadline": duration_text(test.seconds + DEADLINE_MARGIN_S) },
         "workflows": workflows,

@@ -110,6 +110,8 @@ impl Process {
         let _spawning = SPAWNING.lock().unwrap_or_else(PoisonError::into_inner);
         let mut inherited = Vec::new();
         let guard = socket_to_child(&mut inherited)?;
+        // `renew_lease` writes to this socket from a thread that generates load, which must not
+        // block if the watchdog stops reading.
         guard.set_nonblocking(true)?;
         let sockets: Vec<_> =
             (0..N).map(|_| socket_to_child(&mut inherited)).collect::<io::Result<_>>()?;

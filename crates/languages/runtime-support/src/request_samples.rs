@@ -95,6 +95,8 @@ pub fn sample_call(
         tags.tag("status", &status);
         tags.tag("outcome", outcome.as_str());
         tags.tag("expected_response", if outcome == Outcome::Ok { "true" } else { "false" });
+        // This adds the tags of the step. A part is one of several request names within a step, as
+        // in a locustfile, and its name replaces that of the step.
         sampler.request_tags(call.step, call.part_name().as_deref(), tags);
     });
 }

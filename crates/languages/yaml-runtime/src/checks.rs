@@ -113,7 +113,8 @@ impl ResponseContext<'_, '_> {
     }
 
     /// Assigns the variable of a capture. A capture that finds nothing takes its default, or else
-    /// keeps the previous value if it has `keep`, or else fails and clears the variable.
+    /// keeps the previous value if it has `keep`, or else fails and clears the variable. `like` is
+    /// the tool whose behavior the request imitates, from its HTTP option `like`.
     #[inline]
     fn run_capture(
         &mut self,
@@ -135,6 +136,7 @@ impl ResponseContext<'_, '_> {
             CaptureFrom::Json(_) if like == ClientRules::Jmeter => {
                 as_in_jmeter(compiled.extract(view, capture.index, self.random), capture)
             }
+            // `index` chooses among several matches. Only a random choice uses `random`.
             _ => compiled.extract(view, capture.index, self.random),
         };
 
@@ -152,6 +154,7 @@ impl ResponseContext<'_, '_> {
             let name = capture_name(self.run, capture);
             let mut message = describe_failed_capture(name, capture, view, eval_error);
             if !is_body_unreadable {
+                // The advice says what the response has instead, or how to see it.
                 message.push_str(&compiled.advice(view));
             }
             findings.note_failed_capture(name, message);
@@ -173,11 +176,13 @@ impl StepVu {
 
         // Latency counts from the time at which the request was due, as it does in the metrics.
         let latency = end.saturating_duration_since(call.from);
+        // This is the first byte of the last response, after any redirects and challenges.
         let first_byte_at = call.trace.final_response_at().map_or(end, |at| at.min(end));
         let first_byte = first_byte_at.saturating_duration_since(call.start);
         let status = call.trace.status.get().unwrap_or(0);
         let view = &ResponseView::new(&net.kept, status, latency, first_byte);
 
+        // The clock is read on first use, so all expressions here see the same `now`.
         let now = &OnceCell::new();
         let sessions = &net.sessions;
         let mut context =

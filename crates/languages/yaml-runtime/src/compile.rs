@@ -77,11 +77,15 @@ pub(crate) fn compile_workflow(
         steps,
         teardown,
         finally,
+        // This says which rows of the data files belong to which VU.
         vu_rows: VuRows::of(plan, work.workflow(), (&work.slice, &work.rows.slice)),
         rows: rows.clone()?,
         last_rows: LastRows::default(),
         sequences: Arc::clone(sequences),
+        // If this is set, the helper VUs of a `parallel` step get the visit of their VU.
         has_visits: uses.pages || uses.tokens || uses.cache,
+        // These hold the OAuth tokens that VUs share, the token endpoints that have throttled this
+        // core, and the warnings that it has already reported.
         tokens: Tokens::default(),
         throttled: RefCell::default(),
         warnings: RefCell::default(),
@@ -214,6 +218,8 @@ impl Compiler<'_> {
 
             Action::Pause(pause) => OpKind::Pause(*pause),
             Action::PauseFor(time) => {
+                // `latest` will hold the last length, for when a failure leaves the pause without
+                // one.
                 OpKind::PauseFor(ComputedPause { template: time.clone(), latest: Cell::new(None) })
             }
             Action::Log(text) => OpKind::Log(text.clone()),
@@ -228,6 +234,7 @@ impl Compiler<'_> {
             Action::Fail(message) => OpKind::Fail(message.clone(), self.failure_rule(step)),
 
             Action::Group(steps) => self.compile_group(step, steps)?,
+            // This wraps a step on which the user has set `on_error`.
             Action::Guarded { on_error, steps } => {
                 OpKind::Guarded(*on_error, self.compile_steps(steps)?)
             }
@@ -320,6 +327,7 @@ impl Compiler<'_> {
 
         // The resources of a page, such as its images, are cached, and never replace the page.
         let is_resource = matches!(&call, PlannedCall::FromPage(call) if call.is_for_resources());
+        // Later steps take forms and resources from the VU's last page, so they need its body.
         let keeps_page = self.reads_pages && !is_resource;
         let keep = if step.reads_body() || keeps_page {
             Keep::All(KEPT_BYTES_MAX)
@@ -331,6 +339,7 @@ impl Compiler<'_> {
         Ok(Request {
             call,
             series: self.protocol_series(step),
+            // If a check reads the status, it replaces the rule that 400 and above fail.
             checks_status: step.checks_status(),
             step: step.clone(),
             captures,

@@ -94,7 +94,8 @@ impl StepVu {
             }
         };
 
-        // An enclosing loop may use the same variables.
+        // An enclosing loop may use the same variables. `item` and `index` are the positions of
+        // those variables in `locals`.
         let outer_item = self.locals[for_each.item.get()].take();
         let outer_index = for_each.index.and_then(|index| self.locals[index.get()].take());
 
@@ -142,6 +143,8 @@ impl StepVu {
             return Ok(Flow::Next);
         }
 
+        // This counts a loop that has reached `max`, if the test records that metric. The failure
+        // rule is present with `on_max: fail`, and the closure gives the text for the log.
         self.run.record(head.at_max, 1.0);
         Ok(match &head.failure_at_max {
             Some(rule) => self.fail_iteration(rule, |_| rule.reason.clone()).await,

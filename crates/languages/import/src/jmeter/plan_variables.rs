@@ -65,6 +65,8 @@ impl Reader<'_, '_, '_> {
 
         for (name, argument) in table.arguments() {
             let value = self.template(argument.text("Argument.value"), table);
+            // A reference that stays is resolved by a later pass, which has only the last
+            // definition of each variable.
             let mut value = self.inline_changing_variables(&value, remaining);
             if variables_in(&value.expression()).any(|used| defined.contains_key(&used)) {
                 let message = "a variable uses another of the same element; JMeter does not \
@@ -72,12 +74,14 @@ impl Reader<'_, '_, '_> {
                 self.note_difference(owner, message);
             }
 
-            // Pending steps come from functions that set a variable, which must also happen once.
+            // Pending steps come from functions that set a variable, which must also happen once. A
+            // volatile value, such as a UUID or the time, differs with each evaluation.
             if !self.pending_steps.is_empty() || is_volatile(&value) {
                 // The number after the line break tells definitions of the same name apart.
                 let computed = format!("{name}\n{}", start.steps.len());
                 start.steps.append(&mut self.pending_steps);
                 start.steps.push(assign(&computed, &value.expression()));
+                // `variable_name` returns a marker, which that pass replaces with a valid name.
                 value = Text::placeholder(format!("{}.{}", start.name, variable_name(&computed)));
             }
             defined.entry(name.to_owned()).or_insert(value);

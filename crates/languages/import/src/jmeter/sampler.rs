@@ -40,11 +40,13 @@ impl<'e> Reader<'_, '_, 'e> {
         // The scope has the elements that apply to the sampler, such as timers and assertions: its
         // own children, and those of the enclosing elements.
         let scope = self.inner_scope(&children, outer);
+        // `is_step` means a sampler or a controller, and `leave_out` lists it in the report.
         for nested in children.iter().filter(|child| child.is_step()) {
             self.leave_out(nested, "a sampler cannot contain others");
         }
 
         let mut steps = self.steps_before_sampler(&scope);
+        // The report lists untranslated properties only for elements that are marked as used.
         sampler.mark_used();
         let result = self.sampler_steps(sampler, &scope);
         // Functions in the sampler's settings may need steps before the sampler.

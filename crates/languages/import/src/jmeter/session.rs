@@ -48,6 +48,8 @@ impl<'e> Reader<'_, '_, 'e> {
     /// Makes the test's HTTP client behave as JMeter's does when no element configures it.
     pub(super) fn set_client_defaults(&mut self) {
         let cookies = if self.has_cookie_manager { "per-vu" } else { "false" };
+        // `like` selects JMeter's rules for redirects and for values in requests. JMeter's HTTP
+        // sampler does not speak HTTP/2.
         let http = [
             ("like", "jmeter"),
             ("version", "\"1.1\""),
@@ -193,6 +195,7 @@ impl<'e> Reader<'_, '_, 'e> {
 
         let url = self.constant_url_prefix(request);
         for entry in manager.list("AuthManager.auth_list") {
+            // `template` translates variables and functions, and reports problems for `manager`.
             let base_url = self.template(entry.text("Authorization.url"), manager);
             let user = self.template(entry.text("Authorization.username"), manager);
             let password = self.template(entry.text("Authorization.password"), manager);
@@ -202,6 +205,7 @@ impl<'e> Reader<'_, '_, 'e> {
                 _ => None,
             };
 
+            // The entry is chosen during the import, so its URL must be known before the test runs.
             let Some((scheme, base_url)) = scheme.zip(self.constant_value(&base_url)) else {
                 let message = "credentials for Kerberos, or for a URL that varies, are left out";
                 self.note_difference(manager, message);

@@ -54,6 +54,7 @@ impl Reader<'_, '_, '_> {
             } else if let Some(reference) = rest.strip_prefix("${")
                 && let Some((name, after)) = reference.split_once('}')
             {
+                // Some names, such as `id_matchNr`, become an expression that computes their value.
                 text.push(Piece::Placeholder(self.variable_expression(name)));
                 rest = after;
             } else {
@@ -116,8 +117,9 @@ impl<'w> WrittenCall<'w> {
 
 /// Splits the text after a call's `(` into the arguments and the text after the matching `)`.
 ///
-/// As in JMeter, a comma separates arguments even inside further parentheses. Only a backslash or
-/// a nested `${…}` protects it.
+/// As in JMeter, a comma separates arguments even inside further parentheses. Only a backslash or a
+/// nested `${…}` protects it. Returns `None` if that `)` is missing. The arguments keep their
+/// backslashes.
 fn split_arguments(text: &str) -> Option<(Vec<&str>, &str)> {
     let mut arguments = Vec::new();
     let mut argument_start = 0;

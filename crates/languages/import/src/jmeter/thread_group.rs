@@ -125,6 +125,7 @@ impl<'e> Reader<'_, '_, 'e> {
     ) -> Option<Workflow> {
         let on_error = OnError::of(group);
         let same_user = group.text("ThreadGroup.same_user_on_next_iteration");
+        // The translation of the group's controllers, samplers, and data sets shares this state.
         self.group = ThreadGroup {
             name: group.name().to_owned(),
             is_new_user_per_iteration: same_user == "false",
@@ -137,7 +138,8 @@ impl<'e> Reader<'_, '_, 'e> {
             workflow.keys.push(("on_error", Yaml::plain(keyword)));
         }
 
-        // This also fills in `threads`, `iterations`, and `has_duration`.
+        // This replaces the single iteration with the group's load, and fills in `threads`,
+        // `iterations`, and `has_duration` of `self.group`.
         self.set_load(group, &mut workflow);
         if self.group.threads == 0 {
             self.remark(group, "left out: a thread group without threads");
@@ -153,8 +155,11 @@ impl<'e> Reader<'_, '_, 'e> {
         let children = [&self.enabled_children(group), plan_wide].concat();
         self.group.survey(&children);
         workflow.steps = self.iteration_steps(&children, on_error);
+        // The pass that resolves variables needs these to read them from their data sources.
         workflow.columns = std::mem::take(&mut self.group.columns);
         if self.group.has_duration {
+            // JMeter stops a thread even within a loop, so a workflow with loops gets a graceful
+            // stop of 0 s.
             stop_loops_on_time(&mut workflow);
         }
 

@@ -35,12 +35,14 @@ struct RandomPause {
 
 impl Reader<'_, '_, '_> {
     /// Returns the steps of a timer. Only constant and uniform timers can have settings that change
-    /// while the test runs.
+    /// while the test runs. The caller reports an error as a difference, and goes on without the
+    /// timer.
     pub(super) fn timer_steps(&mut self, timer: &Element) -> Result<Vec<Step>, TimerError> {
         let kind = timer.kind();
         let delay = self.template_property(timer, DELAY);
         let range = self.template_property(timer, RANGE);
         if kind == "ConstantTimer" {
+            // As in JMeter, a delay that is not an integer counts as 0.
             return Ok(pause_steps(self.integer_expression(&delay)));
         }
 

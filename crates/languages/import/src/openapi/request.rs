@@ -107,11 +107,13 @@ impl Reader<'_, '_, '_> {
             // Path parameters were filled in and counted with the URL.
             if parameter["in"] != "path" {
                 let result = self.add_parameter(request, operation, parameter, example, &mut form);
+                // An error becomes a note in the report, and the request is kept.
                 self.test.report.count_element(&request.place, result);
             }
         }
 
         if !form.is_empty() {
+            // The fields become a URL-encoded or multipart body.
             self.set_form_parameters(request, operation, form);
         }
     }
@@ -126,6 +128,7 @@ impl Reader<'_, '_, '_> {
         form: &mut Map<String, Value>,
     ) -> Result<(), ParameterError> {
         let name = parameter["name"].as_str().unwrap_or_default();
+        // `as_texts` returns the items of an array, or else the single value.
         let comma_separated = Text::from(as_texts(&example).join(",").as_str());
 
         match parameter["in"].as_str().unwrap_or_default() {
@@ -142,6 +145,7 @@ impl Reader<'_, '_, '_> {
             "formData" => {
                 form.insert(name.to_owned(), example);
             }
+            // The caller passes no path parameters. A `$ref` that was not resolved has no `in`.
             _ => return Err(ParameterError::Unresolved),
         }
         Ok(())

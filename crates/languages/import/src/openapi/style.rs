@@ -49,6 +49,7 @@ pub(super) fn query_string(parameter: &Value, example: &Value) -> String {
             vec![delimited_pair(name, &keys_and_values, style)]
         }
 
+        // `as_texts` returns the items of an array, or else the single value.
         None if is_exploded => as_texts(example).iter().map(|text| pair(name, text)).collect(),
         None => vec![delimited_pair(name, &as_texts(example), style)],
     };

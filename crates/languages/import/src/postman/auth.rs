@@ -132,6 +132,7 @@ impl Reader<'_, '_> {
 
         let saved_token = parameters.get("accessToken");
         if parameters.uses_bearer_header() {
+            // Without a saved token, the test gets a marker for the user to replace.
             request.auth = Some(Auth::Bearer(self.translate_or(saved_token, UNKNOWN_VALUE)));
             return Ok(());
         }

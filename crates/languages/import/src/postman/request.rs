@@ -30,6 +30,8 @@ impl Reader<'_, '_> {
         let raw = raw_request(definition);
         let mut request = self.build_request(definition, &raw.url, inherited);
         request.name = item["name"].as_str().unwrap_or("request").to_owned();
+        // This counts the request in the report, and rejects it if it is invalid or the test
+        // already has the maximum number of requests.
         let Some(mut request) = self.test.admit_request(request) else { return Vec::new() };
 
         let mut steps = self.add_scripts(&mut request, &raw, inherited, Phase::BeforeRequest);
@@ -38,6 +40,7 @@ impl Reader<'_, '_> {
         // Authentication follows the scripts, because it replaces a header that they may have set.
         if let Some(auth) = own_auth(definition).or(inherited.auth) {
             let result = self.set_auth(&mut request, auth);
+            // An error becomes a note in the report, and the request is kept.
             self.test.report.count_element(&self.place, result);
         }
 
@@ -145,6 +148,7 @@ impl Reader<'_, '_> {
         let changed_variables = &self.changed_variables;
 
         let before_translation = self.test.checkpoint();
+        // The request changes only in `apply`, which also reports untranslated statements.
         let translation = script::translate(self.test, changed_variables, request, &scripts, phase);
         if translation.is_complete() {
             return translation.apply(self.test, request);

@@ -53,6 +53,7 @@ impl Sandbox {
     ) -> Vec<Step> {
         if call.usage.sends_requests {
             let message = "`pm.sendRequest` goes to its own URL, whatever the target is";
+            // The report shows this as a difference with `--target`, and otherwise as a remark.
             note_other_origin(test, &request.place, message);
         }
 
@@ -65,6 +66,7 @@ impl Sandbox {
             }
             Phase::AfterResponse => {
                 let response = RESPONSE_EXPRESSION.to_owned();
+                // If the capture has no value, it stores `null` instead of failing the request.
                 request.captures.push(Capture::value(RESPONSE_VARIABLE, response, Otherwise::Null));
             }
         }
@@ -73,6 +75,7 @@ impl Sandbox {
             // The script may skip its assignment. A variable without an initial value is then
             // still unset after this step, as if it had been removed.
             if !test.variables.contains_key(name) {
+                // Translated scripts that read such a variable then test whether it is unset.
                 test.removed_variables.insert(name.to_owned());
             }
             let value = result_entry("variables", name);

@@ -136,6 +136,8 @@ impl ApiUsage {
     /// Records a call whose `key` names a variable, a cookie, or a header, and returns whether the
     /// sandbox supports it. Returns `None` for any other function.
     fn record_call_with_key(&mut self, call: &NameUse<'_>, key: &str) -> Option<bool> {
+        // An accessor is a function for variables, such as `pm.environment.set`. Those of
+        // `pm.iterationData` read a row of a data file, and the caller finds them unsupported.
         if let Some(accessor) = Accessor::parse(&call.name)
             && accessor.scope != Scope::IterationData
         {

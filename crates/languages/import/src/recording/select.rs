@@ -98,6 +98,8 @@ impl<'a> Selection<'a> {
         let report = &mut test.report;
         if is_third_party {
             let reason = format!("another site; --host {host} keeps it");
+            // Static files are images, scripts, fonts, and the like. A beacon only reports
+            // something, and nothing depends on its response.
             if timed.is_static() || timed.is_beacon() {
                 report.skip_request(&reason);
             } else {

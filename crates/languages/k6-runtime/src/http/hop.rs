@@ -116,7 +116,9 @@ impl<'a> HopCaller<'a> {
             step,
             role: Role::Request(Some(part)),
             timeout,
+            // The test's first-byte timeout does not apply.
             limits_first_byte: false,
+            // Every response keeps its headers, and this number of bytes of its body.
             keep: Keep::All(kept_bytes),
         };
         Self { options, part, params, reads_body, host }
@@ -168,6 +170,8 @@ impl Caller for HopCaller<'_> {
         self.options
     }
 
+    /// Returns the outcome and the message under which the engine counts the hop, and the output
+    /// for `count_hop`. That output is `Ok` even for a status that counts as a failure.
     fn evaluate_try(
         &self,
         vu: &mut Vu,
@@ -234,6 +238,7 @@ pub(super) fn count_hop(
     }
 
     let count = |tags: &Tags<'_>| host.count_request(&hop, &response, measurements.bytes, tags);
+    // Both arms add the request's own tags to the group and the tags of the VU.
     match requester.tags {
         TagSource::Vu(vu) => vu.with_tags(&hop.params.tags, count),
         TagSource::Call(tags) => count(&tags.with(&hop.params.tags)),

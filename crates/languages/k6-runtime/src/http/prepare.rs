@@ -59,7 +59,9 @@ pub(super) fn prepare_request(
         headers,
         body,
         is_digest: params.auth.as_deref() == Some("digest"),
+        // The jar's cookies with these names give way to those of the parameters.
         replaced_cookies: replaced_cookies(params).cloned().collect(),
+        // With this, the cookies of the response follow the rules of k6, which is written in Go.
         uses_go_cookies: source.is_k6,
     };
     source.requests.borrow_mut().prepare(&request.url, plain)
@@ -108,7 +110,8 @@ pub(super) async fn reject_request(
     if request.url.starts_with("undefined") {
         message.push_str("; if it comes from __ENV, set the variable with -e NAME=VALUE");
     }
-    // This also pauses briefly, so that a VU that sends nothing does not occupy the whole core.
+    // This also pauses briefly, so that a VU that sends nothing does not occupy the whole core. The
+    // empty list is for the checks of a YAML step, which would fail with their request.
     vu.count_unsent(step, &[], message.clone()).await;
 
     // For k6, a URL without a scheme is valid, and fails only for its unknown protocol.

@@ -70,6 +70,7 @@ fn compile_code(
     analysis.visit_program(&program);
 
     let kind = if is_es_module {
+        // This rewrites `import` and `export` to use the names in `PARAMETERS`.
         let (static_imports, dynamic_imports) =
             ModuleRunnerTransform::new().transform(&allocator, &mut program, scoping);
         for specifier in static_imports.into_iter().chain(dynamic_imports) {
@@ -88,7 +89,9 @@ fn compile_code(
     let module = Module {
         kind,
         code: wrap_in_function(&printed.code, kind),
+        // The bundler fills this in when it resolves the imports of the analysis.
         imports: BTreeMap::new(),
+        // This maps positions in the compiled code back to the user's source.
         places: printed.map.map(|map| encode_source_map(&map)).unwrap_or_default(),
     };
     Ok((module, analysis))

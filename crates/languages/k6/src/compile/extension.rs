@@ -50,6 +50,7 @@ pub(super) fn base_plan(
         name: "ext.hyperscale",
         sets,
         environment: &|name| std::env::var(name).ok(),
+        // The ignored argument is the compiler's limit on the size of the file.
         read_file: &|path, _| files.read(Path::new(path)).map_err(Into::into),
         read_script: &no_scripts,
     };
@@ -61,7 +62,8 @@ pub(super) fn base_plan(
     plan.workflows.clear();
     plan.steps.clear();
     if let Some(limits) = &mut plan.net.bandwidth {
-        // The requests of a script have k6's timeouts, and not the default of test files.
+        // The requests of a script have k6's timeouts, and not the default of test files. That
+        // default would not expire while the bandwidth limit slows a VU down.
         limits.implied_timeout = None;
     }
     Ok((plan, secrets))

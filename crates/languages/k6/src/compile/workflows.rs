@@ -152,6 +152,7 @@ impl Builder<'_> {
     }
 
     /// Adds a workflow with default settings, and the name under which its requests are counted.
+    /// `call` is its only step, or `None` for a workflow that does nothing.
     fn add_workflow(&mut self, name: &str, load: Load, call: Option<ScriptStep>) -> &mut Workflow {
         self.plan.steps.push(StepName {
             workflow: WorkflowIndex(next_index(self.plan.workflows.len())),
@@ -178,11 +179,13 @@ impl Builder<'_> {
             publish: Vec::new(),
             start_after: Duration::ZERO,
             graceful_stop: DEFAULT_GRACE,
+            // The workflow gets as many cores as its load needs.
             cores: None,
             on_error: OnError::Continue,
             vu_setup: Vec::new(),
             vu_teardown: Vec::new(),
             finally: Vec::new(),
+            // Its load cannot be scaled above 100% of the plan.
             ceiling: None,
         })
     }

@@ -23,6 +23,7 @@ pub(super) const TEST_FAILED: &str = "test_failed";
 const INTERNAL_SERIES: &[&str] = &[SCRIPT_ERRORS, TEST_FAILED, SCRIPT_WARNINGS];
 
 /// Returns the argument of `handleSummary()`. Without the script, all options have their defaults.
+/// The text summary and the exported summary are built from the same object.
 pub(super) fn summary_data(result: &JobResult, script: Option<&Script>) -> Value {
     let option = |key: &str| script.and_then(|script| script.options.get(key));
     let trend_stats: Vec<&str> = match option("summaryTrendStats") {
@@ -38,6 +39,7 @@ pub(super) fn summary_data(result: &JobResult, script: Option<&Script>) -> Value
     metrics.add_thresholds();
 
     json!({
+        // This is the tree of the script's groups, with the results of their checks.
         "root_group": root_group(&stats, script),
         "options": {
             "summaryTrendStats": trend_stats,
@@ -184,6 +186,8 @@ impl Metrics<'_> {
     /// Returns the statistics that k6 shows for this kind of metric. They are 0 without samples.
     fn statistics(&self, values: &Values<Histogram>, unit: &Unit) -> Value {
         let duration = Duration::from_millis(self.result.summary.duration_ms);
+        // Percentiles are interpolated as in k6. `Aggregate::Rate` is a count per second of
+        // `duration`, and `Aggregate::Share` is the fraction `hits / total`.
         let get = |aggregate| values.aggregate_as_k6(aggregate, duration).unwrap_or(0.0);
         let scale = k6_scale(unit);
 

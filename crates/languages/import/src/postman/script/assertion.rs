@@ -137,6 +137,7 @@ fn compares_lists_by_identity(chain: &Chain<'_, '_>) -> bool {
 
 /// Returns the condition that the subject satisfies the matcher, before any `not` is applied.
 fn matcher_condition(subject: &JsValue, chain: &Chain<'_, '_>) -> Option<String> {
+    // This is the subject as code in the expression language of test files.
     let expr = subject.expression()?;
 
     match (chain.canonical_matcher(), &chain.first_argument) {
@@ -151,6 +152,7 @@ fn matcher_condition(subject: &JsValue, chain: &Chain<'_, '_>) -> Option<String>
         ("include", Some(part @ JsValue::String(_))) => include_condition(subject, part),
         ("lengthOf", Some(length)) => Some(format!("(size({expr}) == {})", length.expression()?)),
         ("property", Some(name)) => property_condition(subject, name, chain),
+        // A regular expression has no `JsValue`, so it is read from the syntax tree.
         ("match", _) => regex_condition(subject, argument(chain.call?, 0)?),
 
         (boolean @ ("true" | "false"), None) => Some(format!("({expr} == {boolean})")),

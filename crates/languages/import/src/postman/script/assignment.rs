@@ -96,6 +96,7 @@ impl Translator<'_, '_> {
         }
 
         // After an `if` or a `pm.test`, an existing local could have the old or the new value.
+        // `test_name` is set within a `pm.test`, which a failed assertion ends early.
         let may_be_skipped = is_in_branch || self.test_name.is_some();
         if may_be_skipped && self.locals.contains_key(name) {
             return None;

@@ -55,6 +55,7 @@ impl Translator<'_, '_> {
     /// Evaluates a call of one of Postman's or JavaScript's functions, given its dotted name.
     fn call_builtin(&mut self, function: &str, call: &CallExpression<'_>) -> Option<JsValue> {
         let first = self.evaluate_argument(call, 0);
+        // An accessor is a function for Postman's variables, such as `pm.environment.get`.
         if let Some(accessor) = Accessor::parse(function)
             && accessor.kind == AccessKind::Get
         {
@@ -102,6 +103,8 @@ impl Translator<'_, '_> {
                 JsValue::Number(format!("double({})", value.expression()?))
             }
 
+            // Outside of an assertion, `coerce_to_string` marks the statement as inexact unless the
+            // value is known to be a string, a number, or a boolean.
             "String" => JsValue::String(self.coerce_to_string(value)?),
             "btoa" => {
                 let string = self.coerce_to_string(value)?.string_expression();
@@ -153,7 +156,8 @@ impl Translator<'_, '_> {
     }
 
     /// Evaluates a method of strings. If the object could also be something else, such as an array,
-    /// the statement is marked as inexact.
+    /// the statement is marked as inexact. Assertions are exempt, because an unexpected type fails
+    /// them in both tools.
     fn call_string_method(
         &mut self,
         object: &JsValue,

@@ -5,6 +5,8 @@
 //! translation can give another result than JavaScript. And it adds to `required_paths` each part
 //! of the response's JSON whose members are read, because JavaScript throws if that part is
 //! missing.
+//!
+//! A script with an inexact statement runs as JavaScript instead, if the sandbox supports it.
 
 use oxc::ast::ast::{
     ArrayExpression, BinaryExpression, BinaryOperator, ComputedMemberExpression, Expression,
