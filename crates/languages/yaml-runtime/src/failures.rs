@@ -76,6 +76,8 @@ impl StepVu {
         describe: impl FnOnce(&mut Self) -> String,
     ) -> Flow {
         let run = Rc::clone(&self.run);
+        // A rule is an `assert`, a `fail`, or a loop's `on_max: fail`. Its series counts the
+        // failures with this reason. The engine counts the failed iteration itself separately.
         run.record(rule.series, 1.0);
         self.note_failed(FailedBy::Rule);
         if self.iteration.on_error == Some(OnError::Abort) {
@@ -87,7 +89,8 @@ impl StepVu {
         if !rule.is_logged.replace(true) {
             run.log(&format!("iteration failed: {}", describe(self)));
         }
-        // The failure counts like a request, so an iteration pauses here at most once.
+        // The engine counts an iteration without `has_requested` as idle, which a failed one is
+        // not. Only an iteration that has neither reached a request nor failed here before pauses.
         if !std::mem::replace(&mut self.iteration.has_requested, true) {
             // Without a pause, a VU that sends nothing would occupy the whole core.
             clock::sleep_until(clock::now() + UNSENT_PAUSE).await;

@@ -3,6 +3,9 @@
 //! Each step returns a [`Flow`], which says whether to go on, end the iteration, or end the VU. If
 //! a failure ends an iteration, the VU still waits for the think time of the skipped steps
 //! (`keep_think_time`). Otherwise, a failing target would get more load than a healthy one.
+//!
+//! An `Op` is a compiled step. The last argument of `keep_think_time` is the number of times that
+//! the skipped steps would have run.
 
 use hyperscale_engine::{FailedBy, Flow};
 use hyperscale_expr::Evaluate as _;
@@ -41,11 +44,14 @@ impl StepVu {
                 }
 
                 let flow = match &op.kind {
+                    // With `None`, the request is built from the step instead of being passed in.
                     OpKind::Request(request) => match self.send_request(request, None).await {
                         StepOutcome::Ok => Flow::Next,
                         // This ends only the try: the enclosing group with `retry` starts again.
                         _ if self.is_group_retry_due() => return Flow::EndIteration,
                         outcome => {
+                            // `on_failed` applies `on_error`. If a value such as a capture or a
+                            // token is missing, even `on_error: continue` ends the iteration.
                             let can_continue = outcome != StepOutcome::MissingValue;
                             self.on_failed(request.step.step, can_continue)
                         }
@@ -98,6 +104,7 @@ impl StepVu {
             }
             OpKind::Fail(message, rule) => Ok(self.fail_with_message(message, rule).await),
 
+            // The first field is the series for the group's duration, if that is recorded.
             OpKind::Group(None, ops) => Ok(self.run_steps(ops).await),
             OpKind::Group(duration, ops) => {
                 self.start_timer(*duration);

@@ -90,6 +90,8 @@ impl Caller for TokenRequest {
         self.is_refused.get()
     }
 
+    /// Reads the token from the response in `vu.net.kept`, or notes why there is none. The engine
+    /// calls this during `exchange`, counts the outcome, and returns the token to `fetch_token`.
     fn evaluate_try(
         &self,
         vu: &mut StepVu,
@@ -99,6 +101,8 @@ impl Caller for TokenRequest {
         let (outcome, message) =
             try_result.result.unwrap_or_else(|failure| (failure.outcome, failure.message));
         if outcome == Outcome::Ok {
+            // The token's lifetime counts from the start of the request. The current Unix time is
+            // needed only to derive that lifetime from the claims of a JWT.
             let wall_time = Duration::from_millis(clock::wall_millis());
             return match Token::read(&vu.net.kept, call.start, wall_time) {
                 Ok(token) => Evaluation::new(Outcome::Ok, String::new(), Some(token)),
@@ -109,6 +113,7 @@ impl Caller for TokenRequest {
         let status = call.trace.status.get();
         if self.has_fallback && matches!(status, Some(400 | 401 | 403)) {
             // Refresh tokens expire too, so this is only a failed try. Auth0 responds with 403.
+            // Through `is_replaced`, the engine counts the next request as its retry.
             self.is_refused.set(true);
         } else {
             // Throttling applies to the whole client, whatever the credentials of a VU are.
@@ -130,20 +135,24 @@ impl StepVu {
         oauth: &OAuth2,
         need: TokenNeed,
     ) -> bool {
+        // Without a refresh token (`None`), this renders the grant. Nothing is sent yet.
         let grant = match self.token_request(oauth, None) {
             Ok(grant) => grant,
             Err(error) => {
-                // This counts a failed request, and also pauses the VU briefly.
+                // This counts a failed token request, which has no checks, and pauses the VU
+                // briefly.
                 self.count_unsent(oauth.step, &[], error.0).await;
                 return false;
             }
         };
         let slot = self.token_slot(oauth, &grant);
+        // The VU's sessions hold the `authorization` value that its last request was sent with.
         let refused = match need {
             TokenNeed::AnyValid => None,
             TokenNeed::Replacement => self.net.sessions.authorization().clone(),
         };
 
+        // A token is usable until it is due for renewal, which is shortly before it expires.
         let token = match slot.usable(refused.as_ref()) {
             Some(token) => Ok(token),
             None => self.renew_token(oauth, &grant, &slot, refused, request.step.timeout).await,
@@ -202,7 +211,8 @@ impl StepVu {
         slot.after_failure.remaining().max(throttled.unwrap_or_default())
     }
 
-    /// Fetches a token, unless another VU does so first or a backoff forbids it.
+    /// Fetches a token, unless another VU does so first or a backoff forbids it. `refused` is the
+    /// `authorization` value that the target has just rejected, if any.
     async fn renew_token(
         &mut self,
         oauth: &OAuth2,
@@ -234,6 +244,8 @@ impl StepVu {
         }
 
         let Some(token) = self.fetch_token(oauth, grant, slot, timeout).await.map(Rc::new) else {
+            // The backoff doubles with each failure. It gets no `Retry-After` (`None`), because
+            // `evaluate_try` has applied that to all VUs of this core.
             slot.after_failure.start(None);
             return Err(NoToken::Failed);
         };
@@ -279,6 +291,7 @@ impl StepVu {
         if let Some(Ok(ready)) =
             refresh.as_deref().map(|token| self.token_request(oauth, Some(token)))
         {
+            // `exchange` sends and counts the request, and returns what `evaluate_try` has read.
             if let Some(token) = exchange(self, &ready, &renewal).await {
                 // The old refresh token stays valid unless the server has sent a new one.
                 return Some(Token { refresh: token.refresh.or(refresh), ..token });

@@ -39,6 +39,8 @@ impl StepVu {
             return StepOutcome::Ok;
         }
 
+        // This gives one request for a form, or one for each resource that is not fresh in the
+        // cache.
         let requests = match &visit.page {
             Some(page) => self.evaluate(|scope| {
                 call.requests((page, &visit.cache.borrow()), run.context(), scope)
@@ -54,6 +56,7 @@ impl StepVu {
                 _ => self.load_resources(request, requests, &visit.cache).await,
             },
             Err(error) => {
+                // This counts a failed request, fails its checks, and pauses the VU briefly.
                 self.count_unsent(request.step.step, &request.step.checks, error.0).await;
                 // Unlike `Failed`, this outcome never lets the iteration continue.
                 StepOutcome::MissingValue
@@ -111,6 +114,7 @@ impl StepVu {
         });
         let worst = futures_util::future::join_all(loads).await.into_iter().max();
 
+        // The VU merges the helpers' iteration state into its own, and keeps them for reuse.
         self.take_helpers(helpers, count);
         worst.unwrap_or(StepOutcome::Ok)
     }

@@ -86,12 +86,15 @@ impl StepVu {
                 // Later steps take forms and resources from the last HTML page.
                 self.keep_page(outcome);
             }
+            // `kept` is the VU's response buffer. A large body must not keep its part of the
+            // worker's memory budget while the VU waits.
             self.net.kept.free_large();
 
             if is_unwritten {
                 // Without a pause, instant failures would swamp the metrics.
                 clock::sleep_until(clock::now() + UNSENT_PAUSE).await;
             } else if outcome != StepOutcome::Ok {
+                // All VUs may get an error page at once, so even a smaller buffer is freed.
                 self.net.kept.free_error_page();
                 // Requests that fail without waiting must not starve the core's other tasks.
                 yield_now().await;
@@ -161,6 +164,7 @@ impl Request {
     }
 
     /// Merges the results of checks and captures into the evaluation of the exchange itself.
+    /// `has_response` is false if the protocol has reported a failure instead of a response.
     #[inline]
     fn apply_findings(
         &self,
@@ -178,9 +182,12 @@ impl Request {
             evaluation.outcome = Outcome::CheckFailed;
         }
 
+        // A capture has no value, so later steps cannot run.
         if findings.lacks_value {
             evaluation.output.outcome = StepOutcome::MissingValue;
         }
+        // The engine needs this flag for a retry on `check_failed`. `limit` names a limit of our
+        // own, such as memory, that was hit, and `cause` labels the failure in the errors table.
         evaluation.has_failed_check = findings.has_failed_check;
         evaluation.limit = findings.limit;
 
@@ -297,6 +304,7 @@ impl Caller for Request {
             let findings = if has_response {
                 vu.check_response(self, call, try_result.end)
             } else {
+                // All checks count as failed, and captures fall back on their defaults.
                 vu.check_without_response(self, call, outcome)
             };
             self.apply_findings(&mut evaluation, findings, has_response);

@@ -37,6 +37,7 @@ impl Scope for VuScope<'_> {
     fn variable(&self, var: &Var) -> Result<Value, EvalError> {
         let missing = |message: String| Err(EvalError(message));
         let number = |number: u64| Ok(Value::Int(i64::try_from(number).unwrap_or(i64::MAX)));
+        // `work` is this worker's assignment: the plan, the secrets, and the published values.
         let work = &self.run.work;
 
         match var {
@@ -54,11 +55,13 @@ impl Scope for VuScope<'_> {
             Var::RunId => Ok(Value::text(&work.attempt.shard.job.to_string())),
             Var::Datacenter => Ok(Value::text(work.datacenter.as_str())),
             Var::Now => number(*self.now.get_or_init(clock::wall_millis)),
+            // This is the time since the workflow's load began, which a rendezvous waits for.
             Var::WorkflowTime => number(
                 u64::try_from(self.run.clock.workflow_time().as_millis()).unwrap_or(u64::MAX),
             ),
 
             Var::Row(index) => self.own_rows(*index),
+            // A local is a variable of the VU, which a step such as `set` or a capture assigns.
             Var::Local(local) => match self.locals.get(local.get()) {
                 None | Some(None) => {
                     let names = &self.run.workflow().locals;
@@ -157,6 +160,7 @@ impl VuScope<'_> {
         // Iteration or VU number `n` gets the `n`th batch in an endless series of picks.
         let pick_number = |owner: u64| owner.wrapping_mul(batch_size).wrapping_add(offset);
 
+        // A VU has its own row with `per: vu`, and also during its setup and teardown.
         let belongs_to_vu = self.program.vu_rows.is_own(index, self.position.is_in_iteration);
         let row = if belongs_to_vu {
             let in_order = pick_number(self.vu_row_number(index, source)?) % count;

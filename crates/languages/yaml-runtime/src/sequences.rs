@@ -38,6 +38,9 @@ pub(crate) struct Sequences {
 }
 
 impl Sequences {
+    /// Creates the counters for the attempt that `work` describes. `work.slice` is its part of the
+    /// load. `work.rows` is its lease: the numbers that it may draw for unique rows or iterations.
+    /// The lease has `batches` if those numbers come from a pool that shards share.
     pub(crate) fn new(workflow: &Workflow, work: &Work) -> Self {
         // Shards take pooled iterations on demand, so they do not know how many they will run.
         let pooled_iterations = match workflow.load {
@@ -50,6 +53,7 @@ impl Sequences {
         } else {
             (work.rows.slice.clone(), Slice::whole())
         };
+        // `share` is the fraction of all numbers that is left after both slices.
         let is_divided = slice.within(&outer).share() < 1.0;
 
         let calls = count_calls(workflow);

@@ -51,6 +51,8 @@ impl StepVu {
                 self.computed_pause(pause).ok().or(pause.latest.get()).unwrap_or(UNKNOWN_PAUSE)
             }
 
+            // `Guarded` wraps a step with `on_error`, and `Retried` a group with `retry`. The
+            // passes of a `while` are never known in advance, so it always counts once.
             OpKind::Group(_, ops)
             | OpKind::Guarded(_, ops)
             | OpKind::Retried(_, ops)

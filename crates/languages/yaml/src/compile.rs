@@ -132,7 +132,7 @@ fn compile_with(
     missing_secret: MissingSecret,
     edits: TreeEdits<'_>,
 ) -> Result<Compiled, Diagnostics> {
-    // The result lists the size of every file that any pass reads.
+    // The CLI lists the files that a test uploads, so every read records the file's size.
     let file_sizes = RefCell::new(BTreeMap::from([(options.name.to_owned(), text.len())]));
     let read_file = |path: &str, bytes_max: usize| {
         let bytes = (options.read_file)(path, bytes_max)?;
@@ -155,6 +155,8 @@ fn compile_with(
     let includes =
         include::resolve(&mut root, options.name, next_source, options.read_file, &mut collector);
     sources.extend(includes.values().map(|file| SourceText::new(&file.name, &file.text)));
+    // An environment or `--set` that adds an unread constant was probably meant to replace one of
+    // these. `warn_of_unread` reports that below.
     let declared_vars = vars::names(&root);
     let environment = environments::apply(&mut root, options.sets, &includes, &mut collector);
     // If an included file or the environment is missing, most other errors would only mislead.
@@ -171,6 +173,7 @@ fn compile_with(
     unused::drop_unused(&mut root, &includes, options);
     edits.remove_left_out(&mut root);
 
+    // The top-level `setup` and `teardown` are rewritten as workflows that run once.
     let lifecycle = lifecycle::LifecycleEntries::of(&root, &mut collector);
     let mut compiler = Compiler::new(options, &includes, missing_secret, collector);
     let plan = compiler.build_plan(&root, &lifecycle, text, environment);
@@ -187,7 +190,10 @@ fn compile_with(
         files: file_sizes.take(),
         warnings,
         outputs: compiler.outputs,
+        // `hyperscale plan` shows the detected file format of each data source.
         detected: compiler.detected_formats,
+        // When a flag changes the arrival rate, the CLI keeps `max_vus` only if the user has set
+        // it.
         sets_max_vus: compiler.sets_max_vus,
     })
 }
@@ -296,6 +302,8 @@ struct Compiler<'n> {
 }
 
 impl<'n> Compiler<'n> {
+    /// Creates a compiler with empty tables, which `build_plan` fills. `collector` has the
+    /// diagnostics of the earlier passes.
     fn new(
         options: &'n CompileOptions<'n>,
         includes: &'n include::Includes,
@@ -311,7 +319,9 @@ impl<'n> Compiler<'n> {
             consts: Consts {
                 vars: BTreeMap::new(),
                 env: BTreeMap::new(),
+                // These will be the names that have a value only while the test runs.
                 declared: BTreeSet::new(),
+                // This limits the total size of the values that are computed at compile time.
                 budget: Budget::default(),
             },
             var_origins: BTreeMap::new(),

@@ -90,6 +90,7 @@ impl<'a> FileKeys<'a> {
 
         let mut has_errors = false;
         for document in text.split("\n---").filter(|document| has_content(document)) {
+            // The 0 identifies the file in diagnostics, which are discarded here.
             match yaml::parse(0, document).as_ref().map(|root| &root.kind) {
                 Ok(Kind::Map(entries)) if !entries.is_empty() => {
                     let names = entries.iter().filter_map(|(key, _)| key.as_text());

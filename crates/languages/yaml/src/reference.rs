@@ -80,12 +80,14 @@ impl Renderer<'_> {
     }
 
     /// Renders a topic. The first paragraph of its section's description states the purpose, and
-    /// precedes the examples in the topic's body. Any further paragraphs are rules, and follow them.
+    /// precedes the examples in the topic's body. Any further paragraphs are rules, and follow
+    /// them. A section is the table of keys for one kind of mapping, such as `load`.
     fn render_topic(&self, topic: &Topic) -> ReferenceTopic {
         let (purpose, rules) = topic.doc.split_once("\n\n").unwrap_or((topic.doc, ""));
         let mut parts = vec![
             format!("## {}", topic.heading),
             purpose.trim().to_owned(),
+            // This replaces lines such as `{{functions}}` with generated tables.
             tables::expand(self.protocols, topic.body.trim()),
             rules.trim().to_owned(),
         ];

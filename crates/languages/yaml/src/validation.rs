@@ -62,7 +62,8 @@ impl Validator<'_> {
             self.report(errors::not_a_mapping(self.protocols, node, section), topic);
             return;
         };
-        // One error that shows the right form helps more than an error for each key.
+        // For a step or a stage in the syntax of another tool, such as k6, one error that shows the
+        // right form helps more than an error for each key.
         if let Some(draft) = errors::foreign_syntax(self.protocols, node.span, entries, section) {
             self.report(draft, topic);
             return;
@@ -83,6 +84,7 @@ impl Validator<'_> {
                     self.report(errors::unknown_key(self.protocols, key, section), topic);
                 }
             }
+            // The collector keeps only a limited number of errors.
             if self.collector.is_full() {
                 return;
             }
@@ -102,7 +104,8 @@ impl Validator<'_> {
         }
     }
 
-    /// Validates a value, and everything in it, against the kind that its place expects.
+    /// Validates a value, and everything in it, against the kind that its place expects. `has_form`
+    /// compares only the structure of a value: scalar, list, or mapping.
     fn check_value(&mut self, node: &Node, kind: &'static Kind, place: Place<'_>) {
         match (kind, &node.kind) {
             // k6 has a mapping of thresholds where we have a list. A workflow or a constant can
@@ -177,6 +180,7 @@ impl Validator<'_> {
     /// Validates a value that is expected to be a scalar. [`Kind::Json`] accepts any value, and
     /// the kinds of collections accept none.
     fn check_scalar(&self, node: &Node, kind: &Kind) -> Result<(), Draft> {
+        // Each of these readers fills in `vars` and `env`, and then parses the resulting text.
         let consts = self.consts;
         match kind {
             Kind::Text => consts.text(node).map(drop),
@@ -184,6 +188,7 @@ impl Validator<'_> {
             Kind::Count => consts.count(node).map(drop),
             Kind::Duration => consts.duration(node).map(drop),
             Kind::Rate => consts.rate(node).map(drop),
+            // A share is a percentage, such as `1%`.
             Kind::Share => consts.fraction(node).map(drop),
             Kind::Instant => consts.instant(node).map(drop),
             Kind::Choice(known) => consts.choice(node, known).map(drop),

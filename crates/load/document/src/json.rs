@@ -216,6 +216,8 @@ impl<'a> Iterator for Children<'a> {
 
         let mut key = Key("");
         if self.parent.is_object() {
+            // `string` starts after the opening quote, and returns the offset after the closing
+            // one.
             let end = scan::string(bytes, start + 1).ok()?;
             key = Key(text.get(start + 1..end - 1)?);
             let colon = scan::skip_whitespace(bytes, end);
@@ -226,6 +228,7 @@ impl<'a> Iterator for Children<'a> {
         let end = match bytes.get(start)? {
             b'[' | b'{' => {
                 let span = index.span(span_index)?;
+                // `next` is the first span after this child, so its nested spans are skipped.
                 self.span_index = span.next as usize;
                 span.end as usize
             }

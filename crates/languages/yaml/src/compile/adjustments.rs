@@ -50,6 +50,8 @@ pub fn compile_adjusted(
         return Ok(whole);
     }
 
+    // The selection adds dependencies, cleanups, and the top-level `setup` and `teardown`. Its
+    // `needed_loads` are the added workflows that send load, instead of running only once.
     let selection = Selection::of(&whole.plan, workflows).map_err(|error| Diagnostics {
         items: vec![diagnostic(Severity::Error, error.to_string())],
         more: 0,

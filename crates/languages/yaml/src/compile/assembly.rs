@@ -35,6 +35,7 @@ impl<'n> Compiler<'n> {
         let file = Fields::of(root);
         let mut plan = empty_plan();
         self.read_constants_and_validate(root);
+        // Compilation goes on after errors, unless the collector has no room for more of them.
         if self.collector.is_full() {
             return plan;
         }
@@ -57,6 +58,8 @@ impl<'n> Compiler<'n> {
         self.sends_on_streams = sends_on_streams(root);
 
         plan.workflows = self.workflows(file, lifecycle);
+        // With a `setup` or a `teardown`, the policies make the test fail if all other requests
+        // fail.
         plan.stated_policies = Some(lifecycle.policies());
         self.warn_of_unused_blocks(file);
         self.read_outputs(file);

@@ -120,6 +120,8 @@ impl<'n> Compiler<'n> {
         step: WrittenStep<'n>,
         context: &StepContext<'n>,
     ) -> Option<(String, JsonTemplate)> {
+        // A protocol that takes `auth` names its keys for the URL and the headers. Those are below
+        // the protocol's name (`step.value`), while `auth` is beside it (`step.fields`).
         let key_names = spec.auth?;
         let protocol_keys = Fields::of(step.value);
         let own_auth = step.fields.entry("auth");
@@ -143,6 +145,7 @@ impl<'n> Compiler<'n> {
             }
             (Some((key, node)), None) => protocol_entry(&self.auth(node, context)?, spec)
                 .map_err(|error| Draft::error(key.span, error.to_string())),
+            // Defaults that this protocol cannot use cause only a warning, and are not sent.
             (None, None) => self
                 .inherited_protocol_auth(self.default_auth()?, spec, context)
                 .map_err(|reason| unsent_default_warning(url_key.span, &reason)),

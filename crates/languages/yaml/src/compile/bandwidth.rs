@@ -42,6 +42,7 @@ impl<'n> Compiler<'n> {
         let mut limits = BandwidthLimits::default();
         let of_test = file.below("defaults").below("net").get("bandwidth");
         if let Some(node) = of_test {
+            // The default `Bandwidth` is unlimited in both directions.
             limits.default = self.bandwidth(node, Bandwidth::default());
         }
 
@@ -53,6 +54,8 @@ impl<'n> Compiler<'n> {
                 let bandwidth = self.bandwidth(node, limits.default);
                 limits.workflows.insert(workflow.name.clone(), bandwidth);
             }
+            // `of_workflow` falls back on the test's limit, and is `None` if no direction is
+            // limited.
             if let Some(node) = own.or(of_test)
                 && limits.of_workflow(&workflow.name).is_some()
             {

@@ -105,6 +105,8 @@ impl<'n> Compiler<'n> {
     }
 
     /// Gives each parameter of a block its value from the step's `with`, or else its default.
+    /// `step.value` is the name of the block. The values of `with` are compiled in the caller's
+    /// scope, so they can read the parameters of an enclosing block.
     fn arguments(&mut self, step: WrittenStep<'n>, block: Block<'n>) -> Arguments {
         let block_name = step.value.as_text().unwrap_or_default();
         let with = step.fields.below("with");

@@ -15,6 +15,7 @@ impl<'n> Compiler<'n> {
     /// Compiles the body of a step. Returns `None` if it has none, or after an error. A `template`
     /// also adds the content type of its file to `headers`.
     pub(super) fn body(&mut self, step: Fields<'n>, headers: &mut Headers) -> Option<Body> {
+        // `BODIES` lists the keys that the `match` below handles.
         let mut bodies = BODIES.iter().filter_map(|name| step.entry(name));
         let (key, node) = bodies.next()?;
         let kind = key.as_text().unwrap_or_default();
@@ -25,19 +26,22 @@ impl<'n> Compiler<'n> {
 
         match kind {
             "json" => {
+                // Placeholders of other tools, such as `{{name}}`, would be sent unchanged.
                 self.warn_of_foreign_placeholders_in_json(node);
                 self.warn_of_json_in_string(node);
                 self.json_template(node).map(Body::Json)
             }
             "graphql" => self.graphql_body(Fields::of(node)).map(Body::Json),
             "form" => {
+                // A form is one mapping of fields, or a list of mappings whose fields are joined.
                 let mappings = items_or_one(node).iter();
                 Some(Body::Form(mappings.flat_map(|form| self.parameters(Some(form))).collect()))
             }
             "multipart" => Some(Body::Multipart(self.parts(node))),
             "text" => self.template(node).map(Body::Text),
             "template" => self.template_body(node, step, headers),
-            // The rows of a data source choose the file.
+            // With a path such as `${users.photo}`, every file that a row can name is uploaded to
+            // the workers. A fixed path uploads one file, which the plan refers to by hash.
             "file" if self.is_runtime_value(node) => self.chosen_file(node).map(Body::ChosenFile),
             "file" => self.store_body_file(node).map(|file| Body::File(file.hash)),
             "base64" => self.base64_body(node),

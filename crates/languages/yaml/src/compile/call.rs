@@ -32,6 +32,8 @@ struct CallKeys {
 }
 
 impl<'n> Compiler<'n> {
+    /// Compiles a step, or returns `None` after an error. `step.value` has the protocol's own keys,
+    /// and `step.fields` the options beside the protocol's name, such as `check`.
     pub(super) fn protocol_request(
         &mut self,
         protocol: &Registered,
@@ -41,6 +43,7 @@ impl<'n> Compiler<'n> {
         let spec = protocol.spec;
         let written = Fields::of(step.value);
         let default_name = |_: &mut Self| Some(default_step_name(spec, written));
+        // The index identifies the step's name, under which its metrics are recorded.
         let index = self.register_step(default_name, step.key, step.fields, context);
         let timeout = self.request_timeout(step.fields, context);
 
@@ -65,6 +68,7 @@ impl<'n> Compiler<'n> {
         self.add_protocol_tag(spec, written, index);
 
         let index = index?;
+        // The plan has only the hashes of the files. Their content is uploaded beside it.
         let files = keys.files.into_keys().collect();
         let call = Call { protocol: spec.key.name.to_owned(), keys: object, files };
         self.register_protocol_metrics(&call);
@@ -104,6 +108,7 @@ impl<'n> Compiler<'n> {
         keys: &mut CallKeys,
     ) -> Option<()> {
         let written = Fields::of(step.value);
+        // A `template` file becomes the value of the protocol's payload key, such as `message`.
         if let Some(node) = step.fields.get("template") {
             keys.values.push(self.template_message(node, spec, written)?);
         }
@@ -117,6 +122,7 @@ impl<'n> Compiler<'n> {
             keys.values.push(("url_files".to_owned(), file));
         }
 
+        // `sends_on_streams` is set if any gRPC step of the test has `send`.
         if spec.key.name == "grpc" && self.sends_on_streams && written.has("open") {
             // A later step may send the request, so opening must not send an empty one.
             keys.values.push(("sends_later".to_owned(), JsonTemplate::Constant("true".to_owned())));
@@ -136,7 +142,8 @@ impl<'n> Compiler<'n> {
     }
 
     /// Adds the files of the key `name` to `files`, and returns a list with `[path, hash]` for
-    /// each.
+    /// each. The files are also stored in `self.blobs`, which is uploaded to the workers. The
+    /// copies in `files` let `check_call` prepare the call.
     fn attach_files(&mut self, name: &str, node: &Node, files: &mut Files) -> Option<JsonTemplate> {
         // The rows of a data source may choose a payload, but not a schema or a program.
         let is_payload = ["file", "attachments"].contains(&name);
@@ -144,6 +151,7 @@ impl<'n> Compiler<'n> {
         let mut references = Vec::new();
         for item in items_or_one(node) {
             let hashes = if is_payload && self.is_runtime_value(item) {
+                // This stores every file that a row can name.
                 let choice = self.chosen_file(item)?;
                 references.push(chosen_file_reference(&choice));
                 choice.files.into_values().collect()
@@ -171,6 +179,7 @@ impl<'n> Compiler<'n> {
     fn key_value(&mut self, kind: &Kind, node: &Node) -> Option<JsonTemplate> {
         match (kind, &node.kind) {
             (Kind::Template | Kind::Url(_) | Kind::Text, yaml::Kind::Scalar(scalar)) => {
+                // This looks for the syntax of other tools, such as `{{name}}`, beside our own.
                 if scalar.text.contains("${") {
                     self.warn_of_foreign_placeholders(node, &scalar.text);
                 }
@@ -203,6 +212,7 @@ impl<'n> Compiler<'n> {
             }
 
             (Kind::OneOf(kinds), _) => {
+                // The first alternative with the node's form (scalar, list, or mapping) applies.
                 let kind = kinds.iter().find(|kind| has_form(kind, node));
                 self.key_value(kind.unwrap_or(&Kind::Json), node)
             }
@@ -267,6 +277,7 @@ fn check_call(
                 return Err(invalid(error.to_string()));
             }
         }
+        // The call has placeholders. `spec.fixed` lists the keys that must not have any.
         JsonTemplate::Object(values) => {
             for (name, advice) in spec.fixed {
                 if value_of_key(values, name).is_some_and(|value| constant_text(value).is_none()) {

@@ -48,6 +48,8 @@ impl<'n> Compiler<'n> {
             self.refuse_capture_option(fields, "index", "value");
         }
 
+        // The workflow's variables were collected in advance, so this looks up the index of the
+        // name.
         let local = self.assigned_variable(key)?;
         let unit = match &from {
             CaptureFrom::Value(expr) => self.duration_unit(expr),
@@ -91,6 +93,7 @@ impl<'n> Compiler<'n> {
         let value = fields.get(source)?;
         match source {
             "body" | "bytes" | "status" | "url" => Some(self.whole_value_source(source, value)),
+            // `value` is an expression that can read the response as well as the VU's variables.
             "value" => Some(CaptureFrom::Value(self.expression_on_response(value)?.expr)),
             _ => self.searching_source(source, value, fields),
         }

@@ -215,6 +215,7 @@ pub(super) fn parse(
         None => default_aggregate(&subject, left)?,
     };
 
+    // An aggregate can change the unit. For example, `rate` turns a count into one per second.
     let unit = aggregate.unit(subject.kind, &subject.unit);
     let value = parse_limit(right, &unit, &subject, aggregate)?;
     Ok(Condition { subject, filters, aggregate, op, value, unit })

@@ -173,7 +173,8 @@ impl<'n> Compiler<'n> {
             }
         }
 
-        // The default pause follows the whole step, not each of its requests.
+        // `steps` inserts `defaults.pause` after each request. It is turned off here, because the
+        // enclosing list inserts one pause after the whole `parallel` step.
         let pause = self.defaults.pause.take();
         let steps = self.steps(node, context);
         self.defaults.pause = pause;

@@ -116,6 +116,7 @@ impl<'n> Compiler<'n> {
         let blob = self.store_blob(key.span, rows.blob);
         let batch = self.batch(fields, pick);
 
+        // The expression compiler checks uses such as `${users.email}` against this entry.
         self.runtime.data.push(SourceNames {
             name: name.clone(),
             fields: rows.columns.clone().or_else(|| rows.fields.map(Vec::from_iter)),
@@ -123,6 +124,7 @@ impl<'n> Compiler<'n> {
             ty: if rows.columns.is_some() { Ty::Text } else { Ty::Any },
             is_batch: batch.is_some(),
         });
+        // `hyperscale plan` shows this description of the file's format.
         if let Some(format) = rows.detected {
             self.detected_formats.insert(name.clone(), format);
         }
@@ -140,6 +142,9 @@ impl<'n> Compiler<'n> {
     }
 
     /// Reads `pick`, `on_end` and `per`, and refuses an `on_end` that could never take effect.
+    /// `sequential` wraps around and `random` repeats rows, so neither runs out. `shuffle` uses
+    /// each row once per pass, and `unique` once in the whole test. Validation has reported unknown
+    /// words.
     fn row_policy(&mut self, fields: Fields<'n>) -> RowPolicy {
         let pick = match self.read_choice(fields.get("pick")).as_deref() {
             Some("random") => Pick::Random,

@@ -19,6 +19,7 @@ impl Compiler<'_> {
     /// Returns the unit of an expression that is known to be a duration. A product has none,
     /// because multiplying is how users convert units.
     pub(super) fn duration_unit(&self, expr: &Expr) -> Option<&'static str> {
+        // `times` lists the variables that hold a timestamp.
         let times = &self.runtime.times;
         match expr {
             Expr::Var(Var::Latency | Var::FirstByte) => Some(SECONDS),

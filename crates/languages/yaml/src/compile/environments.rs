@@ -23,7 +23,8 @@ pub(super) struct ChosenEnvironment {
 }
 
 /// Removes `environments` from the tree, and merges in the values of the chosen one. Returns `None`
-/// if no environment is chosen, or after reporting an unknown one.
+/// if no environment is chosen, or after reporting an unknown one. `sets` has the overrides from
+/// the command line, each as a path and a value.
 pub(super) fn apply(
     root: &mut Node,
     sets: &[(String, String)],
@@ -52,6 +53,8 @@ pub(super) fn apply(
     let text = |text| Node::text(text, key.span);
     let label = mapping_of(text("labels"), mapping_of(text("environment"), text(&name)));
     for overlay in [label, values.clone()] {
+        // The empty path stands for the top level. An environment is meant to replace values, so
+        // the callback for replaced values does nothing.
         merge(root, overlay, &mut Vec::new(), &mut |_, _, _| {});
     }
     Some(ChosenEnvironment { names_test: Fields::of(values).has("name"), name })
@@ -84,11 +87,14 @@ fn warn_of_replaced_thresholds(
 ) {
     let Some((key, kept)) = Fields::of(environment).entry("thresholds") else { return };
 
+    // Several files may define this environment. Merging has kept only one of their lists, so the
+    // others are taken from the included files themselves.
     let of_includes = includes.values().filter_map(|file| file.environment_thresholds.get(name));
     let lists = Fields::of(root).get("thresholds").into_iter().chain(of_includes);
     let replaced: Vec<String> = lists
         .flat_map(items_or_one)
         .filter(|old| !old.is_null() && !items_or_one(kept).iter().any(|new| are_equal(old, new)))
+        // A threshold is a condition, or a mapping with the condition under `expect`.
         .filter_map(|old| Fields::of(old).get("expect").unwrap_or(old).as_text())
         .map(|expression| format!("`{expression}`"))
         .collect();
@@ -105,7 +111,8 @@ fn warn_of_replaced_thresholds(
     collector.push(Draft::warning(key.span, message).note(advice).link("environments"));
 }
 
-/// Checks only the keys: the values of an environment may need its own variables and files.
+/// Checks only the keys: the values of an environment may need its own variables and files. `all`
+/// is the whole `environments` section, including the environments that are not chosen.
 fn validate(all: &Node, collector: &mut Collector) {
     let mut refuse = |draft: Draft| collector.push(draft.link("environments"));
     if !matches!(all.kind, Kind::Map(_)) {

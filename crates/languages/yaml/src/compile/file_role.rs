@@ -1,4 +1,7 @@
 //! Tells the tests in a folder from the files that they include.
+//!
+//! A suite is a run of several test files. The CLI runs those with the role `Test`, and says why it
+//! leaves out the others.
 
 use super::fields::Fields;
 use super::files::decode_source;
@@ -40,6 +43,8 @@ pub fn file_role(
     let Ok(mut root) = yaml::parse(TEST_FILE_SOURCE, &text) else {
         return FileRole::Test;
     };
+    // This merges the included files into `root`, so their workflows count too. The number is the
+    // ID of the first included file in diagnostics.
     include::resolve(&mut root, name, TEST_FILE_SOURCE + 1, read_file, &mut collector);
 
     let file = Fields::of(&root);

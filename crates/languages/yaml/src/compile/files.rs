@@ -102,6 +102,7 @@ pub(super) fn decode_source<'t>(
         collector.push(Draft::error(Span::default(), message).without_position().link("limits"));
         return Cow::default();
     }
+    // `decode` detects UTF-8, UTF-16, and UTF-32. Its error names the encoding that it has tried.
     let error = match hyperscale_charset::decode(bytes) {
         Ok(text) => return text.with_line_feeds(),
         Err(error) => error,

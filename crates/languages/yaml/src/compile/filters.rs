@@ -4,6 +4,9 @@
 //! Filters are compared with the [`Series`] that the test can record for the metric. Throughout
 //! this module, `series` is `None` for a metric of the whole load, such as `vus`, which has no
 //! series.
+//!
+//! A series is one combination of workflow, step, check, and tags. It is predicted from the plan,
+//! except that the checks and tags of a script are only known while the test runs.
 
 use std::collections::BTreeSet;
 
@@ -149,6 +152,7 @@ fn check_recorded(
         return Ok(());
     }
 
+    // `value` is empty for a series that lacks the tag.
     let values: BTreeSet<&str> =
         series.iter().map(|series| series.value(key)).filter(|value| !value.is_empty()).collect();
     if values.is_empty() {
@@ -224,6 +228,8 @@ fn empty_selection(
         });
     }
 
+    // The possible statuses are 100 to 999 for HTTP, and start at 0 for other protocols. A filter
+    // without status patterns matches all of them.
     let mut possible = possible_statuses(selected.into_iter());
     (!possible.any(|status| matches_any(&filter.status, &status))).then_some("status")
 }

@@ -62,7 +62,8 @@ struct Loader<'a> {
 }
 
 /// Replaces the tree of a test with the merged tree of all its files. The included files are
-/// numbered from `first_source`.
+/// numbered from `first_source`. Returns the included files, so that diagnostics can show their
+/// text, and paths in them can be resolved against their folders.
 pub(super) fn resolve(
     root: &mut Node,
     test_name: &str,
@@ -87,6 +88,7 @@ pub(super) fn resolve(
         replaced: BTreeMap::new(),
     };
 
+    // Folders are relative to that of the test, so its own is the empty path.
     loader.merge_file(std::mem::replace(root, empty), Path::new(""));
     loader.report_conflicts();
     *root = loader.tree;
@@ -144,6 +146,7 @@ impl Loader<'_> {
     }
 
     /// Reads and merges the file that `node` names, unless that has been done. Returns its source.
+    /// `folder` is that of the including file, relative to the test's folder.
     fn include_once(&mut self, node: &Node, folder: &Path) -> Option<u16> {
         let path = folder.join(node.as_text()?);
         let name = without_dots(&Path::new(self.test_name).parent()?.join(&path));
@@ -222,6 +225,7 @@ impl Loader<'_> {
         let mut known: BTreeSet<&str> = BTreeSet::new();
         for file in included.iter().filter_map(|source| self.files.get(source)) {
             known.extend(file.vars.iter().map(String::as_str));
+            // `mentioned` finds each name that follows `vars.` anywhere in the text.
             known.extend(vars::mentioned(&file.text));
         }
 

@@ -38,7 +38,9 @@ struct SharedParameters {
 }
 
 impl<'n> Compiler<'n> {
-    /// Reads a load. `timeout` is the longest request timeout in the workflow.
+    /// Reads a load. `timeout` is the longest request timeout in the workflow. That timeout
+    /// determines the default `max_vus` of an arrival rate. Errors about the whole load point at
+    /// `key`.
     pub(super) fn load(&mut self, key: &Node, node: &'n Node, timeout: Duration) -> Option<Load> {
         // Validation has already reported an empty value, and any other word than `once`.
         if node.is_null() {
@@ -50,6 +52,7 @@ impl<'n> Compiler<'n> {
         }
 
         let fields = Fields::of(node);
+        // Without the key `executor`, it is inferred from the other keys.
         let executor = self.executor(key, fields)?;
         self.check_executor_keys(executor, key, fields);
         let shared = self.shared_parameters(executor, fields);
@@ -70,8 +73,10 @@ impl<'n> Compiler<'n> {
             "ramping-arrival-rate" => self.ramping_arrival_rate(fields, shared, timeout),
             "replay" => self.replay(fields, shared.max_vus, timeout)?,
             "externally-controlled" => self.externally_controlled(fields, shared),
+            // The only executor that is left is `once`.
             _ => Load::Once { max_duration },
         };
+        // This reports stages that would never start an iteration, such as those that stay at 0.
         self.refuse_idle_stages(&load, fields);
         Some(load)
     }

@@ -47,6 +47,8 @@ impl<'n> Compiler<'n> {
                 for variable in assigned_names(name, value) {
                     self.declare_local(&variable, &mut search.names);
                 }
+                // `use` runs a block, which is a named list of steps. Its parameters become
+                // variables of the workflow too, with names such as `block.parameter`.
                 if name == "use" {
                     self.search_block(value, &mut search);
                 }

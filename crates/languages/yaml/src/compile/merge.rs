@@ -29,7 +29,8 @@ fn normalized_key(path: &[String], key: &Node) -> String {
 }
 
 /// Adds the entries of the mapping `overlay` to the mapping `base`, which is at `path` in its tree.
-/// If both have a key, the value of `overlay` wins.
+/// If both have a key, the value of `overlay` wins. `on_replace` may still change that value.
+/// `include` uses it to join lists of thresholds, and to find conflicts between files.
 pub(super) fn merge(
     base: &mut Node,
     overlay: Node,
@@ -55,6 +56,7 @@ pub(super) fn merge(
             merge(old_value, value, path, on_replace);
         } else {
             on_replace(path, old_value, &mut value);
+            // The key is replaced too, because its span tells which file defines the entry.
             *old_key = key;
             *old_value = value;
         }

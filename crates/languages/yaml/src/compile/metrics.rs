@@ -145,6 +145,7 @@ impl<'n> Compiler<'n> {
                 continue;
             }
 
+            // A value may use `vars` and `env`, but nothing that is only known while the test runs.
             if let Some(value) = self.read(Some(node), Consts::text) {
                 if !is_name(&value) {
                     let message =

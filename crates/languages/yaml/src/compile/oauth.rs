@@ -33,7 +33,8 @@ impl<'n> Compiler<'n> {
     }
 
     /// Builds the form that is posted to `token_url`. A client with a secret uses Basic
-    /// authentication, unless `client_auth: body` moves its credentials into the form.
+    /// authentication, unless `client_auth: body` moves its credentials into the form. Nothing is
+    /// sent here. The values stay templates, which a VU renders when it needs a token.
     fn token_request(&mut self, grant_type: &str, fields: Fields<'n>) -> Option<HttpCall> {
         let uses_basic = fields.has("client_secret")
             && self.read_choice(fields.get("client_auth")).as_deref() != Some("body");
@@ -53,6 +54,7 @@ impl<'n> Compiler<'n> {
             let parameter = if key == "user" { "username" } else { key };
             form.push((parameter.to_owned(), self.template(node)?));
         }
+        // `params` has any further form fields that the identity provider needs.
         form.extend(self.named_templates(fields.get("params")));
 
         let url = self.url(fields.get("token_url")?)?;

@@ -96,6 +96,7 @@ fn child_node<'n>(parent: &'n mut Node, segment: &str, span: Span) -> Result<&'n
             let found = entries.iter().position(|(key, _)| key.as_text() == Some(segment));
             let position = found.unwrap_or(entries.len());
             if found.is_none() {
+                // The caller either descends into this mapping, or replaces it with the new value.
                 let empty = Node { span, kind: Kind::Map(Vec::new()) };
                 entries.push((Node::text(segment, span), empty));
             }

@@ -28,6 +28,8 @@ impl Compiler<'_> {
     /// be a duration with a unit.
     fn computed_pause(&mut self, node: &Node) -> Option<Template> {
         let mut template = self.template(node)?;
+        // If the text is exactly one placeholder, this gives its type. `template` has already
+        // reported any error in the expression.
         let sole_placeholder =
             compile_single_placeholder(node.as_text()?, &self.names()).ok().flatten();
 
@@ -39,6 +41,7 @@ impl Compiler<'_> {
             }
             // A string may bring its own unit, but a number cannot.
             (Some(ty), _) => ty.fits(Ty::Text),
+            // A sample number shows whether the literal text supplies a unit, as in `${wait}ms`.
             (None, Some(Piece::Text(_))) => {
                 units::duration(&fill_placeholders(&template, "1")).is_ok()
             }

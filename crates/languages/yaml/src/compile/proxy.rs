@@ -95,6 +95,7 @@ impl Compiler<'_> {
             return Some(ProxyUrl { with_secrets: url.clone(), without_secrets: url });
         }
 
+        // This fills in the constants, but leaves each secret as a placeholder with its index.
         let Template(pieces) = self.setting_with_secrets(node)?;
         let mut url = ProxyUrl::default();
         for (index, piece) in pieces.iter().enumerate() {

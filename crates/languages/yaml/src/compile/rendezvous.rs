@@ -48,6 +48,7 @@ impl Compiler<'_> {
         let is_in_time = binary(BinaryOp::LessEqual, Expr::Var(Var::WorkflowTime), instant.clone());
         let time_left = binary(BinaryOp::Subtract, instant, Expr::Var(Var::WorkflowTime));
         let wait = Template(vec![Piece::Placeholder(time_left), Piece::Text("ms".to_owned())]);
+        // A late VU fails its iteration, and the name of the assertion is reported as the reason.
         Some(Action::Group(vec![
             Step { when: None, name: Some(reason), action: Action::Assert(is_in_time) },
             Step { when: None, name: None, action: Action::PauseFor(wait) },

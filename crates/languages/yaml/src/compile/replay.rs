@@ -27,7 +27,8 @@ const VUS_PER_SESSION: u32 = 2;
 
 impl<'n> Compiler<'n> {
     /// Reads the load, and stores its start times as a blob. `timeout` is the longest request
-    /// timeout in the workflow.
+    /// timeout in the workflow. A blob is uploaded to the workers beside the plan. `max_vus` is the
+    /// written limit, if any.
     pub(super) fn replay(
         &mut self,
         fields: Fields<'n>,
@@ -55,10 +56,15 @@ impl<'n> Compiler<'n> {
             self.collector.push(Draft::warning(key.span, message).note(note).link("replay"));
         }
 
+        // The default covers the busiest second even if every iteration takes `timeout`, plus the
+        // VUs that wait for the next row of their session.
         let default_vus = default_max_vus(f64::from(schedule.peak_rate()), timeout)
             .saturating_add(sessions.saturating_mul(VUS_PER_SESSION))
             .min(VUS_MAX);
+        // When a flag changes the arrival rate, the CLI keeps `max_vus` only if the user has set
+        // it.
         self.sets_max_vus |= max_vus.is_some();
+        // The result is a ramping arrival rate whose stages summarize the recorded start times.
         Some(Load::recorded(recording, &schedule.starts, max_vus.unwrap_or(default_vus)))
     }
 

@@ -46,6 +46,8 @@ impl<'n> Compiler<'n> {
         let timeout = self.request_timeout(fields, context);
         let redirects = self.read_integer(fields.get("redirects"), 0, REDIRECTS_MAX);
 
+        // The headers, the credentials, and the timeout include what the step inherits from
+        // `defaults`.
         let mut headers = self.headers(fields);
         let query = self.parameters(fields.get("query"));
         let body = self.body(fields, &mut headers).unwrap_or_default();
@@ -55,6 +57,8 @@ impl<'n> Compiler<'n> {
         // A step without an index has an error, so any index will do to validate its checks.
         let index_for_checks = index.unwrap_or(StepIndex(0));
         let mut checks = self.checks(index_for_checks, fields.get("check"));
+        // GraphQL reports errors with status 200, so a `graphql` body gets a check for them, unless
+        // the step has its own.
         checks.extend(self.implied_graphql_check(index_for_checks, fields));
         let captures = self.captures(fields.below("capture"));
         let retry = fields.get("retry").map(|node| self.retry(node, "http"));
@@ -78,6 +82,7 @@ impl<'n> Compiler<'n> {
             options: self.request_options(fields),
         }
         .to_call();
+        // This adds any metrics of this kind of call to the plan, so that thresholds can use them.
         self.register_protocol_metrics(&call);
         Some(RequestStep { step: index?, call, checks, captures, timeout, retry })
     }
@@ -153,6 +158,7 @@ impl<'n> Compiler<'n> {
 
     /// Reads which client the request imitates, and how it treats the cache, charsets and cookies.
     fn request_options(&mut self, fields: Fields<'n>) -> RequestOptions {
+        // Clients differ in their rules for redirects and for the values in requests.
         let like = match self.read_choice(fields.get("like").or(self.defaults.like)).as_deref() {
             Some("jmeter") => ClientRules::Jmeter,
             Some("postman") => ClientRules::Postman,
@@ -160,7 +166,9 @@ impl<'n> Compiler<'n> {
             _ => ClientRules::Browser,
         };
 
-        // `cache` is a boolean, or the word `revalidate`.
+        // `cache` is a boolean, or the word `revalidate`. With `true`, the request is skipped while
+        // its response is fresh. With `revalidate`, it is always sent, with the validators of the
+        // last response.
         let cache = fields.get("cache").and_then(|node| match self.consts.bool(node) {
             Ok(is_on) => is_on.then_some(Caching::WhileFresh),
             Err(_) => self.read_choice(Some(node)).map(|_| Caching::Revalidate),

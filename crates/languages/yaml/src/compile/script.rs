@@ -34,6 +34,7 @@ impl<'n> Compiler<'n> {
         let file_node = fields.get("file")?;
         let path = self.read(Some(file_node), Consts::text)?;
         let default_name = |_: &mut Self| Some(format!("script {path} {function}"));
+        // The index identifies the step's name, under which the script's requests are counted.
         let index = self.register_step(default_name, step.key, step.fields, context);
 
         let script = self.load_script(file_node, &path)?;
@@ -54,11 +55,14 @@ impl<'n> Compiler<'n> {
         Some(ScriptStep {
             step: index?,
             script: script.index,
+            // Unlike in a k6 test, cancelling the job does not interrupt the call at once.
             is_interrupted_on_cancel: false,
             function,
             argument,
             result: fields.get("into").and_then(|name| self.assigned_variable(name)),
+            // The call is one step of an iteration, so an exception fails that step.
             part: ScriptPart::Step,
+            // A step has no environment variables of its own.
             env: BTreeMap::new(),
             tags: self.tags(step.fields, &context.tags),
         })

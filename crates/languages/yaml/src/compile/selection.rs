@@ -82,7 +82,9 @@ fn find_workflow(plan: &Plan, name: &str) -> Result<WorkflowIndex, SelectionErro
 }
 
 /// Returns the named workflows with their dependencies and cleanups, and the test's top-level
-/// `setup` and `teardown` (its lifecycle workflows).
+/// `setup` and `teardown` (its lifecycle workflows). Dependencies are the workflows that `after`
+/// names, directly or through others. `any_end` stands for `after: { any: … }`, which starts a
+/// workflow however those have ended.
 fn running_workflows(plan: &Plan, named: &BTreeSet<WorkflowIndex>) -> BTreeSet<WorkflowIndex> {
     let mut running = named.clone();
     running.extend(named.iter().flat_map(|index| plan.dependencies_of(*index)));

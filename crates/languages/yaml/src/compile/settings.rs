@@ -50,6 +50,7 @@ impl<'n> Compiler<'n> {
                 _ => HttpVersion::Auto,
             },
             connections: self.connections(http),
+            // The next three settings limit the reuse of one connection.
             max_requests: self.read(http.get("max_requests"), |consts, node| {
                 consts.count_within(node, 1, u64::MAX)
             }),
@@ -64,6 +65,8 @@ impl<'n> Compiler<'n> {
             compression: self
                 .read(http.get("compression"), Consts::bool)
                 .unwrap_or(standard.compression),
+            // This comes from `observe`. It is the sampled fraction of traces in parts per million,
+            // or `None` to send no `traceparent` header.
             traces: self.traces(file),
         }
     }
@@ -97,6 +100,7 @@ impl<'n> Compiler<'n> {
             first_byte_timeout: self
                 .read(http.get("first_byte_timeout"), Consts::positive_duration),
             source_ips: self.addresses(net.get("source_ips")),
+            // These hosts get fixed addresses instead of a DNS lookup.
             resolve: net
                 .below("resolve")
                 .iter()
@@ -108,7 +112,8 @@ impl<'n> Compiler<'n> {
             tls: self.tls(tls),
             // The limits are read later, because they depend on the workflows.
             bandwidth: None,
-            // Test files have no keys for these.
+            // Test files have no keys to close connections after each iteration, or to block
+            // targets.
             renews_connections: false,
             blocked: Vec::new(),
         }

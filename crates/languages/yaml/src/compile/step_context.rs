@@ -92,7 +92,8 @@ impl<'n> Compiler<'n> {
         self.register_step(|_| Some(name.to_owned()), key, Fields::EMPTY, &top_level)
     }
 
-    /// Steps with the same full name share one index, and the tags of the first one.
+    /// Steps with the same full name share one index, and the tags of the first one. The index is a
+    /// position in `self.steps`, which becomes the plan's table of step names.
     fn find_or_add_step(
         &mut self,
         full_name: String,

@@ -143,6 +143,8 @@ impl<'n> Compiler<'n> {
         }
     }
 
+    /// Compiles the action of a step. `step.action` is its name, `step.value` is what follows that
+    /// name, and `step.fields` also has the options beside it. Returns `None` after an error.
     fn action(&mut self, step: WrittenStep<'n>, context: &mut StepContext<'n>) -> Option<Action> {
         if is_http(step.action) {
             let request = self.http_request(step, context)?;
@@ -157,6 +159,7 @@ impl<'n> Compiler<'n> {
 
         let WrittenStep { key, value, .. } = step;
         match step.action {
+            // `use` inserts the steps of a named block.
             "use" => self.use_block(step, context),
             "script" => Some(Action::Script(Box::new(self.script_step(step, context)?))),
             "pause" => self.pause_step(value),

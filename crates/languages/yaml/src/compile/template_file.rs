@@ -100,12 +100,14 @@ impl Compiler<'_> {
     }
 
     /// Compiles the `template` beside the action of a protocol to the key that holds its message.
+    /// `spec` describes the protocol's keys, and `given` has those that the step has written.
     pub(super) fn template_message(
         &mut self,
         node: &Node,
         spec: &Spec,
         given: Fields<'_>,
     ) -> Option<(String, JsonTemplate)> {
+        // Only HTTP requests have a `charset`.
         let file = self.read_template(node, None)?;
 
         // Protocols name their payload differently, so the first of these keys that exists is used.
@@ -131,6 +133,7 @@ impl Compiler<'_> {
             let text = self.compile_template_file(node, &file, Some(&json))?.to_expr();
             JsonTemplate::Placeholder(Expr::Call(Function::JsonDecode, vec![text]))
         } else {
+            // Without a content type, the file's extension decides how values are escaped.
             JsonTemplate::Text(self.compile_template_file(node, &file, None)?)
         };
         Some((key.name.to_owned(), message))
@@ -151,6 +154,8 @@ impl Compiler<'_> {
         }
 
         let bytes = self.read_file(node, &written, TEMPLATE_BYTES_MAX)?;
+        // A path in an included file is relative to that file. Messages show it relative to the
+        // test.
         let path = self.path_in_test(node, &written);
         let decoded = hyperscale_charset::decode(&bytes)
             .map_err(|error| cannot_read(node, &path, error).note("save the template as UTF-8"));
@@ -172,6 +177,7 @@ impl Compiler<'_> {
     }
 
     /// Compiles a template for the syntax that the content type, or else its extension, stands for.
+    /// The syntax decides how the values of placeholders are escaped, for example in a JSON string.
     pub(super) fn compile_template_file(
         &mut self,
         node: &Node,
@@ -232,6 +238,8 @@ impl Compiler<'_> {
         // A file that cannot be decoded, or that contains a NUL, is binary.
         let Ok(decoded) = hyperscale_charset::decode_or_guess(bytes) else { return };
         let text: &str = &decoded.text;
+        // Only a placeholder that would have a value here counts, so a shell script's `${1}` does
+        // not.
         let Some(at) = find_placeholder(text, &self.names()) else { return };
         if text.contains('\0') {
             return;
@@ -246,6 +254,7 @@ impl Compiler<'_> {
         .note(format!(
             "to fill them in, give the step or the part `template: {path}` instead of `file`"
         ));
+        // The path itself has a placeholder, which the rows of a data source fill in.
         if self.is_runtime_value(node) {
             draft =
                 draft.note("a row cannot choose a template, so give each one a step with `when`");

@@ -72,6 +72,7 @@ impl<'n> Compiler<'n> {
             && self.validate_filter_tags(&filter, &condition.subject, expect.span)
             && state == PlanState::Complete
         {
+            // This reports filters that match nothing that the test can record.
             self.check_filter(&condition.subject.name, expect.span, &filter, &patterns, plan);
         }
 
@@ -79,7 +80,9 @@ impl<'n> Compiler<'n> {
         let is_counter = subject.kind == MetricKind::Counter;
         Some(Threshold {
             // A counter that was never incremented has no data. Both of these flags make it count
-            // as 0, and k6's rules also evaluate it regardless of the sample size.
+            // as 0, and k6's rules also evaluate it regardless of the sample size. A custom metric
+            // is declared by the test. A flow metric is built in, and measures iterations, groups
+            // or loops.
             starts_at_zero: is_counter && subject.family == MetricFamily::Custom,
             uses_k6_rules: is_counter && matches!(subject.family, MetricFamily::Flow(_)),
             expression: expression.trim().to_owned(),
@@ -198,6 +201,8 @@ impl<'n> Compiler<'n> {
         // iterations, groups or loops, so it has a workflow but no step.
         let has_tags = subject.source() != Some(Source::Load);
         let is_flow = matches!(subject.family, MetricFamily::Flow(_));
+        // Each rule has a filter, whether this metric allows it, and the metrics that the error
+        // names.
         let rules = [
             ("workflow", has_tags, "request metrics"),
             ("step", has_tags && !is_flow, "request metrics"),
@@ -208,6 +213,7 @@ impl<'n> Compiler<'n> {
 
         let mut are_valid = true;
         for (name, is_allowed, meant_for) in rules {
+            // A filter is either a key beside `expect`, or is in braces within the condition.
             let span = match fields.entry(name) {
                 Some((key, _)) => key.span,
                 None if condition.filters.iter().any(|(tag, _)| tag == name) => condition_span,

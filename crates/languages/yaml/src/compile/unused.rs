@@ -53,6 +53,7 @@ fn unused_names(
             continue;
         }
         for (name, key, value) in Fields::of(node).iter() {
+            // `root` is the merged tree of all files, and `span.source` identifies a key's file.
             if includes.contains_key(&key.span.source) {
                 unused.entry(name).or_default().push(value);
             } else {

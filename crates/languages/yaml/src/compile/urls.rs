@@ -87,6 +87,8 @@ impl Compiler<'_> {
         // Constants are substituted now, except those that must be treated like run-time values.
         let text = node.as_text()?;
         let is_relative = text.starts_with('/');
+        // `before` is the text that precedes the constant. A constant that stays a placeholder is
+        // escaped when the worker renders the URL.
         let stays_placeholder = |before: &str, constant: &str| {
             needs_runtime_handling(constant) && (is_relative || is_past_host(before))
         };
@@ -102,6 +104,7 @@ impl Compiler<'_> {
         if !is_relative && let Some(complete) = url.as_literal() {
             self.warn_of_invalid_final_port(complete, node.span, "the URL");
         }
+        // The pieces are literal texts and placeholders. The first one has been checked above.
         for piece in url.0.iter().skip(1) {
             if let Piece::Text(text) = piece
                 && let Err(error) = check_characters(text)

@@ -176,6 +176,8 @@ impl Compiler<'_> {
         Some(fold_constant(template))
     }
 
+    /// Compiles a scalar to finished JSON text (`Constant`), to an expression whose value becomes
+    /// JSON for each request (`Placeholder`), or to a string with placeholders.
     fn json_scalar(&mut self, node: &Node, scalar: &Scalar) -> Option<JsonTemplate> {
         if !has_placeholder(node) {
             let value = scalar_value(scalar);
@@ -198,6 +200,8 @@ impl Compiler<'_> {
             .ok_or_report(whole.map_err(|error| expr_error(node, error)))?
             .map(|typed| typed.expr)
         {
+            // A placeholder with only constants, such as `${vars.size}`, has already been
+            // evaluated.
             Some(Expr::Literal(value)) => Some(JsonTemplate::Constant(value.json_text())),
             Some(expr) => Some(JsonTemplate::Placeholder(expr)),
             None => self.json_string(node),

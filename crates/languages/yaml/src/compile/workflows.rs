@@ -69,6 +69,8 @@ impl<'n> Compiler<'n> {
             } else {
                 self.workflow(outline)
             };
+            // These report a `pause: { until: … }` that cannot bring VUs together, a `fail` that
+            // the workflow's `on_error: abort` does not cover, and `stop: session` in `each_vu`.
             self.warn_of_missed_rendezvous(outline.fields, &workflow);
             self.warn_of_fail_without_abort(outline.fields, &workflow);
             self.refuse_restart_in_each_vu(outline.fields, &workflow);
@@ -111,6 +113,7 @@ impl<'n> Compiler<'n> {
             let index = workflow_index(outlines.len());
             let fields = Fields::of(node);
             let mut after = self.after(name, fields, &names);
+            // All other workflows wait for the `setup`, and the `teardown` waits for all others.
             lifecycle.add_dependencies(name, index, &mut after);
             let locals = self.find_locals(fields);
             let publish = self.publish(key, fields, &locals);
@@ -238,6 +241,7 @@ impl<'n> Compiler<'n> {
         let fields = outline.fields;
         let each_vu = fields.below("each_vu");
         let tags = self.tags(fields, &self.file_tags.clone());
+        // The context names the steps, and collects the longest timeout of their requests.
         let mut context = StepContext::new(outline.index, outline.name, tags);
 
         // The steps are compiled before the VU's setup, but must know which of its variables hold
@@ -275,6 +279,8 @@ impl<'n> Compiler<'n> {
             start_after: self.read(fields.get("start_after"), Consts::duration).unwrap_or_default(),
             graceful_stop: self.graceful_stop(fields),
             cores: self.cores(fields),
+            // This is the most that the running load may be scaled to, in percent of its planned
+            // size.
             ceiling: self.read(fields.get("ceiling"), Consts::ceiling),
             on_error: self.on_error(fields).unwrap_or_default(),
             vu_setup,

@@ -117,6 +117,7 @@ fn parse_page(protocols: Registry, name: &'static str, source: &'static str) -> 
             } else {
                 topic.body.extend(["```yaml\n", example.as_str(), "\n```\n"]);
             }
+            // The reference shows each key with an excerpt from these examples.
             topic.examples.push(example);
         } else {
             topic.body.extend([line, "\n"]);

@@ -38,6 +38,7 @@ pub(super) fn foreign_syntax(
 ) -> Option<Draft> {
     match section.name {
         "step" => {
+            // A flattened action has a scalar where our syntax has a mapping with nested keys.
             let action = suggestions::find_flattened_action(entries)?;
             let name = action.key.as_text().unwrap_or_default();
 
@@ -50,6 +51,7 @@ pub(super) fn foreign_syntax(
             Some(draft.note(action.advice))
         }
         "stage" => {
+            // This recognizes k6's `{ duration: 30s, target: 20 }`.
             let advice = suggestions::instead_of_stage(entries)?;
             let message = "a stage needs either `to` and `over`, or `hold`";
             Some(Draft::error(span.first_byte(), message).note(advice))

@@ -54,6 +54,8 @@ pub(super) fn describe_kind(protocols: Registry, kind: &Kind) -> String {
         Kind::Json => "any value".to_owned(),
         Kind::Choice(names) => list_choices(names),
 
+        // A section is a mapping with fixed keys, which has a heading in the reference. In a `Map`,
+        // the user chooses the keys.
         Kind::Section(name) if *name == STEP.name => "a step".to_owned(),
         Kind::Section(name) => {
             format!("a mapping ({})", section_named(protocols, name).heading.to_lowercase())

@@ -57,6 +57,8 @@ struct Subtree {
 }
 
 impl Builder {
+    /// Builds the tree in `self.root`. Returns the error that ends parsing, and leaves the others
+    /// in `self.errors`. `source` converts the parser's character positions to byte ranges.
     fn read_events(&mut self, source: &SourceMap<'_>) -> Result<(), Draft> {
         let mut parser = Parser::new_from_str(source.text);
         while let Some(result) = parser.next_event() {

@@ -93,7 +93,8 @@ impl Builder {
     }
 
     /// Inserts or moves a child in front of the sibling `next`, or to the end if that is `None`.
-    /// Text that follows a text node is merged into that node.
+    /// Text that follows a text node is merged into that node. Nodes are indexes into `tree.nodes`,
+    /// and a `Link` is a compact optional index.
     fn insert(&self, parent: usize, next: Option<usize>, child: NodeOrText<usize>) {
         let tree = &mut *self.tree.borrow_mut();
         let nodes = &mut tree.nodes;
@@ -105,6 +106,7 @@ impl Builder {
         let node = match child {
             NodeOrText::AppendNode(node) => node,
             NodeOrText::AppendText(text) => {
+                // `extend_text` returns false, and changes nothing, if the node is not text.
                 if let Some(previous) = previous
                     && tree.extend_text(previous, &text)
                 {

@@ -161,6 +161,7 @@ fn write_as_css(found: &Captures<'_>, css: &mut String) -> fmt::Result {
         (Some("haschild("), _) => css.write_str(":has(>"),
         (Some(word @ ("first" | "last")), _) => write!(css, ":{word}-child"),
         (_, Some(text)) => write!(css, ":contains({})", quote(text)),
+        // The remaining matches need no translation, such as strings, `:is(`, and `:first-`.
         _ => css.write_str(&found[0]),
     }
 }

@@ -162,7 +162,7 @@ impl<'a> Lexer<'a> {
         Some((Token::Text(at..end), end))
     }
 
-    /// Reads a comment or a doctype, which starts with `<!` or `<?`.
+    /// Reads a comment or a doctype, which starts with `<!` or `<?`. `at` is the offset of the `<`.
     #[inline(never)]
     fn declaration(&self, at: usize) -> Option<(Token, usize)> {
         match &self.text.as_bytes()[at + 1..] {

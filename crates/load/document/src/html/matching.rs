@@ -335,10 +335,13 @@ impl selectors::Element for Candidate<'_> {
             PseudoClass::Disabled => self.is_one_of(CAN_BE_DISABLED) && self.is_disabled(),
             PseudoClass::Lang(language) => self.has_language(language),
 
+            // The parser has lowercased `text`. `scope` says whether the text of descendants
+            // counts.
             PseudoClass::Contains { text, scope } => {
                 self.text(*scope).to_lowercase().contains(text)
             }
             PseudoClass::Matches { pattern, scope } => pattern.0.is_match(&self.text(*scope)),
+            // This is `[name#=regex]`, which the parser rewrites as a pseudo-class.
             PseudoClass::Attribute(name, pattern) => {
                 self.attribute(name).is_some_and(|value| pattern.0.is_match(value))
             }

@@ -74,7 +74,8 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    /// Classifies an element by its lowercase name.
+    /// Classifies an element by its lowercase name. Our fast tree builder chooses its rules by this
+    /// kind, and leaves a page with an `Unsupported` element to html5ever.
     fn of(name: &str) -> Self {
         match name {
             "html" => Self::Html,

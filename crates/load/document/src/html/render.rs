@@ -42,6 +42,7 @@ impl Tree {
                 Data::Comment(text) => html.extend(["<!--", text, "-->"]),
                 // Text that is rendered without its parent is always escaped.
                 Data::Text(text) if node != root && self.is_raw_text(node) => html.push_str(text),
+                // This escapes markup, with numeric references for quotes and carriage returns.
                 Data::Text(text) => Escaping::NumericQuotes.escape_into(text, html),
                 Data::Element(name) => {
                     let name = &*name.local;

@@ -331,6 +331,8 @@ impl<'a> Scanner<'a> {
             return Some(end);
         }
 
+        // `Content` says whether an element contains tags or only text. It is `None` for
+        // `plaintext`, which never ends.
         let content = if is_foreign { Content::Markup } else { Content::of(&name)? };
         let is_foreign = is_foreign && !has_html_children(&name);
         if content == Content::Markup {

@@ -28,7 +28,9 @@ pub(super) fn parse_limit(
     plain_number.or_else(|| convert_to_custom_unit(token.text, unit)).ok_or(error)
 }
 
-/// Parses a duration, a percentage, a size or a rate. Any other unit takes a plain number.
+/// Parses a duration, a percentage, a size or a rate. Any other unit takes a plain number. The
+/// result is in seconds, in bytes, a fraction, or an amount per second. `rate_of` gives the unit
+/// before `/s`, or `None` if the unit is not a rate.
 fn parse_in_unit(token: Token<'_>, unit: &Unit) -> Result<f64, ConditionError> {
     let text = token.text;
     if text.is_empty() {

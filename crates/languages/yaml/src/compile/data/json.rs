@@ -69,6 +69,7 @@ impl<'n> Compiler<'n> {
         file: DataFile<'_, 'n>,
     ) -> Result<Rows, Draft> {
         let (text, encoding) = self.json_text(bytes, file)?;
+        // `detected` describes the file's format in the output of `hyperscale plan`.
         let mut rows = Rows { detected: Some(format!("JSON lines in {encoding}")), ..Rows::new() };
 
         for (line, number) in text.lines().zip(1..) {

@@ -1,4 +1,7 @@
 //! Rows of CSV files and workbooks.
+//!
+//! Rows are first read into a packed form, in which bytes that never occur in UTF-8 separate rows
+//! and values, so that nothing is escaped. A blob is the encoded table that workers receive.
 
 use hyperscale_data_files::Options;
 use hyperscale_plan::limits::{COLUMNS_MAX, DATA_BYTES_MAX};

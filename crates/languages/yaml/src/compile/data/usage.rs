@@ -13,8 +13,9 @@ impl Compiler<'_> {
     pub(in crate::compile) fn check_data_use(&mut self, file: Fields<'_>, plan: &Plan) {
         let written = file.below("data");
 
-        // VUs that keep a unique row need one each. After an error, this cannot be checked,
-        // because the sizes of sources and loads may be defaults.
+        // VUs that keep a unique row need one each. After an error, this cannot be checked, because
+        // the sizes of sources and loads may be defaults. If each datacenter runs the whole load,
+        // each one needs rows for all of its VUs.
         if !self.collector.has_errors()
             && let Err(error) = plan.check_vu_rows(minimum_datacenters(plan))
             && let Some((key, _)) = written.entry(&error.source_name)

@@ -10,13 +10,15 @@ use crate::yaml::Node;
 const SUGGESTIONS_MAX: usize = 4;
 
 impl Compiler<'_> {
-    /// Returns the named executor, or the one that matches the keys.
+    /// Returns the named executor, or the one that matches the keys. Returns `None` after an error,
+    /// which validation has already reported if a name or a key is unknown.
     pub(super) fn executor(&mut self, key: &Node, fields: Fields<'_>) -> Option<&'static Executor> {
         if let Some(node) = fields.get("executor") {
             let name = self.read_choice(Some(node))?;
             return EXECUTORS.iter().find(|executor| executor.name == name);
         }
 
+        // `LOAD` has the keys of all executors.
         let given: Vec<&str> = fields.names().filter(|name| LOAD.has(name)).collect();
         let candidates: Vec<&Executor> =
             EXECUTORS.iter().filter(|executor| matches_keys(executor, &given)).collect();
@@ -24,6 +26,7 @@ impl Compiler<'_> {
             [only] => Some(only),
             // Only the two ramping executors have the same required keys.
             [_, _, ..] => {
+                // A stage such as `to: 100/s` ramps a rate, and `to: 100` ramps VUs.
                 let name = if self.has_rate_stage(fields) {
                     "ramping-arrival-rate"
                 } else {

@@ -127,7 +127,8 @@ impl Schedule {
     }
 }
 
-/// Reads the time and the session of each row, in the order of the data source.
+/// Reads the time and the session of each row, in the order of the data source. `blob` has the
+/// source's encoded rows, which `RowIndex` locates and parses one at a time.
 fn read_rows(
     source: &DataSource,
     blob: &[u8],

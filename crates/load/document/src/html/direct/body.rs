@@ -16,7 +16,8 @@ use crate::html::tree::AttributeRange;
 
 impl DirectBuilder<'_> {
     /// Closes the elements that a start tag implicitly ends, and adds its element. Arms that do not
-    /// return go on to open that element.
+    /// return go on to open that element. `find_open` searches outward, up to a boundary. For
+    /// `ends_table_part`, that is a table, a cell, a caption, or a template.
     #[inline]
     pub(super) fn start_in_body(&mut self, tag: StartTag) -> Option<()> {
         match tag.kind {
@@ -60,6 +61,7 @@ impl DirectBuilder<'_> {
             }
             Kind::Preformatted => {
                 self.end_paragraph()?;
+                // HTML ignores a line feed directly after `<pre>`, so the next token drops it.
                 self.skips_line_feed = true;
             }
             Kind::ListItem | Kind::Definition => {
@@ -73,7 +75,8 @@ impl DirectBuilder<'_> {
             Kind::Form if self.form.is_some() => return Some(()),
             Kind::Form => {
                 self.end_paragraph()?;
-                // The form is the next node to be added.
+                // The form is the next node to be added. `insert_element` assigns later controls,
+                // such as inputs, to it.
                 self.form = Some(self.tree.nodes.len());
             }
 
@@ -121,6 +124,7 @@ impl DirectBuilder<'_> {
             // The body stays open, because any later content still belongs to it.
             Kind::Body | Kind::Html => {
                 self.find_in_scope(Kind::Body)?;
+                // The mode decides where a following comment goes. Other content resumes the body.
                 self.mode = if kind == Kind::Body { Mode::AfterBody } else { Mode::AfterHtml };
                 None
             }

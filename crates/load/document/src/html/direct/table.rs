@@ -10,7 +10,9 @@ use crate::html::names::Kind;
 
 impl DirectBuilder<'_> {
     /// Handles a start tag within a table, but outside its cells and caption. Each round of the
-    /// loop opens or closes one element, until the current element can contain the new one.
+    /// loop opens or closes one element, until the current element can contain the new one. A
+    /// `RowGroup` is `thead`, `tbody`, or `tfoot`. `HeadText` is an element that contains only text
+    /// and is allowed in the head.
     pub(super) fn start_in_table(&mut self, tag: StartTag) -> Option<()> {
         let is_hidden = |input_type: &str| input_type.eq_ignore_ascii_case("hidden");
         loop {
