@@ -63,6 +63,7 @@ pub fn compile_body(
             continue;
         }
 
+        // `end` is the offset in `text` after the closing brace.
         let Placeholder { ast, end } = parse_placeholder(text, start)?;
         let source = &text[start + "${".len()..end - "}".len()];
         compiler.push_placeholder(&ast, start..end, source, names)?;
@@ -141,6 +142,7 @@ impl BodyCompiler {
             return Err(ExprError::new(at, "a placeholder cannot follow a backslash in JSON"));
         }
 
+        // `check` compiles the syntax tree: it resolves the names in scope, and checks the types.
         let expr = match raw_argument(ast) {
             Some(argument) => {
                 self.sample = None;

@@ -43,6 +43,7 @@ pub fn compile_template(text: &str, names: &Names<'_>) -> Result<Template, ExprE
 
 /// Like [`compile_template`], but lets a constant string remain a placeholder, so that it can be
 /// escaped at run time. `keeps_placeholder` receives the preceding literal text and the constant.
+/// URLs need this for a constant with a character such as `#` in their path or query.
 ///
 /// # Errors
 ///

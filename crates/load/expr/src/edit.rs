@@ -45,7 +45,8 @@ pub(crate) fn merge(mut document: Value, mut changes: Value) -> Result<Value, Ev
     bounded(Value::Map(members))
 }
 
-/// Returns a map without some names, or a list without one position.
+/// Returns a map without some names, or a list without one position. For a map, `keys` is one name
+/// or a list of names. This implements both `doc.without(keys)` and `doc - keys`.
 pub(crate) fn without(mut document: Value, keys: &Value) -> Result<Value, EvalError> {
     document.keep_order();
 

@@ -38,10 +38,12 @@ impl Evaluate for Expr {
             }
 
             Self::Binary(op, left, right) => eval_binary(*op, left, right, scope),
+            // This is `value in low..high`, which includes both bounds.
             Self::InRange(value, low, high) => eval_range(value, low, high, scope),
             Self::Unary(UnaryOp::Not, operand) => Ok(Value::Bool(!operand.is_true(scope)?)),
             Self::Unary(UnaryOp::Negate, operand) => operations::negate(operand.eval(scope)?),
 
+            // A missing field or element is an error, and does not evaluate to `null`.
             Self::Member(object, name) => operations::member(object.eval(scope)?, name),
             Self::Index(container, index) => {
                 let container = container.eval(scope)?;

@@ -92,6 +92,7 @@ pub(crate) fn lex(text: &str, extent: Extent) -> Result<Vec<SpannedToken>, ExprE
         tokens.push(token);
     }
 
+    // For a placeholder, this position tells the parser where the surrounding text resumes.
     tokens.push(SpannedToken { token: Token::End, at: at..at });
     Ok(tokens)
 }

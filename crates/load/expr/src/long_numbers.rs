@@ -15,7 +15,8 @@ pub(crate) enum Syntax {
     XPath,
 }
 
-/// Returns the positions of the long numbers outside of strings.
+/// Returns the positions of the long numbers outside of strings. A number is long if its magnitude
+/// is at least `LONG_FROM`.
 pub(crate) fn find(text: &str, syntax: Syntax) -> Vec<Range<usize>> {
     let bytes = text.as_bytes();
     let is_in_word =

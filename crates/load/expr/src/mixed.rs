@@ -63,6 +63,7 @@ pub(crate) fn check_mismatch(
     let is_sentinel = parse_number(text).is_none()
         && [left.expr, right.expr].iter().any(|expr| matches!(expr, Expr::Literal(Value::Text(_))));
     if !is_sentinel {
+        // The warning appears in the test's report, and does not fail the step.
         scope.warn(WARNING);
     }
     Ok(())

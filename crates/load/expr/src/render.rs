@@ -31,6 +31,7 @@ impl Render for JsonTemplate {
             Self::Text(template) => {
                 let mut text = String::new();
                 template.render(scope, &mut text)?;
+                // `quote` appends a JSON string, with quotes and escapes.
                 quote(&text, out);
             }
             // A value that is a single placeholder keeps its type instead of becoming a string.

@@ -1,7 +1,9 @@
 //! Reads single rows from the blob of a data source.
 //!
 //! A blob is either in the format of [`packed_rows`], or a sequence of JSON values, normally one
-//! per line.
+//! per line. The packed format is for tables that would be too large as JSON. It marks rows and
+//! separates their values with two bytes that never occur in UTF-8, so all of its values are
+//! strings.
 
 use std::io::BufRead as _;
 use std::sync::Arc;
@@ -73,7 +75,8 @@ enum RowFault {
 }
 
 /// Finds the offset of each row. Rows are validated only when they are read, because a core that is
-/// blocked for too long counts as hung.
+/// blocked for too long counts as hung. `count` is the number of rows that the plan declares for
+/// the source.
 fn row_offsets(blob: &[u8], count: u64) -> Result<Vec<u32>, RowFault> {
     if packed_rows::is_packed(blob) {
         return Ok(packed_rows::starts(blob).map(u32::try_from).collect::<Result<_, _>>()?);
@@ -102,6 +105,7 @@ fn row_offsets(blob: &[u8], count: u64) -> Result<Vec<u32>, RowFault> {
     }
 }
 
+/// Parses the row with the index `row`. `starts` is the result of `row_offsets` for this blob.
 fn parse_row(
     source: &DataSource,
     blob: &[u8],

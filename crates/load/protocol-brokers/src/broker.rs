@@ -80,7 +80,8 @@ impl<B: Broker> Protocol for BrokerProtocol<B> {
             return Err(StepError::UrlParameter { name: name.clone() }.into());
         }
 
-        // This can turn the stamp off, so it precedes the check of `receivers`.
+        // `receivers` is the number of expected deliveries. Counting them needs the stamp, a header
+        // that numbers the messages. `read_keys` can turn the stamp off, so it comes first.
         let (login, options) = B::read_keys(&keys, &url, &mut step)?;
         if let Some(message) = &step.publish
             && message.receivers.is_some()
@@ -127,8 +128,9 @@ impl<B: Broker> Protocol for BrokerProtocol<B> {
         let peer_index = session.find_or_add_peer(&call.server);
         let peer = &mut session.peers[peer_index];
 
-        // The response is empty until a message arrives. `Refused` also means "not sent yet".
-        // The effect records whether the call has changed data on the server.
+        // `keep_message` sets the headers and the body that checks read, which are empty until a
+        // message arrives. The effect records whether the call has changed data on the server, and
+        // so whether a retry is safe. `Refused` also means "not sent yet".
         answer.keep_message("", b"");
         answer.trace.effect.set(Some(Effect::Refused));
 
@@ -141,6 +143,7 @@ impl<B: Broker> Protocol for BrokerProtocol<B> {
             result = result.and(peer.close().await);
         }
 
+        // This includes the bytes that were transferred in the background since the last step.
         peer.count_traffic(answer.trace);
         if call.step.closes {
             session.peers.swap_remove(peer_index);
@@ -202,6 +205,7 @@ impl<B: Broker> Session<B> {
         let kind = match incoming {
             Ok(IncomingMessage { peer, inbox, delivery }) => {
                 let peer = &mut self.peers[peer];
+                // This records the message's metrics, and acknowledges it to the broker if needed.
                 peer.count_and_acknowledge(inbox, &delivery, answer)?;
                 peer.count_traffic(answer.trace);
                 answer.keep_message(&delivery.header_lines(), &delivery.payload);
@@ -210,6 +214,7 @@ impl<B: Broker> Session<B> {
             Err(failure) => {
                 self.peers.retain(|peer| peer.server.socket != Some(connection));
                 answer.keep_message("", failure.message.as_bytes());
+                // Unlike a WebSocket, a broker connection has no close code.
                 EventKind::End(None)
             }
         };

@@ -70,6 +70,7 @@ impl Broker for Mqtt {
         vu: VuContext<'_>,
         trace: &Trace,
     ) -> Result<Self, Failure> {
+        // Passing the VU applies its bandwidth limit, and resumes its TLS sessions.
         let mut wire = Wire::open(shared, &server.url.origin, Some(vu), trace).await?;
         let version = server.login.version;
         let mut connect = BytesMut::new();
@@ -77,6 +78,8 @@ impl Broker for Mqtt {
 
         let mut tunnel = None;
         if server.url.scheme.starts_with("ws") {
+            // `mqtt` is the WebSocket subprotocol. After the upgrade, the tunnel does no I/O, so
+            // `write` only wraps the packet in a frame.
             let mut websocket =
                 Box::new(Tunnel::open(&mut wire, &server.url, "mqtt", trace).await?);
             websocket.write(&connect);
@@ -106,6 +109,7 @@ impl Broker for Mqtt {
             heartbeat(keep_alive_seconds),
             Box::new(move |input, state| reader::read(version, input, state)),
         );
+        // This starts the background task that reads packets into `state`, and sends the pings.
         let link = Link::new(transport, state);
         Ok(Self { link, version, last_packet_id: 0, is_from_script: server.socket.is_some() })
     }
@@ -157,6 +161,8 @@ impl Broker for Mqtt {
             Outgoing::Publish { id, topic: &message.topic, payload, headers, qos, retains };
         self.link.write(|out| packet.write(self.version, out))?;
 
+        // This sends the buffered packet, and waits for PUBACK with QoS 1 or for PUBCOMP with QoS
+        // 2. MQTT has no reply message, so success is always `None`.
         let needs_response = qos > 0;
         self.link.complete_publish(needs_response, trace).await
     }

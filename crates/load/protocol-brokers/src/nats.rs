@@ -96,7 +96,8 @@ impl Broker for Nats {
         let LoggedIn { wire, payload_bytes_max } =
             login::connect(shared, &server.url, vu, trace).await?;
 
-        // The server sends pings, so the client needs no heartbeat.
+        // The first `None` means no WebSocket tunnel, and the second no heartbeat, because the
+        // server sends the pings. `Link` runs the reader in a background task.
         let in_flight = Rc::<InFlight>::default();
         let for_reader = Rc::clone(&in_flight);
         let transport = Transport::new(
@@ -150,6 +151,7 @@ impl Broker for Nats {
             )));
         }
 
+        // The step waits for a reply from a service or from JetStream, for a pong, or for nothing.
         let reply_subject = match options.confirmation {
             Confirmation::Reply => Some(self.next_reply_subject().await?),
             Confirmation::Pong | Confirmation::None => None,
@@ -170,6 +172,7 @@ impl Broker for Nats {
         }
 
         let needs_response = options.confirmation != Confirmation::None;
+        // This sends the buffered bytes, and records in `trace` whether the server has the message.
         let reply = self.link.complete_publish(needs_response, trace).await?;
         if let Some(reply) = &reply {
             check_publish_reply(reply, trace)?;
@@ -299,16 +302,19 @@ impl Nats {
             reply = self.call_consumer_api(&format!("DURABLE.CREATE.{full_name}"), body).await?;
         }
         reply.check()?;
+        // A group's existing consumer may have been created for another subject, which is an error.
         reply.check_subject(subject)?;
 
         let deliver_to: Subject = unique_subject().parse().map_err(protocol_violation)?;
         let subscribe = ClientOp::Subscribe {
             id: subscription_id(inbox),
             subject: deliver_to.clone(),
+            // The members of a group divide the messages by pulling from the same consumer.
             queue_group: None,
         };
         self.send_and_confirm(Some(&subscribe)).await?;
 
+        // A step that closes the connection pulls once, and only as many messages as it receives.
         let prefetch = if options.pulls_once { None } else { Some(options.prefetch) };
         let consumer =
             PullConsumer { inbox, full_name, is_temporary, deliver_to, prefetch, consumed: 0 };

@@ -210,6 +210,8 @@ impl Visit {
 
     /// Copies the driver's response into `answer`, and returns the result of the call.
     fn process_reply(&self, reply: Reply, answer: &mut Answer<'_>) -> Result<Outcome, Failure> {
+        // `line` is the whole JSON response. `head` has the fields that are already parsed from it,
+        // because plug-ins have them too.
         let Reply { head, line, .. } = reply;
         let report: Report<'_> = serde_json::from_slice(&line).map_err(|error| {
             Failure::new(Outcome::Protocol, format!("invalid response from the browser: {error}"))
@@ -218,6 +220,7 @@ impl Visit {
         answer.trace.status.set(head.status);
         self.record_traffic(answer);
         report.record_samples(answer);
+        // Checks and scripts read this body. The empty string means that there are no headers.
         answer.keep_message("", report.body.map_or("", RawValue::get).as_bytes());
 
         // The driver sets these fields only after an error.
@@ -226,6 +229,7 @@ impl Visit {
         };
         let screenshot =
             report.screenshot.filter(|image| image.len() <= Exchange::SCREENSHOT_BYTES_MAX);
+        // The engine attaches the screenshot to its example of the failed request.
         answer.trace.rare().screenshot.replace(screenshot);
 
         // A final page with an error status is still a response, which a check may accept.
@@ -341,6 +345,7 @@ impl Protocol for Browser {
             }
             Call::Operation { operation, .. } => visit.request("operation", operation).await?,
             Call::Begin => {
+                // The script passes this number back with each of its operations.
                 answer.keep_message("", visit.number.to_string().as_bytes());
                 return Ok(Outcome::Ok);
             }

@@ -105,6 +105,7 @@ impl Protocol for GraphqlWs {
         vu: VuContext<'_>,
         answer: &mut Answer<'_>,
     ) -> Result<Outcome, Failure> {
+        // A connection is reusable if it is open, and has the same URL, headers, and `init`.
         if let Some(mut previous) = session.client.take_if(|client| !client.is_reusable_for(call)) {
             // Reconnecting must not hide that the connection broke between two steps.
             if let Some(failure) = previous.connection.take_abnormal_end() {
@@ -120,6 +121,7 @@ impl Protocol for GraphqlWs {
             ),
         };
 
+        // This starts the operation, and reads its results into `answer` until it has enough.
         let result = client.run(call, answer).await;
         if call.closes {
             Self::close(session).await;

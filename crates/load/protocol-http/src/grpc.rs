@@ -191,11 +191,15 @@ impl Protocol for Grpc {
 
             // VUs share the prepared method, so a VU with an OAuth token works on a copy.
             Call::Complete(method) => {
+                // This call starts and ends within the step, even if its method streams.
                 let authorized = method.with_token(vu.token);
                 let method = authorized.as_ref().unwrap_or(method);
+                // If the message types are not known yet, this asks the server through reflection.
                 let resolved = resolve_method(&session.core, method, answer).await?;
                 complete_call(&session.core, method, resolved, answer).await
             }
+            // These streams stay open between steps. Only opening one sends headers, and so the
+            // token.
             Call::Stream { id, operation: StreamOp::Open(method) }
                 if let Some(authorized) = method.with_token(vu.token) =>
             {

@@ -217,6 +217,8 @@ impl Scanner<'_> {
         let tokens = self.find_tokens(bytes, quotes, tabs_and_newlines);
         let in_objects = self.pair_brackets(start, tokens.openings | tokens.closings)?;
         let misplaced = self.check_token_order(&tokens, in_objects);
+        // A string must not contain control characters. Outside of strings, those that are not
+        // whitespace are classified as scalars, which `check_scalars` rejects.
         if (controls & tokens.strings) | misplaced != 0 {
             return None;
         }
@@ -286,6 +288,7 @@ impl Scanner<'_> {
     #[inline(always)]
     fn check_scalars<V: Vector>(&mut self, start: usize, bytes: V, tokens: &Tokens) -> Option<()> {
         let Tokens { scalars, after_scalars, scalar_starts, .. } = *tokens;
+        // A number that ended with the previous block, such as `1.`, still needs its last check.
         if scalars | after_scalars == 0 {
             return Some(());
         }
@@ -346,6 +349,7 @@ impl Scanner<'_> {
             let span_count = self.spans.len() as u32;
 
             if bracket & OPENING_BIT != 0 {
+                // The limit is 128, which is the number of bits in `object_levels`.
                 if self.depth == DEPTH_MAX {
                     return None;
                 }

@@ -107,7 +107,9 @@ impl Nesting<'_> {
     }
 }
 
-/// Validates a whole text, and adds a span for each of its lists and objects.
+/// Validates a whole text, and adds a span for each of its lists and objects. Lookups use the spans
+/// to skip nested values. This is the fallback for texts that the faster vectorized scanner
+/// rejects: invalid JSON, and a single scalar.
 pub(super) fn scan(bytes: &[u8], spans: &mut Vec<Span>) -> ScanResult {
     if u32::try_from(bytes.len()).is_err() {
         return Err(ScanError { offset: 0, kind: JsonErrorKind::Limit });
@@ -208,6 +210,7 @@ pub(super) fn string(bytes: &[u8], mut at: usize) -> ScanResult {
         match bytes.get(at) {
             Some(b'"') => return Ok(at + 1),
             Some(b'\\') => at = escape(bytes, at + 1)?,
+            // At the end of the text, `with_line_and_column` changes this to `EndsEarly`.
             Some(0..0x20) | None => return expected(at, "text without control characters"),
             Some(_) => at += 1,
         }

@@ -18,6 +18,7 @@ pub(super) fn binary_type(
 ) -> Result<Ty, ExprError> {
     match op {
         BinaryOp::And | BinaryOp::Or => {
+            // This also accepts `Ty::Any`, a value whose type is known only at run time.
             require_type(&left.ast.at, left.ty, Ty::Bool)?;
             require_type(&right.ast.at, right.ty, Ty::Bool)?;
         }

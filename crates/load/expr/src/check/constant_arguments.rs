@@ -42,7 +42,9 @@ impl Arguments<'_> {
             Function::TimeParse => self.check_input_format(1),
             Function::Escape => self.check_escape_syntax(1),
 
+            // `sequence("name")` draws a unique number from the counter of that name.
             Function::Sequence => self.required_text(0, "name of a sequence").map(drop),
+            // These return one row of a data source, and its number of rows.
             Function::Row | Function::Rows => self.check_data_source(0),
             Function::Fake => self.check_choice(0, "kind of fake data", &fake::KINDS),
             Function::RandomInt => self.check_bounds(0, 1),

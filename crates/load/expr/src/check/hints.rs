@@ -100,6 +100,8 @@ fn name_hint(name: &str, names: &Names<'_>) -> Option<String> {
         return Some(format!("write `{equivalent}`"));
     }
 
+    // This is the first workflow of the test that sets a variable of this name. `runtime` is absent
+    // where the test file requires a constant.
     let defining_workflow =
         names.runtime.and_then(|runtime| runtime.workflow_by_variable.get(name));
     let looks_like_env_variable = name.len() > 2 && !name.contains(char::is_lowercase);

@@ -82,10 +82,12 @@ fn misused_name(name: &str, at: &Range<usize>, names: &Names<'_>) -> Option<Expr
         return Some(not_constant(at, name));
     }
 
+    // A namespace is a prefix such as `env` or `vu`.
     if NAMESPACES.contains(&name) {
         let error = ExprError::new(at.clone(), format!("`{name}` is not a value"));
         return Some(error.note(format!("specify a field: `{name}.…`")));
     }
+    // Within a check, the caller would already have resolved this name.
     if RESPONSE_NAMES.contains(&name) {
         let note = match name {
             "status" => "keep it with `capture: { code: { status: true } }`, and use `code`",
@@ -95,6 +97,7 @@ fn misused_name(name: &str, at: &Range<usize>, names: &Names<'_>) -> Option<Expr
     }
 
     // A workflow can read the values that others publish, but only if it waits for them.
+    // `published` has the names of the workflows that it waits for with `after`.
     let runtime = names.runtime?;
     if runtime.published.contains_key(name) {
         let error = ExprError::new(at.clone(), format!("`{name}` is a workflow, not a value"));

@@ -30,9 +30,11 @@ pub(super) fn call(
     match (function, args) {
         // The response.
         (Function::Header, [name]) => inspect::header(name, scope),
+        // The result is one string, with the status line and all headers.
         (Function::Headers, []) => inspect::headers(scope),
         (Function::GraphqlError, []) => inspect::graphql_error(scope),
         (Function::Json, [path]) => inspect::json(path, scope),
+        // These two test whether any value at the path, or an element of it, matches.
         (Function::JsonHas, [path, wanted]) => inspect::json_has(path, wanted, scope),
         (Function::JsonMatches, [path, pattern]) => inspect::json_matches(path, pattern, scope),
         (Function::Css | Function::CssAll | Function::Xpath | Function::XpathAll, [pattern]) => {
@@ -46,6 +48,7 @@ pub(super) fn call(
         }
         // A stamp is text for a message, from which the receiver measures the delivery time.
         (Function::Stamp, []) => scope.stamp().map(|stamp| Value::text(&stamp)),
+        // A sequence is a named counter. No two calls in a workflow get the same number from it.
         (Function::Sequence, [name]) => {
             let name = required_text(name, scope)?;
             Ok(Value::Int(scope.sequence(&name)?.cast_signed()))
@@ -86,6 +89,7 @@ pub(super) fn call(
 
         // Regular expressions.
         (Function::Matches, [text, pattern]) => matches_regex(text, pattern, scope),
+        // The result has one list per match, with the whole match and then its capture groups.
         (Function::Groups, [text, pattern]) => {
             let regex = cached_regex(&required_text(pattern, scope)?)?;
             with_text(text, scope, |text| text::groups(text.unwrap_or_default(), &regex))?
@@ -129,6 +133,7 @@ pub(super) fn call(
             with_text(text, scope, |text| text::url_encode(text.unwrap_or_default()))
         }
         (Function::UrlDecode, [text]) => text::url_decode(&required_text(text, scope)?),
+        // The token's signature is not verified.
         (Function::JwtDecode, [text]) => text::jwt_claims(&required_text(text, scope)?),
         (Function::JsonEncode, [value]) => Ok(Value::Text(value.eval(scope)?.json_text().into())),
         (Function::JsonDecode, [text]) => text::json_decode(&required_text(text, scope)?),
@@ -148,6 +153,8 @@ pub(super) fn call(
         (Function::Merge, [document, changes]) => {
             edit::merge(document.eval(scope)?, changes.eval(scope)?)
         }
+        // An assignment to a field, such as `set: { doc.count: 2 }`, compiles to this call. Like
+        // `merge` and `without`, it returns a changed copy.
         (Function::SetAt, [document, path, new]) => {
             edit::set_at(document.eval(scope)?, &path.eval(scope)?, new.eval(scope)?)
         }
@@ -187,6 +194,7 @@ pub(super) fn call(
         // Dates and times.
         (Function::TimeFormat, [time, format]) => time_format(time, format, scope),
         (Function::TimeAdd, [start, duration]) => time_add(start, duration, scope),
+        // These two return milliseconds since 1970. The first detects the format of its input.
         (Function::TimeMillis, [date]) => dates::time_millis(&date.eval(scope)?).map(Value::Int),
         (Function::TimeParse, [date, format]) => {
             dates::time_parse(&required_text(date, scope)?, &required_text(format, scope)?)

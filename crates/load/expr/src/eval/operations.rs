@@ -58,12 +58,15 @@ pub(super) fn element(container: &Value, index: &Value) -> Result<Value, EvalErr
 
 /// Evaluates `left op right`. The caller handles `&&` and `||`, which can skip their right side.
 pub(super) fn binary(op: BinaryOp, left: &Value, right: &Value) -> Result<Value, EvalError> {
+    // Only two numbers or two strings have an order.
     let compare = |accepts: fn(Ordering) -> bool| match left.order(right) {
         Some(order) => Ok(Value::Bool(accepts(order))),
         None => failed(format!("{} cannot be compared with {}", left.kind(), right.kind())),
     };
 
     match op {
+        // `equals` compares numbers by value, so `1 == 1.0`. A string never equals a number, except
+        // for a code such as `007`, which equals the string of its digits.
         BinaryOp::Equal => Ok(Value::Bool(left.equals(right))),
         BinaryOp::NotEqual => Ok(Value::Bool(!left.equals(right))),
         BinaryOp::Less => compare(Ordering::is_lt),
@@ -170,10 +173,12 @@ fn combine_non_numbers(op: BinaryOp, left: &Value, right: &Value) -> Result<Valu
                 .ok_or_else(EvalError::value_too_large)
         }
 
+        // If both maps have a key, the right one wins. `-` takes one key or a list of keys.
         (BinaryOp::Add, Value::Map(_), Value::Map(_)) => edit::merge(left.clone(), right.clone()),
         (BinaryOp::Subtract, Value::Map(_), _) => edit::without(left.clone(), right),
 
         // At run time, a date is a string, and a duration is a floating-point number of seconds.
+        // The result is a date in the same format. A string that is not a date is an error.
         (BinaryOp::Add, Value::Text(_), Value::Float(seconds)) => dates::time_add(left, *seconds),
         (BinaryOp::Subtract, Value::Text(_), Value::Float(seconds)) => {
             dates::time_add(left, -*seconds)

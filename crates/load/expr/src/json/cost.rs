@@ -45,7 +45,7 @@ enum OpenGroup {
 fn selector_product(bare: &str) -> Result<usize, PatternError> {
     let mut open = Vec::new();
     let mut product = 1usize;
-    // Each `!` counts as a level until the next group closes.
+    // Each `!` counts as a level until the next group closes. That includes the `!` of `!=`.
     let mut negations = 0;
 
     for character in bare.chars() {

@@ -99,10 +99,12 @@ pub(crate) fn list_of(found: &[Json<'_>]) -> Result<Value, EvalError> {
 }
 
 /// Explains why a path found nothing: follows its names and indexes as far as they exist, and
-/// describes what is there. The description contains no values, which could be credentials.
+/// describes what is there. The description contains no values, which could be credentials. It
+/// becomes part of the error message of a failed capture.
 pub(crate) fn describe_dead_end(path: &JsonPath, root: Json<'_>) -> String {
     let mut reached = root;
     let mut place = "$".to_owned();
+    // A segment that descends begins with `..`, and so has no single place to describe.
     for segment in path.segments.iter().take_while(|segment| !segment.descends) {
         let (next, written) = match &segment.selectors[..] {
             [Selector::Name(name)] => (member(reached, name), format!(".{name}")),

@@ -90,6 +90,7 @@ impl<'j> Search<'j> {
             Selector::All => self.found.extend(limited_children()),
             Selector::Slice(_) if !json.is_list() => {}
             Selector::Slice(slice) => {
+                // A slice can count from the end or run backward, so it needs the whole list.
                 let items: Vec<Json<'j>> = limited_children().collect();
                 if items.len() > MATCHES_MAX {
                     return Err(too_many_matches());

@@ -104,6 +104,8 @@ impl Filter {
             rewritten.insert_str(root.offset + 1, &format!("[{}]", Self::ROOT));
         }
 
+        // The library compares numbers as `f64`, which confuses neighboring IDs from 2^53 on. The
+        // search therefore replaces such numbers with ranks: exact substitutes in the same order.
         let mut long_literals = Vec::new();
         let rewritten = long_numbers::replace(&rewritten, Syntax::Json, |number| {
             long_literals.push(number.to_owned());
@@ -117,6 +119,7 @@ impl Filter {
         Some(Self {
             path: serde_json_path::JsonPath::parse(&path).ok()?,
             reads_root,
+            // The search charges repeated `..` against its time limit.
             descents: bare.matches("..").count(),
             needs_ranks: compares_fields || reads_root || !long_literals.is_empty(),
             long_literals,
@@ -186,6 +189,7 @@ struct Unquoted {
     depth: usize,
 }
 
+/// Yields the characters outside of string literals, without the quotes themselves.
 fn unquoted(text: &str) -> impl Iterator<Item = Unquoted> {
     let mut open_quote = None;
     let mut is_escaped = false;

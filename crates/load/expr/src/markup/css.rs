@@ -71,13 +71,16 @@ impl Css {
         // The stream is tried even if the tree exists. They can differ on misnested tags, and the
         // result must not depend on which other captures the step has.
         let stream = self.stream.as_ref();
+        // `Extract::Value` is an element's trimmed text, the `value` of an `input`, or the
+        // `content` of a `meta`. With `Attribute`, elements that lack the attribute are skipped.
         let extract = self.attribute.as_deref().map_or(Extract::Value, Extract::Attribute);
         let limit = wanted.limit();
         if let Some(found) = stream.and_then(|stream| stream.find(text, extract, limit)) {
             return Ok(found.iter().map(|text| Value::text(text)).collect());
         }
 
-        // Streaming cannot handle this selector or this page, so the tree is needed.
+        // Streaming cannot handle this selector or this page, so the tree is needed. It is parsed
+        // once, and shared by all checks and captures of the response.
         let page = response.trees().html(text).map_err(|error| error.record_on(response))?;
         let values = self.search(page, |elements| {
             let texts = elements.filter_map(|element| extract.from(element));

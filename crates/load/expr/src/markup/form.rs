@@ -158,6 +158,7 @@ fn add_fields(control: Element<'_>, is_pressed: bool, fields: &mut Vec<(String, 
     if kind == "radio" && !texts.is_empty() {
         fields.retain(|(known, value)| known != name || matches!(value, FieldValue::Hidden(_)));
     }
+    // The field is listed even so, because a step may give it a value.
     if texts.is_empty() {
         fields.push((name.to_owned(), FieldValue::Unset));
     }

@@ -107,7 +107,8 @@ impl Nodes {
     /// Copies a page, whose source text has `bytes` bytes, in depth-first order.
     pub(super) fn of_html(page: &Tree, bytes: usize) -> Result<Self, MarkupError> {
         let mut nodes = Self::for_bytes(bytes);
-        // The remaining children of each open element, starting with the document node.
+        // The remaining children of each open element, starting with the document node. That node
+        // has the ID 0 in `page`.
         let mut levels = vec![page.children(0)];
         let mut attributes = Vec::new();
 
@@ -120,6 +121,7 @@ impl Nodes {
 
             match page.data(node) {
                 Data::Element(name) => {
+                    // An element has no text of its own: its text is in child nodes.
                     nodes.add(NodeKind::Element, NodeName::local(&name.local), "")?;
                     attributes.extend(page.attributes(node));
                     nodes.add_html_attributes(&mut attributes)?;
@@ -191,6 +193,7 @@ impl Nodes {
             text_end: self.texts.len(),
             parent: parent.index,
             previous,
+            // For an element, `close` extends this over the nodes that are added to it.
             end: index + 1,
         });
         if kind == NodeKind::Element {

@@ -31,6 +31,7 @@ impl PathExtractor {
     /// Replaces each path in `expr` with a variable. `usage` tells whether only the truth of `expr`
     /// matters, in which case a search can stop at its first node.
     fn extract(&mut self, expr: &mut Expr, usage: Usage) {
+        // The library compares numbers as `f64`, which is not exact enough for long IDs.
         if let Some(exact) = exact_id_comparison(expr) {
             *expr = exact;
         }

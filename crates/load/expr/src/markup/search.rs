@@ -136,7 +136,8 @@ impl<'a> Search<'a> {
         self.walk_from_each(step, starts, matches_max, usage)
     }
 
-    /// Walks from each start until it has `matches_max` matches, and merges the results.
+    /// Walks from each start until it has `matches_max` matches, and merges the results. With
+    /// `Usage::Boolean`, only the existence of a match matters, so the result can be partial.
     fn walk_from_each(
         &self,
         step: &Step,
@@ -162,7 +163,8 @@ impl<'a> Search<'a> {
                 last_subtree = Some(start);
             }
 
-            // The closure returns whether the walk continues.
+            // The closure returns whether the walk continues. Nodes come nearest first, which is
+            // the order in which XPath counts positions.
             start.walk_axis(step.axis, |node| {
                 if stops_at_visited && !visited.insert(node.index()) {
                     return false;

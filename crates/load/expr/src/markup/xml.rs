@@ -61,6 +61,7 @@ impl Builder {
         match event {
             Event::Start(start) => self.start_element(start)?,
             Event::End(_) => {
+                // The element's namespace declarations go out of scope.
                 self.declared.truncate(self.open.pop().unwrap_or(0));
                 self.nodes.close();
             }
@@ -72,6 +73,7 @@ impl Builder {
             }
             // The parser reports a reference such as `&amp;` without its delimiters.
             Event::GeneralRef(_) => {
+                // `Nodes::add` joins the decoded character with the adjacent text.
                 let reference = format!("&{content};");
                 let text = unescape(&reference).map_err(MarkupError::invalid_xml)?;
                 self.nodes.add(NodeKind::Text, NodeName::NONE, &text)?;
@@ -98,6 +100,8 @@ impl Builder {
         // The attributes are read first, because they can declare the element's own prefix.
         let attributes = self.read_attributes(start)?;
 
+        // The element has no text of its own. It is the parent of the nodes that follow, until its
+        // end tag closes it.
         let name = String::from_utf8_lossy(start.name().0);
         let (prefix, local) = name.split_once(':').unwrap_or(("", &name));
         self.nodes.add(

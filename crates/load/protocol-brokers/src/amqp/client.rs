@@ -81,10 +81,13 @@ impl Broker for Amqp {
         trace: &Trace,
     ) -> Result<Self, Failure> {
         let uses_confirms = server.login.uses_confirms;
+        // Passing the VU applies its bandwidth limit, and resumes its TLS sessions.
         let mut wire = Wire::open(shared, &server.url.origin, Some(vu), trace).await?;
         let tuning = handshake::log_in(&mut wire, &server.url, trace).await?;
         handshake::open_channel(&mut wire, uses_confirms, trace).await?;
 
+        // `Link` starts a background task that sends heartbeats and passes all input to the reader.
+        // `None` means that there is no WebSocket tunnel.
         let mut reader = Reader::new(uses_confirms);
         let transport = Transport::new(
             wire,
@@ -119,12 +122,14 @@ impl Broker for Amqp {
         self.link.state.borrow_mut().inboxes[inbox].reads_whole_stream =
             arguments.contains_key("x-stream-offset") && !arguments.contains_key("x-stream-filter");
 
+        // This limits the unacknowledged messages that the broker sends to the next consumer.
         let qos = basic::Qos { prefetch_count: options.prefetch, global: false };
         self.request(basic_frame(basic::AMQPMethod::Qos(qos))).await?;
 
         let consume = basic::Consume {
             queue: queue.into(),
             // Each delivery repeats the tag, which tells the reader where to queue the message.
+            // `inbox` is the index of the local queue from which steps take the messages.
             consumer_tag: inbox.to_string().into(),
             no_ack: topic == DIRECT_REPLY,
             arguments: options.consumer_arguments.clone(),

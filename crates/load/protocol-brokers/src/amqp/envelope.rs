@@ -44,6 +44,7 @@ impl Envelope {
             exchange: exchange.into(),
             routing_key: message.topic.as_str().into(),
             mandatory,
+            // RabbitMQ does not implement this flag.
             immediate: false,
         };
         let mut bytes = BytesMut::new();
@@ -53,6 +54,7 @@ impl Envelope {
         let header = AMQPContentHeader {
             class_id: BASIC_CLASS,
             body_size: message.payload.len() as u64,
+            // Even an empty table is encoded, so that a stamp can be added to it.
             properties: properties.clone().with_headers(header_table(message)),
         };
         frames::write(&AMQPFrame::Header(CHANNEL, header), &mut bytes)?;

@@ -35,6 +35,7 @@ pub(super) async fn log_in(
 ) -> Result<Tuning, Failure> {
     use connection::AMQPMethod as Method;
 
+    // The response lists the broker's login mechanisms. It is ignored, because only PLAIN is used.
     round_trip(wire, &[AMQPFrame::ProtocolHeader(ProtocolVersion::amqp_0_9_1())], trace).await?;
     let AMQPClass::Connection(Method::Tune(offer)) =
         round_trip(wire, &[credentials_frame(url)], trace).await?
@@ -47,6 +48,7 @@ pub(super) async fn log_in(
         0 => FRAME_BYTES_MAX,
         limit => limit.clamp(FRAME_BYTES_MIN, FRAME_BYTES_MAX),
     };
+    // `CHANNEL` is 1, the number of the only channel, and therefore also the highest number.
     let accept = connection::TuneOk { channel_max: CHANNEL, frame_max, heartbeat: offer.heartbeat };
     let virtual_host = if url.path.is_empty() { "/" } else { &url.path };
     let open = connection::Open { virtual_host: virtual_host.into() };

@@ -44,8 +44,11 @@ impl Options {
         step: &Step,
     ) -> Result<Self, PrepareError> {
         let exchange = keys.text("exchange").unwrap_or_default();
+        // The URL's path names the virtual host.
         check_name_lengths(step, &exchange, &url.path)?;
 
+        // `create` declares the queue that the step's topic names. With an exchange, the topic is a
+        // routing key instead, and a subscriber gets a temporary queue that is bound to that key.
         let creates_queue = keys.flag_or_false("create");
         if creates_queue && !exchange.is_empty() {
             return Err(AmqpKeyError::CreateWithExchange.into());

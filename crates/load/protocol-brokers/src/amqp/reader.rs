@@ -53,6 +53,7 @@ impl Reader {
                 }
                 AMQPFrame::Header(_, header) => self.on_header(&header)?,
                 AMQPFrame::Body(_, bytes) => self.on_body(&bytes)?,
+                // Heartbeats need no response.
                 _ => continue,
             }
 
@@ -61,6 +62,7 @@ impl Reader {
                 && let Some(ArrivingMessage { inbox, delivery }) = self.arriving.take()
             {
                 let payload = std::mem::take(&mut self.body).into();
+                // This records the arrival time, and queues the message until a step takes it.
                 state.deliver(inbox, Delivery { payload, ..delivery })?;
             }
         }

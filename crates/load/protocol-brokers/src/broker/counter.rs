@@ -42,13 +42,16 @@ impl DeliveryCounter {
         Self { ledger: Arc::clone(ledger), group, streams: HashMap::new() }
     }
 
-    /// Adds the metric samples of a message, if this run has stamped it.
+    /// Adds the metric samples of a message, if this run has stamped it. Each sample is the index
+    /// of a metric, and a value. The receiving step reports them.
     pub(super) fn count(&mut self, delivery: &Delivery, values: &mut Vec<(usize, f64)>) {
         let Self { ledger, group, streams } = self;
         let Some(stamp) = Stamp::find(&delivery.headers, ledger.run) else {
             return;
         };
 
+        // With placeholders in the topic, every message can start a stream, so memory needs a
+        // limit.
         if streams.len() > STREAMS_MAX {
             streams.clear();
         }
@@ -63,6 +66,7 @@ impl DeliveryCounter {
         // A credit was wrong if its message arrived before it was known to be void. `record`
         // returns the change in losses, or `None` for a duplicate.
         let mut arrivals = locked(&stream.arrivals);
+        // `add_voids` returns the number of such credits.
         let wrong_credits = arrivals.add_voids(&stamp.voids);
         let Some(lost_in_gaps) = arrivals.record(stamp.number, delivery.assignment) else {
             values.push((Metric::Duplicated as usize, 1.0));
@@ -73,9 +77,11 @@ impl DeliveryCounter {
         let latency = Duration::from_micros(delivery.arrived_at.saturating_sub(stamp.sent_at));
         values.push((Metric::Latency as usize, latency.as_secs_f64()));
 
+        // An assignment is a period in which no other consumer takes messages from this stream.
         let gets_whole_stream = delivery.assignment.is_some();
         if stamp.has_receivers {
             // A producer on this worker revokes wrong credits itself. A remote one cannot.
+            // `claim_credit` is false only if the producer already knows that the number is void.
             let credit = match stream.outcomes.get_or_init(|| ledger.outcomes(stamp.stream)) {
                 Some(outcomes) => f64::from(outcomes.claim_credit(stamp.number)),
                 None => f64::from(!arrivals.is_void(stamp.number)) - wrong_credits,

@@ -137,7 +137,8 @@ fn end_connection(
     *transport = None;
 }
 
-/// Checks whether the outstanding request has completed, or can no longer complete.
+/// Checks whether the outstanding request has completed, or can no longer complete. Without
+/// `needs_response`, a request is complete once it is written.
 #[inline]
 fn poll_completion(
     state: &mut ConnectionState,
@@ -155,7 +156,8 @@ fn poll_completion(
         return Poll::Ready(state.refusal.take().map_or(Ok(reply), Err));
     }
 
-    // While the inboxes are full, nothing is read, so the response cannot arrive.
+    // While the inboxes are full, nothing is read, so the response cannot arrive. An inbox holds a
+    // subscription's messages until a step takes them, which cannot happen while this step waits.
     state.waiting_step = Some(cx.waker().clone());
     if !state.has_ended && !state.is_full() {
         return Poll::Pending;

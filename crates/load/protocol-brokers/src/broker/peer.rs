@@ -88,6 +88,7 @@ impl<B: Broker> Peer<B> {
         vu: VuContext<'_>,
         answer: &mut Answer<'_>,
     ) -> Result<(), Failure> {
+        // Only a retry of the previous step could still get its messages confirmed.
         if !answer.trace.is_retry.get() {
             self.abandon_unconfirmed_messages();
         }
@@ -95,7 +96,8 @@ impl<B: Broker> Peer<B> {
         let received = &mut ReceivedMessages::default();
         self.receive_leftovers(received, call, answer)?;
 
-        // The step needs no connection if the leftovers have satisfied it.
+        // The step needs no connection if the leftovers have satisfied it. Otherwise, it makes an
+        // attempt even if it receives nothing. Only a failure repeats the loop.
         let mut may_repeat = true;
         while received.count == 0 || received.count < call.step.receive {
             let Err(failure) = self.attempt_step(received, call, core, vu, answer).await else {
@@ -105,10 +107,12 @@ impl<B: Broker> Peer<B> {
                 return Err(failure);
             }
             may_repeat = false;
+            // `None` is the status code of the failed attempt, which brokers do not have.
             answer.trace.count_resend_after(failure.outcome, None);
         }
 
         if call.step.subscribe.is_some() {
+            // The messages become the response that checks, captures, and scripts read.
             received.write_response(&call.step, answer);
         }
         Ok(())
@@ -141,6 +145,8 @@ impl<B: Broker> Peer<B> {
         self.ensure_connected(&core.shared, vu, answer.trace).await?;
 
         let client = self.client.as_mut().ok_or_else(closed)?;
+        // Such an operation manages Kafka topics, or ends an MQTT subscription. Its result becomes
+        // the response body, without headers.
         if B::has_admin_operation(options)
             && let Some(body) = Box::pin(client.run_admin_operation(options, answer.trace)).await?
         {
@@ -157,6 +163,8 @@ impl<B: Broker> Peer<B> {
 
         if let Some(message) = &step.publish {
             self.publish(message, options, answer).await?;
+            // Only RabbitMQ's direct reply-to is such a subscription. The flag stays set if the
+            // step fails or stops waiting before it has its replies.
             self.is_reply_outstanding = step.subscribe.as_deref().is_some_and(B::is_for_replies);
         }
 
@@ -182,7 +190,8 @@ impl<B: Broker> Peer<B> {
             self.client = None;
             self.watch = None;
             self.is_restored = false;
-            // Each lost connection fails one step, even if it was lost between steps.
+            // Each lost connection fails one step, even if it was lost between steps. `reset` also
+            // marks all inboxes as unsubscribed, and drops messages that will be redelivered.
             if let Some(failure) = self.state.borrow_mut().reset() {
                 return Err(failure);
             }
@@ -199,6 +208,7 @@ impl<B: Broker> Peer<B> {
 
         if !self.is_restored {
             for inbox in 0..self.subscriptions.len() {
+                // This skips subscriptions that never succeeded, were refused, or were ended.
                 if self.state.borrow().inboxes[inbox].resubscribes {
                     self.ensure_subscribed(inbox).await?;
                 }
@@ -271,6 +281,8 @@ impl<B: Broker> Peer<B> {
         // A retry reuses the sequence numbers and the record of the first attempt.
         self.stamper.rewind();
         let fresh = UnconfirmedMessages { step: trace.step(), count, may_be_stored: false };
+        // If the attempt fails or is cancelled with an unknown effect, the guard sets
+        // `may_be_stored`.
         let attempt = AttemptGuard { messages: self.unconfirmed.get_or_insert(fresh), trace };
         let reply = client.publish(message, options, &mut self.stamper, trace).await?;
 

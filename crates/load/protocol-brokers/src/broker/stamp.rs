@@ -63,9 +63,11 @@ impl Stamper {
 
         let index = self.find_or_add_stream(&message.topic, partition);
         let stream = &mut self.streams[index];
+        // A stream is listed only once, at its first unsettled number.
         if stream.highest == stream.settled {
             self.unsettled.push(index);
         }
+        // `receivers` is the number of times that the test expects to receive each message.
         let has_receivers = message.receivers.is_some();
         if has_receivers && stream.outcomes.is_none() {
             // Through the ledger, consumers on this worker learn which numbers are void without
@@ -75,6 +77,7 @@ impl Stamper {
         stream.last += 1;
         stream.highest = stream.highest.max(stream.last);
 
+        // `expect_deliveries` reports this record later, if the broker may have taken the message.
         let sent_at = clock::wall_micros();
         let audience = message.receivers.map_or(Audience::Subscribers, Audience::Exactly);
         let id = MessageId::new(stream.id, stream.last);

@@ -124,6 +124,8 @@ impl ConnectionState {
         // `deliveries` tracks whether sent messages arrive. `listen` registers this connection as a
         // recipient, and notes which of the metrics a missing message leaves uncertain.
         let deliveries = &self.senders.late.deliveries;
+        // Tracking is off if no threshold depends on deliveries. `Header` selects the stamps in
+        // broker headers, as opposed to those that `stamp()` puts into a message's text.
         if self.listener.is_none() && deliveries.is_on() {
             self.listener = Some(deliveries.listen(StampKind::Header, METRICS));
         }

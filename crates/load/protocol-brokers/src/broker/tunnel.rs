@@ -37,6 +37,8 @@ impl Tunnel {
         wire.send(request.as_bytes(), trace).await?;
         check_status_line(&wire.line(trace).await?)?;
 
+        // The server proves that it has read this request with a hash of its key (RFC 6455). Any
+        // bytes after the headers stay in `wire.input`, for the caller to pass to `read`.
         let expected_accept = websocket::accept_of(&key);
         let mut is_accepted = false;
         for _ in 0..HEADERS_MAX {

@@ -30,6 +30,7 @@ impl Admin {
     ) -> Result<Option<Value>, Failure> {
         // `None` asks for all topics. The other operations only need to find the controller.
         let topics: Option<&[&str]> = if matches!(self, Self::List) { None } else { Some(&[]) };
+        // `Report` keeps the broker from creating topics automatically.
         let metadata = cluster.metadata(topics, MissingTopic::Report, trace).await?;
         let controller = find_controller(cluster, &metadata)?;
 

@@ -121,6 +121,7 @@ fn decompress(bytes: &mut Bytes, compression: Compression) -> io::Result<Bytes> 
     let plain = match compression {
         Compression::None => return Ok(bytes.clone()),
         Compression::Snappy => {
+            // The library allocates the size that the data claims, so that is checked first.
             if snappy_length(bytes).is_none_or(|length| length > KEPT_BYTES_MAX as u64) {
                 return Err(damaged_or_too_large());
             }
@@ -128,6 +129,7 @@ fn decompress(bytes: &mut Bytes, compression: Compression) -> io::Result<Bytes> 
         }
         Compression::Lz4 => {
             let mut plain = Vec::new();
+            // `BYTES_MAX` is one more than the limit, so the final check detects excess data.
             lz4_flex::frame::FrameDecoder::new(&bytes[..])
                 .take(decode::BYTES_MAX)
                 .read_to_end(&mut plain)?;

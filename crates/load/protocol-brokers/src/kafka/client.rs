@@ -171,6 +171,8 @@ impl Kafka {
         stamper: &mut Stamper,
         trace: &Trace,
     ) -> Result<(), Failure> {
+        // The list has each partition's leading broker, or `None`. At least one partition has a
+        // leader. `if_missing` says whether the broker may create the topic.
         let leaders = self.cluster.leaders(&message.topic, options.topic.if_missing, trace).await?;
         let records_by_partition =
             self.build_records(message, &options.entries, &leaders, stamper)?;
@@ -194,6 +196,8 @@ impl Kafka {
         }
 
         for (leader, batches) in batches_by_leader {
+            // If this request fails or times out, the next `publish` asks other brokers for
+            // metadata first. Batches that earlier leaders have stored are not undone.
             let leader = self.last_leader.insert(leader);
             self.cluster.produce(leader, &message.topic, batches, options.acks, trace).await?;
         }
@@ -211,12 +215,14 @@ impl Kafka {
     ) -> Result<BTreeMap<i32, Vec<Record>>, Failure> {
         let partition_count = u32::try_from(leaders.len()).map_err(protocol_violation)?;
         let now_ms = clock::wall_millis().cast_signed();
-        // Messages without a key share one partition, which rotates among those with a leader.
+        // Messages without a key share one partition, which rotates among those with a leader. It
+        // changes with each step, but not for a retry.
         let keyless_partition = self.rotation.partition(leaders);
 
         let mut records_by_partition = BTreeMap::<i32, Vec<Record>>::new();
         for Entry { key, value, headers, partition, time_ms } in entries.iter().cloned() {
             let partition = partition.unwrap_or_else(|| {
+                // The hash is that of Kafka's Java client, so a key gets the same partition.
                 let selector = key.as_deref().map_or(keyless_partition, hash_key);
                 (selector % partition_count).cast_signed()
             });

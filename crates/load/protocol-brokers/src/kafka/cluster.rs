@@ -168,9 +168,12 @@ impl Cluster {
             .with_topic_data(vec![topic]);
 
         let mut connection = self.take_connection(leader, trace).await?;
+        // The effect decides whether a retry is safe. It stays `Unknown` after a timeout, and also
+        // after success: the step sets `Done` once all its requests have succeeded.
         let earlier_effect = trace.effect.replace(Some(Effect::Unknown));
         if acks == Acks::None {
-            // The broker sends no response.
+            // The broker sends no response. The step's duration therefore says nothing about the
+            // broker.
             trace.is_one_way.set(true);
             connection.send(&request, trace).await?;
             self.idle_connections.push(connection);
@@ -183,10 +186,12 @@ impl Cluster {
         if partition_error_codes(&response).next().is_none() {
             return Err(protocol_violation("the broker says nothing about the messages"));
         }
+        // `precedes_append` is true for errors that a broker returns only before it stores a batch.
         if partition_error_codes(&response).all(precedes_append) {
             // This request stored nothing, but the step's request to another leader may have.
             trace.effect.set(earlier_effect);
         }
+        // The code 0 means success. `None` adds no details to the error message.
         partition_error_codes(&response).try_for_each(|code| check_error(code, None))
     }
 
@@ -309,7 +314,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Extracts the leaders from the metadata of one topic.
+    /// Extracts the leaders from the metadata of one topic. The result can be empty or have no
+    /// leader yet, in which case the caller asks again.
     fn read_leaders(
         &self,
         mut metadata: MetadataResponse,

@@ -101,6 +101,8 @@ impl Connection {
         request: &R,
         trace: &Trace,
     ) -> Result<i16, Failure> {
+        // `NEWEST` is the highest version that this client uses, and `VERSIONS` is the range that
+        // the library can encode.
         let version = self
             .versions
             .get(&(R::API as i16))
@@ -154,8 +156,10 @@ impl Connection {
         trace: &Trace,
     ) -> Result<(), Failure> {
         let handshake = SaslHandshakeRequest::default().with_mechanism(kafka_string(mechanism));
+        // This response has only an error code, without a message to add to the failure.
         check_error(self.request(&handshake, trace).await?.error_code, None)?;
 
+        // `None` is the authorization ID: the client does not act on behalf of another user.
         let config = SASLConfig::with_credentials(None, user.to_owned(), password.to_owned())
             .map_err(protocol_violation)?;
         let mechanism = Mechname::parse(mechanism.as_bytes()).map_err(protocol_violation)?;

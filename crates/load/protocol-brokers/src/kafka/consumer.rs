@@ -144,6 +144,7 @@ impl Consumer {
         self.fetcher.state.borrow_mut().discard_messages(self.inbox());
         self.commit(cluster).await?;
 
+        // `join` also updates `self.member`, even if another attempt is needed.
         let joined = Member::join(&self.member, cluster, group, self.topic(), self.trace()).await?;
         let Some(Membership { member, partitions }) = &joined else { return Ok(None) };
         let committed =
@@ -178,10 +179,13 @@ impl Consumer {
 
         let mut targets = Vec::<FetchTarget<'_>>::new();
         for partition in partitions {
-            // A new round begins once the partition has a leader.
+            // A new round begins once the partition has a leader. A partition that does not exist
+            // is an error.
             let Some(leader) = find_leader(leaders, partition)? else { continue };
 
-            // `reset_offset` returns false if the partition's leader has changed.
+            // `reset_offset` asks the leader for the start offset: the earliest one with
+            // `from: earliest`, or else the one at `since_ms` or the end. It returns false if the
+            // leader has changed.
             let has_offset = self.fetcher.next_offsets.borrow().contains_key(&partition);
             if !has_offset
                 && !self.fetcher.reset_offset(cluster, leader, partition, since_ms).await?
@@ -211,6 +215,7 @@ impl Consumer {
             // Each fetch has its own connection, because a waiting fetch would delay other
             // requests.
             let connections = cluster.for_background_task();
+            // `fetch` keeps filling the inbox until it fails, or the broker loses a partition.
             fetches.push(Box::pin(self.fetcher.fetch(connections, leader, partitions)));
         }
 

@@ -86,6 +86,8 @@ impl Fetcher {
             return Ok(false);
         };
 
+        // The consumer passes the time of its subscription for a partition that it finds later, so
+        // that it gets the messages that were published in between.
         if let Some(since_ms) = since_ms
             && !self.is_from_start
         {
@@ -102,7 +104,8 @@ impl Fetcher {
     }
 
     /// Looks up the offset for a time in milliseconds, [`EARLIEST`], or [`LATEST`]. Returns `None`
-    /// if the leader has changed.
+    /// if the leader has changed. The offset is negative if there is no message at or after that
+    /// time.
     async fn offset_at(
         &self,
         cluster: &mut Cluster,
@@ -128,11 +131,13 @@ impl Fetcher {
         if is_leader_outdated(result.error_code) {
             return Ok(None);
         }
+        // `None` is the broker's error message, which this response does not have.
         check_error(result.error_code, None)?;
         Ok(Some(result.offset))
     }
 
     /// Keeps fetching from one broker. Returns `Ok` when it no longer leads all of the partitions.
+    /// The consumer then looks up the leaders again. `partitions` must not be empty.
     pub(super) async fn fetch(
         &self,
         mut cluster: Cluster,
@@ -205,8 +210,10 @@ impl Fetcher {
         let next_offset = next_offsets
             .get_mut(&data.partition_index)
             .ok_or_else(|| protocol_violation("the broker sent another partition"))?;
+        // The step is on the same thread, so it runs only after the messages are queued.
         state.wake_step();
 
+        // `decode_next` ignores a last batch that the broker has cut off at the size limit.
         let mut encoded = data.records.unwrap_or_default();
         while let Some(batch) = batches::decode_next(&mut encoded)? {
             // Batches that do not fit are fetched again.

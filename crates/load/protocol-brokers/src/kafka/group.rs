@@ -72,6 +72,7 @@ impl Member {
         topic: &str,
         trace: &Trace,
     ) -> Result<Option<Membership>, Failure> {
+        // Any broker can name the coordinator. `origin` only builds its address.
         let request = FindCoordinatorRequest::default().with_key(kafka_string(group));
         let found = cluster.request_any(&request, trace).await?;
         if group_state(found.error_code)? == GroupState::MustRejoin {
@@ -149,7 +150,8 @@ impl Member {
         Ok(Some(offsets.collect()))
     }
 
-    /// Stores the offsets at which the group's next reader of each partition continues.
+    /// Stores the offsets at which the group's next reader of each partition continues. With
+    /// `MustRejoin`, the coordinator has refused at least one of them.
     pub(super) async fn commit(
         &self,
         cluster: &mut Cluster,
@@ -259,6 +261,8 @@ async fn assign_partitions(
     cluster.forget_leaders();
     let mut assignments = vec![ConsumerProtocolAssignment::default(); members.len()];
     for (topic, subscribers) in subscribers_by_topic {
+        // `leaders` has one entry per partition. With `Report`, a missing topic is an error, and is
+        // not created.
         let partition_count = cluster.leaders(&topic, MissingTopic::Report, trace).await?.len();
         for (rank, member) in subscribers.iter().enumerate() {
             let range = TopicPartition::default()

@@ -158,6 +158,8 @@ pub(super) fn read_login(keys: &Keys<'_>, url: &ServerUrl) -> Result<Login, Prep
 }
 
 /// Returns the messages that a script passes in `batch`, or else the copies of the step's message.
+/// `partition` is the step's key of that name. It applies only to the copies, because each entry of
+/// a batch has its own.
 fn read_entries(
     keys: &Keys<'_>,
     message: &Message,

@@ -59,6 +59,8 @@ impl KafkaAddress {
         }
         let (first, others) = origins.split_first().ok_or(KafkaAddressError::NoBroker)?;
 
+        // Each entry has the name that users write, and the name that brokers expect. Without a
+        // user, the client does not log in, so the default is never sent.
         let (default_sasl, _) = MECHANISMS[0];
         let sasl = login.as_ref().map_or(default_sasl, |(.., sasl)| sasl);
         let Some((_, mechanism)) = MECHANISMS.iter().find(|(name, _)| *name == sasl) else {
@@ -66,6 +68,8 @@ impl KafkaAddress {
         };
 
         let (user, password) = login.map(|(user, password, _)| (user, password)).unzip();
+        // The client expects the address of a `kafka` step: a URL with the first broker, and
+        // further brokers as fallbacks. TLS depends on the origin, and not on the scheme.
         let url = ServerUrl {
             scheme: "kafka",
             origin: first.clone(),
@@ -75,6 +79,7 @@ impl KafkaAddress {
             query: Vec::new(),
         };
         let login = Login { brokers: others.to_vec(), mechanism: (*mechanism).to_owned() };
+        // `socket` is the ID of a script's connection, which an output does not have.
         Ok(Self(Server { url, login, socket: None }))
     }
 }

@@ -83,6 +83,7 @@ pub(super) fn read(keys: &Keys<'_>, step: &mut Step) -> Result<(Login, Options),
     if let Some(message) = &mut step.publish {
         check_message(message, version)?;
         // MQTT 3 has no headers. A stamp changes the payload there, so the user must ask for it.
+        // The stamp has the time and a sequence number, for measuring latency and losses.
         message.is_stamped &= version == Version::V5 || keys.flag_or_false("stamp");
     }
 

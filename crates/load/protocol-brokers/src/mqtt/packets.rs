@@ -241,6 +241,7 @@ fn from_v5(packet: v5::Packet) -> Result<Incoming, Failure> {
             code => refusal(&code, ack.properties.and_then(|properties| properties.reason_string)),
         },
 
+        // The reason codes of these packets are not examined.
         Packet::PubComp(_) | Packet::UnsubAck(_) => Incoming::Acknowledged,
         Packet::PubRel(packet) => Incoming::PubRel(packet.pkid),
         Packet::PingResp(_) => Incoming::PingResp,

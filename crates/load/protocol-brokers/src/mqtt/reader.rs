@@ -38,6 +38,8 @@ pub(super) fn read(
 
             Incoming::PubRec(id) => Outgoing::PubRel(id).write(version, out)?,
             Incoming::PubRel(id) => Outgoing::PubComp(id).write(version, out)?,
+            // These two complete the request that a step waits for. Only one request is outstanding
+            // at a time, so packet IDs need not be compared.
             Incoming::Acknowledged => state.has_response = true,
             Incoming::Refused(reason) => state.refuse_request(refused(reason)),
             Incoming::PingResp => {}
@@ -57,9 +59,12 @@ fn route_message(
 ) -> Result<(), Failure> {
     // A retained message predates the subscription, so its age is not a latency.
     if is_retained {
+        // Without its stamp, it counts toward neither latency, losses, nor duplicates.
         delivery.headers.retain(|(name, _)| name != STAMP_HEADER);
     }
 
+    // Each subscription has an inbox, where its messages wait for a step. The inbox remains even if
+    // the broker has refused the subscription.
     let index = state
         .inboxes
         .iter()
@@ -76,5 +81,6 @@ fn route_message(
         }
     }
 
+    // This fails, and so ends the connection, if there is no subscription at all.
     state.deliver(index, delivery)
 }

@@ -100,6 +100,7 @@ impl ConsumerOptions {
             return Ok(None);
         };
 
+        // The group becomes the name of the consumer that its members share.
         if !keys.text("group").as_deref().is_none_or(is_valid_name) || !is_valid_name(&stream) {
             return Err(NatsKeyError::InvalidJetStreamName.into());
         }
@@ -112,6 +113,7 @@ impl ConsumerOptions {
             stream,
             is_from_start: keys.text("from").is_some_and(|from| from == "earliest"),
             ack_wait: keys.duration("ack_wait")?,
+            // `receive` is the number of messages that the step waits for, and can be 0.
             prefetch: if step.closes { step.receive } else { prefetch }.max(1),
             pulls_once: step.closes,
         }))

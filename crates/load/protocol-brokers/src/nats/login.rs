@@ -12,6 +12,8 @@ pub(super) struct LoggedIn {
     pub(super) payload_bytes_max: u64,
 }
 
+/// Connects and logs in, with TLS if the URL or the server asks for it. The VU's bandwidth limit
+/// applies to the connection.
 pub(super) async fn connect(
     shared: &Shared,
     url: &ServerUrl,
@@ -29,6 +31,7 @@ pub(super) async fn connect(
 
     let is_tls = url.origin.is_tls || info["tls_required"] == true;
     if is_tls {
+        // `Always` asks to verify both the certificate's issuer and its host name.
         wire = wire.start_tls(&url.origin.host, Verify::Always, trace).await?;
     }
 

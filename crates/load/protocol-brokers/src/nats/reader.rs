@@ -68,6 +68,7 @@ pub(super) fn read(
             on_error(String::from_utf8_lossy(text).trim().trim_matches('\''), in_flight, state)?;
             continue;
         }
+        // The client uses only the server's first `INFO`, which the login has read.
         if frame.starts_with(b"INFO ") {
             continue;
         }
@@ -76,6 +77,7 @@ pub(super) fn read(
             ServerOp::Message { message } => {
                 on_message(message, &frame[headers], in_flight, state)?
             }
+            // The caller writes the send buffer to the socket after this function returns.
             ServerOp::Ping => state.send_buffer.extend_from_slice(b"PONG\r\n"),
             ServerOp::Pong => on_pong(in_flight, state),
             _ => {}
@@ -148,6 +150,7 @@ fn on_message(
         let request = subject.rsplit('.').next().and_then(|number| number.parse().ok());
         if request.map(Awaited::Reply) == Some(in_flight.awaited.get()) {
             state.reply = Some(delivery);
+            // If there is a refusal, the step fails with it instead of getting the reply.
             state.refusal = error;
             finish_request(in_flight, state);
         }
@@ -166,6 +169,7 @@ fn on_message(
     if state.inboxes.get(inbox).is_some_and(|inbox| !inbox.is_shared) {
         delivery.assignment = Some(PERMANENT_ASSIGNMENT);
     }
+    // A JetStream message is acknowledged to this subject when a step takes it from the inbox.
     delivery.ack_subject = reply_subject
         .filter(|subject| subject.starts_with(ACK_SUBJECT_PREFIX))
         .map(|subject| subject.to_string());
@@ -208,6 +212,7 @@ fn on_error(text: &str, in_flight: &InFlight, state: &mut ConnectionState) -> Re
     } else if awaited == Awaited::Nothing {
         return Err(refused(text));
     } else {
+        // The waiting step fails with the first refusal, once its request is finished.
         state.refusal.get_or_insert_with(|| refused(text));
         // A step must still wait for its pong, or the next step would take it for its own.
         if awaited != Awaited::Pong || server_disconnects {

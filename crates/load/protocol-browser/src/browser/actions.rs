@@ -96,6 +96,7 @@ pub(crate) struct Step {
 }
 
 impl Step {
+    /// Reads a step whose placeholders are already filled in. `open` becomes its first action.
     pub(super) fn read(values: &Value) -> Result<Self, PrepareError> {
         let keys = Keys(values);
         let mut actions = Vec::new();
@@ -119,6 +120,7 @@ impl Step {
         }
 
         let wait = keys.duration("wait")?.unwrap_or(DEFAULT_WAIT);
+        // Playwright takes this limit in milliseconds, and treats 0 as unlimited.
         if wait < Duration::from_millis(1) {
             return Err(PrepareError::must_be("wait", "at least 1ms"));
         }

@@ -64,10 +64,12 @@ impl Drop for TrackedDriver {
     }
 }
 
-/// Updates [`USAGE`] periodically, and returns when the last driver has ended.
+/// Updates [`USAGE`] periodically, and returns when the last driver has ended. The engine reads the
+/// result through `cpu_share`, to detect an overloaded worker.
 #[expect(clippy::cast_precision_loss, reason = "a number of cores")]
 fn measure_while_drivers_run() {
     let cores = std::thread::available_parallelism().map_or(1, NonZero::get) as f64;
+    // This reading has no drivers, so the first interval reports no usage.
     let mut previous =
         CpuTimes { at: clock::now(), by_driver: BTreeMap::new(), idle: Duration::ZERO };
 
@@ -90,6 +92,7 @@ fn measure_while_drivers_run() {
             usage.available = (used + idle).clamp(CORES_MIN, cores);
             previous = current;
         } else {
+            // The system does not report CPU times.
             usage.used = None;
             usage.available = cores;
         }

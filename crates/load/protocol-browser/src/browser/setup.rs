@@ -116,7 +116,8 @@ pub(super) async fn start() -> Result<Driver, Rc<SetupError>> {
 }
 
 /// Installs Playwright, and its Chromium if there is no `executable`, and verifies that the browser
-/// starts. It blocks its thread while it installs, and needs a `LocalSet`.
+/// starts. It blocks its thread while it installs, and needs a `LocalSet`. This implements
+/// `hyperscale browser setup`.
 ///
 /// # Errors
 /// If the directory is not writable, an installation fails, or the browser does not start.

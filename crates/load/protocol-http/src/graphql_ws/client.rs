@@ -74,6 +74,8 @@ impl Client {
                 break (outcome.clone(), results.take());
             }
 
+            // This fails if the connection has ended; it does not reconnect. `changed` returns
+            // after new input, or after progress in writing.
             self.connection.ensure_open()?;
             self.connection.changed().await;
             if answer.trace.first_byte.get().is_none() {
@@ -81,6 +83,8 @@ impl Client {
             }
         };
 
+        // `results` is `None` if nothing reads the body. The outcome is an error if there was no
+        // result, or if a result has GraphQL errors that the step does not allow.
         keep_results(&results.unwrap_or_default(), answer);
         outcome.map_err(|error| Failure::new(Outcome::CheckFailed, error.to_string()))?;
         // The step also fails if the operation ended before `count` or `until` was reached.

@@ -17,7 +17,9 @@ use crate::http::head::values;
 use crate::http::resend::Resend;
 use crate::http2::{Reply, Request};
 
-/// Sends all request messages, and reads the response to its end.
+/// Sends all request messages, and reads the response to its end. An error status gives
+/// `Ok(Outcome::Rejected)`, with its code and message in `answer`. `Err` is for a failed connection
+/// or an invalid response.
 pub(super) async fn complete_call(
     core: &Core,
     method: &Method,
@@ -34,10 +36,13 @@ pub(super) async fn complete_call(
     let keep = if needs_body { Keep::All(KEPT_BYTES_MAX) } else { Keep::Nothing };
     let original_keep = std::mem::replace(&mut answer.keep, keep);
     if resolved.output.is_stream {
-        // Track when the parts of the response arrive.
+        // The pace records when data arrives, so that the engine can tell a flowing stream from a
+        // stalled one.
         answer.trace.pace().restart();
     }
 
+    // The server enforces the deadline. Here, it only decides whether a stream that the server
+    // cancels gets the status `DEADLINE_EXCEEDED` or `CANCELLED`.
     let deadline = method.deadline.map(|timeout| clock::now() + timeout);
     let reply = exchange(core, &method.server, &resolved.request, answer).await;
     answer.keep = original_keep;

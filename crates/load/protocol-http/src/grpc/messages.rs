@@ -119,6 +119,7 @@ impl ResponseType {
         while !body.is_empty() {
             let Some(length) = framed_length(body) else { return Err(ResponseError::Truncated) };
             let (framed, rest) = body.split_at(length);
+            // This removes the five-byte prefix, and decompresses the message if it is compressed.
             let message = unframe(framed, encoding)?;
 
             decompressed_bytes += message.len();

@@ -79,6 +79,8 @@ impl Method {
 
         let standard_headers = standard_headers(keys, &url, path);
         let mut headers = with_metadata(standard_headers.clone(), keys, "metadata")?;
+        // The step's `auth` is either a fixed header or an OAuth token, which `with_token` adds to
+        // each call.
         let credentials = Credentials::from_keys(keys)?;
         if let Credentials::Header(value) = &credentials {
             headers.push(header("authorization", value));
@@ -102,14 +104,17 @@ impl Method {
             message: keys.0.get("message").cloned(),
             deadline,
             stays_open: is_script_stream || keys.flag_or_false("open"),
+            // The YAML compiler sets this key if a later step may send the request.
             sends_later: is_script_stream || keys.flag_or_false("sends_later"),
             keeps_skipped: keys.flag_or_false("keep"),
             wants_token: credentials == Credentials::Token,
+            // k6 scripts set this key, because they expect `null` for messages that are not set.
             json_fields: if keys.flag_or_false("unset_as_null") {
                 JsonFields::WithNulls
             } else {
                 JsonFields::WithDefaults
             },
+            // These are the maximum sizes of sent and received messages.
             limits: Limits::read(keys.0),
             reflection_headers,
             resolved: OnceCell::new(),
@@ -173,6 +178,7 @@ impl Method {
                 index: None,
                 fields: self.headers.clone(),
                 body: body.into(),
+                // An open request does not end its side of the HTTP/2 stream after this body.
                 is_open: self.stays_open,
             },
             input: descriptor.input(),

@@ -141,6 +141,7 @@ async fn fetch_schema(core: &Core, method: &Method) -> Result<DescriptorPool, Re
         }
     }
 
+    // This resolves the types across the files, even if they do not declare their imports.
     Ok(link_reflected_files(files.into_values().collect())?)
 }
 
@@ -151,6 +152,8 @@ async fn send_query(
     reflection_service: &str,
     query: &Value,
 ) -> Result<Value, ReflectionError> {
+    // The query inherits the step's headers, unless a script has given it its own. The reflection
+    // method takes a stream of messages, which is written as a list.
     let call = method.for_reflection(reflection_service, "ServerReflectionInfo", json!([query]));
     #[expect(clippy::expect_used, reason = "both versions are compiled into the program")]
     let service = built_in_schema()?
@@ -161,6 +164,8 @@ async fn send_query(
     // A separate trace keeps the query out of the step's metrics.
     let trace = Trace::default();
     let mut kept = KeptResponse::default();
+    // `None` records no transcript. `complete_call` leaves the response in `kept` as JSON, and
+    // returns `Ok` even for an error status.
     let mut answer = Answer::new(&trace, Keep::All(KEPT_BYTES_MAX), &mut kept, None);
     let result = complete_call(core, &call, resolved, &mut answer).await;
     let outcome = result.map_err(|failure| match failure.outcome {

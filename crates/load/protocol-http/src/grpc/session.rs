@@ -56,6 +56,7 @@ impl Session {
                 }
 
                 let stream = Stream::open(core, method, answer).await?;
+                // This drops, and so cancels, an earlier stream with the same ID.
                 self.streams.insert(id, stream);
                 // A test file's step ends here without a response, so it measures no latency.
                 answer.trace.is_one_way.set(id == TEST_FILE_STREAM);
@@ -74,6 +75,7 @@ impl Session {
                 }
                 return result;
             }
+            // This is `close: true`. A half-close tells the server that no more messages follow.
             StreamOp::HalfCloseAndWait => {
                 let mut stream = self.streams.remove(&id).ok_or_else(no_stream)?;
                 // The stream may have failed between steps, and that failure counts only once.
@@ -108,6 +110,7 @@ impl Session {
                     stream.half_close();
                 }
             }
+            // This operation has its own list of streams, and ignores `id`.
             StreamOp::Listen(ids) => self.listen(ids, answer).await?,
             StreamOp::Close { has_timed_out } => return self.close(id, *has_timed_out, answer),
         }

@@ -63,8 +63,11 @@ impl Stream {
     ) -> Result<Self, Failure> {
         // If the message types are not known yet, this asks the server through reflection.
         let resolved = resolve_method(core, method, answer).await?.clone();
+        // The server enforces the deadline. Here, it only decides whether a stream that the server
+        // cancels gets the status `DEADLINE_EXCEEDED` or `CANCELLED`.
         let deadline = method.deadline.map(|timeout| clock::now() + timeout);
 
+        // `Resend` decides whether to try again after a refusal, and how long to pause first.
         let mut resend = Resend::default();
         let duplex = open_duplex(core, &method.server, &resolved, &mut resend, answer).await?;
         // A script's request lasts as long as the stream, so its trace tracks when data arrives.
@@ -85,6 +88,8 @@ impl Stream {
 
         match &method.message {
             Some(message) => stream.send(message, answer).await?,
+            // A later step may send the method's only message, so an empty one must not take its
+            // place.
             None if method.sends_later => {}
             None => stream.send_required_message(answer).await?,
         }
@@ -167,7 +172,8 @@ impl Stream {
         self.duplex.finish();
     }
 
-    /// Sends a message, waits for a message whose JSON contains `expect`, or does both.
+    /// Sends a message, waits for a message whose JSON contains `expect`, or does both. The
+    /// matching message becomes the response body for checks and captures, without headers.
     pub(super) async fn round_trip(
         &mut self,
         core: &Core,

@@ -66,6 +66,7 @@ impl Transport {
         state: &mut ConnectionState,
         cx: &mut Context<'_>,
     ) -> Result<(), Failure> {
+        // Steps wake this task when they leave bytes to write, or make room for more messages.
         state.register_reader(cx);
         self.queue_heartbeat(state, cx);
 
@@ -82,6 +83,7 @@ impl Transport {
             if wire.input.len() > INPUT_BYTES_MAX {
                 return Err(too_large());
             }
+            // The state is full when too many received bytes wait for a step to take them.
             if state.is_full() || state.send_buffer.len() > UNSENT_BYTES_MAX {
                 return Ok(());
             }
@@ -141,6 +143,8 @@ impl Transport {
     ) -> Result<(), Failure> {
         let Some(tunnel) = &mut self.tunnel else { return Ok(()) };
 
+        // The tunnel does no I/O. `read` moves the content of frames to `tunnel.input`, and queues
+        // pongs in `outgoing_frames`, to which `write` also appends.
         tunnel.read(&mut self.socket.wire.input)?;
         (self.parse)(&mut tunnel.input, state)?;
         if tunnel.is_closed() {
