@@ -169,6 +169,7 @@ impl Connection {
 
         self.last_used.set(clock::now());
         answer.trace.status.set(Some(status.as_u16()));
+        // The type is shared with HTTP/2, where `grpc` has the status of a gRPC call.
         Ok(Reply { response: head.response, grpc: None, has_body: answer.kept.size > 0 })
     }
 

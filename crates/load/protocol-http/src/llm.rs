@@ -190,6 +190,7 @@ impl Protocol for Llm {
         let original_keep = answer.keep;
         answer.keep = Keep::All(if call.is_stream { SHOWN_STREAM_BYTES } else { KEPT_BYTES_MAX });
 
+        // An earlier request that failed or timed out may have left an unusable connection.
         session.drop_broken();
         // This protocol has its own connections, but shares the VU's bandwidth limit.
         session.network.link.clone_from(&vu.network.link);

@@ -152,12 +152,14 @@ impl Session {
                 .iter()
                 .position(|server| server.is_closing && server.has_url(&call.endpoint.url))
         {
+            // This sends a `DELETE`, and ignores its result.
             Box::pin(client.clean_up_session(http, servers.swap_remove(index))).await;
         }
 
         // A step without `method_and_params` only closes, so it never opens a session.
         let index = match servers.iter().position(|server| server.has_url(&call.endpoint.url)) {
             Some(index) => {
+                // The session takes this step's headers, credentials, and OAuth token.
                 servers[index].update(&call.endpoint, vu.token);
                 index
             }
@@ -170,6 +172,7 @@ impl Session {
             }
             None => {
                 let mut server = ServerSession::new(&call.endpoint, vu.token);
+                // The handshake takes two requests, which count as connection time.
                 Box::pin(client.initialize(http, &mut server, answer)).await?;
                 servers.push(server);
                 servers.len() - 1
@@ -197,6 +200,7 @@ impl Session {
             Ok(reply) if call.closes => {
                 match client.terminate(http, &servers.swap_remove(index), answer).await {
                     Ok(()) => Ok(reply),
+                    // The step fails, but its message also says how the call itself went.
                     Err(error) => Err(error.while_closing(reply.as_ref())),
                 }
             }
@@ -214,6 +218,8 @@ fn step_outcome(
     match reply {
         Ok(None) => Ok(Outcome::Ok),
         Ok(Some(Reply { json, failure })) => {
+            // The JSON-RPC `result` or `error` replaces the HTTP response, without headers.
+            // `failure` is set for an `error`, and for a tool result with `isError`.
             answer.keep_message("", json.as_bytes());
             match failure {
                 Some(message) if !call.allows_errors => {

@@ -117,11 +117,14 @@ impl PreparedCall {
                         format!("status {} without a `location` header", response.status);
                     return Ok(Outcome::HttpOther);
                 }
+                // Any status from 200 to 399 is a success.
                 Ok(outcome_of(response.status))
             }
             Self::Other(call, keys) => {
                 // A debug run records a transcript. For HTTP, the session adds each request to it.
                 if let Some(notes) = &mut answer.notes {
+                    // The keys take the place of the request. `kept` still has the response to any
+                    // earlier request, which completes that entry.
                     notes.on_request(
                         &protocols.secrets,
                         without_passwords(keys).as_bytes(),

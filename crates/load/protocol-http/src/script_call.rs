@@ -71,7 +71,8 @@ impl ScriptCall {
             }
         }
         let call = registered.prepare(&keys, &files)?;
-        // This is what the call counts as in the statistics, such as a message.
+        // The script's runtime records the call as a request, as the start or the end of a stream,
+        // or as a message, which is not a request of its own.
         let counts = registered.counts(&keys);
 
         // From here on, the keys are only for display. A message on an open connection is shown in

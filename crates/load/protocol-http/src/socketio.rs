@@ -167,9 +167,11 @@ impl Protocol for SocketIo {
                     let message = format!("a VU can be in {NAMESPACES_MAX} namespaces");
                     return Err(Failure::new(Outcome::Connect, message));
                 }
+                // Boxing keeps the handshake's large future out of steps that only emit or wait.
                 clients.push(Box::pin(Client::connect(core, connect, vu, answer)).await?);
             }
             (Action::RoundTrip { emit, expect }, Some(index)) => {
+                // This emits an event, waits for one, or both, and stores any reply for checks.
                 clients[index].round_trip(emit.as_ref(), expect.as_ref(), answer).await?;
             }
             (Action::RoundTrip { .. }, None) => {

@@ -83,10 +83,12 @@ impl PlannedCall {
             return Ok(Self::FromPage(call));
         }
 
+        // `read` gives `None` for another protocol.
         if let Some(http) = HttpCall::read(call).map_err(|error| EvalError(error.to_string()))? {
             return Ok(match PreparedRequest::constant(&http, context) {
                 Some(request) => Self::Constant(PreparedCall::Http(request)),
                 None => {
+                    // A constant body may still be rendered once, and shared by all VUs.
                     Self::Variable(VariableCall::Http(Box::new(http.with_shared_body(context))))
                 }
             });
@@ -102,6 +104,7 @@ impl PlannedCall {
             check_plugin(&call.files, context.plugins)?;
         }
 
+        // The keys are the step's options as JSON. A prepared call keeps their text for display.
         Ok(match &call.keys {
             JsonTemplate::Constant(keys) => Self::Constant(PreparedCall::Other(
                 prepare_call(call, keys, context)?,

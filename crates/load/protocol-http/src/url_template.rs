@@ -27,7 +27,8 @@ pub(crate) fn render(
     render_with_rules(ClientRules::Browser, template, base, scope)
 }
 
-/// Like [`render`], but can imitate another tool, for tests that were imported from it.
+/// Like [`render`], but can imitate another tool, for tests that were imported from it. `base`
+/// comes from the test's target, and applies only if the rendered URL is relative.
 pub(crate) fn render_with_rules(
     rules: ClientRules,
     template: &Template,
@@ -183,7 +184,8 @@ fn continues_path(following: &[Piece]) -> bool {
     })
 }
 
-/// Whether a value can come from a response.
+/// Whether a value can come from a response, because it reads a VU's own variable, such as a
+/// capture, or a published value.
 fn is_from_response(expr: &Expr) -> bool {
     matches!(expr, Expr::Var(Var::Local(_) | Var::Published(..)))
         || expr.children().into_iter().any(is_from_response)

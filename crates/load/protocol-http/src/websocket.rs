@@ -186,7 +186,8 @@ impl Protocol for WebSocket {
                 // The duration of a step that only sends says nothing about the target.
                 answer.trace.is_one_way.set(expect.is_none());
 
-                // Messages that arrived before the step sent its own cannot be the reply.
+                // Messages that arrived before the step sent its own cannot be the reply. The
+                // connection numbers its messages, and `from` is the first one to consider.
                 let from = if send.is_some() { connection.next_sequence() } else { OLDEST_MESSAGE };
                 if let Some(Message { kind, data }) = send {
                     // A script learns from an event that its connection has ended.
@@ -199,6 +200,7 @@ impl Protocol for WebSocket {
                 if let Some(text) = expect {
                     let reply =
                         connection.wait_for(from, |message| message.contains(text), answer).await?;
+                    // Checks and captures read the message as a response with these headers.
                     let headers = if reply.kind == Kind::Binary { "type: binary\n" } else { "" };
                     answer.keep_message(headers, &reply.data);
                 }
@@ -211,6 +213,7 @@ impl Protocol for WebSocket {
 
                 // If the connection broke since the last step, this step reports the failure.
                 let abnormal_end = connection.take_abnormal_end();
+                // This sends the close code and reason, and waits for the server's close frame.
                 connection.close(payload).await;
                 connection.report_arrivals(answer);
                 if let Some(failure) = abnormal_end {

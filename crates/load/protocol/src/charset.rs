@@ -71,6 +71,7 @@ pub fn body_text<'a>(content_type: &str, body: &'a [u8]) -> Result<BodyText<'a>,
     let (media_type, parameters) = content_type.split_once(';').unwrap_or((content_type, ""));
     let label = parameter_value(parameters.as_bytes(), b"charset");
     let declared = match label {
+        // This gives `None` for an unknown or unsupported name.
         Some(label) => Encoding::for_label_no_replacement(label),
         None if has_suffix(media_type, "json") => None,
         None => declared_in_body(body, media_type.is_empty() || has_suffix(media_type, "html")),

@@ -208,7 +208,10 @@ pub(crate) fn before_call(
     // The retry logic reads both values. A call is tentative if all of it runs in a transaction
     // that stays open, so that it has no effect without a later commit.
     let starts_in_transaction = continues_transaction || marks.first.is_some();
+    // Its failure then leaves no doubt about whether data was written.
     trace.is_tentative.set(client.is_expected && !marks.commits && starts_in_transaction);
+    // `binding` names what a failure of this attempt would lose: nothing (`Free`), the transaction
+    // that it continues (`State`), or the one that it commits (`Commit`).
     trace.binding.set(if !continues_transaction && !commits_orphan {
         StateDependency::Free
     } else if marks.commits {
@@ -245,6 +248,7 @@ pub(crate) fn before_call(
 }
 
 /// Corrects the assumptions of [`before_call`] with the server's actual state after an attempt.
+/// `late` takes the sample for this step if a transaction that it begins is abandoned later.
 pub(crate) fn after_call(
     state: &mut dyn Transactional,
     marks: Marks,
@@ -276,6 +280,7 @@ pub(crate) fn after_call(
     // If the transaction is still usable, the call can be retried within it, unless the retry
     // could apply a part of the call twice.
     if !marks.commits && matches!(state.status(), Status::Open | Status::Empty) {
+        // `Free` allows the retry, and `State` prevents it.
         let is_partial = trace.effect.get() == Some(Effect::Unknown);
         trace.binding.set(if is_partial { StateDependency::State } else { StateDependency::Free });
     }

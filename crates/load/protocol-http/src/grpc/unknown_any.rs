@@ -56,6 +56,7 @@ pub(super) fn wrap_unknown(
         // Only the last segment of the URL names the type, so the original URL can stay as a
         // prefix.
         any.type_url = format!("{}//{WRAPPER}", any.type_url);
+        // Encoding a `Vec<u8>` as a message gives a `BytesValue` that contains those bytes.
         any.value = any.value.encode_to_vec();
     }
     message.transcode_from(&any).map_err(ResponseError::Decode)

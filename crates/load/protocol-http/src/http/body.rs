@@ -49,6 +49,7 @@ pub(super) fn render_body(
         }
         Body::Base64(text) => (None, decode_base64(rendered(text, scope)?)?),
         Body::File(hash) => (None, file_content(hash, files)?),
+        // `choose` renders a path with placeholders, which must name one of the uploaded files.
         Body::ChosenFile(choice) => (None, file_content(&choice.choose(scope)?.hash, files)?),
     };
 

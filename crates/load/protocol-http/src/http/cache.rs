@@ -114,7 +114,8 @@ impl Cache {
 
     /// Replaces the entry for `url` with one for a response, or removes the entry if the response
     /// cannot be cached. Status 304 renews the old entry. `now` and `unix_seconds` are the same
-    /// moment, on the monotonic clock and on the wall clock.
+    /// moment, on the monotonic clock and on the wall clock. `rules` names the client that the
+    /// request imitates.
     fn store(
         &mut self,
         url: &str,
@@ -124,6 +125,7 @@ impl Cache {
         now: Instant,
         unix_seconds: i64,
     ) {
+        // The view only looks up headers, so its latency and time to first byte can be zero.
         let view = ResponseView::new(kept, status, Duration::ZERO, Duration::ZERO);
         let header = |name: &str| view.header(name).map(std::borrow::Cow::into_owned);
         let control = header("cache-control").unwrap_or_default().to_ascii_lowercase();
@@ -152,6 +154,7 @@ impl Cache {
         let fresh_seconds = lifetime.saturating_sub(age).clamp(0, FRESH_MAX).unsigned_abs();
 
         let validators = [("etag", "if-none-match"), ("last-modified", "if-modified-since")];
+        // A later request sends these headers to ask whether the resource has changed.
         let conditions = validators
             .into_iter()
             .filter_map(|(name, condition)| Some((condition.to_owned(), header(name)?)));

@@ -103,8 +103,9 @@ impl Connection {
     /// Sends a request and reads its response to the end.
     ///
     /// `request` is the serialized head with any small body, and `deferred_body` follows it.
-    /// `scratch` is the core's read buffer. Timings and byte counts are recorded in `answer`, as is
-    /// the response if the step keeps it.
+    /// `is_head` says that the method is `HEAD`, whose response has no body. `scratch` is the
+    /// core's read buffer. Timings and byte counts are recorded in `answer`, as is the response if
+    /// the step keeps it.
     ///
     /// # Errors
     ///
@@ -173,6 +174,8 @@ impl Connection {
                 }
                 Some(length) => {
                     answer.trace.received(length);
+                    // `consume` passes the body to `kept`, advances `framing`, and returns the
+                    // number of bytes that follow the end of the body.
                     excess_bytes =
                         consume(&mut framing, &scratch.borrow()[..length], answer.kept, limit)?;
                 }
@@ -189,6 +192,7 @@ impl Connection {
         self.is_reusable = stays_open
             && match upload {
                 None => true,
+                // This finishes the upload, and gives false if it was stopped or has failed.
                 Some(mut upload) => {
                     poll_fn(|cx| upload.poll_send(&mut self.stream, cx, answer.trace)).await
                 }
@@ -295,7 +299,8 @@ fn read_head(
             Ok(Some(head)) => return start_response(head, unparsed, answer).map(Some),
             Ok(None) => break,
             Err(failure) => {
-                // The bytes are stored like an error page, so that the report can show them.
+                // The bytes are stored like an error page, so that the report can show them. They
+                // have no status, so 400 selects the size limit for error responses.
                 answer.kept.add(answer.keep.limit(400), unparsed);
                 return Err(failure);
             }

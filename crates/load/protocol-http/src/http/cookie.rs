@@ -47,7 +47,8 @@ impl Cookie {
             return None;
         }
         let value = if site.uses_go_cookies {
-            // k6 uses Go's parser, which is stricter than a browser's.
+            // k6 uses Go's parser, which is stricter than a browser's. It removes the quotes around
+            // the value, and rejects invalid characters, including any outside ASCII.
             hyperscale_charset::cookie::read(name, value)?
         } else {
             value

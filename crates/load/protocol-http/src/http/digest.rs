@@ -68,6 +68,7 @@ impl Realms {
             return false;
         }
 
+        // `likely_challenge` uses these paths to choose the realm for later requests.
         new.paths.retain(|known| known != path);
         new.paths.insert(0, path.to_owned());
         new.paths.truncate(PATHS_MAX);
@@ -86,7 +87,8 @@ pub(crate) struct Challenge {
     origin: Rc<Origin>,
     /// Paths for which the server has named this realm, the latest first.
     paths: Vec<String>,
-    /// Whether the server has accepted an answer to it.
+    /// Whether the server has accepted an answer to it. The session sets this after a response with
+    /// any status but 401.
     pub(crate) has_worked: bool,
     /// Whether the last request failed because its nonce expired, not because of its password.
     is_stale: bool,
@@ -159,7 +161,7 @@ impl Challenge {
     }
 
     /// Computes the digest (section 3.4), and formats the header. Optional parameters are sent only
-    /// if the challenge had them.
+    /// if the challenge had them. `uri` is the path and the query of the request.
     fn authorization_with(
         &self,
         Credentials { user, password }: &Credentials,

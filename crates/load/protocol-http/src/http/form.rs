@@ -10,7 +10,8 @@ use crate::http::call::{Body, Part, PartContent, Submit};
 use crate::http::render::each_rendered;
 
 /// Returns the fields to send, in the order of the page. The values in the step's `body` replace
-/// the form's defaults, and the fields that `submit` adds come last.
+/// the form's defaults, and the fields that `submit` adds come last. The fields are multipart parts
+/// for any kind of form. The caller converts them if the form is URL-encoded.
 pub(super) fn fill_in(
     form: &Form,
     body: &Body,

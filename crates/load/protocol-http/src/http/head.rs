@@ -77,7 +77,8 @@ fn parse_obsolete(bytes: &[u8], is_head: bool) -> Result<Option<Head>, Failure> 
     Ok(Some(Head { unfolded: Some(unfolded), ..interpret(&response, len, is_head)? }))
 }
 
-/// Determines from the headers where the body ends, and whether the connection stays open.
+/// Determines from the headers where the body ends, and whether the connection stays open. `len` is
+/// the size of the head on the wire, and `is_head` says that the request's method was `HEAD`.
 fn interpret(
     parsed: &httparse::Response<'_, '_>,
     len: usize,
@@ -204,6 +205,8 @@ pub(crate) fn check_event_stream(status: u16, head: &[u8]) -> Result<(), Failure
     }
 
     if media_type.eq_ignore_ascii_case(sse::CONTENT_TYPE.as_bytes()) {
+        // The event parser reads the bytes as they arrive, without decompressing them. `ACCEPTED`
+        // lists the compression formats that the client supports for other bodies.
         let is_compressed = |encoding: &[u8]| {
             decode::ACCEPTED.split(", ").any(|known| has_word(encoding, known.as_bytes()))
         };

@@ -147,7 +147,7 @@ impl Jar {
     }
 
     /// Stores a cookie, or replaces the one with its name, domain, and path. `None` is a rejected
-    /// cookie, which is only logged.
+    /// cookie, which is only logged. `now` is in seconds since the Unix epoch.
     fn add(&self, new: Option<Cookie>, now: i64) {
         let Some(new) = new else { return tracing::debug!("cookie rejected") };
 

@@ -61,6 +61,7 @@ fn render_part(
     let mut file_name = part.file_name.as_ref().map(|name| rendered(name, scope)).transpose()?;
     let mut type_line = String::new();
     if let Some(content_type) = &part.content_type {
+        // `header_value` rejects control characters, which could inject a header.
         let content_type = header_value("content-type", rendered(content_type, scope)?)?;
         type_line = format!("\r\ncontent-type: {content_type}");
     }

@@ -36,7 +36,7 @@ pub(super) struct MultiplexedPool {
     /// Whether the server supports only HTTP/1.1.
     pub(super) is_http1_only: Cell<bool>,
     connections: RefCell<Vec<Rc<Multiplexed>>>,
-    /// Connections are timings one at a time, so waiting requests can use the new one.
+    /// Connections are opened one at a time, so waiting requests can use the new one.
     opening: Mutex<()>,
     stream_limit: http2::StreamLimit,
 }
@@ -145,6 +145,7 @@ impl MultiplexedPool {
 
     /// Opens a connection with the test's version of HTTP, and records its timings in `answer`.
     /// With the version `auto`, the server may choose HTTP/1.1, which the pool then remembers.
+    /// `network` has the TLS sessions and the bandwidth limit of the VU that needs the connection.
     pub(super) async fn open(
         &self,
         Connector { settings, dialer, scratch }: Connector<'_>,
@@ -171,12 +172,16 @@ impl MultiplexedPool {
 
         let requires_http2 = settings.version == HttpVersion::V2;
         let offer = if requires_http2 { HTTP2 } else { HTTP2_OR_HTTP1 };
+        // The TLS handshake offers these protocols (ALPN). With `Traffic::Web`, the connection
+        // passes any proxy through a tunnel.
         let (stream, timings) = dialer.dial_for(origin, Traffic::Web, offer, Some(network)).await?;
         answer.trace.opened(timings);
 
         // Without TLS there is no negotiation. Such origins get here only if the test requires
         // HTTP/2.
         if !origin.is_tls || stream.alpn() == Some(HTTP2[0]) {
+            // The pool's connections share `stream_limit`, so that a new one knows the server's
+            // limit of concurrent streams before its own settings arrive.
             let mut connection = http2::Connection::new(stream, scratch, &self.stream_limit);
             connection.tracks_idle_time = settings.idle.is_some();
             return Ok(self.add(Multiplexed::Http2(connection)));

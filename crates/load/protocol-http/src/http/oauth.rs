@@ -72,8 +72,9 @@ fn seconds(value: &Value) -> Option<f64> {
 }
 
 impl Token {
-    /// Parses the response to a request that started at `requested_at`. `unix_time` is the same
-    /// moment, measured from the Unix epoch.
+    /// Parses the response to a request that started at `requested_at`, from which the token's
+    /// lifetime is counted. `unix_time` is the wall clock after the response has arrived. It is
+    /// used only as the issue time of a JWT that has no `iat` claim.
     ///
     /// # Errors
     /// If the response has no usable token.
@@ -82,6 +83,7 @@ impl Token {
         requested_at: Instant,
         unix_time: Duration,
     ) -> Result<Self, TokenError> {
+        // `whole_body` decompresses the body, and `text_of` decodes its character set.
         let body = whole_body(kept)?;
         let response = parse_json(&kept.text_of(&body)?.text);
         let response = response.map_err(|error| TokenError::NotJson(Box::new(error)))?;

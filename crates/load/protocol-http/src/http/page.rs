@@ -158,6 +158,8 @@ impl Page {
         let failed = |cause: &dyn std::fmt::Display| {
             EvalError(format!("cannot submit `{}` on {}: {cause}", submit.css, self.url.path()))
         };
+        // The CSS selector names the form or one of its buttons. `fill_in` merges the form's
+        // default values with those that the step sets, clears, or adds.
         let form = self.parse()?.form(&submit.css).map_err(|cause| failed(&cause))?;
         let parts = fill_in(&form, &step.body, submit, scope).map_err(|cause| failed(&cause))?;
 

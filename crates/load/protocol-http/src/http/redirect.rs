@@ -36,7 +36,8 @@ impl Redirect {
         }
     }
 
-    /// The redirect of a request that got this response.
+    /// Determines how a browser would follow a redirect. `method` and `from` describe the request,
+    /// and `status` and `location` its response. The caller applies the result to that request.
     ///
     /// # Errors
     /// If the location is not an HTTP URL.

@@ -177,6 +177,8 @@ impl PreparedRequest {
         let mut next = self.clone();
         next.origin = Rc::new(origin_of(&redirect.url)?);
         next.method = redirect.method(&self.method).to_owned();
+        // Another origin also gets no credentials, `cookie`, or `host`. The fields that belong to
+        // those headers are reset with them below.
         next.headers.retain(|line| redirect.keeps_line(line, secrets));
         if !redirect.keeps_header("cookie") {
             next.replaced_cookies = Box::default();

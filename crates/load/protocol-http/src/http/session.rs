@@ -193,6 +193,7 @@ async fn follow_up(
                     Failure::new(Outcome::Protocol, format!("invalid redirect: {error}"))
                 })?;
             has_tried_challenge = false;
+            // The engine counts the redirected requests of each step.
             answer.trace.redirected.set(true);
         } else if is_challenge(&response, &prepared)
             && !has_tried_challenge
@@ -207,8 +208,10 @@ async fn follow_up(
         earlier_cookies
             .extend(response.cookies().iter().map(|cookie| String::from_utf8_lossy(cookie).into()));
         if let Some(events) = &answer.kept.events {
+            // The body of a redirect or a challenge must not count as events.
             events.borrow_mut().restart();
         }
+        // The time until the next response counts as waiting, not as receiving.
         answer.trace.follow_up();
         response = exchange(http, session, &prepared, answer).await?;
     }
@@ -231,6 +234,7 @@ async fn exchange(
 ) -> Result<Response, Failure> {
     let settings = &http.settings;
     let mut vu_headers = session.vu_headers(prepared);
+    // If the test uses distributed tracing, this also records the request's trace ID.
     vu_headers.traceparent = http.traceparent(prepared, answer.trace);
 
     // The prepared bytes are sent as they are, unless the VU or a proxy needs changes. The
@@ -241,6 +245,7 @@ async fn exchange(
         prepared.deferred_body().parts.iter().for_each(|part| whole.extend_from_slice(part));
         notes.on_request(&http.secrets, &whole, answer.kept);
     }
+    // Only a request without TLS is forwarded by an HTTP proxy. Others use a tunnel.
     if let Some(proxy) = http.dialer.forwarder(&prepared.origin) {
         let direct = rewritten.as_deref().unwrap_or(&prepared.bytes);
         rewritten = Some(rewrite_for_proxy(direct, prepared, proxy));
@@ -259,7 +264,8 @@ async fn exchange(
             Connections::PerVu => exchange_http1(http, session, prepared, bytes, answer).await?,
             Connections::Pool { .. } => {
                 // The session borrows one connection from the pool for this request. A connection
-                // that it still has is left over from a cancelled request.
+                // that it still has is left over from a cancelled request. `permit` waits while all
+                // connections of the pool are in use.
                 let permit = http.pools.permit(&prepared.origin).await;
                 session.connections.clear();
                 session.connections.extend(permit.as_ref().and_then(Permit::take_idle));
@@ -276,6 +282,7 @@ async fn exchange(
 
     session.on_response(http, prepared, &response);
     record_server_timing(&response, answer.trace);
+    // Checks, the cache, and steps that use the page need the URL after any redirects.
     if let Keep::All(_) = answer.keep {
         prepared.url().clone_into(&mut answer.kept.url);
     }
@@ -326,6 +333,8 @@ async fn exchange_http1(
         let index = match find_usable(connections, prepared, settings) {
             Some(index) => index,
             None => {
+                // `Traffic::Http1` lets a proxy forward plain requests without a tunnel. The empty
+                // list offers no protocols in the TLS handshake (ALPN).
                 let network = Some(&session.network);
                 let (stream, timings) =
                     Box::pin(http.dialer.dial_for(&prepared.origin, Traffic::Http1, &[], network))
@@ -353,6 +362,8 @@ async fn exchange_http1(
             connections.swap_remove(index);
         }
 
+        // Safe requests are GET, HEAD, OPTIONS, and TRACE, unless another client has serialized
+        // them, and those that are marked as repeatable.
         if !is_stale || !prepared.is_safe() || was_resent {
             return result;
         }
@@ -410,6 +421,8 @@ async fn exchange_multiplexed(
     answer: &mut Answer<'_>,
     vu_headers: &VuHeaders,
 ) -> Result<Option<Response>, Failure> {
+    // Without headers of the VU, the request is built once and reused. The counter gives a constant
+    // request its index in each connection's cache of encoded headers.
     let request = if vu_headers.is_empty() {
         prepared.to_http2(&http.next_request_index)
     } else {
@@ -424,6 +437,7 @@ async fn exchange_multiplexed(
         };
         let pool = pools.for_origin(&prepared.origin);
 
+        // `None` means that there is no connection, or that all are busy and the pool may grow.
         let connection = match pool.least_loaded(&http.settings, max_connections) {
             Some(connection) => connection,
             None if pool.is_http1_only.get() => return Ok(None),

@@ -108,6 +108,7 @@ impl<'a> Upload<'a> {
             return Poll::Pending;
         }
         self.state = State::Sent;
+        // This ends the sending phase in the timings that scripts see.
         trace.sent_at.set(Some(clock::now()));
         Poll::Ready(true)
     }

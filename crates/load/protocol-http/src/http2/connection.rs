@@ -42,6 +42,7 @@ impl Connection {
         scratch: &Rc<RefCell<Box<[u8]>>>,
         limit: &StreamLimit,
     ) -> Self {
+        // The new state already has the connection preface and the client's settings queued.
         let state = Rc::new(RefCell::new(State::new(limit.clone())));
         let peer = Rc::new(transport.peer());
 
@@ -60,6 +61,7 @@ impl Connection {
             peer,
             opened: now,
             last_used: Cell::new(now),
+            // The pool turns this on if the test limits the idle time.
             tracks_idle_time: false,
             _io_task: io_task,
         }
@@ -130,10 +132,12 @@ impl Connection {
         request: &Request,
         answer: &mut Answer<'_>,
     ) -> Result<u32, Failure> {
+        // Requests wait in order of arrival. The wait also ends if the connection does.
         let mut slot = QueueSlot::new(&self.state);
         poll_fn(move |cx| slot.poll(cx)).await;
         let mut state = self.state.borrow_mut();
         if let Some(reason) = &state.end_reason {
+            // The server has not seen the request, so this failure usually allows a resend.
             return Err(reason.failure_before_sending());
         }
 
@@ -188,6 +192,7 @@ fn drive_io(
                 ));
             }
             Poll::Ready(Ok(())) => {
+                // This passes the frames to their streams, and wakes the VUs that can continue.
                 if let Err(reason) = state.receive(buffer.filled()) {
                     return Poll::Ready(reason);
                 }

@@ -107,7 +107,9 @@ impl Duplex {
     }
 
     /// Returns the next message of the response, or `None` at the end of the stream.
-    /// `message_length` returns the length of the first message in its input, if that is known.
+    /// `message_length` returns the length of the first message in its input, if that is known. The
+    /// length and the returned bytes include gRPC's message prefix. A failed stream also gives
+    /// `None`, and `end` then returns the failure.
     pub(crate) fn poll_part(
         &mut self,
         cx: &Context<'_>,
@@ -130,6 +132,7 @@ impl Duplex {
 
         // The window is replenished only for consumed bytes, so unread data and data in transit
         // together never exceed it. Updates are batched, unless the next message needs the room.
+        // `receive_window_used` counts the received bytes that no update has covered yet.
         let unread = u32::try_from(stream.kept.body.len() - self.read_offset).unwrap_or(u32::MAX);
         let consumed = stream.receive_window_used.saturating_sub(unread);
         let is_blocked = stream.receive_window_used >= RECEIVE_WINDOW && message.is_none();

@@ -11,7 +11,7 @@ pub(super) const NO_ERROR: u32 = 0;
 const REFUSED_STREAM: u32 = 7;
 pub(super) const CANCEL: u32 = 8;
 
-/// The reason message a stream or a connection ended.
+/// The reason why a stream or a connection ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum EndReason {
     /// The server violated the protocol.
@@ -46,6 +46,7 @@ impl EndReason {
             &Self::Reset(code) => {
                 let kind = match code {
                     REFUSED_STREAM => FailureKind::Declined,
+                    // gRPC derives its status from this code.
                     code => FailureKind::StreamReset(code),
                 };
                 let message = format!("the server reset the stream (error code {code})");

@@ -48,9 +48,11 @@ impl<S: Deref<Target = RefCell<State>>> Exchange<S> {
         if bytes > 0 {
             answer.trace.received(bytes);
         }
-        // The whole body was counted as sent when the stream started.
+        // The whole body was counted as sent when the stream started. Bytes that still waited for
+        // flow control at its end never left, so they are subtracted.
         let abandoned = std::mem::take(&mut stream.abandoned_bytes) as u64;
         answer.trace.bytes_out.set(answer.trace.bytes_out.get().saturating_sub(abandoned));
+        // This time is known only if flow control has delayed the body.
         answer.trace.sent_at.set(stream.sent_at);
 
         // The verifier checks that a compressed body can be decoded. The caller needs it even if
@@ -70,6 +72,8 @@ impl<S: Deref<Target = RefCell<State>>> Exchange<S> {
             return Poll::Ready(Err(reason.failure()));
         }
         answer.trace.status.set(Some(stream.reply.response.status));
+        // gRPC calls read their status and message from `grpc`, and use `has_body` to see whether a
+        // message has arrived, even if it was not stored.
         let reply = Reply {
             response: std::mem::take(&mut stream.reply.response),
             grpc: stream.reply.grpc.clone(),

@@ -43,7 +43,8 @@ impl Head {
         }
     }
 
-    /// Records a field. Beyond the size limit, fields are only counted.
+    /// Records a field. Beyond the size limit, fields are only counted. The HTTP/2 connection
+    /// checks `bytes` after the block, and then fails.
     pub(crate) fn add_field(&mut self, name: &[u8], value: &[u8]) {
         self.bytes += name.len() + value.len();
         if self.bytes > HEAD_BYTES_MAX {
@@ -68,7 +69,8 @@ impl Head {
             _ => return self.store_line(name, value),
         }
 
-        // Only fields that the client acts on, such as cookies, get here.
+        // Only fields that the client acts on, such as cookies, get here. The connection may skip
+        // decoding a repeated block only if it is simple, because these fields would be missed.
         self.is_simple = false;
         self.store_line(name, value);
     }

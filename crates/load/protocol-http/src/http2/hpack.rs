@@ -191,6 +191,7 @@ impl Decoder {
                 let value = take_string(&mut bytes, value_buffer)?;
                 on_field(if has_name { name } else { table.get(name_index)?.0 }, value);
                 if adds_entry {
+                    // With an index, `add` looks the name up itself, and ignores the empty `name`.
                     table.add(name_index, name, value)?;
                 }
             }

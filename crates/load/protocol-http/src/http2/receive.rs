@@ -50,6 +50,7 @@ impl State {
             }
             let frame_end = FRAME_HEADER_BYTES + length;
             let Some(payload) = rest.get(FRAME_HEADER_BYTES..frame_end) else { break };
+            // The mask clears the reserved top bit of the stream ID.
             self.on_frame(rest[3], rest[4], u32_at(rest, 5)? & ID_MAX, payload)?;
             rest = &rest[frame_end..];
         }
@@ -118,6 +119,7 @@ impl State {
             return Err(EndReason::ProtocolError("a body without headers"));
         }
         stream.bytes_in += (FRAME_HEADER_BYTES + payload.len()) as u64;
+        // This stores only as much as the step keeps, but any event parser sees all bytes.
         stream.store_body(body);
 
         // The step has all the server-sent events that it wants, so it succeeds without the rest.
@@ -128,6 +130,7 @@ impl State {
         }
 
         stream.receive_window_used += length;
+        // A duplex stream is a streaming gRPC call, whose VU reads one message at a time.
         if stream.is_duplex {
             // The VU replenishes the window as it reads, which limits the unread data.
             stream.wake();
@@ -202,6 +205,7 @@ impl State {
 
             let simple =
                 SimpleHead { status: head.response.status, content_length: head.content_length };
+            // A head is simple if the client acts on no other field, such as a cookie.
             self.last_head = head.is_simple.then_some(simple);
             if let Some(stream) = stream {
                 stream.on_headers(head, block.len());
@@ -246,6 +250,7 @@ impl State {
         let size = usize::try_from(value).unwrap_or(usize::MAX);
 
         match identifier {
+            // This limits the HPACK table that compresses the headers of requests.
             HEADER_TABLE_SIZE => self.encoder.limit_table(size),
             MAX_CONCURRENT_STREAMS => {
                 self.max_streams = size;

@@ -172,6 +172,8 @@ impl State {
             self.send_window -= used;
         }
 
+        // The timings of scripts count the wait for flow control as sending. Without such a wait,
+        // the sending phase is taken to be zero.
         stream.sent_at = was_delayed.then(clock::now);
         stream.body = None;
         if stream.is_duplex {

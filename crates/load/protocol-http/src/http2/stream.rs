@@ -62,6 +62,8 @@ pub(super) struct PendingBody {
 }
 
 impl Stream {
+    /// Creates the state for a request whose headers are queued. `kept` is an empty buffer for the
+    /// response, and `send_window` is the server's initial window for each stream.
     pub(super) fn new(request: &Request, keep: Keep, kept: KeptResponse, send_window: i64) -> Self {
         Self {
             waker: None,
@@ -69,6 +71,7 @@ impl Stream {
             kept,
             reply: Reply { response: Response::default(), grpc: None, has_body: false },
             has_head: false,
+            // The first field of a request is always `:method`.
             is_head_request: request.fields.first().is_some_and(|(_, method)| method == b"HEAD"),
             content_length: None,
             sent_at: None,
@@ -81,6 +84,7 @@ impl Stream {
                 was_delayed: false,
             }),
             abandoned_bytes: 0,
+            // A streaming gRPC call starts open. It stays duplex after its request has ended.
             is_open: request.is_open,
             is_duplex: request.is_open,
             send_window,

@@ -56,7 +56,8 @@ impl From<LlmStepError> for PrepareError {
 }
 
 impl Call {
-    /// Validates a step, and builds the parts of the request that all of its calls share.
+    /// Validates a step, and builds the parts of the request that all of its calls share. `keys`
+    /// are the step's options, with their placeholders already filled in.
     pub(super) fn read(keys: &Keys<'_>) -> Result<Self, PrepareError> {
         let (address, api) = read_endpoint(keys)?;
 
@@ -72,6 +73,7 @@ impl Call {
             fields: Map::new(),
             is_stream: keys.flag_or_true("stream") && !is_embedding,
             needs_usage: keys.flag_or_true("usage") && !is_embedding,
+            // `Limits::read` takes the time limits for a good reply from the key `goodput`.
             limits: Limits { is_embedding, ..Limits::read(keys)? },
             prompt: keys.text("prompt"),
             prompt_tokens: keys.number("prompt_tokens")?.unwrap_or(0),

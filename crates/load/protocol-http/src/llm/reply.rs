@@ -102,12 +102,14 @@ impl Reply {
         self.is_done = true;
     }
 
-    /// Parses a chunk. Only the chunks of a stream have an arrival time.
+    /// Parses a chunk. Only the chunks of a stream have an arrival time. An error is stored for
+    /// `finish` to report.
     fn read(&mut self, data: &[u8], arrival: Option<Instant>) {
         let Ok(json @ Value::Object(_)) = serde_json::from_slice::<Value>(data) else {
             self.failure.get_or_insert_with(|| wrong_protocol("the OpenAI API", data));
             return;
         };
+        // `Chunk` gives the formats of OpenAI and Anthropic the same fields.
         let chunk = Chunk::parse(&json);
         if let Some(error) = &chunk.error {
             self.failure.get_or_insert_with(|| refused(error));
@@ -121,6 +123,7 @@ impl Reply {
             self.finished = self.finished.or(arrival);
         }
 
+        // Output includes reasoning, refusals, tool calls, and embeddings, besides the text.
         let bytes = chunk.output_bytes();
         self.bytes += bytes;
         self.record_content(&chunk);
@@ -250,6 +253,8 @@ impl Reply {
         self.check_completion()?;
         let tokens = self.final_token_count(needs_usage)?;
         self.output_tokens = Some(tokens);
+        // The minimum is 0 unless `ignore_eos` has asked for exactly `max_tokens`. A shorter reply
+        // has then caused less load than the test intended.
         if tokens < limits.tokens_min {
             return Err(protocol_violation(format!(
                 "the reply has {tokens} of {} tokens, despite `ignore_eos`",
@@ -259,6 +264,7 @@ impl Reply {
 
         let latency = end - self.start;
         let per_token = self.per_token(tokens);
+        // The upper bound is only compared with the step's `goodput` limits, and is not recorded.
         let rated_per_token = per_token.or_else(|| self.per_token_max(tokens, latency));
         let is_good = self.is_good(rated_per_token, latency, limits);
 

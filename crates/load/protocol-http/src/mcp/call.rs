@@ -88,7 +88,9 @@ impl Endpoint {
         Ok(Self { url, headers, credentials })
     }
 
-    /// Builds an HTTP request with the step's headers and credentials.
+    /// Builds an HTTP request with the step's headers and credentials. `session_headers` has the
+    /// protocol version and the session ID from the handshake. `oauth_token` is the VU's
+    /// `authorization` value, which is sent only if the step uses OAuth.
     pub(super) fn request(
         &self,
         method: &str,
@@ -112,6 +114,7 @@ impl Endpoint {
             method,
             headers,
             body: body.into_bytes(),
+            // This option and the two for cookies are only for scripts.
             is_digest: false,
             replaced_cookies: Vec::new(),
             uses_go_cookies: false,

@@ -52,6 +52,7 @@ impl Tracker {
 
     /// Returns the values and the problems to report for a scrape that was fetched at time `at`.
     pub(super) fn read(&mut self, at: Duration, text: &str, secrets: &Secrets) -> Vec<Reading> {
+        // This parses the Prometheus text, and skips malformed lines and non-finite values.
         let mut samples = samples(text);
         if samples.is_empty() {
             return vec![self.problem("has no metrics in the text format of Prometheus")];
@@ -139,6 +140,7 @@ impl Tracker {
             if !self.reported.contains(&series) {
                 let steady =
                     previously_steady.remove(&series).unwrap_or(SteadyValue { since: from, value });
+                // `metrics` has the patterns with which the test selects series.
                 if self.scrape.metrics.is_empty() && steady.value.total_cmp(&value).is_eq() {
                     self.steady.insert(series, steady);
                     continue;
@@ -203,6 +205,7 @@ fn derive_value(
 ) -> Option<SeriesValue> {
     match sample.kind {
         Kind::Gauge => Some(SeriesValue { series: series_name(sample), value: sample.value }),
+        // `Count` is the number of observations in a histogram or summary.
         Kind::Counter | Kind::Count => {
             let name = series_name(sample);
             let seconds = current.at.saturating_sub(previous.at).as_secs_f64();
@@ -219,6 +222,7 @@ fn derive_value(
             let sum = current.increase_since(previous, &series_name(sample))?;
             Some(SeriesValue { series: format!("mean({family}{labels})"), value: sum / count })
         }
+        // Histogram buckets and creation times are not charted.
         Kind::Other => None,
     }
 }

@@ -49,6 +49,7 @@ impl Client {
             layer: Some(Rc::clone(&transport) as _),
             // Waiting for one event leaves the other events queued for later steps.
             keeps_skipped: true,
+            // With these metrics, the connection measures the delivery times of events.
             metrics: SocketIo::SPEC.metrics,
             ..Settings::default()
         };
@@ -56,6 +57,7 @@ impl Client {
             WebSocketConnection::connect(core, handshake, settings, vu, answer).await?;
 
         // The server speaks first, and announces how often it will send heartbeats.
+        // `OLDEST_MESSAGE` includes the messages that have already arrived.
         let greeting = connection.wait_for(OLDEST_MESSAGE, |_| true, answer).await?;
         let greeting = Greeting::parse(&greeting)
             .ok_or_else(|| protocol_violation("the server does not speak Socket.IO 3 or later"))?;
@@ -66,6 +68,7 @@ impl Client {
         let reply = client.connection.wait_for(OLDEST_MESSAGE, is_connect_reply, answer).await?;
         let (kind, data) =
             packet_of(&reply).map_or((Kind::ConnectError, ""), |packet| (packet.kind, packet.data));
+        // Checks read the reply's JSON as a response without headers.
         answer.keep_message("", data.as_bytes());
 
         if kind != Kind::Connect {
@@ -96,7 +99,8 @@ impl Client {
         // This step reports the metrics of the messages that arrived since the last step.
         self.connection.report_arrivals(answer);
 
-        // Events that arrived before the step emitted its own cannot be the reply.
+        // Events that arrived before the step emitted its own cannot be the reply. The connection
+        // numbers its incoming messages, and `from` is the first one to consider.
         let from = if emit.is_some() { self.connection.next_sequence() } else { OLDEST_MESSAGE };
         if let Some(Emit { data, wants_ack }) = emit {
             self.connection.ensure_open()?;

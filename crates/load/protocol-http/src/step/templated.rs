@@ -92,6 +92,7 @@ impl TemplatedCall {
                 call
             }
         };
+        // The JSON is shown as the request in transcripts and in examples of failures.
         Ok(PreparedCall::Other(call, keys.json))
     }
 
@@ -120,6 +121,7 @@ impl TemplatedCall {
             let start = json.len();
             match value {
                 JsonTemplate::Text(url) if is_url_key(spec, name) => {
+                    // `None` means that there is no base URL, so the result must be absolute.
                     quote(url_template::render(url, None, scope)?.as_str(), &mut json);
                 }
                 _ => value.render(scope, &mut json)?,

@@ -64,10 +64,13 @@ impl WebSocketConnection {
         let Upgraded { stream, reader, first_bytes } =
             Box::pin(handshake.open(&core.shared, vu, answer)).await?;
 
+        // `reader` parses frames. A `layer`, such as Socket.IO or the step's heartbeats, sees each
+        // text or binary message on arrival, and may answer or discard it.
         let mut socket = Socket::new(stream, reader, layer);
         socket.delivers_pings = delivers_pings;
         // A stamp is an ID and a time that the sending VU embeds in a message. Receivers use it to
-        // measure the delivery time.
+        // measure the delivery time. Times that no step has reported when the connection is dropped
+        // go to the queue `late`.
         socket.inbox.listen_for_stamps(metrics, &core.shared.late, answer.trace.step());
         // The first frames may have arrived together with the handshake response.
         // The result is `Some` only if those frames end the connection.
@@ -78,6 +81,7 @@ impl WebSocketConnection {
         Ok(Self {
             core: Rc::clone(core),
             shared,
+            // The trace keeps a handle to the new watch, which ties it to the connecting step.
             watch: answer.trace.watch(),
             keeps_skipped,
             tasks: vec![io_task],

@@ -107,6 +107,7 @@ impl Handshake {
             subprotocols,
             offers_compression: keys.flag_or_false("compression"),
             redirects: read_redirects(keys)?,
+            // The step's `auth` arrives as a header value, an AWS key, or a flag for OAuth.
             credentials: Credentials::from_keys(keys)?,
             // Only scripts give their connections an ID.
             is_from_script: keys.0.get("socket").is_some(),
@@ -129,12 +130,14 @@ impl Handshake {
         vu: VuContext<'_>,
         answer: &mut Answer<'_>,
     ) -> Result<Upgraded, Failure> {
+        // The server must answer this random `sec-websocket-key` with its hash.
         let key = new_key();
         let mut request = self.with_credentials(vu.token)?;
 
         // The response is needed even if no check reads it, so it goes into a separate buffer.
         let mut kept = KeptResponse::default();
         let (connection, status) = loop {
+            // Timings go to the step's trace. `None` means that no transcript is recorded.
             let mut hop_answer =
                 Answer::new(answer.trace, Keep::All(BODY_BYTES_MAX), &mut kept, None);
             let (connection, response) =
@@ -158,6 +161,8 @@ impl Handshake {
             return Err(refusal(status));
         }
 
+        // This checks the key's hash, the subprotocol, and the compression that the server chose,
+        // and creates a matching frame parser.
         let reader = self.offer(&key).negotiate(&kept.head).map_err(protocol_violation)?;
         // A 101 response has no body, so any bytes after its head are WebSocket frames.
         Ok(Upgraded { stream: connection.into_stream(), reader, first_bytes: kept.body })
@@ -184,6 +189,8 @@ impl Handshake {
         answer: &mut Answer<'_>,
     ) -> Result<(Connection, Response), Failure> {
         let origin = origin_of(&self.url).map_err(protocol_violation)?;
+        // With `Traffic::Web`, the connection passes any proxy through a tunnel. The empty list
+        // offers no protocols in the TLS handshake (ALPN), so the server uses HTTP/1.1.
         let dialed = shared.dialer.dial_for(&origin, Traffic::Web, &[], Some(vu.network));
         let (stream, opened) = dialed.await?;
         answer.trace.opened(opened);
@@ -191,9 +198,11 @@ impl Handshake {
         // Scripts behave as in k6: a `host` header does not affect which cookies are sent, and a
         // `cookie` header replaces the jar's cookies instead of adding to them.
         let site = Site::new(&self.url, if self.is_from_script { &[] } else { &self.headers });
+        // There is no jar if the test has turned cookies off.
         let jar = vu.cookies.and_then(|jar| jar.downcast_ref::<Jar>());
         let cookies = match jar {
             Some(jar) if !self.is_from_script || !self.has_header("cookie") => {
+                // The empty list means that no cookie is left out.
                 jar.header(site, &[])
             }
             _ => None,

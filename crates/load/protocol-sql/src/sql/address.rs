@@ -88,12 +88,15 @@ impl SqlAddress {
             Some(mode) => TlsMode::read(&mode).ok_or(SqlAddressError::InvalidTlsMode)?,
             None => TlsMode::Prefer,
         };
-        // A CA would turn verification on, so only the `verify-…` modes use one.
+        // A CA would turn verification on, so only the `verify-…` modes use one. `IfCaIsSet` stands
+        // for the other modes: `disable`, `prefer`, and `require`.
         let ca =
             if tls.verify() == Verify::IfCaIsSet { None } else { settings.remove("sslrootcert") };
 
+        // The client sets this zone after a MySQL login. UTC has no daylight saving time.
         let time_zone = settings.remove("timezone").unwrap_or_else(|| "+00:00".to_owned());
         Ok(Self {
+            // Only scripts have handles, and only steps have options such as fallback hosts.
             server: Server { url, tls, handle: None, options: ConnectOptions::default() },
             socket,
             time_zone: if is_postgres { None } else { Some(time_zone) },
@@ -173,7 +176,8 @@ fn take_login(
     ServerUrl { scheme, origin, user: Some(user), password, path, query }
 }
 
-/// Merges the variables, the parts of the URL, and its query. Each overrides the sources before it.
+/// Merges the environment variables, the parts of the URL, and its query. Each overrides the
+/// sources before it, except that `options` in the query are appended to those of `PGOPTIONS`.
 fn collect_settings(url: &Url, variable: Variables<'_>) -> SettingValues {
     let mut settings = SettingValues::new();
     for (name, _, variable_name) in SETTINGS {

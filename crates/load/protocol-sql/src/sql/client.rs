@@ -132,6 +132,8 @@ impl Protocol for Sql {
         let trace = answer.trace;
         answer.keep_message("", b"");
         let mut rows = Rows::new(if answer.needs_body() { Some(&mut *answer.kept) } else { None });
+        // This connects if necessary. `Ok(Some(_))` is an SQL error, which checks can examine.
+        // `Err` means that the connection has failed, or that the query was not sent.
         let result = database.run(query, statements, core, vu, &mut rows, trace).await;
         // This completes the JSON body with the count, the last generated ID, and any SQL error.
         let row_count = rows.finish(result.as_ref().ok().and_then(Option::as_ref));

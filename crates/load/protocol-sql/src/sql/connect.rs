@@ -52,6 +52,7 @@ pub(super) async fn connect(
         reported_failure = Some(failure.or_earlier(reported_failure));
     }
 
+    // There is always at least one host, so the generic failure `closed` is never used.
     fallback.ok_or_else(|| reported_failure.unwrap_or_else(closed))
 }
 

@@ -116,18 +116,22 @@ impl Database {
         trace.binding.set(binding_before);
 
         // PostgreSQL responds to the `COMMIT` of a failed transaction with a silent rollback.
+        // `marks.first` says whether the query's first statement begins or ends a transaction.
         if statements.marks.first == Some(Mark::Commit) && status_before == Status::Failed {
             error.get_or_insert_with(rolled_back_error);
         }
 
         trace.effect.set(Some(match &error {
             None => Effect::Done,
+            // A part of the query may have been committed despite the error.
             Some(error) if error.is_partial => Effect::Unknown,
             Some(_) if self.may_have_changed_data(statements, status_before, rows) => {
                 Effect::Unknown
             }
             Some(_) => Effect::Refused,
         }));
+        // The session remembers the settings to replay after a reconnect, and the state that would
+        // be lost, such as the ID for MySQL's `LAST_INSERT_ID()`.
         if rows.last_id.is_some() {
             self.state.record_generated_id();
         }

@@ -6,7 +6,9 @@ pub(super) struct StatementText<'a> {
     pub(super) words: Vec<String>,
 }
 
-/// Splits a query at its semicolons, and ignores the content of comments and quotes.
+/// Splits a query at its semicolons, and ignores the content of comments and quotes. The caller
+/// recognizes transactions, settings, and locks by the words. Without `is_postgres`, MySQL's syntax
+/// applies.
 pub(super) fn split_statements(query: &str, is_postgres: bool) -> Vec<StatementText<'_>> {
     let mut statements = Vec::new();
     let mut words: Vec<String> = Vec::new();

@@ -124,6 +124,7 @@ impl Connection {
                 connection.wire.start_tls(&url.origin.host, tls.verify(), trace).await?;
         }
 
+        // This writes the user, the database, and a first proof of the password to `packet`.
         let mut login = Login::start(&greeting, url, is_tls, &mut connection.packet)?;
         connection.queue_payload()?;
 
@@ -221,7 +222,8 @@ impl Connection {
         Ok(are_needed.then(|| columns.into()))
     }
 
-    /// Runs a query, and returns its SQL error if it has one.
+    /// Runs a query, and returns its SQL error if it has one. The connection stays usable after an
+    /// SQL error, but not after a `Failure`. `rows` receives the result.
     pub(super) async fn run(
         &mut self,
         query: &Query,
@@ -241,6 +243,7 @@ impl Connection {
 
         // An error does not say whether the server has rolled the transaction back, as after a
         // deadlock, or whether a procedure has begun one. The response to a ping has that status.
+        // The argument `false` parses the query as MySQL instead of PostgreSQL.
         if error.is_some()
             && (self.is_in_transaction || Statements::of(&query.text, false).calls_routine)
         {
@@ -334,6 +337,7 @@ impl Connection {
         let values: Vec<Value> = params.iter().map(values::from_param).collect();
         let (request, is_too_long) =
             ComStmtExecuteRequestBuilder::new(statement.statement_id()).build(&values);
+        // Such values would need separate "long data" packets, which this client does not send.
         if is_too_long {
             let message = format!("`params` has more than {PACKET_BYTES_MAX} bytes");
             return Ok(Some(SqlError::client_side(message)));
@@ -389,7 +393,8 @@ impl Connection {
             }
         };
 
-        // The error does not undo what earlier statements of the query have committed.
+        // The error does not undo what earlier statements of the query have committed. With this
+        // flag, the session reports the effect as unknown instead of refused.
         error.is_partial |= has_committed;
         Ok(Some(error))
     }
@@ -414,7 +419,8 @@ impl Connection {
         }
     }
 
-    /// Counts the row in the last packet. Its values are decoded only if there are `columns`.
+    /// Counts the row in the last packet. Its values are decoded only if there are `columns`. They
+    /// are then appended to the JSON body that checks and captures read.
     fn add_row(
         &self,
         columns: Option<&Arc<[Column]>>,

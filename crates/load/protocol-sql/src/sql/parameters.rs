@@ -150,6 +150,7 @@ impl Server {
         let text = keys.text("url").unwrap_or_default();
         let (single_host_url, other_hosts) = split_hosts(&text);
         let mut server = Self {
+            // The step's keys `user` and `password` override those in the URL.
             url: ServerUrl::parse(&single_host_url, keys, &SCHEMES)?,
             tls: TlsMode::Prefer,
             // A script numbers its database handles, so that each gets a connection of its own.
@@ -205,6 +206,7 @@ impl Server {
                 return Err(SqlStepError::UnixSocket { name: parameter.spelling }.into());
             }
             "host" => url.origin.host = parameter.value,
+            // The client connects to this address, but still uses the host's name for TLS.
             "hostaddr" => options.address = Some(parameter.value),
             "port" => {
                 url.origin.port =
@@ -230,6 +232,8 @@ impl Server {
         let options = &mut self.options;
         let settings = &mut self.url.query;
         match (&*parameter.name, &*parameter.value) {
+            // Channel binding ties the login to the server's TLS certificate. The client uses it
+            // only if it is required.
             ("channelbinding", "require") => options.binds_channel = true,
             ("channelbinding", "prefer" | "disable") => options.binds_channel = false,
             ("channelbinding", _) => return Err(parameter.must_be("require, prefer, or disable")),
@@ -237,10 +241,12 @@ impl Server {
             ("gssencmode", _) => {
                 return Err(parameter.must_be("prefer or disable, because GSSAPI is not supported"));
             }
+            // The client tries the URL's hosts in turn until one has this role.
             ("targetsessionattrs", role) => {
                 let roles = "any, read-write, read-only, primary, standby, or prefer-standby";
                 options.role = Role::read(role).ok_or_else(|| parameter.must_be(roles))?;
             }
+            // A pooler may switch server connections, so prepared statements are then not cached.
             ("pgbouncer", value) => options.loses_statements = value == "true",
 
             // Some drivers have their own names for these settings.

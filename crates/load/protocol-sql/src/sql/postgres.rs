@@ -87,6 +87,7 @@ impl Connection {
             loses_statements: server.options.loses_statements,
             backend: Backend::default(),
         };
+        // This queues the startup message, with the user, the database, and the URL's settings.
         let mut login = Login::start(server, &connection.wire.stream, &mut connection.out)?;
 
         loop {
@@ -101,6 +102,8 @@ impl Connection {
                 Message::ErrorResponse(body) => {
                     return Err(refused(ServerError::parse(&body)?.error.message));
                 }
+                // The key is needed to cancel a query, and reveals a pooler. The parameters say
+                // whether the server is a standby or read-only, for the choice among several hosts.
                 Message::BackendKeyData(body) => connection.backend.record_key(&body),
                 Message::ParameterStatus(body) => connection.backend.record_parameter(&body)?,
                 Message::NoticeResponse(_) => {}
@@ -150,7 +153,8 @@ impl Connection {
         frontend::query("ROLLBACK", &mut self.out).is_ok() && self.wire.try_send(&self.out.split())
     }
 
-    /// Runs a query, and returns its SQL error if it has one.
+    /// Runs a query, and returns its SQL error if it has one. The connection stays usable after an
+    /// SQL error, but not after a `Failure`. `rows` receives the result.
     pub(super) async fn run(
         &mut self,
         query: &Query,
@@ -190,6 +194,7 @@ impl Connection {
             // Nothing has run, so the query can be sent again, unless the error has aborted a
             // transaction. A pooler that has lost one statement will lose more.
             self.prepared.clear();
+            // `is_pooler` guesses from the process ID that the server sent during the login.
             self.loses_statements = self.backend.is_pooler();
             if was_in_transaction {
                 return Ok(error);
@@ -225,6 +230,7 @@ impl Connection {
     ) -> io::Result<Option<PendingStatement<'a>>> {
         let out = &mut self.out;
         if let Some(index) = cached {
+            // This queues `Bind`, `Execute`, and `Sync`.
             messages::write_execution(&self.prepared[index].name, params, out)?;
             return Ok(None);
         }
@@ -239,6 +245,7 @@ impl Connection {
         }
 
         let name = pending.as_ref().map_or(UNNAMED, |statement| &statement.name);
+        // The empty list lets the server infer the types of the parameters.
         frontend::parse(name, text, [], out)?;
         frontend::describe(STATEMENT, name, out)?;
         messages::write_execution(name, params, out)?;
@@ -337,6 +344,7 @@ impl Connection {
 
                 Message::DataRow(body) => {
                     statement_rows += 1;
+                    // Rows are converted to JSON only if something reads the body, such as a check.
                     if rows.needs_values() {
                         messages::add_row(&body, columns, rows)?;
                     }
@@ -365,6 +373,7 @@ impl Connection {
                         self.prepared.swap_remove(index);
                     }
                     // The error does not undo what earlier statements of the query have committed.
+                    // With this flag, the session reports the effect as unknown instead of refused.
                     error.is_partial |= has_committed;
                     sql_error = Some(error);
                 }

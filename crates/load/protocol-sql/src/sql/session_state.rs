@@ -111,10 +111,12 @@ impl SessionState {
         if self.uncommitted_settings.is_empty() || (self.is_postgres && is_in_transaction) {
             return;
         }
+        // `marks.last` is the query's last statement that begins or ends a transaction.
         let is_rolled_back = !has_succeeded || statements.marks.last == Some(Mark::Rollback);
         if self.is_postgres && is_rolled_back {
             self.discard_uncommitted_settings();
         } else {
+            // From now on, a new connection replays these settings.
             for setting in self.uncommitted_settings.drain(..) {
                 self.settings.add(&setting);
             }

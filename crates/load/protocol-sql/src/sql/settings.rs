@@ -47,6 +47,7 @@ pub(super) struct LostVariable {
 
 impl Settings {
     /// Records a successful statement that changes only the session, such as `SET` or `PREPARE`.
+    /// Statements that undo earlier ones, such as `DEALLOCATE`, remove those from the replay list.
     pub(super) fn add(&mut self, query: &Query) {
         let normalized = normalize(&query.text);
         let mut words = normalized

@@ -54,12 +54,14 @@ impl HttpCall {
             auth.as_ref().map(Auth::to_key),
             Some(("redirects", constant(redirects))),
             events.as_ref().map(|events| ("events", constant(events))),
-            // `having` is a separate key, so that earlier releases reject it instead of ignoring
-            // it.
+            // `having` is a JSON pointer that selects the server-sent events that count.
+            // Serializing `events` skips it. It is a separate key, so that earlier releases reject
+            // it instead of ignoring it.
             events.as_ref().and_then(|events| Some(("having", constant(events.having.as_ref()?)))),
             page.as_ref().map(FromPage::to_key),
             (*options != RequestOptions::default()).then(|| ("options", constant(options))),
         ]);
+        // `files` has the hashes of the uploaded files that the body may send.
         Call { protocol: NAME.to_owned(), keys, files: body.files() }
     }
 
@@ -91,6 +93,7 @@ impl HttpCall {
             "method" => self.method = read_constant(value)?,
             "method_from" => self.method_from = Some(read_text(value)?),
             "url" => self.url = read_text(value)?,
+            // A URL that begins with a placeholder may be relative to this base URL.
             "base" => self.base = Some(BaseUrl::from_text(read_constant(value)?)),
             "headers" => self.headers = read_texts(value)?,
             "query" => self.query = read_texts(value)?,
@@ -131,6 +134,7 @@ impl HttpCall {
                 let added = read_texts(entry(value, "added")?)?;
                 self.page = Some(FromPage::Form(Submit { css, cleared, added }));
             }
+            // The value lists further hosts to load resources from, and patterns to exclude.
             "resources" => self.page = Some(FromPage::Resources(read_constant(value)?)),
 
             "options" => self.options = read_constant(value)?,

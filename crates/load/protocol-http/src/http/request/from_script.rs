@@ -34,7 +34,8 @@ pub struct PlainRequest<'a> {
 }
 
 impl PreparedRequest {
-    /// Builds a request without templates, which follows no redirects.
+    /// Builds a request without templates, which follows no redirects. Besides scripts, the `llm`
+    /// and `mcp` steps and the Prometheus scraper use this.
     ///
     /// # Errors
     /// If the method, a header, or the URL is invalid.
@@ -85,10 +86,14 @@ impl PreparedRequest {
             events: None,
             replaced_cookies: replaced_cookies.into(),
             closes_connection,
+            // Only the method decides whether the request may be resent.
             is_repeatable: false,
             is_verbatim: false,
+            // This selects k6's behavior, such as Go's rules for redirects, no default `accept`
+            // header, and no wait for `100 Continue`.
             is_from_script: true,
             uses_go_cookies,
+            // HTTP/2 connections cache the encoded headers only of constant requests.
             is_constant: false,
             http2: OnceCell::new(),
             digest,
@@ -96,6 +101,7 @@ impl PreparedRequest {
             rules: ClientRules::Browser,
             ignores_cookies: false,
         };
+        // The two `None`s are the VU's cookies and authorization, which are added when it sends.
         prepared.bytes = prepared.to_bytes(None, None);
         Ok(prepared)
     }
@@ -125,7 +131,10 @@ impl PreparedRequest {
             replaced_cookies: Box::default(),
             closes_connection: values(head, "connection").any(|value| has_word(value, b"close")),
             is_repeatable: false,
+            // `bytes` is never rebuilt from the other fields, and the request is not resent if an
+            // idle connection turns out to be closed.
             is_verbatim: true,
+            // This turns off the verification of compressed responses.
             is_from_script: true,
             uses_go_cookies: false,
             is_constant: false,

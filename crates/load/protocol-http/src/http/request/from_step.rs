@@ -90,6 +90,8 @@ impl PreparedRequest {
             let signer = credentials::rendered_signer(keys, scope)?;
             // Reading the time from the scope also keeps the request from counting as constant.
             let now = scope.variable(&Var::Now)?.to_string().parse().unwrap_or_default();
+            // The URL is rewritten with the escaping that the signature uses. `sign` then adds its
+            // headers, with `now` in milliseconds since the Unix epoch.
             signer.normalize(&mut url);
             signer
                 .sign((&method, &url), &mut headers, || content_hash(&step.body, &body), now)
@@ -108,6 +110,7 @@ impl PreparedRequest {
             events: step.events.clone().map(Rc::new),
             replaced_cookies: Box::default(),
             closes_connection,
+            // Only the method decides whether the request may be resent.
             is_repeatable: false,
             is_verbatim: false,
             is_from_script: false,
@@ -119,6 +122,8 @@ impl PreparedRequest {
             rules: step.options.like,
             ignores_cookies: step.options.ignores_cookies,
         };
+        // The two `None`s are the VU's cookies and its digest or OAuth token, which are added when
+        // the request is sent.
         prepared.bytes = prepared.to_bytes(None, None);
         Ok(prepared)
     }

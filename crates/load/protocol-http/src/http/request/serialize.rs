@@ -25,6 +25,7 @@ impl PreparedRequest {
         }
 
         let Self { method, body, .. } = self;
+        // This is the length of the whole body, or 0 if the body is written separately.
         let joined_len = self.joined_body_len();
         let mut bytes =
             Vec::with_capacity(USUAL_HEAD_BYTES + cookies.map_or(0, <[u8]>::len) + joined_len);
@@ -113,6 +114,7 @@ impl PreparedRequest {
             add("accept", "*/*");
         }
 
+        // The filter drops `host` and the headers that HTTP/2 forbids, such as `connection`.
         for (name, value) in
             self.sent_headers().filter(|(name, value)| http2::is_allowed_header(name, value))
         {
@@ -134,6 +136,7 @@ impl PreparedRequest {
                 None => fields.push((b"cookie".to_vec(), cookies.to_vec())),
             }
         }
+        // `is_open` would mean that more of the body follows, as in a streaming gRPC call.
         http2::Request { index, fields, body: body.clone(), is_open: false }
     }
 

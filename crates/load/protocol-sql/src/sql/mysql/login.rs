@@ -58,6 +58,7 @@ impl<'a> Login<'a> {
             Some(url.path.as_bytes()).filter(|database| !database.is_empty()),
             Some(plugin),
             capabilities(greeting, url, is_tls),
+            // The client sends no connection attributes.
             None,
             PACKET_BYTES_MAX,
         );

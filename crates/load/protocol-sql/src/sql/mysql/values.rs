@@ -58,6 +58,7 @@ pub(super) fn add_value(rows: &mut Rows<'_>, column: &Column, value: Value) {
 fn to_text(column: &Column, value: Value) -> Option<Vec<u8>> {
     let text = match value {
         Value::NULL => return None,
+        // Strings, decimals, and all values of the text protocol arrive as bytes.
         Value::Bytes(bytes) => return Some(bytes),
         Value::Int(number) => number.to_string(),
         Value::UInt(number) => number.to_string(),
