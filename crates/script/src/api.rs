@@ -37,9 +37,13 @@ pub(crate) fn host_object<'js>(ctx: &Ctx<'js>, bundle: &Bundle) -> Result<Object
     Class::<Opaque<html::Document>>::prototype(ctx)?;
 
     host.set("userAgent", response::USER_AGENT)?;
+    // This selects k6's behavior where Hyperscale's default mode differs from it.
     host.set("followsK6", bundle.dialect == Dialect::K6)?;
 
-    // With these, `__ENV` can tell when a script reads a variable that the client did not send.
+    // With these, `__ENV` can tell when a script reads a variable that the client did not send to
+    // the cluster. The guard is needed if the script does more than read members by name.
+    // `withheld` names the unsent variables, and `likely` those that the script may look for when
+    // it lists or copies `__ENV`.
     host.set("guardsEnvironment", bundle.environment.is_guarded)?;
     host.set("withheld", bundle.environment.withheld.clone())?;
     host.set("likelyWithheld", bundle.environment.likely.clone())?;

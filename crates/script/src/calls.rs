@@ -53,6 +53,8 @@ pub(crate) fn read_step(step: &Object<'_>) -> Result<ProtocolAsk> {
 /// Records the traffic of a step that has ended, and converts its response for the script. A step
 /// that failed or was refused does not throw, but has an `error`.
 pub(crate) fn finish_step<'js>(ctx: &Ctx<'js>, reply: Reply) -> Result<Object<'js>> {
+    // `Received` ends a step that listened on a connection. `Refused` comes from the runtime that
+    // runs the script, not from the server.
     let response = match reply {
         Reply::Call(response) | Reply::Received(response) => *response,
         Reply::Refused(error) => CallResponse { error, ..CallResponse::default() },
@@ -89,6 +91,9 @@ pub(crate) fn finish_step<'js>(ctx: &Ctx<'js>, reply: Reply) -> Result<Object<'j
     if let Some(event) = response.event {
         object.set("event", event_to_js(ctx, event)?)?;
     }
+    // The protocol modules in `js/` read these. For example, the gRPC client turns `isLate` into
+    // `DEADLINE_EXCEEDED`, and throws on `isMistake`, which marks an invalid step that was not
+    // sent.
     object.set("isLate", response.timed_out)?;
     object.set("isMistake", response.is_invalid)?;
     object.set("took", response.duration.as_secs_f64() * 1e3)?;

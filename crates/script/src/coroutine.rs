@@ -73,7 +73,8 @@ impl VuContext {
         self.control.compute_time_max.get()
     }
 
-    /// Prepares to run `work` as this VU. It starts with the first [`Task::resume`].
+    /// Prepares to run `work` as this VU. It starts with the first [`Task::resume`]. The task is
+    /// terminated if it computes for longer than `compute_time_max` without waiting.
     pub(crate) fn new_task<R: 'static>(
         &mut self,
         compute_time_max: Duration,
@@ -94,6 +95,7 @@ impl VuContext {
         let result = Rc::new(Cell::new(None));
         let result_slot = Rc::clone(&result);
         let coroutine = ScriptCoroutine::with_stack(stack, move |yielder, _first_reply| {
+            // Host functions suspend the VU through this pointer.
             control.yielder.set(yielder);
             // SAFETY: `Task::resume` made this VU current, and the realm outlives the coroutine.
             let ctx = unsafe { Ctx::from_raw(context) };
@@ -131,7 +133,8 @@ pub(crate) enum TaskStatus<R> {
 }
 
 impl<R> Task<R> {
-    /// Runs the VU until it waits or finishes.
+    /// Runs the VU until it waits or finishes. `reply` is the result of the operation for which it
+    /// was suspended. The first call ignores it.
     pub(crate) fn resume(&mut self, vu: &mut VuContext, reply: Reply) -> TaskStatus<R> {
         let Some(coroutine) = self.coroutine.as_mut() else {
             return TaskStatus::Finished(self.result.take());
@@ -151,6 +154,7 @@ impl<R> Task<R> {
             CoroutineResult::Yield(ask) => {
                 // Only a real wait resets the compute time. Otherwise, an endless loop would escape
                 // its limit by reading cookies, or by being forced to yield.
+                // `Start` begins an asynchronous operation without waiting for it.
                 let completes_at_once = matches!(ask, Ask::Cookies { .. } | Ask::Start(..));
                 self.gets_new_slice = !completes_at_once;
                 if !completes_at_once && !matches!(ask, Ask::Yield) {

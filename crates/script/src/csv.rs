@@ -270,6 +270,7 @@ fn read_records<'js>(
 
     let mut marked = Vec::new();
     let infos = dialect.mark_records(&text, &mut marked);
+    // The first line is returned like any other, and `flexible` allows records of any length.
     let mut reader = csv::ReaderBuilder::new()
         .has_headers(false)
         .flexible(true)

@@ -41,6 +41,7 @@ pub(crate) fn settle<'js>(
         }
     }
 
+    // A rejected promise throws its reason. A pending one has nothing left that could settle it.
     let Some(promise) = value.as_promise() else { return Ok(value) };
     match promise.result() {
         Some(result) => result,

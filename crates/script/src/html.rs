@@ -55,11 +55,14 @@ impl<'js> JsClass<'js> for Opaque<Document> {
 
 type JsDocument<'js> = Class<'js, Opaque<Document>>;
 
+/// Adds the functions of `host.dom`.
 pub(crate) fn register<'js>(dom: &HostObject<'_, 'js>) -> Result<()> {
     dom.add("parse", parse)?;
     dom.add("find", find_descendants)?;
     dom.add("filter", filter_nodes)?;
 
+    // Each of these returns the index of a related node, if there is one: the parent, the first or
+    // last child, or the next or previous sibling.
     let add_link = |name: &str, link: fn(&Node) -> Link| {
         dom.add(name, move |document: JsDocument<'js>, node: usize| {
             link(document.borrow().inner.tree.node(node)).get()

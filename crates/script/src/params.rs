@@ -34,6 +34,7 @@ pub(crate) fn read_request<'js>(
     params: Value<'js>,
     extras: Option<Object<'js>>,
 ) -> ArgumentResult<HttpRequest> {
+    // The init context is the script's top-level code, which runs before any exported function.
     if !state.is_past_init.get() {
         let message = "making a request is not available in the init context; \
                        move it into setup() or the default function";
@@ -104,6 +105,7 @@ fn read_options<'js>(
 
     let mut default_content_type: Option<String> = None;
     if let Some(extras) = extras {
+        // `k6/http` sets this if the URL was not a string and the test follows k6.
         if extras.get::<_, Option<bool>>("lacksUrl")? == Some(true) {
             return Err(ArgumentError::InvalidUrl(InvalidUrl::NotAString));
         }
@@ -131,6 +133,7 @@ fn read_options<'js>(
     if !has_body {
         options.compression = None;
     }
+    // These statuses count as a success. `http.setResponseCallback()` sets the VU's default.
     if options.expected_statuses.is_none() {
         options.expected_statuses.clone_from(&state.expected_statuses.borrow());
     }
@@ -165,6 +168,7 @@ fn apply_param(
         "cookies" => read_cookies(value, state, &mut options.cookies)?,
         "timeout" => options.timeout = Some(read_timeout(value)?),
         "redirects" => options.redirects = Some(read_redirects(value)?),
+        // This decides whether a failed request throws, and overrides the test's option `throw`.
         "throw" => options.throws = Some(value.get::<Coerced<bool>>()?.0),
         "auth" => options.auth = read_auth(value)?,
         "compression" => options.compression = read_compression(value)?,

@@ -153,6 +153,8 @@ impl<C: Client> Protocol for Dialog<C> {
         Session { shared: Shared::clone(core), open: Vec::new() }
     }
 
+    /// Performs the step's task on a reused or new connection. A refusal of the task is a response,
+    /// and gives `Ok(Outcome::Rejected)`.
     async fn call(
         session: &mut Session<C>,
         call: &Call<C>,
@@ -168,6 +170,7 @@ impl<C: Client> Protocol for Dialog<C> {
                 let (client, greeting) = opened.await?;
                 // The greeting and the login count as connect time, not as the first response byte.
                 answer.trace.logged_in(start);
+                // `keep_message` replaces the response that checks read. `""` means no headers.
                 answer.keep_message("", greeting.as_bytes());
                 (call.server.clone(), client)
             }

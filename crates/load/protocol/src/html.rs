@@ -39,7 +39,8 @@ pub fn page_text(kept: &KeptResponse, secrets: &Secrets, max: usize) -> Option<S
     Some(secrets.mask_truncated(format!("[text of the HTML page]\n{text}").as_bytes(), max))
 }
 
-/// A line for the title and for each block of text.
+/// A line for the title and for each block of text. Unlike `HIDDEN` elements, those that only CSS
+/// hides are included.
 fn visible_text(markup: &str) -> String {
     // The callback limits the size and the depth of the tree.
     let tree = html::parse(markup, &mut html::is_within_limits);

@@ -132,7 +132,8 @@ impl KeptResponse {
         self.is_dropped = other.is_dropped;
     }
 
-    /// Appends a chunk of the body up to `limit`. With `None`, the chunk is only counted.
+    /// Counts a chunk of the body, and passes it to the event parser, the feed, and the verifier.
+    /// `limit` is the maximum length of the whole stored body. With `None`, nothing is stored.
     pub fn add(&mut self, limit: Option<usize>, bytes: &[u8]) {
         self.size += bytes.len() as u64;
 
@@ -152,6 +153,7 @@ impl KeptResponse {
             return;
         }
 
+        // A small body needs no reservation, so only a large one can be dropped.
         let bytes = &bytes[..bytes.len().min(limit.saturating_sub(self.body.len()))];
         let length = self.body.len() + bytes.len();
         if length > self.body.capacity() && !self.reservation.reserve_for_body(length) {

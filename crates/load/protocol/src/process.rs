@@ -123,6 +123,8 @@ impl<A> Process<A> {
         SpawnedProcess { group, stdin, stdout, stderr }: SpawnedProcess,
         parse: impl FnOnce(&[u8], u32) -> Result<A, E>,
     ) -> Result<Self, HandshakeError<E>> {
+        // The process lives as long as `group`, and each task as long as its `BackgroundTask`. An
+        // early return therefore ends them all.
         let group = Rc::new(group);
         let pipe = Rc::new(Pipe::default());
         // Stderr is read from the start, because it explains an early exit.
@@ -188,6 +190,8 @@ impl<A> Process<A> {
             ));
         }
 
+        // The task that reads stdout finds the sender by the ID in the response. When the process
+        // ends, that task drops all senders, which ends the wait below.
         let id = pipe.next_id.replace(pipe.next_id.get() + 1);
         let (sender, reply) = oneshot::channel();
         pipe.waiting.borrow_mut().insert(id, sender);

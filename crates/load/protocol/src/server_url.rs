@@ -38,12 +38,14 @@ impl ServerUrl {
         Self::parse(url, keys, schemes)
     }
 
-    /// Like [`Self::read`], with this text for the key `url`.
+    /// Like [`Self::read`], with this text for the key `url`. The SQL step uses it after it has
+    /// reduced a URL with several hosts to one.
     ///
     /// # Errors
     /// As [`Self::read`].
     pub fn parse(text: &str, keys: &Keys<'_>, schemes: &[Scheme]) -> Result<Self, PrepareError> {
         let scheme_names = || schemes.iter().map(|(name, ..)| *name).collect();
+        // An `@` suggests credentials, for which the error has its own message.
         let url = Url::parse(text).map_err(|cause| {
             if text.contains('@') {
                 ServerUrlError::SyntaxWithCredentials(cause)

@@ -124,7 +124,8 @@ impl<P: Protocol> AnyCall for TypedCall<P> {
             // is dropped, so it also covers a call that is cancelled.
             let counter = &mut UnknownEffectCounter { answer, metric: P::UNKNOWN };
 
-            // A call that belongs to a lost transaction fails here, without being sent.
+            // A call that belongs to a lost transaction fails here, without being sent. `state`
+            // tracks the VU's transaction, and `marks` say whether this call begins or ends one.
             if let Some((state, marks)) = P::transaction(session, &self.0) {
                 contract::before_call(state, marks, trace)?;
             }
@@ -137,6 +138,9 @@ impl<P: Protocol> AnyCall for TypedCall<P> {
                     Ok(_) => CallEnd::Rejected,
                     Err(_) => CallEnd::NoResponse,
                 };
+                // This aligns the tracked transaction with the server's, and notes in the trace
+                // whether a retry is safe. `late` collects results that are known only after a
+                // call.
                 contract::after_call(state, marks, end, trace, &cores.shared.late);
             }
             result

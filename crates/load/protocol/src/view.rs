@@ -94,6 +94,7 @@ pub fn whole_body(kept: &KeptResponse) -> Result<Cow<'_, [u8]>, BodyError> {
             || std::str::from_utf8(&kept.body).is_ok()
     };
     match decode::decode(&encoding, &kept.body) {
+        // Decoding stops one byte past the limit, and also sets `is_whole` then.
         Some(decoded) if decoded.bytes.len() > KEPT_BYTES_MAX => too_large(),
         Some(decoded) if decoded.is_whole => Ok(Cow::Owned(decoded.bytes)),
         Some(decoded) if decoded.ends_early => {

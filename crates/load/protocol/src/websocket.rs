@@ -251,7 +251,8 @@ impl Reader {
         self.take_with(bytes, Some(deflate), on_message)
     }
 
-    /// Like [`Self::take`]. Without `deflate`, a compressed message is a violation.
+    /// Like [`Self::take`]. `deflate` is the decompressor that all connections of a core share.
+    /// With neither it nor the reader's own `context`, a compressed message is a violation.
     pub fn take_with(
         &mut self,
         bytes: &[u8],
@@ -313,6 +314,7 @@ impl Reader {
 
         // Plain text is validated as it arrives, but compressed text only when it is complete.
         if partial.is_compressed && frame.is_last() {
+            // Every compressed message ends with these four bytes, so the sender omits them.
             data.extend_from_slice(&TAIL);
             *data = self.decompress(data, deflate)?;
         }

@@ -209,13 +209,14 @@ fn record_reply(
     sent_at: Instant,
     answer: &mut Answer<'_>,
 ) -> Result<Outcome, Failure> {
+    // `line` is the whole JSON reply, and `head` has its standard fields.
     let Reply { at: received_at, head, line } = reply;
 
     // If the program has measured the latency, the rest of the round trip is overhead.
     if let Some(latency) = head.latency() {
         let overhead = received_at.saturating_duration_since(sent_at).saturating_sub(latency);
-        // `own_time` is excluded from the step's latency. `late` is the delay with which the client
-        // noticed the response.
+        // The engine subtracts `own_time` from the step's latency, and records `late` as lag of the
+        // load generator.
         answer.own_time += overhead;
         answer.late = Some(overhead);
     }
@@ -223,6 +224,7 @@ fn record_reply(
     answer.trace.status.set(head.status);
     answer.trace.sent(head.sent.unwrap_or(call.json.len()));
     answer.trace.received(head.received.unwrap_or(line.len()));
+    // This is the response that checks and captures read. `""` means no headers.
     answer.keep_message("", line.trim_ascii());
 
     match (head.outcome, head.error) {

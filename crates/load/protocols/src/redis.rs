@@ -185,10 +185,12 @@ impl Protocol for Redis {
 
         #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
         answer.values.push((COMMANDS_METRIC, replies.len() as f64));
+        // Checks and captures read this body. For a pipeline, it is a JSON list of the replies.
         call.store_body(&replies, answer).map_err(protocol_violation)?;
 
-        // The effect tells the engine whether the call has changed data. The client has set it to
-        // `Unknown`, which remains if some commands have run and others have failed.
+        // The effect tells the engine whether a retry could repeat a change. The client has set it
+        // to `Unknown`, which remains if some commands have run and others have failed. A rejection
+        // is an error reply, or an `EXEC` that was aborted because a watched key has changed.
         let Some(rejection) = call.first_rejection(&replies) else {
             trace.effect.set(Some(Effect::Done));
             return Ok(Outcome::Ok);
@@ -197,6 +199,7 @@ impl Protocol for Redis {
             trace.effect.set(Some(Effect::Refused));
         }
 
+        // A step's `retry` can name this code, which is the first word of the error, or `WATCH`.
         // `rare` has the fields of the trace that most calls do not need.
         trace.rare().error_code.replace(rejection.code.to_owned());
         rejection.message.clone_into(&mut answer.reason);

@@ -275,7 +275,8 @@ impl Smtp {
         }
     }
 
-    /// Sends the envelope (the sender and the recipients), and then `DATA`.
+    /// Sends the envelope (the sender and the recipients), and then `DATA`. One refused recipient
+    /// fails the whole email. On success, the server awaits the message.
     async fn send_envelope(&mut self, mail: &Mail, trace: &Trace) -> Result<Reply, TaskError> {
         if mail.needs_utf8() && self.extension("SMTPUTF8").is_none() {
             return Err(protocol_violation(
@@ -285,6 +286,7 @@ impl Smtp {
         }
 
         let batch_size = if self.extension("PIPELINING").is_some() { PIPELINED_MAX } else { 1 };
+        // The commands are `MAIL FROM`, and one `RCPT TO` for each recipient.
         for commands in mail.envelope().chunks(batch_size) {
             self.wire.send(commands.concat().as_bytes(), trace).await?;
 

@@ -157,6 +157,8 @@ impl Protocol for Tcp {
                 (stream, received, reset, Some(watch))
             }
             None => {
+                // `Traffic::Other` ignores the environment's HTTP proxies, and `&[]` offers no ALPN
+                // protocols. The VU's network has its bandwidth limit and TLS sessions.
                 let dialer = &session.shared.dialer;
                 let (stream, opened) =
                     dialer.dial_for(&call.origin, Traffic::Other, &[], Some(vu.network)).await?;
@@ -183,15 +185,19 @@ impl Protocol for Tcp {
             answer.trace.is_one_way.set(!call.expects_response() && !has_own_connection);
         }
 
+        // The step's `until` or `bytes` ends the response. Without either, its length is 0, and
+        // nothing is read. `searched` avoids scanning the same bytes for `until` again.
         let mut searched = 0;
         let length = loop {
             if let Some(length) = call.response_length(&received, searched) {
                 break length;
             }
             searched = received.len();
+            // `scratch` is the read buffer that all VUs of a core share.
             let read = stream.read(&session.shared.scratch).await.map_err(lost)?;
             append_input(&mut received, &session.shared.scratch.borrow()[..read], answer.trace)?;
         };
+        // This is the response that checks and captures read. `""` means no headers.
         answer.keep_message("", &received[..length]);
 
         if !call.closes {

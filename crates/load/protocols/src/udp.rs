@@ -135,8 +135,10 @@ impl Protocol for Udp {
         socket.send(&call.send).await.map_err(socket_failure)?;
         answer.trace.sent(call.send.len());
         if call.expects_reply {
+            // `scratch` is the read buffer that all VUs of a core share.
             let read = socket.read(&session.shared.scratch).await.map_err(socket_failure)?;
             answer.trace.received(read);
+            // This is the response that checks and captures read. `""` means no headers.
             answer.keep_message("", &session.shared.scratch.borrow()[..read]);
         }
 

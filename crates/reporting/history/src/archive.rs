@@ -105,7 +105,8 @@ impl History {
     }
 
     /// Takes the notes and baselines of another history. Returns the runs that this one lacks and
-    /// would keep, oldest first.
+    /// would keep, oldest first. It copies no runs and removes none: the caller fetches the
+    /// returned runs.
     ///
     /// # Errors
     ///
@@ -143,7 +144,8 @@ impl History {
     }
 
     /// As many of the chosen runs as fit into one archive, oldest first, with their annotations.
-    /// If some do not fit, [`Archive::next`] tells the caller where to continue.
+    /// If some do not fit, [`Archive::next`] tells the caller where to continue. It serves backups,
+    /// and other gates that ask for the runs that they lack.
     pub(crate) fn archive(&self, is_chosen: impl Fn(JobId) -> bool) -> Result<Archive> {
         let Catalog { runs, marks } = self.catalog()?;
         let chosen = runs.into_iter().filter(|(job, _)| is_chosen(*job));
@@ -195,7 +197,8 @@ impl History {
         for (job, (run, result)) in parsed_runs {
             if wanted.contains(&job) {
                 self.store_archived(run, &result)?;
-                // The client may have changed the verdict in a note, which is stored by now.
+                // The client reports some verdicts, such as a regression against a baseline, in a
+                // note. The notes are stored by now, so this writes their verdicts into the run.
                 self.apply_noted_verdicts(job)?;
                 merged.added += 1;
             } else if self.run(job)?.is_some() {

@@ -40,6 +40,7 @@ struct NoiseSample {
 impl History {
     /// Compares two runs. `before` defaults to the baseline of the test, or else to its last good
     /// run before `after`. Returns `None` if a named run is unknown, or there is no such default.
+    /// `tolerance` is the percentage by which a latency may grow without being a regression.
     ///
     /// # Errors
     ///
@@ -168,6 +169,7 @@ impl BaselineChain {
             return Ok(false);
         }
 
+        // This field has the reason why the comparison could not decide, if there is one.
         if comparison.inconclusive.is_some() {
             return Ok(is_baseline_the_obstacle(&current.summary, &candidate.summary));
         }

@@ -105,7 +105,8 @@ impl<'a> SeriesWriter<'a> {
         self.text.push('\n');
     }
 
-    /// Writes a row for each step that has results in a window.
+    /// Writes a row for each step that has results in a window. A window is one span of time in the
+    /// job's series, and `point` has its statistics.
     fn write_step_rows(&mut self, point: &SeriesPoint) {
         let plan = &self.result.plan;
         let mut unwritten_checks = checks_by_step(plan, point);
@@ -231,6 +232,7 @@ impl<'a> SeriesWriter<'a> {
         self.field(&nine_digits(per_second(cell.requests, length_ms)));
         self.skip_fields(3); // Retries and bytes.
 
+        // `time_ms` is the sum of the latencies. Cancelled requests have none.
         let finished = finished_requests(cell);
         let mean_us = cell.time_ms * 1e3 / finished.max(1) as f64;
         self.field(&finished);

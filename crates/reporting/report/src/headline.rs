@@ -164,6 +164,7 @@ pub(crate) fn count_of(metrics: &[MetricSummary], counter: &str) -> u64 {
 }
 
 /// The verdict and its reason. A finished capacity search states the rate that it found instead.
+/// `plain` makes a text safe to print: the result has no control characters.
 fn verdict_text(summary: &Summary) -> String {
     let search = summary.capacity.as_ref().filter(|capacity| capacity.ended.is_some());
     let written = summary.thresholds.iter().filter(|threshold| !threshold.is_implicit).count();
@@ -193,7 +194,8 @@ fn verdict_text(summary: &Summary) -> String {
     }
 }
 
-/// Says why a test failed. The most basic problem wins, because it usually explains the others.
+/// Says why a test failed. The most basic problem wins, because it usually explains the others. The
+/// caller has already established the failure. "Written" thresholds are the user's own.
 fn failure_reason(summary: &Summary) -> String {
     if summary.totals.has_only_failures() {
         return match summary.totals.failed {

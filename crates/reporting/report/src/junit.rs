@@ -256,6 +256,7 @@ fn threshold_outcome(threshold: &ThresholdView, job_verdict: Verdict) -> CaseOut
         };
     }
 
+    // A threshold can pass without a value, if its metric has no samples.
     if threshold.passed {
         return match threshold.value {
             Some(_) => CaseOutcome::Passed,

@@ -39,6 +39,8 @@ pub fn markdown(result: &JobResult) -> String {
 
     let totals = view.totals.iter().map(|item| format!("{}: {}", item.label, item.value)).collect();
     let baseline = summary.comparison.iter().map(|comparison| comparison.in_words()).collect();
+    // Warnings say why the statistics may mislead, and findings say what the run has shown about
+    // the target. The baseline is an earlier run with which this one was compared.
     let lists = [
         ("Warnings", &view.warnings),
         ("Findings", &view.findings),

@@ -41,6 +41,7 @@ fn texts(result: &JobResult) -> Value {
 
     // The page renders `report`. Other clients of the API may read `metrics`, `notes`, and
     // `caveats`.
+    // `is_listed` leaves out the metrics that have their own sections, such as built-in ones.
     let listed = summary.metrics.iter().filter(|metric| metric.is_listed(&result.plan));
     // `summary.rows` says how many unique rows of each data source were sent and are left.
     let metrics: Vec<String> =

@@ -126,6 +126,8 @@ pub fn outline(plan: &Plan, assumptions: Assumptions) -> Outline {
 }
 
 /// Like [`outline()`], for a caller that has the test's data and can estimate iterations better.
+/// `estimate` returns the requests and pauses of an average iteration. `hyperscale plan` prints the
+/// result.
 #[must_use]
 pub fn outline_with(
     plan: &Plan,
@@ -361,6 +363,7 @@ impl<'a> WorkflowEstimator<'a> {
         let Workflow { name, load, .. } = self.workflow;
         let mut notes = Vec::new();
 
+        // Only a load with an arrival rate has a peak rate, which is in iterations per second.
         if let Some(arrival_rate) = load.peak_rate() {
             // Each iteration occupies a VU for its whole duration (Little's law).
             let busy_vus = arrival_rate * self.iteration_seconds;
@@ -385,7 +388,8 @@ impl<'a> WorkflowEstimator<'a> {
     }
 }
 
-/// The corner points of a load, between which it changes linearly.
+/// The corner points of a load, between which it changes linearly. Each stage of a ramp reaches the
+/// value `to` in the time `over`.
 fn corner_points(load: &Load) -> Vec<Point> {
     let mut points = Vec::new();
     let mut elapsed = Duration::ZERO;
@@ -418,6 +422,7 @@ fn corner_points(load: &Load) -> Vec<Point> {
             points.push(Point::of_vus(Duration::ZERO, *vus));
             points.push(Point::of_vus(load.duration(), *vus));
         }
+        // This load is a single iteration in the whole job.
         Load::Once { .. } => points.push(Point::of_vus(Duration::ZERO, 1)),
     }
     points

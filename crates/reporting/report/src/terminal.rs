@@ -48,6 +48,7 @@ fn lay_out(result: &JobResult, wrapping: Wrapping) -> String {
     let view = ReportView::of(result);
     let mut screen = Screen::new(wrapping);
 
+    // The string before each text or list is the prefix of its first line or of each item.
     screen.sentence("", &view.headline);
     screen.sentence(" ", &format!("{}  {}", view.name, result.summary.job));
     // The scope says what the statistics cover, for example that they exclude the warm-up.
@@ -71,10 +72,13 @@ fn lay_out(result: &JobResult, wrapping: Wrapping) -> String {
             screen.heading("Metrics");
         }
         for metric in shown {
+            // A long line breaks after a comma, even if wrapping is off.
             screen.enumeration(" ", metric);
         }
         screen.omission(omitted.len());
     }
+    // Notes help to read the statistics, findings say what the run has shown about the target, and
+    // warnings say why the statistics may mislead.
     screen.list("Notes", " ", &view.notes);
     screen.list("Findings", " ", &view.findings);
     screen.list("Warnings", " ! ", &view.warnings);

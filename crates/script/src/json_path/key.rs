@@ -42,10 +42,13 @@ impl<'p> KeyStep<'p> {
     }
 }
 
-/// Whether a text fits a pattern in which `?` is any character, and `*` any number of them.
+/// Whether a text fits a pattern in which `?` is any character, and `*` any number of them. The
+/// whole text must fit, and a backslash makes the next character literal. The query operators `%`
+/// and `!%` use this too.
 pub(super) fn matches_pattern(text: &str, pattern: &str) -> bool {
     let mut text = text.chars();
     let mut pattern = pattern.chars();
+    // The positions in the text and the pattern from which to try again after a mismatch.
     let mut last_star = None;
     loop {
         let fits = match pattern.next() {

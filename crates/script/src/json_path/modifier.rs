@@ -46,6 +46,8 @@ impl<'p> Modifier<'p> {
     /// `evaluate(json, path)` looks up a path. `@flatten` uses it to read its own argument, such as
     /// `{"deep":true}`.
     pub(super) fn apply(&self, json: &str, evaluate: Evaluate) -> String {
+        // The modifiers are those of GJSON, the path syntax of k6's `response.json(path)`. All
+        // values are JSON text, so the key of a child still has its quotes.
         let is_scalar = !json.is_empty() && !json.starts_with(['{', '[']);
         match self.name {
             "@this" | "@valid" => json.to_owned(),

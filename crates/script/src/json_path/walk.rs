@@ -83,6 +83,7 @@ impl<'p> Walk<'p> {
             self.pipe = step.rest.strip_prefix(SEPARATORS);
         }
 
+        // `children` yields the items or members as JSON text, and `string_of` unquotes a key.
         if is_array {
             return self.enter(children(json).nth(step.index()?)?.value, deeper);
         }

@@ -67,7 +67,8 @@ impl Pipe {
     }
 
     /// Delivers responses until the process exits or writes an invalid line. Then all waiting
-    /// requests fail.
+    /// requests fail. `name` and `group` serve only the error message, which names the program and
+    /// its exit status.
     pub(super) async fn read_responses(
         self: Rc<Self>,
         mut stdout: BufReader<Receiver>,

@@ -171,6 +171,7 @@ impl Brotli {
         }
     }
 
+    /// Decodes the next chunk of a body. Bytes after the end of the Brotli stream are ignored.
     fn decode(&mut self, bytes: &[u8], sink: Sink<'_>) -> Result<(), Stop> {
         let mut output = [0; OUTPUT_BYTES];
         let mut unread = bytes.len();
@@ -179,6 +180,8 @@ impl Brotli {
         while !self.is_complete {
             let mut room = OUTPUT_BYTES;
             let mut written = 0;
+            // The library advances the input counters `unread` and `read`, and the output counters
+            // `room` and `written`.
             let result = BrotliDecompressStream(
                 &mut unread,
                 &mut read,

@@ -28,7 +28,9 @@ impl Session {
         Self { shared: shared.clone(), sockets: Vec::new(), connections: Vec::new() }
     }
 
-    /// Sends a query over UDP. Returns `None` if the response is truncated.
+    /// Sends a query over UDP. Returns `None` if the response is truncated. The caller then repeats
+    /// the query over TCP. A lost datagram is not resent, so the wait lasts until the step times
+    /// out.
     pub(super) async fn query_udp(
         &mut self,
         call: &Call,

@@ -115,6 +115,7 @@ impl Client {
         context: CallContext<'_>,
     ) -> Result<Vec<Reply>, Failure> {
         // Within a transaction, the request for the slot map could become a part of it.
+        // `Status::None` means that no node has an open `MULTI` or `WATCH`.
         if self.slots_may_be_stale
             && self.slots.borrow().is_cluster()
             && self.status() == Status::None
@@ -189,6 +190,7 @@ impl Client {
                 && let Some(owner) = owner
                 && owner != batch.node
             {
+                // No redirection has arrived. `Moved` only selects a move without `ASKING`.
                 self.move_batch(&mut batch, owner, RedirectKind::Moved);
             }
             batches.push(batch);
@@ -243,7 +245,9 @@ impl Client {
         batch.node = target;
     }
 
-    /// Sends each batch to its node, and stores each reply at the position of its command.
+    /// Sends each batch to its node, and stores each reply at the position of its command. On a
+    /// failure, the connections that have not been put back are closed, so that a later call cannot
+    /// read their stale replies.
     async fn exchange(
         &mut self,
         batches: &[Batch],
@@ -331,10 +335,13 @@ impl Client {
         let mut connection = match existing {
             Some(connection) => connection,
             None => {
+                // `Traffic::Other` ignores the environment's HTTP proxies, and `&[]` offers no ALPN
+                // protocols. The VU's network has its bandwidth limit and TLS sessions.
                 let dialer = shared.dialer.with_tls(self.server.tls.as_deref());
                 let (stream, timings) =
                     dialer.dial_for(&node.origin, Traffic::Other, &[], Some(vu.network)).await?;
                 trace.opened(timings);
+                // The watch belonged to the old connection. `return_connection` starts a new one.
                 node.disconnect_watch = None;
 
                 commands.splice(..0, self.server.login.iter().cloned());
@@ -389,7 +396,8 @@ impl Client {
             connection.settings_version = self.settings_version;
         }
 
-        // A subscriber can lose its connection while no step is running, which must be reported.
+        // A subscriber can lose its connection while no step is running. The watch counts that as a
+        // failed request of the step that created the watch.
         if is_subscribed {
             node.disconnect_watch.get_or_insert_with(|| trace.watch());
         } else {

@@ -115,7 +115,8 @@ fn lowercase_word<W: AsRef<[u8]>>(words: &[W], index: usize) -> String {
     String::from_utf8_lossy(words.get(index).map_or(&[], W::as_ref)).to_ascii_lowercase()
 }
 
-/// Finds the kind of a command. `name` is the first of its `words`, in lower case.
+/// Finds the kind of a command. `name` is the first of its `words`, in lower case. The client
+/// replays only the latest `Setting` of each name on a new connection.
 fn classify<W: AsRef<[u8]>>(name: &str, words: &[W]) -> Kind {
     match name {
         "multi" => Kind::Multi,

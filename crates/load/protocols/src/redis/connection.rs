@@ -72,7 +72,7 @@ pub(super) struct Connection {
     is_watching: bool,
     /// `DISCARD` or `UNWATCH`, to be sent in front of the next commands.
     pending_rollback: Vec<Command>,
-    /// Settings that have consumed effect, until the client takes them.
+    /// Settings that have taken effect. The client collects them for its other connections.
     pub(super) new_settings: Vec<Command>,
     /// The version of the client's settings that this connection has.
     pub(super) settings_version: u64,
@@ -208,6 +208,7 @@ impl Connection {
                 // A nested `MULTI` or `WATCH` is refused without harm to the transaction.
                 queue.has_failed |= !is_accepted && !matches!(kind, Kind::Multi | Kind::Watch);
                 queue.has_commands = true;
+                // A queued command has not run, which matters for whether a call may be resent.
                 reply.is_queued = is_accepted;
                 if matches!(kind, Kind::Setting(_)) {
                     queue.settings.push(command.clone());
@@ -234,7 +235,8 @@ impl Connection {
     }
 
     /// Reads up to the reply to `command`, and skips published messages and other pushes. If the
-    /// command changes subscriptions, its last confirmation counts as the reply.
+    /// command changes subscriptions, its last confirmation counts as the reply. Every confirmation
+    /// updates `subscriptions`, which the client renews on a new connection.
     async fn next_reply(
         &mut self,
         command: &Command,

@@ -87,6 +87,7 @@ pub(super) fn first_token(bytes: &[u8]) -> Result<Option<(Token<'_>, usize)>, Re
         // These two lengths count pairs. Attributes also include the value that they describe.
         b'%' => Token::Aggregate(Shape::Map, 2 * length()?),
         b'|' => Token::Aggregate(Shape::Attributes, 2 * length()? + 1),
+        // A bulk string (`$`), a bulk error (`!`), or a verbatim string (`=`).
         _ => return bulk_token(*kind, bytes, line_length, length()?),
     };
     Ok(Some((token, line_length)))

@@ -66,6 +66,7 @@ impl Mail {
             return Err(SmtpStepError::MissingRecipient.into());
         }
 
+        // `one_line` rejects line breaks, which could inject further headers.
         if let Some(subject) = keys.text("subject") {
             mail.headers.push(("Subject".to_owned(), one_line("subject", subject)?));
         }
@@ -73,6 +74,7 @@ impl Mail {
             mail.add_header(name, value)?;
         }
 
+        // The key names the files, and `files` has their contents. The unused value is a hash.
         let attachments = keys.files("attachments", files)?.into_iter();
         mail.attachments = attachments.map(|(path, _, bytes)| (file_name(&path), bytes)).collect();
         Ok(Some(mail))
@@ -116,7 +118,8 @@ impl Mail {
         std::iter::once(sender).chain(recipients).collect()
     }
 
-    /// Encodes the message that follows `DATA`.
+    /// Encodes the message that follows `DATA`. It is called for each email that is sent, and
+    /// includes the final line with a dot.
     pub(super) fn data(&self) -> Vec<u8> {
         let mut message = MessageBuilder::new().from(self.from.header());
         for (name, mailboxes) in [("To", &self.to), ("Cc", &self.cc)] {

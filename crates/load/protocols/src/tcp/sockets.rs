@@ -79,10 +79,13 @@ impl Sockets {
     ) -> Result<Outcome, Failure> {
         match operation {
             SocketOperation::Connect { id, origin } => {
+                // `Traffic::Other` ignores the environment's HTTP proxies, and `&[]` offers no ALPN
+                // protocols. The VU's network has its bandwidth limit and TLS sessions.
                 let dialed = shared.dialer.dial_for(origin, Traffic::Other, &[], Some(vu.network));
                 let (stream, timings) = dialed.await?;
                 answer.trace.opened(timings);
 
+                // The response has no headers, and the socket's addresses as its body.
                 answer.keep_message("", addresses_json(&stream).to_string().as_bytes());
                 self.by_id.insert(*id, Socket { stream, buffered: Vec::new() });
             }
@@ -101,7 +104,8 @@ impl Sockets {
     }
 
     /// Waits for the next event on any of these connections. The end of a connection is an event
-    /// for the script to handle, not a failure of the call.
+    /// for the script to handle, not a failure of the call. An event has at most `bytes_max` bytes.
+    /// The rest stays buffered for the next call.
     async fn listen(
         &mut self,
         ids: &[u64],
@@ -131,6 +135,7 @@ impl Sockets {
             }
             SocketEvent::End(reason) => {
                 self.by_id.remove(&id);
+                // `None` stands for the close code, which TCP does not have.
                 answer.keep_event(id, EventKind::End(None), reason.as_bytes());
             }
         }

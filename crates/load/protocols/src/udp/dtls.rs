@@ -33,6 +33,7 @@ impl Sessions {
         call: &Call,
         answer: &mut Answer<'_>,
     ) -> Result<Outcome, Failure> {
+        // `scratch` is the read buffer that all VUs of a core share.
         let scratch = &*shared.scratch;
         let mut reusable = self.take_session(call);
         // `is_open` also discards the messages that have arrived, which cannot be the reply.
@@ -60,6 +61,7 @@ impl Sessions {
         if call.expects_reply {
             let reply = session.dtls.receive(scratch).await?;
             answer.trace.received(reply.len());
+            // This is the response that checks and captures read. `""` means no headers.
             answer.keep_message("", &reply);
         }
 

@@ -77,6 +77,9 @@ impl Connection {
                 Err(_elapsed) => Failure::transient("the receiver does not respond"),
             };
 
+            // `Busy` is a response with a retryable status, and `wait` is its `retry-after`.
+            // `Transient` is another temporary error, such as a broken connection. `record_error`
+            // logs the reason and marks the output as failing.
             let mut retry_after = Duration::ZERO;
             match &failure {
                 Failure::Permanent(_) => return Err(failure),

@@ -19,7 +19,9 @@ const STATUS_OK: &str = "0";
 /// gRPC status codes that OTLP defines as retryable.
 const RETRYABLE_STATUSES: [&str; 7] = ["1", "4", "8", "10", "11", "14", "15"];
 
-/// Sends one message on a new HTTP/2 connection.
+/// Sends one message on a new HTTP/2 connection. The caller retries a transient or busy failure,
+/// but not a permanent one. `headers` already include gRPC's content type, and the path of `url`
+/// names the method.
 pub(super) async fn call(
     dialer: &Dialer,
     url: &Url,
@@ -31,6 +33,7 @@ pub(super) async fn call(
     let length = u32::try_from(message.len()).map_err(Failure::permanent)?;
     let body = Bytes::from([&[UNCOMPRESSED][..], &length.to_be_bytes(), message].concat());
 
+    // `h2` is the ALPN protocol to offer if the URL uses TLS.
     let (stream, _) = dialer.dial(&origin(url), &[b"h2"]).await?;
     let (sender, connection) = h2::client::handshake(stream).await.map_err(Failure::transient)?;
 

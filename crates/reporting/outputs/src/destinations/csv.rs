@@ -87,6 +87,7 @@ impl Format for Csv {
         true
     }
 
+    /// Returns the rows of one second as one message, which the transport appends to the file.
     fn encode(&mut self, batch: &Batch) -> Vec<Vec<u8>> {
         let columns = match self.layout {
             Layout::Basic => BASIC_COLUMNS.to_vec(),

@@ -55,6 +55,8 @@ struct Prometheus {
 }
 
 impl Format for Prometheus {
+    /// Adds the batch of one second, and returns two request bodies: the counters and gauges, and
+    /// then the native histograms. The sender omits the last one if the backend lacks support.
     fn encode(&mut self, batch: &Batch) -> Vec<Vec<u8>> {
         // Prometheus rejects samples that are out of order, so late data gets a new timestamp.
         self.timestamp_ms = batch.end_ms.max(self.timestamp_ms + 1);

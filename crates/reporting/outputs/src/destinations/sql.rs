@@ -66,6 +66,9 @@ struct Database {
 }
 
 impl LocalClient for Database {
+    /// Stores a message of JSON lines. Rows with the same key replace each other, so a retry or
+    /// late data causes no duplicates. After an error, the caller drops this client with its
+    /// connection, which ends any open transaction.
     fn send<'a>(&'a mut self, lines: &'a [u8]) -> SendFuture<'a> {
         Box::pin(async {
             // Each line is one row as JSON. The details are the rows for the optional tables below.
@@ -77,6 +80,7 @@ impl LocalClient for Database {
                 Some(client) => client,
                 None => self.client.insert(SqlClient::connect(&self.address).await?),
             };
+            // `create` and `insert` are the statements for the tables of steps and of load.
             let Dialect { create, insert, tags, checks, metrics } = self.dialect;
             store_or_create(client, create, insert, &json_array).await?;
 

@@ -107,6 +107,8 @@ impl Format for RowTemplate {
         ["new_requests", "new_failed"].iter().any(|name| self.body.contains(name))
     }
 
+    /// Returns the request bodies for one second. Late data makes the same second appear again, and
+    /// `increase` then has only the requests that were added.
     fn encode(&mut self, batch: &Batch) -> Vec<Vec<u8>> {
         // This placeholder is an array of all rows, so the body is not repeated.
         if placeholders::names(&self.body).contains(&"rows") {
@@ -133,6 +135,7 @@ impl Format for RowTemplate {
             let increase = (batch.already_sent == AlreadySent::No).then_some(&stats.increase);
             bodies.push(self.fill_row(batch, &rows::step_row(batch, stats), increase));
         }
+        // A custom metric has no requests, so its increase is `None`.
         if self.includes_metrics {
             for metric in &batch.metrics {
                 bodies.push(self.fill_row(batch, &rows::metric_row(batch, metric), None));

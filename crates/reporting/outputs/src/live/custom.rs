@@ -56,7 +56,9 @@ pub(crate) struct SentSeries(BTreeMap<Arc<SeriesKey>, Vec<Statistic>>);
 
 impl SentSeries {
     /// Merges all windows of the second, and returns the series that have changed since the last
-    /// call, for example because a worker reported late.
+    /// call, for example because a worker reported late. A window has a job's metrics for a span of
+    /// time, and a series is a metric with one set of tags. The returned series count as sent, even
+    /// if their delivery fails later.
     pub(crate) fn take_changes<'w>(
         &mut self,
         windows: impl Iterator<Item = &'w ChartWindow>,

@@ -79,7 +79,8 @@ impl UniqueNames {
 /// the test's labels, and then the tags.
 ///
 /// A label whose name is taken becomes `label_NAME`, and a tag becomes `tag_NAME`. Labels and tags
-/// with an empty value are left out, because backends treat them as absent.
+/// with an empty value are left out, because backends treat them as absent. `reserved` names count
+/// as taken, but are not added to the result.
 pub(crate) fn dimensions(
     rules: NamingRules,
     reserved: &[&str],

@@ -77,7 +77,8 @@ impl Sender {
     }
 
     /// Sends batches until the queue closes, and then the messages for the end of the test. Gives
-    /// up when the time limit in `end` expires.
+    /// up when the time limit in `end` expires. `sent` and `dropped` count batches. The exporter
+    /// reads them and `has_lost_end` to tell the user what the output has lost.
     pub(crate) async fn run(
         mut self,
         mut queue: mpsc::Receiver<Arc<Batch>>,
@@ -92,6 +93,7 @@ impl Sender {
                 is_delivered = self.deliver(&messages) => is_delivered,
                 () = &mut deadline => {
                     self.stats.dropped.fetch_add(count + queue.len() as u64, Relaxed);
+                    // This reason is used only if no more specific error was recorded.
                     self.stats.record_fallback_error("the backend is too slow");
                     return;
                 }
@@ -101,6 +103,7 @@ impl Sender {
             counter.fetch_add(count, Relaxed);
         }
 
+        // Some formats end with a message, such as a webhook or Prometheus's stale markers.
         let summary = end.borrow().as_ref().and_then(|end| end.summary.clone());
         let Some(summary) = summary else { return };
         let messages = self.format.encode_end(&summary);

@@ -197,10 +197,13 @@ impl Second {
 
     /// Returns the datacenters that are new in this second, or that have more iterations than at
     /// the last call. Each has its latest number of VUs, and its peak utilization and lag.
+    /// Utilization is that of the busiest core, and lag is the p99 of the delay behind the
+    /// schedule.
     fn take_loads(&mut self, datacenters: &[String]) -> Vec<DatacenterStats> {
         let mut loads = Vec::new();
 
         for (index, name) in datacenters.iter().enumerate() {
+            // A window has `None` for a datacenter that has not reported in it.
             let reports: Vec<_> = self
                 .windows
                 .values()

@@ -55,6 +55,8 @@ enum FieldKind {
 }
 
 /// Reads k6's settings for this output. The argument takes precedence over the variables.
+/// `argument` is the text after `=` in the output option. `variables` has the environment
+/// variables: reading one removes it, and warnings for the user are collected there too.
 pub(super) fn read(
     argument: &str,
     variables: &mut Variables,
@@ -73,6 +75,7 @@ pub(super) fn read(
         api_url(&base_url, "write", &[("db", &database), ("precision", precision.name)]);
     let backend = read_backend(write_url, variables)?;
 
+    // Nothing is sent here. The output's thread tries this query before its first write.
     let create_database = format!("CREATE DATABASE {}", quoted(&database));
     let settings = Settings {
         create_database_url: api_url(&base_url, "query", &[("q", &create_database)]).into(),

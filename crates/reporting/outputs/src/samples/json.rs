@@ -80,7 +80,8 @@ fn point_suffix(SampleTags { tags, metadata }: &SampleTags) -> String {
     format!(",\"tags\":{tags},\"metadata\":{metadata}}}}}\n")
 }
 
-/// Returns the `Metric` line, which describes a metric and its thresholds in k6's terms.
+/// Returns the `Metric` line, which describes a metric and its thresholds in k6's terms. A
+/// submetric is the part of a metric that has certain tags, such as `metric{status:200}`.
 fn declaration(SampleMetric { name, kind, unit }: &SampleMetric, test: &SampledTest) -> Value {
     let kind = match kind {
         MetricKind::Counter => "counter",

@@ -77,6 +77,7 @@ impl SampleCounters {
     /// Returns all samples whose delivery is not confirmed, by cause. Those without an outcome are
     /// pending while the output runs, and undelivered once it `has_ended`.
     pub(super) fn losses(&self, has_ended: bool) -> Vec<Loss> {
+        // `dropped` counts the samples whose delivery to the file or backend has failed.
         let over_limit = self.over_series_limit.load(SeqCst);
         let dropped = self.delivery.dropped.load(SeqCst);
         let sent = self.delivery.sent.load(SeqCst);

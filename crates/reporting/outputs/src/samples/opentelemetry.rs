@@ -82,6 +82,7 @@ fn uses_grpc(variables: &mut Variables) -> Result<bool, SettingsError> {
 /// Reads the collector's address, TLS settings, and headers. Only HTTP has variables for a user and
 /// a password.
 fn read_backend(variables: &mut Variables, is_grpc: bool) -> Result<Backend, SettingsError> {
+    // `file` and `read_certificate` load the contents of the files that the variables name.
     let mut backend = Backend {
         url: read_url(variables, is_grpc)?,
         headers: read_pairs(variables, "K6_OTEL_HEADERS")?,
@@ -97,6 +98,7 @@ fn read_backend(variables: &mut Variables, is_grpc: bool) -> Result<Backend, Set
 
     if is_grpc {
         backend.set_header("content-type", "application/grpc");
+        // gRPC requires this header, because the status arrives in the trailers.
         backend.set_header("te", "trailers");
     } else {
         backend.set_header("content-type", "application/x-protobuf");
@@ -217,7 +219,8 @@ impl Encoder for Otlp {
     }
 }
 
-/// Converts the total of one series, from its first sample until now, to the instruments of k6.
+/// Converts the total of one series, from its first sample until now, to the instruments of k6. A
+/// series is a metric with one set of labels. The units are OpenTelemetry's (UCUM) codes.
 fn data_points(
     metric: &SampleMetric,
     labels: &Labels,

@@ -96,6 +96,7 @@ impl Pipeline {
         }
 
         // A gzip file needs its trailer even if the time ran out.
+        // `finish` returns false on an error. The flag makes the writer report that as a loss.
         if let Sink::File(file) = &mut sender.sink
             && !file.finish(stats)
         {
@@ -182,7 +183,8 @@ struct Sender<'a> {
 }
 
 impl Sender<'_> {
-    /// Encodes batches as they arrive, and flushes the encoder after each `interval`.
+    /// Encodes batches as they arrive, and flushes the encoder after each `interval`. After the
+    /// test has ended, it drains the queue. The caller enforces the time limit for that.
     async fn send_all(
         &mut self,
         mut queue: mpsc::Receiver<QueuedBatch>,

@@ -151,6 +151,8 @@ impl Event<'_> {
             return Some(RequestResult { status, outcome, latency_ms: None, is_retried: true });
         }
 
+        // This is a script's HTTP request. It lacks `http_req_failed` if the script has turned the
+        // response callback off.
         let has_failed = match self.value("http_req_failed") {
             Some(failed) => failed > 0.0,
             None => !self.tag("error").is_empty(),

@@ -94,7 +94,8 @@ impl<D: Default> Totals<D> {
     }
 
     /// Adds a batch. Returns the number of samples that were dropped because they would need a new
-    /// series beyond the limits. Existing series continue to be updated.
+    /// series beyond the limits. Existing series continue to be updated. `add_to_distribution`
+    /// records a value in the backend's own kind of histogram.
     pub(super) fn add(
         &mut self,
         batch: &SampleBatch,

@@ -135,6 +135,8 @@ struct Queue {
 impl SampleSink for Distributor {
     /// Updates the VU counts, and queues a core's samples for every output that has room.
     fn take(&self, mut batch: SampleBatch) {
+        // `sample_vus` reads these three. `vus_change` is the change in the core's active VUs since
+        // its last batch, so the sum is the current number on all cores.
         self.test.get_or_init(|| Arc::clone(&batch.test));
         self.vus.fetch_add(batch.vus_change, Relaxed);
         self.vus_max.fetch_max(batch.vus_max, Relaxed);
@@ -152,6 +154,8 @@ impl SampleSink for Distributor {
             }
         }
 
+        // The counters tell the user how many samples an output has lost, and why. The output's
+        // thread subtracts `bytes` again when it has encoded the batch.
         let finite = batch.values.len() as u64;
         let bytes = batch.bytes();
         let batch = Arc::new(batch);

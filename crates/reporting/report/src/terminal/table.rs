@@ -35,6 +35,7 @@ pub(super) fn write_table(screen: &mut Screen, table: &Table, rows_max: usize) {
     let room = widest_labels.min(COLUMNS.saturating_sub(width(&titles))).max(width(table.title));
     screen.heading(&(padded(table.title, room) + &titles));
 
+    // `sentence` writes a prefix and a text, which it may wrap. `line` never wraps.
     for row in rows {
         let mut labels = layout.labels(row);
         if 1 + width(&labels) > room {
@@ -51,6 +52,7 @@ pub(super) fn write_table(screen: &mut Screen, table: &Table, rows_max: usize) {
         }
     }
 
+    // This says how many rows were left out, if any.
     screen.omission(omitted.len());
     if !table.caption.is_empty() {
         screen.sentence(" ", &table.caption);

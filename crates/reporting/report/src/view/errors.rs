@@ -15,7 +15,8 @@ use crate::view::table::{Cell, Table};
 /// A few similar reasons keep their rows, because their numbers may be status codes.
 const DISTINCT_REASONS_MAX: usize = 4;
 
-/// The table of failed requests, for a running or a finished job.
+/// The table of failed requests, for a running or a finished job. Each row is one cause of failure
+/// in one step. A narrow view puts the `Detail` below its row.
 #[must_use]
 pub fn error_table(errors: &[ErrorSummary]) -> Table {
     let columns = [

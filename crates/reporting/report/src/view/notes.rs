@@ -69,6 +69,8 @@ fn time_texts(result: &JobResult) -> Vec<String> {
     let summary = &result.summary;
     let mut texts = Vec::new();
 
+    // A capacity search runs trials at different rates, to find the highest that the target
+    // sustains. `ended` is set once the search is over.
     if let Some(Capacity { ended: Some(_), trials, .. }) = &summary.capacity {
         let mut text = format!("the search took {}", pluralize(trials.len() as u64, "trial"));
         let seconds = trials.iter().map(|trial| trial.took_s).sum();

@@ -62,6 +62,8 @@ pub(super) fn datacenter_table(summary: &Summary) -> Table {
     ];
     let mut table = Table::new("Datacenters", &columns);
 
+    // A `missing` datacenter was left out, or its part of the job ended without a report. A silent
+    // one has stopped reporting.
     let is_lost = |row: &DatacenterFigures| row.missing || row.silent_for_ms.is_some();
     if summary.datacenters.len() < 2 && !summary.datacenters.iter().any(is_lost) {
         return table;

@@ -58,6 +58,7 @@ pub(super) fn rows(thresholds: &[ThresholdView], headline: &str) -> Vec<Threshol
         } else if threshold.has_failed()
             && let Some(since_ms) = threshold.broken_since_ms
         {
+            // The threshold has been failing since this time, which counts from the job's start.
             remarks.push(format!("detected at {}", job_time(since_ms)));
         }
         // Hyperscale adds implicit thresholds. They can fail a test, but cannot make it pass.

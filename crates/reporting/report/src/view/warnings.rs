@@ -36,10 +36,12 @@ pub(super) fn beside_headline(result: &JobResult, headline: &str) -> Vec<String>
         warnings.extend(summary.apart.clone());
     }
     warnings.extend(idle_text(summary));
+    // These loops of the test were ended by their `max` setting.
     warnings.extend(limited(loops_at_max(result)));
 
     // Problems of the load generator.
     warnings.extend(generator_text(&summary.generator));
+    // These name the workers whose results differ clearly from the others.
     warnings.extend(summary.worker_warnings.iter().cloned());
     warnings.extend(limited(summary.steps.iter().filter_map(|step| unsent_text(result, step))));
 
@@ -50,6 +52,7 @@ pub(super) fn beside_headline(result: &JobResult, headline: &str) -> Vec<String>
         let requests = pluralize(summary.late_requests, "request");
         warnings.push(format!("workers reported {requests} too late to be counted"));
     }
+    // Scrape problems say why metrics that the target itself publishes are missing.
     warnings.extend(summary.scrape_problems.iter().chain(&summary.script_warnings).cloned());
 
     // `plain` makes a text safe to print: the result has no control characters.

@@ -25,6 +25,7 @@ pub(super) fn detail_lines(
         lines.extend(datacenter_details(view, width));
     }
 
+    // `dropped` counts iterations that never started: no VU was free, or the generator was late.
     let totals = format!(
         " requests {}   iterations {}   dropped {}",
         count(view.requests),

@@ -29,6 +29,7 @@ pub(super) fn error_panel(view: &LiveView, width: usize, room: usize) -> Vec<Lin
     }
     errors.sort_by_key(|error| Reverse(error.count));
 
+    // Each error needs at least one line, so later ones cannot fit, and must not widen the columns.
     let rows: Vec<Cells> = errors.iter().take(room).map(cells).collect();
     let widths = column_widths(&rows, width);
     let mut lines = row_lines(&TITLES.map(str::to_owned), widths, SOFT);

@@ -33,6 +33,8 @@ pub(super) fn header(view: &LiveView, state: &State, width: usize) -> Vec<Line<'
 }
 
 /// The name of the test, the state of the job, its time, a progress bar, and the current workflows.
+/// `view` is the job's latest snapshot, and `state` belongs to the display. Pausing the display
+/// does not pause the load.
 fn headline(view: &LiveView, state: &State, width: usize) -> Line<'static> {
     // The notice of a paused display takes its room from the name and the state.
     let label_width = if state.is_paused { width / 5 } else { width / 3 };

@@ -29,6 +29,8 @@ pub(super) fn wrap(text: &str, width: usize) -> Vec<String> {
     let mut line = String::new();
 
     for word in text.split_inclusive(' ') {
+        // A word includes its trailing space, which may exceed the width because it is trimmed.
+        // Repeated spaces give words of width 0, which never start a new line.
         let word_width = text_width(word.trim_end());
         if (1..=width).contains(&word_width) && text_width(&line) + word_width > width {
             lines.push(line.trim_end().to_owned());

@@ -108,6 +108,7 @@ impl Client for Ftp {
     ) -> Result<(Self, String), Failure> {
         // The library needs a plain socket even for `ftps`. It asks for TLS through `handle`.
         let origin = Origin { is_tls: false, ..url.origin.clone() };
+        // `&[]` offers no ALPN protocols. `dial` does not apply the VU's bandwidth limit.
         let (stream, opened) = shared.dialer.dial(&origin, &[]).await?;
         trace.opened(opened);
         let stream = dialing::into_tcp(stream)?;
@@ -118,6 +119,7 @@ impl Client for Ftp {
         let control = log_in(stream, url, handle).await;
         trace.tls.set(dial_state.handshake.take());
         let control = control.map_err(|error| match task_error(error, &dial_state) {
+            // A refused login leaves no usable connection, so it fails with the outcome `rejected`.
             TaskError::Refused(_, message) => refused(message),
             TaskError::Failed(failure) => failure,
         })?;
@@ -164,6 +166,7 @@ impl Client for Ftp {
 }
 
 /// Starts TLS as the scheme requires, logs in, and selects binary transfers in passive mode.
+/// `handle` lets the library use the test's dialer for TLS handshakes and data connections.
 async fn log_in(
     stream: tokio::net::TcpStream,
     url: &ServerUrl,
@@ -229,6 +232,8 @@ impl Ftp {
             Verb::Get => {
                 let mut transfer = self.control.retr_as_stream(path).await.map_err(task_error)?;
                 let copied = self.receive(&mut transfer, |bytes| {
+                    // No file is written. The bytes are counted, and stored if the response is
+                    // kept.
                     record_download(answer, bytes);
                     Ok(())
                 });
@@ -236,12 +241,14 @@ impl Ftp {
                 (transfer, copied)
             }
             Verb::List => {
+                // `NLST` lists only names. Either of these replies means that the transfer begins.
                 let opening = [Status::AboutToSend, Status::AlreadyOpen];
                 let request = self.control.custom_data_command(format!("NLST {path}"), &opening);
                 let (_, mut transfer) = request.await.map_err(task_error)?;
 
                 let mut listing = Listing::default();
                 let copied = self.receive(&mut transfer, |bytes| listing.add(bytes, answer)).await;
+                // The names become the response body, as a sorted JSON list.
                 listing.keep(answer);
                 (transfer, copied)
             }

@@ -60,7 +60,10 @@ pub(super) fn start(
         while let Some((request, reply_to)) = requests.recv().await {
             let stream = match request {
                 DialRequest::Dial(port) => {
+                    // The client uses the flag to tell a refused `EPSV` from a refused transfer.
                     state.has_dialed.set(true);
+                    // Both addresses are reused, because a name may resolve to several servers, and
+                    // a test may send from several addresses.
                     dialer.dial_same_peer(&origin.host, port, local.ip(), peer.ip()).await
                 }
                 DialRequest::Secure(stream) => {
@@ -68,6 +71,7 @@ pub(super) fn start(
                     let secured =
                         dialer.upgrade(stream, &origin.host, Some(&tickets), Verify::Always);
                     secured.await.map(|(stream, duration)| {
+                        // After the login, the client reports this as the step's TLS time.
                         state.handshake.set(duration);
                         stream
                     })

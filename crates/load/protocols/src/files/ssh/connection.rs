@@ -72,11 +72,14 @@ impl Connection {
         network: &VuNetwork,
         trace: &Trace,
     ) -> Result<(Self, String), Failure> {
+        // `key` is the text of the user's private key. `None` means that it has no passphrase.
         let key = server.key.as_deref().map(|key| decode_secret_key(key, None)).transpose();
         let key = key.map_err(|error| {
             Failure::new(Outcome::Connect, format!("cannot use `key`: {error}"))
         })?;
 
+        // `Traffic::Other` ignores the environment's HTTP proxies, and `&[]` offers no ALPN
+        // protocols. The VU's network has its bandwidth limit and TLS sessions.
         let (stream, opened) =
             shared.dialer.dial_for(&server.url.origin, Traffic::Other, &[], Some(network)).await?;
         trace.opened(opened);
@@ -89,6 +92,7 @@ impl Connection {
             russh::client::connect_stream(Arc::new(Config::default()), pipe, verifier).await;
         let fingerprint = fingerprint.borrow().clone();
         let handle = handle.map_err(|error| match error {
+            // SSH has no TLS, but a wrong host key gets the same outcome as a wrong certificate.
             Error::UnknownKey => Failure::new(
                 Outcome::Tls,
                 format!("the server's key is {fingerprint}, not that of `host_key`"),
@@ -145,7 +149,7 @@ impl Connection {
             AuthResult::Failure { .. } => return Ok(false),
         }
 
-        // Every prompt is assumed to ask for the password.
+        // Every prompt is assumed to ask for the password. `None` requests no particular submethod.
         let mut response = handle.authenticate_keyboard_interactive_start(user, None).await?;
         for _ in 0..ROUNDS_MAX {
             let AuthResponse::InfoRequest { prompts, .. } = &response else { break };

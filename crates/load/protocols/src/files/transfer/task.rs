@@ -65,7 +65,8 @@ impl From<TransferStepError> for PrepareError {
 }
 
 impl Task {
-    /// Returns `None` for a step that only connects and logs in.
+    /// Returns `None` for a step that only connects and logs in. `keys` are the step's settings,
+    /// and `files` has the contents of the test's local files.
     pub(crate) fn read(
         keys: &Keys<'_>,
         url: &ServerUrl,

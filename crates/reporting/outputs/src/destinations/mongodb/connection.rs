@@ -79,17 +79,20 @@ impl Connection {
     }
 
     /// Authenticates with SCRAM, by relaying messages between the SASL library and the server.
+    /// `database` is the one in which the user is defined.
     pub(super) async fn log_in(
         &mut self,
         database: &str,
         user: &str,
         password: &str,
     ) -> Result<(), Failure> {
+        // `None` is the authorization identity: the user does not act for another user.
         let config = SASLConfig::with_credentials(None, user.to_owned(), password.to_owned());
         let mechanism = Mechname::parse(MECHANISM.as_bytes()).map_err(Failure::permanent)?;
         let client = SASLClient::new(config.map_err(Failure::permanent)?);
         let mut session = client.start_suggested(&[mechanism]).map_err(Failure::permanent)?;
 
+        // Without `skipEmptyExchange`, the server would expect one more, empty message at the end.
         let mut command = doc! {
             "saslStart": 1,
             "mechanism": MECHANISM,

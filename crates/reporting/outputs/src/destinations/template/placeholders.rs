@@ -28,6 +28,7 @@ pub(super) fn fill(
             is_in_string = !is_in_string;
         }
 
+        // `plain_text` gives a string without its quotes, and any other value as JSON.
         let replacement = match (lookup(name.trim()), escaping) {
             (None, _) => format!("${{{name}}}"),
             (Some(value), Escaping::None) => plain_text(&value),

@@ -77,8 +77,11 @@ impl Client for Scp {
         answer: &mut Answer<'_>,
     ) -> Result<u16, TaskError> {
         let command = remote_command(path, verb);
+        // `true` asks the server to confirm the command, which `start` waits for. `"scp"` only
+        // names the program in the error message.
         let channel =
             self.0.start("scp", async |channel| channel.exec(true, command).await).await?;
+        // Only the path and the content count as traffic, not the overhead of SSH and SCP.
         answer.trace.sent(path.len());
 
         let mut remote = RemoteScp {
@@ -106,6 +109,7 @@ impl Client for Scp {
         }
 
         result?;
+        // The transfer was confirmed, so a missing exit status counts as a success.
         match remote.exit_status {
             Some(1..) => Err(remote.exit_failure().into()),
             _ => Ok(STATUS_OK),

@@ -107,6 +107,7 @@ impl Client for Sftp {
         answer: &mut Answer<'_>,
     ) -> Result<u16, TaskError> {
         let session = self.session.as_ref().ok_or_else(closed)?;
+        // Only the path and the content count as traffic, not the overhead of SSH and SFTP.
         answer.trace.sent(path.len());
 
         let open = |flags| session.open(path, flags, FileAttributes::empty());
@@ -174,6 +175,7 @@ async fn get(
                 ))
                 .into());
             }
+            // No file is written. The bytes are counted, and stored if the response is kept.
             record_download(answer, &read.data);
             offset += u64::from(received);
 
