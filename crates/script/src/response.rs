@@ -80,6 +80,7 @@ fn register_fields<'js>(fields: &HostObject<'_, 'js>) -> Result<()> {
         };
     }
 
+    // `response.head` has the status line and the headers as text, which these getters parse.
     getter!("status_text", |_ctx, response| head::status_text(response));
     getter!("url", |_ctx, response| response.url.clone());
     getter!("proto", |_ctx, response| head::http_version(&response.head));

@@ -130,6 +130,7 @@ pub(crate) fn may_continue() -> bool {
     // The limit applies to CPU time, so that time while the thread was descheduled does not count.
     let slice = match vu.cpu_time_at_slice_start.get() {
         Some(start) => thread_cpu_time().saturating_sub(start),
+        // The CPU clock was not read before the first slice, so its nominal length counts.
         None => TIME_SLICE,
     };
     let compute_time = vu.compute_time.get() + slice;
@@ -141,6 +142,7 @@ pub(crate) fn may_continue() -> bool {
 
     // SAFETY: this code runs in the coroutine that set the yielder, which lives on its stack.
     unsafe { &*vu.yielder.get() }.suspend(Ask::Yield);
+    // The VU runs again here. `coroutine.rs` has restarted `slice_started_at`.
     vu.cpu_time_at_slice_start.set(Some(thread_cpu_time()));
     !vu.is_terminating()
 }

@@ -79,6 +79,9 @@ impl Drop for MemoryReservation {
 }
 
 impl VuState {
+    /// The state of a VU that has not loaded its script yet. `host` is its interface to the program
+    /// that runs it, `memory_limit` is in bytes, and `behavior` says whether to follow k6 where
+    /// Hyperscale's default differs.
     pub(crate) fn new(
         host: Rc<dyn Host>,
         shared_arrays: Arc<SharedArrays>,

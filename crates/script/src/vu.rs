@@ -305,10 +305,12 @@ impl ExportCall {
         // Timers and rejections that the previous call left behind must not affect this one.
         let resets_event_loop = state.needs_event_loop.replace(false);
         state.unhandled_rejections.borrow_mut().clear();
+        // Host functions read this flag to reject what init code must not do, such as requests.
         state.is_past_init.set(true);
 
         // `call_export` is our JavaScript wrapper, which prepares the VU and calls the function.
         // `settle` runs the event loop, and replaces a promise with its result.
+        // The wrapper sets `__ITER` to `iteration`; the script's function gets only `argument`.
         let arguments = (function, argument, iteration, group, resets_event_loop);
         let result: Value<'_> = self.entry_points.call_export.get(ctx)?.call(arguments)?;
         let result = settle(ctx.clone(), result, self.entry_points.handle_event.get(ctx)?)?;

@@ -170,6 +170,7 @@ impl World {
             // The node starts either with a list of all nodes or as a spare.
             // `founders` is the number of nodes with which it would create a ledger; 0 only joins.
             let founders = if self.changes.random.chance(0.5) { count } else { 0 };
+            // `join` only adds the host and its links; the node is not a voter yet.
             let node = self.join(role, dc_index, founders);
             let pause = Duration::from_millis(self.changes.random.below(10_000));
             self.schedule(pause, Event::Start { node });
@@ -182,6 +183,7 @@ impl World {
             self.cut_some();
         }
         // Only gates store results.
+        // `follow_resize` checks that a majority of the new voters has each of these results.
         let stored =
             if dc_index.is_none() { self.histories.stored.clone() } else { BTreeSet::new() };
         self.changes.current = Some((dc_index, Change::Resize { voters, stored }));
@@ -243,6 +245,8 @@ impl World {
         voters: &[NodeId],
         stored: &BTreeSet<JobId>,
     ) -> bool {
+        // `votes_among` is true if the node runs, and its ledger has exactly these voters and no
+        // change in progress.
         if !voters.iter().any(|voter| self.votes_among(*voter, voters)) {
             if self.now >= self.changes.next_step {
                 self.changes.next_step = self.now + RETRY_INTERVAL;
@@ -274,6 +278,7 @@ impl World {
         let all = self.peers_at(role_at(dc_index), dc_index);
         all.into_iter().filter(|node| !voters.contains(node)).for_each(|node| self.retire(node));
         if dc_index.is_none() {
+            // The client addresses gates by their index in this list.
             self.gates = voters.to_vec();
             self.client.gates = voters.len();
         }

@@ -116,6 +116,8 @@ impl Client {
     }
 
     /// Returns the requests that are due, and those that have timed out.
+    ///
+    /// The world sends the former, and notifies the gates that the latter were abandoned.
     pub(crate) fn tick(&mut self, now: Time) -> ClientActions {
         let mut actions = ClientActions::default();
         for submission in &mut self.submissions {
@@ -177,6 +179,7 @@ impl Submission {
                 Observation::Accepted(*job)
             }
             (Purpose::Submit, Reply::Error(error)) => {
+                // Any other error is final: the client gives up on this test.
                 let is_transient = matches!(
                     error.kind,
                     RequestErrorKind::NotReady | RequestErrorKind::NoDatacenter
@@ -250,6 +253,8 @@ impl Submission {
             return due;
         };
 
+        // A watch returns the job's events after `last_event`, or waits for the next one. This
+        // client requests no chart data.
         if !self.is_over && !is_waiting(Purpose::Watch) {
             due.push((
                 Purpose::Watch,

@@ -140,6 +140,8 @@ impl World {
     #[track_caller]
     fn finish(&mut self) -> BTreeMap<String, JobOutcome> {
         let limit = self.now + seconds(120);
+        // The world is quiet when all accepted jobs have ended, and the client has a result or a
+        // refusal for each test.
         while !self.is_quiet() && self.violation().is_none() {
             assert!(self.now < limit, "{} is not over", self.oracle.open_jobs());
             let next = self.now + seconds(1);

@@ -152,11 +152,14 @@ impl Engine {
     pub(crate) fn command(&mut self, now: Time, command: EngineCommand) {
         match command {
             EngineCommand::Prepare(preparation) => self.prepare(now, preparation),
+            // The two elapsed times are the job's age and the position in the schedule at the
+            // start. `late` is the delay after the committed start, whose load is skipped.
             EngineCommand::Start { attempt, start_in, job_elapsed, load_elapsed, late } => {
                 if let Some(run) = self.runs.get_mut(&attempt) {
                     run.schedule_start(now + start_in, job_elapsed, load_elapsed, late);
                 }
             }
+            // The execution lease is the leader's permission for the whole worker to send load.
             EngineCommand::Lease { until } => self.renew_lease(now, until),
             // Steering is the state of the job's pauses and scaling.
             EngineCommand::Steer { attempt, steering } => {
@@ -201,6 +204,7 @@ impl Engine {
                     run.hands_over_at = Some(at);
                 }
             }
+            // Unlike a stop, a discard reports nothing, and drops the attempt's pending events.
             EngineCommand::Discard { .. } if self.behavior.has(Mutation::OutliveStops) => {}
             EngineCommand::Discard { attempt } => {
                 self.step(now, attempt);
@@ -242,6 +246,7 @@ impl Engine {
     fn stop(&mut self, now: Time, attempt: AttemptId, mode: StopMode, within: Duration) {
         self.end_stall(now, attempt);
         let drain_ms = self.random.below(2_000);
+        // This deliberate bug lets the `finally` steps run on, which the oracle must detect.
         let ignores_limit = self.behavior.has(Mutation::OutliveStops);
         let Some(run) = self.runs.get_mut(&attempt) else { return };
         let cleans_up = run.workflow().is_some_and(|workflow| !workflow.finally.is_empty());
@@ -261,6 +266,7 @@ impl Engine {
             }
             (Phase::Stopping { .. }, StopMode::Graceful) => {}
             _ => {
+                // The modes are ordered by urgency: `Graceful`, `Now`, and `Kill` after a timeout.
                 let ending = if mode >= StopMode::Now { Ending::Abrupt } else { Ending::Graceful };
                 self.end(now, attempt, AttemptEnd::Stopped, ending);
             }
@@ -301,6 +307,7 @@ impl Engine {
                 }
                 Phase::Waiting { until } if now >= until => {
                     run.phase = Phase::Running;
+                    // The first step covers the time since the scheduled start.
                     run.last_step = until;
                     run.next_step = now + STEP;
                     self.step(now, id);
@@ -329,6 +336,7 @@ impl Engine {
             self.sent.push(run.send_interrupted(&mut self.random, now, count));
         }
 
+        // With this deliberate bug, no earlier window was reported either, so all are lost.
         let are_metrics_lost = is_core_lost && self.behavior.has(Mutation::HoardWindows);
         if (has_run || matches!(run.phase, Phase::CleaningUp { .. })) && !are_metrics_lost {
             // The last window reports zero active VUs.
@@ -339,6 +347,7 @@ impl Engine {
         // A lost core may not have reported its progress.
         let is_known = !is_core_lost || self.random.chance(0.5);
         let draws_made = is_known.then(|| run.draws_made());
+        // These are placeholders for the values that the workflow passes on to later workflows.
         let published = run.published_values();
         self.events.push(EngineEvent::Ended { attempt: id, end, published, draws_made });
     }

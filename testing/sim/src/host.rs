@@ -232,6 +232,7 @@ impl Host {
             dc_index,
             boot: 0,
             cores,
+            // This clock without drift is a placeholder, which `start` replaces.
             clock: Clock::new(Time::ZERO, 0),
             disk: Disk::default(),
             node: None,
@@ -314,6 +315,9 @@ impl Host {
 
     /// Starts or restarts the node at world time `world`, which is zero on its new clock. Only a
     /// worker uses the engine.
+    ///
+    /// `seed` is for the random choices of a gate and of a ledger. The caller must apply the
+    /// returned effects, and the node may have stopped again by then.
     pub(crate) fn start(
         &mut self,
         world: Time,
@@ -323,6 +327,7 @@ impl Host {
     ) -> Vec<Effect> {
         self.boot += 1;
         self.clock = clock;
+        // Managers get this number with a worker's connection, and so recognize its restart.
         self.disk.content_mut().incarnation += 1;
         self.spins = 0;
         self.crash_after = None;
@@ -431,11 +436,14 @@ impl Host {
     }
 
     /// Passes outputs between the role and its ledger or engine until neither has any left.
+    ///
+    /// `now` is on the node's clock.
     fn pump(&mut self, now: Time, effects: &mut Vec<Effect>) {
         // Deleted blobs stay visible to the oracle only until the node's next input.
         self.disk.content_mut().dropped.clear();
 
         for _ in 0..=ROUNDS_MAX {
+            // The node is taken out, so that the calls below can borrow both it and the host.
             let Some(mut node) = self.node.take() else { return };
             let outcome = match &mut node {
                 Node::Gate { gate, ledger, channel } => {

@@ -137,6 +137,8 @@ fn try_mutations(arguments: &Arguments) -> ExitCode {
     let mut unseen = 0u8;
     for &mutation in Mutation::ALL {
         let found = arguments.seeds.clone().zip(1u64..).find_map(|(seed, count)| {
+            // Each mutation runs in the kind of cluster that can reveal it, regardless of
+            // `--world`. `falls` adds periodic crashes of leaders and job owners.
             let options = Options {
                 mutation: Some(mutation),
                 kind: mutation.kind(),

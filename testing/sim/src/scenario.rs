@@ -69,6 +69,7 @@ impl Scenario {
     pub(crate) fn draw(seed: u64, kind: Kind, with_faults: bool) -> Self {
         let mut random = SplitMix::new(seed);
         let (gates, datacenters) = match kind {
+            // One gate, one manager, and up to eight workers.
             Kind::Local => (1, vec![Datacenter::draw(&mut random, 1, 8)]),
             Kind::Cluster | Kind::Twins => draw_cluster(&mut random),
             Kind::Reference => {
@@ -78,6 +79,7 @@ impl Scenario {
         };
         let mut behavior = draw_behavior(&mut random, with_faults);
 
+        // This separate stream decides on resizes, restored disks, lost ledgers, and witnesses.
         let mut operator = SplitMix::new(seed.rotate_left(56));
         let faults = if with_faults {
             Faults::draw(&mut random, &mut operator, seed, kind)

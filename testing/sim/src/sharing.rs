@@ -71,6 +71,9 @@ impl Sharing {
 
     /// Enables sharing in half of all worlds. Uses a separate stream, so that it does not change
     /// what a seed draws elsewhere.
+    ///
+    /// With sharing, jobs get only the cores that they need, and `tests` are changed in place to
+    /// vary their demand.
     pub(crate) fn draw(seed: u64, with_faults: bool, tests: &mut [Test]) -> (Self, Quirks) {
         let mut random = SplitMix::new(seed.rotate_left(56) ^ 0x5a);
         if random.chance(0.5) {
@@ -132,6 +135,8 @@ fn vary_demand(random: &mut SplitMix, test: &mut Test, cores_max: u32) {
             if random.chance(0.3) {
                 // The ceiling allows scaling up to 300 % of the planned load.
                 workflow.ceiling = Some(300);
+                // Steers are the client's requests to pause or scale the job. They are sent in
+                // order, and `after` counts from the submission.
                 let after = test.steers.last().map_or(Duration::ZERO, |last| last.after);
                 test.steers.push(SteerRequest {
                     after: after + Duration::from_millis(random.below(9_000)),

@@ -24,6 +24,9 @@ pub(crate) fn at(second: u64) -> Time {
 }
 
 /// A test with one workflow; `submit_at` is in seconds.
+///
+/// Its load is divided evenly among all datacenters. The modeled engine sends one request per
+/// iteration for each name in `plan.steps`, so the workflow needs no real steps.
 pub(crate) fn test(number: usize, submit_at: u64, load: Load) -> Test {
     let plan = Plan {
         workflows: vec![plain_workflow("w".to_owned(), load)],
@@ -69,20 +72,26 @@ pub(crate) fn scenario(gates: usize, datacenters: Vec<Datacenter>, tests: Vec<Te
         datacenters,
         tests,
         behavior,
+        // Each job takes all free cores, and no manager is overloaded.
         sharing: Sharing::NONE,
         // The test injects faults, so the checks for fault-free runs must not apply.
         faults: Faults { mean_interval_ms: 1, ..Faults::default() },
         // The tests end their faults themselves, and stop when the last job has ended.
         calm: at(1_000),
         min_end: at(1_000),
+        // These are the length of a metrics window, the interval at which gates store metrics, the
+        // time for which they keep an ended job, and the ledger entries between snapshots.
         window: seconds(1),
         checkpoint: seconds(1),
         retention: seconds(300),
         snapshot_after: 10_000,
+        // Clocks neither drift nor run ahead, and links between sites have no extra delay.
         drift: 0,
         distance: Duration::ZERO,
         ahead: BTreeMap::new(),
+        // Without a modeled target, each request ends at once.
         target: None,
+        // No node can confirm that a worker's process has ended.
         has_witnesses: false,
     }
 }

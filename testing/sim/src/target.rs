@@ -79,6 +79,9 @@ impl Target {
 
     /// Decides the outcome and latency of a request, and logs it. `worker` is the worker on which
     /// the request's shard started.
+    ///
+    /// A shard is one share of a workflow's load, which can move between workers. `now` is the
+    /// world's time, and calls from different workers need not be in order of time.
     fn respond(
         &mut self,
         now: Time,

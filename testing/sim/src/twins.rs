@@ -47,6 +47,7 @@ impl fmt::Display for Twins {
 /// Runs the case of a seed without and with its faults, and compares the verdicts. The record
 /// covers both runs. There is no comparison if a run violates another invariant.
 pub(crate) fn run(seed: u64, options: &Options) -> (RunRecord, Option<Twins>) {
+    // A case is a test with its cluster, a weakness of its target, and a list of faults.
     let mut case = Case::draw(seed);
     // Bit `n` of `options.skip` leaves out fault `n`, which is how a failing seed is shrunk.
     let kept = case
@@ -73,6 +74,7 @@ pub(crate) fn run(seed: u64, options: &Options) -> (RunRecord, Option<Twins>) {
         TwinRuns { case: &case, calm: &calm, faulty: &faulty, mutation: options.mutation };
     let record = RunRecord {
         failure: comparison.check().err().map(|error| case.failure(faulty.ended, &error)),
+        // Each run starts at time zero, so this is the total simulated time.
         ended: calm.ended + (faulty.ended - Time::ZERO),
         // The rotation keeps two equal traces from cancelling each other out.
         trace: calm.trace ^ faulty.trace.rotate_left(1),

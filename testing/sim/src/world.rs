@@ -187,6 +187,7 @@ impl World {
         let mut last_commit_at = Time::ZERO;
 
         while self.violation.is_none() {
+            // The time of the gates' last commit delays the end, so that all gates can apply it.
             if self.oracle.gate_entries() != gate_entries {
                 gate_entries = self.oracle.gate_entries();
                 last_commit_at = self.now;
@@ -295,18 +296,23 @@ impl World {
             Event::Closed { node, peer, connection } => self.close_end(node, peer, connection),
             Event::Arrive(frame) => self.arrive(frame),
             Event::Start { node } => self.start(node),
+            // This also runs the oracle's periodic checks and the simulated operator.
             Event::ClientStep => self.step_client(),
+            // `boot` counts a node's starts. A request is lost if its gate has restarted since.
             Event::AtGate { gate, boot, stimulus } => {
                 if self.hosts.get(&gate).is_some_and(|host| host.boot == boot && host.is_up()) {
                     self.stimulate(gate, *stimulus);
                 }
             }
             Event::AtClient { id, reply } => self.reply_to_client(id, &reply),
+            // A gate has finished copying the job results of another gate.
             Event::Fetched { gate, boot, from, results } => {
                 self.end_fetch(gate, boot, from, results)
             }
             Event::Fault => self.inject_next_fault(),
             Event::CrashLeader => self.crash_leader(),
+            // A datacenter loses all or most of its managers with their disks, and later gets new
+            // ones with an empty ledger.
             Event::LoseLedger => self.lose_random_ledger(),
             Event::ReplaceLedger { dc_index } => self.replace_ledger(dc_index),
             Event::Resume { node } => self.resume(node),
@@ -315,6 +321,7 @@ impl World {
                 // The frames that these cuts have held back now continue to their receivers.
                 self.release();
             }
+            // A faded link is one that a fault has slowed down before this cut.
             Event::CutFadedLink { edge, period } => self.cut_faded_link(edge, period),
             Event::RestoreSpeed { edge } => {
                 if let Some(link) = self.network.links.get_mut(&edge) {

@@ -53,6 +53,7 @@ pub(super) fn read_cookies(
 /// includes an array of values, as `cookiesForURL()` returns it.
 fn read_cookie(name: String, definition: &Value<'_>, state: &VuState) -> Result<RequestCookie> {
     let mut value = String::new();
+    // With `replace`, the request leaves out the cookie of the same name in the VU's cookie jar.
     let mut replaces_jar_cookie = false;
     if let Some(fields) = definition.as_object()
         && !definition.is_array()
@@ -74,6 +75,7 @@ fn read_cookie(name: String, definition: &Value<'_>, state: &VuState) -> Result<
     let drops_non_ascii =
         !value.is_ascii() && state.follows_k6(definition.ctx(), Difference::CookieValue);
     let mut cleaned = Vec::new();
+    // This also puts the value in quotes if it contains a space or a comma.
     cookie::write(value.as_bytes(), drops_non_ascii, &mut cleaned);
     Ok(RequestCookie { name, value: utf8_lossy(&cleaned).into_owned(), replaces_jar_cookie })
 }

@@ -77,6 +77,7 @@ fn run_with_hash<D: Digest + FixedOutputReset + AssociatedOid>(call: &Call<'_>) 
         [] => Oaep::<D>::new(),
         label => Oaep::<D>::new_with_label(label),
     };
+    // Only RSA-PSS uses `size` here. Unlike the size of a key, it is in bytes.
     let salt_bytes = call.size as usize;
     let pss = Pss::<D>::new_with_salt(salt_bytes);
     let pkcs1 = Pkcs1v15Sign::new::<D>();

@@ -1,4 +1,9 @@
 //! Nodes that are far apart.
+//!
+//! `test(n, second, load)` is the job `test-n`, which is submitted at that second. `scenario` takes
+//! the number of gates first, `datacenter` the number of managers and the cores of each worker, and
+//! `world` a seed and an optional deliberate bug. `finish` runs until all jobs have ended, and
+//! returns their outcomes by name. A *part* is what one datacenter runs of a job.
 
 use hyperscale_wire::{GateToManager, Message};
 
@@ -80,6 +85,8 @@ fn parts_of_a_job_start_at_once_however_far_apart_their_datacenters_are() {
     world.run_until(at(70));
     assert_eq!(world.finish().len(), 8);
 
+    // For each job, this has the start time that the first `StartPart` gives to its far (`true`)
+    // and its near part. `at` is the arrival time of the message.
     let mut starts: BTreeMap<_, BTreeMap<bool, Time>> = BTreeMap::new();
     for (at, _, to, message) in &world.delivered {
         if let Message::GateToManager(GateToManager::StartPart { part, start_in, .. }) = message {

@@ -1,4 +1,8 @@
 //! Jobs that share a datacenter. Each test also shows that its invariant detects a mutation.
+//!
+//! `test(n, second, load)` is the job `test-n`, which is submitted at that second, and `arrivals`
+//! takes a rate per second. A *part* is what one datacenter runs of a job, and a *mutation* is a
+//! deliberate bug. `world.delivered` lists all messages with their arrival times.
 
 use hyperscale_manager::Sizing;
 use hyperscale_model::OverloadState;
@@ -11,6 +15,8 @@ use crate::sharing::{Quirks, Sharing};
 /// A second by which faults during startup have stopped excusing delays.
 const CALM: u64 = 30;
 
+/// One gate and one manager, which gives jobs only the cores that they need. `workers` has the
+/// cores of each worker, and `quirks` the probabilities that attempts stall or are otherwise slow.
 fn by_need(workers: &[u32], tests: Vec<Test>, quirks: Quirks) -> Scenario {
     let mut scenario = scenario(1, vec![datacenter(1, workers)], tests);
     scenario.sharing.sizing = Sizing::Need;
@@ -161,10 +167,12 @@ fn tmo_06_a_slow_preparation_gets_more_time_only_if_it_shows_progress() {
 fn bpr_05_an_overloaded_leader_gets_longer_windows_refuses_new_parts_and_loses_nothing() {
     let tests =
         vec![test(0, 3, arrivals(9.0, seconds(70))), test(1, CALM + 5, arrivals(9.0, seconds(5)))];
+    // The manager is overloaded between these two times, and the second job arrives meanwhile.
     let overload = Some((at(CALM), at(CALM + 30), OverloadState::Overloaded));
     let scenario = by_need(&[1], tests, Quirks::default());
     let scenario = Scenario { sharing: Sharing { overload, ..scenario.sharing }, ..scenario };
 
+    // SHR-6 requires an overloaded leader to renew leases; the mutation drops the renewals.
     let (world, outcome) = run_after_detecting(scenario, Mutation::ShedLeases, "SHR-6");
 
     let during = |from: u64, to: u64| {

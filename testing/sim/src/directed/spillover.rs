@@ -1,4 +1,8 @@
 //! Jobs that wait for cores.
+//!
+//! `scenario` takes the number of gates first, `datacenter` the number of managers and the cores of
+//! each worker, and `world` a seed and an optional deliberate bug. A *part* is what one datacenter
+//! runs of a job. `world.delivered` has each message's arrival time, sender, and receiver.
 
 use hyperscale_model::JobId;
 use hyperscale_wire::StopReason;
@@ -7,6 +11,8 @@ use hyperscale_wire::{GateToManager, ManagerToGate, ManagerToWorker, Message};
 use super::*;
 
 /// A job of one datacenter that takes two cores.
+///
+/// Its name is `test-{number}`, and both times are in seconds.
 fn wide(number: usize, submit_at: u64, length: u64) -> Test {
     let mut test = test(number, submit_at, users(4, seconds(length)));
     test.plan.workflows[0].cores = Some(2);
@@ -83,6 +89,7 @@ fn dsp_07_a_waiting_job_moves_to_free_cores_and_counts_once() {
     let mut jobs = vec![wide(0, 4, 200), wide(1, 7, 200), wide(2, 12, 10), wide(3, 18, 10)];
     jobs[0].cancel = Some(crate::scenario::jobs::Cancel {
         after: seconds(30),
+        // An empty list cancels the whole job. `after` counts from its submission.
         workflows: Vec::new(),
         mode: hyperscale_wire::StopMode::Graceful,
     });

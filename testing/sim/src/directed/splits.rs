@@ -1,4 +1,12 @@
 //! Network partitions and recovery from them.
+//!
+//! `test(n, second, load)` is the job `test-n`, which is submitted at that second. `scenario` takes
+//! the number of gates first, `datacenter` the number of managers and the cores of each worker, and
+//! `world` a seed and an optional deliberate bug.
+//!
+//! `applied` is the index of the last ledger entry that a node has applied, and `gate_entries` that
+//! of the last one that the gates have committed. `heal` ends all partitions. `finish` runs until
+//! all jobs have ended, and returns their outcomes by name.
 
 use hyperscale_wire::{BetweenPeers, Message};
 
@@ -80,6 +88,7 @@ fn ldr_07_when_managers_split_only_the_majority_gives_load() {
     let mut world = world(scenario(1, datacenters, jobs), 3, None);
     world.run_until(at(10));
     let old = world.leading_manager().unwrap();
+    // A fence is a leader's fencing token, which is higher for each new leader.
     let fence = world.fence_of_leader(old).unwrap();
     // Nodes 110 and 111 are two of the four workers. `split` cuts all links between nodes for which
     // its closure returns different numbers.
@@ -95,6 +104,8 @@ fn ldr_07_when_managers_split_only_the_majority_gives_load() {
     world.heal();
     let outcome = world.finish();
 
+    // `delivered_from` lists the arrival time and receiver of a node's messages since a time.
+    // `grants_load` selects those that offer or start an attempt, or grant a lease.
     let first = world.delivered_from(new, at(10), grants_load).first().copied().unwrap().0;
     let late = world.delivered_from(old, first, grants_load);
     let late: Vec<_> = late.into_iter().filter(|(at, _)| *at < Time::from_secs(35)).collect();
@@ -108,6 +119,7 @@ fn ldr_04_a_leader_that_loses_gates_one_by_one_commits_while_it_has_a_quorum() {
     let datacenters = vec![datacenter(1, &[2, 2])];
     let mut world = world(scenario(5, datacenters, tests(8, 3)), 4, None);
     world.run_until(at(8));
+    // `leading_gate` returns a leader only while it is in contact with a majority.
     let leader = world.leading_gate().unwrap();
     let others: Vec<NodeId> =
         world.all(Role::Gate).into_iter().filter(|gate| *gate != leader).collect();
@@ -180,6 +192,7 @@ fn fed_06_a_datacenter_that_no_gate_reaches_goes_on_and_its_results_count_once()
     world.run_until(at(8));
     // The node IDs of the second datacenter start at 200.
     let far = |node: NodeId| node.0 >= 200;
+    // This counts the requests that the far workers have really sent, even if not reported.
     let sent = |world: &World| world.oracle.requests_of(far);
     let before = sent(&world);
 

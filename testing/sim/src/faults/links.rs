@@ -125,6 +125,7 @@ impl World {
         else {
             return;
         };
+        // A link is stored as (dialer, acceptor), while a cut is stored as (sender, receiver).
         let links: Vec<Edge> = (self.managers_at(Some(dc_index)).into_iter())
             .flat_map(|manager| [(manager, gate), (gate, manager)])
             .filter(|edge| self.network.links.contains_key(edge))
@@ -176,6 +177,8 @@ impl World {
         }
 
         self.network.cuts.extend(edges.iter().copied());
+        // Any link may be cut, so the oracle postpones all of its deadlines, including those that
+        // depend only on the gates.
         self.excuse_control_delays(period);
         self.excuse_gate_delays(period);
         self.schedule(period, Event::Heal { edges });

@@ -113,6 +113,7 @@ impl World {
     pub(crate) fn after_crash(&mut self, node: NodeId) {
         self.note(|| format!("{node} stops"));
         self.close_connections_of(node);
+        // A node that was leaving anyway, such as a draining worker, does not restart.
         if self.hosts.get(&node).is_some_and(|host| host.is_leaving) {
             return self.retire(node);
         }
@@ -246,11 +247,14 @@ impl World {
     }
 
     /// Repeats the request to remove each lost node, at a random gate, until its replacement votes.
+    ///
+    /// The world calls this at each step of the client.
     pub(crate) fn replace_lost(&mut self) {
         let lost: Vec<(Option<usize>, NodeId, Time)> =
             self.lost.iter().map(|(&dc_index, lost)| (dc_index, lost.node, lost.ask_at)).collect();
         for (dc_index, node, ask_at) in lost {
             let role = if dc_index.is_none() { Role::Gate } else { Role::Manager };
+            // This includes the replacement, and not the lost node.
             let all = self.peers_at(role, dc_index);
             if all.iter().all(|peer| self.votes_among(*peer, &all)) {
                 self.note(|| format!("{node} is replaced"));
@@ -258,6 +262,7 @@ impl World {
                 continue;
             }
 
+            // The oracle postpones its deadlines for as long as the cluster lacks a voter.
             self.excuse_cluster_delays(dc_index);
             if self.now < ask_at {
                 continue;

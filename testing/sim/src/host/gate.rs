@@ -1,4 +1,7 @@
 //! The driver of a simulated gate, which connects the role to its ledger, its disk, and the world.
+//!
+//! The *ledger* is the replicated log of the gates. The *oracle* checks the invariants of the
+//! simulation, and a *mutation* is a deliberate bug that it must detect.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -65,6 +68,7 @@ impl Host {
                 gate.handle(now, Input::ManagerConnected { manager: peer });
             }
             Stimulus::Closed { peer } => {
+                // If the peer was the leader, the ledger holds its election sooner.
                 ledger.handle(now, LedgerInput::Unlinked(peer));
                 gate.handle(now, Input::Disconnected { node: peer });
             }
@@ -76,6 +80,7 @@ impl Host {
                 }
             }
             Stimulus::Request { id, request } => {
+                // The oracle uses the arrival time to check that each request gets a response.
                 self.pending_requests.insert(id, world);
                 let client = ClientId::from("client");
                 gate.handle(now, Input::Request { id, client, request });
@@ -84,10 +89,13 @@ impl Host {
                 self.pending_requests.remove(&id);
                 gate.handle(now, Input::RequestAbandoned { id });
             }
+            // Gossip reports, perhaps wrongly, that a node is dead.
             Stimulus::Gone { node } => gate.handle(now, Input::MemberGone { node }),
+            // A copy of another gate's job results has ended; `is_done` is false if it failed.
             Stimulus::HistoryFetched { is_done } => {
                 gate.handle(now, Input::HistoryFetched { is_done });
             }
+            // The simulator drains only workers.
             Stimulus::Drain => {}
             Stimulus::Tick => {
                 ledger.handle(now, LedgerInput::Tick);
@@ -122,6 +130,8 @@ impl Host {
                     gate.handle(now, Input::Leadership { leads, leader });
                 }
                 LedgerOutput::Electorate(electorate) => {
+                    // The voters or spares have changed. Only the mutation `ChangeUnsettled` reads
+                    // this version, to pretend that peers are ready for a change of voters.
                     self.electorate_version = electorate.version;
                     gate.handle(now, Input::Electorate(electorate));
                 }
@@ -131,11 +141,14 @@ impl Host {
                 LedgerOutput::Restored { snapshot } => {
                     gate.handle(now, Input::Restored { snapshot })
                 }
+                // A write fails when the simulated disk loses power, which is a crash.
                 LedgerOutput::Failed { .. } => return PumpResult::Stopped,
+                // A peer's message could not be decoded, although the simulator corrupts none.
                 LedgerOutput::Dropped { error, .. } => {
                     effects.push(Effect::Violation(violation!(Unnumbered, "ledger: {error}")))
                 }
                 LedgerOutput::Send { to, message } => channel.send(to, &message, effects),
+                // Only managers have an input for the confirmation of their leadership.
                 LedgerOutput::Confirmed { .. } => {}
             }
         }
@@ -216,6 +229,7 @@ impl Host {
             Output::StoreResult { result } => {
                 let job = result.summary.job;
                 self.disk.content_mut().results.insert(job, Arc::clone(&result));
+                // The oracle compares the stored result with the committed one.
                 effects.push(Effect::Stored(result));
             }
 
@@ -232,6 +246,7 @@ impl Host {
             Output::Event(Event::Malformed { what, error }) => {
                 effects.push(Effect::Violation(violation!(Unnumbered, "gate: {what}: {error}")));
             }
+            // Annotations of runs, the audit trail, and log events are not simulated.
             Output::StoreMark { .. } | Output::Decided(_) | Output::Event(_) => {}
         }
         ControlFlow::Continue(())

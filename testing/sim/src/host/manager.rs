@@ -1,5 +1,8 @@
 //! The driver of a simulated manager, which connects the role to its ledger, its disk, and the
 //! world.
+//!
+//! The *ledger* is the replicated log of a datacenter's managers. The *oracle* checks the
+//! invariants of the simulation, and a *mutation* is a deliberate bug that it must detect.
 
 use std::ops::ControlFlow;
 
@@ -62,6 +65,7 @@ impl Host {
                 manager.handle(now, Input::WorkerConnected { worker, incarnation });
             }
             Stimulus::Closed { peer } => {
+                // If the peer was the leader, the ledger holds its election sooner.
                 ledger.handle(now, LedgerInput::Unlinked(peer));
                 manager.handle(now, Input::Disconnected { node: peer });
             }
@@ -72,7 +76,9 @@ impl Host {
                     manager.handle(now, Input::Message { from, message });
                 }
             }
+            // Gossip reports, perhaps wrongly, that a node is dead.
             Stimulus::Gone { node } => manager.handle(now, Input::MemberGone { node }),
+            // The simulator sends these only to gates or workers.
             Stimulus::Request { .. }
             | Stimulus::HistoryFetched { .. }
             | Stimulus::Abandoned { .. }
@@ -85,6 +91,8 @@ impl Host {
     }
 
     /// Handles the pending outputs of the ledger, and then those of the manager.
+    ///
+    /// Each can cause outputs of the other, so the caller repeats this while it makes progress.
     pub(super) fn pump_manager(
         &mut self,
         now: Time,
@@ -151,6 +159,8 @@ impl Host {
             }
 
             LedgerOutput::Electorate(electorate) => {
+                // The voters or spares have changed. Only the mutation `ChangeUnsettled` reads this
+                // version, to pretend that peers are ready for a change of voters.
                 self.electorate_version = electorate.version;
                 manager.handle(now, Input::Electorate(electorate));
             }
@@ -160,7 +170,9 @@ impl Host {
             LedgerOutput::Restored { snapshot } => {
                 manager.handle(now, Input::Restored { snapshot })
             }
+            // A write fails when the simulated disk loses power, which is a crash.
             LedgerOutput::Failed { .. } => return ControlFlow::Break(()),
+            // A peer's message could not be decoded, although the simulator corrupts none.
             LedgerOutput::Dropped { error, .. } => {
                 effects.push(Effect::Violation(violation!(Unnumbered, "ledger: {error}")))
             }
@@ -214,6 +226,7 @@ impl Host {
                 self.disk.content_mut().blobs.insert(hash, bytes);
             }
             Output::DropBlobs { needed } => {
+                // This deletes all blobs except the needed ones.
                 self.disk.content_mut().drop_blobs(&needed);
             }
 
@@ -232,6 +245,7 @@ impl Host {
             Output::Event(Event::Malformed { what, error }) => {
                 effects.push(Effect::Violation(violation!(Unnumbered, "manager: {what}: {error}")));
             }
+            // The audit trail and log events are not simulated.
             Output::Decided(_) | Output::Event(_) => {}
         }
         ControlFlow::Continue(())

@@ -39,7 +39,9 @@ impl Host {
             | Stimulus::Abandoned { .. }
             | Stimulus::HistoryFetched { .. }
             | Stimulus::Gone { .. } => {}
+            // A draining worker finishes or hands over its attempts, and then leaves.
             Stimulus::Drain => worker.handle(now, Input::Drain),
+            // The host has one timer for the worker and the engine, so only one may be due.
             Stimulus::Tick => {
                 if worker.next_deadline().is_some_and(|at| at <= now) {
                     worker.handle(now, Input::Tick);

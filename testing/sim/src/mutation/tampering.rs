@@ -1,5 +1,9 @@
 //! Implements mutations by changing, dropping, or forging messages, so that a correct role behaves
 //! as if it had the bug that the [`Mutation`] describes. There is one function for each direction.
+//!
+//! A *part* is what one datacenter runs of a job. It is divided into *shards*, and an *attempt* is
+//! one run of a shard on a worker. A *fence* is the fencing token of a command, by which receivers
+//! reject a sender that has been replaced. A *delta* is a message with an attempt's new metrics.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -63,6 +67,7 @@ impl Tampering {
             && let Some(fence) = fence_of(&mut message)
             && let Some(held) = held
         {
+            // The stale command now looks current, so the receiver obeys it.
             *fence = held.max(*fence);
         }
 
@@ -103,6 +108,7 @@ impl Tampering {
                 GateToManager::StopPart { reason: StopReason::Threshold { .. }, .. },
             ) => return None,
             (Mutation::IgnoreAllowance, GateToManager::OfferPart(offer)) => {
+                // The tenant is the client that submitted the job; its cores now have no limit.
                 offer.tenant.cores_max = None;
             }
             (Mutation::KeepStocks, GateToManager::SupplyPart { orders, .. }) => {
@@ -142,6 +148,7 @@ impl Tampering {
                 let lost = result.report.gaps.iter_mut().filter(|gap| gap.cause.hides_requests());
                 lost.for_each(|gap| gap.cause = LoadCause::NotPlaced);
             }
+            // `possibly_sent` counts the unique data rows that lost attempts may have used.
             (Mutation::ForgetLostRows, ManagerToGate::PartReport(report)) => {
                 report.rows.iter_mut().for_each(|rows| rows.possibly_sent = 0);
             }
@@ -164,6 +171,7 @@ impl Tampering {
                 self.reports += 1;
                 report.seq = ProgressSeq(self.reports);
             }
+            // A progress report of the job's first part becomes its final report.
             (Mutation::EarlyCompletion, ManagerToGate::PartReport(report))
                 if report.started.is_some() && report.part.part.0 == 0 =>
             {
@@ -180,6 +188,9 @@ impl Tampering {
     }
 
     /// Forges an immediate acknowledgment of a message to `to`, if the mutation calls for one.
+    ///
+    /// The world calls this when the message is sent, and delivers the response even if the link is
+    /// cut. `to` is `None` if the receiver is unknown.
     pub(crate) fn forge_response(
         &self,
         to: Option<&Host>,
@@ -294,14 +305,18 @@ fn tamper_manager_command(mutation: Mutation, message: &mut ManagerToWorker, now
 
 /// Makes an attempt forget something that happened before its start.
 fn tamper_assignment(mutation: Mutation, assignment: &mut Assignment) {
+    // The attempts of a shard are numbered from 1.
     let is_takeover = assignment.attempt.number.0 > 1;
 
     match mutation {
+        // Steering is the state of the job's pauses and scaling.
         Mutation::OldSteering => {
             // The version is unchanged, so nothing corrects the assignment later.
             assignment.steering.pauses = Default::default();
             assignment.steering.amount = None;
         }
+        // Without batches, the attempt has a fixed share of the iterations. `rows.until` is the end
+        // of its lease on them.
         Mutation::RepeatIterations if assignment.rows.batches.is_none() => {
             assignment.iterations_done = 0;
             assignment.rows.until = 0;
@@ -318,6 +333,7 @@ fn tamper_assignment(mutation: Mutation, assignment: &mut Assignment) {
                 batch.firsts.fill(0);
             }
         }
+        // The context has the values that earlier workflows have published.
         Mutation::RecomputeContext if is_takeover => assignment.context.layers.clear(),
         _ => {}
     }

@@ -96,6 +96,7 @@ impl AccountCheck<'_> {
         } else if summary.datacenters.iter().any(|datacenter| datacenter.missing) {
             f64::INFINITY // A missing datacenter has not reported its repetitions.
         } else {
+            // A load that runs once is run again if its attempt did not finish.
             account.repeated
         };
         let begun = (ran.finished + ran.interrupted) as f64;
@@ -105,6 +106,7 @@ impl AccountCheck<'_> {
 
         // Some causes, such as scaling down, do not count toward `max_missing`.
         let all_causes_count = account.causes.iter().all(|missing| missing.counts);
+        // `max_missing` is the fraction of its load that a test may miss and still pass.
         let is_short = begun < planned * (1.0 - max_missing(plan)) - 1e-6;
         if all_causes_count && is_short && summary.verdict == Verdict::Passed {
             return Err(violation!(

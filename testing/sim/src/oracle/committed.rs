@@ -2,6 +2,9 @@
 //!
 //! *Steering* is the state of a job's pauses and scaling. A *slice* is the share of a workflow's
 //! numbered VUs or iterations that a part or shard has.
+//!
+//! A *part* is what one datacenter runs of a job. To *place* a workflow is to divide it into
+//! *shards* for workers, and an *attempt* is one run of a shard.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -118,6 +121,7 @@ impl CommittedFacts {
         plan: Option<&Plan>,
     ) -> CheckResult {
         if workflow.ended.is_some() {
+            // `placement.rs` uses this to check dependencies on workflows in other datacenters.
             self.ended.insert((id, index));
         }
         self.record_attempts(id, index, workflow)?;
@@ -310,6 +314,8 @@ impl PlacedWorkflow<'_> {
 
     /// Checks that a workflow with a fixed number of iterations has run all of them, if it
     /// completed with time and rows to spare.
+    ///
+    /// `ended_at` is the time since the start of the job.
     fn check_iterations_done(
         &self,
         plan: &Plan,
@@ -331,10 +337,12 @@ impl PlacedWorkflow<'_> {
         }
 
         for shard in &workflow.shards {
+            // This includes the iterations that a lost attempt may have started.
             let done = shard.iterations_used(load);
             let wanted = load.total_due(&shard.slice);
             // VUs stop when the unique rows are used up.
             let available_rows = UniqueRows::of(plan, index).draws(&shard.slice.within(&part.rows));
+            // `rows_end` is the first row of the shard that none of its attempts can have used.
             if shard.rows_end() < available_rows && done < wanted {
                 return Err(violation!(
                     Unnumbered,

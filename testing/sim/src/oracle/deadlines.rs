@@ -1,5 +1,9 @@
 //! Deadlines for a datacenter: it follows the stops and the steering (pauses and scaling) that the
 //! gates have committed, and starts the attempts that it has placed.
+//!
+//! A *part* is what one datacenter runs of a job. `context.state` is the committed state of that
+//! datacenter, while a `Job` is from the state of the gates. Faults postpone deadlines:
+//! `excused_until.all` covers all faults, and `excused_until.control` those of gates and managers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

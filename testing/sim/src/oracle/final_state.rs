@@ -93,6 +93,7 @@ fn check_resources_released(host: &Host) -> CheckResult {
     }
 
     let Some(worker) = host.worker() else { return Ok(()) };
+    // The outbox has the metrics for which the worker has no acknowledgment yet.
     let bytes = worker.outbox_bytes();
     if bytes > 0 {
         return Err(violation!(StateReleased, "{} still holds {bytes} bytes of figures", host.id));

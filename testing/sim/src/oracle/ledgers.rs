@@ -40,6 +40,7 @@ impl Oracle {
         index: u64,
         entry: Vec<u8>,
     ) -> CheckResult {
+        // Each datacenter has a ledger, and `dc_index` is `None` for that of the gates.
         let log = self.logs.entry(host.dc_index).or_default();
         let known = log.entry(index).or_insert_with(|| entry.clone());
         if *known != entry {
@@ -55,6 +56,8 @@ impl Oracle {
             read_entry(&entry).map_err(|error| violation!(Unnumbered, "entry {index}: {error}"))?;
         self.gates.apply(index, &entry);
         if let Some(Node::Gate { ledger, .. }) = host.current_or_crashed_node() {
+            // `read_result` requires this number of copies of each result. For an even number of
+            // voters it is only half, because the previous voters may have stored the result.
             self.majority = ledger.status().voters.len().div_ceil(2);
         }
 
@@ -68,6 +71,7 @@ impl Oracle {
     /// Records and checks a job's state after an entry. `self.gates` is empty during this call.
     fn on_job(&mut self, world: WorldView<'_>, id: JobId, job: &Job) -> CheckResult {
         let now = world.now;
+        // `truth` is the oracle's own record. Other checks count deadlines from its times.
         let truth = self.jobs.entry(id).or_default();
         if truth.plan.is_none() {
             truth.plan = self.plans.get(&job.name).cloned();
@@ -82,6 +86,7 @@ impl Oracle {
             end.as_ref().is_some_and(|end| end.is_missing)
                 && !self.lost_ledgers.was_ever_lost(&target.datacenter)
         });
+        // Until `excused_until.all`, faults may have made the datacenter unreachable.
         if is_missing && truth.ended.is_none() && now > world.excused_until.all + ABANDONED_WITHIN {
             return Err(violation!(
                 JobsEnd,
@@ -100,6 +105,7 @@ impl Oracle {
                 truth.ended = Some(end.clone());
                 truth.ended_at = Some(now);
                 truth.result = Some(read_result(world.hosts, id, end, self.majority)?);
+                // This compares the result with the load that the engines really sent.
                 self.check_result(world, id, job)
             }
             (Some(_) | None, _) => Ok(()),

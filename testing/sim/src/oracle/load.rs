@@ -86,6 +86,7 @@ impl Oracle {
         let truth = self.jobs.entry(shard.job).or_default();
 
         for &(source, row) in sent.draws.iter().flat_map(|draw| &draw.rows) {
+            // Draws list only sources with `on_end: stop`, so no row may be recycled.
             let Some(row) = row.filter(|row| *row < plan.data[source.get()].rows) else {
                 return Err(violation!(UniqueRows, "a draw of {attempt} finds no row"));
             };
@@ -136,6 +137,7 @@ impl Oracle {
         }
 
         let Some(arrivals) = load.arrivals() else { return Ok(()) };
+        // This is the number of the attempt's own unscaled starts before a load time.
         let due_before = |load_time| truth.slice.count(arrivals.due_before(load_time));
         let planned =
             due_before(sent.load_time.end).saturating_sub(due_before(sent.load_time.start));

@@ -39,6 +39,7 @@ impl Oracle {
             return Err(violation!(LoadAccounted, "{} does not add up", delta.attempt));
         }
 
+        // The checks of the job's result and of the final state add up these counts.
         let reported = ReportedDelta {
             requests,
             iterations: stats.iterations,

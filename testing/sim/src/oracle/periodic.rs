@@ -127,6 +127,7 @@ impl Oracle {
 
     /// Checks a datacenter by the state of its newest leader, or of any manager if none leads.
     fn check_datacenter(&mut self, world: WorldView<'_>, dc_index: usize) -> CheckResult {
+        // A datacenter that has lost most of its managers' disks can commit nothing.
         if self.lost_ledgers.is_lost(dc_index) {
             return Ok(());
         }
@@ -146,6 +147,8 @@ impl Oracle {
             workers: hosts.filter(|host| host.role == Role::Worker).collect(),
             plans: &|job| jobs.get(&job)?.plan.as_ref(),
         };
+        // The first checker verifies that stops, pauses, scaling, and starts happen in time. The
+        // second verifies core limits, time extensions, and the handling of stalls and overload.
         self.deadline_checkers[dc_index].check(
             &context,
             &self.gates,

@@ -27,6 +27,7 @@ impl Oracle {
         let Reply::JobUpdate { view: Some(view), is_over, .. } = reply else { return Ok(()) };
         let job = view.job;
 
+        // This is the true number of requests that all engines have sent so far.
         let executed = self.requests_sent(job);
         if view.requests > executed {
             let shown = view.requests;
@@ -79,6 +80,9 @@ impl Oracle {
     }
 
     /// Records or checks what the client has learned from a response.
+    ///
+    /// Other checks use these records to verify that the gates never lose a job or a stop that they
+    /// have acknowledged.
     pub(crate) fn on_observation(&mut self, observation: &Observation) -> CheckResult {
         match observation {
             Observation::Accepted(job) => self.jobs.entry(*job).or_default().is_acknowledged = true,
@@ -90,6 +94,8 @@ impl Oracle {
             Observation::Cancelled { job, workflow } => {
                 self.jobs.entry(*job).or_default().acknowledged_stops.push(workflow.clone());
             }
+            // To steer is to pause, resume, or scale a job. `self.gates` is the oracle's copy of
+            // the gates' committed state.
             Observation::Steered { job, pause, scaled } => {
                 // The job may have expired since the response was sent.
                 let Some(committed) = self.gates.jobs.get(job) else { return Ok(()) };

@@ -99,6 +99,7 @@ impl Oracle {
             for (attempt, DeltaSeq(last)) in &end.attempts {
                 let Some(truth) = self.attempts.get(attempt) else { continue };
                 accounted += truth.requests_reported_through(*last);
+                // `truth.acknowledged` is the number of the last delta that a gate acknowledged.
                 acknowledged += truth.requests_reported_through(truth.acknowledged.min(*last));
                 has_lost_workers |= may_have_undelivered_metrics(world, truth);
             }

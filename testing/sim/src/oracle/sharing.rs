@@ -118,6 +118,8 @@ impl SharingChecker {
         for host in &context.workers {
             let Some(Node::Worker { worker, engine }) = &host.node else { continue };
             let now = host.clock.local(context.now);
+            // The scenario sets when the managers are overloaded. Only a worker with unfinished
+            // attempts needs its lease, which is the permission to send load.
             if context.sharing.overload_at(context.now) > OverloadState::Healthy
                 && worker.active().next().is_some()
                 && !worker.holds_lease(now)
@@ -144,6 +146,7 @@ impl SharingChecker {
             }
         }
 
+        // An attempt that runs again, or cannot move at the moment, starts its time anew.
         self.stalled = stalled;
         Ok(())
     }

@@ -94,6 +94,9 @@ impl<'a> Supplies<'a> {
     }
 
     /// Whether a leader has a free number of a pool, or an open attempt can spare one.
+    ///
+    /// `reader` is the attempt that needs the number, and `index` is the position of `pool` among
+    /// the plan's pools. `pool.readers` are the workflows that draw from it.
     fn has_number_for(&self, reader: &PoolReader<'_>, index: usize, pool: &WorkPool) -> bool {
         let own_part = reader.preparation.assignment.attempt.shard.part_id();
         // A pool is shared if its numbers can move between the job's parts in several datacenters.
@@ -109,6 +112,7 @@ impl<'a> Supplies<'a> {
         }
 
         // An arrival rate may keep one draw for its next start, but the pool is not used up then.
+        // An attempt is dismissed when its leader has declared that no more work will come.
         let is_dismissed = reader.draws.lease.supply == Supply::UsedUp;
         self.readers.iter().any(|(_, holder)| {
             let attempt = holder.preparation.assignment.attempt;

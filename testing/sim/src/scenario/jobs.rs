@@ -84,6 +84,8 @@ pub(super) fn draw_tests(
 
 impl Test {
     /// Draws a test with one to four workflows, and what the client does with it.
+    ///
+    /// `number` makes its name unique, and `dc_count` is the number of datacenters in the world.
     fn draw(random: &mut SplitMix, number: u64, dc_count: usize, kind: Kind) -> Self {
         let count = pick(random, 4) + 1;
         let mut steps = Vec::new();
@@ -200,9 +202,11 @@ fn draw_workflow(random: &mut SplitMix, index: usize, steps: &mut Vec<StepName>)
     let after: Vec<WorkflowIndex> =
         (0..number).filter(|_| random.chance(0.5)).map(WorkflowIndex).collect();
     let publishes = random.chance(0.3);
+    // With `any_end`, the dependencies only have to end; otherwise, they must succeed.
     let after = After { workflows: after, any_end: random.chance(0.35) };
     let mut workflow = Workflow { after, ..plain_workflow(name, draw_load(random)) };
 
+    // Later workflows get the variable: its last value, or with `collect`, a list of up to four.
     if publishes {
         workflow.locals.push("value".to_owned());
         workflow.publish.push(Publish {
@@ -325,6 +329,7 @@ fn draw_data(random: &mut SplitMix, plan: &mut Plan) -> Vec<Bytes> {
         for workflow in &mut plan.workflows {
             if random.chance(0.6) {
                 let reads = Some(Expr::Var(Var::Row(DataIndex(index))));
+                // The empty pause exists only to carry that expression as its condition.
                 let action = Action::Pause(Pause::Constant(Duration::ZERO));
                 workflow.steps.push(Step { name: None, when: reads, action });
             }

@@ -149,6 +149,8 @@ impl Case {
     }
 
     /// Runs the test with these faults until a gate has its result, or an invariant is violated.
+    ///
+    /// The caller passes no faults for one twin, and `self.faults` for the other.
     pub(crate) fn run(
         &self,
         faults: &[Fault],

@@ -2,6 +2,10 @@
 //!
 //! The order of the draws defines the case of each seed, and `tests/` names some seeds. A value
 //! that is drawn and then not used still affects all later draws.
+//!
+//! A *case* is a test that runs twice, without and with faults. The *weakness* of its target says
+//! which requests are handled badly, and the *symptom* says how. `PACE` is the number of iterations
+//! per VU per second.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -31,6 +35,7 @@ impl Case {
     pub(super) fn draw(seed: u64) -> Self {
         let random = &mut SplitMix::new(seed);
         let is_aimed = seed % 2 == 1;
+        // The arguments are the number of datacenters, and the number of workers in each.
         let mut case = if is_aimed {
             Self::new(one_of(random, &[1, 1, 2]), 2)
         } else {
@@ -56,6 +61,7 @@ impl Case {
         case.symptom =
             one_of(random, &[Symptom::Slow, Symptom::Error, Symptom::SlowError, Symptom::Hang]);
         if is_aimed {
+            // This replaces the faults and the weakness that were drawn above.
             case.aim(random, &times, highest);
         }
         case
@@ -107,6 +113,7 @@ impl Case {
         for number in 0..one_of(random, &[1, 1, 2]) {
             // Each worker gets two to four VUs.
             let vus = self.workers * datacenters / copies * between_u32(random, 2, 4);
+            // `add_workflow` takes these requests per iteration, and then the delay of the start.
             let requests = between_u32(random, 1, 2);
             if number > 0 && random.chance(0.3) {
                 // The second workflow runs only during the peak.
@@ -128,6 +135,7 @@ impl Case {
 
     /// Draws a threshold, which may be limited to a step or workflow, a time, and datacenters.
     fn draw_threshold(&self, random: &mut SplitMix, times: &Times) -> Threshold {
+        // The p95 or p99 latency must be below 300 ms, or the error rate below 1 % or 5 %.
         let all = [
             latency_below_limit(95.0),
             latency_below_limit(99.0),
@@ -169,6 +177,7 @@ impl Case {
         }
 
         let worker = Victim::Worker(dc_index, pick(random, self.workers as usize));
+        // `Leader` is the datacenter's leading manager, and `Gate` is the gate that owns the job.
         let others = [Victim::Leader(dc_index), Victim::Gate, Victim::Datacenter(dc_index)];
         let victim = if random.chance(0.6) { worker } else { one_of(random, &others) };
 

@@ -70,6 +70,7 @@ fn bad_share(
     let outer = from.saturating_sub(margin)..to.saturating_add(margin);
     let inner = from + margin..to - margin;
 
+    // A step's last request marks the end of its load, near which slow requests may be cancelled.
     let mut last_request_at = vec![Duration::ZERO; case.plan.steps.len()];
     for request in log {
         let last = &mut last_request_at[request.step.get()];

@@ -1,4 +1,7 @@
 //! Delivers frames to nodes, and checks that they reject commands with stale fencing tokens.
+//!
+//! A fencing token (*fence*) grows with each new leader or job owner. The *oracle* keeps its own
+//! record of events for the checks, and a *mutation* is a deliberate bug that they must detect.
 
 use std::hash::Hash;
 
@@ -39,6 +42,7 @@ impl World {
         self.record_arrival(&frame, &message);
 
         // A peer's status can prove to the receiver that it runs from an old copy of its disk.
+        // `on_peer_status` ignores other messages, and falsifies the status under some mutations.
         let must_stop =
             !frame.is_late_copy && self.on_peer_status(from, frame.sender_boot, to, &mut message);
         self.deliver(from, to, message);
@@ -115,6 +119,8 @@ impl World {
     /// The node gets the message as a mutation has changed it; the checks use the original.
     pub(super) fn deliver(&mut self, from: NodeId, to: NodeId, mut message: Message) {
         let Some(host) = self.hosts.get(&to) else { return };
+        // This is the highest token that the receiver knew before this message. `on_command` then
+        // raises the oracle's record of it, if the receiver is a worker.
         let known_fence = self.oracle.known_fence(host, &message);
         let mut is_stale = false;
         if let Some(&mut fence) = fence_of(&mut message) {
@@ -148,6 +154,7 @@ impl World {
             // The oracle records the end of the lease. `sent_at` is on the worker's own clock.
             self.oracle.on_lease(to, *sent_at + *lease);
         }
+        // This carries out the effects, and handles a crash that occurred during the input.
         self.finish_input(to, effects);
     }
 
@@ -199,6 +206,8 @@ fn check_rejected(
         | Message::ManagerToWorker(ManagerToWorker::StopAttempt { attempt, .. }) => {
             has_engine_command(effects, *attempt)
         }
+        // Only managers have snapshots, so a worker's other commands are checked only for a
+        // refusal.
         _ => before != after,
     };
 

@@ -48,6 +48,7 @@ impl World {
     pub(super) fn dial(&mut self, dialer: NodeId, acceptor: NodeId) {
         let Some(link) = self.network.links.get_mut(&(dialer, acceptor)) else { return };
         link.is_dialing = false;
+        // This is the time of one trip; `slowness` is the extra delay that a fault adds.
         let delay = link.delay + link.slowness;
         let is_free = link.connection.is_none();
 
@@ -59,6 +60,7 @@ impl World {
             return self.redial(dialer, acceptor);
         };
         let is_cut = self.network.is_cut(dialer, acceptor) || self.network.is_cut(acceptor, dialer);
+        // `redial` does nothing if the link already has a connection.
         if !is_free || is_cut {
             return self.redial(dialer, acceptor);
         }

@@ -37,6 +37,7 @@ impl World {
 
     /// Builds the cluster of a scenario, starts all nodes, and schedules the first events.
     pub(crate) fn of(mut scenario: Scenario, seed: u64, options: &Options) -> Self {
+        // A mutation is a deliberate bug. The modeled engines read it from `behavior`.
         scenario.behavior.mutation = options.mutation;
         let mut world = Self::without_nodes(scenario, seed, options);
 
@@ -45,6 +46,7 @@ impl World {
             world.add_datacenter(dc_index);
         }
         for host in world.hosts.values() {
+            // With this bug, a crash loses the last batch that was written to the ledger.
             let forgets = options.mutation == Some(Mutation::LoseWrites);
             host.disk.content_mut().forgets_batches = forgets;
         }
@@ -52,9 +54,12 @@ impl World {
         nodes.into_iter().for_each(|node| world.start(node));
 
         world.schedule(CLIENT_STEP, Event::ClientStep);
+        // All faults end at this time, after which the jobs must finish.
         let calm = world.scenario.calm;
         world.schedule(calm - Time::ZERO, Event::Calm);
+        // This fraction of the frames is delayed by a retransmission; none is dropped.
         world.network.loss = if world.scenario.faults.lossy { 0.05 } else { 0.0 };
+        // This schedules only the first random fault. Each fault schedules the next one.
         world.plan_fault();
         if world.scenario.faults.lose_datacenter {
             world.plan_ledger_loss();
@@ -77,6 +82,7 @@ impl World {
             hosts: BTreeMap::new(),
             network: Network::default(),
             client,
+            // The simulated operator, which resizes ledgers and restores old disks.
             changes: Changes::new(seed),
             histories: Histories::default(),
             is_calm: false,
@@ -92,6 +98,7 @@ impl World {
             quiet_since: None,
             gates: Vec::new(),
             lost: BTreeMap::new(),
+            // This counts the faults drawn so far. Bit `n` of `skip` leaves out fault `n`.
             faults: 0,
             skip: options.skip,
             #[cfg(test)]
@@ -188,6 +195,7 @@ impl World {
         let now = self.now;
         let Some(host) = self.hosts.get_mut(&node).filter(|host| !host.is_up()) else { return };
         let effects = host.start(now, clock, seed, engine);
+        // The oracle forgets a worker's lease, whose end was a time on the old clock.
         self.oracle.on_start(node);
         self.note(|| format!("{node} starts"));
         self.apply_effects(node, effects);
