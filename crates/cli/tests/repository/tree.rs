@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 /// The folders that contain crates.
 const CODE_FOLDERS: [&str; 3] = ["crates", "patches", "testing"];
@@ -24,7 +25,10 @@ pub(crate) fn files(directory: &Path, extension: &str) -> Vec<PathBuf> {
     for entry in fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
         let name = path.file_name().unwrap().to_string_lossy();
-        if name.starts_with('.') || name == "node_modules" || shown(&path) == "target" {
+        if name.starts_with('.')
+            || name == "node_modules"
+            || (name == "target" && directory == root())
+        {
             continue;
         }
         if path.is_dir() {
@@ -43,6 +47,12 @@ pub(crate) fn rust_files() -> Vec<PathBuf> {
 
 /// The directory of each crate.
 pub(crate) fn crate_directories() -> Vec<PathBuf> {
+    // Tests ask for them hundreds of times, and each search walks through all of the code.
+    static DIRECTORIES: LazyLock<Vec<PathBuf>> = LazyLock::new(find_crate_directories);
+    DIRECTORIES.clone()
+}
+
+fn find_crate_directories() -> Vec<PathBuf> {
     CODE_FOLDERS
         .iter()
         .flat_map(|folder| files(&root().join(folder), "toml"))

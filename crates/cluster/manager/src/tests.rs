@@ -1101,6 +1101,7 @@ fn dat_02_a_worker_that_missed_a_pause_and_its_end_may_have_kept_sending() {
     assert!(sent.unwrap() >= Duration::from_secs(10), "{sent:?}");
 }
 
+#[cfg(feature = "slow-tests")]
 #[test]
 fn chs_06_nothing_is_left_of_thousands_of_parts_and_workers() {
     let mut bench = Bench::new();

@@ -3,7 +3,6 @@ use std::time::Duration;
 
 use hyperscale_metrics::{LoadCounts, StepIndex, StepStats, WindowStats, WorkerLabel};
 use hyperscale_model::{AttemptId, AttemptNumber, DeltaSeq, JobId, Outcome, ShardId, SplitMix};
-use hyperscale_wire::{decode_value, encode_value};
 
 use super::*;
 
@@ -223,6 +222,7 @@ fn a_request_that_was_due_in_the_warmup_belongs_to_it() {
     assert!((after.busy_share - 0.2).abs() < 1e-9, "{after:?}");
 }
 
+#[cfg(feature = "slow-tests")]
 #[test]
 fn one_of_ten_thousand_workers_is_named_from_a_small_checkpoint() {
     let mut random = SplitMix::new(1);
@@ -238,8 +238,8 @@ fn one_of_ten_thousand_workers_is_named_from_a_small_checkpoint() {
         }
     }
 
-    let checkpoint = encode_value(&job.statistics).unwrap();
-    job.statistics = decode_value(&checkpoint).unwrap();
+    let checkpoint = hyperscale_wire::encode_value(&job.statistics).unwrap();
+    job.statistics = hyperscale_wire::decode_value(&checkpoint).unwrap();
     let WorkerFindings { rows, warnings, .. } = job.findings();
 
     assert!(checkpoint.len() < 10_000 * 1_000, "{} bytes", checkpoint.len());

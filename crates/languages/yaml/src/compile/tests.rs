@@ -690,6 +690,7 @@ fn at_most_twenty_errors_are_shown() {
 }
 
 /// Hostile files by name, each with text that its error must contain.
+#[cfg(feature = "slow-tests")]
 fn hostile() -> Vec<(&'static str, Vec<u8>, &'static str)> {
     let mut bomb = String::from("a0: &a0 [x, x, x, x, x, x, x, x, x, x]\n");
     for level in 1..12 {
@@ -746,6 +747,7 @@ fn hostile() -> Vec<(&'static str, Vec<u8>, &'static str)> {
     ]
 }
 
+#[cfg(feature = "slow-tests")]
 #[test]
 fn hostile_files_end_in_an_error_soon() {
     // Thread CPU time does not depend on other load on the machine.

@@ -1,7 +1,6 @@
 //! Tests of outages, fast failures, worker limits, and a busy generator.
 
 use hyperscale_metrics::Account;
-use hyperscale_model::SplitMix;
 
 use super::{add_lag, findings, run, series_of, steady};
 use crate::findings::target_metrics::MetricChange;
@@ -190,13 +189,14 @@ workflows:
     assert!(affects(&result.plan) && !affects(&looping));
 }
 
+#[cfg(feature = "slow-tests")]
 #[test]
 fn errors_that_come_by_chance_are_no_finding() {
     let mut false_findings = Vec::new();
     for (requests, probability) in [(5, 0.1), (20, 0.04), (20, 0.2), (60, 0.04)] {
         for seed in 0..40 {
             let result = steady(|second| {
-                let mut random = SplitMix::new(seed * 100 + second).fork();
+                let mut random = hyperscale_model::SplitMix::new(seed * 100 + second).fork();
                 let bad = (0..requests).filter(|_| random.chance(probability)).count();
                 vec![(0, bad, vec![("unavailable", 2)]), (0, requests - bad, vec![("", 50)])]
             });
