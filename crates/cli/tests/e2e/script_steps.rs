@@ -7,6 +7,7 @@ workflows:
   main:
     load: { vus: 1, iterations: 1 }
     steps:
+      - get: /json
       - script: { file: counter.js }
       - script: { file: other.js }
       - script: { file: counter.js }
@@ -22,7 +23,8 @@ export default () => check(++calls, { 'is the second call': (count) => count ===
 #[test]
 fn a_script_keeps_its_variables_while_its_vu_calls_another_script() {
     let world = World::new();
-    world.write("test.yaml", TEST);
+    let target = world.target();
+    world.write("test.yaml", format!("target: {}\n{TEST}", target.url("")));
     world.write("counter.js", COUNTER);
     world.write("other.js", "export default () => {};");
 
