@@ -58,56 +58,87 @@ impl Scanner<'_, '_> {
                 nesting.closer = Some(')');
             }
 
-            // This stops before the separator, such as `;`, a line break, or the subshell's `)`.
-            let pipeline = self.read_pipeline(nesting)?;
+            // Both stop before the separator, such as `;`, a line break, or the subshell's `)`.
+            if is_fallback {
+                self.skip_fallback(nesting)?;
+            } else {
+                let pipeline = self.read_pipeline(nesting)?;
+                self.add_pipeline(pipeline);
+            }
             if self.peek() == Some(')') {
                 nesting.closer = None;
             }
-            self.add_pipeline(pipeline, is_fallback);
 
             // Any other separator is skipped. `&&` counts as two, with an empty command in between.
             is_fallback = self.consume("||");
-            if !is_fallback {
+            if is_fallback {
+                self.skip_whitespace_and_comments();
+            } else {
                 self.take_char();
             }
         }
         Ok(())
     }
 
+    fn skip_whitespace_and_comments(&mut self) {
+        self.take_while(char::is_whitespace);
+        while self.consume("#") {
+            self.take_while(|c| c != '\n');
+            self.take_while(char::is_whitespace);
+        }
+    }
+
+    /// Skips the pipeline after `||`, which runs only after a failure. The report lists it if it
+    /// would send a request or assign a variable.
+    fn skip_fallback(&mut self, nesting: Nesting) -> Result<(), CurlError> {
+        let line = self.line;
+        let arrays_before = self.arrays.clone();
+        let command_count = self.commands.len();
+        let pipeline = self.read_pipeline(nesting)?;
+
+        // Parsing has already stored arrays and the commands of `$(…)`, so that must be undone.
+        let assigns_array = self.arrays != arrays_before;
+        self.arrays = arrays_before;
+        let substitutions = self.commands.split_off(command_count);
+
+        let sends_request = pipeline.iter().any(mentions_curl)
+            || substitutions.iter().any(|command| command.program() == "curl");
+        if sends_request || assigns_array || pipeline.iter().any(starts_with_assignment) {
+            self.note_untranslated(line, "left out: a command after `||`");
+        }
+        Ok(())
+    }
+
     /// Passes the output of each command to the next, and keeps the commands that need a step or a
-    /// note. A fallback is a pipeline after `||`. It runs only after a failure, so it is left out.
-    fn add_pipeline(&mut self, pipeline: Vec<Command>, is_fallback: bool) {
+    /// note.
+    fn add_pipeline(&mut self, pipeline: Vec<Command>) {
         let command_count = pipeline.len();
         let mut piped_output = None;
 
         for (index, mut command) in pipeline.into_iter().enumerate() {
-            self.take_assignments(&mut command.words);
+            let assignments = self.take_assignments(&mut command.words);
+            // Assignments before a program set only its environment, and those next to a pipe run
+            // in a subshell. Neither kind changes the script's variables.
+            if command.words.is_empty() && command_count == 1 {
+                self.apply_assignments(assignments);
+            }
 
             let is_last = index + 1 == command_count;
             command.stdin = command.stdin.or(piped_output);
             // The output is known only for a few simple commands, such as `echo` and `cat`.
             piped_output = if is_last { None } else { command.predicted_output() };
 
-            let mentions_curl = command.words.iter().any(|word| word.as_literal() == Some("curl"));
-            if is_fallback {
-                if mentions_curl {
-                    self.note_untranslated(command.line, "left out: a command after `||`");
-                }
-                continue;
-            }
-
             // In `echo … | curl … | jq`, the `echo` has become curl's input, and `jq` only formats.
             let is_filter_or_known_input = index > 0 || piped_output.is_some();
-            if mentions_curl || !is_filter_or_known_input {
+            if mentions_curl(&command) || !is_filter_or_known_input {
                 self.commands.push(command);
             }
         }
     }
 
-    /// Removes the assignments from the start of a command, and applies them.
-    fn take_assignments(&mut self, words: &mut Vec<Text>) {
-        let literals = words.iter().map_while(Text::as_literal);
-        let prefix_count = literals.take_while(|word| IGNORED_PREFIXES.contains(word)).count();
+    /// Removes the assignments from the start of a command, and returns them.
+    fn take_assignments(&mut self, words: &mut Vec<Text>) -> Vec<Assignment> {
+        let prefix_count = ignored_prefix_count(words);
         words.drain(..prefix_count);
 
         let assignments: Vec<Assignment> = words.iter().map_while(Assignment::parse).collect();
@@ -116,11 +147,10 @@ impl Scanner<'_, '_> {
             let message = "variables for a proxy are not read; set `defaults.net.proxy`";
             self.test.report.note_target("", message);
         }
+        assignments
+    }
 
-        // Assignments before a program set only its environment, and not the script's variables.
-        if !words.is_empty() {
-            return;
-        }
+    fn apply_assignments(&mut self, assignments: Vec<Assignment>) {
         for Assignment { name, mut value } in assignments {
             // After `ID=$RANDOM`, all uses of `$ID` must get the same number.
             if value.expression().contains("random_int(") {
@@ -142,4 +172,18 @@ impl Scanner<'_, '_> {
     fn new_variable_name(&self, name: &str) -> String {
         format!("{name}\n{}", self.rest.len())
     }
+}
+
+fn mentions_curl(command: &Command) -> bool {
+    command.words.iter().any(|word| word.as_literal() == Some("curl"))
+}
+
+fn starts_with_assignment(command: &Command) -> bool {
+    let first_word = command.words.get(ignored_prefix_count(&command.words));
+    first_word.and_then(Assignment::parse).is_some()
+}
+
+fn ignored_prefix_count(words: &[Text]) -> usize {
+    let literals = words.iter().map_while(Text::as_literal);
+    literals.take_while(|word| IGNORED_PREFIXES.contains(word)).count()
 }

@@ -123,3 +123,26 @@ fn a_bad_line_in_a_header_file_does_not_affect_the_other_lines() {
     assert!(found.text.contains("x-later: kept"), "{}", found.text);
     assert_eq!(found.report.differences().len(), 2, "{}", found.text);
 }
+
+#[test]
+fn a_command_that_runs_only_after_a_failure_is_listed_and_has_no_effect() {
+    let fallbacks = [
+        "X=wrong",
+        "export X=wrong",
+        "# A comment.\n  X=wrong",
+        "A=(wrong)",
+        "echo $(curl http://a.example/wrong)",
+    ];
+
+    for fallback in fallbacks {
+        let request = r#"curl http://a.example/$X -d "${A[@]}""#;
+        let script = format!("X=kept; A=(kept)\ntrue || {fallback}\n{request}");
+
+        check(&script, &["post: /kept", "text: kept", "a command after `||`"], &["wrong"]);
+    }
+}
+
+#[test]
+fn an_assignment_next_to_a_pipe_has_no_effect() {
+    check("X=kept\nX=wrong | true\ncurl http://a.example/$X", &["get: /kept"], &["wrong"]);
+}
