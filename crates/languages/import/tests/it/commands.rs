@@ -146,3 +146,17 @@ fn a_command_that_runs_only_after_a_failure_is_listed_and_has_no_effect() {
 fn an_assignment_next_to_a_pipe_has_no_effect() {
     check("X=kept\nX=wrong | true\ncurl http://a.example/$X", &["get: /kept"], &["wrong"]);
 }
+
+#[test]
+fn a_default_replaces_an_empty_variable() {
+    check("X=; Y=own\ncurl http://a.example/${X:-first}/${Y:-second}", &["get: /first/own"], &[]);
+}
+
+#[test]
+fn the_default_of_an_empty_credential_is_a_secret() {
+    let script = "TOKEN=\ncurl http://a.example/ -H \"X-A: ${TOKEN:-hunter22}\"";
+
+    let found = check(script, &[], &["hunter22"]);
+
+    assert_eq!(found.secrets.values().collect::<Vec<_>>(), ["hunter22"]);
+}

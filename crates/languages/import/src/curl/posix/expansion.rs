@@ -8,6 +8,7 @@ use crate::curl::command::{Command, OutputVariable, Stream};
 use crate::curl::error::CurlError;
 use crate::curl::scanner::{Scanner, is_name_char};
 use crate::expression::variable;
+use crate::names::is_secret;
 use crate::text::Text;
 
 /// Maximum nesting of `$(…)`, which limits the parser's recursion.
@@ -29,11 +30,9 @@ impl Scanner<'_, '_> {
             self.require_char(line)?;
 
             if let Some(default) = literal_default(modifier) {
-                // Unless the script assigns the variable, the environment can override the default.
-                if !self.variables.contains_key(name) {
-                    return Ok(Text::placeholder(self.test.declare_env(name, Some(default))));
-                }
-            } else if !modifier.is_empty() {
+                return Ok(self.value_or_default(name, default));
+            }
+            if !modifier.is_empty() {
                 self.note_untranslated(line, "`${…}` is read as a plain variable");
             }
         }
@@ -45,6 +44,19 @@ impl Scanner<'_, '_> {
             // an environment variable or a secret of the test.
             _ => self.variable_value(name),
         })
+    }
+
+    /// Returns the value of `${NAME:-default}`. The default replaces an unset or empty variable.
+    fn value_or_default(&mut self, name: &str, default: &str) -> Text {
+        match self.variables.get(name) {
+            Some(value) if !value.is_empty() => value.clone(),
+            Some(_) if is_secret(name) && !default.is_empty() => {
+                Text::placeholder(self.test.declare_secret(name, Some(default)))
+            }
+            Some(_) => default.into(),
+            // Unless the script assigns the variable, the environment can override the default.
+            None => Text::placeholder(self.test.declare_env(name, Some(default))),
+        }
     }
 
     /// Reads a command substitution up to and including `closer`, and returns its output.
