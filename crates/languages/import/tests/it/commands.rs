@@ -160,3 +160,19 @@ fn the_default_of_an_empty_credential_is_a_secret() {
 
     assert_eq!(found.secrets.values().collect::<Vec<_>>(), ["hunter22"]);
 }
+
+#[test]
+fn only_a_here_document_with_a_dash_loses_its_leading_tabs() {
+    let cases = [
+        ("<<-EOF\n\t\ta\tb\\\n\tc\n\t$T\n\t d\n\tEOF", "a\tb\tc\n\tv\n d\n"),
+        ("<<-'EOF'\n\t\ta\tb\\\n\tc\n\tEOF", "a\tb\\\nc\n"),
+        ("<<EOF\n\ta\n\tb\nEOF", "\ta\n\tb\n"),
+    ];
+
+    for (document, body) in cases {
+        let script = format!("T='\tv'\ncurl http://a.example/ --data-binary @- {document}");
+        let equivalent = format!("curl http://a.example/ --data-binary '{body}'");
+
+        assert_eq!(check(&script, &[], &[]).text, check(&equivalent, &[], &[]).text);
+    }
+}

@@ -25,6 +25,8 @@ struct HereDocument {
     delimiter: String,
     /// Whether the delimiter is quoted, which turns off expansions in the text.
     is_literal: bool,
+    /// Whether the operator is `<<-`, which removes the tabs at the start of each line.
+    strips_tabs: bool,
 }
 
 impl Scanner<'_, '_> {
@@ -113,6 +115,7 @@ impl Scanner<'_, '_> {
                     command_index: pipeline.finished.len(),
                     delimiter: name,
                     is_literal: is_quoted,
+                    strips_tabs: operator == "<<-",
                 });
             }
             // Other redirections, such as `2>&1`, do not affect a request.
@@ -131,6 +134,11 @@ impl Scanner<'_, '_> {
         let length = lines.take_while(|line| line.trim() != document.delimiter).map(str::len).sum();
         let content = self.take(length);
         self.take_while(|c| c != '\n');
+
+        if document.is_literal && document.strips_tabs {
+            let lines = content.split('\n').map(|line| Text::from(line.trim_start_matches('\t')));
+            return Ok(Text::joined(lines, "\n"));
+        }
         if document.is_literal {
             return Ok(content.into());
         }
@@ -138,7 +146,8 @@ impl Scanner<'_, '_> {
         // The scanner is pointed at the content alone, so that no expansion can read beyond it.
         let line_after = self.line;
         let text_after = std::mem::replace(&mut self.rest, content);
-        let expanded = self.read_expanded_text(Quoting::HereDocument, nesting);
+        let quoting = Quoting::HereDocument { strips_tabs: document.strips_tabs };
+        let expanded = self.read_expanded_text(quoting, nesting);
         self.rest = text_after;
         self.line = line_after;
         expanded

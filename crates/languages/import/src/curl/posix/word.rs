@@ -11,7 +11,7 @@ pub(super) enum Quoting {
     /// The text ends with a double quote.
     DoubleQuotes,
     /// The text extends to the end of the scanner's input, and its quotes are literal.
-    HereDocument,
+    HereDocument { strips_tabs: bool },
 }
 
 /// Whether a character ends a word, unless it is quoted.
@@ -78,6 +78,7 @@ impl Scanner<'_, '_> {
             if ends_with_quote { &['\\', '$', '`', '"'] } else { &['\\', '$', '`'] };
 
         let mut text = Text::default();
+        self.skip_indentation(quoting);
         while ends_with_quote || !self.rest.is_empty() {
             // If the input ends here, `require_char` reports an unclosed quote in `line`.
             match self.require_char(line)? {
@@ -88,10 +89,21 @@ impl Scanner<'_, '_> {
                 '\\' if self.rest.starts_with(escapable) => {
                     text.push_char(self.require_char(line)?);
                 }
+                '\n' => {
+                    text.push_char('\n');
+                    self.skip_indentation(quoting);
+                }
                 c => text.push_char(c),
             }
         }
         Ok(text)
+    }
+
+    /// Skips the tabs at the start of a line, if the text is that of a `<<-` here-document.
+    fn skip_indentation(&mut self, quoting: Quoting) {
+        if matches!(quoting, Quoting::HereDocument { strips_tabs: true }) {
+            self.take_while(|c| c == '\t');
+        }
     }
 }
 
