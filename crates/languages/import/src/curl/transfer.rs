@@ -48,8 +48,12 @@ impl Transfer {
         let request = context.test.verbatim_request(context.place, "");
         let mut transfer = Self { request, ..Self::default() };
 
-        for option in options {
-            let result = transfer.add_option(context, option);
+        // A switch such as `--insecure` changes the test's defaults, which cannot be undone. It is
+        // therefore skipped if a later `--no-…` turns it off.
+        let last_negations = last_negations(&options);
+        for (index, option) in options.into_iter().enumerate() {
+            let is_overridden = last_negations.get(option.name).is_some_and(|last| index < *last);
+            let result = if is_overridden { Ok(()) } else { transfer.add_option(context, option) };
             context.test.report.count_element(context.place, result);
         }
         transfer
@@ -81,11 +85,9 @@ impl Transfer {
         match name {
             // These options, such as `--silent`, need neither a translation nor a note.
             _ if is_harmless(name) => {}
-            // `--no-…` removes a stored switch. `--no-alpn` turns off a default instead, so it goes
-            // on to the last arm, which reports it.
-            _ if is_negated && name != "alpn" => {
-                self.switches.remove(name);
-            }
+            // The switch that `--no-…` turns off has been skipped. `--no-alpn` turns off a default
+            // instead, so it goes on to the last arm, which reports it.
+            _ if is_negated && name != "alpn" => {}
             "get" | "head" | "basic" | "digest" | "location" | "follow" | "compressed"
             | "globoff" | "retry-connrefused" | "path-as-is" => {
                 self.switches.insert(name);
@@ -241,4 +243,14 @@ impl Transfer {
         }
         self.data.push(text);
     }
+}
+
+/// Returns the position of the last `--no-…` for each switch that has one.
+fn last_negations(options: &[CurlOption]) -> BTreeMap<&'static str, usize> {
+    options
+        .iter()
+        .enumerate()
+        .filter(|(_, option)| option.is_negated && option.value.is_empty())
+        .map(|(index, option)| (option.name, index))
+        .collect()
 }

@@ -176,3 +176,11 @@ fn only_a_here_document_with_a_dash_loses_its_leading_tabs() {
         assert_eq!(check(&script, &[], &[]).text, check(&equivalent, &[], &[]).text);
     }
 }
+
+#[test]
+fn the_last_form_of_a_switch_applies() {
+    check("curl https://a.example/ -k --no-insecure", &[], &["insecure"]);
+    check("curl https://a.example/ -k --no-insecure -k", &["insecure: true"], &[]);
+    check("curl https://a.example/ -L --no-location", &[], &["redirects: 50"]);
+    check("curl https://a.example/ --post302 --no-post302", &[], &["Differs"]);
+}
