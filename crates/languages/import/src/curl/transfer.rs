@@ -27,7 +27,7 @@ pub(super) struct Transfer {
     /// The options that have a single value.
     values: BTreeMap<&'static str, Text>,
     urls: Vec<Text>,
-    /// The pieces of the body, from `--data` and its variants.
+    /// The pieces of the body, from `--data` and its variants. They are joined with `&`.
     data: Vec<Text>,
     /// Encoded parameters to append to each URL.
     query: Vec<Text>,
@@ -228,7 +228,7 @@ impl Transfer {
     /// Adds the value of `--data` or of a similar option, which is either text or `@file`.
     fn add_data(&mut self, context: &mut CommandContext<'_, '_>, option: &str, value: Text) {
         let Some(file) = value.literal_prefix().strip_prefix('@') else {
-            self.data.push(value);
+            self.append_data(option, value);
             return;
         };
         // A binary or missing file cannot be joined with other data, so it becomes the whole body.
@@ -241,7 +241,13 @@ impl Transfer {
         if !keeps_line_breaks {
             text = text.map_literals(|literal| literal.replace(['\r', '\n'], "").as_str().into());
         }
-        self.data.push(text);
+        self.append_data(option, text);
+    }
+
+    /// Adds a piece of the body. `--json` extends the previous piece, so no `&` precedes its value.
+    fn append_data(&mut self, option: &str, text: Text) {
+        let previous = if option == "json" { self.data.pop() } else { None };
+        self.data.push(previous.unwrap_or_default().and(text));
     }
 }
 

@@ -184,3 +184,9 @@ fn the_last_form_of_a_switch_applies() {
     check("curl https://a.example/ -L --no-location", &[], &["redirects: 50"]);
     check("curl https://a.example/ --post302 --no-post302", &[], &["Differs"]);
 }
+
+#[test]
+fn only_json_is_appended_without_an_ampersand() {
+    check("curl http://a.example/ -d a -d b --json c -d d", &["a&bc&d"], &[]);
+    check("curl http://a.example/ -G --json a --json b -d c", &["/?ab&c"], &[]);
+}

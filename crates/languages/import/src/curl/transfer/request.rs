@@ -63,8 +63,7 @@ impl Transfer {
     }
 
     fn joined_data(&self) -> Text {
-        let separator = if self.has_option("json") { "" } else { "&" };
-        Text::joined(self.data.clone(), separator)
+        Text::joined(self.data.clone(), "&")
     }
 
     fn set_method(&mut self, context: &mut CommandContext<'_, '_>) {
