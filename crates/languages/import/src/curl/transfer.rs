@@ -27,7 +27,7 @@ pub(super) struct Transfer {
     /// The options that have a single value.
     values: BTreeMap<&'static str, Text>,
     urls: Vec<Text>,
-    /// The pieces of the body, from `--data` and its variants.
+    /// The pieces of the body, from `--data` and its variants. They are joined with `&`.
     data: Vec<Text>,
     /// Encoded parameters to append to each URL.
     query: Vec<Text>,
@@ -48,8 +48,12 @@ impl Transfer {
         let request = context.test.verbatim_request(context.place, "");
         let mut transfer = Self { request, ..Self::default() };
 
-        for option in options {
-            let result = transfer.add_option(context, option);
+        // A switch such as `--insecure` changes the test's defaults, which cannot be undone. It is
+        // therefore skipped if a later `--no-…` turns it off.
+        let last_negations = last_negations(&options);
+        for (index, option) in options.into_iter().enumerate() {
+            let is_overridden = last_negations.get(option.name).is_some_and(|last| index < *last);
+            let result = if is_overridden { Ok(()) } else { transfer.add_option(context, option) };
             context.test.report.count_element(context.place, result);
         }
         transfer
@@ -81,11 +85,9 @@ impl Transfer {
         match name {
             // These options, such as `--silent`, need neither a translation nor a note.
             _ if is_harmless(name) => {}
-            // `--no-…` removes a stored switch. `--no-alpn` turns off a default instead, so it goes
-            // on to the last arm, which reports it.
-            _ if is_negated && name != "alpn" => {
-                self.switches.remove(name);
-            }
+            // The switch that `--no-…` turns off has been skipped. `--no-alpn` turns off a default
+            // instead, so it goes on to the last arm, which reports it.
+            _ if is_negated && name != "alpn" => {}
             "get" | "head" | "basic" | "digest" | "location" | "follow" | "compressed"
             | "globoff" | "retry-connrefused" | "path-as-is" => {
                 self.switches.insert(name);
@@ -226,7 +228,7 @@ impl Transfer {
     /// Adds the value of `--data` or of a similar option, which is either text or `@file`.
     fn add_data(&mut self, context: &mut CommandContext<'_, '_>, option: &str, value: Text) {
         let Some(file) = value.literal_prefix().strip_prefix('@') else {
-            self.data.push(value);
+            self.append_data(option, value);
             return;
         };
         // A binary or missing file cannot be joined with other data, so it becomes the whole body.
@@ -239,6 +241,22 @@ impl Transfer {
         if !keeps_line_breaks {
             text = text.map_literals(|literal| literal.replace(['\r', '\n'], "").as_str().into());
         }
-        self.data.push(text);
+        self.append_data(option, text);
     }
+
+    /// Adds a piece of the body. `--json` extends the previous piece, so no `&` precedes its value.
+    fn append_data(&mut self, option: &str, text: Text) {
+        let previous = if option == "json" { self.data.pop() } else { None };
+        self.data.push(previous.unwrap_or_default().and(text));
+    }
+}
+
+/// Returns the position of the last `--no-…` for each switch that has one.
+fn last_negations(options: &[CurlOption]) -> BTreeMap<&'static str, usize> {
+    options
+        .iter()
+        .enumerate()
+        .filter(|(_, option)| option.is_negated && option.value.is_empty())
+        .map(|(index, option)| (option.name, index))
+        .collect()
 }

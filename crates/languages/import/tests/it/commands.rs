@@ -123,3 +123,70 @@ fn a_bad_line_in_a_header_file_does_not_affect_the_other_lines() {
     assert!(found.text.contains("x-later: kept"), "{}", found.text);
     assert_eq!(found.report.differences().len(), 2, "{}", found.text);
 }
+
+#[test]
+fn a_command_that_runs_only_after_a_failure_is_listed_and_has_no_effect() {
+    let fallbacks = [
+        "X=wrong",
+        "export X=wrong",
+        "# A comment.\n  X=wrong",
+        "A=(wrong)",
+        "echo $(curl http://a.example/wrong)",
+    ];
+
+    for fallback in fallbacks {
+        let request = r#"curl http://a.example/$X -d "${A[@]}""#;
+        let script = format!("X=kept; A=(kept)\ntrue || {fallback}\n{request}");
+
+        check(&script, &["post: /kept", "text: kept", "a command after `||`"], &["wrong"]);
+    }
+}
+
+#[test]
+fn an_assignment_next_to_a_pipe_has_no_effect() {
+    check("X=kept\nX=wrong | true\ncurl http://a.example/$X", &["get: /kept"], &["wrong"]);
+}
+
+#[test]
+fn a_default_replaces_an_empty_variable() {
+    check("X=; Y=own\ncurl http://a.example/${X:-first}/${Y:-second}", &["get: /first/own"], &[]);
+}
+
+#[test]
+fn the_default_of_an_empty_credential_is_a_secret() {
+    let script = "TOKEN=\ncurl http://a.example/ -H \"X-A: ${TOKEN:-hunter22}\"";
+
+    let found = check(script, &[], &["hunter22"]);
+
+    assert_eq!(found.secrets.values().collect::<Vec<_>>(), ["hunter22"]);
+}
+
+#[test]
+fn only_a_here_document_with_a_dash_loses_its_leading_tabs() {
+    let cases = [
+        ("<<-EOF\n\t\ta\tb\\\n\tc\n\t$T\n\t d\n\tEOF", "a\tb\tc\n\tv\n d\n"),
+        ("<<-'EOF'\n\t\ta\tb\\\n\tc\n\tEOF", "a\tb\\\nc\n"),
+        ("<<EOF\n\ta\n\tb\nEOF", "\ta\n\tb\n"),
+    ];
+
+    for (document, body) in cases {
+        let script = format!("T='\tv'\ncurl http://a.example/ --data-binary @- {document}");
+        let equivalent = format!("curl http://a.example/ --data-binary '{body}'");
+
+        assert_eq!(check(&script, &[], &[]).text, check(&equivalent, &[], &[]).text);
+    }
+}
+
+#[test]
+fn the_last_form_of_a_switch_applies() {
+    check("curl https://a.example/ -k --no-insecure", &[], &["insecure"]);
+    check("curl https://a.example/ -k --no-insecure -k", &["insecure: true"], &[]);
+    check("curl https://a.example/ -L --no-location", &[], &["redirects: 50"]);
+    check("curl https://a.example/ --post302 --no-post302", &[], &["Differs"]);
+}
+
+#[test]
+fn only_json_is_appended_without_an_ampersand() {
+    check("curl http://a.example/ -d a -d b --json c -d d", &["a&bc&d"], &[]);
+    check("curl http://a.example/ -G --json a --json b -d c", &["/?ab&c"], &[]);
+}
