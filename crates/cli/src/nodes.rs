@@ -56,7 +56,7 @@ pub(crate) fn run_failure(error: &NodeError) -> Failure {
     Failure::caused(exit_of(error), "the node has stopped", error)
 }
 
-const fn exit_of(error: &NodeError) -> Exit {
+pub(crate) const fn exit_of(error: &NodeError) -> Exit {
     match error {
         NodeError::Config(_) => Exit::Invalid,
         NodeError::Listen { .. } => Exit::ApiFailed,

@@ -7,11 +7,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Subcommand;
-use hyperscale_certs::{make_authority, make_node, revoke};
+use hyperscale_certs::{CertError, make_authority, make_node, revoke};
 use hyperscale_model::Role;
+use hyperscale_node::NodeError;
 
 use crate::exit::{Exit, Failure};
-use crate::nodes::{announce, role, start_failure};
+use crate::nodes::{announce, exit_of, role};
 
 const DAY: Duration = Duration::from_secs(24 * 3_600);
 
@@ -71,7 +72,8 @@ pub(crate) fn cert(command: CertCommand) -> Result<Exit, Failure> {
     let written_path: PathBuf = match command {
         CertCommand::Init { out, cluster } => {
             // Besides the CA, this creates the cluster key and the gossip key.
-            make_authority(&out, &cluster).map_err(|error| start_failure(&error.into()))?;
+            make_authority(&out, &cluster)
+                .map_err(|error| cert_failure("cannot create the CA", error))?;
             out
         }
         CertCommand::Node { ca, out, roles, datacenter, cluster, days } => {
@@ -79,11 +81,12 @@ pub(crate) fn cert(command: CertCommand) -> Result<Exit, Failure> {
             let validity = DAY * days;
             // This also copies the CA's certificate and the shared keys that the node needs.
             make_node(&ca, &out, &cluster, &datacenter, &roles, validity)
-                .map_err(|error| start_failure(&error.into()))?;
+                .map_err(|error| cert_failure("cannot create the certificate", error))?;
             out
         }
         CertCommand::Revoke { ca, certificate } => {
-            let path = revoke(&ca, &certificate).map_err(|error| start_failure(&error.into()))?;
+            let path = revoke(&ca, &certificate)
+                .map_err(|error| cert_failure("cannot revoke the certificate", error))?;
             announce(
                 "copy this file beside the certificates of all other nodes; links that are up \
                       stay until they break",
@@ -95,4 +98,27 @@ pub(crate) fn cert(command: CertCommand) -> Result<Exit, Failure> {
 
     announce(&format!("written to {}", written_path.display()));
     Ok(Exit::Passed)
+}
+
+/// Describes a failed operation, with the exit code that a node has for the same error.
+fn cert_failure(what: &str, error: CertError) -> Failure {
+    let error = NodeError::from(error);
+    Failure::caused(exit_of(&error), what, &error)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_names_the_operation_that_failed() {
+        let directory = tempfile::tempdir().unwrap();
+        let ca = directory.path().to_owned();
+        let certificate = ca.join("missing.pem");
+
+        let failure = cert(CertCommand::Revoke { ca, certificate }).unwrap_err();
+
+        assert!(failure.to_string().contains("cannot revoke the certificate: "), "{failure}");
+        assert_eq!(failure.exit(), Exit::Io);
+    }
 }
