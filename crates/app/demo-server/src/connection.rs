@@ -10,7 +10,7 @@ use tokio_rustls::TlsAcceptor;
 use crate::READ_BYTES;
 use crate::count::Counters;
 use crate::echo::{self, Protocol};
-use crate::request::parse;
+use crate::request::{has_request_line, parse};
 use crate::response::{self, Delivery, respond};
 
 /// After a large response, the output buffer shrinks back to this capacity.
@@ -71,10 +71,7 @@ where
             return Ok(End::Closed);
         }
 
-        // Text that is not HTTP/1 selects another protocol. A TLS handshake does not begin with a
-        // printable character, and must not be echoed.
-        let is_text = input.first().is_some_and(u8::is_ascii_graphic);
-        if !has_request && is_text && parse(&input).is_err() {
+        if !has_request && is_other_protocol(&input) {
             let is_http2 = input.starts_with(b"PRI * HTTP/2");
             let protocol = if is_http2 { Protocol::Http2(input) } else { Protocol::Lines(input) };
             return Ok(End::Other(stream, protocol));
@@ -121,6 +118,13 @@ where
     }
 }
 
+/// Whether the first bytes of a connection are text that is not HTTP/1. A TLS handshake does not
+/// begin with a printable character, and must not be echoed.
+fn is_other_protocol(input: &[u8]) -> bool {
+    let is_text = input.first().is_some_and(u8::is_ascii_graphic);
+    is_text && parse(input).is_err() && !has_request_line(input)
+}
+
 /// Whether a path makes a WebSocket handshake fail, by handling it as a plain request.
 fn simulates_failure(path: &str) -> bool {
     ["/status/", "/delay/", "/stall", "/reset"].iter().any(|prefix| path.starts_with(prefix))
@@ -134,4 +138,25 @@ where
     stream.flush().await?;
     output.clear();
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unsupported_http_request_is_rejected_instead_of_echoed() {
+        for header in ["transfer-encoding: chunked", "content-length: 999999999", "no colon"] {
+            let request = format!("POST / HTTP/1.1\r\n{header}\r\n\r\n");
+
+            assert!(!is_other_protocol(request.as_bytes()), "{header}");
+            assert!(parse(request.as_bytes()).is_err(), "{header}");
+        }
+    }
+
+    #[test]
+    fn plain_lines_and_http2_are_other_protocols() {
+        assert!(is_other_protocol(b"hello\n"));
+        assert!(is_other_protocol(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"));
+    }
 }

@@ -21,9 +21,7 @@ pub(crate) struct Request {
     pub(crate) websocket_key: Option<String>,
 }
 
-/// Parses the request at the start of `bytes`. Returns `None` until its whole body has arrived. If
-/// a connection's first bytes are text that causes an error, the caller passes the connection to an
-/// echo server. Any other error ends the connection.
+/// Parses the request at the start of `bytes`. Returns `None` until its whole body has arrived.
 pub(crate) fn parse(bytes: &[u8]) -> io::Result<Option<Request>> {
     let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
     let mut request = httparse::Request::new(&mut headers);
@@ -72,6 +70,14 @@ pub(crate) fn parse(bytes: &[u8]) -> io::Result<Option<Request>> {
         promises_keep_alive: is_keep_alive && !is_http_1_1,
         websocket_key,
     }))
+}
+
+/// Whether `bytes` begin with an HTTP/1 request line, even if the rest of the request is invalid.
+pub(crate) fn has_request_line(bytes: &[u8]) -> bool {
+    let Some(end) = bytes.iter().position(|byte| *byte == b'\n') else { return false };
+    let mut headers = [httparse::EMPTY_HEADER; 0];
+    let mut request = httparse::Request::new(&mut headers);
+    request.parse(&bytes[..=end]).is_ok() && request.version.is_some()
 }
 
 /// The path and query of a request target. A request to a proxy has an absolute URL as its target
