@@ -63,6 +63,7 @@ fn comment_or_quote_length(text: &str, is_postgres: bool, has_escapes: bool) -> 
             Some(length_through(2, "\n"))
         }
         [b'#', ..] if !is_postgres => Some(length_through(1, "\n")),
+        [b'/', b'*', ..] if is_postgres => Some(nested_comment_length(text)),
         [b'/', b'*', ..] => Some(length_through(2, "*/")),
         // `$tag$…$tag$` and `$$…$$` are literals, but `$1` is a parameter.
         [b'$', ..] if is_postgres => {
@@ -73,6 +74,26 @@ fn comment_or_quote_length(text: &str, is_postgres: bool, has_escapes: bool) -> 
         [quote @ (b'\'' | b'"' | b'`'), ..] => Some(quoted_length(text, quote, has_escapes)),
         _ => None,
     }
+}
+
+/// Returns the length of the block comment with which `text` begins, including the comments in it.
+fn nested_comment_length(text: &str) -> usize {
+    let mut depth: usize = 1;
+    let mut position = 2;
+    while depth > 0 && position < text.len() {
+        match text.as_bytes()[position..] {
+            [b'/', b'*', ..] => {
+                depth += 1;
+                position += 2;
+            }
+            [b'*', b'/', ..] => {
+                depth -= 1;
+                position += 2;
+            }
+            _ => position += 1,
+        }
+    }
+    position
 }
 
 /// Returns the length up to and including the closing quote. A doubled quote needs no special
@@ -91,6 +112,14 @@ fn quoted_length(text: &str, quote: u8, has_escapes: bool) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_postgresql_nests_block_comments() {
+        let query = "/* é /* b */ COMMIT; */ SELECT 1 /* /*/";
+
+        assert_eq!(split_statements(query, true)[0].words, ["select"]);
+        assert_eq!(split_statements(query, false)[0].words, ["commit"]);
+    }
 
     #[test]
     fn only_the_word_e_gives_a_literal_of_postgresql_escapes() {
