@@ -3,11 +3,13 @@
 //! A new connection can replay settings. It cannot restore a lock, a temporary table, or a
 //! generated ID, so queries that may depend on those are refused instead of running without them.
 
+use std::rc::Rc;
+
 use hyperscale_protocol::contract::{Mark, Status};
 
 use crate::sql::query::Query;
 use crate::sql::settings::{LostVariable, Settings};
-use crate::sql::statements::{Resource, SavepointAction, Statements};
+use crate::sql::statements::{Resource, SessionEvent, Statements};
 
 #[derive(Default)]
 pub(super) struct SessionState {
@@ -100,60 +102,66 @@ impl SessionState {
         status: Status,
     ) {
         let is_in_transaction = status != Status::None;
-        if !is_in_transaction {
-            self.savepoints.clear();
-        }
         if has_succeeded {
             self.record_success(query, statements);
-        }
-
-        // In MySQL, a setting is final at once. In PostgreSQL, it waits for its transaction's end.
-        if self.uncommitted_settings.is_empty() || (self.is_postgres && is_in_transaction) {
-            return;
-        }
-        // `marks.last` is the query's last statement that begins or ends a transaction.
-        let is_rolled_back = !has_succeeded || statements.marks.last == Some(Mark::Rollback);
-        if self.is_postgres && is_rolled_back {
-            self.discard_uncommitted_settings();
+            // In MySQL, a setting is final at once. In PostgreSQL, it waits for the commit.
+            if !self.is_postgres || !is_in_transaction {
+                self.commit_settings();
+            }
         } else {
-            // From now on, a new connection replays these settings.
-            for setting in self.uncommitted_settings.drain(..) {
-                self.settings.add(&setting);
+            // `COMMIT AND CHAIN` rolls a failed transaction back, and leaves a new one open.
+            let has_chained =
+                statements.marks.first == Some(Mark::Commit) && status != Status::Failed;
+            if !is_in_transaction || has_chained {
+                self.discard_uncommitted_settings();
             }
         }
     }
 
     fn record_success(&mut self, query: &Query, statements: &Statements) {
-        // Only MySQL has user variables, and only PostgreSQL's savepoints affect settings.
+        // Only MySQL has user variables.
         if !self.is_postgres {
             self.settings.record_assignments(&query.text, statements.is_setting);
-        } else if let Some(action) = &statements.savepoint {
-            self.apply_savepoint(action);
         }
 
         let still_held = self.held.filter(|held| Some(*held) != statements.releases);
         self.held = statements.acquires.or(still_held);
 
-        // A query that is a single setting may have parameters, which must be replayed with it.
-        if statements.is_setting {
-            self.uncommitted_settings.push(query.clone());
-        } else {
-            self.uncommitted_settings.extend(statements.settings.iter().cloned().map(Query::plain));
+        for event in &statements.events {
+            self.apply_event(event, query, statements);
         }
     }
 
-    fn apply_savepoint(&mut self, action: &SavepointAction) {
-        match action {
-            SavepointAction::Create(name) => {
+    fn apply_event(&mut self, event: &SessionEvent, query: &Query, statements: &Statements) {
+        match event {
+            // A query that is a single setting may have parameters, which must be replayed with it.
+            SessionEvent::Setting(_) if statements.is_setting => {
+                self.uncommitted_settings.push(query.clone());
+            }
+            SessionEvent::Setting(index) => {
+                let text = Rc::clone(&statements.settings[*index]);
+                self.uncommitted_settings.push(Query::plain(text));
+            }
+            SessionEvent::Commit => self.commit_settings(),
+            SessionEvent::Rollback => self.discard_uncommitted_settings(),
+            SessionEvent::Savepoint(name) => {
                 let settings_before = self.uncommitted_settings.len();
                 self.savepoints.push(Savepoint { name: name.clone(), settings_before });
             }
-            SavepointAction::RollBackTo(name) => {
+            SessionEvent::RollBackTo(name) => {
                 // If several savepoints have the same name, the latest one counts.
                 if let Some(savepoint) = self.savepoints.iter().rfind(|known| known.name == *name) {
                     self.uncommitted_settings.truncate(savepoint.settings_before);
                 }
             }
+        }
+    }
+
+    /// Makes the transaction's settings final, so that a new connection replays them.
+    fn commit_settings(&mut self) {
+        self.savepoints.clear();
+        for setting in self.uncommitted_settings.drain(..) {
+            self.settings.add(&setting);
         }
     }
 
@@ -171,6 +179,7 @@ impl SessionState {
     }
 
     pub(super) fn discard_uncommitted_settings(&mut self) {
+        self.savepoints.clear();
         self.uncommitted_settings.clear();
     }
 
@@ -184,5 +193,59 @@ impl SessionState {
         self.lost.take_if(|lost| Some(*lost) != self.held_since_setup);
         // Without a connection, the next query would find the held resource to be lost.
         self.held.take_if(|held| !is_connected && Some(*held) != self.held_since_setup);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn record(state: &mut SessionState, text: &str, has_succeeded: bool, status: Status) {
+        let statements = Statements::of(text, state.is_postgres);
+        state.record_query(&Query::plain(text), &statements, has_succeeded, status);
+    }
+
+    fn replayed(state: &mut SessionState) -> Vec<&str> {
+        state.settings.start_replay().unwrap().map(|query| &*query.text).collect()
+    }
+
+    #[test]
+    fn postgresql_replays_only_committed_settings() {
+        for (middle, end, expected) in [
+            ("ROLLBACK AND CHAIN", "SET b = 2; COMMIT", "SET b = 2"),
+            ("ROLLBACK; BEGIN; SET b = 2", "COMMIT", "SET b = 2"),
+            ("COMMIT AND CHAIN", "SET b = 2; ROLLBACK", "SET a = 1"),
+            ("SELECT 1", "ROLLBACK; SET b = 2", "SET b = 2"),
+            ("SAVEPOINT s; SET b = 2; ROLLBACK TO s", "COMMIT", "SET a = 1"),
+        ] {
+            let mut state = SessionState::new(true);
+
+            record(&mut state, "BEGIN; SET a = 1", true, Status::Open);
+            record(&mut state, middle, true, Status::Open);
+            record(&mut state, end, true, Status::None);
+
+            assert_eq!(replayed(&mut state), [expected], "{middle}; {end}");
+        }
+    }
+
+    #[test]
+    fn a_failed_chained_commit_discards_settings() {
+        let mut state = SessionState::new(true);
+
+        record(&mut state, "BEGIN; SET a = 1", true, Status::Open);
+        record(&mut state, "SELECT 1 / 0", false, Status::Failed);
+        record(&mut state, "COMMIT AND CHAIN", false, Status::Open);
+        record(&mut state, "COMMIT", true, Status::None);
+
+        assert!(replayed(&mut state).is_empty());
+    }
+
+    #[test]
+    fn mysql_keeps_settings_after_a_rollback() {
+        let mut state = SessionState::new(false);
+
+        record(&mut state, "BEGIN; SET a = 1; ROLLBACK", true, Status::None);
+
+        assert_eq!(replayed(&mut state), ["SET a = 1"]);
     }
 }

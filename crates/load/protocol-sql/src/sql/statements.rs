@@ -54,13 +54,17 @@ pub(super) struct Statements {
     pub(super) commits_implicitly: bool,
     /// Whether the query reads an ID that an earlier query of the connection has generated.
     pub(super) reads_last_id: bool,
-    /// The last statement that concerns a savepoint.
-    pub(super) savepoint: Option<SavepointAction>,
+    /// The statements that decide which settings last, in the order in which they run.
+    pub(super) events: Vec<SessionEvent>,
 }
 
 #[derive(Debug, PartialEq)]
-pub(super) enum SavepointAction {
-    Create(String),
+pub(super) enum SessionEvent {
+    /// The setting with this index in [`Statements::settings`].
+    Setting(usize),
+    Commit,
+    Rollback,
+    Savepoint(String),
     RollBackTo(String),
 }
 
@@ -72,8 +76,15 @@ impl Statements {
 
         for StatementText { text, words } in &statements {
             let words: Vec<&str> = words.iter().map(String::as_str).collect();
-            marks.extend(transaction_marks(&words));
+            let statement_marks = transaction_marks(&words);
+            marks.extend(statement_marks);
+
+            // Only PostgreSQL's transactions affect settings.
+            if is_postgres {
+                effects.events.extend(transaction_event(&words, statement_marks));
+            }
             if is_setting(text, &words) {
+                effects.events.push(SessionEvent::Setting(effects.settings.len()));
                 effects.settings.push(text.trim().into());
             }
             effects.track_resources(&words, is_postgres);
@@ -110,7 +121,7 @@ impl Statements {
         self.releases = Some(resource);
     }
 
-    /// Detects routines, implicit commits, and savepoints.
+    /// Detects routines and implicit commits.
     fn track_transaction_effects(&mut self, words: &[&str], is_postgres: bool) {
         match *words {
             ["call", ..] | ["begin", "not", "atomic", ..] => self.calls_routine = true,
@@ -121,12 +132,21 @@ impl Statements {
             ["create" | "alter" | "drop" | "rename" | "truncate" | "grant" | "lock", ..] => {
                 self.commits_implicitly |= !is_postgres;
             }
-            ["savepoint", name] => self.savepoint = Some(SavepointAction::Create(name.to_owned())),
-            ["rollback", "to", .., name] | ["rollback", _, "to", .., name] => {
-                self.savepoint = Some(SavepointAction::RollBackTo(name.to_owned()));
-            }
             _ => {}
         }
+    }
+}
+
+/// Recognizes a statement that ends a transaction or concerns a savepoint.
+fn transaction_event(words: &[&str], marks: &[Option<Mark>]) -> Option<SessionEvent> {
+    match *words {
+        ["savepoint", name] => Some(SessionEvent::Savepoint(name.to_owned())),
+        ["rollback", "to", .., name] | ["rollback", _, "to", .., name] => {
+            Some(SessionEvent::RollBackTo(name.to_owned()))
+        }
+        _ if marks.contains(&Some(Mark::Commit)) => Some(SessionEvent::Commit),
+        _ if marks.contains(&Some(Mark::Rollback)) => Some(SessionEvent::Rollback),
+        _ => None,
     }
 }
 
