@@ -45,14 +45,14 @@ enum OpenGroup {
 fn selector_product(bare: &str) -> Result<usize, PatternError> {
     let mut open = Vec::new();
     let mut product = 1usize;
-    // Each `!` counts as a level until the next group closes. That includes the `!` of `!=`.
+    // Each negation counts as a level until the next group closes.
     let mut negations = 0;
 
-    for character in bare.chars() {
+    for (index, character) in bare.char_indices() {
         match (character, open.last_mut()) {
             ('[', _) => open.push(OpenGroup::Brackets { selectors: 1 }),
             ('(', _) => open.push(OpenGroup::Parentheses),
-            ('!', _) => negations += 1,
+            ('!', _) if !bare[index..].starts_with("!=") => negations += 1,
             (',', Some(OpenGroup::Brackets { selectors })) => *selectors += 1,
             (']' | ')', Some(_)) => {
                 if let Some(OpenGroup::Brackets { selectors }) = open.pop() {
@@ -74,4 +74,18 @@ fn selector_product(bare: &str) -> Result<usize, PatternError> {
 fn starts_with_search(bare: &str) -> bool {
     let end = bare.find([' ', ')', '&', '|', '=', '<', '>']).unwrap_or(bare.len());
     bare[..end].contains(['*', ':', '?']) || bare[..end].contains("..")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn negations_count_as_nesting_but_inequalities_do_not() {
+        let inequalities = format!("$[?{}]", ["@.a != 1"; PATH_NESTING_MAX].join(" && "));
+        let negations = format!("$[?{}@.a]", "!".repeat(PATH_NESTING_MAX));
+
+        assert!(matches!(selector_product(&inequalities), Ok(1)));
+        assert!(matches!(selector_product(&negations), Err(PatternError::NestedTooDeeply)));
+    }
 }
