@@ -162,7 +162,7 @@ pub(crate) fn watched(
 
         let unit = if is_time {
             Unit::SECONDS
-        } else if name.starts_with("data_") {
+        } else if matches!(base_name(name), "data_received" | "data_sent") {
             Unit::BYTES
         } else {
             Unit::NONE

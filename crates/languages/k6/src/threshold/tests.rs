@@ -57,3 +57,13 @@ fn invalid_thresholds_are_rejected() {
         assert!(why.contains(expected), "{why}");
     }
 }
+
+#[test]
+fn a_custom_metric_is_not_in_bytes_because_of_its_name() {
+    let own = [CustomMetric { name: "data_rows".to_owned(), kind: Kind::Counter, is_time: false }];
+
+    for (metric, unit) in [("data_rows{a:b}", Unit::NONE), ("data_sent{a:b}", Unit::BYTES)] {
+        let options = json!({ "thresholds": { metric: [] } });
+        assert_eq!(watched(&options, &own, false).unwrap()[0].unit, unit, "{metric}");
+    }
+}
