@@ -138,17 +138,21 @@ impl StepVu {
             }
         }
 
-        // The last pass may have made the condition false.
-        if self.evaluate(|scope| head.condition.is_true(scope)) == Ok(false) {
+        // The last pass may have made the condition false. If it cannot be evaluated, `on_max`
+        // decides, because a test may rely on `max` to keep an index within its list.
+        let last_result = self.evaluate(|scope| head.condition.is_true(scope));
+        if last_result == Ok(false) {
             return Ok(Flow::Next);
         }
 
         // This counts a loop that has reached `max`, if the test records that metric. The failure
         // rule is present with `on_max: fail`, and the closure gives the text for the log.
         self.run.record(head.at_max, 1.0);
-        Ok(match &head.failure_at_max {
-            Some(rule) => self.fail_iteration(rule, |_| rule.reason.clone()).await,
-            None => Flow::Next,
-        })
+        let Some(rule) = &head.failure_at_max else { return Ok(Flow::Next) };
+        let describe = |_: &mut Self| match last_result {
+            Ok(_) => rule.reason.clone(),
+            Err(error) => format!("{}: cannot evaluate the condition: {error}", rule.reason),
+        };
+        Ok(self.fail_iteration(rule, describe).await)
     }
 }

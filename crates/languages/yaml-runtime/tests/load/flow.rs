@@ -107,6 +107,25 @@ fn a_loop_counts_only_if_its_condition_is_still_true_at_its_maximum() {
 }
 
 #[test]
+fn on_max_decides_if_the_condition_cannot_be_evaluated_after_the_last_pass() {
+    let world = World::new();
+    let log_start = logs::begin();
+
+    for (on_max, requests) in [("continue", 1), ("fail", 0)] {
+        let steps = format!(
+            "{{ set: {{ n: '0', ids: '[1, 2]' }} }}, \
+             {{ while: {{ condition: 'ids[n] > 0', max: 2, on_max: {on_max}, \
+             steps: [ {{ set: {{ n: n + 1 }} }} ] }} }}, {{ get: / }}"
+        );
+        let observed = run(&world, "vus: 1, iterations: 1", &steps);
+        assert_eq!(observed.figures.requests(), requests, "{on_max}");
+    }
+
+    let log = logs::since(log_start);
+    assert!(log.contains("cannot evaluate the condition: "), "{log}");
+}
+
+#[test]
 fn an_iteration_fails_once_and_its_cleanup_runs() {
     let world = World::new();
     let text = r#"
