@@ -108,14 +108,19 @@ impl<'n> Compiler<'n> {
     /// Notes where the new value of a variable comes from, and forgets whether its previous value
     /// was a time or a duration.
     pub(super) fn note_assignment(&mut self, local: LocalIndex, origin: ValueOrigin) {
-        self.runtime.times.locals.remove(&local);
-        self.duration_units.remove(&local);
+        self.forget_time_unit(local);
 
         let Some(name) = self.runtime.locals.get(local.get()) else { return };
         match origin {
             ValueOrigin::Response => self.uncaptured_locals.remove(name),
             ValueOrigin::Test => self.uncaptured_locals.insert(name.clone()),
         };
+    }
+
+    /// Forgets that a variable held a time or a duration.
+    pub(super) fn forget_time_unit(&mut self, local: LocalIndex) {
+        self.runtime.times.locals.remove(&local);
+        self.duration_units.remove(&local);
     }
 
     pub(super) fn value_origin(&self, expr: &Expr) -> ValueOrigin {

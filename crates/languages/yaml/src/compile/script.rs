@@ -52,6 +52,14 @@ impl<'n> Compiler<'n> {
             Some(node) => Some(self.json_template(node)?),
             None => None,
         };
+
+        let result = fields.get("into").and_then(|name| self.assigned_variable(name));
+        if let Some(local) = result {
+            // The variable keeps its origin, so that a path which the script rewrites is still
+            // resolved against the same base URL.
+            self.forget_time_unit(local);
+        }
+
         Some(ScriptStep {
             step: index?,
             script: script.index,
@@ -59,7 +67,7 @@ impl<'n> Compiler<'n> {
             is_interrupted_on_cancel: false,
             function,
             argument,
-            result: fields.get("into").and_then(|name| self.assigned_variable(name)),
+            result,
             // The call is one step of an iteration, so an exception fails that step.
             part: ScriptPart::Step,
             // A step has no environment variables of its own.

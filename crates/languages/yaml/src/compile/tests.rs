@@ -1073,3 +1073,20 @@ fn a_flag_may_leave_out_a_part_of_what_a_filter_names() {
     assert_eq!(with("[eu]").unwrap().warnings.len(), 1);
     assert!(with("[asia]").unwrap_err().to_string().contains("select no datacenter"));
 }
+
+#[test]
+fn the_result_of_a_script_does_not_inherit_the_unit_of_its_variable() {
+    for (into, has_warning) in [("delay", false), ("other", true)] {
+        let workflow = steps(&format!(
+            "- get: /\n\
+             - set: {{ delay: 2s }}\n\
+             - script: {{ file: convert.js, into: {into} }}\n\
+             - record: {{ wait: delay }}"
+        ));
+        let text = format!("metrics: {{ wait: {{ kind: distribution, unit: ms }} }}\n{workflow}");
+
+        let warnings: String = good(&text).warnings.iter().map(ToString::to_string).collect();
+
+        assert_eq!(warnings.contains("this value is in seconds"), has_warning, "{warnings}");
+    }
+}
