@@ -160,7 +160,7 @@ impl Form {
         match self {
             Self::Switch => require(value.is_boolean(), "true or false"),
             // `None` is less than any `Some`, so a value that is not a number fails.
-            Self::Count => require(value.as_f64() >= Some(0.0), "a number from 0"),
+            Self::Count => require(value.as_f64() >= Some(0.0), "a non-negative number"),
             Self::Time => parse_duration(value).map(drop).map_err(FormError::Duration),
             Self::Text => require(value.is_string(), "a string"),
             Self::OneOf(words) => {

@@ -60,7 +60,7 @@ impl Consts {
     }
 
     pub(crate) fn text(&self, node: &Node) -> Result<String, Draft> {
-        self.expand(node, "text")
+        self.expand(node, "a string")
     }
 
     pub(crate) fn bool(&self, node: &Node) -> Result<bool, Draft> {
@@ -73,7 +73,7 @@ impl Consts {
 
     /// Reads an integer without a sign. Underscores can group its digits, as in `10_000`.
     pub(crate) fn count(&self, node: &Node) -> Result<u64, Draft> {
-        const WANTED: &str = "a whole number";
+        const WANTED: &str = "an integer";
         let text = self.expand(node, WANTED)?;
         let digits = text.replace('_', "");
         match digits.parse::<u64>() {

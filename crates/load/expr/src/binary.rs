@@ -52,7 +52,7 @@ pub(crate) fn hex_bytes(text: &str) -> Result<Value, EvalError> {
     let bytes = pairs.iter().map(|&[high, low]| Some(digit(high)? << 4 | digit(low)?));
     match bytes.collect::<Option<Vec<u8>>>() {
         Some(bytes) if rest.is_empty() => Ok(Value::bytes(&bytes)),
-        _ => Err(EvalError("the text is not pairs of hexadecimal digits".to_owned())),
+        _ => Err(EvalError("the string is not pairs of hexadecimal digits".to_owned())),
     }
 }
 

@@ -270,8 +270,9 @@ fn raw_argument(ast: &Ast) -> Option<&Ast> {
 }
 
 fn quoted_column_warning(at: Range<usize>, source: &str) -> ExprError {
-    ExprError::new(at, format!("`{source}` is text, so it is sent in quotes")).note(format!(
-        "write `${{json_decode({source})}}` for a number or a boolean, or `\"${{{source}}}\"` for text"
+    ExprError::new(at, format!("`{source}` is a string, so it is sent in quotes")).note(format!(
+        "write `${{json_decode({source})}}` for a number or a boolean, \
+         or `\"${{{source}}}\"` for a string"
     ))
 }
 

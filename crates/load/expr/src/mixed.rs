@@ -6,7 +6,7 @@ use hyperscale_plan::units::shorten;
 
 use crate::{EvalError, Scope};
 
-const WARNING: &str = "an expression compared text with a number, which are never equal; \
+const WARNING: &str = "an expression compared a string with a number, which are never equal; \
                        convert one of them with `int()`, `double()` or `string()`";
 
 /// One side of a comparison, with its value.
@@ -53,7 +53,7 @@ pub(crate) fn check_mismatch(
     let Some(MixedPair { text, number }) = mixed else { return Ok(()) };
     if is_equal_if_converted {
         return Err(EvalError(format!(
-            "the text `\"{}\"` cannot be compared with the number {number}; convert it with \
+            "the string `\"{}\"` cannot be compared with the number {number}; convert it with \
              `int()` or `double()`",
             shorten(text)
         )));

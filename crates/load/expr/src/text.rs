@@ -22,7 +22,7 @@ pub(crate) fn split(text: &str, separator: &str) -> Result<Value, EvalError> {
 
 pub(crate) fn replace(text: &str, old: &str, new: &str) -> Result<Value, EvalError> {
     if old.is_empty() {
-        return Err(eval_error("replace: the text to replace is empty"));
+        return Err(eval_error("replace: the string to replace is empty"));
     }
 
     // The size is checked first, so that an oversized result is never allocated.
@@ -75,7 +75,7 @@ pub(crate) fn base64_bytes(encoded: &str) -> Result<Vec<u8>, EvalError> {
         other => other,
     });
     let bytes = STANDARD_NO_PAD.decode(standard.collect::<Vec<u8>>());
-    bytes.map_err(|_position| eval_error("the text is not base64"))
+    bytes.map_err(|_position| eval_error("the string is not base64"))
 }
 
 pub(crate) fn base64_decode(encoded: &str) -> Result<String, EvalError> {
@@ -99,7 +99,7 @@ pub(crate) fn to_text(value: Value) -> Result<Value, EvalError> {
 pub(crate) fn json_decode(text: &str) -> Result<Value, EvalError> {
     match parse_json(text) {
         Ok(value) => value.bounded().ok_or_else(EvalError::value_too_large),
-        Err(error) => Err(EvalError(format!("json_decode: the text is not JSON: {error}"))),
+        Err(error) => Err(EvalError(format!("json_decode: the string is not JSON: {error}"))),
     }
 }
 
@@ -127,7 +127,7 @@ pub(crate) fn url_decode(encoded: &str) -> Result<Value, EvalError> {
 ///
 /// # Errors
 ///
-/// If the text is not a signed token.
+/// If the string is not a signed token.
 pub fn jwt_claims(token: &str) -> Result<Value, EvalError> {
     let token = token.trim();
     let parts: Vec<&str> = token.strip_prefix("Bearer ").unwrap_or(token).splitn(4, '.').collect();

@@ -34,15 +34,15 @@ impl Ty {
             Self::Any => "any value",
             Self::Null => "nothing",
             Self::Bool => "true or false",
-            Self::Int => "a whole number",
+            Self::Int => "an integer",
             Self::Float => "a number",
             Self::Duration => "a duration",
             Self::Bytes => "a size",
-            Self::Text => "text",
+            Self::Text => "a string",
             Self::Binary => "bytes",
             Self::List => "a list",
             Self::Map => "a map",
-            Self::Sized => "text, a list or a map",
+            Self::Sized => "a string, a list or a map",
         }
     }
 

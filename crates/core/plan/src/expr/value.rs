@@ -61,7 +61,7 @@ impl Value {
             Self::Null => "nothing",
             Self::Bool(_) => "true or false",
             Self::Int(_) | Self::Float(_) | Self::Written(_) => "a number",
-            Self::Text(_) => "text",
+            Self::Text(_) => "a string",
             Self::Binary(_) => "bytes",
             Self::List(_) => "a list",
             Self::Map(_) => "a map",

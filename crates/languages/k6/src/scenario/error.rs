@@ -30,7 +30,7 @@ pub enum ScenarioError {
     )]
     UnknownExecutor(String),
 
-    #[error("{key} must be an integer from 0, not {value}")]
+    #[error("{key} must be a non-negative integer, not {value}")]
     NotAnInteger { key: &'static str, value: Value },
     #[error("{key} must be a number, not {value}")]
     NotANumber { key: &'static str, value: Value },

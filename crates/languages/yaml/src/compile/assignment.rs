@@ -100,7 +100,7 @@ impl Compiler<'_> {
 
         // As an expression, `2030-05-01` would be a subtraction.
         if has_placeholder || is_date(text) {
-            let draft = Draft::error(node.span, "the values of `set` are expressions, not text")
+            let draft = Draft::error(node.span, "the values of `set` are expressions, not strings")
                 .note(format!("write `'{}'`", as_expression(text).replace('\'', "''")));
             self.collector.push_once(draft.link("expressions"));
             return None;

@@ -53,8 +53,7 @@ impl<'n> Compiler<'n> {
         let node = fields.get("times")?;
         let times = self.expression(node)?;
         if !times.ty.fits(Ty::Int) {
-            let message =
-                format!("`times` must be a whole number, found {}", times.ty.description());
+            let message = format!("`times` must be an integer, found {}", times.ty.description());
             self.collector.push_once(Draft::error(node.span, message).link("repeat"));
         }
         if let Expr::Literal(value) = &times.expr

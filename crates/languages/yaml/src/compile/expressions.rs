@@ -49,7 +49,7 @@ impl<'n> Compiler<'n> {
                 self.template_without_warnings(node)
             }
             _ => {
-                self.collector.push_once(expected(node, "text"));
+                self.collector.push_once(expected(node, "a string"));
                 None
             }
         }
@@ -146,7 +146,7 @@ fn expression_in_scope(node: &Node, names: &Names<'_>) -> Result<Typed, Draft> {
         let draft = expr_error(node, error);
         let is_plain_words = text.chars().all(|c| c.is_ascii_alphanumeric() || " -_".contains(c));
         if is_plain_words {
-            draft.note(format!("text in expressions needs its own quotes: `'\"{text}\"'`"))
+            draft.note(format!("a string in an expression needs its own quotes: `'\"{text}\"'`"))
         } else {
             draft
         }

@@ -279,7 +279,7 @@ fn overrides_replace_values_of_the_file() {
         ("workflows..w", "1", "an empty name"),
         ("target.x", "1", "neither a mapping nor a list"),
         ("run.seed", "[", "not valid YAML"),
-        ("run.seed", "", "found empty text"),
+        ("run.seed", "", "found an empty string"),
     ] {
         let errors = with_sets(text.as_bytes(), &[(path, value)]).err().unwrap().to_string();
         assert!(errors.contains(wanted), "{path}={value}: {errors}");

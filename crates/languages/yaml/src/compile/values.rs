@@ -184,7 +184,7 @@ impl Compiler<'_> {
             // A code only looks like a number, such as `01234`, `+4915112345678` or `0x1F`.
             if matches!(&value, Value::Written(number) if number.is_code()) {
                 let message = format!(
-                    "`{}` is not a number in JSON, so it is sent as text",
+                    "`{}` is not a number in JSON, so it is sent as a string",
                     shorten(&scalar.text)
                 );
                 let note = "put it in quotes, or write a number without `+` or leading zeros";

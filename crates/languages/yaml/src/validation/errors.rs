@@ -121,7 +121,7 @@ fn advice_for_key(protocols: Registry, name: &str, section: &'static Section) ->
         return Some(format!("write `template` beside `{}`, not within it", section.name).into());
     }
     if section.name == "check" {
-        let advice = "write a check as text, such as `status == 200`, \
+        let advice = "write a check as a string, such as `status == 200`, \
             or with the keys `name`, `expect`, `warn`";
         return Some(advice.into());
     }

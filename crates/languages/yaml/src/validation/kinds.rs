@@ -41,11 +41,11 @@ pub(crate) fn has_form(kind: &Kind, node: &Node) -> bool {
 /// Describes a kind for a message of the form "expected …, found …".
 pub(super) fn describe_kind(protocols: Registry, kind: &Kind) -> String {
     match kind {
-        Kind::Text => "text".to_owned(),
+        Kind::Text => "a string".to_owned(),
         Kind::Template | Kind::Url(_) => "template string".to_owned(),
         Kind::Expr => "an expression".to_owned(),
         Kind::Bool => "`true` or `false`".to_owned(),
-        Kind::Count => "a whole number".to_owned(),
+        Kind::Count => "an integer".to_owned(),
         Kind::Duration => "a duration".to_owned(),
         Kind::Rate => "a rate".to_owned(),
         Kind::Share => "a percentage".to_owned(),

@@ -213,7 +213,7 @@ impl OpenCollection {
     /// Starts an entry of a mapping. `errors` receives the errors that do not end parsing.
     fn add_key(&mut self, key: Node, errors: &mut Vec<Draft>) -> Result<(), Draft> {
         let Kind::Scalar(name) = &key.kind else {
-            return Err(Draft::error(key.span, "a key must be text")
+            return Err(Draft::error(key.span, "a key must be a string")
                 .note("put text that starts with `{`, `}`, `[` or `]` in quotes")
                 .link("yaml"));
         };

@@ -105,7 +105,7 @@ impl Node {
             Kind::List(_) => "a list".to_owned(),
             Kind::Map(_) => "a mapping".to_owned(),
             Kind::Scalar(_) if self.is_null() => "nothing".to_owned(),
-            Kind::Scalar(scalar) if scalar.text.is_empty() => "empty text".to_owned(),
+            Kind::Scalar(scalar) if scalar.text.is_empty() => "an empty string".to_owned(),
             Kind::Scalar(scalar) => format!("`{}`", shorten(&scalar.text)),
         }
     }

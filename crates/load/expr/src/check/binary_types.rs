@@ -131,7 +131,7 @@ fn arithmetic_error(op: BinaryOp, left: Operand<'_>, right: Operand<'_>) -> Expr
             "for a timestamp, write `time_millis(x) + 1h`, or `(now + 1h) / 1000` for seconds",
         ),
         (Ty::Text, BinaryOp::Add, _) | (_, BinaryOp::Add, Ty::Text) => {
-            error.note("convert values to text with `string(x)`")
+            error.note("convert values to strings with `string(x)`")
         }
         _ => error,
     }
