@@ -176,7 +176,7 @@ impl World {
             self.schedule(pause, Event::Start { node });
             voters.push(node);
         }
-        self.note(|| format!("{voters:?} are to vote"));
+        self.note(|| format!("the voters change to {voters:?}"));
 
         // Half of all resizes happen during a partition.
         if self.changes.random.chance(0.5) {
@@ -291,10 +291,8 @@ impl World {
             Some((_, Change::Restore { node: restored, .. })) if restored == node => {
                 self.changes.outdated = Some(node);
             }
-            _ => self.fail(violation!(
-                OldDiskDetected,
-                "{node} takes its disk for an old copy, and it is none"
-            )),
+            _ => self
+                .fail(violation!(OldDiskDetected, "{node} wrongly treats its disk as an old copy")),
         }
     }
 

@@ -121,7 +121,7 @@ impl Store for Disk {
         content.ledger.write(&batch[..written])?;
         content.writes_left = Some(left - written);
         if written < batch.len() {
-            return Err(io::Error::other("the power went"));
+            return Err(io::Error::other("the power failed"));
         }
         Ok(())
     }

@@ -80,7 +80,7 @@ impl World {
         {
             self.fail(violation!(
                 CompleteHistory,
-                "{gate} answers from a history that lacks {job}"
+                "{gate} responds from a history that lacks {job}"
             ));
         }
     }

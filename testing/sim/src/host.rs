@@ -470,7 +470,7 @@ impl Host {
 
         effects.push(Effect::Violation(violation!(
             Unnumbered,
-            "the {} does not come to rest",
+            "the {} never becomes idle",
             self.role
         )));
     }

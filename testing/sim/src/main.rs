@@ -34,17 +34,17 @@ struct Arguments {
 enum ArgumentError {
     #[error("{USAGE}")]
     MissingSeeds,
-    #[error("{flag} wants a value\n{USAGE}")]
+    #[error("{flag} requires a value\n{USAGE}")]
     MissingValue { flag: String },
-    #[error("`{flag}` is not known\n{USAGE}")]
+    #[error("unknown flag `{flag}`\n{USAGE}")]
     UnknownFlag { flag: String },
-    #[error("there is no world `{name}`\n{USAGE}")]
+    #[error("unknown world `{name}`\n{USAGE}")]
     UnknownWorld { name: String },
-    #[error("there is no fault `{name}`: {}", fault_names().join(", "))]
+    #[error("unknown fault `{name}`; use one of: {}", fault_names().join(", "))]
     UnknownFault { name: String },
     #[error(transparent)]
     UnknownMutation(#[from] UnknownMutation),
-    #[error("`{text}` is no range of seeds such as 0..200")]
+    #[error("invalid seed range `{text}`; write a range such as 0..200")]
     InvalidSeeds { text: String },
     #[error("--minutes: {0}")]
     InvalidMinutes(#[source] ParseFloatError),

@@ -239,7 +239,7 @@ impl fmt::Display for Mutation {
 
 /// A name that belongs to no mutation.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error("there is no mutation `{name}`; there are {}", all_names())]
+#[error("unknown mutation `{name}`; use one of: {}", all_names())]
 pub struct UnknownMutation {
     name: String,
 }

@@ -99,7 +99,7 @@ impl TwinRuns<'_> {
         {
             return Err(violation!(
                 NoHiddenFailure,
-                "the run with faults passed, but its twin clearly breaks {}",
+                "the run with faults passed, but its twin clearly fails {}",
                 label(failed)
             ));
         }
@@ -129,7 +129,7 @@ impl TwinRuns<'_> {
             {
                 return Err(violation!(
                     VerdictMatchesLog,
-                    "the run {which} faults passed, but its target's log breaks {}",
+                    "the run {which} faults passed, but its target's log fails {}",
                     label(threshold)
                 ));
             }

@@ -72,6 +72,6 @@ fn chs_03_each_broken_rule_is_found() {
     on_every_core(Mutation::ALL.iter(), |&mutation| {
         let Some(first) = hint(mutation) else { return };
         let seeds = std::iter::once(first).chain(0..200);
-        assert!(is_found(mutation, seeds), "nothing sees `{mutation}`");
+        assert!(is_found(mutation, seeds), "no seed detects `{mutation}`");
     });
 }

@@ -43,7 +43,7 @@ fn clk_01_outcomes_do_not_depend_on_wall_clocks() {
 
     for factor in [1, -1] {
         let (outcome, lost) = with_clocks(off(factor), false);
-        assert_eq!(outcome, expected, "clocks that are off changed what came of it");
+        assert_eq!(outcome, expected, "clock skew changed the outcome");
         assert_eq!(lost, 0);
     }
 }
@@ -54,7 +54,7 @@ fn clk_01_outcomes_do_not_depend_on_the_next_leaders_clock() {
 
     for factor in [1, -1] {
         let (outcome, lost) = with_clocks(off(factor), true);
-        assert_eq!(outcome, expected, "clocks that are off changed what came of it");
+        assert_eq!(outcome, expected, "clock skew changed the outcome");
         assert_eq!(lost, 0);
     }
 }
@@ -79,15 +79,15 @@ fn clk_04_a_frozen_leader_loses_leadership_and_is_not_obeyed() {
     world.run_until(at(24));
     let new = world.leading_manager().unwrap();
     assert_ne!(new, old);
-    assert!(world.fence_of_leader(new) > Some(fence), "another leads by now");
-    assert_eq!(world.fence_of_leader(old), Some(fence), "and it does not know");
+    assert!(world.fence_of_leader(new) > Some(fence), "the new leader has a higher fence");
+    assert_eq!(world.fence_of_leader(old), Some(fence), "the old leader has not noticed");
 
     world.run_until(at(26));
 
     assert_eq!(world.violation(), None);
-    assert_ne!(world.fence_of_leader(old), Some(fence), "it knows within a second");
+    assert_ne!(world.fence_of_leader(old), Some(fence), "it steps down within a second");
     let late = world.delivered_from(old, at(25), grants_load);
-    assert_eq!(late, [], "it gave load before it had made sure");
+    assert_eq!(late, [], "the old leader granted load before it confirmed its leadership");
     let outcome = world.finish();
     assert_eq!((outcome["test-0"].requests, outcome["test-0"].partial), (1_200, false));
     assert_eq!(world.oracle.lost(), 0);
@@ -109,8 +109,8 @@ fn clk_04_a_frozen_gate_owns_and_decides_nothing_when_it_resumes() {
     world.run_until(at(26));
 
     assert_eq!(world.violation(), None);
-    assert_ne!(world.leading_gate(), Some(gate), "another leads the ledger");
+    assert_ne!(world.leading_gate(), Some(gate), "another gate leads the ledger");
     let kept: Vec<_> = owned(&world).intersection(&before).copied().collect();
-    assert_eq!(kept, [], "what it owned is another's, or its own again under a higher fence");
+    assert_eq!(kept, [], "each job has a new owner or a higher fence");
     assert_eq!(world.finish().len(), 4);
 }

@@ -36,8 +36,8 @@ fn tmo_07_distant_nodes_are_not_considered_late_or_dead() {
         assert_eq!((outcome.status.as_str(), outcome.partial), ("completed", false), "{name}");
         assert_eq!(outcome.requests, 100, "{name}");
     }
-    assert!(world.now < at(65), "the last one ended in time: {}", world.now);
-    assert_eq!((world.leading_gate(), world.term(leader)), (Some(leader), term), "it leads on");
+    assert!(world.now < at(65), "the last job ended in time: {}", world.now);
+    assert_eq!((world.leading_gate(), world.term(leader)), (Some(leader), term), "same leader");
     let mut offers: BTreeMap<String, usize> = BTreeMap::new();
     for (.., message) in &world.delivered {
         if let Message::GateToManager(GateToManager::OfferPart(offer)) = message {
@@ -47,7 +47,7 @@ fn tmo_07_distant_nodes_are_not_considered_late_or_dead() {
     // Each of the eight jobs has a part in both datacenters. A gate would repeat an offer if it
     // took the slow response for a lost one.
     assert_eq!(offers.len(), 16);
-    assert!(offers.values().all(|times| *times == 1), "an offer is not taken for lost: {offers:?}");
+    assert!(offers.values().all(|times| *times == 1), "no offer is treated as lost: {offers:?}");
 }
 
 #[test]

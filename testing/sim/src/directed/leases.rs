@@ -58,7 +58,7 @@ fn orp_03_a_worker_goes_on_under_the_next_leader_that_claims_it_in_time() {
 fn orp_03_orp_05_a_lost_worker_has_stopped_and_its_late_metrics_do_not_count() {
     let (mut world, worker) = cut_worker(25, None);
     let requests = world.oracle.requests_of(|node| node == worker);
-    assert_eq!(world.oracle.lost(), 1, "its work was given to another");
+    assert_eq!(world.oracle.lost(), 1, "the work was reassigned");
     world.heal();
     // Within a second or two, the worker learns that its attempt is closed, and frees its core.
     let end = world.now + seconds(4);
@@ -71,9 +71,9 @@ fn orp_03_orp_05_a_lost_worker_has_stopped_and_its_late_metrics_do_not_count() {
     // The oracle checks throughout that two attempts of a shard never send at once, and that
     // nothing from a closed attempt is counted.
     let after = world.oracle.requests_of(|node| node == worker);
-    assert_eq!(after, requests, "it sent something after the other had begun");
+    assert_eq!(after, requests, "the worker sent load after its replacement had started");
     let outcome = &outcome["test-0"];
-    assert!(outcome.partial, "the gap is told");
+    assert!(outcome.partial, "the gap is reported");
     assert!((1_200..1_600).contains(&outcome.requests), "{outcome:?}");
 }
 

@@ -34,7 +34,7 @@ fn can_07_a_cancel_reaches_the_datacenters_of_a_job_that_was_taken_over() {
     let mut world = cancelled_after_a_takeover(Some(Mutation::LoseCancel));
     world.run_until(at(130));
     let broken = world.violation().unwrap();
-    assert!(broken.contains("and its datacenter does not"), "{broken}");
+    assert!(broken.contains("but its datacenter has not received the stop"), "{broken}");
 }
 
 /// A job that is cancelled while no gate reaches its datacenter.

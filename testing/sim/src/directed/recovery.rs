@@ -85,7 +85,10 @@ fn a_closed_link_proves_nothing() {
     };
 
     assert_eq!(cut_off(None), None);
-    assert!(cut_off(Some(Mutation::TrustClosedLinks)).is_some(), "nothing sees the double load");
+    assert!(
+        cut_off(Some(Mutation::TrustClosedLinks)).is_some(),
+        "the duplicate load was not detected"
+    );
 }
 
 /// A job of 150 s whose datacenter loses its ledger at 20 s, and gets new managers after `pause`.

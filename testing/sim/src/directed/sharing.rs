@@ -144,7 +144,7 @@ fn mem_07_an_attempt_without_progress_is_given_to_another_worker() {
 
     let (_, outcome) = run_after_detecting(scenario, Mutation::HideStalls, "SHR-4");
 
-    assert_eq!(outcome["test-0"].status, "failed", "it stands still wherever it runs");
+    assert_eq!(outcome["test-0"].status, "failed", "the job stalls on every worker");
 }
 
 #[test]

@@ -72,13 +72,16 @@ fn dsp_07_a_waiting_job_gets_its_cores_at_the_predicted_time() {
     let forecasts = forecasts(&world);
     let waited: Vec<&Forecast> =
         forecasts.values().filter(|forecast| !forecast.waits.is_empty()).collect();
-    assert_eq!(waited.len(), 2, "the first had cores at once");
+    assert_eq!(waited.len(), 2, "the first job got its cores immediately");
     for Forecast { waits, begun } in waited {
-        assert!(waits.len() > 30, "it is said with every report");
+        assert!(waits.len() > 30, "every report includes the expected wait");
         let begun = *begun.first().unwrap();
         for &(at, wait) in waits {
             let error = (at + wait).since(begun).max(begun.since(at + wait));
-            assert!(error <= seconds(5), "at {at} it was to wait {wait:?}, and began at {begun}");
+            assert!(
+                error <= seconds(5),
+                "at {at} the expected wait was {wait:?}, but the job started at {begun}"
+            );
         }
     }
 }
@@ -117,7 +120,7 @@ fn dsp_07_a_waiting_job_moves_to_free_cores_and_counts_once() {
     }
     let begun = forecasts(&world);
     for (_, job) in asked_back {
-        assert_eq!(begun[&job].begun.len(), 1, "it began once");
-        assert!(begun[&job].begun[0] < at(100), "and long before the other job ends");
+        assert_eq!(begun[&job].begun.len(), 1, "the job started once");
+        assert!(begun[&job].begun[0] < at(100), "the job started long before the other job ended");
     }
 }

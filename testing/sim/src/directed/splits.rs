@@ -78,7 +78,7 @@ fn ldr_06_of_two_two_and_one_no_side_decides_until_it_heals() {
     let took = agreed_within(&mut world);
     assert_eq!(world.finish().len(), 4);
     assert!(took <= seconds(30), "{took:?}");
-    assert!(world.oracle.gate_entries() > decided, "they decide again");
+    assert!(world.oracle.gate_entries() > decided, "the voters commit entries again");
 }
 
 #[test]
@@ -138,13 +138,13 @@ fn ldr_04_a_leader_that_loses_gates_one_by_one_commits_while_it_has_a_quorum() {
         let term = world.term(leader);
         let until = world.now + seconds(4);
         world.run_until(until);
-        assert!(world.applied(leader) > before, "it decides with {count} lost");
-        assert_eq!(world.term(leader), term, "nobody stands against it");
+        assert!(world.applied(leader) > before, "the leader commits with {count} voters lost");
+        assert_eq!(world.term(leader), term, "no election has started");
     }
     lose(&mut world, &others[..3]);
     let until = world.now + seconds(8);
     world.run_until(until);
-    assert_eq!(world.leading_gate(), None, "two of five are not: it leads no more");
+    assert_eq!(world.leading_gate(), None, "the leader steps down with two of five voters");
     let decided = world.oracle.gate_entries();
     let until = world.now + seconds(8);
     world.run_until(until);
@@ -152,7 +152,7 @@ fn ldr_04_a_leader_that_loses_gates_one_by_one_commits_while_it_has_a_quorum() {
     world.heal();
 
     let outcome = world.finish();
-    assert_eq!(outcome.len(), 8, "no job is left without an end");
+    assert_eq!(outcome.len(), 8, "every job ends");
 }
 
 #[test]
@@ -198,12 +198,12 @@ fn fed_06_a_datacenter_that_no_gate_reaches_goes_on_and_its_results_count_once()
 
     world.split(|node| usize::from(far(node)));
     world.run_until(at(27));
-    assert!(sent(&world) > before + 150, "its load goes on: {} after {before}", sent(&world));
+    assert!(sent(&world) > before + 150, "the load continues: {} after {before}", sent(&world));
     world.run_until(at(45));
     world.heal();
     let healed = world.now;
     let outcome = world.finish();
-    assert!(world.now <= healed + seconds(30), "all is told within 30 s: {}", world.now);
+    assert!(world.now <= healed + seconds(30), "all results arrive within 30 s: {}", world.now);
 
     let expected = [("test-0", 500), ("test-1", 250)];
     for (name, requests) in expected {

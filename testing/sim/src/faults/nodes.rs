@@ -213,7 +213,7 @@ impl World {
         let Some(&Host { role, dc_index, .. }) = self.hosts.get(&node) else { return };
         self.retire(node);
         let fresh = self.join(role, dc_index, self.peers_at(role, dc_index).len() + 1);
-        self.note(|| format!("{node} is lost with its disk, {fresh} comes in its place"));
+        self.note(|| format!("{node} is lost with its disk, and {fresh} replaces it"));
         self.gates.iter_mut().filter(|gate| **gate == node).for_each(|gate| *gate = fresh);
 
         let ask_at = self.now + self.draw_fault_duration();

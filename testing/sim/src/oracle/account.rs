@@ -34,7 +34,11 @@ pub(crate) fn check_account(
 ) -> CheckResult {
     let JobResult { summary, plan, .. } = result;
     if summary.account.len() != plan.workflows.len() {
-        return Err(violation!(AccountAddsUp, "{} lacks the account of a workflow", summary.job));
+        return Err(violation!(
+            AccountAddsUp,
+            "{} lacks the planned and actual load of a workflow",
+            summary.job
+        ));
     }
 
     let copies = if plan.run.split == Split::Each { parts } else { 1 };
@@ -69,7 +73,7 @@ impl AccountCheck<'_> {
         if sums.iter().any(|sum| (sum - planned).abs() > rounding) {
             return Err(violation!(
                 AccountAddsUp,
-                "{planned} are not done, cut, or missing, in {self}"
+                "completed, interrupted and missing load do not add up to {planned}, in {self}"
             ));
         }
 

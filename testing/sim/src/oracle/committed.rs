@@ -99,7 +99,7 @@ impl CommittedFacts {
         if version < previous {
             return Err(violation!(
                 LoadWithinPlan,
-                "part {id} is steered by {version} after {previous}"
+                "the steering version of part {id} went back from {previous} to {version}"
             ));
         }
 
@@ -163,7 +163,10 @@ impl CommittedFacts {
                 let Some(closed) = &attempt.closed else {
                     let is_newest = usize::try_from(number).ok() == Some(shard.attempts.len());
                     if !is_newest && attempt.handed_over_at.is_none() {
-                        return Err(violation!(OneAttempt, "{id} is open beside a later one"));
+                        return Err(violation!(
+                            OneAttempt,
+                            "{id} is still open, but a later attempt exists"
+                        ));
                     }
                     continue;
                 };
@@ -257,7 +260,7 @@ fn check_allocations(state: &State, hosts: &Hosts) -> CheckResult {
             let worker = attempt.worker;
             return Err(violation!(
                 CoreAllocation,
-                "{sum} of {cores} cores of {worker} are given, {id}"
+                "{id} brings the allocated cores of {worker} to {sum} of {cores}"
             ));
         }
     }

@@ -127,7 +127,7 @@ impl DeadlineChecker {
             let has = part.steering.version;
             return Err(violation!(
                 LoadWithinPlan,
-                "{part_id} is steered by {has}, and by {wanted} since {since}"
+                "{part_id} has steering version {has}, but {wanted} was set at {since}"
             ));
         }
         Ok(())
@@ -166,7 +166,7 @@ impl Stop {
         if must_end_part && part.stop.is_none() && now > excused_until.control.max(since) + SLACK {
             return Err(violation!(
                 Unnumbered,
-                "{job} stops since {since}, and its datacenter does not"
+                "{job} was stopped at {since}, but its datacenter has not received the stop"
             ));
         }
 
@@ -177,7 +177,7 @@ impl Stop {
                 let name = &planned.name;
                 return Err(violation!(
                     Unnumbered,
-                    "{job}: `{name}` should have stopped since {since}, and has not"
+                    "{job}: `{name}` should have stopped at {since}, but has not"
                 ));
             }
         }
@@ -185,7 +185,7 @@ impl Stop {
         if must_end_part && now > delivered_by + STOPPED_WITHIN + SLACK {
             return Err(violation!(
                 Unnumbered,
-                "{job} should have stopped since {since}, and has not"
+                "{job} should have stopped at {since}, but has not"
             ));
         }
         Ok(())

@@ -17,7 +17,7 @@ impl Oracle {
             if host.gate().is_some_and(|gate| *gate.state() != self.gates) {
                 return Err(violation!(
                     Consensus,
-                    "{} holds another state than was decided",
+                    "the state of {} differs from the committed state",
                     host.id
                 ));
             }
@@ -48,7 +48,7 @@ impl Oracle {
             if (reported != sent && !is_declared_loss) || iterations > truth.iterations {
                 return Err(violation!(
                     LoadAccounted,
-                    "{id} sent {sent} requests and told of {reported}"
+                    "{id} sent {sent} requests but reported {reported}"
                 ));
             }
         }
@@ -59,7 +59,7 @@ impl Oracle {
     pub(crate) fn check_nothing_lost(&self) -> CheckResult {
         match self.committed.iter().find_map(|facts| facts.lost().next()) {
             Some(id) => {
-                Err(violation!(AttemptsSurvive, "{id} was restarted, and its worker lived"))
+                Err(violation!(AttemptsSurvive, "{id} was restarted although its worker was alive"))
             }
             None => Ok(()),
         }
@@ -72,7 +72,7 @@ fn check_managers_agree(hosts: &Hosts, dc_index: usize) -> CheckResult {
     if let Some((first, state)) = states.next()
         && let Some((other, _)) = states.find(|(_, other)| *other != state)
     {
-        return Err(violation!(Consensus, "{other} holds another state than {first}"));
+        return Err(violation!(Consensus, "{other} and {first} have different states"));
     }
     Ok(())
 }
@@ -96,7 +96,7 @@ fn check_resources_released(host: &Host) -> CheckResult {
     // The outbox has the metrics for which the worker has no acknowledgment yet.
     let bytes = worker.outbox_bytes();
     if bytes > 0 {
-        return Err(violation!(StateReleased, "{} still holds {bytes} bytes of figures", host.id));
+        return Err(violation!(StateReleased, "{} still holds {bytes} bytes of metrics", host.id));
     }
     let free = worker.free_cores();
     if free != host.cores {

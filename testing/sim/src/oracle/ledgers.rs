@@ -45,7 +45,10 @@ impl Oracle {
         let known = log.entry(index).or_insert_with(|| entry.clone());
         if *known != entry {
             let node = host.id;
-            return Err(violation!(Consensus, "{node} was told another entry {index} than others"));
+            return Err(violation!(
+                Consensus,
+                "entry {index} differs between {node} and other nodes"
+            ));
         }
         if host.role != Role::Gate || index <= self.last_entry {
             return Ok(());
@@ -90,7 +93,7 @@ impl Oracle {
         if is_missing && truth.ended.is_none() && now > world.excused_until.all + ABANDONED_WITHIN {
             return Err(violation!(
                 JobsEnd,
-                "a part of {id} is given up, and nothing was in its way"
+                "a part of {id} was abandoned although no fault affected it"
             ));
         }
         if job.ended.is_none() && !has_acknowledged_stops(job, truth) {
@@ -151,7 +154,7 @@ impl Oracle {
         if !entry.is_some_and(|entry| is_barrier(entry)) {
             return Err(violation!(
                 Consensus,
-                "{} leads under {fence}, which is no barrier",
+                "{} leads under {fence}, which is not a barrier",
                 host.id
             ));
         }
@@ -221,6 +224,6 @@ fn read_result(
 
     match copies.first().map(|bytes| decode_value(bytes)) {
         Some(Ok(result)) => Ok(Box::new(result)),
-        other => Err(violation!(Unnumbered, "the result of {id} is none: {other:?}")),
+        other => Err(violation!(Unnumbered, "the result of {id} cannot be decoded: {other:?}")),
     }
 }

@@ -125,7 +125,7 @@ impl Oracle {
         if sent.steering_version < truth.steering_version.max(required_version) {
             return Err(violation!(
                 LoadWithinPlan,
-                "{id} is steered by {} at {at}, {required_version}, {} before",
+                "{id} has steering version {} at {at}; it needs {required_version} and had {}",
                 sent.steering_version,
                 truth.steering_version
             ));
@@ -155,7 +155,7 @@ impl Oracle {
             let starts = sent.starts;
             return Err(violation!(
                 LoadWithinPlan,
-                "{id} makes {starts} starts of {most:.1} at {at}"
+                "{id} starts {starts} iterations at {at}, but the limit is {most:.1}"
             ));
         }
         Ok(())
@@ -271,7 +271,7 @@ fn check_handover(sent: &SentLoad, id: AttemptId, other: &AttemptTruth) -> Check
     if ends > begins + TOLERANCE {
         return Err(violation!(
             LoadWithinPlan,
-            "of {} and {id}, one sends until {ends:?} of its load, the next from {begins:?}",
+            "{} and {id} overlap in load time: one ends at {ends:?}, the next starts at {begins:?}",
             sent.attempt
         ));
     }

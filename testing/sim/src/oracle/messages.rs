@@ -87,7 +87,7 @@ fn check_sender_confirmed(now: Time, host: &Host, message: &Message) -> CheckRes
     );
     if needs_confirmation && host.is_up() && host.clock.local(now) >= host.confirmed_until {
         let name = message.name();
-        return Err(violation!(Consensus, "{node} says {name} and is not confirmed"));
+        return Err(violation!(Consensus, "{node} sends {name} but is not confirmed"));
     }
     Ok(())
 }

@@ -58,7 +58,7 @@ impl Oracle {
             let until = self.leases.get(&host.id).copied().unwrap_or_default();
             let local = host.clock.local(now);
             if worker.holds_lease(local) && local >= until {
-                return Err(violation!(LoadWithinPlan, "{} takes its lease for longer", host.id));
+                return Err(violation!(LoadWithinPlan, "{} relies on an expired lease", host.id));
             }
         }
         Ok(())
@@ -80,7 +80,7 @@ impl Oracle {
                     let gate = host.id;
                     return Err(violation!(
                         SilenceDetected,
-                        "{gate} reaches {datacenter}, silent since {last}"
+                        "{gate} treats {datacenter} as reachable despite silence since {last}"
                     ));
                 }
             }
@@ -177,7 +177,7 @@ fn check_response_times(now: Time, hosts: &Hosts) -> CheckResult {
         if now > *since + RESPONDED_WITHIN {
             return Err(violation!(
                 RequestsAnswered,
-                "{id:?} has waited for its answer since {since}"
+                "{id:?} has waited for its response since {since}"
             ));
         }
     }

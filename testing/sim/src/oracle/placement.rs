@@ -55,7 +55,7 @@ impl Oracle {
         if *context != assignment.context {
             return Err(violation!(
                 SameContext,
-                "{attempt} got another context than the first one"
+                "the context of {attempt} differs from the first context"
             ));
         }
         Ok(())

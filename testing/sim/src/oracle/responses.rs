@@ -38,7 +38,7 @@ impl Oracle {
         }
         let truth = self.jobs.entry(job).or_default();
         if *is_over && truth.ended.is_none() {
-            return Err(violation!(TruthfulEnd, "{job} is said to be over, and is not"));
+            return Err(violation!(TruthfulEnd, "{job} is wrongly reported as ended"));
         }
 
         // Only views from the same owner are compared. A new owner may lack data that the previous
@@ -106,7 +106,7 @@ impl Oracle {
                 if !committed.steers.iter().any(|(_, steer)| is_requested(steer)) {
                     return Err(violation!(
                         Durability,
-                        "{job} was said to be steered, and nothing was decided"
+                        "steering of {job} was acknowledged but not committed"
                     ));
                 }
             }

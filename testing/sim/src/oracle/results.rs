@@ -28,7 +28,10 @@ impl Oracle {
     pub(crate) fn on_stored(&self, result: &JobResult) -> CheckResult {
         let job = result.summary.job;
         if self.result_of(job) != Some(result) {
-            return Err(violation!(OneFinalStatus, "the result of {job} is not the decided one"));
+            return Err(violation!(
+                OneFinalStatus,
+                "the result of {job} differs from the committed result"
+            ));
         }
         Ok(())
     }

@@ -139,7 +139,7 @@ impl SharingChecker {
                 if context.now > since + STALLED_MAX {
                     return Err(violation!(
                         StallsMoved,
-                        "{id} has made no progress since {since}, and stays"
+                        "{id} has made no progress since {since}, but is still running"
                     ));
                 }
                 stalled.insert(id, since);

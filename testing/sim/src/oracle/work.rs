@@ -40,7 +40,7 @@ pub(super) fn check_supply(world: WorldView<'_>, gates: &GateState) -> CheckResu
             && supplies.has_work_for(reader)
         {
             let what = if is_dismissed { "was told that no work is left" } else { "starves" };
-            return Err(violation!(WorkSupplied, "{id} {what}, and some is"));
+            return Err(violation!(WorkSupplied, "{id} {what}, although work is available"));
         }
     }
     Ok(())

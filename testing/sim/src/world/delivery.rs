@@ -85,7 +85,7 @@ impl World {
         decoder.feed(&frame.bytes);
         let message = match decoder.next_frame() {
             Ok(Some(body)) => decode_message(&body),
-            other => return Err(violation!(Unnumbered, "a frame is cut wrongly: {other:?}")),
+            other => return Err(violation!(Unnumbered, "a frame is split incorrectly: {other:?}")),
         };
         let message =
             message.map_err(|error| violation!(Unnumbered, "a message cannot be read: {error}"))?;
@@ -95,7 +95,7 @@ impl World {
             && !message.is_allowed(sender, receiver)
         {
             let name = message.name();
-            return Err(violation!(Unnumbered, "a {sender} says {name} to a {receiver}"));
+            return Err(violation!(Unnumbered, "a {sender} sends {name} to a {receiver}"));
         }
         Ok(message)
     }

@@ -30,7 +30,10 @@ impl World {
         });
         self.record_check(checked);
         if self.queue.len() > EVENTS_MAX {
-            self.fail(violation!(BoundedMessages, "more and more messages are on their way"));
+            self.fail(violation!(
+                BoundedMessages,
+                "the number of messages in flight keeps growing"
+            ));
         }
 
         self.replace_lost();
