@@ -53,7 +53,8 @@ impl Api {
         let address = peer.map_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED), |peer| peer.address);
         let caller = self.authorize(operation, request, address)?;
 
-        // Health checks and operations that stop load are never rate-limited.
+        // Rate limits never apply to health checks, to cancelling or steering a job, or to the
+        // messages of a locustfile's coordinator.
         if operation.is_limited {
             // All callers without a token have the same name, so their address tells them apart.
             // `needs` is the required access, which is `None` for a public operation.
@@ -70,8 +71,8 @@ impl Api {
             body::check_content_type(request)?;
         }
 
-        // Some connections are reserved for vital operations: health checks, and those that control
-        // the system. Any other request needs a slot until its response is sent.
+        // Some connections are reserved for vital operations: health checks, and all that need more
+        // than `view` access. Any other request needs a slot until its response is sent.
         if !operation.is_vital() && peer.is_some_and(|peer| !peer.connection.claim_ordinary_slot())
         {
             self.shared.counts.connections_refused.fetch_add(1, Ordering::Relaxed);

@@ -157,6 +157,7 @@ impl EventStream {
         let encode = |(name, value)| api.sse_event(job, name, &value);
         // Both functions yield the whole result as named messages: the plan, the windows, every
         // event of the job's log, the sampled exchanges, the page's texts, and the summary.
+        // The client may thus get a log event twice, and the web UI keeps one for each ID.
         if seen.has_metrics {
             let messages = messages_with(&result, result.windows_with_metrics());
             batch.extend(messages.filter(is_needed).map(encode));

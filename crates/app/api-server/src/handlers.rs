@@ -200,6 +200,7 @@ pub(crate) async fn result_of(
         Ok(Reply::Results(mut result)) => {
             // A client can change the verdict with a note, for example after a comparison with a
             // baseline. The history includes such verdicts, but a result in memory does not.
+            // Only this gate's history is read, so a note that has not reached it yet is missed.
             let notes = api.read_history(move |history| history.notes(job)).await?;
             // Only the notes of the client that submitted the job can have a verdict.
             for verdict in Vec::from_iter(ClientVerdict::noted(&result, &notes)) {

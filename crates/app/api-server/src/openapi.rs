@@ -57,6 +57,7 @@ fn describe_operation(operation: &Operation, job_id_schema: &Value) -> Value {
 
     // An operation that needs no access level is public, which an empty `security` expresses.
     if let Some(access) = operation.needs {
+        // This extension documents the lowest access level that the token must have.
         described["x-role"] = json!(role_name(access));
         described["security"] = json!([{ "token": [] }]);
     } else {

@@ -139,6 +139,7 @@ pub(crate) async fn set_baseline(
     let mut run = run.ok_or_else(|| not_found("this gate knows no finished run with this ID"))?;
 
     if access != Access::Admin {
+        // A baseline belongs to the client that submitted its run, even if an admin has set it.
         let owner: Option<ClientId> =
             api.query_history(HistoryRequest::BaselineOwner(run.name.clone())).await?;
         let owners = [("run", Some(&run.client)), ("baseline of this test", owner.as_ref())];

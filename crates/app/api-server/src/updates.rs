@@ -104,6 +104,7 @@ impl Api {
     /// first the chart data, then the job's log, and last the live view of its metrics.
     async fn request_update(&self, client: ClientId, cursor: Cursor) -> Result<JobUpdate, Problem> {
         let Cursor { job, after, charts } = cursor;
+        // The gate's reply does not depend on `client`, so clients can share this request.
         let reply = self.ask_without_timeout(client, Request::Watch { job, after, charts }).await?;
         let Reply::JobUpdate { events, view, charts: delta, is_over } = reply else {
             return Err(unexpected_reply());

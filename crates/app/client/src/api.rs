@@ -157,8 +157,9 @@ impl Api {
         format!(" --gate {gates}{}", authority.unwrap_or_default())
     }
 
-    /// Sends a request, with failover to the other gates and retries after `Retry-After`. All
-    /// requests are idempotent: submissions have keys, and a second stop has no effect.
+    /// Sends a request, with failover to the other gates and retries after `Retry-After`. A request
+    /// may therefore arrive twice. Submissions have keys, and a second stop has no effect, but a
+    /// repeated note is stored again.
     ///
     /// `path` is below `/api/v1`. `last_event` is the ID after which an event stream resumes.
     pub async fn send(
@@ -251,6 +252,7 @@ impl Api {
         let request =
             request.body(body).map_err(|error| ApiError::Unreadable(error.to_string()))?;
 
+        // Connecting has a timeout, but this wait for the response has none.
         let response = control::send(stream, request).await?;
         if response.status().is_success() {
             return Ok(response);

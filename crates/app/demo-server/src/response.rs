@@ -118,6 +118,7 @@ fn route(
         ("stall", _) => return Delivery::Never,
         ("reset", _) => return Delivery::Reset,
 
+        // The examples in the manual rely on `--any-path` for their made-up paths.
         _ if any_path => writer.write(200, &[JSON_TYPE], JSON),
         // The shop is the sample application that `hyperscale demo` tests.
         ("shop", _) => writer.write_shop_response(&shop::respond(method, path, head, body)),

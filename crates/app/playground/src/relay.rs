@@ -132,6 +132,7 @@ async fn relay_datagrams(
     mut network: watch::Receiver<NetworkConditions>,
     pair_of_sender: impl Fn(SocketAddr) -> Option<Pair>,
 ) {
+    // One direction is enough, because nodes do not reply to the source address of a datagram.
     let socket = Arc::new(socket);
     let in_flight = Arc::new(Semaphore::new(DATAGRAMS_MAX));
     let mut buffer = vec![0; DATAGRAM_BYTES];

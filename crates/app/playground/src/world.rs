@@ -47,7 +47,8 @@ pub struct Playground {
 }
 
 impl Playground {
-    /// Creates certificates and relays, and starts all nodes.
+    /// Creates certificates and relays, and starts all nodes. The caller first runs
+    /// `prepare_directory`, so that `directory` has no data of an earlier playground.
     pub async fn start(
         topology: Topology,
         worker_options: WorkerOptions,

@@ -67,7 +67,8 @@ impl Keys {
 
         let mut token = [0; 24];
         getrandom::fill(&mut token)?;
-        // With this key, workers encrypt the result of `setup()` before they print it.
+        // Workers pass the result of `setup()` to the client on their standard output, which
+        // platforms store. That result often has credentials, so they encrypt it with this key.
         let mut transcript = [0; 32];
         getrandom::fill(&mut transcript)?;
         // Forty random bits make ten hexadecimal digits.

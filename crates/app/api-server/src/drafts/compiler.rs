@@ -199,6 +199,7 @@ fn compile_in_subprocess(
     on_response: WakeOnDrop,
     woken: &Receiver<()>,
 ) -> io::Result<Outcome> {
+    // On Linux, this starts the gate's own version, even after an upgrade has replaced its file.
     let mut child = Command::new(own_program()?)
         .arg(COMPILE_DRAFT)
         .env_clear()
