@@ -104,6 +104,7 @@ fn render_body(test: &mut Test<'_>) -> DocumentBody {
         for blocks in split_by_size(writer.blocks, NamedBlock::size) {
             let text = included_file(blocks, &test.files_directory());
             used_env.extend(env_variables_in(&text));
+            // `add_file` puts a number before the name, so each file gets its own path.
             paths.push(Yaml::path(&test.add_file("steps.yaml", text.into_bytes())));
         }
         body = body.with("include", Yaml::List(paths));
@@ -124,6 +125,7 @@ fn render_body(test: &mut Test<'_>) -> DocumentBody {
 fn render_workflows(test: &mut Test<'_>, writer: &mut StepWriter) -> Yaml {
     for workflow in &mut test.workflows {
         // Expressions already refer to a workflow that publishes variables, so its name is final.
+        // The JMeter importer has reserved that name in `test.names`.
         if !workflow.publishes {
             workflow.name = test.names.unique(&identifier(&workflow.name), '_');
         }

@@ -206,6 +206,7 @@ impl StepWriter {
 
             Step::Plain { action, value } => Some(Mapping::of(action, value.clone())),
             Step::PauseFor { millis } => {
+                // `millis` is an expression, which the test evaluates when it runs.
                 Some(Mapping::of("pause", Yaml::Text(format!("${{{millis}}}ms"))))
             }
             Step::Set { variable, value } => {

@@ -108,6 +108,7 @@ impl Reader<'_, '_, '_> {
         let expects_null = assertion.is_true("EXPECT_NULL");
         let asserts_value = assertion.is_true("JSONVALIDATION");
 
+        // `json_has` is true if the path finds the value, or a list that contains it.
         let is_null = format!("json_has({path}, null)");
         let is_expected = if is_regex {
             let pattern = anchored(translate_regex(&expected)?);

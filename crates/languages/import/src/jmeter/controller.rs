@@ -224,6 +224,7 @@ impl<'e> Reader<'_, '_, 'e> {
         parent: &mut Pass<'_>,
     ) -> Result<Vec<Step>, ControllerError> {
         let kind = controller.kind();
+        // A Test Fragment holds steps for reuse, and can be the target of a Module Controller.
         if SEQUENTIAL_KINDS.contains(&kind) || kind == "TestFragmentController" {
             return Ok(vec![group(controller, pass)]);
         }

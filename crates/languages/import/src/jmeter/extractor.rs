@@ -211,7 +211,8 @@ impl Reader<'_, '_, '_> {
         element: &Element,
         request: &mut Request,
     ) -> Result<(), ExtractorError> {
-        // JMeter's setting "Apply to" selects the response or a variable as the input.
+        // JMeter's setting "Apply to" selects the response or a variable as the input. The request
+        // is passed to report that its redirects and resources are not searched.
         if self.read_apply_to(element, "Sample.scope", request)? != ApplyTo::Response {
             return Err(ExtractorError::JsonInVariable);
         }

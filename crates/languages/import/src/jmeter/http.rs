@@ -122,6 +122,7 @@ impl<'e> Reader<'_, '_, 'e> {
         let method = self.constant_setting(sampler, "method")?;
         let method = if method.is_empty() { "GET" } else { &method };
         // A verbatim request keeps the exact bytes of its query and body, which may be signed.
+        // `--accounts` turns that off, because it needs separate fields to find the login.
         let mut request = self.test.verbatim_request(&sampler.element.place(), method);
         request.name = sampler.element.name().to_owned();
         self.set_charset(&mut request, sampler)?;

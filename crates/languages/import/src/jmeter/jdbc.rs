@@ -81,7 +81,8 @@ impl Reader<'_, '_, '_> {
         }
         self.add_captures_and_checks(&mut request, scope, Protocol::Sql);
 
-        // `true` counts the request as translated.
+        // `true` counts the request as translated. HTTP requests are counted by `admit_request`,
+        // which SQL steps do not go through.
         self.test.report.requests.add(true);
         let sql = Sql { connection, query: statement.query, params: statement.params };
         Ok(Step::Sql { request: request.into(), sql })

@@ -109,6 +109,7 @@ impl Transfer {
 
     /// Adds the headers that curl derives from options other than `--header`.
     fn add_generated_headers(&mut self) -> Result<(), OptionError> {
+        // An invalid value is an error, which also skips the remaining headers.
         if self.has_option("json") {
             self.add_generated_header("accept", "application/json".into())?;
             self.add_generated_header("content-type", "application/json".into())?;
@@ -211,6 +212,7 @@ impl Transfer {
             {
                 request.body = Body::Multipart(parts);
             }
+            // Empty data leaves the body unchanged, so a binary file stays in place.
             _ => request.set_body(data, ""),
         }
     }

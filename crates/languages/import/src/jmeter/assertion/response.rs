@@ -71,7 +71,8 @@ impl Reader<'_, '_, '_> {
         let rules = Rules::from_bits(self.unsigned_property(assertion, "Assertion.test_type")?);
         let field = assertion.text("Assertion.test_field");
         // The subject is an expression. JMeter's "Apply to" can replace the response with a
-        // variable.
+        // variable. The request is passed to report that its redirects and resources are not
+        // checked.
         let subject = match self.read_apply_to(assertion, "Assertion.scope", request)? {
             ApplyTo::Variable(text) => text,
             ApplyTo::Response => response_field(field)?.to_owned(),

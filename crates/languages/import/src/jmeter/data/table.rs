@@ -41,6 +41,7 @@ impl Reader<'_, '_, '_> {
             let message =
                 "a data file is not beside the plan; fill in its stand-in, below the header row";
             self.note_difference(data_set, message);
+            // `DataSources::declare` later writes the table as a CSV file, with a header row.
             return stand_in(file, format.variables);
         };
         let mut table = format.parse(file, &bytes)?;

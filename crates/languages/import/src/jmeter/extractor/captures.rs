@@ -116,6 +116,7 @@ impl Reader<'_, '_, '_> {
 
         let list = match_list
             .unwrap_or_else(|| self.capture_all(search, &format!("{name} matches\n"), captures));
+        // The index needs no bounds check: if a capture's expression fails, `otherwise` applies.
         let chosen = match output.number {
             MatchNumber::All => {
                 self.capture_default(search, name, &list, otherwise, captures);
@@ -203,6 +204,7 @@ impl Reader<'_, '_, '_> {
         // The match is stored, so that all groups come from the same random choice.
         let stored = format!("{name} match\n");
         Capture::value(&stored, chosen, Otherwise::Null).add_to(captures);
+        // Without a match, reading a group of `null` fails, so the captures below use defaults.
         let groups = variable(&stored);
 
         // `chosen`, `groups`, and `value` are expressions, which the test evaluates. The template
