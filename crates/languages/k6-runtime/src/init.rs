@@ -53,7 +53,8 @@ async fn load_script(vu: &mut Vu, op: &ScriptOp) -> Result<Box<ScriptVu>, Thrown
         record_vus_max(&vu.run, &op.source, host.position.get().vu);
     }
 
-    // The init code may be known to fail from before the test.
+    // The compiler has seen the init code fail for the first or last VU, and has left out `setup()`
+    // and `teardown()`, so no VU may run.
     if let Some(message) = &op.source.bundle.init_failure {
         return Err(exception(message.clone()));
     }

@@ -113,6 +113,7 @@ impl Meters {
             secrets: secrets.clone(),
             vus_max: Cell::new(0.0),
         };
+        // These come first and in order, so that `K6Metric as usize` is the index of each metric.
         for (name, kind, unit) in K6_METRICS {
             meters.add(name, *kind, unit.clone(), recorder);
         }

@@ -30,6 +30,7 @@ pub(crate) async fn call_protocol(
         Ok(prepared) => prepared,
         Err(error) => {
             let error = error.to_string();
+            // `is_invalid` lets the script's client throw, instead of returning a failed response.
             return CallResponse { error, is_invalid: true, ..CallResponse::default() };
         }
     };
@@ -89,6 +90,7 @@ impl Caller for ProtocolCall {
         let kept = &mut vu.net.kept;
         // An event is a message, a ping, a pong, or the end of an open connection.
         let event = kept.event.take();
+        // Protocols on top of HTTP, such as MCP and the WebSocket handshake, have HTTP outcomes.
         let has_body = matches!(outcome, Outcome::Ok | Outcome::Http4xx | Outcome::Http5xx);
         let is_binary = match event {
             Some(event) => event.kind == EventKind::Binary,

@@ -56,6 +56,8 @@ impl Unpacked {
     /// Writes the local files of an archive to the disk, and keeps its remote modules in memory.
     pub(crate) fn new(bytes: &[u8]) -> io::Result<Self> {
         let folder = tempfile::tempdir()?;
+        // The bundler makes the script's path canonical, and `open()` strips `root` from such
+        // paths.
         let root = folder.path().canonicalize()?;
 
         let mut in_memory = BTreeMap::new();

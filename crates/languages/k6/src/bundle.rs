@@ -178,6 +178,7 @@ impl Bundler<'_> {
             let folder = path.parent().unwrap_or(&self.root).to_owned();
             self.output.folders.insert(source.name.clone(), folder);
         }
+        // Workers compute `import.meta.url` from the script's folder and the module's name.
         if analysis.reads_import_meta {
             self.output.bundle.folder = Url::from_directory_path(&self.root).ok().map(String::from);
         }

@@ -276,6 +276,7 @@ impl Compiler {
 
         network::apply_options(&mut plan, &self.options, &mut self.warnings)?;
         network::add_source_addresses(&mut plan.net, &self.settings.list("localIPs"))?;
+        // `tlsAuth` was taken out of the options to keep its private key out of the bundle.
         if let Some(Value::Array(certificates)) = tls_auth {
             network::set_client_certificate(
                 &mut plan.net,

@@ -324,6 +324,7 @@ impl Input {
                 folders: bundled.folders.clone(),
                 root: self.archive.as_ref().map(|archive| archive.root.clone()),
                 files: settings.files.clone(),
+                // The limit also applies to local runs, but not to `inspect` and `archive`.
                 is_uploaded: !settings.never_runs,
             };
             let values = variables.for_vus(settings.is_local);

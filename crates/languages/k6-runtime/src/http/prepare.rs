@@ -125,6 +125,7 @@ pub(super) async fn reject_request(
     // k6 records no metrics for a URL that it cannot parse.
     if is_k6_dialect && !is_valid_url {
         host.log(Level::Warn, &format!("a request was not sent: {message}"));
+        // An empty method tells the script's response object that the request was never built.
         request.method.clear();
         return Box::new(HttpResponse {
             error: message,

@@ -59,6 +59,7 @@ fn compile_code(
     separate_imports(&allocator, &mut program);
     let is_es_module = program.source_type.is_module();
 
+    // Evaluating TypeScript enums gives `strip_types` the values of their members.
     let mut scoping =
         SemanticBuilder::new().with_enum_eval(true).build(&program).semantic.into_scoping();
     if language.is_typescript() {
@@ -66,6 +67,7 @@ fn compile_code(
     }
 
     // The analysis comes first, because the next transform adds `await`s and replaces `import()`.
+    // It also collects the `require()` calls whose argument is a string literal.
     let mut analysis = ModuleAnalysis::default();
     analysis.visit_program(&program);
 
