@@ -150,6 +150,7 @@ pub(crate) async fn capacity(mut args: Box<CapacityArgs>) -> Result<Exit, Failur
     // Only a job on an existing cluster requests cores. Other nodes are started for this search.
     let uses_gate = !args.gate.gate.is_empty() && args.platform.on.is_none();
     test.plan.run.cores = if uses_gate { args.cores.map(|cores| cores.max(1)) } else { None };
+    // With `uses_gate`, the location is `Local`, and is not used.
     let Some(location) = RunLocation::of(&args.platform, args.cores, args.force, &mut test).await?
     else {
         return Ok(Exit::Passed); // `--dry-run` has printed the Kubernetes objects.
@@ -344,6 +345,7 @@ impl CapacityArgs {
             left_s: self.time_limit.as_secs_f64(),
             trials: Vec::new(),
             // This will hold the target's statistics from the healthiest trial.
+            // The diagnosis compares other trials with them.
             usual: None,
         };
         // An order is the rate and the duration of a trial.

@@ -85,6 +85,7 @@ pub(crate) fn cert(command: CertCommand) -> Result<Exit, Failure> {
             out
         }
         CertCommand::Revoke { ca, certificate } => {
+            // This adds the certificate to the CA's revocation list, and returns the list's path.
             let path = revoke(&ca, &certificate)
                 .map_err(|error| cert_failure("cannot revoke the certificate", error))?;
             announce(

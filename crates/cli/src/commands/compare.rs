@@ -179,6 +179,7 @@ async fn explain_missing_baseline(after: &str, gate: &GateArgs) -> Result<String
         ..Query::default()
     };
     let skipped = list_runs(job, &earlier, gate).await?;
+    // The history lists the newest run first.
     let Some(latest) = skipped.runs.first() else {
         return Ok(format!(
             "there is no earlier run of the test `{}`; run it again, or specify two job IDs",

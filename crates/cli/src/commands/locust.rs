@@ -112,12 +112,13 @@ async fn compile_and_run(
 
     // The run time and the exit code of failures are left to Locust's own flags.
     let order = RunSettings {
+        // `None` tells the Python process that the test runs on a cluster.
         processes: if is_local { cores } else { None },
         // The process that has imported the file stays to the end, like Locust's master.
         has_coordinator: true,
         // The number of processes is not reduced for a file that needs a single one.
         may_use_one_process: false,
-        // A local test needs no list of the files to upload.
+        // This affects only local tests. For a cluster, the files to upload are always listed.
         lists_files: false,
         seconds: None,
         exit_code_of_failures: 0,
@@ -166,13 +167,15 @@ async fn run(
     ended: &mut RunOutcome,
 ) -> Result<Exit, Failure> {
     // This returns all outputs of the test. If one of them logs failed requests, it also changes
-    // the plan to record those.
+    // the plan to record those. With an empty test path, files are relative to the working
+    // directory.
     let outs = row_paths::outputs_for(&args.outs, &mut test.compiled, "")?;
 
     // Locust prints the progress itself.
     let is_colorless = disables_colors(std::env::var_os("NO_COLOR").as_deref());
     let view = ViewOptions { display: ProgressStyle::Quiet, is_stdout_taken: true, is_colorless };
 
+    // `--on` takes precedence over a gate, which may come from `HYPERSCALE_GATE`.
     if args.platform.on.is_some() || args.gate.gate.is_empty() {
         // Like Locust, this command starts even if the target does not respond.
         let is_forced = true;

@@ -101,6 +101,7 @@ async fn forward_once(
     token: &str,
     state: &watch::Sender<State>,
 ) -> String {
+    // A restart reuses the port, because existing `Api` clients keep their address.
     // With an empty local port, kubectl chooses a free one.
     let local = state.borrow().port.map_or_else(String::new, |port| port.to_string());
     let ports = format!("{local}:{API_PORT}");

@@ -88,6 +88,7 @@ impl Objects {
             kind,
             workers: settings.workers,
             has_balancer: settings.has_load_balancers && kind == NodeKind::Manager,
+            // The client keeps extending the deadline, so it passes only if the client is lost.
             deadline_seconds: settings.client_timeout.as_secs(),
             control_pod,
             worker_pod,
@@ -272,6 +273,7 @@ impl Pod {
         // The name of a datacenter has no `$`, which Kubernetes would expand.
         self.arguments.extend([
             format!("--datacenter={datacenter}"),
+            // IPv6 needs the brackets, and `--listen` accepts them around IPv4 too.
             format!("--listen=[$(POD_IP)]:{LINK_PORT}"),
             "--certs=/certs".to_owned(),
         ]);

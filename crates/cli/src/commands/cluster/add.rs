@@ -44,6 +44,7 @@ pub(super) async fn add(args: AddArgs) -> Result<Exit, Failure> {
 
     // The request lists all voters, so it is built again if another change completes first.
     let build_request = |ledger: &Ledger| {
+        // This is a set, so a node that already votes is not counted twice.
         let mut nodes = ledger.voters.clone();
         nodes.extend(members.iter().map(|member| member.node));
         Resize { datacenter: ledger.datacenter.clone(), voters: nodes.len(), nodes }

@@ -202,6 +202,7 @@ fn print_outcome(
     if args.output == "json" {
         print_json(view)?;
     } else if is_done {
+        // `plain` replaces any control characters in the datacenter's name.
         print(&plain(&format!("voting {group}: {count}")))?;
     } else {
         print(&plain(&format!(

@@ -67,6 +67,7 @@ pub(super) async fn run(matches: &ArgMatches, mut settings: Settings) -> Result<
         .map_err(|failure| usage(failure.to_string()))?;
 
     process::raise_descriptor_limit();
+    // The argument parser rejects `--gate` together with `--on`.
     if !own.gate.gate.is_empty() {
         return Box::pin(run_at_gate(&own, compiled, &script, outs, view)).await;
     }

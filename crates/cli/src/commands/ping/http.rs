@@ -148,6 +148,7 @@ async fn exchange(
     let trace = Trace::default();
     let mut kept = KeptResponse::default();
     let read_buffer = RefCell::new(vec![0; SCRATCH_BYTES].into_boxed_slice());
+    // A response to HEAD has no body, even if it has a `Content-Length`.
     let is_head = request.method == "HEAD";
 
     let sent = now();
