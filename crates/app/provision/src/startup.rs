@@ -156,6 +156,7 @@ async fn count_ready_workers(gate: &Api, wanted: &ClusterSpec, waits: &mut Vec<W
             .iter()
             .flatten()
             .find(|view| view.is_fresh && view.datacenter.as_str() == datacenter);
+        // A worker that has joined has no free cores until its manager grants it a lease.
         let joined = match view {
             Some(view) if view.free_cores == view.cores => view.workers,
             _ => 0,
