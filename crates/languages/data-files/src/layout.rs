@@ -131,6 +131,7 @@ impl Layout {
         }
 
         // The file has a header although the user has named the columns. Both must agree.
+        // `names()` omits blank cells, so the header may also have columns without a name.
         if !first.names().zip(columns).all(|(name, column)| name.eq_ignore_ascii_case(column)) {
             return Err(ReadError::OtherOrder { line: first.line });
         }

@@ -176,6 +176,7 @@ impl Sheet<'_, '_> {
             self.has_empty_cells |= *cell.get_value() == DataRef::Empty;
             let format =
                 self.cells.styles().get(style_id).and_then(|style| style.number_format.as_ref());
+            // The format can pad a number with zeros, as in a postal code, but never rounds it.
             let format = format.map_or("", |format| &format.format_code);
             // This fails for a cell with an error such as `#N/A`, and for a number so large that it
             // may have been rounded.

@@ -90,6 +90,7 @@ impl Capture {
         // variable, which the earlier capture no longer sets.
         let earlier = &mut captures[position];
         let earlier_otherwise = earlier.otherwise.clone();
+        // The name may have spaces, because a later pass converts all names to identifiers.
         let earlier_value = earlier.redirect_to(format!("{name} {position} before"));
         for later in captures[position + 1..].iter_mut().chain([&mut self]) {
             later.replace_variable(&name, &earlier_value);

@@ -78,6 +78,7 @@ pub(crate) fn correlate(exchanges: &[Exchange<'_>], requests: &mut [Request], te
     for (request_index, request) in requests.iter_mut().enumerate() {
         correlator.correlate_request(request_index, request);
         if let Some(old) = request_index.checked_sub(PARSED_BODIES_MAX) {
+            // The response can still be a source, because its body is parsed again on demand.
             correlator.responses[old].free_parsed_body();
         }
     }
@@ -276,6 +277,7 @@ impl Correlator<'_, '_> {
                 || "sent as recorded".to_owned(),
                 |source| format!("captured with `{}`", source.extraction.description()),
             );
+            // An inconclusive value fails the verification only with `--strict`.
             self.test.report.inconclusive_values.push(format!(
                 "{} is {treatment}, but may be `{}` of {}, which has changed ({place})",
                 wanted.description(),
@@ -327,6 +329,7 @@ impl Correlator<'_, '_> {
         // This guess is needed only until a replay shows which IDs change.
         let equals_earlier_id = self.replays.is_empty()
             && self.numeric_ids.get(&*wanted.value).is_some_and(|first| *first < request_index);
+        // `is_generated` means that the name or the form of the value suggests a token.
         if is_password || !(wanted.is_generated() || equals_earlier_id) {
             return;
         }

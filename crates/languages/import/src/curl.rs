@@ -112,6 +112,7 @@ impl Reader {
         let place = &format!("line {}", command.line);
         let argument = command.words.get(1);
 
+        // The name has no directory or `.exe`, and `Invoke-WebRequest` has already become `curl`.
         match command.program() {
             "curl" => {
                 let stdin = command.stdin.as_ref();
@@ -156,6 +157,7 @@ impl Reader {
             // This also reports unsupported options, and adds those for connections to the test's
             // defaults. The cookie files are those of `--cookie` and `--cookie-jar`.
             let transfer = Transfer::new(context, options.to_vec());
+            // Each transfer with cookie files opens the VU's jar anew, which can clear its cookies.
             if index > 0 && !transfer.cookie_files.is_empty() {
                 context.note_difference("after --next, cookies are read as in a new command");
             }

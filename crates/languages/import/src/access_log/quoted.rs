@@ -164,6 +164,7 @@ fn envoy(line: &QuotedLine<'_>, time: &Around<'_, Timestamp>) -> Option<Entry> {
     let [forwarded_for, agent, _id, host, _upstream] = values[..] else { return None };
     // After the last quote, Istio logs the upstream cluster, two local addresses, and the peer.
     let peer = line.after.rsplit('"').next()?.split_whitespace().nth(3);
+    // `Client::new` takes the first address of a list, and drops any port.
     let address = match peer {
         Some(peer) if is_istio && forwarded_for == "-" => peer,
         _ => forwarded_for,

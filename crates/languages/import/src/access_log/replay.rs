@@ -75,6 +75,7 @@ impl Rows {
         }
         let file = test.add_file(&format!("{SOURCE}.csv"), table.into_bytes());
         let source = Yaml::map([("csv", Yaml::path(&file)), ("delimiter", Yaml::literal(","))]);
+        // No name is taken yet, so `unique` reserves `SOURCE` and returns it unchanged.
         test.data.push((test.names.unique(SOURCE, '_'), source));
 
         // Each row runs the one step whose number it has. The URL `/` is temporary;

@@ -47,6 +47,7 @@ impl Selection {
         let entry = match content {
             Content::Request(entry) => *entry,
             Content::Unreadable(cause) => {
+                // The line seems to record a request, so the test has less traffic than the log.
                 self.has_unreadable_lines = true;
                 report.leave_out_request(&format!("line {number}"), &format!("lines with {cause}"));
                 return None;
@@ -108,6 +109,7 @@ impl Selection {
         }
         if self.has_unreadable_lines {
             report.remark("", SUPPORTED_FORMATS);
+            // The recipe explains how to replay a log of any other format from a CSV file.
             report.remark("", CSV_RECIPE);
         }
     }

@@ -70,6 +70,7 @@ pub(super) fn add_shared_setting(
     option: &str,
     value: &Text,
 ) -> Option<&'static str> {
+    // A switch has an empty value, which counts as a literal.
     let value = value.as_literal()?;
     let setting = match option {
         "insecure" => Setting::tls("insecure", Yaml::plain(true)),

@@ -66,6 +66,7 @@ fn add_statement(
             scanner.assign(variable, value.text.clone());
         }
         ("invoke-webrequest" | "invoke-restmethod" | "iwr" | "irm", [_, arguments @ ..]) => {
+            // The session options apply only if the arguments include `-WebSession`.
             add_web_request(scanner, line, arguments, session_options);
         }
         _ => add_program_call(scanner, line, words),

@@ -103,11 +103,13 @@ impl Transfer {
                 self.values.insert(name, value);
             }
 
+            // The parser also gives this name to a URL that is written without `--url`.
             "url" => self.urls.push(value),
             "url-query" => self.add_query_parameter(context, &value)?,
             "header" => self.add_headers(context, &value)?,
             "cookie" => self.add_cookie(value),
             "cookie-jar" => {
+                // A file name with a placeholder becomes empty, which still turns cookies on.
                 self.cookie_files.written = Some(value.as_literal().unwrap_or_default().to_owned());
             }
 

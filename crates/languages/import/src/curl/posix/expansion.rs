@@ -81,7 +81,7 @@ impl Scanner<'_, '_> {
 
         let output =
             if is_only_pipeline { self.translate_output(line, &mut pipeline) } else { None };
-        // The requests are sent even if their output cannot be used.
+        // The requests of the first pipeline are sent even if their output cannot be used.
         self.commands.extend(pipeline.into_iter().filter(|command| command.program() == "curl"));
         if let Some(output) = output {
             return Ok(output);

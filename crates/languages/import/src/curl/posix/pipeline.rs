@@ -59,6 +59,7 @@ impl Scanner<'_, '_> {
             } else if "\n;&|".contains(c) || Some(c) == nesting.closer {
                 break;
             } else {
+                // This also consumes a backslash with its line break, which alone gives no word.
                 pipeline.current.words.extend(self.read_word(nesting)?);
             }
         }

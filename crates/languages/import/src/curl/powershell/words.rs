@@ -123,6 +123,7 @@ fn read_brackets(
     let mut depth = 1_usize;
 
     while depth > 0 {
+        // Headers are read as alternating keys and values, so unquoted ones must be collected too.
         if brackets == Brackets::HashTable && scanner.peek().is_some_and(is_name_char) {
             let unquoted = scanner.take_while(|c| is_name_char(c) || c == '-');
             word.bracketed_values.push(unquoted.into());
