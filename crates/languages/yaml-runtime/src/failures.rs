@@ -80,6 +80,7 @@ impl StepVu {
         // failures with this reason. The engine counts the failed iteration itself separately.
         run.record(rule.series, 1.0);
         self.note_failed(FailedBy::Rule);
+        // This is the `on_error` of the innermost running step that has one, never the workflow's.
         if self.iteration.on_error == Some(OnError::Abort) {
             let message = describe(self);
             self.abort_test(&message);

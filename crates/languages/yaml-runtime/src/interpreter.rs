@@ -52,6 +52,7 @@ impl StepVu {
                         outcome => {
                             // `on_failed` applies `on_error`. If a value such as a capture or a
                             // token is missing, even `on_error: continue` ends the iteration.
+                            // So does a request that the load generator itself could not send.
                             let can_continue = outcome != StepOutcome::MissingValue;
                             self.on_failed(request.step.step, can_continue)
                         }

@@ -160,7 +160,7 @@ impl StepVu {
 
         // Without a token, the step's request is counted as not sent. That does not apply to a
         // request that was already sent and refused, or if the load generator itself could not send
-        // the token request (`iteration.unsent`).
+        // the token request or an earlier request of the iteration (`iteration.unsent`).
         match &token {
             Ok(token) => *self.net.sessions.authorization() = Some(Rc::clone(&token.authorization)),
             Err(NoToken::BackingOff(remaining)) if need == TokenNeed::AnyValid => {
@@ -252,6 +252,7 @@ impl StepVu {
 
         // Register the token as a credential, so that recorded requests do not reveal it.
         self.run.mask_authorization(&token.authorization);
+        // A success resets the doubling, but does not end a backoff that is still running.
         slot.after_failure.note_success();
         if let Some(throttled) = self.program.throttled.borrow().get(&oauth.step) {
             throttled.note_success();
@@ -287,7 +288,7 @@ impl StepVu {
 
         let refresh = slot.token.borrow().as_ref().and_then(|old| old.refresh.clone());
         let renewal = caller(true);
-        // This request has the same placeholders as the grant, so it can be rendered too.
+        // This request has only placeholders that the grant has, so it can be rendered too.
         if let Some(Ok(ready)) =
             refresh.as_deref().map(|token| self.token_request(oauth, Some(token)))
         {
@@ -296,8 +297,9 @@ impl StepVu {
                 // The old refresh token stays valid unless the server has sent a new one.
                 return Some(Token { refresh: token.refresh.or(refresh), ..token });
             }
-            // Unless it was refused, the current refresh token is tried again later. Servers that
-            // rotate these tokens take the reuse of the initial one for theft, and revoke them all.
+            // Unless it was refused, the current refresh token is tried again later. The grant may
+            // contain the initial `refresh_token` from the test file. Servers that rotate these
+            // tokens take its reuse for theft, and revoke them all.
             if !renewal.is_refused.get() {
                 return None;
             }

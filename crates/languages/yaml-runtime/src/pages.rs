@@ -34,7 +34,8 @@ impl StepVu {
         let run = Rc::clone(&self.run);
         // The visit holds the VU's last HTML page and its cache. A clone shares both.
         let visit = self.state.visit.get_or_insert_default().clone();
-        // A form can come from an earlier page, but resources belong only to the last response.
+        // A form can come from an earlier page of this iteration, but resources belong only to the
+        // last response.
         if call.is_for_resources() && !visit.is_page_current {
             return StepOutcome::Ok;
         }

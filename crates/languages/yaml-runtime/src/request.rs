@@ -177,7 +177,8 @@ impl Request {
             evaluation.outcome = Outcome::Ok;
         }
         let is_error_in_response = !has_response && evaluation.outcome == Outcome::CheckFailed;
-        // Neither a check nor a capture hides how the exchange itself ended.
+        // `has_failed` covers a failed check and a capture without a value. Neither hides how the
+        // exchange itself ended.
         if findings.has_failed() && evaluation.outcome == Outcome::Ok {
             evaluation.outcome = Outcome::CheckFailed;
         }
@@ -294,6 +295,7 @@ impl Caller for Request {
 
         let (outcome, message) =
             try_result.result.unwrap_or_else(|failure| (failure.outcome, failure.message));
+        // `Rejected` is an error at the level of the protocol, such as a gRPC status.
         let is_unwritten = is_unsent
             || (matches!(outcome, Outcome::Reset | Outcome::Rejected)
                 && call.trace.bytes_out.get() == 0);
@@ -304,7 +306,8 @@ impl Caller for Request {
             let findings = if has_response {
                 vu.check_response(self, call, try_result.end)
             } else {
-                // All checks count as failed, and captures fall back on their defaults.
+                // All checks count as failed. Captures fall back on their defaults, except those
+                // from a truncated body (unless the request imitates JMeter).
                 vu.check_without_response(self, call, outcome)
             };
             self.apply_findings(&mut evaluation, findings, has_response);

@@ -49,13 +49,14 @@ impl Scope for VuScope<'_> {
                 }
             }
 
-            // Users count VUs from 1.
+            // `position.vu` counts from 0 within the whole load, but users count VUs from 1.
             Var::VuId => number(self.position.vu + 1),
             Var::VuIteration => number(self.position.iteration),
             Var::RunId => Ok(Value::text(&work.attempt.shard.job.to_string())),
             Var::Datacenter => Ok(Value::text(work.datacenter.as_str())),
             Var::Now => number(*self.now.get_or_init(clock::wall_millis)),
-            // This is the time since the workflow's load began, which a rendezvous waits for.
+            // This is the time since the workflow's load began, without the time for which the job
+            // was paused. `pause: { until: 10s }` computes its length from this value.
             Var::WorkflowTime => number(
                 u64::try_from(self.run.clock.workflow_time().as_millis()).unwrap_or(u64::MAX),
             ),
@@ -160,7 +161,8 @@ impl VuScope<'_> {
         // Iteration or VU number `n` gets the `n`th batch in an endless series of picks.
         let pick_number = |owner: u64| owner.wrapping_mul(batch_size).wrapping_add(offset);
 
-        // A VU has its own row with `per: vu`, and also during its setup and teardown.
+        // A VU has its own row with `per: vu`. If its setup reads the source, it also has one
+        // during its setup and teardown. Otherwise, the teardown sees the last iteration's row.
         let belongs_to_vu = self.program.vu_rows.is_own(index, self.position.is_in_iteration);
         let row = if belongs_to_vu {
             let in_order = pick_number(self.vu_row_number(index, source)?) % count;
@@ -174,6 +176,7 @@ impl VuScope<'_> {
             let seed_kind = DATA_SEED_OFFSET + u64::from(index.0);
             let random = |number| SplitMix::new(self.run.seed_of(number, seed_kind));
             match source.pick {
+                // The compiler refuses `batch` with unique rows, so `offset` is 0 here.
                 Pick::Unique => self.unique_row_number(index, source)?,
                 Pick::Sequential => pick % count,
                 Pick::Random => random(pick).below(count),

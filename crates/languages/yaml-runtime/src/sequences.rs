@@ -51,12 +51,14 @@ impl Sequences {
         let (slice, outer) = if pooled_iterations.is_some() {
             (work.slice.clone(), work.rows.slice.clone())
         } else {
+            // This slice is already the shard's part within its datacenter's part of the numbers.
             (work.rows.slice.clone(), Slice::whole())
         };
         // `share` is the fraction of all numbers that is left after both slices.
         let is_divided = slice.within(&outer).share() < 1.0;
 
         let calls = count_calls(workflow);
+        // Shards run unequal numbers of pooled iterations, so fixed slices would leave gaps.
         let by_iteration = match pooled_iterations {
             Some(total) if is_divided && !calls.is_empty() => {
                 iteration_sequences(workflow, &calls, total)

@@ -48,6 +48,7 @@ impl StepVu {
         match kind {
             OpKind::Pause(pause) => draw_pause(*pause, &mut self.vu.random),
             OpKind::PauseFor(pause) => {
+                // `latest` can come from any VU on this core.
                 self.computed_pause(pause).ok().or(pause.latest.get()).unwrap_or(UNKNOWN_PAUSE)
             }
 

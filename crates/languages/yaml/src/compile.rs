@@ -245,7 +245,8 @@ struct Compiler<'n> {
 
     /// The values of `vars` and `env`, with the methods that read a value at compile time.
     consts: Consts,
-    /// The source in which the value of each constant begins.
+    /// The source in which the value of each constant begins. A path that starts with the constant
+    /// is relative to that file.
     var_origins: BTreeMap<String, u16>,
     /// Declared environment variables without a value, as `env.NAME`.
     unset_env: Vec<String>,

@@ -52,6 +52,7 @@ pub fn compile_adjusted(
 
     // The selection adds dependencies, cleanups, and the top-level `setup` and `teardown`. Its
     // `needed_loads` are the added workflows that send load, instead of running only once.
+    // A cleanup is a workflow that runs once after others, and that no load depends on.
     let selection = Selection::of(&whole.plan, workflows).map_err(|error| Diagnostics {
         items: vec![diagnostic(Severity::Error, error.to_string())],
         more: 0,

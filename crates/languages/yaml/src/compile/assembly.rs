@@ -71,8 +71,10 @@ impl<'n> Compiler<'n> {
         // The remaining sections depend on the compiled loads and steps.
         plan.net.bandwidth = self.bandwidth_limits(file, &plan);
         plan.run = self.run_settings(file, &plan);
+        // This reports data sources that are unused, or have too few unique rows for the load.
         self.check_data_use(file, &plan);
-        // A pausing VU cannot start an iteration, so this raises each default `max_vus`.
+        // A pausing VU cannot start an iteration, so this raises each default `max_vus`, unless the
+        // additional VUs would need unique rows.
         self.allow_for_think_time(file, &mut plan);
         // A ceiling is the most that a running load may be scaled to.
         self.check_ceilings(file, &plan);

@@ -117,7 +117,8 @@ impl<'n> Compiler<'n> {
 
         let mut arguments = Arguments::default();
         for (&name, parameter) in names.iter().zip(&parameters) {
-            // A name without a variable has already been rejected.
+            // The workflow's variables were collected in advance, including these parameters. A
+            // name without a variable has already been rejected.
             let Some(local) = self.local_index(&parameter_variable(block_name, name)) else {
                 continue;
             };

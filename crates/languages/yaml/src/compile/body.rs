@@ -13,7 +13,8 @@ use crate::yaml::{Kind, Node};
 
 impl<'n> Compiler<'n> {
     /// Compiles the body of a step. Returns `None` if it has none, or after an error. A `template`
-    /// also adds the content type of its file to `headers`.
+    /// also adds the content type of its file to `headers`, unless the step sets a type or inherits
+    /// a compatible one.
     pub(super) fn body(&mut self, step: Fields<'n>, headers: &mut Headers) -> Option<Body> {
         // `BODIES` lists the keys that the `match` below handles.
         let mut bodies = BODIES.iter().filter_map(|name| step.entry(name));

@@ -71,6 +71,7 @@ impl<'n> Compiler<'n> {
         // The plan has only the hashes of the files. Their content is uploaded beside it.
         let files = keys.files.into_keys().collect();
         let call = Call { protocol: spec.key.name.to_owned(), keys: object, files };
+        // The protocol's own metrics join the custom ones, so that thresholds can name them.
         self.register_protocol_metrics(&call);
         Some(RequestStep { step: index, call, checks, captures, timeout, retry })
     }

@@ -39,7 +39,7 @@ impl<'n> Compiler<'n> {
         };
         let keeps_previous = self.read(fields.get("keep"), Consts::bool).unwrap_or(false);
 
-        // Both `keep` and `default` say what happens if nothing matches.
+        // If nothing matches, `keep` leaves the variable unchanged, while `default` assigns it.
         if keeps_previous {
             self.refuse_capture_option(fields, "default", "keep");
         }

@@ -192,7 +192,8 @@ pub fn built_in_threshold(text: &str) -> Result<Threshold, ThresholdError> {
     }
 }
 
-/// Parses a condition. `own` has the custom and protocol metrics of the test.
+/// Parses a condition such as `latency{step=shop/pay}.p95 < 300ms`. `own` has the custom and
+/// protocol metrics of the test, and `protocols` only serves to tell those two kinds apart.
 pub(super) fn parse(
     text: &str,
     own: &[Metric],

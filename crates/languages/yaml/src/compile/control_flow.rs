@@ -173,7 +173,7 @@ impl<'n> Compiler<'n> {
         }
 
         // `steps` inserts `defaults.pause` after each request. It is turned off here, because the
-        // enclosing list inserts one pause after the whole `parallel` step.
+        // enclosing list inserts at most one pause, after the whole `parallel` step.
         let pause = self.defaults.pause.take();
         let steps = self.steps(node, context);
         self.defaults.pause = pause;

@@ -108,7 +108,7 @@ impl<'n> Compiler<'n> {
         let RowPolicy { mut pick, on_end, per } = self.row_policy(fields);
 
         // With a written `on_end: stop`, a shuffle uses each row once. Workers get unique rows
-        // that are already in random order.
+        // that are already shuffled. The seed is fixed, so every run has the same order.
         if pick == Pick::Shuffle && on_end == OnEnd::Stop && fields.has("on_end") {
             rows.blob = order::shuffled_rows(&rows.blob);
             pick = Pick::Unique;
@@ -143,8 +143,8 @@ impl<'n> Compiler<'n> {
 
     /// Reads `pick`, `on_end` and `per`, and refuses an `on_end` that could never take effect.
     /// `sequential` wraps around and `random` repeats rows, so neither runs out. `shuffle` uses
-    /// each row once per pass, and `unique` once in the whole test. Validation has reported unknown
-    /// words.
+    /// each row once per pass. `unique` uses each row once, and then ends the VU that needs
+    /// another, or starts again with `on_end: recycle`. Validation has reported unknown words.
     fn row_policy(&mut self, fields: Fields<'n>) -> RowPolicy {
         let pick = match self.read_choice(fields.get("pick")).as_deref() {
             Some("random") => Pick::Random,

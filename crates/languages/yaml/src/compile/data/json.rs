@@ -120,6 +120,7 @@ fn describe_syntax_error(error: &serde_json::Error, text: &str, first_line: usiz
         return "it is empty".to_owned();
     }
 
+    // The parser counts lines and columns from 1, and its columns are bytes, not characters.
     let line = error.line();
     let column = error.column();
     let lines_before = text.split_inclusive('\n').take(line.saturating_sub(1));
