@@ -39,6 +39,7 @@ pub fn compile_step_script(
         }
     }
     // This tells `open()` where the files are. Only a script in an archive has a `root`.
+    // `is_uploaded` applies the size limit for files that are sent to workers.
     let disk = Disk { folders, root: None, files: files.clone(), is_uploaded: true };
     // `inspect` runs the init code. Modules that it requires by computed names are not added.
     let (inspected, _missing_imports) = inspect(&Rc::new(bundle.clone()), disk, &variables);
@@ -46,6 +47,7 @@ pub fn compile_step_script(
 
     // The test file may declare any variable secret, and a `SharedArray` may contain its value. So
     // if there are variables, only the files are uploaded, and workers build the arrays again.
+    // Otherwise, `for_gate` attaches the files and arrays as far as a gate accepts their size.
     let attachments =
         if variables.is_empty() { Attachments::for_gate(&inspected) } else { Attachments::Files };
     // Packing also writes the hashes of the files and arrays into the bundle. `None` means that the

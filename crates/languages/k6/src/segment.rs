@@ -137,6 +137,7 @@ impl Segment {
                 *vus = self.vus(*vus);
                 *max_vus = self.vus(*max_vus);
             }
+            // Scenarios never have this load, which is for workflows such as that of `setup()`.
             Load::Once { .. } => {}
         }
 

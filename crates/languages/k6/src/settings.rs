@@ -85,6 +85,8 @@ impl Settings {
         let env = settings.list("env").into_iter().map(|pair| parse_env_flag(dialect, pair));
         settings.env = env.collect::<Result<_, _>>().map_err(SettingsError::Usage)?;
 
+        // `shares_environment` is false for uploaded scripts, and for the subcommands of
+        // `hyperscale k6` that do not run the script.
         let mut variables = environment.clone();
         if shares_environment {
             // As in k6, where `-e` changes the environment that `run` reads its options from.
@@ -128,7 +130,7 @@ impl Settings {
         }
 
         // An invalid option is always an error, but other settings are errors only for `hyperscale
-        // k6`.
+        // k6`. The variant of the error decides the exit code of that command.
         let invalid = |cause| InvalidSetting::Variable { name: name.to_owned(), cause };
         match parse_variable(self.dialect, setting, text) {
             Ok(value) => Ok(self.store_variable(name, setting, value)),

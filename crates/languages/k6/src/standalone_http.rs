@@ -201,7 +201,8 @@ async fn exchange(
             }
             _ => {
                 let url = request.method_and_url().map_or("", |(_, url)| url).to_owned();
-                // This decompresses the body according to its `Content-Encoding`.
+                // This decompresses the body according to its `Content-Encoding`. A body that
+                // exceeds `KEPT_BYTES_MAX` is truncated without an error.
                 let body = readable_body(&response).0.into_owned();
                 return Ok(Received { url, status, head: response.head.clone(), body });
             }

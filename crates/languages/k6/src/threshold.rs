@@ -237,6 +237,7 @@ fn parse_threshold(
     let value = if is_time && aggregate != Aggregate::Count { value / 1e3 } else { value };
 
     Ok(Threshold {
+        // The summary splits this at the last `: ` to recover the metric and the condition.
         expression: format!("{metric}: {text}"),
         metric: series_name(metric),
         aggregate,
@@ -250,8 +251,10 @@ fn parse_threshold(
         // The threshold covers the whole test, and need not fail for a while before it aborts.
         during: None,
         for_at_least: Duration::ZERO,
-        // k6 evaluates a threshold regardless of the sample size, and treats missing data as 0.
+        // k6 evaluates a threshold regardless of the sample size. Missing data counts as 0 only at
+        // the end of the test, and a `Rate` metric without data always passes.
         uses_k6_rules: true,
+        // This would make missing data count as 0 while the test is still running.
         starts_at_zero: false,
     })
 }

@@ -112,6 +112,8 @@ pub fn changed_test_file(
     let Changes { sets, variable, adjustments } = changes;
     let read_file =
         |path: &str, bytes_max| files::read_local(directory, path, bytes_max).map_err(Into::into);
+    // A test that is generated from a URL reads the credentials of that URL through `variable`, so
+    // that they become a secret.
     let environment = &|name: &str| match variable {
         Some((known, value)) if known == name => Some(value.to_owned()),
         Some(_) | None => std::env::var(name).ok(),

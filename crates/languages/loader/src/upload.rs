@@ -98,6 +98,7 @@ impl Upload {
         sent_paths: &[String],
     ) -> (Result<Compiled, Diagnostics>, BTreeSet<String>) {
         let folder = Path::new(self.name()).parent().unwrap_or(Path::new(""));
+        // The gate lists these names in its response when a client has the test checked.
         let requested = RefCell::new(BTreeSet::new());
         let environment = &|name: &str| {
             requested.borrow_mut().insert(name.to_owned());

@@ -182,7 +182,8 @@ impl<'a> Reader<'a> {
         let pool = self.u32()?;
         let trust = self.u32()?;
         let is_direct = self.u8()? != 0;
-        // The second `?` makes a frame without a timeout invalid.
+        // The second `?` rejects NaN. For a request without a timeout, Python sends infinity, which
+        // becomes `TIME_MAX_S`.
         let connect = self.time()??;
         let silence = self.time()??;
 

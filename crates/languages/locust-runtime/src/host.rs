@@ -164,6 +164,7 @@ impl PythonHost {
             FromPython::Verdict(verdict) => self.requests.apply_verdict(number, verdict),
             FromPython::Sample(sample) => self.on_sample(number, sample),
             FromPython::Trust(ca_pem) => {
+                // The CAs belong to the whole process, so any class can supply the base client.
                 self.with_class(number, |class| self.requests.add_trust(number, class, &ca_pem));
             }
             FromPython::Close(pool) => self.with_user(number, |user| user.close_pool(pool)),

@@ -76,6 +76,7 @@ fn spawn_python(
     entries.extend(private.as_object().cloned().unwrap_or_default());
 
     // Python writes either to the worker's standard output, or through a pipe to the test's log.
+    // Only a local test of `hyperscale locust` shares the standard output.
     let pipe =
         if launch.shares_output { None } else { Some(io::pipe().map_err(LaunchError::Connect)?) };
     let (output_reader, output) = pipe.unzip();

@@ -113,11 +113,13 @@ impl Requests {
 
         let requests = Rc::clone(self);
         // `trust` is the number under which Python has registered a set of CAs.
+        // It is 0 for plain HTTP, which uses the default client.
         let trusted = self.clients_by_trust.borrow().get(&request.trust).cloned();
         let pool = PoolKey { pool: request.pool, trust: request.trust };
         let timeouts = Timeouts { connect: request.connect, silence: request.silence };
         spawn_local(async move {
             let protocols = trusted.as_deref().unwrap_or(&user.class.run.protocols);
+            // Concurrent requests of one user each take their own set of connections.
             let mut connections = user.take_connections(pool);
             let (duration, failure) = tokio::select! {
                 biased;
@@ -171,6 +173,7 @@ impl Requests {
             Some(failure) => (ending_of(failure), failure.message.as_str()),
             // More bytes have arrived than were kept, and Python must not get a partial body.
             None if kept.size > kept.body.len() as u64 => {
+                // `is_dropped` means that the worker had no memory left for the body.
                 let limit =
                     if kept.is_dropped { OwnLimit::WorkerMemory } else { OwnLimit::BodySize };
                 (Ending::Malformed, problems.limit.insert(limit).description().sentence)
@@ -262,12 +265,14 @@ pub(crate) fn count_sample(class: &UserClass, user: Option<&User>, sample: Sampl
     // A label is the request's type and name in Locust. Many labels can share a step of the plan,
     // so each is counted as a separate part of that step.
     let (step, part) = class.part(sample.label);
+    // A warning names these requests, because their latencies include Python's overhead.
     class.count_timed_in_python(part);
 
     if let Some(user) = user {
         user.problems.borrow_mut().has_failed_request |= outcome.is_failure();
     }
 
+    // A locustfile can fire a request event without a `response_time`.
     let Some(duration) = sample.duration else {
         return class.run.count_untimed(step, Some(part), outcome, &sample.message, clock::now());
     };

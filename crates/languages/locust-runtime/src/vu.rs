@@ -71,6 +71,7 @@ impl UserVu {
         let TaskProblems { has_raised, has_failed_request, unsent, limit } = user.problems.take();
         self.vu.iteration.unsent = unsent;
         self.vu.iteration.limit = limit;
+        // The engine counts an iteration without any request as idle.
         self.vu.iteration.has_requested = user.has_requested.take();
         // If the load generator could not send a request, the exception is not the target's fault.
         if has_raised && unsent.is_none() {

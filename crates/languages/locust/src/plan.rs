@@ -114,6 +114,7 @@ fn generate_test_file(
     let names = request_names(options.thresholds)?;
     let mut thresholds = options.thresholds.to_vec();
     for name in &names {
+        // `required_request_name` recognizes this exact text, so that the report can explain it.
         thresholds.push(format!("requests.count{{{NAME_TAG}={name}}} > 0"));
     }
 

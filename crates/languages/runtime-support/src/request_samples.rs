@@ -88,6 +88,7 @@ pub fn sample_call(
     let of_try = method.map(|_| samples_of_try(call, end, outcome)).into_iter().flatten();
 
     let status = trace.status.get().unwrap_or(0).to_string();
+    // The sampler passes these samples to the outputs (`--out`).
     sampler.record(of_try.chain(of_call), |tags| {
         if let Some(method) = method {
             tags.tag("method", method);

@@ -36,7 +36,8 @@ impl Findings {
         self.has_failed_check || self.lacks_value
     }
 
-    /// Evaluates and counts a check. A check with `warn` does not fail its request.
+    /// Evaluates and counts a check. A check with `warn` does not fail its request. `notes` is
+    /// present if a transcript shows the requests.
     fn run_check(&mut self, check: &Check, mut scope: VuScope<'_>, notes: Option<&mut Notes>) {
         let run = scope.run;
         let result = check.condition.is_true(&mut scope);
@@ -210,6 +211,7 @@ impl StepVu {
             findings.note_no_memory_for_captures();
         }
 
+        // Only HTTP responses have a status line.
         if findings.has_failed() && !findings.includes_status && net.kept.has_status_line() {
             findings.message = format!("status {status}, {}", findings.message);
         }

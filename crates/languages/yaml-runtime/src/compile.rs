@@ -50,6 +50,7 @@ pub(crate) fn compile_workflow(
 
     // The first core to get here reads the data rows and creates the counters of `sequence()`. The
     // worker's other cores that run this load reuse them.
+    // `run.shared()` returns `None` only if a state of another type is already shared.
     let shared: Arc<SharedByCores> = run.shared().unwrap_or_default();
     let rows = shared.rows.get_or_init(|| Ok(Arc::new(Rows::read(plan, &work.blobs)?)));
     let sequences = shared.sequences.get_or_init(|| Arc::new(Sequences::new(workflow, work)));
@@ -72,12 +73,14 @@ pub(crate) fn compile_workflow(
     let finally = compiler.compile_steps(&workflow.finally)?;
 
     Ok(CompiledWorkflow {
+        // If this is set, the engine counts an iteration that sends no request as idle.
         has_requests: has_requests(&steps),
         setup,
         steps,
         teardown,
         finally,
-        // This says which rows of the data files belong to which VU.
+        // This says which rows of the data files belong to which VU. If each datacenter runs the
+        // whole load, they take rows in turn, and the two slices give this datacenter's position.
         vu_rows: VuRows::of(plan, work.workflow(), (&work.slice, &work.rows.slice)),
         rows: rows.clone()?,
         last_rows: LastRows::default(),
@@ -214,12 +217,13 @@ impl Compiler<'_> {
         Ok(match &step.action {
             Action::Request(request) => OpKind::Request(Box::new(self.compile_request(request)?)),
             Action::Script(script) => OpKind::Script(self.load_script(script)?),
+            // The workflows of a locustfile run in the Locust runtime instead.
             Action::Locust(_) => return Err(CompileError::LocustTask),
 
             Action::Pause(pause) => OpKind::Pause(*pause),
             Action::PauseFor(time) => {
-                // `latest` will hold the last length, for when a failure leaves the pause without
-                // one.
+                // A VU still waits for the pauses that a failure skips. If the template cannot be
+                // evaluated then, the VU uses `latest`, the most recent length of this pause.
                 OpKind::PauseFor(ComputedPause { template: time.clone(), latest: Cell::new(None) })
             }
             Action::Log(text) => OpKind::Log(text.clone()),
@@ -339,7 +343,8 @@ impl Compiler<'_> {
         Ok(Request {
             call,
             series: self.protocol_series(step),
-            // If a check reads the status, it replaces the rule that 400 and above fail.
+            // A check without `warn` that reads the status replaces the rule that 400 and above
+            // fail.
             checks_status: step.checks_status(),
             step: step.clone(),
             captures,
