@@ -257,6 +257,7 @@ fn equivalent_settings(args: &LoadArgs) -> Result<Values, Failure> {
         "dns": dns.transpose().map_err(Failure::invalid)?,
         "insecureSkipTLSVerify": args.insecure.then_some(true),
         "noThresholds": no_thresholds.then_some(true),
+        // An empty list can stay, because it only means that `--env` adds no variables.
         "env": env,
         "noSetup": no_setup.then_some(true),
         "noTeardown": no_teardown.then_some(true),

@@ -185,6 +185,7 @@ fn outline_text(outline: &Outline) -> String {
     for threshold in &outline.thresholds {
         lines.push(format!("threshold     {threshold}"));
     }
+    // `split` says how the load is divided among the datacenters.
     lines.push(format!("datacenters   {}; split {}", outline.datacenters, outline.split));
     push_resources(&mut lines, outline);
     lines.extend(outline.notes.iter().map(|note| format!("! {note}")));

@@ -244,6 +244,7 @@ async fn run(
         }
     }
 
+    // If this process is killed, the next playground uses the state file to detect leftover nodes.
     cluster.write_state()?;
     print(&introduction(&cluster.state(), shape, place.dir.as_deref()))?;
     serve_commands(&mut cluster, &mut control, &mut signals).await;

@@ -150,6 +150,7 @@ async fn relay_messages(
         let Some(received) = received else { return Ok(()) };
 
         let bytes = received.map_err(|error| cannot_record(&error))?;
+        // The recorder derives the start and the duration of each request from these times.
         let now_ms = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
         let message = match serde_json::from_slice(&bytes) {
             Ok(message) => message,

@@ -80,6 +80,7 @@ pub(crate) async fn run(mut args: Box<RunArgs>) -> Result<Exit, Failure> {
     // the plan to record those.
     let outs = row_paths::outputs_for(&args.outputs.outs, &mut test.compiled, source)?;
     if let Some(script) = &test.script {
+        // Outputs such as `--out json` have aggregated metrics here, but raw samples in k6.
         k6::warn_of_outs(script, &args.outputs.outs);
     }
 
@@ -91,6 +92,7 @@ pub(crate) async fn run(mut args: Box<RunArgs>) -> Result<Exit, Failure> {
 
     let baseline = Baseline::of(&args.outputs, Some(&test.compiled.plan))?;
     // Files of an earlier run are stale, except for one that is this run's baseline.
+    // `prepare_location` removes the stale files, but keeps those of `save` steps.
     let stale = files::without_baseline(&outs, &args.outputs, &test.compiled)?;
     // There is no location after `--dry-run`, which only prints the Kubernetes objects.
     let Some(location) = prepare_location(&args, &mut test, &stale).await? else {

@@ -34,6 +34,7 @@ pub(crate) async fn node(args: &NodeArgs, roles: &[Role]) -> Result<Exit, Failur
     // A node holds keys and secrets, which must not end up in a core dump.
     process::keep_private();
     let roles: BTreeSet<Role> = roles.iter().copied().collect();
+    // Both gates and workers open the connections to their managers.
     if !roles.contains(&Role::Manager) && args.join.is_empty() {
         let message = "this node needs a manager to connect to: --join ADDRESS";
         return Err(Failure::new(Exit::Invalid, message));
@@ -45,6 +46,7 @@ pub(crate) async fn node(args: &NodeArgs, roles: &[Role]) -> Result<Exit, Failur
     let timers = node_config::timers(args);
     timers.check().map_err(|error| start_failure(&error))?;
     let tokens = endpoints::parse_tokens(&args.tokens)?;
+    // `Allowances::NONE` means that there are no limits.
     let allowances = if is_gate { args.sharing.allowances(&tokens)? } else { Allowances::NONE };
     let outs = exports::parse_outputs(&args.out)?;
     let api_certs = if is_gate { args.api_certs.as_deref() } else { None };

@@ -47,7 +47,8 @@ pub(crate) struct SubmitArgs {
 pub(crate) async fn submit(mut args: Box<SubmitArgs>) -> Result<Exit, Failure> {
     // This refuses a comparison only for `--smoke`, which sends too few requests for one.
     refuse_comparison(&args.load, &args.outputs)?;
-    // Loading a locustfile depends on whether this command stays until the test ends.
+    // Only with `--watch` does Locust's coordinating process stay until the test ends.
+    // Without that flag, a locustfile that needs a master is refused.
     args.load.usage = if args.watch { LocustfileMode::Attended } else { LocustfileMode::Detached };
     let Test { mut compiled, script, locustfile } = source::load_test(&args.source, &args.load)?;
     request_resources(&args, &mut compiled.plan.run)?;

@@ -69,7 +69,7 @@ async fn listen(args: TargetArgs) -> Result<Exit, Failure> {
     let address = target.address().map_err(|error| cannot_listen(args.listen, &error))?;
 
     // The handlers are installed first, because a script may stop the server right after the
-    // announcement.
+    // announcement. Unlike `Signals::new`, this installs no handler for SIGHUP.
     let mut signals = Signals::of(&[SignalKind::interrupt(), SignalKind::terminate()])?;
     // Scripts wait for this line.
     drop(writeln!(std::io::stdout(), "listening on {scheme}://{address}"));

@@ -102,6 +102,7 @@ fn parse(bytes: &[u8]) -> Result<StoredRun, ResultFileError> {
         if schema > SUMMARY_SCHEMA {
             return Err(ResultFileError::Newer(schema));
         }
+        // `from_str` would make serde compile a second copy of the code that reads a summary.
         StoredRun::Summary(with_failure_counts(serde_json::from_slice(text.as_bytes())?).into())
     } else if has("root_group") {
         return Err(ResultFileError::Other("a summary in the format of k6"));

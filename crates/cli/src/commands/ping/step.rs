@@ -46,6 +46,8 @@ async fn exchange(
         tls: Tls { insecure: args.insecure, ..Tls::default() },
         ..NetSettings::default()
     };
+    // `Protocols` also runs the protocols other than HTTP, and starts each at its first call.
+    // `Sessions` has the state of one VU, such as its connections.
     let protocols = Protocols::of_client(&settings, &HttpSettings::default(), &Secrets::default());
     let mut sessions = Sessions::default();
 
@@ -60,6 +62,7 @@ async fn exchange(
         tokio::time::timeout(args.timeout, protocols.call(call, &mut sessions, &mut sink)).await;
     let total = started.elapsed();
 
+    // This is the server's reason for rejecting the request, or a detail about a timeout.
     let reason = std::mem::take(&mut sink.reason);
     hop.answer = response_lines(&kept.body, &reason);
     record_trace(hop, &trace, started, total);

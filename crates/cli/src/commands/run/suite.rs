@@ -138,8 +138,9 @@ impl SuiteRunner<'_> {
         // If the flags ask for it, each test is compared with its own baseline run in the history.
         let baseline = Baseline::of(&args.outputs, Some(&test.compiled.plan))?;
 
-        // The suite has removed stale output files at its start, so none are passed here. For a
-        // local run, this also checks that the target responds, which can take a while.
+        // No stale output files are passed here. The suite has removed them at its start, but only
+        // for the tests that it could compile then. For a local run without `--force`, this also
+        // checks that the target responds, which can take a while.
         let location = tokio::select! {
             location = prepare_location(args, &mut test, &[]) => location?,
             () = self.signals.next() => {

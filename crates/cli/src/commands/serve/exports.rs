@@ -112,7 +112,8 @@ impl JobExport {
     /// Passes new windows to the exporter until the job ends, and returns its result. Returns
     /// `None` if the gate refuses, as it does once another gate has taken over the job.
     async fn export_live_windows(&mut self, exporter: &mut Exporter) -> Option<Arc<JobResult>> {
-        // The cursor starts before the first window, and also requests the test's custom metrics.
+        // The cursor starts before the first window. It also requests the full metrics of each
+        // window, which outputs need and charts do not.
         let mut cursor = ChartCursor::WITH_METRICS;
         loop {
             let request = Request::Export { job: self.job, fence: self.fence, after: cursor };
@@ -124,9 +125,11 @@ impl JobExport {
             if let Some(update) = &update {
                 cursor = update.seen;
                 if let Some(plan) = &update.plan {
+                    // The exporter ignores windows and `resume_after` until it has the plan.
                     exporter.set_plan(plan);
                 }
-                // Earlier owners stopped sending within this range. Nothing may be counted twice.
+                // Earlier owners stopped sending within this range of the job's time. Backends that
+                // add up values get nothing from before its end, so that they count nothing twice.
                 exporter.resume_after(inherited.certainly..inherited.at_most);
                 for window in &update.windows {
                     exporter.add_window(window);

@@ -28,6 +28,7 @@ pub(super) fn build(
     allowances: Allowances,
 ) -> Result<NodeConfig, Failure> {
     // `run --on` sets this variable, to read what a test logs from the worker's standard output.
+    // The key encrypts the result of `setup()`, which also reaches the client through that output.
     let transcript_key = std::env::var(transcript::KEY).ok();
     let transcript = transcript_key.map(|key| transcript::to_stdout(&key)).transpose()?;
 
@@ -40,11 +41,14 @@ pub(super) fn build(
         roles: roles.clone(),
         listen: args.listen,
         advertise: args.advertise.clone(),
+        // `join` lists the managers that a gate or worker connects to. `peers` lists the managers
+        // of this datacenter, and `gates` lists the gates of the cluster.
         join: args.join.clone(),
         peers: args.peers.clone(),
         gates: args.gates.clone(),
         // A spare only joins the replicated ledger of its peers, and never creates one.
         is_spare: args.start_as == "spare",
+        // With fixed voters, a gate refuses to change the number of voters.
         has_fixed_voters: args.voters == "fixed",
         certificates,
         cluster: args.cluster.clone(),
@@ -57,6 +61,7 @@ pub(super) fn build(
         // Only a worker uses this number.
         cores: if roles.contains(&Role::Worker) { cores::of(args.cores) } else { 1 },
         memory: args.memory,
+        // This names the worker's container on Kubernetes, as `NAMESPACE/POD/CONTAINER`.
         container: args.container.clone(),
         targets: targets(args),
         plugins: args.allow_plugin.clone(),

@@ -169,6 +169,8 @@ fn add_conditions(workflow: &mut Workflow, permissions: &BTreeMap<StepIndex, Per
     for permission in permissions.values() {
         if let Permission::IfCreatedBy(creator) = permission {
             // `locals` has the names of the workflow's variables, which steps refer to by index.
+            // A compiled workflow has at most `LOCALS_MAX` variables, which is far below
+            // `u16::MAX`.
             let local = LocalIndex(u16::try_from(workflow.locals.len()).unwrap_or(u16::MAX));
             workflow.locals.push(format!("status_of_step_{}", creator.get()));
             statuses.insert(*creator, local);
@@ -184,6 +186,7 @@ fn add_conditions(workflow: &mut Workflow, permissions: &BTreeMap<StepIndex, Per
                 local,
                 from: CaptureFrom::Status,
                 default,
+                // The index selects among several matches, but a response has only one status.
                 index: Default::default(),
                 keeps_previous: false,
             });

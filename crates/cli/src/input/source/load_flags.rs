@@ -55,6 +55,8 @@ pub(super) fn load_override(file: &Compiled, args: &LoadArgs) -> Result<String, 
         return Ok(format!("{path}={load}"));
     }
 
+    // The duration of the file's load is the sum of its stages if it is a ramp, and its
+    // `max_duration` if it has a fixed number of iterations.
     let duration = match &args.duration {
         Some(duration) => duration.clone(),
         None => format!("{}ms", workflow.load.duration().as_millis()),
@@ -71,6 +73,7 @@ pub(super) fn load_override(file: &Compiled, args: &LoadArgs) -> Result<String, 
             }
             // Only an explicit limit is kept. The VUs of a closed model, or the default for another
             // rate, do not fit this rate.
+            // `sets_max_vus` is one flag for the whole test, so another workflow can also set it.
             if args.vus.is_some() || file.sets_max_vus {
                 load["max_vus"] = json!(vus);
             }
@@ -88,6 +91,7 @@ pub(super) fn load_override(file: &Compiled, args: &LoadArgs) -> Result<String, 
 /// Returns the workflow that the load flags apply to. There must be exactly one among those that
 /// `--workflow` has `selected` (by default, all), apart from workflows that run only once.
 fn workflow_to_change<'p>(plan: &'p Plan, selected: &[String]) -> Result<&'p Workflow, Failure> {
+    // The plan also contains the dependencies of the selected workflows, which keep their loads.
     let candidates: Vec<&Workflow> = plan
         .workflows
         .iter()

@@ -143,6 +143,7 @@ fn refuse_script_flags(kind: TestKind, script: &ScriptArgs) -> Result<(), Failur
         secret_sources,
         console_output,
         k6_config,
+        // This lists the k6 switches that are turned off, as in `--throw=false`.
         k6_off: _,
         include_system_env_vars,
         options,
@@ -161,6 +162,7 @@ fn refuse_script_flags(kind: TestKind, script: &ScriptArgs) -> Result<(), Failur
         no_vu_connection_reuse,
         system_tags,
         dns,
+        // Hyperscale sends no usage reports anyway.
         no_usage_report: _,
     } = options;
 
@@ -170,6 +172,7 @@ fn refuse_script_flags(kind: TestKind, script: &ScriptArgs) -> Result<(), Failur
     const BATCH: &str = "in a test file, `parallel` sends requests at the same time";
 
     // Each row has a flag, whether it is given, and what to do instead.
+    // A locustfile accepts `--env`, because `load_locustfile` passes those variables to Locust.
     let script_flags = [
         (
             "--env",
