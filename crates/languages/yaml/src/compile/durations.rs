@@ -23,6 +23,7 @@ impl Compiler<'_> {
         let times = &self.runtime.times;
         match expr {
             Expr::Var(Var::Latency | Var::FirstByte) => Some(SECONDS),
+            // A variable has the unit of its most recently compiled assignment.
             Expr::Var(Var::Local(local)) => self.duration_units.get(local).copied(),
             // Timestamps such as `now` are in milliseconds, and so is their difference.
             Expr::Binary(BinaryOp::Subtract, end, start)

@@ -18,13 +18,15 @@ const EARLY_KEYS: [&str; 2] = ["include", "environments"];
 #[derive(Debug)]
 pub(super) struct ChosenEnvironment {
     pub(super) name: String,
-    /// Whether it gives the test a name of its own.
+    /// Whether it gives the test a name of its own. Unless it or `--set name` does, the name of the
+    /// environment is appended, so that the history and baselines do not mix environments.
     pub(super) names_test: bool,
 }
 
 /// Removes `environments` from the tree, and merges in the values of the chosen one. Returns `None`
 /// if no environment is chosen, or after reporting an unknown one. `sets` has the overrides from
-/// the command line, each as a path and a value.
+/// the command line, each as a path and a value. They only choose the environment here. The caller
+/// applies them afterward, so they take precedence over its values.
 pub(super) fn apply(
     root: &mut Node,
     sets: &[(String, String)],

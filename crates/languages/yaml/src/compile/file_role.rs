@@ -27,6 +27,7 @@ pub enum FileRole {
 }
 
 /// Returns the role of a file. `environment` is the one that the command line chooses.
+/// `name` is the file's path, and `read_file` takes paths relative to its folder.
 #[must_use]
 pub fn file_role(
     text: &[u8],

@@ -47,6 +47,7 @@ impl Compiler<'_> {
     ) {
         let series = series_of(self.options.protocols, metric, plan);
         let series = series.as_deref();
+        // A script step counts as a series, because it may have checks that the plan does not list.
         if metric == BuiltIn::Checks.definition().name && matches!(series, Some([])) {
             let draft = Draft::error(span, "the test has no checks")
                 .note("add `check` to a step, or use `failed` for the error rate");
@@ -124,6 +125,7 @@ fn check_pattern(
 
     match series {
         Some(series) => check_recorded(key, name, metric, series),
+        // For such a metric, `threshold.rs` has already rejected all filters except `datacenter`.
         None => Ok(()),
     }
 }
@@ -147,7 +149,8 @@ fn check_recorded(
     metric: &str,
     series: &[Series<'_>],
 ) -> Result<(), Mismatch> {
-    // A script may record any tag with any value.
+    // A script may record any tag with any value. Request metrics such as `latency` never have an
+    // `is_script` series: there, a script step has only the tags that the plan gives it.
     if series.iter().any(|series| series.is_script) {
         return Ok(());
     }

@@ -48,7 +48,8 @@ struct Loader<'a> {
     test_name: &'a str,
     read_file: ReadFile<'a>,
     collector: &'a mut Collector,
-    /// The source of the first included file.
+    /// The source of the first included file. Lower numbers belong to the test file and to each
+    /// `--set`.
     first_source: u16,
     files: Includes,
     /// The names of the files that are being read, from the test down.
@@ -148,6 +149,8 @@ impl Loader<'_> {
     /// Reads and merges the file that `node` names, unless that has been done. Returns its source.
     /// `folder` is that of the including file, relative to the test's folder.
     fn include_once(&mut self, node: &Node, folder: &Path) -> Option<u16> {
+        // `read_file` takes `path`, which is relative to the test's folder. `name` also has that
+        // folder, and identifies the file.
         let path = folder.join(node.as_text()?);
         let name = without_dots(&Path::new(self.test_name).parent()?.join(&path));
 

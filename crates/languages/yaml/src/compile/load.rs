@@ -38,9 +38,9 @@ struct SharedParameters {
 }
 
 impl<'n> Compiler<'n> {
-    /// Reads a load. `timeout` is the longest request timeout in the workflow. That timeout
-    /// determines the default `max_vus` of an arrival rate. Errors about the whole load point at
-    /// `key`.
+    /// Reads a load. `timeout` is the longest request timeout in the workflow, or the default
+    /// timeout if it has no requests. That timeout determines the default `max_vus` of an arrival
+    /// rate. Errors about the whole load point at `key`.
     pub(super) fn load(&mut self, key: &Node, node: &'n Node, timeout: Duration) -> Option<Load> {
         // Validation has already reported an empty value, and any other word than `once`.
         if node.is_null() {
@@ -73,7 +73,7 @@ impl<'n> Compiler<'n> {
             "ramping-arrival-rate" => self.ramping_arrival_rate(fields, shared, timeout),
             "replay" => self.replay(fields, shared.max_vus, timeout)?,
             "externally-controlled" => self.externally_controlled(fields, shared),
-            // The only executor that is left is `once`.
+            // The only executor that is left is `once`, which runs one iteration in the whole job.
             _ => Load::Once { max_duration },
         };
         // This reports stages that would never start an iteration, such as those that stay at 0.

@@ -34,7 +34,8 @@ struct VariableSearch<'n> {
 }
 
 impl<'n> Compiler<'n> {
-    /// Returns the sorted names of all variables that a workflow assigns.
+    /// Returns the sorted names of all variables that a workflow assigns. The list also has the
+    /// parameters of its blocks, and is empty if there are too many variables.
     pub(super) fn find_locals(&mut self, workflow: Fields<'n>) -> Vec<String> {
         let mut search = VariableSearch::default();
         search.pending.extend(workflow.get("steps"));

@@ -39,6 +39,8 @@ pub(super) fn merge(
 ) {
     let Kind::Map(entries) = &mut base.kind else { return };
     let Kind::Map(new_entries) = overlay.kind else { return };
+    // Only the original keys of `base` are indexed. The parser rejects a key that is repeated with
+    // the same spelling in `overlay`.
     let positions: BTreeMap<String, usize> =
         entries.iter().map(|(key, _)| normalized_key(path, key)).zip(0..).collect();
 

@@ -34,7 +34,7 @@ const RESERVED_METRICS: [&str; 14] = [
     "vus",
 ];
 
-/// Built-in tags, which a test cannot set.
+/// Built-in tags, which a test cannot set. `series` marks the overflow series of a metric.
 pub(super) const BUILT_IN_TAGS: [&str; 6] =
     ["workflow", "step", "check", "status", "datacenter", "series"];
 
@@ -152,6 +152,7 @@ impl<'n> Compiler<'n> {
                         format!("a tag must have 1 to {NAME_CHARS_MAX} printable characters");
                     self.error(node.span, message);
                 }
+                // This replaces an inherited tag of the same name.
                 tags.set(name, value);
             }
         }

@@ -35,6 +35,7 @@ impl<'n> Compiler<'n> {
     /// Builds the form that is posted to `token_url`. A client with a secret uses Basic
     /// authentication, unless `client_auth: body` moves its credentials into the form. Nothing is
     /// sent here. The values stay templates, which a VU renders when it needs a token.
+    /// To refresh a token, the VU reuses this request with the refresh token as the grant.
     fn token_request(&mut self, grant_type: &str, fields: Fields<'n>) -> Option<HttpCall> {
         let uses_basic = fields.has("client_secret")
             && self.read_choice(fields.get("client_auth")).as_deref() != Some("body");
@@ -63,6 +64,7 @@ impl<'n> Compiler<'n> {
             // Only a URL that starts with a placeholder has a base, in case it turns out relative.
             base: self.base_of(&url),
             url,
+            // The identity provider does not receive `defaults.headers`.
             headers: vec![("accept".to_owned(), Template::literal("application/json"))],
             body: Body::Form(form),
             auth,

@@ -39,7 +39,8 @@ impl Compiler<'_> {
                 template.0.push(Piece::Text("s".to_owned()));
                 true
             }
-            // A string may bring its own unit, but a number cannot.
+            // A string may bring its own unit, but a number cannot. A value of unknown type fits
+            // too, and is checked when the pause runs.
             (Some(ty), _) => ty.fits(Ty::Text),
             // A sample number shows whether the literal text supplies a unit, as in `${wait}ms`.
             (None, Some(Piece::Text(_))) => {

@@ -106,7 +106,8 @@ impl Compiler<'_> {
                 }
                 Piece::Placeholder(Expr::Var(Var::Secret(secret))) => {
                     let name = self.secret_names.get(usize::from(*secret))?;
-                    // A secret without a value has been reported.
+                    // A secret without a value has been reported. If the test is only being
+                    // checked, that may be just a warning, and the plan then lacks the proxy.
                     let value = self.secrets.0.get(name).filter(|value| !value.is_empty())?;
                     url.with_secrets.push_str(&secret_in_url(value, &pieces[index + 1..]));
                 }

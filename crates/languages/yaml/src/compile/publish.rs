@@ -28,6 +28,7 @@ struct Publication {
 impl<'n> Compiler<'n> {
     /// Reads the `publish` of a workflow whose variables are `locals`. Each result has the public
     /// name and the index of its variable. A VU passes the value on when it completes an iteration.
+    /// Without `collect`, the values replace each other, so later workflows see only one VU's.
     pub(super) fn publish(
         &mut self,
         workflow_key: &Node,

@@ -45,7 +45,9 @@ impl Compiler<'_> {
             None => format!("too late for the rendezvous at {}", show_duration(first)),
         };
 
+        // `WorkflowTime` leaves out the time for which the job was paused.
         let is_in_time = binary(BinaryOp::LessEqual, Expr::Var(Var::WorkflowTime), instant.clone());
+        // If the instant passes right after the assertion, the negative pause counts as zero.
         let time_left = binary(BinaryOp::Subtract, instant, Expr::Var(Var::WorkflowTime));
         let wait = Template(vec![Piece::Placeholder(time_left), Piece::Text("ms".to_owned())]);
         // A late VU fails its iteration, and the name of the assertion is reported as the reason.

@@ -27,8 +27,8 @@ const VUS_PER_SESSION: u32 = 2;
 
 impl<'n> Compiler<'n> {
     /// Reads the load, and stores its start times as a blob. `timeout` is the longest request
-    /// timeout in the workflow. A blob is uploaded to the workers beside the plan. `max_vus` is the
-    /// written limit, if any.
+    /// timeout in the workflow, or the default timeout if it has no requests. A blob is uploaded to
+    /// the workers beside the plan. `max_vus` is the written limit, if any.
     pub(super) fn replay(
         &mut self,
         fields: Fields<'n>,

@@ -61,10 +61,12 @@ impl<'n> Compiler<'n> {
         // the step has its own.
         checks.extend(self.implied_graphql_check(index_for_checks, fields));
         let captures = self.captures(fields.below("capture"));
+        // The protocol's name decides which error codes `retry.on` accepts.
         let retry = fields.get("retry").map(|node| self.retry(node, "http"));
         let events = self.event_limit(fields);
 
         let url = line.url?;
+        // `to_call` converts the request to the form in which a plan stores calls of all protocols.
         let call = HttpCall {
             // A method with placeholders goes into `method_from`, which takes precedence.
             method: line.method.as_literal().unwrap_or("GET").to_owned(),
@@ -168,12 +170,13 @@ impl<'n> Compiler<'n> {
 
         // `cache` is a boolean, or the word `revalidate`. With `true`, the request is skipped while
         // its response is fresh. With `revalidate`, it is always sent, with the validators of the
-        // last response.
+        // last response. Only GET requests use the cache, and each VU has its own.
         let cache = fields.get("cache").and_then(|node| match self.consts.bool(node) {
             Ok(is_on) => is_on.then_some(Caching::WhileFresh),
             Err(_) => self.read_choice(Some(node)).map(|_| Caching::Revalidate),
         });
 
+        // The charset encodes the request's query, and its form or text body.
         let charset = fields.get("charset").and_then(|node| {
             let label = self.read(Some(node), Consts::text)?;
             if Encoding::named(&label).is_none() {
@@ -185,6 +188,7 @@ impl<'n> Compiler<'n> {
             Some(label)
         });
 
+        // Such a request neither sends the VU's cookies nor stores new ones.
         let ignores_cookies = self.read(fields.get("cookies"), Consts::bool) == Some(false);
         RequestOptions { like, charset, ignores_cookies, cache }
     }

@@ -72,6 +72,7 @@ impl<'n> Compiler<'n> {
             part: ScriptPart::Step,
             // A step has no environment variables of its own.
             env: BTreeMap::new(),
+            // These tags apply to all metrics that are recorded during the call.
             tags: self.tags(step.fields, &context.tags),
         })
     }

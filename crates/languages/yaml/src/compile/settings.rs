@@ -37,7 +37,8 @@ impl<'n> Compiler<'n> {
         self.defaults.auth = fields.get("auth");
     }
 
-    /// Reads the settings in `defaults.http` that a step cannot override.
+    /// Reads the settings in `defaults.http` that apply to the whole test. A step can still bypass
+    /// the VU's cookies with its own `cookies: false`.
     pub(super) fn http_settings(&mut self, file: Fields<'n>) -> HttpSettings {
         let standard = HttpSettings::default();
         let http = file.below("defaults").below("http");
@@ -57,9 +58,12 @@ impl<'n> Compiler<'n> {
             max_age: self.read(http.get("max_age"), Consts::positive_duration),
             idle: self.read(http.get("idle"), Consts::positive_duration),
             cookies: match self.read_choice(http.get("cookies")).as_deref() {
+                // The key also takes a boolean, which `read_choice` returns as it is spelled.
                 Some("false" | "False" | "FALSE") => Cookies::Off,
                 Some("per-vu") => Cookies::PerVu,
                 Some("per-iteration") => Cookies::PerIteration,
+                // With `true` or no value, cookies last for one iteration under an arrival rate,
+                // and for the life of the VU under other loads.
                 _ => standard.cookies,
             },
             compression: self
@@ -91,6 +95,7 @@ impl<'n> Compiler<'n> {
         let http = file.below("defaults").below("http");
         let net = file.below("defaults").below("net");
         let tls = file.below("defaults").below("tls");
+        // This key is under `http`, but it also limits the connections of other protocols.
         let connect_timeout = self.read(http.get("connect_timeout"), Consts::positive_duration);
         let tls_timeout = self.read(tls.get("handshake_timeout"), Consts::positive_duration);
 

@@ -152,6 +152,7 @@ impl<'n> Compiler<'n> {
             // like.
             return self.with_resources(request, step.fields, context);
         }
+        // The registry has all protocols except HTTP.
         if let Some(protocol) = self.options.protocols.find(step.action) {
             let request = self.protocol_request(protocol, step, context)?;
             return Some(Action::Request(Box::new(request)));

@@ -111,6 +111,7 @@ impl Compiler<'_> {
         let file = self.read_template(node, None)?;
 
         // Protocols name their payload differently, so the first of these keys that exists is used.
+        // SMTP has both `html` and `text`, for the two kinds of mail body.
         let text_key = if file.content_type() == HTML { "html" } else { "text" };
         let key = ["message", "send", text_key]
             .into_iter()
@@ -198,6 +199,7 @@ impl Compiler<'_> {
             let draft = draft.shown_in(&source, problem.at).link("expressions");
             problem.notes.into_iter().fold(draft, Draft::note)
         };
+        // The file can use the same variables, constants and data as its step.
         let body = compile_body(text, syntax, &self.names()).map_err(|error| {
             located(Draft::error(node.span, error.message.clone()), error)
                 .note("to send `${` as it is, write `$${`")
@@ -231,6 +233,7 @@ impl Compiler<'_> {
 
     /// Warns if a file that is sent unchanged has a placeholder.
     pub(super) fn warn_of_placeholder_in_file(&mut self, node: &Node, path: &str, bytes: &[u8]) {
+        // A larger file cannot be a template, so the advice below would not work for it.
         if bytes.len() > TEMPLATE_BYTES_MAX || !bytes.contains(&b'$') {
             return;
         }

@@ -75,6 +75,7 @@ impl<'n> Compiler<'n> {
 fn json_lines(packed: &[u8]) -> Result<Option<Vec<u8>>, ConversionError> {
     // The size is computed first, so that nothing is allocated for a table that does not fit. The
     // comma after the last value of a row accounts for its closing bracket.
+    // A packed row always has at least one value.
     let mut size = 0;
     for start in packed_rows::starts(packed) {
         size += "[\n".len();

@@ -16,6 +16,7 @@ impl Compiler<'_> {
         // VUs that keep a unique row need one each. After an error, this cannot be checked, because
         // the sizes of sources and loads may be defaults. If each datacenter runs the whole load,
         // each one needs rows for all of its VUs.
+        // The check also fails if the VUs leave no unique rows for iterations that need them.
         if !self.collector.has_errors()
             && let Err(error) = plan.check_vu_rows(minimum_datacenters(plan))
             && let Some((key, _)) = written.entry(&error.source_name)
@@ -25,6 +26,8 @@ impl Compiler<'_> {
             return;
         }
 
+        // With `--workflow`, the warnings that are shown come from compiling the whole test, so a
+        // source of an omitted workflow is not reported as unused.
         let used = used_sources(plan);
         for (index, source) in (0..).map(DataIndex).zip(&plan.data) {
             let name = &source.name;

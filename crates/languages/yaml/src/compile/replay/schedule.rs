@@ -98,6 +98,8 @@ impl Schedule {
 
         let mut starts = Vec::with_capacity(rows.len());
         let mut open_sessions = BTreeMap::new();
+        // Sessions are assigned to datacenters, workers and cores by the remainders of their
+        // numbers, so gaps in the numbering could unbalance the load.
         let mut next_session = 0;
         let mut overlapping_sessions = 0;
         for row in rows {
