@@ -82,7 +82,8 @@ impl JsonTemplate {
     /// number or is written with escapes or placeholders.
     ///
     /// A request whose body may be signed needs this to keep its exact bytes. Its body is parsed so
-    /// that secrets can be replaced with placeholders, and then gets its formatting back.
+    /// that secrets can be replaced with placeholders, and then gets its formatting back. With
+    /// `None`, the request keeps the parsed body, and loses the formatting.
     pub(crate) fn with_formatting_of(&self, original: Text) -> Option<Text> {
         let old_values = Self::parse(&original)?.into_texts();
         let new_values = self.clone().into_texts();

@@ -132,6 +132,8 @@ fn make_step_relative(
     let Some(request) = step.http_request() else { return };
     replace_unknown_origin(request, main_origin);
 
+    // Only a JMeter sampler, which has separate fields for its server and its path, can have a
+    // fallback origin.
     if let Some(fallback_origin) = request.fallback_origin.take()
         && strip_origin(&fallback_origin, main_origin).is_none()
     {

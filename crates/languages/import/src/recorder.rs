@@ -156,7 +156,7 @@ impl Recorder {
                 self.entries[entry]["response"]["content"] = content;
                 self.resume_request(&request_id);
             }
-            // After an error, the import reports the cookies as older than the recording.
+            // After an error, the list is missing, and a later response can get the new cookies.
             Pending::Cookies { entry } => self.add_set_cookie_headers(entry, &result["cookies"]),
             Pending::Setup | Pending::Nothing => {}
         }
@@ -203,6 +203,8 @@ impl Recorder {
                 && !is_from_script
                 && let Some(headers) = self.entries[entry]["response"]["headers"].as_array_mut()
             {
+                // The import needs no attributes. It leaves cookies with this name to the test's
+                // cookie jar, and looks for the value in later requests.
                 headers.push(json!({ "name": "set-cookie", "value": pair }));
             }
         }

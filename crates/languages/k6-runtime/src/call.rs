@@ -50,6 +50,8 @@ pub(crate) async fn call_script(
     if part == ScriptPart::Teardown && op.step.argument.is_some() && argument.is_none() {
         return Ok(Flow::Next);
     }
+    // With a fixed number of iterations, the number from the engine stays. For shared iterations,
+    // the engine uses the same counter, so taking another number would skip an iteration.
     if part == ScriptPart::Iteration && vu.run.workflow().load.kind() != LoadKind::Iterations {
         // Scripts see `row` as `iterationInTest`, in which slow VUs and dropped starts must leave
         // no gaps.
@@ -74,6 +76,7 @@ pub(crate) async fn call_script(
 
     let started = clock::now();
     // `limit` records a limit of the load generator that was exceeded, such as the body size.
+    // If it is still set when the iteration ends, the engine counts the iteration as limited.
     let limit_hit_before = vu.iteration.limit;
     // The script reads these numbers, for example as `__VU` and `__ITER`.
     script.host.position.set(script_position(vu, op));

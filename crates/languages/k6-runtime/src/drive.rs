@@ -101,6 +101,7 @@ pub(crate) async fn drive_script(
                 }
                 return result;
             }
+            // The script has used up its time slice, so other VUs get a turn.
             Next::Asks(Ask::Yield) => {
                 poll_alongside(&mut open, pin!(yield_now())).await;
                 Reply::Done
@@ -119,6 +120,8 @@ pub(crate) async fn drive_script(
                 if let Some(operations) = &mut open {
                     operations.return_idle_helpers(vu);
                 }
+                // The VU now has the connections of the last helper that finished, if any, and can
+                // reuse them.
                 let requester = Requester { host: &script.host, tags: TagSource::Vu(&script.js) };
                 let sending = pin_in_place(|| send_requests(vu, requests, &requester, op));
                 let reply = poll_alongside(&mut open, sending).await;

@@ -181,6 +181,7 @@ async fn send_with_redirects(
     let mut redirects_left =
         params.redirects.or(op.source.settings.max_redirects).unwrap_or(DEFAULT_MAX_REDIRECTS);
     loop {
+        // Only calls of other protocols lack a method and a URL.
         let (method, url) = ready.method_and_url().unwrap_or_default();
         // `exchange` sends the request through the engine, and the caller evaluates the response.
         let caller = HopCaller::new(Hop { url, method, params }, step, time_left, host);
@@ -208,7 +209,8 @@ async fn send_with_redirects(
 
         match redirect {
             Some(Ok(mut next)) => {
-                // k6 does not repeat a `Cookie` header of the script.
+                // k6 does not repeat a `Cookie` header of the script. The cookies of the parameters
+                // are repeated, unless a redirect to another origin has removed the header.
                 next.replace_cookies(param_cookies(params).join("; "));
                 ready = Rc::new(next);
                 is_first_hop = false;
@@ -219,6 +221,7 @@ async fn send_with_redirects(
             None => {}
         }
         response.sent_cookies = sent_cookies;
+        // A large body has reserved a part of the shared memory budget, which this releases.
         vu.net.kept.free_large();
         return response;
     }

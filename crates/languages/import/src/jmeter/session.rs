@@ -131,6 +131,8 @@ impl<'e> Reader<'_, '_, 'e> {
 
     /// Returns the start of a request's URL, as far as it is known before the test runs.
     fn constant_url_prefix(&self, request: &Request) -> String {
+        // A request has a fallback origin if its URL starts with a variable that may hold just a
+        // path. The prefix then comes from that origin, and lacks the path.
         let url = request.fallback_origin.as_ref().unwrap_or(&request.url);
         url.pieces().iter().map_while(|piece| self.constant_piece(piece)).collect()
     }

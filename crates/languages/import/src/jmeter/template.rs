@@ -32,6 +32,7 @@ impl Reader<'_, '_, '_> {
     }
 
     /// Translates text that is inside `depth` function calls, and resolves its escapes.
+    /// A controller also uses this for the code inside the function call of its condition.
     pub(super) fn nested_template(
         &mut self,
         written: &str,

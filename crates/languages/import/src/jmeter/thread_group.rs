@@ -26,6 +26,7 @@ pub(super) struct ThreadGroup<'e> {
     pub(super) has_duration: bool,
 
     /// Whether an error or a Flow Control Action can end an iteration early.
+    /// The next iteration must then reset the controllers inside an unfinished If Controller.
     pub(super) may_end_iteration_early: bool,
     /// For each variable, the number of places in the group that set it.
     pub(super) assignments_per_variable: BTreeMap<String, usize>,
@@ -148,7 +149,8 @@ impl<'e> Reader<'_, '_, 'e> {
             return None;
         }
         if matches!(on_error, OnError::EndVu | OnError::Abort) {
-            // A thread may stop before it reaches its loop count.
+            // A thread may stop before it reaches its loop count, so the number of data rows and
+            // counter values that the group uses is unknown.
             self.group.iterations = None;
         }
 
@@ -163,7 +165,8 @@ impl<'e> Reader<'_, '_, 'e> {
             stop_loops_on_time(&mut workflow);
         }
 
-        // Later groups continue in shared data files and counters where this group ends.
+        // Later groups continue in shared data files and counters where this group ends, if that
+        // position is known before the test runs.
         self.update_cursor_offsets();
         Some(workflow)
     }

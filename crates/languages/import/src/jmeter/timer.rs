@@ -46,6 +46,7 @@ impl Reader<'_, '_, '_> {
             return Ok(pause_steps(self.integer_expression(&delay)));
         }
 
+        // Reading the settings fails if one of them is not a constant number.
         if let Ok(settings) = self.read_random_pause(timer)
             && let Some(steps) = random_pause_steps(kind, settings)
         {

@@ -137,6 +137,7 @@ impl Reader<'_, '_, '_> {
             "header" if self.spec.is_version_3() && is_reserved_header(name) => {}
             "header" => request.add_header(name, comma_separated)?,
             "cookie" => {
+                // `add_header` appends, so the cookies of earlier parameters stay.
                 request.add_header("cookie", Text::from(name).and("=").and(comma_separated))?
             }
 

@@ -132,7 +132,8 @@ impl Reader<'_, '_> {
 
         let saved_token = parameters.get("accessToken");
         if parameters.uses_bearer_header() {
-            // Without a saved token, the test gets a marker for the user to replace.
+            // A later pass moves a literal token into a secret. Without a saved token, the report
+            // asks the user to fill in that secret.
             request.auth = Some(Auth::Bearer(self.translate_or(saved_token, UNKNOWN_VALUE)));
             return Ok(());
         }

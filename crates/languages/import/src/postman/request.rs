@@ -150,6 +150,8 @@ impl Reader<'_, '_> {
         let before_translation = self.test.checkpoint();
         // The request changes only in `apply`, which also reports untranslated statements.
         let translation = script::translate(self.test, changed_variables, request, &scripts, phase);
+        // A statement whose expression can give another result than in Postman also makes the
+        // translation incomplete.
         if translation.is_complete() {
             return translation.apply(self.test, request);
         }

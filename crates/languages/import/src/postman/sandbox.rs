@@ -78,6 +78,7 @@ impl Sandbox {
                 // Translated scripts that read such a variable then test whether it is unset.
                 test.removed_variables.insert(name.to_owned());
             }
+            // The sandbox returns every variable that it was given, so this entry always exists.
             let value = result_entry("variables", name);
             steps.push(Step::Set { variable: name.to_owned(), value });
         }

@@ -201,6 +201,7 @@ impl Caller for HopCaller<'_> {
         } else if outcome == Outcome::Ok {
             (Outcome::CheckFailed, format!("the script does not expect status {status}"))
         } else {
+            // No message is needed, because the engine derives the cause from the status.
             (outcome, String::new())
         };
 

@@ -91,6 +91,7 @@ impl Translator<'_, '_> {
             self.set_variable(&storage, &value)?;
             value = match value {
                 JsValue::Number(_) => JsValue::Number(variable(&storage)),
+                // Later uses treat any other value as a string, even a boolean or a list.
                 _ => JsValue::String(Text::placeholder(variable(&storage))),
             };
         }

@@ -72,6 +72,7 @@ impl Translator<'_, '_> {
             "pm.variables.replaceIn" | "Property.replaceSubstitutions" => {
                 JsValue::String(self.resolve_template(first?.as_literal()?))
             }
+            // This value lets a script declare `const { Property } = require(…)` for the arm above.
             "require" if first.as_ref()?.as_literal() == Some("postman-collection") => {
                 JsValue::Builtin(COLLECTION_MODULE.to_owned())
             }
@@ -156,8 +157,8 @@ impl Translator<'_, '_> {
     }
 
     /// Evaluates a method of strings. If the object could also be something else, such as an array,
-    /// the statement is marked as inexact. Assertions are exempt, because an unexpected type fails
-    /// them in both tools.
+    /// the statement is marked as inexact. Assertions (`pm.expect` and `pm.response.to`) are
+    /// exempt, although the test converts a number to a string where JavaScript would throw.
     fn call_string_method(
         &mut self,
         object: &JsValue,

@@ -183,7 +183,8 @@ impl Translator<'_, '_> {
     fn evaluate_logical(&mut self, logical: &LogicalExpression<'_>) -> Option<JsValue> {
         let left = self.evaluate(&logical.left)?;
 
-        // The fallback is dropped, which makes a difference only if the member is missing.
+        // The operator is assumed to be `||` or `??`. The fallback is dropped, which makes a
+        // difference if the member is missing or falsy.
         if let (JsValue::Json(_), Expression::ObjectExpression(fallback)) = (&left, &logical.right)
             && fallback.properties.is_empty()
         {
@@ -202,6 +203,8 @@ impl Translator<'_, '_> {
         let required_count = self.required_paths.len();
         let right = self.evaluate(&logical.right)?;
         let paths_of_right = self.required_paths.split_off(required_count);
+        // `JSON_ROOT` is the whole body. If a script has parsed the body in an earlier statement,
+        // that statement already requires the root.
         let reads_nested_member = paths_of_right.iter().any(|path| path != JSON_ROOT);
         if reads_nested_member || !matches!(right, JsValue::Boolean(_)) {
             self.is_exact = false;
