@@ -56,7 +56,7 @@ impl<'e> Reader<'_, '_, 'e> {
             Err(error) => self.leave_out(sampler, &error.to_string()),
         }
 
-        // A disabled sampler gets here only if the plan has no enabled one.
+        // A disabled sampler gets here only if the plan has no enabled HTTP or JDBC sampler.
         if sampler.is_disabled() {
             let message = "switched off in the plan; it stands under the condition \"false\"";
             self.note_difference(sampler, message);
