@@ -151,7 +151,8 @@ impl Baseline {
         result: &mut JobResult,
         location: HistoryLocation<'_>,
     ) -> Result<BaselineOutcome, Failure> {
-        // A stored result may have been compared with another baseline before.
+        // A stored result may have been compared with another baseline before. This also restores
+        // the verdict that the run had without that comparison.
         result.summary.forget_comparison();
 
         let (inconclusive_reason, comparison) =
@@ -198,6 +199,7 @@ impl Baseline {
         let job = result.summary.job;
         // The `None` in both calls of the method `compare` leaves that choice to the history.
         // `with_run` returns the local history only if the history has this run.
+        // It fails if an existing history cannot be opened or read.
         let comparison = match (&self.file, location) {
             (Some(file), _) => Some(compare(
                 file.run.as_compared_run(),

@@ -34,7 +34,8 @@ pub(crate) fn show(
     viewing: ViewOptions,
     results_command: Option<&str>,
 ) -> Result<Exit, Failure> {
-    // These are the screenshots that a cluster has returned. Errors are only printed.
+    // The screenshots that a cluster has returned are written below the working directory. Errors
+    // are only printed.
     screenshots::write_all(result);
 
     let view = SummaryView {

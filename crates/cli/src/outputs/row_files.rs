@@ -27,6 +27,7 @@ pub(crate) fn write(
     for out in outs {
         // A row is one failed request, or the values of one `save`. `Values` is one file of `save`
         // steps, and `Folder` is a folder for all such files.
+        // Before a run, `row_paths::outputs_for` replaces `Folder` with one `Values` for each file.
         match out.rows() {
             Some(RowOutput::Failures) => failures.extend(write_failure_log(out, result).err()),
             Some(RowOutput::Values(file)) => failures.extend(write_values(out, file, result).err()),
@@ -97,6 +98,7 @@ fn flags_for_result(result: &JobResult) -> Vec<&'static str> {
 /// Writes the file of `--out failures` as JSON Lines, and says how many requests it lacks.
 fn write_failure_log(out: &Out, result: &JobResult) -> Result<(), Failure> {
     // Workers send their failed requests only if the job was submitted with this setting.
+    // A gate that predates the setting ignores it when it reads the plan.
     if !result.plan.run.logs_failures {
         let message = format!(
             "the job has not logged its failed requests; give {FAILURES_FLAG} to `run` or \

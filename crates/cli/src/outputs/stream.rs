@@ -62,6 +62,7 @@ impl Streaming {
         }
 
         // These were validated earlier, so this only fails if a file has changed since.
+        // For example, `http` and `webhook` read their request templates from files.
         let outputs: Result<Vec<Output>, _> = Out::streaming(outs).collect();
         let outputs = outputs.map_err(|error| Failure::new(Exit::Io, error.to_string()))?;
         if outputs.is_empty() {

@@ -38,7 +38,8 @@ pub(crate) async fn conclude_locustfile(
     let is_stopped = is_cancelled || result.summary.abort == Some(Abort::Script);
     let is_normal_end = is_completed || (is_stopped && command == LocustCommand::Locust);
 
-    // A job that has ended in any other way keeps its own cause.
+    // The relay cancels a job whose master is lost, so that cancellation needs a verdict too. A job
+    // that has ended in any other way keeps its own cause.
     if (is_normal_end || (is_cancelled && master_code.is_none()))
         && let Some(verdict) = verdict_of_master(&result.summary, master_code)
         && verdict.apply(&mut result.summary)
@@ -76,6 +77,8 @@ fn verdict_of_master(summary: &Summary, code: Option<u8>) -> Option<ClientVerdic
 /// The exit code of `hyperscale locust`. It is Locust's, unless the user has asked for something
 /// that Locust lacks, or Hyperscale itself has lost load.
 pub(crate) fn locust_exit_code(result: &JobResult, master_code: Option<u8>) -> u8 {
+    // With this command, Python keeps `--exit-code-on-error`, and does not replace it with
+    // `EXIT_CODE_OF_FAILURES`.
     match master_code {
         None => return Exit::Inconclusive as u8,
         Some(0) => {}
@@ -102,7 +105,8 @@ pub(crate) fn locust_exit_code(result: &JobResult, master_code: Option<u8>) -> u
         // Own losses are load or metrics lost by the generator or the cluster, not by the target.
         // `max_missing` is the fraction of the load that the test allows to be missing.
         Exit::Inconclusive if has_rate || summary.has_lost_own_load(max_missing(plan)) => exit,
-        // Something other than the test itself has ended the job, such as a lost node.
+        // The job has failed for a reason other than an abort by a step or script, such as a lost
+        // node.
         _ if summary.cause_kind.as_ref().is_some_and(|kind| kind != "test") => Exit::Failed,
         _ if summary.status == "timed_out" => Exit::TimedOut,
         // Locust has reported success, and no rule above overrides that.

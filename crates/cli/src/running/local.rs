@@ -121,6 +121,7 @@ impl LocalCluster {
         // needed, because the only gate has just accepted the job.
         let followed =
             follow::follow(&self.api, job, display, Duration::ZERO, interrupt, &context).await?;
+        // `Interrupt::Stops` never detaches, so any other outcome means that the job has ended.
         if let FollowOutcome::Lost(failure) = followed {
             return Err(failure);
         }

@@ -113,6 +113,7 @@ async fn probe(
     // `Protocols` is the engine's HTTP client, here without the rules that restrict a worker.
     let protocols = Protocols::of_client(&settings, &http, secrets);
 
+    // With a fixed number of iterations, the duration is only a limit, so the test may be short.
     let mut loads = plan.workflows.iter().map(|workflow| &workflow.load);
     let is_long = loads.any(|load| load.iterations().is_none() && load.duration() > LONG_TEST);
     let call = HttpCall::read(&request.call).map_err(|error| invalid(error.to_string()))?;

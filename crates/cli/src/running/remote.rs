@@ -90,6 +90,7 @@ impl<P: Platform> TemporaryCluster<P> {
         };
 
         // `Exit::Refused` means that the gate cannot deliver the final result.
+        // The gate marks an interim result as incomplete, so that result never passes.
         let result = match (result, interim) {
             (Ok(result), _) => result,
             (Err(failure), Some(interim)) if failure.exit() == Exit::Refused => {
@@ -276,6 +277,7 @@ async fn until_ended(
         let followed =
             follow::follow(api, job, display, PROPAGATION_TIMEOUT, Interrupt::Stops, context)
                 .await?;
+        // `Detached` cannot occur with `Interrupt::Stops`.
         let lost = match followed {
             FollowOutcome::Lost(failure) => failure,
             FollowOutcome::Ended | FollowOutcome::Detached => match api.results_of_ended(job).await

@@ -99,6 +99,7 @@ impl Searcher {
                 Err(end) => {
                     // This gives the last trial's result the verdict of the whole search.
                     end_search(&mut result, &search, end);
+                    // If the last trial is the failing one, `result` already has its metrics.
                     result.failing_trial =
                         failing_trial.filter(|trial| Some(trial.summary.job) == failing_job);
                     return Ok(result);

@@ -56,6 +56,7 @@ pub(crate) fn parse_for_test(
         }
     }
     let mut from_test = parse(&test_flags)?;
+    // Streams match by name alone, so one flag replaces all of the test's backends of that kind.
     from_test.retain(|out| outs.iter().all(|from_flag| from_flag.kind != out.kind));
     outs.extend(from_test);
 

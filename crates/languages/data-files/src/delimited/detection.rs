@@ -26,6 +26,7 @@ pub(super) fn detect_delimiter(
         .iter()
         .filter_map(|&delimiter| DelimiterScore::of(start, delimiter, options))
         .collect();
+    // The first score is the comma's, unless no record can be read with a comma.
     let may_be_single_column = scores.first().is_some_and(|comma| !comma.is_table && comma.is_even)
         && begins_with_one_name(start);
 
