@@ -154,6 +154,8 @@ impl BodyCompiler {
 
                 // A CSV column is a string even if it holds digits, so `"id": ${users.id}` is sent
                 // in quotes, which the author probably does not expect.
+                // `Var::Row` is the current row of a data source. The fields of a JSON source have
+                // the type `Ty::Any`, and get no warning.
                 let is_column = matches!(value.expr.children()[..], [Expr::Var(Var::Row(_))]);
                 if self.place == Place::JsonValue && is_column && value.ty == Ty::Text {
                     self.body.warnings.push(quoted_column_warning(at.clone(), source));

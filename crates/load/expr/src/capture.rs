@@ -108,6 +108,8 @@ impl CompiledCapture {
                 response.headers(name, &mut |value| lines.push(Value::text(&value)));
                 choose(lines.into_iter(), index, random)
             }
+            // This reads the `set-cookie` headers of the response and its redirects, not the
+            // virtual user's cookie jar.
             Extractor::Cookie(name) => {
                 choose(response.cookie(name).as_deref().map(Value::text).into_iter(), index, random)
             }

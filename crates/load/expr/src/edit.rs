@@ -46,7 +46,7 @@ pub(crate) fn merge(mut document: Value, mut changes: Value) -> Result<Value, Ev
 }
 
 /// Returns a map without some names, or a list without one position. For a map, `keys` is one name
-/// or a list of names. This implements both `doc.without(keys)` and `doc - keys`.
+/// or a list of names. This implements `doc.without(keys)`, and for maps also `doc - keys`.
 pub(crate) fn without(mut document: Value, keys: &Value) -> Result<Value, EvalError> {
     document.keep_order();
 

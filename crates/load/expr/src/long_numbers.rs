@@ -40,6 +40,7 @@ pub(crate) fn find(text: &str, syntax: Syntax) -> Vec<Range<usize>> {
             let word = &text[start..at];
             let is_number = match syntax {
                 Syntax::Json => first.is_ascii_digit() || first == b'-',
+                // In an XPath, only unsigned integers get an exact comparison.
                 Syntax::XPath => word.bytes().all(|byte| byte.is_ascii_digit()),
             };
             if is_number && word.parse().is_ok_and(|number: f64| number.abs() >= LONG_FROM) {

@@ -212,6 +212,7 @@ pub(super) fn string(bytes: &[u8], mut at: usize) -> ScanResult {
             Some(b'\\') => at = escape(bytes, at + 1)?,
             // At the end of the text, `with_line_and_column` changes this to `EndsEarly`.
             Some(0..0x20) | None => return expected(at, "text without control characters"),
+            // The bytes come from a `str`, so their UTF-8 needs no validation.
             Some(_) => at += 1,
         }
     }

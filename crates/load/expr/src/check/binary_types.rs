@@ -11,6 +11,8 @@ use crate::expr_error::ExprError;
 use crate::operators::Operand;
 
 /// Returns the type of `left op right`, or an error if the operator does not accept the operands.
+/// Operations such as `now + 7d` and the sum of two maps need no rule here, because
+/// `operators::as_call` has already turned them into function calls.
 pub(super) fn binary_type(
     op: BinaryOp,
     left: Operand<'_>,

@@ -43,6 +43,7 @@ impl Arguments<'_> {
             Function::Escape => self.check_escape_syntax(1),
 
             // `sequence("name")` draws a unique number from the counter of that name.
+            // The name must be constant, because workers create the counters from the plan.
             Function::Sequence => self.required_text(0, "name of a sequence").map(drop),
             // These return one row of a data source, and its number of rows.
             Function::Row | Function::Rows => self.check_data_source(0),

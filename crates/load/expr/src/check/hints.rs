@@ -118,6 +118,7 @@ fn name_hint(name: &str, names: &Names<'_>) -> Option<String> {
         return Some(format!("write the name of the data source, as in `{}.…`", source.name));
     }
 
+    // This is another workflow, because a variable of the current one would have resolved.
     let workflow = defining_workflow?;
     Some(format!(
         "the workflow `{workflow}` sets it: add `publish: [ {name} ]` there and \

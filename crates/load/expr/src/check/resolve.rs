@@ -77,6 +77,7 @@ fn misused_name(name: &str, at: &Range<usize>, names: &Names<'_>) -> Option<Expr
     // `runtime` is absent where only a constant is allowed. `declared` still lists the data sources
     // and variables there.
     let needs_constant = names.runtime.is_none();
+    // The global names are the built-in `now` and `datacenter`.
     let is_set_at_run_time = GLOBAL_NAMES.contains(&name) || names.declared.contains(name);
     if needs_constant && is_set_at_run_time {
         return Some(not_constant(at, name));

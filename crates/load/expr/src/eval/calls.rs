@@ -32,6 +32,7 @@ pub(super) fn call(
         (Function::Header, [name]) => inspect::header(name, scope),
         // The result is one string, with the status line and all headers.
         (Function::Headers, []) => inspect::headers(scope),
+        // The result is the message of the response's first GraphQL error, or `null`.
         (Function::GraphqlError, []) => inspect::graphql_error(scope),
         (Function::Json, [path]) => inspect::json(path, scope),
         // These two test whether any value at the path, or an element of it, matches.
@@ -55,6 +56,7 @@ pub(super) fn call(
         }
         // Without a position, `Scope::row` returns the number of rows.
         (Function::Rows, [Expr::Var(Var::Row(source))]) => scope.row(*source, None),
+        // A position beyond the last row wraps around to the start of the data.
         (Function::Row, [Expr::Var(Var::Row(source)), position]) => {
             match position.eval(scope)?.plain() {
                 Value::Int(position @ 0..) => scope.row(*source, Some(position.cast_unsigned())),
@@ -202,6 +204,7 @@ pub(super) fn call(
         }
 
         // The compiler rejects such calls, but a plan can also come from another node.
+        // `each(list)` needs no arm, because `Template::as_each` unwraps it before evaluation.
         _ => failed("a function has the wrong number of arguments"),
     }
 }

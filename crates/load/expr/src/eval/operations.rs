@@ -175,6 +175,7 @@ fn combine_non_numbers(op: BinaryOp, left: &Value, right: &Value) -> Result<Valu
 
         // If both maps have a key, the right one wins. `-` takes one key or a list of keys.
         (BinaryOp::Add, Value::Map(_), Value::Map(_)) => edit::merge(left.clone(), right.clone()),
+        // The type checker accepts this only if it does not know the type of an operand.
         (BinaryOp::Subtract, Value::Map(_), _) => edit::without(left.clone(), right),
 
         // At run time, a date is a string, and a duration is a floating-point number of seconds.

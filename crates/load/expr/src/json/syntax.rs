@@ -190,6 +190,7 @@ struct Unquoted {
 }
 
 /// Yields the characters outside of string literals, without the quotes themselves.
+/// The text can be malformed, because `JsonPath::new` checks a path's cost before its syntax.
 fn unquoted(text: &str) -> impl Iterator<Item = Unquoted> {
     let mut open_quote = None;
     let mut is_escaped = false;

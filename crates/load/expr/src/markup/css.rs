@@ -62,6 +62,7 @@ impl Css {
     ) -> Result<Vec<Value>, EvalError> {
         let text = response.text()?;
         let media_type = media_type(response);
+        // Selectors always parse the body as HTML, which would misread XML. XHTML is accepted.
         if media_type.ends_with("xml") && !media_type.contains("html") && !text.is_empty() {
             // `record_on` marks the body as unreadable, so that a capture's `default` cannot hide
             // the error.

@@ -158,7 +158,8 @@ fn add_fields(control: Element<'_>, is_pressed: bool, fields: &mut Vec<(String, 
     if kind == "radio" && !texts.is_empty() {
         fields.retain(|(known, value)| known != name || matches!(value, FieldValue::Hidden(_)));
     }
-    // The field is listed even so, because a step may give it a value.
+    // A field without a value is still listed, because a `submit` step fails if it fills in a field
+    // that the form lacks.
     if texts.is_empty() {
         fields.push((name.to_owned(), FieldValue::Unset));
     }

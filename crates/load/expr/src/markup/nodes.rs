@@ -282,6 +282,7 @@ impl<'a> NodeRef<'a> {
         let &Entry { kind, end, parent, .. } = self.entry();
 
         // A scan of the table skips attributes and namespaces, and ends when no visits are left.
+        // `XPath::find` then discards the incomplete result, and returns an error.
         let node_at = move |index: usize| nodes.spend_visits(1).then_some(Self { nodes, index });
         let is_content = |node: &Self| is_child(node.kind());
         let scan = |range: Range<usize>| range.map_while(node_at).filter(is_content);

@@ -32,6 +32,7 @@ impl PathExtractor {
     /// matters, in which case a search can stop at its first node.
     fn extract(&mut self, expr: &mut Expr, usage: Usage) {
         // The library compares numbers as `f64`, which is not exact enough for long IDs.
+        // `XPath::new` has wrapped each long ID in `number('…')` to keep its digits.
         if let Some(exact) = exact_id_comparison(expr) {
             *expr = exact;
         }
