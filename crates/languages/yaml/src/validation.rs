@@ -72,6 +72,7 @@ impl Validator<'_> {
         let mut has_unknown_key = false;
         for (key, value) in entries {
             let place = Place::of_key(key, topic);
+            // For a step, `keys_of` adds one key for each protocol, such as `grpc`.
             match keys_of(self.protocols, section).find(|known| known.name == place.key) {
                 Some(known) => {
                     // Record the key and its chosen word among the features that the test needs.
@@ -114,7 +115,8 @@ impl Validator<'_> {
                 self.report(errors::thresholds_as_mapping(node, entries), "thresholds");
             }
 
-            // `NAME:` without a value declares an environment variable that has no default.
+            // The section `env` describes one environment variable. `NAME:` without a value
+            // declares a variable that has no default.
             (Kind::Section("env"), _) if node.is_null() => {}
             _ if node.is_null() && accepts_collection(kind) => {
                 let draft = Draft::error(place.span, format!("`{}` has no value", place.key))
@@ -169,6 +171,7 @@ impl Validator<'_> {
             [kind] => self.check_value(node, kind, place),
 
             // Among several kinds of scalars, such as a count or a rate, one match is enough.
+            // No key has two kinds of lists or two kinds of mappings among its alternatives.
             [_, _, ..] if kinds.iter().any(|kind| self.check_scalar(node, kind).is_ok()) => {}
             _ => {
                 let wanted = describe_kind(self.protocols, &Kind::OneOf(kinds));

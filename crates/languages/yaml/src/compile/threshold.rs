@@ -59,6 +59,7 @@ impl<'n> Compiler<'n> {
 
     fn threshold(&mut self, node: &'n Node, plan: &Plan, state: PlanState) -> Option<Threshold> {
         let fields = Fields::of(node);
+        // Validation has already reported a mapping without `expect`.
         let expect = if let Kind::Scalar(_) = node.kind { node } else { fields.get("expect")? };
         let expression = self.read(Some(expect), Consts::text)?;
         let Timing { after, during, abort, for_at_least } = self.timing(fields, plan);
@@ -79,10 +80,10 @@ impl<'n> Compiler<'n> {
         let Condition { subject, aggregate, op, value, unit, .. } = condition;
         let is_counter = subject.kind == MetricKind::Counter;
         Some(Threshold {
-            // A counter that was never incremented has no data. Both of these flags make it count
-            // as 0, and k6's rules also evaluate it regardless of the sample size. A custom metric
-            // is declared by the test. A flow metric is built in, and measures iterations, groups
-            // or loops.
+            // A counter that the test declares (custom), or that measures iterations, groups or
+            // loops (flow), has no data until it is incremented. Both of these flags make it count
+            // as 0, and k6's rules also evaluate it regardless of the sample size. Counters such as
+            // `requests` always have a value, and need neither flag.
             starts_at_zero: is_counter && subject.family == MetricFamily::Custom,
             uses_k6_rules: is_counter && matches!(subject.family, MetricFamily::Flow(_)),
             expression: expression.trim().to_owned(),
@@ -207,6 +208,7 @@ impl<'n> Compiler<'n> {
             ("workflow", has_tags, "request metrics"),
             ("step", has_tags && !is_flow, "request metrics"),
             ("tags", has_tags, "request metrics"),
+            // Only the number of requests is recorded by status.
             ("status", subject.family == MetricFamily::BuiltIn(BuiltIn::Requests), "`requests`"),
             ("check", subject.source() == Some(Source::Check), "`checks`"),
         ];

@@ -54,6 +54,7 @@ fn unused_names(
         }
         for (name, key, value) in Fields::of(node).iter() {
             // `root` is the merged tree of all files, and `span.source` identifies a key's file.
+            // `includes` has only the included files, so the test keeps all of its own definitions.
             if includes.contains_key(&key.span.source) {
                 unused.entry(name).or_default().push(value);
             } else {

@@ -13,7 +13,8 @@ use crate::consts::expr_error;
 use crate::diagnostics::Draft;
 use crate::yaml::{Kind, Node, Plain, Scalar};
 
-/// Maximum nesting of a body with placeholders.
+/// Maximum nesting of a body with placeholders. Each level adds nesting to the plan, whose depth is
+/// limited by the JSON parser that decodes it.
 const BODY_DEPTH_MAX: usize = 24;
 
 fn scalar_value(scalar: &Scalar) -> Value {

@@ -74,7 +74,9 @@ impl<'n> Compiler<'n> {
             self.warn_of_missed_rendezvous(outline.fields, &workflow);
             self.warn_of_fail_without_abort(outline.fields, &workflow);
             self.refuse_restart_in_each_vu(outline.fields, &workflow);
-            // Later workflows must know which of this workflow's variables hold a timestamp.
+            // This records which variables hold a timestamp. Workflows are compiled in the order of
+            // `outlines`, regardless of `after`, so only those that follow in this list can use
+            // that.
             self.publish_times(outline.index);
             workflows.push(workflow);
         }
@@ -115,6 +117,8 @@ impl<'n> Compiler<'n> {
             let mut after = self.after(name, fields, &names);
             // All other workflows wait for the `setup`, and the `teardown` waits for all others.
             lifecycle.add_dependencies(name, index, &mut after);
+            // The locals are the variables that the steps assign, and the parameters of their
+            // blocks.
             let locals = self.find_locals(fields);
             let publish = self.publish(key, fields, &locals);
             outlines.push(Outline { index, name, key, fields, after, locals, publish });
@@ -244,8 +248,8 @@ impl<'n> Compiler<'n> {
         // The context names the steps, and collects the longest timeout of their requests.
         let mut context = StepContext::new(outline.index, outline.name, tags);
 
-        // The steps are compiled before the VU's setup, but must know which of its variables hold
-        // a timestamp.
+        // The steps are compiled before the VU's setup, because that order determines the indexes
+        // in the plan. They must already know which variables of that setup hold a timestamp.
         self.note_initial_times(each_vu.get("setup"));
         let steps = self.nested_steps(fields, "steps", &mut context);
         if let Some((key, node)) = fields.entry("steps")
@@ -267,6 +271,7 @@ impl<'n> Compiler<'n> {
         // The load comes last, because the VUs that an arrival rate needs depend on the timeouts.
         let has_requests = !context.longest_timeout.is_zero();
         let timeout = if has_requests { context.longest_timeout } else { self.defaults.timeout };
+        // Validation has already reported a missing `load`.
         let load = fields.entry("load").and_then(|(key, node)| self.load(key, node, timeout));
 
         Workflow {

@@ -159,6 +159,7 @@ fn write_as_css(found: &Captures<'_>, css: &mut String) -> fmt::Result {
 
     match (group("word").map(str::to_ascii_lowercase).as_deref(), group("text")) {
         (Some("haschild("), _) => css.write_str(":has(>"),
+        // k6 does not support `:first` and `:last`, so `Selector::k6` rejects them in strict mode.
         (Some(word @ ("first" | "last")), _) => write!(css, ":{word}-child"),
         (_, Some(text)) => write!(css, ":contains({})", quote(text)),
         // The remaining matches need no translation, such as strings, `:is(`, and `:first-`.

@@ -322,6 +322,7 @@ impl selectors::Element for Candidate<'_> {
         pseudo: &PseudoClass,
         _: &mut MatchingContext<'_, Html>,
     ) -> bool {
+        // Only the k6 dialect gets here, because the parser for CSS knows none of these.
         match pseudo {
             // This is a state that needs a user, such as `:hover`.
             PseudoClass::Never => false,

@@ -36,7 +36,7 @@ pub(super) enum Kind {
     Block,
     /// A block within which a new list item still closes the previous item.
     Division,
-    /// A block that the standard does not call special.
+    /// A block that html5ever does not treat as special (see `is_special`).
     Dialog,
     List,
     ListItem,
@@ -82,6 +82,7 @@ impl Kind {
             "head" => Self::Head,
             "body" => Self::Body,
             "base" | "link" | "meta" => Self::HeadVoid,
+            // `noscript` contains only text, because html5ever parses as if scripts were enabled.
             "noframes" | "noscript" | "script" | "style" | "title" => Self::HeadText,
             "template" => Self::Template,
 

@@ -300,6 +300,7 @@ impl<'a> Scanner<'a> {
     ) -> Option<usize> {
         // A tree drops a line feed at the start of these, and hides the content of templates.
         let alters_text = self.text.is_some() && matches!(&*name, "pre" | "listing" | "textarea");
+        // `DEPTH_MAX` is the nesting limit of trees, and also bounds the search in `end_tag`.
         if alters_text || name == "template" || self.open.len() == DEPTH_MAX {
             return None;
         }

@@ -88,7 +88,8 @@ impl DirectBuilder<'_> {
                 self.open.pop_if(|open| open.kind == Kind::Option);
             }
 
-            // A table ends a paragraph, except in quirks mode. Give up if the mode is unknown.
+            // A table ends a paragraph, except in quirks mode. Give up if the mode is unknown,
+            // which is the case after any doctype other than `<!DOCTYPE html>`.
             Kind::Table => {
                 if self.open_paragraph_level().is_some() && !self.has_quirks? {
                     self.end_paragraph()?;
@@ -141,6 +142,7 @@ impl DirectBuilder<'_> {
 
             // A `</p>` without an open paragraph creates an empty one.
             Kind::Paragraph if self.open_paragraph_level().is_some() => self.open_paragraph_level(),
+            // Directly within a template, the earlier tags decide whether a browser ignores `</p>`.
             Kind::Paragraph if self.current_kind() == Some(Kind::Template) => return None,
             Kind::Paragraph => {
                 self.insert_element(StartTag {

@@ -16,6 +16,7 @@ impl DirectBuilder<'_> {
     pub(super) fn start_in_table(&mut self, tag: StartTag) -> Option<()> {
         let is_hidden = |input_type: &str| input_type.eq_ignore_ascii_case("hidden");
         loop {
+            // The current element is a table, a column group, a row group, or a row.
             match (self.current_kind()?, tag.kind) {
                 // The tag is where it belongs.
                 (Kind::Table, Kind::Caption | Kind::ColumnGroup | Kind::RowGroup)
