@@ -113,6 +113,7 @@ impl Connection {
     ) -> Result<Reply, Failure> {
         let _in_flight = InFlight::new(&self.in_flight);
         self.request_count.set(self.request_count.get() + 1);
+        // This discards any earlier response, such as a redirect, but keeps the event parser.
         answer.kept.clear();
 
         let head = request_head(request).map_err(|error| {
@@ -148,6 +149,7 @@ impl Connection {
             }
         };
         let status = response.status();
+        // The time to first byte ends here, so an interim response does not count for it.
         let head = record_head(&response, answer);
 
         // Without a limit, the body is not stored. `add` still counts it, and passes it to any

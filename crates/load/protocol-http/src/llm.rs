@@ -197,6 +197,7 @@ impl Protocol for Llm {
         // For a stream, this feeds the event parser that `track_reply` has put in `answer`.
         let response = session.send_with_parser(HttpClient::of(vu)?, &request, answer).await?;
         let end = clock::now();
+        // `finish_reply` needs the step's own setting to decide whether to build JSON for checks.
         answer.keep = original_keep;
 
         if !(200..300).contains(&response.status) {

@@ -104,8 +104,7 @@ impl Protocol for Mcp {
         // MCP has its own connections, but shares the VU's bandwidth limit.
         session.client.http_session.network.link.clone_from(&vu.network.link);
 
-        // The body is always kept and decoded to find the reply, even if no check reads it. A
-        // compressed body therefore needs no separate verification.
+        // The body is always kept and decoded to find the reply, even if no check reads it.
         let keep = std::mem::replace(&mut answer.keep, Keep::All(KEPT_BYTES_MAX));
         answer.kept.verifies = false;
         let reply = session.run(call, vu, answer).await;
@@ -145,8 +144,8 @@ impl Session {
         let http = HttpClient::of(vu)?;
         let Self { client, servers, .. } = self;
 
-        // A step with `close` that fails or times out leaves its session open, because a retry needs
-        // the session's state. The next step for that server ends the session instead.
+        // A step with `close` that gets no JSON-RPC reply leaves its session open, because a retry
+        // needs the session's state. The next step for that server ends the session instead.
         if !answer.trace.is_retry.get()
             && let Some(index) = servers
                 .iter()
@@ -189,7 +188,7 @@ impl Session {
 
         match reply {
             // The server no longer knows the session ID. The protocol prescribes status 404 for
-            // this, but many servers send 400.
+            // this, but many servers send 400. A stateless server assigns no ID that it could lose.
             Err(ExchangeError::Status { status: status @ (400 | 404), message })
                 if servers[index].has_id() =>
             {

@@ -109,8 +109,9 @@ impl PreparedCall {
             Self::Http(request) => {
                 let response = sessions.http.send(&protocols.http, request, answer).await?;
 
-                // `send` follows redirects, so it returns one only if that has no location. This
-                // is a failure, unless the step has turned redirects off.
+                // `send` follows redirects, so it returns one only if that has no location. This is
+                // a failure, unless the step has turned redirects off or its rules exclude this
+                // redirect: JMeter follows a 307 only for GET and HEAD.
                 if request.redirects > 0 && request.rules.follows(request.method(), response.status)
                 {
                     answer.reason =

@@ -77,6 +77,7 @@ impl ScriptCall {
 
         // From here on, the keys are only for display. A message on an open connection is shown in
         // full, while a step that may connect can have credentials.
+        // Some calls with a `url`, such as gRPC's `dial`, count as messages although they connect.
         let is_only_message = counts == CountedAs::Message && keys.get("url").is_none();
         if !is_only_message && let Some(fields) = keys.as_object_mut() {
             fields.retain(|name, _| SHOWN_KEYS.contains(&name.as_str()));

@@ -160,6 +160,7 @@ impl Protocol for SocketIo {
                     let mut previous = clients.swap_remove(index);
                     // Messages that arrived since the last step still count in the metrics.
                     previous.connection.report_arrivals(answer);
+                    // An unnoticed disconnect counts against the earlier `connect`, not this step.
                     previous.close().await;
                 }
 
@@ -182,7 +183,8 @@ impl Protocol for SocketIo {
             (Action::Close, Some(index)) => {
                 let mut client = clients.swap_remove(index);
 
-                // If the connection broke since the last step, this step reports the failure.
+                // If the connection broke since the last step, this step reports the failure,
+                // unless that has already been counted against the `connect` step.
                 let abnormal_end = client.connection.take_abnormal_end();
                 client.close().await;
                 client.connection.report_arrivals(answer);

@@ -85,6 +85,8 @@ impl PlannedCall {
 
         // `read` gives `None` for another protocol.
         if let Some(http) = HttpCall::read(call).map_err(|error| EvalError(error.to_string()))? {
+            // `constant` gives `None` if the request needs variables or random values, or fails to
+            // render for another reason. Such an error appears only when the step runs.
             return Ok(match PreparedRequest::constant(&http, context) {
                 Some(request) => Self::Constant(PreparedCall::Http(request)),
                 None => {

@@ -24,6 +24,7 @@ use crate::http2::state::{StartedStream, State, StreamLimit};
 #[derive(Debug)]
 pub(crate) struct Connection {
     pub(super) state: Rc<RefCell<State>>,
+    /// The server's address and TLS details, which k6 scripts can read from each response.
     peer: Rc<Peer>,
     opened: Instant,
     last_used: Cell<Instant>,
@@ -51,7 +52,7 @@ impl Connection {
         let io_task = BackgroundTask::new(async move {
             let mut transport = transport;
             let reason = poll_fn(|cx| drive_io(&task_state, cx, &mut transport, &scratch)).await;
-            // The 0 is the last stream that may continue, so all streams fail.
+            // The 0 is the last stream that may continue, so all unfinished streams fail.
             task_state.borrow_mut().shut_down(0, &reason);
         });
 
@@ -142,6 +143,7 @@ impl Connection {
         }
 
         // The I/O task cannot borrow the VU's response buffer, so the stream gets its own.
+        // Both buffers share any event parser, which therefore sees the data as it arrives.
         let kept = match answer.keep {
             // An example of a failure is too small to be charged to the memory budget.
             Keep::Nothing | Keep::Failed(_) => answer.kept.empty_like_unbudgeted(),
@@ -177,6 +179,7 @@ fn drive_io(
         // Each read can cause new output, such as acknowledgements.
         write_frames(&mut state, cx, transport);
 
+        // Connections can share this buffer, because `receive` copies any incomplete frame.
         let mut scratch = scratch.borrow_mut();
         let mut buffer = ReadBuf::new(&mut scratch);
         match Pin::new(&mut *transport).poll_read(cx, &mut buffer) {

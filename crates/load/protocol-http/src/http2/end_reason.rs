@@ -52,6 +52,8 @@ impl EndReason {
                 let message = format!("the server reset the stream (error code {code})");
                 Failure { kind, ..Failure::new(Outcome::Reset, message) }
             }
+            // Only requests that the server has not processed end this way, so even a POST can be
+            // resent.
             &Self::GoAway { last_stream, code } => {
                 let kind = match (last_stream, code) {
                     // The server accepted earlier streams, so it only retires this connection.

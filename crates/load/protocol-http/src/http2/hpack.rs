@@ -172,6 +172,7 @@ impl Decoder {
                 on_field(name, value);
             } else if TABLE_SIZE_UPDATE.matches(first_byte) {
                 let max_size = take_int(&mut bytes, TABLE_SIZE_UPDATE)?;
+                // The client's settings never allow the server more than this default size.
                 if max_size > TABLE_BYTES_MAX {
                     return Err(Malformed);
                 }

@@ -45,6 +45,7 @@ impl State {
         // A frame starts with its payload length (3 bytes), type (1), flags (1), and stream ID (4).
         while rest.len() >= FRAME_HEADER_BYTES {
             let length = usize::try_from(u32_at(rest, 0)? >> 8).unwrap_or(usize::MAX);
+            // The client's settings never allow the server more than this default size.
             if length > PAYLOAD_BYTES_MAX {
                 return Err(EndReason::ProtocolError("a frame is too long"));
             }

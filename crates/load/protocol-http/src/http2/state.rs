@@ -147,7 +147,7 @@ impl State {
     }
 
     /// Sends as much of a stream's pending body as flow control allows. This runs again whenever
-    /// the server enlarges a window.
+    /// the server enlarges a window. A caller outside the I/O task must then wake that task.
     pub(super) fn send_body(&mut self, id: u32) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         let Some(PendingBody { payload, sent, was_delayed }) = &mut stream.body else { return };

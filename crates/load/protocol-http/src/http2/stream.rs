@@ -79,6 +79,7 @@ impl Stream {
             bytes_in: 0,
             result: None,
             body: (!request.body.is_empty()).then(|| PendingBody {
+                // The clone shares the body's bytes instead of copying them.
                 payload: request.body.clone(),
                 sent: 0,
                 was_delayed: false,

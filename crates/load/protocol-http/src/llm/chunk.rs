@@ -85,6 +85,7 @@ impl<'a> Chunk<'a> {
             }
         }
 
+        // A reply with a finish reason counts as ended, so an empty string must not pass as one.
         chunk.finish_reason = chunk.finish_reason.filter(|reason| !reason.is_empty());
         chunk
     }

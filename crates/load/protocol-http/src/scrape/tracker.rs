@@ -67,7 +67,8 @@ impl Tracker {
         let from = self.interval_start(at);
         let values = self.derive_values(at, &samples);
         self.report_values(values, from, at, &mut readings);
-        // Each series beyond the limit has added the same problem.
+        // Each series beyond the limit has added the same problem. Copies that are not adjacent
+        // remain until `Scraped::add` collects the problems in a set.
         readings.dedup();
 
         // Only names are masked: the digits of a value may equal a secret by chance.
@@ -214,6 +215,7 @@ fn derive_value(
         }
         Kind::Sum => {
             let family = sample.name.strip_suffix("_sum")?;
+            // The labels include their braces, or are empty.
             let labels = sample.labels;
             let count = current
                 .increase_since(previous, &format!("{family}_count{labels}"))

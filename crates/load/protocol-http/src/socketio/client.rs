@@ -64,6 +64,7 @@ impl Client {
         transport.borrow_mut().silence_max = Some(greeting.silence_max());
 
         let mut client = Self { namespace: namespace.clone(), connection, next_id: 0 };
+        // `auth` is a JSON object, or an empty string if the step has none.
         client.send(Kind::Connect, None, auth, answer).await?;
         let reply = client.connection.wait_for(OLDEST_MESSAGE, is_connect_reply, answer).await?;
         let (kind, data) =
@@ -110,6 +111,7 @@ impl Client {
             // An ID asks the server to acknowledge the event.
             let id = wants_ack.then_some(self.next_id);
             self.next_id += 1;
+            // `data` is a JSON list of the event's name and its arguments.
             self.send(Kind::Event, id, data, answer).await?;
             if *wants_ack {
                 self.receive(from, |packet| packet.kind == Kind::Ack && packet.id == id, answer)

@@ -71,6 +71,7 @@ impl TemplatedCall {
         context: Context<'_>,
         scope: &mut dyn Scope,
     ) -> Result<PreparedCall, EvalError> {
+        // A core's VUs share this call, so the last keys may have come from another VU.
         let last = &mut *self.last.borrow_mut();
         let last_length = last.as_ref().map_or(0, |last| last.keys.json.len());
         let keys = self.render_keys(last_length, scope)?;
@@ -122,6 +123,7 @@ impl TemplatedCall {
             match value {
                 JsonTemplate::Text(url) if is_url_key(spec, name) => {
                     // `None` means that there is no base URL, so the result must be absolute.
+                    // The YAML compiler has already prepended the target to a literal leading `/`.
                     quote(url_template::render(url, None, scope)?.as_str(), &mut json);
                 }
                 _ => value.render(scope, &mut json)?,
