@@ -53,6 +53,7 @@ impl Render for JsonTemplate {
                     if index > 0 {
                         out.push(',');
                     }
+                    // The compiler rejects placeholders in keys.
                     quote(key, out);
                     out.push(':');
                     value.render(scope, out)?;

@@ -74,9 +74,9 @@ enum RowFault {
     InvalidJson(#[from] crate::JsonError),
 }
 
-/// Finds the offset of each row. Rows are validated only when they are read, because a core that is
-/// blocked for too long counts as hung. `count` is the number of rows that the plan declares for
-/// the source.
+/// Finds the offset of each row. Where possible, rows are validated only when they are read,
+/// because a core that is blocked for too long counts as hung. `count` is the number of rows that
+/// the plan declares for the source.
 fn row_offsets(blob: &[u8], count: u64) -> Result<Vec<u32>, RowFault> {
     if packed_rows::is_packed(blob) {
         return Ok(packed_rows::starts(blob).map(u32::try_from).collect::<Result<_, _>>()?);

@@ -90,6 +90,7 @@ impl<B: Broker> Protocol for BrokerProtocol<B> {
             return Err(PrepareError::needs("receivers", "stamp: true"));
         }
 
+        // A VU's steps share a connection if all three fields are equal.
         let server = Server { url, login, socket: keys.number("socket")? };
         Ok(Call::Step(Rc::new(PreparedStep { server, step, options })))
     }

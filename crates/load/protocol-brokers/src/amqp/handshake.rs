@@ -50,6 +50,7 @@ pub(super) async fn log_in(
     };
     // `CHANNEL` is 1, the number of the only channel, and therefore also the highest number.
     let accept = connection::TuneOk { channel_max: CHANNEL, frame_max, heartbeat: offer.heartbeat };
+    // The path is already percent-decoded, and does not include its first `/`.
     let virtual_host = if url.path.is_empty() { "/" } else { &url.path };
     let open = connection::Open { virtual_host: virtual_host.into() };
     round_trip(wire, &[Method::TuneOk(accept), Method::Open(open)].map(connection_frame), trace)

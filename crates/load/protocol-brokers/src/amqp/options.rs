@@ -31,6 +31,7 @@ pub(crate) struct Options {
     pub(super) creates_queue: bool,
     /// Present if the step publishes.
     pub(super) envelope: Option<Envelope>,
+    /// The number of messages that the broker may send before a step receives them.
     pub(super) prefetch: u16,
     /// The arguments of the queue that the step creates, or of its binding.
     pub(super) arguments: FieldTable,

@@ -33,7 +33,8 @@ struct IncomingStream {
     /// A broker redelivers to any member of a group, so its cores share this. They wait for each
     /// other only if they count messages of one stream in the same instant.
     arrivals: Arc<Mutex<Arrivals>>,
-    /// Present if the producer is on this worker.
+    /// Present if the producer is on this worker, unless the ledger had already dropped the stream
+    /// to limit its memory.
     outcomes: OnceCell<Option<Arc<PublishOutcomes>>>,
 }
 
@@ -72,6 +73,7 @@ impl DeliveryCounter {
             values.push((Metric::Duplicated as usize, 1.0));
             return;
         };
+        // Without this zero, a threshold on duplicates would have no data if there are none.
         values.push((Metric::Duplicated as usize, 0.0));
 
         let latency = Duration::from_micros(delivery.arrived_at.saturating_sub(stamp.sent_at));
@@ -89,6 +91,7 @@ impl DeliveryCounter {
             // Unlike negation, subtraction never gives -0.
             values.push((Metric::Lost as usize, 0.0 - credit));
         } else if gets_whole_stream {
+            // The value is -1 if a message arrives after it was counted as lost.
             values.push((Metric::Lost as usize, lost_in_gaps));
         }
     }

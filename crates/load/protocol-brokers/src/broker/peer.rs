@@ -107,7 +107,8 @@ impl<B: Broker> Peer<B> {
                 return Err(failure);
             }
             may_repeat = false;
-            // `None` is the status code of the failed attempt, which brokers do not have.
+            // The report counts this as a retry. `None` is the status code of the failed attempt,
+            // which brokers do not have.
             answer.trace.count_resend_after(failure.outcome, None);
         }
 
@@ -190,8 +191,9 @@ impl<B: Broker> Peer<B> {
             self.client = None;
             self.watch = None;
             self.is_restored = false;
-            // Each lost connection fails one step, even if it was lost between steps. `reset` also
-            // marks all inboxes as unsubscribed, and drops messages that will be redelivered.
+            // A connection that was lost between steps fails this step, unless the loss has already
+            // been counted, as a refusal or at the end of an iteration. `reset` also marks all
+            // inboxes as unsubscribed, and drops messages that will be redelivered.
             if let Some(failure) = self.state.borrow_mut().reset() {
                 return Err(failure);
             }
@@ -286,7 +288,9 @@ impl<B: Broker> Peer<B> {
         let attempt = AttemptGuard { messages: self.unconfirmed.get_or_insert(fresh), trace };
         let reply = client.publish(message, options, &mut self.stamper, trace).await?;
 
-        // A broker can report success for a message that it has dropped as a duplicate.
+        // JetStream reports success for a message that it has dropped as a duplicate. Its client
+        // then sets the effect to `Refused`, which `finish` must read before it is overwritten.
+        // Such a message counts as stored only if an earlier attempt may have stored it.
         let is_stored = attempt.finish();
         trace.effect.set(Some(Effect::Done));
         self.unconfirmed = None;
@@ -304,6 +308,7 @@ impl<B: Broker> Peer<B> {
             let expected = sent * f64::from(receivers);
             answer.values.push((Metric::Lost as usize, expected + revoked_credits));
         }
+        // The zero gives a threshold on `messages_unknown` data even if publishing never fails.
         answer.values.extend([(Metric::Sent as usize, sent), (Metric::Unknown as usize, 0.0)]);
 
         if let Some(reply) = &reply {

@@ -79,6 +79,7 @@ impl Stamper {
 
         // `expect_deliveries` reports this record later, if the broker may have taken the message.
         let sent_at = clock::wall_micros();
+        // `Subscribers` means the subscribers of the topic, of which there may be none.
         let audience = message.receivers.map_or(Audience::Subscribers, Audience::Exactly);
         let id = MessageId::new(stream.id, stream.last);
         self.stamped.push((id, SentMessage { at: sent_at, route: stream.route, audience }));
@@ -146,7 +147,8 @@ impl Stamper {
 #[derive(Debug, Default)]
 struct OutgoingStream {
     id: u64,
-    /// A hash of the topic and partition, which is the same for all VUs.
+    /// A hash of the topic and partition, which is the same for all VUs. It tells the gate which
+    /// messages go to the same receivers.
     route: u64,
     /// The last number of the current attempt.
     last: u64,

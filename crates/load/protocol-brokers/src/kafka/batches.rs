@@ -136,6 +136,8 @@ fn decompress(bytes: &mut Bytes, compression: Compression) -> io::Result<Bytes> 
             plain.into()
         }
         Compression::Gzip | Compression::Zstd => {
+            // `is_whole` is false for truncated or corrupt data. It is true if decoding stopped at
+            // `BYTES_MAX`, so these codecs need the final check too.
             match decode::decode(content_coding(compression), bytes) {
                 Some(decoded) if decoded.is_whole => decoded.bytes.into(),
                 _ => return Err(damaged_or_too_large()),

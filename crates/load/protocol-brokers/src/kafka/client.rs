@@ -220,6 +220,7 @@ impl Kafka {
         let keyless_partition = self.rotation.partition(leaders);
 
         let mut records_by_partition = BTreeMap::<i32, Vec<Record>>::new();
+        // The entries are a script's batch, or else one or more copies of the step's message.
         for Entry { key, value, headers, partition, time_ms } in entries.iter().cloned() {
             let partition = partition.unwrap_or_else(|| {
                 // The hash is that of Kafka's Java client, so a key gets the same partition.

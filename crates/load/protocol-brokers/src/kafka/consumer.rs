@@ -147,6 +147,8 @@ impl Consumer {
         // `join` also updates `self.member`, even if another attempt is needed.
         let joined = Member::join(&self.member, cluster, group, self.topic(), self.trace()).await?;
         let Some(Membership { member, partitions }) = &joined else { return Ok(None) };
+        // This omits partitions without a committed offset. Unless they have a local offset,
+        // `prepare_fetches` decides where they start.
         let committed =
             member.committed_offsets(cluster, self.topic(), partitions, self.trace()).await?;
         let Some(mut offsets) = committed else { return Ok(None) };

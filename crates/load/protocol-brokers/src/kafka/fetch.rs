@@ -81,6 +81,8 @@ impl Fetcher {
         partition: i32,
         since_ms: Option<i64>,
     ) -> Result<bool, Failure> {
+        // The end is looked up before `since_ms`, so that a message that is published between the
+        // two requests is not skipped.
         let time = if self.is_from_start { EARLIEST } else { LATEST };
         let Some(mut offset) = self.offset_at(cluster, leader, partition, time).await? else {
             return Ok(false);
@@ -160,8 +162,9 @@ impl Fetcher {
                 }
 
                 if data.error_code == ResponseError::OffsetOutOfRange.code() {
-                    // One step fails, and the partition starts over. If the leader has changed
-                    // meanwhile, the next fetch reports that.
+                    // One step fails, and the partition continues at its end, or at its start with
+                    // `from: earliest`. If the leader has changed meanwhile, the next fetch reports
+                    // that.
                     self.report_failure(refused(
                         "OffsetOutOfRange: the broker no longer has the next message",
                     ));
@@ -221,8 +224,9 @@ impl Fetcher {
                 break;
             }
 
-            // Control records are transaction markers. The broker sends whole batches, so the first
-            // one can begin before the requested offset.
+            // Control records are transaction markers. Messages of uncommitted transactions are
+            // delivered like any others. The broker sends whole batches, so the first one can begin
+            // before the requested offset.
             for record in batch.records {
                 if !record.control && record.offset >= *next_offset {
                     let delivery =
@@ -251,6 +255,7 @@ impl Fetcher {
             ack_subject: None,
             key: record.key,
             partition: Some(partition),
+            // Scripts read this as `highWaterMark`.
             end_offset: high_watermark,
             time_ms: record.timestamp,
         }
