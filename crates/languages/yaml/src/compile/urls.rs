@@ -87,9 +87,9 @@ impl Compiler<'_> {
         // Constants are substituted now, except those that must be treated like run-time values.
         let text = node.as_text()?;
         let is_relative = text.starts_with('/');
-        // `before` is the text that precedes the constant. A constant that stays a placeholder is
-        // escaped when the worker renders the URL.
-        // A constant that precedes the path is always substituted, so it can be a whole URL.
+        // `before` is the text since the last remaining placeholder. A constant that stays a
+        // placeholder is escaped when the worker renders the URL.
+        // A constant at the very start is always substituted, so it can be a whole URL.
         let stays_placeholder = |before: &str, constant: &str| {
             needs_runtime_handling(constant) && (is_relative || is_past_host(before))
         };
