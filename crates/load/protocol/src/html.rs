@@ -42,7 +42,7 @@ pub fn page_text(kept: &KeptResponse, secrets: &Secrets, max: usize) -> Option<S
 /// A line for the title and for each block of text. Unlike `HIDDEN` elements, those that only CSS
 /// hides are included.
 fn visible_text(markup: &str) -> String {
-    // The callback limits the size and the depth of the tree.
+    // If the tree becomes too large or too deep, only the start of the page is parsed.
     let tree = html::parse(markup, &mut html::is_within_limits);
     let mut text = String::new();
 

@@ -156,6 +156,7 @@ impl KeptResponse {
         // A small body needs no reservation, so only a large one can be dropped.
         let bytes = &bytes[..bytes.len().min(limit.saturating_sub(self.body.len()))];
         let length = self.body.len() + bytes.len();
+        // The reservation covers twice the length, so it changes only when the vector must grow.
         if length > self.body.capacity() && !self.reservation.reserve_for_body(length) {
             // The memory that all VUs share is exhausted. Checks cannot use a partial body, so the
             // part that has already arrived is freed too.

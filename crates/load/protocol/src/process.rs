@@ -114,7 +114,8 @@ pub struct Process<A> {
 }
 
 impl<A> Process<A> {
-    /// Waits for the first line, and parses it with `parse`, which also gets the process ID.
+    /// Waits for the first line without a timeout, and parses it with `parse`. `parse` also gets
+    /// the process ID, with which the browser step tracks the CPU usage of its driver.
     ///
     /// # Errors
     /// If the process exits before its first line, or `parse` fails.
@@ -168,7 +169,7 @@ impl<A> Process<A> {
     }
 
     /// Sends the request that `line` builds from an ID, and waits for the response. If the future
-    /// is dropped first, the line from `cancel` is sent.
+    /// is dropped first, the line from `cancel` is sent. Both lines must end with a line feed.
     ///
     /// # Errors
     /// If the process has ended or does not read its input.

@@ -45,7 +45,8 @@ impl ServerUrl {
     /// As [`Self::read`].
     pub fn parse(text: &str, keys: &Keys<'_>, schemes: &[Scheme]) -> Result<Self, PrepareError> {
         let scheme_names = || schemes.iter().map(|(name, ..)| *name).collect();
-        // An `@` suggests credentials, for which the error has its own message.
+        // An `@` suggests credentials. Special characters in a password can break the URL, so that
+        // error recommends the key `password`.
         let url = Url::parse(text).map_err(|cause| {
             if text.contains('@') {
                 ServerUrlError::SyntaxWithCredentials(cause)

@@ -139,8 +139,8 @@ impl<P: Protocol> AnyCall for TypedCall<P> {
                     Err(_) => CallEnd::NoResponse,
                 };
                 // This aligns the tracked transaction with the server's, and notes in the trace
-                // whether a retry is safe. `late` collects results that are known only after a
-                // call.
+                // whether a retry is safe. If this call begins a transaction that is abandoned
+                // later, `late` receives the `transactions_abandoned` sample for this step.
                 contract::after_call(state, marks, end, trace, &cores.shared.late);
             }
             result

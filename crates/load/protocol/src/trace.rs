@@ -236,8 +236,8 @@ impl Trace {
 
     /// Splits the duration of a request into phases. The request was due at `scheduled`, and its
     /// last attempt lasted from `start` to `end`. The `delay` before that attempt consists of the
-    /// generator's lag and any earlier attempts. `wait` includes sending the request. The engine
-    /// records the phases for each step.
+    /// generator's lag, any earlier attempts, and the pauses before retries. `wait` includes
+    /// sending the request. The engine records the phases for each step.
     #[must_use]
     pub fn phases(&self, scheduled: Instant, start: Instant, end: Instant) -> Phases<Duration> {
         let response_at = self.final_response_at();

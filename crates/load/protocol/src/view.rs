@@ -77,6 +77,7 @@ pub fn whole_body(kept: &KeptResponse) -> Result<Cow<'_, [u8]>, BodyError> {
         return Err(BodyError::NoMemory { size: kept.size });
     }
     // `size` also counts the bytes that arrived after the limit for keeping was reached.
+    // The error assumes that this limit was `KEPT_BYTES_MAX`, as for a step that reads its body.
     if kept.size > kept.body.len() as u64 {
         return too_large();
     }

@@ -108,6 +108,7 @@ impl Message {
 }
 
 /// Appends a message as one frame, compressed if `deflate` is given.
+/// Each message is compressed independently, so connections can share one `deflate`.
 pub fn write(out: &mut Vec<u8>, kind: Kind, data: &[u8], deflate: Option<&mut Deflate>) {
     // Control frames are never compressed.
     let compressed = match deflate {
@@ -253,6 +254,7 @@ impl Reader {
 
     /// Like [`Self::take`]. `deflate` is the decompressor that all connections of a core share.
     /// With neither it nor the reader's own `context`, a compressed message is a violation.
+    /// The tunnel for MQTT over WebSocket passes `None`.
     pub fn take_with(
         &mut self,
         bytes: &[u8],
@@ -316,6 +318,7 @@ impl Reader {
         if partial.is_compressed && frame.is_last() {
             // Every compressed message ends with these four bytes, so the sender omits them.
             data.extend_from_slice(&TAIL);
+            // The decompressor applies `KEPT_BYTES_MAX` to its output too.
             *data = self.decompress(data, deflate)?;
         }
         if !partial.is_compressed || frame.is_last() {

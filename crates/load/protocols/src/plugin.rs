@@ -237,6 +237,7 @@ fn record_reply(
             answer.reason = error;
             Ok(Outcome::Rejected)
         }
+        // Only `ok`, `rejected`, and `cancelled` remain, because `cancelled` is not a failure.
         (outcome, None) => Ok(outcome.unwrap_or(Outcome::Ok)),
     }
 }

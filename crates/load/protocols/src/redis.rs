@@ -195,6 +195,7 @@ impl Protocol for Redis {
             trace.effect.set(Some(Effect::Done));
             return Ok(Outcome::Ok);
         };
+        // A successful read counts as an effect too, because the client treats it like a write.
         if !any_has_effect(&call.commands, &replies) {
             trace.effect.set(Some(Effect::Refused));
         }

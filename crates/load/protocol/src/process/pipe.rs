@@ -69,6 +69,7 @@ impl Pipe {
     /// Delivers responses until the process exits or writes an invalid line. Then all waiting
     /// requests fail. `name` and `group` serve only the error message, which names the program and
     /// its exit status.
+    /// A process that is still running is terminated only when its `Process` is dropped.
     pub(super) async fn read_responses(
         self: Rc<Self>,
         mut stdout: BufReader<Receiver>,

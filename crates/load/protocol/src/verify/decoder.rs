@@ -54,7 +54,7 @@ pub(super) enum Stop {
     TooCostly,
 }
 
-/// Receives decoded bytes.
+/// Receives decoded bytes. The verifier limits the total output by returning `Stop::TooCostly`.
 type Sink<'a> = &'a mut dyn FnMut(&[u8]) -> Result<(), Stop>;
 
 pub(super) enum Decoder {

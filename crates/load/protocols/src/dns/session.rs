@@ -42,6 +42,7 @@ impl Session {
             None => (call.origin.clone(), Box::pin(self.shared.dialer.udp(&call.origin)).await?),
         };
 
+        // The socket is connected, so it receives datagrams only from this server.
         socket.send(request.datagram()).await.map_err(udp_failure)?;
         trace.sent(request.datagram().len());
 

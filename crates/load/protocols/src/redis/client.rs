@@ -116,6 +116,7 @@ impl Client {
     ) -> Result<Vec<Reply>, Failure> {
         // Within a transaction, the request for the slot map could become a part of it.
         // `Status::None` means that no node has an open `MULTI` or `WATCH`.
+        // A server counts as a cluster only after a VU of this core has received `MOVED` from it.
         if self.slots_may_be_stale
             && self.slots.borrow().is_cluster()
             && self.status() == Status::None
@@ -306,6 +307,7 @@ impl Client {
         index: usize,
         context: CallContext<'_>,
     ) -> Result<Box<Connection>, Failure> {
+        // `contract::before_call` has already checked for closed connections, with `drop_closed`.
         match self.nodes[index].connection.take() {
             // New settings wait until a transaction has ended, or they would become a part of it.
             Some(connection)
@@ -398,6 +400,7 @@ impl Client {
 
         // A subscriber can lose its connection while no step is running. The watch counts that as a
         // failed request of the step that created the watch.
+        // The client checks for the loss before calls, after iterations, and when it is dropped.
         if is_subscribed {
             node.disconnect_watch.get_or_insert_with(|| trace.watch());
         } else {

@@ -125,6 +125,7 @@ fn classify<W: AsRef<[u8]>>(name: &str, words: &[W]) -> Kind {
         "discard" => Kind::Discard,
         "unwatch" => Kind::Unwatch,
         "reset" => Kind::Reset,
+        // The `_ro` variants are omitted, because they cannot change data before they fail.
         "eval" | "evalsha" | "fcall" => Kind::Script,
         "wait" | "waitaof" => Kind::Wait,
 

@@ -124,6 +124,7 @@ impl Client for Ftp {
             TaskError::Failed(failure) => failure,
         })?;
 
+        // The greeting becomes the response body of a step that only logs in.
         let greeting = control.get_welcome_msg().unwrap_or_default().to_owned();
         let client = Self {
             control,
@@ -254,6 +255,7 @@ impl Ftp {
             }
         };
 
+        // `finish` closes the data connection, and reads the final reply on the control connection.
         // If the server has aborted the transfer, its reply explains more than the I/O error.
         transfer.finish().await.map_err(task_error)?;
         copied?;

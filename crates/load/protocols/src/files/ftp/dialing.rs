@@ -68,6 +68,7 @@ pub(super) fn start(
                 }
                 DialRequest::Secure(stream) => {
                     let stream = Stream::Tcp(stream);
+                    // The test's `tls.insecure` turns verification off even with `Verify::Always`.
                     let secured =
                         dialer.upgrade(stream, &origin.host, Some(&tickets), Verify::Always);
                     secured.await.map(|(stream, duration)| {

@@ -73,6 +73,7 @@ impl Connection {
         trace: &Trace,
     ) -> Result<(Self, String), Failure> {
         // `key` is the text of the user's private key. `None` means that it has no passphrase.
+        // It is decoded only here, because a step with placeholders is read again for each call.
         let key = server.key.as_deref().map(|key| decode_secret_key(key, None)).transpose();
         let key = key.map_err(|error| {
             Failure::new(Outcome::Connect, format!("cannot use `key`: {error}"))
@@ -127,6 +128,7 @@ impl Connection {
         let handle = &mut self.handle;
         if let Some(key) = key {
             // Only RSA has a choice of hash. SHA-256 is assumed if the server announces none.
+            // The library returns `Some(None)` if the server offers RSA only with SHA-1.
             let hash = if key.algorithm().is_rsa() {
                 handle.best_supported_rsa_hash().await?.unwrap_or(Some(HashAlg::Sha256))
             } else {

@@ -106,6 +106,7 @@ impl Client for Sftp {
         Task { path, verb }: &Task,
         answer: &mut Answer<'_>,
     ) -> Result<u16, TaskError> {
+        // `Server::read` requires a user for every task, so the session exists.
         let session = self.session.as_ref().ok_or_else(closed)?;
         // Only the path and the content count as traffic, not the overhead of SSH and SFTP.
         answer.trace.sent(path.len());
