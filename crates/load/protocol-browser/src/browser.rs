@@ -334,6 +334,7 @@ impl Protocol for Browser {
         let called_at = clock::now();
         let visit = match call {
             Call::Step(_) | Call::Begin => session.visit().await?,
+            // A script's asynchronous call runs on a helper VU, whose session lacks the visit.
             Call::Operation { visit, .. } => session.core.find_visit(*visit)?,
         };
         // `own_time` is excluded from the latency. Starting the browser is not the target's time.

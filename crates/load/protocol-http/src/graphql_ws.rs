@@ -108,6 +108,7 @@ impl Protocol for GraphqlWs {
         // A connection is reusable if it is open, and has the same URL, headers, and `init`.
         if let Some(mut previous) = session.client.take_if(|client| !client.is_reusable_for(call)) {
             // Reconnecting must not hide that the connection broke between two steps.
+            // This is `None` after a normal close, or if the failure has already been counted.
             if let Some(failure) = previous.connection.take_abnormal_end() {
                 return Err(failure);
             }

@@ -175,6 +175,7 @@ impl Protocol for Grpc {
     ) -> Result<Outcome, Failure> {
         match call {
             // `Dial` and `AwaitServer` only connect, as `connect()` in a script does.
+            // A script uses `AwaitServer` if it follows k6's behavior.
             Call::Dial(server) => {
                 session.core.connection(server, answer).await.map(|_| Outcome::Ok)
             }

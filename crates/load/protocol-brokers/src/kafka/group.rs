@@ -88,6 +88,7 @@ impl Member {
         let member =
             Self { group, coordinator, id: joined.member_id, generation: joined.generation_id };
         let is_id_valid = joined.error_code != ResponseError::UnknownMemberId.code();
+        // The consumer also uses `identity` to commit offsets, and to leave the group.
         identity.replace(is_id_valid.then(|| member.clone()));
         if group_state(joined.error_code)? == GroupState::MustRejoin {
             return Ok(None);

@@ -39,7 +39,7 @@ pub(super) fn read(
             Incoming::PubRec(id) => Outgoing::PubRel(id).write(version, out)?,
             Incoming::PubRel(id) => Outgoing::PubComp(id).write(version, out)?,
             // These two complete the request that a step waits for. Only one request is outstanding
-            // at a time, so packet IDs need not be compared.
+            // at a time, and a timeout ends the connection, so packet IDs need not be compared.
             Incoming::Acknowledged => state.has_response = true,
             Incoming::Refused(reason) => state.refuse_request(refused(reason)),
             Incoming::PingResp => {}
@@ -65,6 +65,8 @@ fn route_message(
 
     // Each subscription has an inbox, where its messages wait for a step. The inbox remains even if
     // the broker has refused the subscription.
+    // One match is enough, because only a script's filters may overlap, and a script reads all of
+    // its inboxes together.
     let index = state
         .inboxes
         .iter()

@@ -111,6 +111,7 @@ impl ConsumerOptions {
         let prefetch = keys.number("prefetch")?.unwrap_or(DEFAULT_PREFETCH);
         Ok(Some(Self {
             stream,
+            // The step's specification allows only `earliest` and `latest`, the default.
             is_from_start: keys.text("from").is_some_and(|from| from == "earliest"),
             ack_wait: keys.duration("ack_wait")?,
             // `receive` is the number of messages that the step waits for, and can be 0.

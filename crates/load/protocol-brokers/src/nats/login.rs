@@ -31,7 +31,7 @@ pub(super) async fn connect(
 
     let is_tls = url.origin.is_tls || info["tls_required"] == true;
     if is_tls {
-        // `Always` asks to verify both the certificate's issuer and its host name.
+        // `Always` verifies the certificate's issuer and host name, unless `tls.insecure` is set.
         wire = wire.start_tls(&url.origin.host, Verify::Always, trace).await?;
     }
 

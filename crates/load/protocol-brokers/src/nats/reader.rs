@@ -64,6 +64,7 @@ pub(super) fn read(
 ) -> Result<(), Failure> {
     while let Some(FrameLayout { length, headers }) = next_frame(input)? {
         let frame = input.split_to(length).freeze();
+        // Errors bypass the decoder, because `on_error` needs the server's original text.
         if let Some(text) = frame.strip_prefix(b"-ERR ") {
             on_error(String::from_utf8_lossy(text).trim().trim_matches('\''), in_flight, state)?;
             continue;
@@ -158,6 +159,8 @@ fn on_message(
     }
 
     // JetStream sends a status to the consumer's private subject when a pull request has ended.
+    // The error ends the connection. The next connection restores the subscription, and pulls
+    // again.
     if let Some(error) = error
         && subject.starts_with("_INBOX.")
     {

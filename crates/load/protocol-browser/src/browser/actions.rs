@@ -101,6 +101,7 @@ impl Step {
         let keys = Keys(values);
         let mut actions = Vec::new();
         if let Some(url) = keys.text("open") {
+            // The YAML compiler has already put the test's `target`, if any, before a leading `/`.
             if !url.starts_with("http://") && !url.starts_with("https://") {
                 return Err(ActionError::UnsupportedUrl(url).into());
             }

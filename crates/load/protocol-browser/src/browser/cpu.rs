@@ -98,6 +98,7 @@ fn measure_while_drivers_run() {
         }
 
         drop(usage);
+        // Nothing unparks this thread, so this only sleeps.
         std::thread::park_timeout(SAMPLE_INTERVAL);
     }
 }

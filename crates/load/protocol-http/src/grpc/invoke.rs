@@ -31,7 +31,8 @@ pub(super) async fn complete_call(
         return Ok(status.report(answer));
     }
 
-    // The binary body is useful only as a whole, and only if checks or captures read its JSON.
+    // The binary body can be decoded only as a whole, so it is kept entirely or not at all. The
+    // receive limit is checked on the kept body; only scripts set it, and they keep every body.
     let needs_body = answer.needs_body();
     let keep = if needs_body { Keep::All(KEPT_BYTES_MAX) } else { Keep::Nothing };
     let original_keep = std::mem::replace(&mut answer.keep, keep);
