@@ -40,6 +40,8 @@ pub(super) fn wrap_unknown(
     if descriptor.full_name() != ANY {
         return message.fields_mut().try_for_each(|(_, field)| wrap_in_field(field, depth));
     }
+    // Each `Any` is decoded separately, so the decoder's recursion limit does not protect the
+    // stack.
     if depth == DEPTH_MAX {
         return Err(ResponseError::TooDeep { max: DEPTH_MAX });
     }

@@ -142,7 +142,8 @@ impl Cache {
         let has_cache_headers = !control.is_empty() || header("expires").is_some();
         let lifetime = match &revalidated {
             Some(revalidated) if !has_cache_headers => revalidated.lifetime,
-            // JMeter keeps a response that has a validator, but neither a lifetime nor a date.
+            // With JMeter's rules, such a response stays fresh for as long as possible if it has
+            // neither an explicit lifetime nor `last-modified`.
             _ if rules == ClientRules::Jmeter
                 && (has_cache_headers || header("etag").is_some()) =>
             {

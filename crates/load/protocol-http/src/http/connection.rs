@@ -132,6 +132,7 @@ impl Connection {
             poll_fn(|cx| Poll::Ready(self.start_request(cx, request, deferred_body, answer)))
                 .await
                 .map_err(|error| Failure { is_stale, ..Failure::of_io(&error) })?;
+        // This drops the previous response, but leaves the event parser and the feed in place.
         answer.kept.clear();
 
         // Read until the head of the final response is complete.

@@ -25,6 +25,7 @@ pub(super) fn fill_in(
     let mut filled_names = BTreeSet::new();
     for (name, value) in &form.fields {
         if !input.names().any(|changed| changed == name) {
+            // An unchecked box or a button that was not pressed is `Unset`, and gives no part.
             parts.extend(default_part(name, value));
         } else if let FieldValue::Hidden(text) = value
             && has_visible_field(form, name)

@@ -199,7 +199,8 @@ pub(crate) fn check_event_stream(status: u16, head: &[u8]) -> Result<(), Failure
     let media_type =
         content_type.split(|&byte| byte == b';').next().unwrap_or_default().trim_ascii();
 
-    // With 204, a server says that there are no more events.
+    // With 204, a server says that there are no more events. A redirect that was not followed
+    // counts as a success too, but is not expected to be a stream.
     if status == 204 || status >= 300 {
         return Ok(());
     }

@@ -58,6 +58,7 @@ fn render_part(
     hasher: &mut DefaultHasher,
     scope: &mut dyn Scope,
 ) -> Result<RenderedPart, EvalError> {
+    // For a file with a fixed path, the compiler has already filled in the default name.
     let mut file_name = part.file_name.as_ref().map(|name| rendered(name, scope)).transpose()?;
     let mut type_line = String::new();
     if let Some(content_type) = &part.content_type {

@@ -167,6 +167,8 @@ impl MultiplexedPool {
             if !origin.is_tls {
                 return Err(Failure::new(Outcome::Protocol, "HTTP/3 needs `https://`"));
             }
+            // HTTP/3 does not use `network`, because it neither resumes sessions nor limits
+            // bandwidth.
             return Ok(self.add(Multiplexed::open_http3(dialer, origin, answer).await?));
         }
 

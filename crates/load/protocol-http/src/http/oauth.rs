@@ -74,7 +74,8 @@ fn seconds(value: &Value) -> Option<f64> {
 impl Token {
     /// Parses the response to a request that started at `requested_at`, from which the token's
     /// lifetime is counted. `unix_time` is the wall clock after the response has arrived. It is
-    /// used only as the issue time of a JWT that has no `iat` claim.
+    /// used only as the issue time of a JWT that has no `iat` claim. The caller has already checked
+    /// the status.
     ///
     /// # Errors
     /// If the response has no usable token.

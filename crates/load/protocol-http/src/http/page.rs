@@ -112,7 +112,8 @@ impl Page {
     }
 
     /// Builds a request from this page to `target`, with the step's headers and options but without
-    /// its body and content type. Another origin gets no credentials and no secrets.
+    /// its body and content type. Another origin gets neither the step's `auth` nor headers with
+    /// secrets, but still gets the step's query parameters.
     fn request(&self, step: &HttpCall, mut target: Url, is_post: bool) -> HttpCall {
         let mut call = HttpCall { body: Body::Empty, ..step.clone() };
         let is_same_origin = target.origin() == self.url.origin();
@@ -174,6 +175,7 @@ impl Page {
             target.set_query(None);
         }
         let mut call = self.request(step, target, form.is_post);
+        // The HTML parser sets `is_multipart` only for POST forms.
         if form.is_multipart {
             call.body = Body::Multipart(parts);
             return Ok(call);

@@ -155,7 +155,8 @@ impl PreparedRequest {
         &self.method
     }
 
-    /// The request that follows a redirect. Another origin gets no header that contains a secret.
+    /// The request that follows a redirect. Another origin gets no header that contains one of
+    /// `secrets`. Scripts pass no secrets, so that such headers follow the redirect, as in k6.
     ///
     /// # Errors
     /// If the location is not an HTTP URL.
@@ -177,8 +178,8 @@ impl PreparedRequest {
         let mut next = self.clone();
         next.origin = Rc::new(origin_of(&redirect.url)?);
         next.method = redirect.method(&self.method).to_owned();
-        // Another origin also gets no credentials, `cookie`, or `host`. The fields that belong to
-        // those headers are reset with them below.
+        // Another origin also gets no `authorization`, `proxy-authorization`, `cookie`, or `host`.
+        // The fields that belong to those headers are reset with them below.
         next.headers.retain(|line| redirect.keeps_line(line, secrets));
         if !redirect.keeps_header("cookie") {
             next.replaced_cookies = Box::default();

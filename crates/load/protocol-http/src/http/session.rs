@@ -74,7 +74,7 @@ impl Session {
         answer: &mut Answer<'_>,
     ) -> Result<Response, Failure> {
         // The content type of an event stream is checked below, so the head must be stored even
-        // if none of the body is.
+        // if none of the body is. The number in `Keep` limits only the bytes of the body.
         answer.keep = match answer.keep {
             Keep::Nothing if answer.kept.events.is_some() => Keep::All(0),
             Keep::Failed(limit) if answer.kept.events.is_some() => Keep::All(limit),
@@ -96,6 +96,7 @@ impl Session {
             response = Box::pin(follow_up(http, self, prepared.clone(), response, answer)).await?;
         }
 
+        // A verifier exists only if `verifies` is set and the final response is compressed.
         if let Some(mut verifier) = answer.kept.verifier.take() {
             verifier.finish()?;
         }
@@ -103,7 +104,8 @@ impl Session {
             && outcome_of(response.status) == Outcome::Ok
         {
             check_event_stream(response.status, &answer.kept.head)?;
-            // The step fails if the stream ended before `count` or `until` was reached.
+            // The step fails if the stream ended before `count` or `until` was reached, if it had
+            // an `error` event or an oversized event, or if no event matched `having`.
             events.borrow().check()?;
         }
         Ok(response)
@@ -270,6 +272,8 @@ async fn exchange(
                 session.connections.clear();
                 session.connections.extend(permit.as_ref().and_then(Permit::take_idle));
                 let result = exchange_http1(http, session, prepared, bytes, answer).await;
+                // With a pool, there is always a permit. `put_back` drops a connection that cannot
+                // be reused.
                 if let Some(permit) = permit {
                     for connection in session.connections.drain(..) {
                         permit.put_back(connection);
@@ -363,7 +367,7 @@ async fn exchange_http1(
         }
 
         // Safe requests are GET, HEAD, OPTIONS, and TRACE, unless another client has serialized
-        // them, and those that are marked as repeatable.
+        // them, and those that the `llm` step marks as repeatable.
         if !is_stale || !prepared.is_safe() || was_resent {
             return result;
         }
@@ -453,7 +457,8 @@ async fn exchange_multiplexed(
                     OpenResult::Multiplexed(connection) => connection,
                     OpenResult::KnownHttp1Only => return Ok(None),
                     OpenResult::Http1Only(connection) => {
-                        // The caller falls back to HTTP/1.1, and will find this connection.
+                        // The caller falls back to HTTP/1.1, and will find this connection. There
+                        // is a permit only if the VUs share a pool.
                         match http.pools.permit(&prepared.origin).await {
                             Some(permit) => permit.put_back(*connection),
                             None => session.connections.push(*connection),
@@ -470,7 +475,9 @@ async fn exchange_multiplexed(
         }
 
         // `after` counts the resend, or returns `None` if the failure is final. It also allows one
-        // resend if the connection was stale, which means that the server had closed it.
+        // resend if the connection was stale, which means that the server had closed it. Any method
+        // may be resent, because here only a request that could not start, or that the server has
+        // rejected with GOAWAY, fails as stale.
         let pause = match connection.exchange(&request, answer).await {
             Ok(reply) => return Ok(Some(reply.response)),
             Err(failure) => resend.after(&failure, answer.trace).ok_or(failure)?,

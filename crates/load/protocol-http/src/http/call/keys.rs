@@ -137,6 +137,7 @@ impl HttpCall {
             // The value lists further hosts to load resources from, and patterns to exclude.
             "resources" => self.page = Some(FromPage::Resources(read_constant(value)?)),
 
+            // The options cover cookies, the cache, the character set, and the client to imitate.
             "options" => self.options = read_constant(value)?,
             "redirects" => self.redirects = read_constant(value)?,
             "events" => self.events = read_constant(value)?,

@@ -82,11 +82,12 @@ impl PreparedRequest {
             headers,
             body: body.into(),
             bytes: Vec::new(),
+            // The k6 runtime follows redirects itself, and records each one as a request.
             redirects: 0,
             events: None,
             replaced_cookies: replaced_cookies.into(),
             closes_connection,
-            // Only the method decides whether the request may be resent.
+            // The `llm` step sets this afterwards, so that its POST requests may be resent.
             is_repeatable: false,
             is_verbatim: false,
             // This selects k6's behavior, such as Go's rules for redirects, no default `accept`
@@ -108,11 +109,12 @@ impl PreparedRequest {
 
     /// Wraps an HTTP/1.1 request that another client has serialized. That client also handles
     /// cookies, redirects, and authentication, so they are all turned off here.
-    /// The Locust runtime sends its requests this way.
+    /// The Locust runtime sends its requests this way. It rejects tests with another version of
+    /// HTTP, so the headers are never needed for an HTTP/2 form.
     pub(crate) fn verbatim(address: Address, head: &[u8], body: &[u8]) -> Self {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         let method = text(head.split(|&byte| byte == b' ').next().unwrap_or_default());
-        // The head is sent as it is. Tracing only needs to know if it already has a trace ID.
+        // Only `traceparent` is parsed, because tracing inserts that header if the head lacks it.
         let headers = values(head, traceparent::NAME)
             .map(|value| (traceparent::NAME.to_owned(), text(value)))
             .collect();

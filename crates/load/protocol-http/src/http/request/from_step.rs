@@ -154,6 +154,7 @@ fn render_auth(
 ) -> Result<Option<Rc<Credentials>>, EvalError> {
     const NAME: &str = "authorization";
 
+    // If a step has `auth`, the compiler has removed any `authorization` from its headers.
     match &step.auth {
         // An OAuth token is added when the request is sent, and an AWS signature after the body.
         None | Some(Auth::OAuth2(_) | Auth::Aws(_)) => {}

@@ -49,6 +49,7 @@ impl PreparedRequest {
         // The VU's cookies need not be UTF-8, so they are spliced in afterwards at this offset.
         let mut cookie_offset = None;
         for (name, value) in self.sent_headers() {
+            // Headers of steps and scripts have already been checked for line breaks.
             add(&[name, ": ", value]);
             // The jar's cookies are appended to those of the step.
             if cookies.is_some() && cookie_offset.is_none() && name.eq_ignore_ascii_case("cookie") {
