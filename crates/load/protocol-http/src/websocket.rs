@@ -184,6 +184,7 @@ impl Protocol for WebSocket {
                 // This step reports the metrics of the messages that arrived since the last step.
                 connection.report_arrivals(answer);
                 // The duration of a step that only sends says nothing about the target.
+                // It is still recorded for the step, but normally left out of the overall latency.
                 answer.trace.is_one_way.set(expect.is_none());
 
                 // Messages that arrived before the step sent its own cannot be the reply. The

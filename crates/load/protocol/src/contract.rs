@@ -194,6 +194,7 @@ pub(crate) fn before_call(
     let is_open = status != Status::None;
     // `guard` returns the client's record of the transaction that the test expects.
     let client = state.guard();
+    // `is_retry` is set only when this call alone is repeated, not when its group starts over.
     if !trace.is_retry.get() {
         client.was_expected = client.is_expected;
     }
@@ -201,14 +202,16 @@ pub(crate) fn before_call(
     // A call that starts with `BEGIN` or `ROLLBACK` does not need the previous transaction.
     let continues_transaction =
         client.was_expected && !matches!(marks.first, Some(Mark::Begin | Mark::Rollback));
-    // An orphan is a transaction that was rolled back at the end of an earlier iteration.
+    // An orphan is an unfinished transaction that the engine rolled back: after an earlier
+    // iteration, after the VU's setup, or before the `finally` steps.
     let commits_orphan = client.is_orphaned && marks.commits && !marks.opens;
     client.apply_marks(marks);
 
-    // The retry logic reads both values. A call is tentative if all of it runs in a transaction
-    // that stays open, so that it has no effect without a later commit.
+    // A call is tentative if all of it runs in a transaction that stays open, so that it has no
+    // effect without a later commit.
     let starts_in_transaction = continues_transaction || marks.first.is_some();
-    // Its failure then leaves no doubt about whether data was written.
+    // If its retry is refused, the engine then does not report that this attempt may have taken
+    // effect. The flag does not decide whether the call is retried.
     trace.is_tentative.set(client.is_expected && !marks.commits && starts_in_transaction);
     // `binding` names what a failure of this attempt would lose: nothing (`Free`), the transaction
     // that it continues (`State`), or the one that it commits (`Commit`).
@@ -280,7 +283,8 @@ pub(crate) fn after_call(
     // If the transaction is still usable, the call can be retried within it, unless the retry
     // could apply a part of the call twice.
     if !marks.commits && matches!(state.status(), Status::Open | Status::Empty) {
-        // `Free` allows the retry, and `State` prevents it.
+        // The protocol has set `effect` during the call. `Free` allows a retry of the call alone,
+        // and `State` prevents it, although its group can still start over.
         let is_partial = trace.effect.get() == Some(Effect::Unknown);
         trace.binding.set(if is_partial { StateDependency::State } else { StateDependency::Free });
     }

@@ -81,7 +81,8 @@ impl WebSocketConnection {
         Ok(Self {
             core: Rc::clone(core),
             shared,
-            // The trace keeps a handle to the new watch, which ties it to the connecting step.
+            // The watch starts turned off. For a step of a test file, the engine takes it from the
+            // trace, and makes it report to that step.
             watch: answer.trace.watch(),
             keeps_skipped,
             tasks: vec![io_task],
@@ -192,6 +193,7 @@ impl WebSocketConnection {
             );
             if let Some(Arrival { at, message, .. }) = found {
                 answer.reason.clear();
+                // If the message arrived before the step began, the engine uses the start instead.
                 answer.trace.set_first_byte(Some(at));
                 return Ok(message);
             }

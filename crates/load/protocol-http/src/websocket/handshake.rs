@@ -132,6 +132,7 @@ impl Handshake {
     ) -> Result<Upgraded, Failure> {
         // The server must answer this random `sec-websocket-key` with its hash.
         let key = new_key();
+        // Credentials are added only once, so a redirect to another origin can remove them.
         let mut request = self.with_credentials(vu.token)?;
 
         // The response is needed even if no check reads it, so it goes into a separate buffer.

@@ -121,7 +121,7 @@ impl Protocol for Sql {
     ) -> Result<Outcome, Failure> {
         let Session { core, databases } = session;
         let database = database_for(databases, &call.server);
-        // A step without a query closes the VU's session at this database.
+        // A call has no query only when a script closes its database handle.
         let Some((query, statements)) = &call.query else {
             database.close().await;
             databases.retain(|known| known.server != call.server);

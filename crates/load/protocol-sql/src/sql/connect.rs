@@ -25,6 +25,7 @@ pub(super) async fn connect(
     trace: &Trace,
 ) -> Result<OpenConnection, Failure> {
     let shared = with_certificates(shared, requested)?;
+    // Only a PostgreSQL URL can request a role, so any MySQL host qualifies.
     let role = requested.options.role;
     // `prefer-standby` settles for the first host that responds, if none is a standby.
     let mut fallback = None;
@@ -48,7 +49,8 @@ pub(super) async fn connect(
             }
             Err(failure) => failure,
         };
-        // Of several failures, this keeps the one that best explains why no host was usable.
+        // The last failure is normally reported. An earlier lack of ports or file descriptors takes
+        // precedence, and a missing route counts only if no host has one.
         reported_failure = Some(failure.or_earlier(reported_failure));
     }
 

@@ -82,6 +82,7 @@ impl Database {
     ) -> Result<Option<SqlError>, Failure> {
         // This is the transaction status, so `Status::None` means that no transaction is open.
         let status_before = self.status();
+        // `contract::before_call` has already noted here whether the query needs a transaction.
         let binding_before = trace.binding.get();
         self.open = Some(self.take_connection(&core.shared, vu, trace).await?);
 

@@ -134,6 +134,7 @@ impl Connection {
             let response = match connection.read_packet(trace).await?.map_err(refusal)? {
                 OK => return Ok(connection),
                 AUTH_SWITCH => login.switch_method(&connection.parse(())?)?,
+                // The server may escape a challenge with this byte, which the library must not see.
                 MORE_AUTH_DATA => login.respond(&connection.packet[1..])?,
                 _ => login.respond(&connection.packet)?,
             };
@@ -280,6 +281,7 @@ impl Connection {
         trace: &Trace,
     ) -> Result<Option<SqlError>, Failure> {
         let cached = self.find_prepared(&query.text);
+        // `IfSafe` acts like `Always` here, because only the PostgreSQL client detects poolers.
         let keeps_statement = cached.is_some()
             || (query.prepare != Prepare::Never && self.prepared.len() < PREPARED_MAX);
 
@@ -376,6 +378,7 @@ impl Connection {
                             Ok(_) => self.add_row(columns.as_ref(), format, rows)?,
                         }
                     }
+                    // The format is the old one, as the login does not set `CLIENT_DEPRECATE_EOF`.
                     let end: OkPacketDeserializer<'_, OldEofPacket> =
                         self.parse(BASE_CAPABILITIES)?;
                     end.into_inner().status_flags()

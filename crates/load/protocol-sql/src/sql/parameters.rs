@@ -171,6 +171,7 @@ impl Server {
         server.tls = tls.mode(server.options.needs_ca);
 
         // The test compiler uploads the CA file that the URL names, and lists it under this key.
+        // A path that contains a placeholder is not uploaded.
         if let Some((_, _, pem)) = keys.files("url_files", files)?.first() {
             server.options.ca_pem = Some(String::from_utf8_lossy(pem).into_owned());
         }
@@ -214,7 +215,9 @@ impl Server {
             }
             "connecttimeout" => options.timeout = parameter.timeout(is_postgres)?,
 
-            // The files are not read here. Connecting fails unless the test provides their content.
+            // The files are not read here. Unless TLS is disabled, connecting needs their content:
+            // the CA from an upload or `defaults.tls` (except with `insecure`), and the client
+            // certificate from `defaults.tls`.
             "sslrootcert" | "sslca" => options.needs_ca = !parameter.value.is_empty(),
             "sslcert" | "sslkey" => options.needs_identity |= !parameter.value.is_empty(),
 

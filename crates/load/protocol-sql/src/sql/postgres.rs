@@ -265,6 +265,7 @@ impl Connection {
 
     /// Converts lists to array literals where the query expects an array. Other lists stay JSON.
     /// The first use of a query costs extra round trips, to learn the types of its parameters.
+    /// The inner error comes from those round trips, or from a list that cannot be decoded.
     async fn convert_lists(
         &mut self,
         text: &Rc<str>,
@@ -363,6 +364,7 @@ impl Connection {
                 }
                 Message::ErrorResponse(body) => {
                     let ServerError { mut error, ends_connection } = ServerError::parse(&body)?;
+                    // The server closes the connection after the severities `FATAL` and `PANIC`.
                     if ends_connection {
                         return Err(Failure::new(Outcome::Reset, error.message));
                     }

@@ -79,7 +79,8 @@ impl Statements {
             let statement_marks = transaction_marks(&words);
             marks.extend(statement_marks);
 
-            // Only PostgreSQL's transactions affect settings.
+            // Only PostgreSQL undoes a `SET` on rollback. The session follows these events to
+            // decide which settings a new connection must replay.
             if is_postgres {
                 effects.events.extend(transaction_event(&words, statement_marks));
             }
@@ -93,7 +94,8 @@ impl Statements {
 
         effects.marks = marks.into_iter().collect();
         effects.is_setting = statements.len() == 1 && effects.settings.len() == 1;
-        // A later statement may read an ID that this query has generated itself.
+        // The session refuses the query if the ID was lost with a connection. Only the first
+        // statement counts, because a later one may read an ID that this query has generated.
         effects.reads_last_id = statements
             .first()
             .is_some_and(|first| first.words.iter().any(|word| word == "last_insert_id"));

@@ -53,6 +53,7 @@ impl<'a> Login<'a> {
 
         let response = HandshakeResponse::new(
             proof.data(),
+            // The library chooses between `utf8mb4` and `utf8mb3` by this version.
             greeting.server_version_parsed().unwrap_or(DEFAULT_VERSION),
             url.user.as_deref().map(str::as_bytes),
             Some(url.path.as_bytes()).filter(|database| !database.is_empty()),

@@ -60,6 +60,7 @@ fn to_text(column: &Column, value: Value) -> Option<Vec<u8>> {
         Value::NULL => return None,
         // Strings, decimals, and all values of the text protocol arrive as bytes.
         Value::Bytes(bytes) => return Some(bytes),
+        // Numbers can differ from the server's text: they get no `ZEROFILL` padding or exponent.
         Value::Int(number) => number.to_string(),
         Value::UInt(number) => number.to_string(),
         Value::Float(number) => number.to_string(),
