@@ -87,8 +87,9 @@ pub(super) fn spans_with<V: Vector>(text: &[u8]) -> Option<Vec<Span>> {
     let (whole, rest) = scanner.text.as_chunks::<BLOCK_BYTES>();
     let mut last = [b' '; BLOCK_BYTES];
     last[..rest.len()].copy_from_slice(rest);
-    for number in 0..=whole.len() {
-        scanner.scan_block(number * BLOCK_BYTES, V::of(whole.get(number).unwrap_or(&last)))?;
+    // An inclusive range would cost several more instructions for each block.
+    for number in 0..whole.len() + 1 {
+        scanner.scan_block::<V>(number * BLOCK_BYTES, whole.get(number).unwrap_or(&last))?;
     }
     (scanner.depth == 0).then_some(scanner.spans)
 }
@@ -195,7 +196,8 @@ fn set_bits(mut mask: u64) -> impl Iterator<Item = usize> {
 impl Scanner<'_> {
     /// Validates the block at offset `start`, and records its lists and objects.
     #[inline(always)]
-    fn scan_block<V: Vector>(&mut self, start: usize, bytes: V) -> Option<()> {
+    fn scan_block<V: Vector>(&mut self, start: usize, block: &[u8; BLOCK_BYTES]) -> Option<()> {
+        let bytes = V::of(block);
         let first_byte_escaped = std::mem::take(&mut self.first_byte_escaped);
         let mut quotes = bytes.equal(b'"').mask() & !first_byte_escaped;
 
@@ -215,7 +217,7 @@ impl Scanner<'_> {
         }
 
         let tokens = self.find_tokens(bytes, quotes, tabs_and_newlines);
-        let in_objects = self.pair_brackets(start, tokens.openings | tokens.closings)?;
+        let in_objects = self.pair_brackets(start, block, tokens.openings | tokens.closings)?;
         let misplaced = self.check_token_order(&tokens, in_objects);
         // A string must not contain control characters. Outside of strings, those that are not
         // whitespace are classified as scalars, which `check_scalars` rejects.
@@ -339,11 +341,16 @@ impl Scanner<'_> {
     /// Opens and closes spans, and returns the bytes whose innermost container is an object.
     #[inline(always)]
     #[expect(clippy::cast_possible_truncation, reason = "the length is checked first")]
-    fn pair_brackets(&mut self, start: usize, brackets: u64) -> Option<u64> {
+    fn pair_brackets(
+        &mut self,
+        start: usize,
+        block: &[u8; BLOCK_BYTES],
+        brackets: u64,
+    ) -> Option<u64> {
         // Assume that the current container fills the block. Negation turns 1 into all ones.
         let mut in_objects = (self.object_levels as u64 & 1).wrapping_neg();
         for at in set_bits(brackets) {
-            let bracket = *self.text.get(start + at)?;
+            let bracket = block[at];
             let was_object = self.object_levels as u64 & 1;
             let is_brace = bracket & BRACE_BIT != 0;
             let span_count = self.spans.len() as u32;
