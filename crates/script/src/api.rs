@@ -32,7 +32,8 @@ pub(crate) fn host_object<'js>(ctx: &Ctx<'js>, bundle: &Bundle) -> Result<Object
     html::register(&host.add_object("dom")?)?;
     csv::register(&host.add_object("csv")?)?;
 
-    // Prototypes are created on first use, and would otherwise belong to the VU that needs them.
+    // Prototypes are created on first use. That must happen here, because only objects that are
+    // created while no VU runs are copied on write, which hides one VU's changes from the others.
     Class::<Opaque<jar::Jar>>::prototype(ctx)?;
     Class::<Opaque<html::Document>>::prototype(ctx)?;
 

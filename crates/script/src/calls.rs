@@ -58,6 +58,7 @@ pub(crate) fn finish_step<'js>(ctx: &Ctx<'js>, reply: Reply) -> Result<Object<'j
     let response = match reply {
         Reply::Call(response) | Reply::Received(response) => *response,
         Reply::Refused(error) => CallResponse { error, ..CallResponse::default() },
+        // The other replies belong to other operations, and are not expected for a step.
         _ => CallResponse::default(),
     };
     record_traffic(ctx, &response)?;
@@ -81,6 +82,7 @@ pub(crate) fn finish_step<'js>(ctx: &Ctx<'js>, reply: Reply) -> Result<Object<'j
     object.set("trailers", as_arrays(response.trailers))?;
 
     // These are samples of the protocol's own metrics: final ones, and those that may still change.
+    // A provisional sample has an ID, and a later sample with that ID replaces it.
     if !response.values.is_empty() {
         object.set("values", as_arrays(response.values))?;
     }

@@ -86,6 +86,7 @@ impl VuContext {
         };
         let stack_limit = stack.limit().get() + MARGIN_BYTES;
 
+        // All tasks of a VU use this state, so the caller cancels the previous task first.
         let control = Rc::clone(&self.control);
         control.termination.set(None);
         control.reset_compute_time();
@@ -142,6 +143,7 @@ impl<R> Task<R> {
 
         // A time slice is how long a VU may run before it must yield to the others. The compute
         // time adds up the slices since its last wait, and ends the call at `compute_time_max`.
+        // `may_continue` in `running.rs`, which QuickJS calls regularly, enforces both limits.
         if self.gets_new_slice {
             vu.control.slice_started_at.set(now());
         }

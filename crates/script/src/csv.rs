@@ -287,6 +287,7 @@ fn read_records<'js>(
 
         let row = Object::new(ctx.clone())?;
         row.set("fields", record.iter().map(|field| dialect.unmark(field)).collect::<Vec<_>>())?;
+        // JavaScript reads a long text in parts, and continues at the last complete record's `end`.
         row.set("end", info.end)?;
         let problems = info.problems.into_iter().map(List);
         row.set("problems", problems.collect::<Vec<_>>())?;
@@ -296,7 +297,7 @@ fn read_records<'js>(
 }
 
 /// Formats a record without its line break. A field is quoted if `quoted` says so, or if it
-/// contains a delimiter or a line break.
+/// contains a delimiter, a quote, or a line break.
 fn write_record<'js>(
     ctx: Ctx<'js>,
     fields: Vec<rquickjs::String<'js>>,

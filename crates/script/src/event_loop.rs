@@ -32,6 +32,7 @@ pub(crate) fn settle<'js>(
         check_unhandled_rejections(&ctx, &state, &value)?;
 
         // Most calls leave no timers or operations, and never enter JavaScript's half of the loop.
+        // A rejected `value` ends the call at once, and the VU's next call clears what is left.
         if !state.needs_event_loop.get() || is_rejected(&value) {
             break;
         }

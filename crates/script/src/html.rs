@@ -63,6 +63,7 @@ pub(crate) fn register<'js>(dom: &HostObject<'_, 'js>) -> Result<()> {
 
     // Each of these returns the index of a related node, if there is one: the parent, the first or
     // last child, or the next or previous sibling.
+    // An index that is out of range refers to the document node, so it cannot cause a panic.
     let add_link = |name: &str, link: fn(&Node) -> Link| {
         dom.add(name, move |document: JsDocument<'js>, node: usize| {
             link(document.borrow().inner.tree.node(node)).get()

@@ -50,6 +50,8 @@ pub(crate) fn read_request<'js>(
         return Err(ArgumentError::InvalidUrl(error));
     }
 
+    // `k6/http` has already encoded the body as a string or bytes, and turned `null` into
+    // `undefined`.
     let has_body = !body.is_undefined();
     let body = if has_body { to_bytes(body)? } else { Vec::new() };
 

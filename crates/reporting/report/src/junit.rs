@@ -257,6 +257,7 @@ fn threshold_outcome(threshold: &ThresholdView, job_verdict: Verdict) -> CaseOut
     }
 
     // A threshold can pass without a value, if its metric has no samples.
+    // Where k6 assumes 0 for such a metric, that is the value, so the case is not skipped.
     if threshold.passed {
         return match threshold.value {
             Some(_) => CaseOutcome::Passed,

@@ -134,7 +134,7 @@ pub fn outline_with(
     assumptions: Assumptions,
     estimate: &dyn Fn(&Workflow) -> IterationEstimate,
 ) -> Outline {
-    // Each workflow follows its dependencies. Only a plan with a cycle has no such order.
+    // Each workflow follows its dependencies. A valid plan has no cycle, so this order exists.
     let order = plan.start_order().unwrap_or_default();
     let periods = schedule(plan, &order);
     let latency = Duration::from_millis(assumptions.latency_ms);
@@ -419,6 +419,8 @@ fn corner_points(load: &Load) -> Vec<Point> {
         | Load::PerVuIterations { vus, .. }
         | Load::SharedIterations { vus, .. }
         | Load::ExternallyControlled { vus, .. } => {
+            // With a fixed number of iterations, the duration is only an upper limit. For an
+            // externally controlled load, `vus` is only the initial number.
             points.push(Point::of_vus(Duration::ZERO, *vus));
             points.push(Point::of_vus(load.duration(), *vus));
         }

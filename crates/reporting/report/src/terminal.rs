@@ -43,7 +43,8 @@ pub fn wrapped_summary_text(result: &JobResult) -> String {
     text
 }
 
-/// Writes all sections in order. Those that can be long are limited, and say how much they omit.
+/// Writes all sections in order. Errors, workers, and metrics are limited, with a count of those
+/// that are omitted.
 fn lay_out(result: &JobResult, wrapping: Wrapping) -> String {
     let view = ReportView::of(result);
     let mut screen = Screen::new(wrapping);
@@ -65,7 +66,7 @@ fn lay_out(result: &JobResult, wrapping: Wrapping) -> String {
     write_table(&mut screen, &view.datacenters, usize::MAX);
     write_table(&mut screen, &view.workers, ROWS_MAX);
 
-    // A k6 script has already printed its metrics in k6's format.
+    // A k6 script has its own summary, which lists its metrics.
     if !result.plan.policies().prints_own_summary {
         let (shown, omitted) = view.metrics.split_at(view.metrics.len().min(METRICS_MAX));
         if !shown.is_empty() {

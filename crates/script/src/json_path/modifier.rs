@@ -50,6 +50,7 @@ impl<'p> Modifier<'p> {
         // values are JSON text, so the key of a child still has its quotes.
         let is_scalar = !json.is_empty() && !json.starts_with(['{', '[']);
         match self.name {
+            // `@valid` checks nothing here. `json_path::find` has already rejected an invalid body.
             "@this" | "@valid" => json.to_owned(),
 
             // A scalar counts as a list of one item, and an item without a key gives `null`.

@@ -30,11 +30,13 @@ pub fn error_table(errors: &[ErrorSummary]) -> Table {
     ];
     let mut table = Table::new("Errors", &columns);
 
+    // The most frequent errors come first, so a view that limits its rows keeps them.
     for error in errors {
         // An example is useless if it is empty or only repeats the cause.
         let examples = [&error.recent_example, &error.first_example];
         let example = examples.into_iter().find(|example| !error.cause.contains(example.as_str()));
-        // `fraction` is relative to the step's requests. The times count from the job's start.
+        // `fraction` is relative to the step's completed requests. The times count from the job's
+        // start.
         table.rows.push(vec![
             Cell::text(&error.step),
             Cell::text(&error_name(error)),

@@ -104,6 +104,8 @@ pub(super) fn worker_table(summary: &Summary) -> Table {
     let after_warmup = summary.after_warmup.as_ref().map(|after| &after.workers[..]);
     for worker in without_warmup(&summary.workers, after_warmup, &mut table) {
         let mut name = worker.name.clone();
+        // In a large cluster, the last row combines all unlisted workers. Its `datacenter` is empty
+        // if they are in several.
         if summary.datacenters.len() > 1 && !worker.datacenter.is_empty() {
             name += &format!(" ({})", worker.datacenter);
         }

@@ -61,7 +61,8 @@ pub(super) fn rows(thresholds: &[ThresholdView], headline: &str) -> Vec<Threshol
             // The threshold has been failing since this time, which counts from the job's start.
             remarks.push(format!("detected at {}", job_time(since_ms)));
         }
-        // Hyperscale adds implicit thresholds. They can fail a test, but cannot make it pass.
+        // Hyperscale adds implicit thresholds, such as a limit on failed iterations. They can fail
+        // a test, but cannot make it pass.
         if threshold.is_implicit {
             remarks.push("(implicit)".to_owned());
         }

@@ -53,6 +53,7 @@ pub(super) fn beside_headline(result: &JobResult, headline: &str) -> Vec<String>
         warnings.push(format!("workers reported {requests} too late to be counted"));
     }
     // Scrape problems say why metrics that the target itself publishes are missing.
+    // Script warnings say what did not work as the script may expect.
     warnings.extend(summary.scrape_problems.iter().chain(&summary.script_warnings).cloned());
 
     // `plain` makes a text safe to print: the result has no control characters.
