@@ -131,6 +131,7 @@ pub fn shrink(seed: u64, options: &Options) -> Options {
     }
 
     // Skip blocks of consecutive faults, from large blocks down to single faults.
+    // The mask covers the first 128 faults; later ones are never skipped.
     for width in [32, 16, 8, 4, 2, 1] {
         let block = (1u128 << width) - 1;
         for first in (0..u128::BITS).step_by(width) {
@@ -223,6 +224,7 @@ pub fn run(seed: u64, options: &Options) -> Outcome {
 
 /// The command line that runs one seed with these options.
 fn replay_command(seed: u64, options: &Options) -> String {
+    // The `sweeps` profile is optimized, but keeps all assertions.
     let mut command =
         format!("cargo run --profile sweeps -p hyperscale-sim -- --seeds {seed}..{}", seed + 1);
     if options.kind != Kind::Local {

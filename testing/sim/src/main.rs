@@ -133,6 +133,8 @@ fn parse_seeds(text: &str) -> Result<Range<u64>, ArgumentError> {
 
 /// Injects each mutation in turn, and prints how many seeds it takes to detect it.
 /// A mutation is a deliberate bug, which some invariant must detect.
+/// Some need the scripted faults of `directed/`, so they may stay unseen here; `tests/mutations.rs`
+/// lists them.
 fn try_mutations(arguments: &Arguments) -> ExitCode {
     let mut unseen = 0u8;
     for &mutation in Mutation::ALL {

@@ -158,7 +158,9 @@ pub(crate) struct Oracle {
     committed: Vec<CommittedFacts>,
     deadline_checkers: Vec<DeadlineChecker>,
     sharing_checkers: Vec<SharingChecker>,
+    /// The scenario's core sizing, core limit, and overload of managers.
     sharing: Sharing,
+    /// Determines which attempts behave unusually, for example by stalling.
     quirks: Quirks,
     /// Time for which gates keep a job in their ledger after its end.
     retention: Duration,

@@ -119,8 +119,8 @@ impl Host {
         for output in ledger_outputs {
             match output {
                 LedgerOutput::Committed { index, entry, proposal } => {
-                    // Both effects are for the oracle: `Logged` gives it the entry, and `Decided`
-                    // says that the committed state may have changed.
+                    // The oracle checks a gate's entries through `Logged`. It acts on `Decided`
+                    // only for managers.
                     effects.push(Effect::Logged { index, entry: entry.clone() });
                     gate.handle(now, Input::Committed { index, entry, proposal });
                     effects.push(Effect::Decided);
@@ -202,7 +202,7 @@ impl Host {
             }
             Output::FetchHistory { from } => effects.push(Effect::FetchHistory { from }),
 
-            // Writes to the disk.
+            // Writes to the disk. They are durable at once, so a crash does not undo them.
             Output::StoreBlob { hash, bytes } => {
                 self.disk.content_mut().blobs.insert(hash, bytes);
             }
@@ -216,6 +216,7 @@ impl Host {
                 }
             }
             // A checkpoint has a job's metrics, and each change adds to the last checkpoint.
+            // `mark` is the version of the metrics after the change.
             Output::StoreChange { job, mark, change } => {
                 if let Some((_, changes)) = self.disk.content_mut().checkpoints.get_mut(&job)
                     && !self.has(Mutation::LoseChanges)
@@ -234,6 +235,7 @@ impl Host {
             }
 
             // Exits and errors. The simulator corrupts no data, so unreadable data is a bug.
+            // `Leave` asks the driver to drain the gate, but a simulated gate stops at once.
             Output::Removed | Output::Leave => return ControlFlow::Break(()),
             Output::Outdated => {
                 // The gate has found that its disk is an old copy, so it must be replaced.

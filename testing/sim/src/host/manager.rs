@@ -61,6 +61,7 @@ impl Host {
                 channel.assemblies.remove(&peer);
                 manager.handle(now, Input::ManagerConnected { manager: peer });
             }
+            // The incarnation grows with each start, so the manager can recognize a restart.
             Stimulus::Opened { peer: worker, incarnation, .. } => {
                 manager.handle(now, Input::WorkerConnected { worker, incarnation });
             }
@@ -151,6 +152,7 @@ impl Host {
             }
             LedgerOutput::Confirmed { until } => {
                 // A majority has confirmed this leader, whose lease lasts until this time.
+                // The time is on the node's own clock.
                 self.confirmed_until = until;
                 let is_endless = self.has(Mutation::ServeUnconfirmed)
                     || self.has(Mutation::IgnoreLeadershipLoss);
@@ -231,6 +233,7 @@ impl Host {
             }
 
             // Exits and errors. The simulator corrupts no data, so unreadable data is a bug.
+            // `Leave` asks the driver to drain the manager, but a simulated one stops at once.
             Output::Removed | Output::Leave => return ControlFlow::Break(()),
             Output::Outdated => {
                 // The manager has found that its disk is an old copy, so it must be replaced.
@@ -240,7 +243,8 @@ impl Host {
             Output::Halt(unreadable) => {
                 effects.push(Effect::Violation(violation!(Unnumbered, "{unreadable:?}")))
             }
-            // The sender may have been declared lost while its response was in flight.
+            // This event also occurs without corruption, when a node lacks a blob that the manager
+            // has requested from it.
             Output::Event(Event::Malformed { what: "blob", .. }) => {}
             Output::Event(Event::Malformed { what, error }) => {
                 effects.push(Effect::Violation(violation!(Unnumbered, "manager: {what}: {error}")));

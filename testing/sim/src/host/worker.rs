@@ -35,13 +35,14 @@ impl Host {
             Stimulus::Message { from, message } => {
                 worker.handle(now, Input::Message { from, message });
             }
+            // A worker has no input for deaths that gossip reports. The others are for gates.
             Stimulus::Request { .. }
             | Stimulus::Abandoned { .. }
             | Stimulus::HistoryFetched { .. }
             | Stimulus::Gone { .. } => {}
             // A draining worker finishes or hands over its attempts, and then leaves.
             Stimulus::Drain => worker.handle(now, Input::Drain),
-            // The host has one timer for the worker and the engine, so only one may be due.
+            // The timer fires at the earlier of the two deadlines, so each is checked separately.
             Stimulus::Tick => {
                 if worker.next_deadline().is_some_and(|at| at <= now) {
                     worker.handle(now, Input::Tick);

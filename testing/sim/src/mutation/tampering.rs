@@ -119,6 +119,7 @@ impl Tampering {
             (Mutation::WaitAlone, GateToManager::OfferPart(offer)) => offer.is_shared = false,
 
             // A stop with a higher fencing token than the first offer comes from a later owner.
+            // The owner is the gate that runs the job.
             (Mutation::LoseCancel, GateToManager::OfferPart(offer)) => {
                 self.first_fences.entry(offer.part.job).or_insert(offer.fence);
             }
@@ -316,13 +317,13 @@ fn tamper_assignment(mutation: Mutation, assignment: &mut Assignment) {
             assignment.steering.amount = None;
         }
         // Without batches, the attempt has a fixed share of the iterations. `rows.until` is the end
-        // of its lease on them.
+        // of its lease on them. Unless the workflow has unique rows, zero turns that lease off.
         Mutation::RepeatIterations if assignment.rows.batches.is_none() => {
             assignment.iterations_done = 0;
             assignment.rows.until = 0;
         }
         // `load_sent` is how far earlier attempts may have run the schedule, so zero repeats their
-        // load. Only a shard that was split from others has ancestors.
+        // load. A shard has ancestors if it continues a split shard or a lost datacenter.
         Mutation::RelieveEarly => assignment.load_sent = Duration::ZERO,
         Mutation::SplitEarly if assignment.ancestor_attempts > 0 => {
             assignment.load_sent = Duration::ZERO

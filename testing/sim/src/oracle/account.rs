@@ -94,8 +94,8 @@ impl AccountCheck<'_> {
         }
 
         let allowed_excess = if !matches!(workflow.load, Load::Once { .. }) {
-            // The amount of a gap is estimated from the last scale setting, which may be below an
-            // earlier one.
+            // The amount of a gap (a period of missing load) is only estimated from the committed
+            // scale levels, so this allows for the maximum scale.
             account.missing * (max_scale(workflow) - 1.0)
         } else if summary.datacenters.iter().any(|datacenter| datacenter.missing) {
             f64::INFINITY // A missing datacenter has not reported its repetitions.

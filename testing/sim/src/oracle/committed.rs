@@ -132,6 +132,7 @@ impl CommittedFacts {
         let Some(plan) = plan else { return Ok(()) };
         let Some(planned) = plan.workflow(index) else { return Ok(()) };
         let placed = PlacedWorkflow { id, part, index, workflow, planned };
+        // A split appends shards, so a new count means that there are new slices to check.
         if self.placed.insert((id, index, workflow.shards.len())) {
             placed.check_slices()?;
             placed.check_dependencies()?;
@@ -233,6 +234,7 @@ fn check_allocations(state: &State, hosts: &Hosts) -> CheckResult {
     let mut allocations = BTreeMap::new();
 
     for (id, attempt) in state.open_attempts() {
+        // `hosts` also has the workers that have left.
         let host = hosts.get(&attempt.worker);
         let cores = host.map_or(u32::MAX, |host| host.cores);
         // Attempts from before the worker's restart hold no cores.
@@ -333,7 +335,8 @@ impl PlacedWorkflow<'_> {
             && load.kind() == LoadKind::Iterations
             && *status == EndStatus::Completed
             && ended_at + TIME_LIMIT_MARGIN < started + load.duration();
-        // With work pools, what others held may have come back since; WRK-2 covers these loads.
+        // With work pools, other attempts may have returned work since this workflow ended, so
+        // `work.rs` checks these loads instead.
         // `free_draws` is `Some` exactly if the workflow takes its rows or iterations from pools.
         if !has_completed_early || part.free_draws(index).is_some() {
             return Ok(());
@@ -344,6 +347,7 @@ impl PlacedWorkflow<'_> {
             let done = shard.iterations_used(load);
             let wanted = load.total_due(&shard.slice);
             // VUs stop when the unique rows are used up.
+            // `part.rows` covers all rows, unless each datacenter runs the whole load.
             let available_rows = UniqueRows::of(plan, index).draws(&shard.slice.within(&part.rows));
             // `rows_end` is the first row of the shard that none of its attempts can have used.
             if shard.rows_end() < available_rows && done < wanted {

@@ -70,6 +70,8 @@ impl DeadlineChecker {
 
             // The time of a stop counts even if the datacenter has not accepted the part yet.
             let stops = self.record_stops(context.now, id, job);
+            // A returned part can come back under a new index. Only the job's first part in the
+            // datacenter's state is checked.
             if let Some((&part_id, part)) =
                 context.state.parts.iter().find(|(part, _)| part.job == id)
             {
@@ -110,6 +112,7 @@ impl DeadlineChecker {
         if part.steering.is_paused && state.parts.len() > 1 {
             self.lenders.insert(part_id);
         }
+        // A leader commits the steering that resumes a part only once all of its load has cores.
         let may_wait = self.lenders.contains(&part_id) || prepares_moved_load(part);
 
         // The deadline restarts with each new version, and while the part may be unable to resume.
@@ -182,6 +185,7 @@ impl Stop {
             }
         }
 
+        // The manager's `stop_limit` applies to all load of the part, including its cleanup.
         if must_end_part && now > delivered_by + STOPPED_WITHIN + SLACK {
             return Err(violation!(
                 Unnumbered,

@@ -79,7 +79,7 @@ fn check_managers_agree(hosts: &Hosts, dc_index: usize) -> CheckResult {
 
 /// Checks that a node holds no checkpoints, parts, metrics, or cores of finished jobs.
 fn check_resources_released(host: &Host) -> CheckResult {
-    // The disk of a lost node is never cleaned up.
+    // A node that has left permanently (`is_leaving`) never cleans up its disk.
     if let Some(job) = host.disk.content().checkpoints.keys().next()
         && !host.is_leaving
     {

@@ -122,6 +122,7 @@ impl Oracle {
             self.allowed_steerings(excused_until, at, id.shard.part_id());
         let truth = self.attempts.entry(id).or_default();
 
+        // These versions are the datacenter's `load_version`, not the gates' `Steering::version`.
         if sent.steering_version < truth.steering_version.max(required_version) {
             return Err(violation!(
                 LoadWithinPlan,

@@ -33,6 +33,7 @@ impl Oracle {
             return Ok(()); // A manager is forwarding the delta.
         }
 
+        // These totals already include the subsets in `due_elsewhere`.
         let stats = &delta.stats.stats;
         let requests = stats.requests();
         if stats.outcomes().total() != requests {
