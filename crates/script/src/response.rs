@@ -69,7 +69,8 @@ pub(crate) fn register<'js>(host: &HostObject<'_, 'js>) -> Result<()> {
     register_fields(&response.add_object("fields")?)
 }
 
-/// Adds a getter for each field. A getter takes the script's response object as its argument.
+/// Adds the getters of the fields that are converted on demand; `create` sets `status` directly. A
+/// getter takes the script's response object as its argument.
 fn register_fields<'js>(fields: &HostObject<'_, 'js>) -> Result<()> {
     macro_rules! getter {
         ($name:literal, |$ctx:ident, $response:ident| $value:expr) => {

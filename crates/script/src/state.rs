@@ -109,6 +109,7 @@ impl VuState {
             ran_out_of_memory: Cell::new(false),
             gc_threshold: Cell::new(GC_THRESHOLD_MIN),
 
+            // This is the zero of the clock for the script's timers and group durations.
             program_created_at,
             exports: RefCell::default(),
             last_argument: RefCell::default(),

@@ -38,6 +38,7 @@ pub(crate) fn run(call: &Call<'_>) -> Result<Vec<u8>> {
 /// Derives `call.size` bits from a password.
 fn run_pbkdf2(call: &Call<'_>) -> Result<Vec<u8>> {
     let [password, salt] = call.inputs();
+    // `js/webcrypto` has checked that the length is a multiple of 8.
     let key_bytes = call.size as usize / 8;
     if key_bytes > DERIVED_BYTES_MAX {
         return Err(CryptoError::DerivedLength { max_bits: DERIVED_BYTES_MAX * 8 });

@@ -78,6 +78,7 @@ impl Thrown {
             message = format!("{message} (add `{import}`)");
         }
 
+        // `js/errors.js` has already mapped the positions to the user's source files.
         let stack = exception.stack().unwrap_or_default();
         let frames = stack.lines().filter_map(|line| line.trim().strip_prefix("at "));
         Self {

@@ -311,6 +311,7 @@ impl ExportCall {
         // `call_export` is our JavaScript wrapper, which prepares the VU and calls the function.
         // `settle` runs the event loop, and replaces a promise with its result.
         // The wrapper sets `__ITER` to `iteration`; the script's function gets only `argument`.
+        // JavaScript keeps its own copy of `group`, for nested groups and the tags of connections.
         let arguments = (function, argument, iteration, group, resets_event_loop);
         let result: Value<'_> = self.entry_points.call_export.get(ctx)?.call(arguments)?;
         let result = settle(ctx.clone(), result, self.entry_points.handle_event.get(ctx)?)?;

@@ -169,11 +169,13 @@ impl World {
         while voters.len() < count {
             // The node starts either with a list of all nodes or as a spare.
             // `founders` is the number of nodes with which it would create a ledger; 0 only joins.
+            // It creates no second ledger either way: only the lowest ID may create one.
             let founders = if self.changes.random.chance(0.5) { count } else { 0 };
             // `join` only adds the host and its links; the node is not a voter yet.
             let node = self.join(role, dc_index, founders);
             let pause = Duration::from_millis(self.changes.random.below(10_000));
             self.schedule(pause, Event::Start { node });
+            // A new node has the highest ID, so the list stays sorted, as `votes_among` requires.
             voters.push(node);
         }
         self.note(|| format!("the voters change to {voters:?}"));

@@ -203,10 +203,13 @@ impl Submission {
                 steer.map_or(Observation::Nothing, |steer| Observation::Steered {
                     job: view.job,
                     pause: steer.pause,
+                    // The oracle looks for a committed change that scales this number of workflows.
                     scaled: steer.scale.len(),
                 })
             }
             (Purpose::Steer, Reply::Error(error)) if error.kind != RequestErrorKind::NotReady => {
+                // The gate also refuses an invalid amount, such as one above the ceiling. The
+                // client then skips all remaining changes as well.
                 self.steered = self.test.steers.len(); // It is stopping or has ended.
                 Observation::Nothing
             }
@@ -226,6 +229,7 @@ impl Submission {
                 if error.kind == RequestErrorKind::NotFound =>
             {
                 // The job ended and expired while the client was not watching.
+                // The client still requests its results, which gates keep on their disks.
                 self.is_over = true;
                 self.cancels.clear();
                 Observation::Nothing

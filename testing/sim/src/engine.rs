@@ -184,6 +184,7 @@ impl Engine {
             EngineCommand::Supply { attempt, batches, supply } => {
                 self.step(now, attempt);
                 if let Some(run) = self.runs.get_mut(&attempt) {
+                    // `supply` says whether the work pools have more to give after these batches.
                     run.add_supply(&batches, supply);
                 }
             }
@@ -198,6 +199,7 @@ impl Engine {
             EngineCommand::Stop { attempt, mode, within } => self.stop(now, attempt, mode, within),
             // The attempt starts iterations up to the time `at` of its schedule, and then stops.
             // Another attempt continues the load from there.
+            // The model ignores `within`: `end_if_due` chooses how long the attempt takes to stop.
             EngineCommand::HandOver { attempt, at, within: _ } => {
                 self.end_stall(now, attempt);
                 if let Some(run) = self.runs.get_mut(&attempt) {
@@ -241,8 +243,9 @@ impl Engine {
         self.runs.insert(attempt, Run::new(now, ready_at, preparation, quirk, self.route.clone()));
     }
 
-    /// Stops an attempt. `finally` steps use all of the time `within`; without them, a graceful
-    /// stop takes up to two seconds, and any other stop is immediate.
+    /// Stops an attempt. `finally` steps get the time `within`, unless the mode is `Kill`. Without
+    /// them, a graceful stop takes up to two seconds, and any other stop is immediate. With a
+    /// modeled target, the attempt ends earlier once it has no requests in flight.
     fn stop(&mut self, now: Time, attempt: AttemptId, mode: StopMode, within: Duration) {
         self.end_stall(now, attempt);
         let drain_ms = self.random.below(2_000);
@@ -301,6 +304,7 @@ impl Engine {
                         self.events.push(EngineEvent::Progress {
                             attempt: id,
                             steps: now.as_nanos(),
+                            // The model runs no `setup()` whose time limit could be extended.
                             setup_extensions: 0,
                         });
                     }
@@ -345,6 +349,7 @@ impl Engine {
         }
 
         // A lost core may not have reported its progress.
+        // Without `draws_made`, the leader counts all draws that the attempt holds as used.
         let is_known = !is_core_lost || self.random.chance(0.5);
         let draws_made = is_known.then(|| run.draws_made());
         // These are placeholders for the values that the workflow passes on to later workflows.

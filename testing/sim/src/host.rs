@@ -186,6 +186,7 @@ pub(crate) struct Host {
     pub(crate) dc_index: Option<usize>,
     /// Number of times the node has been started.
     pub(crate) boot: u64,
+    /// Number of cores for load; 0 for a gate or manager.
     pub(crate) cores: u32,
     pub(crate) clock: Clock,
     pub(crate) disk: Disk,
@@ -210,7 +211,7 @@ pub(crate) struct Host {
     /// The node's state if it crashed while emitting outputs: peers may already have seen its
     /// commits.
     pub(crate) crashed_node: Option<Node>,
-    /// The version of the last electorate that the ledger reported.
+    /// The version of the last electorate (the voters and spares) that the ledger reported.
     pub(crate) electorate_version: u64,
     settings: Settings,
     /// Number of consecutive ticks that have left the deadline in the past.
@@ -325,6 +326,7 @@ impl Host {
         seed: u64,
         engine: Engine,
     ) -> Vec<Effect> {
+        // The world drops frames and requests that were addressed to an earlier boot.
         self.boot += 1;
         self.clock = clock;
         // Managers get this number with a worker's connection, and so recognize its restart.

@@ -78,6 +78,7 @@ fn run_with_hash<D: Digest + FixedOutputReset + AssociatedOid>(call: &Call<'_>) 
         label => Oaep::<D>::new_with_label(label),
     };
     // Only RSA-PSS uses `size` here. Unlike the size of a key, it is in bytes.
+    // It is the script's `saltLength`, or 0 if that is missing.
     let salt_bytes = call.size as usize;
     let pss = Pss::<D>::new_with_salt(salt_bytes);
     let pkcs1 = Pkcs1v15Sign::new::<D>();

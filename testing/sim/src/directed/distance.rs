@@ -19,7 +19,7 @@ fn wide(one_way: Duration, tests: Vec<Test>) -> World {
 
 #[test]
 fn tmo_07_distant_nodes_are_not_considered_late_or_dead() {
-    // Round trips take 260 to 560 ms, 400 ms on average.
+    // Each link adds up to 20 ms before jitter, so round trips take about 260 to 600 ms.
     let one_way = Duration::from_millis(130);
     let jobs = (0..8).map(|n| test(n, 10 + n as u64 * 4, arrivals(10.0, seconds(10)))).collect();
     let mut world = wide(one_way, jobs);
@@ -100,7 +100,7 @@ fn parts_of_a_job_start_at_once_however_far_apart_their_datacenters_are() {
         of_job[&true].as_nanos() as f64 / 1e6 - of_job[&false].as_nanos() as f64 / 1e6
     };
     let late: Vec<f64> = starts.values().map(late).collect();
-    // A message to the far datacenter takes 150 to 300 ms, and the sender cannot know the exact
-    // delay.
+    // The gate delays the near part by half the difference between the mean round-trip times. An
+    // error remains, because a message to the far datacenter takes anywhere from 150 to 300 ms.
     assert!(late.iter().all(|ms| ms.abs() <= 100.0), "{late:?}");
 }

@@ -194,6 +194,7 @@ fn bpr_05_an_overloaded_leader_gets_longer_windows_refuses_new_parts_and_loses_n
     );
     let count = |name| during(CALM + 4, CALM + 30).filter(|message| message.name() == name).count();
     assert_eq!(count("part_accepted"), 0);
+    // An overloaded leader reports every 3 s instead of every second: about 9 times in these 26 s.
     assert!(count("part_refused") > 0 && count("part_report") < 12, "{}", count("part_report"));
     assert_eq!((outcome["test-0"].requests, outcome["test-0"].partial), (630, false));
     assert_eq!((outcome["test-1"].requests, outcome["test-1"].partial), (45, false));

@@ -88,7 +88,8 @@ fn dsp_07_a_waiting_job_gets_its_cores_at_the_predicted_time() {
 
 #[test]
 fn dsp_07_a_waiting_job_moves_to_free_cores_and_counts_once() {
-    // Both datacenters are booked for a long time, but the one without a queue frees up early.
+    // Two long jobs fill both datacenters, so the short jobs wait. Canceling the first job frees
+    // its datacenter much earlier than predicted.
     let mut jobs = vec![wide(0, 4, 200), wide(1, 7, 200), wide(2, 12, 10), wide(3, 18, 10)];
     jobs[0].cancel = Some(crate::scenario::jobs::Cancel {
         after: seconds(30),

@@ -114,6 +114,7 @@ impl World {
 
     /// Cuts one gate off from a datacenter, in one or both directions, for up to three minutes.
     /// Other gates still reach it, so delays are excused only until jobs have moved.
+    /// This fault is enabled only in worlds with at least three gates and without resizes.
     pub(super) fn cut_gate(&mut self) {
         if self.now < self.cut_gate_until {
             return; // Two such cuts could leave no gate that reaches a datacenter.

@@ -274,6 +274,7 @@ impl World {
             // The client's request IDs count up from 1, so these cannot collide with them.
             let id = RequestId(u64::MAX - self.now.as_nanos());
             let gate = pick(&mut self.random, self.gates.len());
+            // A removal keeps the number of voters, so the leader gives the vote to the new node.
             self.ask_gate(gate, Stimulus::Request { id, request: Request::Remove { node } });
         }
     }
