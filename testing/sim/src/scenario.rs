@@ -71,7 +71,9 @@ impl Scenario {
         let (gates, datacenters) = match kind {
             // One gate, one manager, and up to eight workers.
             Kind::Local => (1, vec![Datacenter::draw(&mut random, 1, 8)]),
+            // Twin runs do not get here; they build their scenarios in `twins/case.rs`.
             Kind::Cluster | Kind::Twins => draw_cluster(&mut random),
+            // Each seed gets the same three gates and two datacenters, with two cores per worker.
             Kind::Reference => {
                 let datacenter = Datacenter { managers: 3, workers: vec![2; 4] };
                 (3, vec![datacenter; 2])

@@ -75,6 +75,7 @@ impl Sharing {
     /// With sharing, jobs get only the cores that they need, and `tests` are changed in place to
     /// vary their demand.
     pub(crate) fn draw(seed: u64, with_faults: bool, tests: &mut [Test]) -> (Self, Quirks) {
+        // The XOR separates this stream from the operator's, which uses the same rotation.
         let mut random = SplitMix::new(seed.rotate_left(56) ^ 0x5a);
         if random.chance(0.5) {
             return (Self::NONE, Quirks::default());
@@ -123,6 +124,7 @@ fn vary_demand(random: &mut SplitMix, test: &mut Test, cores_max: u32) {
     // Of six tests, one requests cores and one workers. These two and a third keep the cores that
     // their workflows request. The other three request nothing.
     let choice = random.below(6);
+    // `cores_max` is the client's limit, and gates refuse a test that requests more cores.
     plan.run.cores = (choice == 0).then(|| between_u32(random, 1, 5).min(cores_max));
     plan.run.workers = (choice == 1).then(|| between_u32(random, 1, 3).min(cores_max));
 

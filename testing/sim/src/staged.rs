@@ -75,6 +75,7 @@ pub(crate) fn scenario(gates: usize, datacenters: Vec<Datacenter>, tests: Vec<Te
         // Each job takes all free cores, and no manager is overloaded.
         sharing: Sharing::NONE,
         // The test injects faults, so the checks for fault-free runs must not apply.
+        // Any interval above 0 turns them off, and schedules no fault while no kind is enabled.
         faults: Faults { mean_interval_ms: 1, ..Faults::default() },
         // The tests end their faults themselves, and stop when the last job has ended.
         calm: at(1_000),

@@ -196,6 +196,8 @@ impl World {
             self.now = self.now.max(next.map_or(self.now + FINISHED_WITHIN, Next::at));
 
             if self.is_calm {
+                // `latest_job_end` allows for each job's deadline, and for workflows that start
+                // after it.
                 let deadline = *deadline
                     .get_or_insert_with(|| self.oracle.latest_job_end(self.now) + FINISHED_WITHIN);
                 if self.is_quiet() {
@@ -305,11 +307,12 @@ impl World {
                 }
             }
             Event::AtClient { id, reply } => self.reply_to_client(id, &reply),
-            // A gate has finished copying the job results of another gate.
+            // A gate's fetch of another gate's job results ends; it fails if they are disconnected.
             Event::Fetched { gate, boot, from, results } => {
                 self.end_fetch(gate, boot, from, results)
             }
             Event::Fault => self.inject_next_fault(),
+            // This crashes a leading manager or a gate that owns a job, and schedules itself again.
             Event::CrashLeader => self.crash_leader(),
             // A datacenter loses all or most of its managers with their disks, and later gets new
             // ones with an empty ledger.

@@ -128,6 +128,7 @@ impl Oracle {
     /// Checks a datacenter by the state of its newest leader, or of any manager if none leads.
     fn check_datacenter(&mut self, world: WorldView<'_>, dc_index: usize) -> CheckResult {
         // A datacenter that has lost most of its managers' disks can commit nothing.
+        // Its checks resume when new managers start with an empty ledger.
         if self.lost_ledgers.is_lost(dc_index) {
             return Ok(());
         }

@@ -50,6 +50,7 @@ impl Oracle {
             return Ok(());
         };
         let owner = (host.id, host.boot, fence);
+        // A part is the job's share in one datacenter; a move to another datacenter appends a part.
         let parts = gate.state().jobs.get(&job).map_or(0, |job| job.parts.len());
         let stages: Vec<u8> = view.workflows.iter().map(|(_, state)| stage(state)).collect();
 
@@ -92,6 +93,7 @@ impl Oracle {
                 }
             }
             Observation::Cancelled { job, workflow } => {
+                // `workflow` is `None` if the whole job was cancelled.
                 self.jobs.entry(*job).or_default().acknowledged_stops.push(workflow.clone());
             }
             // To steer is to pause, resume, or scale a job. `self.gates` is the oracle's copy of
@@ -103,6 +105,7 @@ impl Oracle {
                 // `scaled` is the number of workflows that the request has scaled.
                 let is_requested =
                     |steer: &Steer| steer.pause == *pause && steer.amounts.len() == *scaled;
+                // A job keeps all its steers, so a later one cannot have replaced this one.
                 if !committed.steers.iter().any(|(_, steer)| is_requested(steer)) {
                     return Err(violation!(
                         Durability,

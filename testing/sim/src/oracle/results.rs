@@ -93,6 +93,7 @@ impl Oracle {
         let mut acknowledged = 0;
         let mut has_all_parts = true;
         let mut has_lost_workers = false;
+        // A part is the job's share in one datacenter.
         for (_, end) in &job.parts {
             let Some(end) = end else {
                 return Err(violation!(Unnumbered, "{id} ended before its parts"));

@@ -101,6 +101,7 @@ impl<'a> Supplies<'a> {
         let own_part = reader.preparation.assignment.attempt.shard.part_id();
         // A pool is shared if its numbers can move between the job's parts in several datacenters.
         let (first_target, _) = &self.gates.jobs[&own_part.job].parts[0];
+        // All parts of a job have the same value of this flag.
         let is_shared = first_target.work_pools[index].is_shared;
         let can_supply = |part: PartId| {
             part == own_part || (is_shared && part.job == own_part.job && self.is_part_of_job(part))

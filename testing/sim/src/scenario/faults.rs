@@ -165,6 +165,8 @@ impl Faults {
         if kind == Kind::Cluster {
             faults.resize = operator.chance(0.3);
             faults.restore = operator.chance(0.25);
+            // These faults end only when the ledger has changed its voters or a node has caught up
+            // with it, and `lose_datacenter` destroys a ledger.
             let needs_lasting_ledger = faults.resize || faults.restore || faults.replace;
             faults.lose_datacenter = !needs_lasting_ledger && operator.chance(0.5);
         }

@@ -93,6 +93,7 @@ impl Test {
             (0..count).map(|index| draw_workflow(random, index, &mut steps)).collect();
         let thresholds = if random.chance(0.6) { vec![draw_threshold(random)] } else { Vec::new() };
         let priority = one_of(random, &[Priority::Low, Priority::Normal, Priority::High]);
+        // The deadline limits the job's duration, so a short one makes some jobs time out.
         let deadline =
             Duration::from_secs(if random.chance(0.3) { between(random, 5, 30) } else { 90 });
         let cancel = random.chance(0.35).then(|| draw_cancel(random, &workflows));
@@ -191,6 +192,7 @@ pub(crate) fn plain_workflow(name: String, load: Load) -> Workflow {
 fn draw_workflow(random: &mut SplitMix, index: usize, steps: &mut Vec<StepName>) -> Workflow {
     let number = u16::try_from(index).unwrap_or(0);
     let name = format!("w{index}");
+    // The modeled engine sends one request per iteration for each of these names.
     for step in 0..between(random, 1, 2) {
         steps.push(StepName {
             workflow: WorkflowIndex(number),
@@ -227,6 +229,7 @@ fn draw_workflow(random: &mut SplitMix, index: usize, steps: &mut Vec<StepName>)
 fn draw_load(random: &mut SplitMix) -> Load {
     let duration = Duration::from_millis(between(random, 1_000, 25_000));
     let vus = between_u32(random, 1, 12);
+    // The modeled engine ignores the distribution of arrivals.
     let distribution = Distribution::Even;
     let half = duration / 2;
 
@@ -311,6 +314,7 @@ fn draw_data(random: &mut SplitMix, plan: &mut Plan) -> Vec<Bytes> {
 
     for index in 0..sources {
         let rows = [between(random, 0, 30), between(random, 30, 400)][pick(random, 2)];
+        // Blobs are identified by their hash, so `index` keeps sources of equal length apart.
         let lines: String = (0..rows).map(|row| format!("[{index},{row}]\n")).collect();
         let blob: Bytes = lines.into_bytes().into();
         plan.data.push(DataSource {
@@ -319,6 +323,7 @@ fn draw_data(random: &mut SplitMix, plan: &mut Plan) -> Vec<Bytes> {
             rows,
             columns: None,
             pick: Pick::Unique,
+            // Only a source that stops must never repeat a row; `Recycle` starts over.
             on_end: if random.chance(0.85) { OnEnd::Stop } else { OnEnd::Recycle },
             per: hyperscale_plan::Per::Iteration,
             batch: None,
@@ -380,6 +385,7 @@ fn draw_steers(random: &mut SplitMix, plan: &Plan) -> Vec<SteerRequest> {
         }
     }
 
+    // A job that stays paused times out at its deadline, unless it is cancelled first.
     if is_paused && random.chance(0.8) {
         after += Duration::from_millis(between(random, 0, 9_000));
         steers.push(SteerRequest { after, pause: Some(false), scale: Vec::new() });

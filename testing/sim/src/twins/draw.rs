@@ -120,6 +120,7 @@ impl Case {
                 let rate = f64::from(vus) * PACE;
                 let duration = seconds(times.peak.end - times.peak.start);
                 let distribution = Distribution::Even;
+                // In the modeled engine, `max_vus` does not limit the rate.
                 let burst =
                     Load::ConstantArrivalRate { rate, duration, max_vus: 1_000, distribution };
                 self.add_workflow(burst, requests.into(), seconds(times.peak.start));
@@ -154,6 +155,7 @@ impl Case {
 
         // A workflow that starts late has requests only during the peak.
         let is_burst = !threshold.filter.is_everything() && !workflow.start_after.is_zero();
+        // `during` counts from the start of the job, not from the start of the workflow.
         let range = if is_burst { &times.peak } else { &times.watched };
         threshold.during = random.chance(0.4).then(|| (seconds(range.start), seconds(range.end)));
         if self.datacenters > 1 && random.chance(0.5) {

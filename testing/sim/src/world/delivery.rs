@@ -43,6 +43,7 @@ impl World {
 
         // A peer's status can prove to the receiver that it runs from an old copy of its disk.
         // `on_peer_status` ignores other messages, and falsifies the status under some mutations.
+        // A late copy is exempt, because it may predate the receiver's reports to that peer.
         let must_stop =
             !frame.is_late_copy && self.on_peer_status(from, frame.sender_boot, to, &mut message);
         self.deliver(from, to, message);
@@ -121,6 +122,7 @@ impl World {
         let Some(host) = self.hosts.get(&to) else { return };
         // This is the highest token that the receiver knew before this message. `on_command` then
         // raises the oracle's record of it, if the receiver is a worker.
+        // A leading manager's token is that of the commanded part in its committed state.
         let known_fence = self.oracle.known_fence(host, &message);
         let mut is_stale = false;
         if let Some(&mut fence) = fence_of(&mut message) {

@@ -36,6 +36,8 @@ impl World {
             ));
         }
 
+        // The simulated operator asks to remove lost gates and managers until their replacements
+        // vote. `operate` resizes ledgers and restores old disk copies.
         self.replace_lost();
         self.operate();
 
@@ -43,6 +45,7 @@ impl World {
         for GateRequest { gate, id, request } in requests {
             self.ask_gate(gate, Stimulus::Request { id, request });
         }
+        // The client abandons a request when its response has timed out.
         for (gate, id) in abandoned {
             self.ask_gate(gate, Stimulus::Abandoned { id });
         }

@@ -54,7 +54,8 @@ impl World {
         nodes.into_iter().for_each(|node| world.start(node));
 
         world.schedule(CLIENT_STEP, Event::ClientStep);
-        // All faults end at this time, after which the jobs must finish.
+        // No fault begins after this time, and the jobs must then finish. Cuts and freezes end at
+        // once, while crashed nodes restart as scheduled.
         let calm = world.scenario.calm;
         world.schedule(calm - Time::ZERO, Event::Calm);
         // This fraction of the frames is delayed by a retransmission; none is dropped.
@@ -84,6 +85,7 @@ impl World {
             client,
             // The simulated operator, which resizes ledgers and restores old disks.
             changes: Changes::new(seed),
+            // This records the stored job results, to check the gates' responses about past jobs.
             histories: Histories::default(),
             is_calm: false,
             queue: BTreeMap::new(),
@@ -93,6 +95,7 @@ impl World {
             is_traced: options.trace,
             violation: None,
             excused_until: ExcusedUntil::default(),
+            // Until this time, the `cut_gate` fault does not occur again.
             cut_gate_until: Time::ZERO,
             tampering: Tampering::new(options.mutation),
             quiet_since: None,
@@ -173,7 +176,8 @@ impl World {
 
     /// Starts a node that is down, with a new clock, and lets its links connect.
     pub(crate) fn start(&mut self, node: NodeId) {
-        // The node was removed from the voters while it was down.
+        // A gate or manager was retired while it was down, for example by a resize. A retired
+        // worker may start, but has no links left.
         if self.hosts.get(&node).is_some_and(|host| host.is_leaving && host.role != Role::Worker) {
             return;
         }
