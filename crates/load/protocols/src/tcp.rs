@@ -187,6 +187,7 @@ impl Protocol for Tcp {
 
         // The step's `until` or `bytes` ends the response. Without either, its length is 0, and
         // nothing is read. `searched` avoids scanning the same bytes for `until` again.
+        // If the response never ends, the engine cancels the call at the step's timeout.
         let mut searched = 0;
         let length = loop {
             if let Some(length) = call.response_length(&received, searched) {

@@ -134,6 +134,7 @@ impl Protocol for Udp {
 
         socket.send(&call.send).await.map_err(socket_failure)?;
         answer.trace.sent(call.send.len());
+        // If no reply arrives, the engine cancels the call at the step's timeout.
         if call.expects_reply {
             // `scratch` is the read buffer that all VUs of a core share.
             let read = socket.read(&session.shared.scratch).await.map_err(socket_failure)?;

@@ -121,6 +121,7 @@ impl History {
         let own = self.catalog()?;
 
         // A run is worth copying only if it would survive among the runs of both histories.
+        // The marks matter because the latest baseline of each test never expires.
         let mut both = other.clone();
         both.runs.extend(&own.runs);
         both.marks.extend_from_slice(&own.marks);
@@ -139,6 +140,7 @@ impl History {
             }
         }
 
+        // Job IDs sort by time, so the oldest run comes first.
         let offered = other.runs.keys().copied();
         Ok(offered.filter(|job| !own.runs.contains_key(job) && !expired.contains(job)).collect())
     }

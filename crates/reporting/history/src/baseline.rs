@@ -165,7 +165,7 @@ impl BaselineChain {
             accept(&mut comparison, &[MismatchKind::Steps, MismatchKind::Load]);
         } else if comparison.is_alarming() {
             // A usable run is inconclusive only because of its own comparison with a baseline. The
-            // doubt remains: the runs differ in a way that could hide a regression.
+            // doubt remains: a metric may have gotten worse, or the steps or the load differ.
             return Ok(false);
         }
 

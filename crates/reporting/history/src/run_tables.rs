@@ -101,6 +101,7 @@ fn insert_overview(
     // `cause` is the reason for an early end. `partial` means that load or metrics are missing, and
     // `generator.limited` that the load generator was the bottleneck.
     let summary = &result.summary;
+    // This is the client that submitted the job.
     let client = result.client.as_ref().map_or("", |client| client.as_str());
     let [p50, p95, p99, _max] = latency_columns(&summary.latency_us);
     let mut insert = transaction.prepare(

@@ -46,6 +46,7 @@ impl Sessions {
         let mut session = match reusable {
             Some(session) => session,
             None => {
+                // Boxing keeps the state of the handshake out of the future of every call.
                 let (dtls, handshake) =
                     Box::pin(shared.dialer.dtls(&call.origin, call.psk.as_ref(), scratch)).await?;
                 // UDP has no connect phase, so all of the time belongs to the handshake.

@@ -101,6 +101,7 @@ impl Format for Csv {
         }
 
         // Each row is a JSON object for a step, the load of a datacenter, or a metric.
+        // Late data appends another row for the same second, which supersedes the earlier row.
         for row in rows::from_batch(batch) {
             if self.layout == Layout::Basic {
                 self.warn_once_of_lost_details(&row);

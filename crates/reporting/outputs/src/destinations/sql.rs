@@ -72,6 +72,7 @@ impl LocalClient for Database {
     fn send<'a>(&'a mut self, lines: &'a [u8]) -> SendFuture<'a> {
         Box::pin(async {
             // Each line is one row as JSON. The details are the rows for the optional tables below.
+            // They are stored by key, so the later row wins if a message has a second twice.
             let details = Details::from_rows(&rows::parse(lines)?);
             let lines = String::from_utf8_lossy(lines);
             let json_array = format!("[{}]", lines.trim_end().replace('\n', ","));

@@ -104,6 +104,7 @@ impl Sender {
         }
 
         // Some formats end with a message, such as a webhook or Prometheus's stale markers.
+        // `Exporter::finish` sets `end` before it closes the queue, so there is no need to wait.
         let summary = end.borrow().as_ref().and_then(|end| end.summary.clone());
         let Some(summary) = summary else { return };
         let messages = self.format.encode_end(&summary);

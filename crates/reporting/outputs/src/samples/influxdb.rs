@@ -63,6 +63,7 @@ pub(super) fn read(
 ) -> Result<SampleOutput, SettingsError> {
     apply_argument(argument, variables)?;
     variables.reject_if_set("K6_INFLUXDB_PROXY", "name an address that needs no proxy")?;
+    // A variable that stays unread gets only a generic warning, so these two get their reasons.
     variables.warn_if_set("K6_INFLUXDB_PAYLOAD_SIZE", "it only applies to UDP");
     variables.warn_if_set("K6_INFLUXDB_CONCURRENT_WRITES", "one request is sent at a time");
 

@@ -81,6 +81,7 @@ impl SampleCounters {
         let over_limit = self.over_series_limit.load(SeqCst);
         let dropped = self.delivery.dropped.load(SeqCst);
         let sent = self.delivery.sent.load(SeqCst);
+        // A core counts a batch only after it has queued it, so `queued` can lag behind the rest.
         let unresolved = self.queued.load(SeqCst).saturating_sub(over_limit + dropped + sent);
         let pending = if has_ended { 0 } else { unresolved };
 

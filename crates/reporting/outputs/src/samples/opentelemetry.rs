@@ -83,6 +83,7 @@ fn uses_grpc(variables: &mut Variables) -> Result<bool, SettingsError> {
 /// a password.
 fn read_backend(variables: &mut Variables, is_grpc: bool) -> Result<Backend, SettingsError> {
     // `file` and `read_certificate` load the contents of the files that the variables name.
+    // Workers use these settings too, and may not have the files.
     let mut backend = Backend {
         url: read_url(variables, is_grpc)?,
         headers: read_pairs(variables, "K6_OTEL_HEADERS")?,
@@ -232,6 +233,7 @@ fn data_points(
         SampleUnit::Milliseconds => "ms",
         SampleUnit::Bytes => "By",
     };
+    // `now_ns` has only whole milliseconds, so it can precede the latest sample.
     let span_ns = [total.first_ns, now_ns.max(total.last_ns)];
     let point = |suffix: &str, kind, value: PointValue<'_>| DataPoint {
         instrument: Instrument { name: format!("{}{suffix}", metric.name), unit, kind },

@@ -195,6 +195,7 @@ impl Sender<'_> {
             connections.try_to_create_database(&self.counters.delivery).await;
         }
 
+        // The writer keeps its end of the queue open after the test, so this task must close it.
         let mut test_ended = std::pin::pin!(wait_for_end(end));
         let mut ticks = tokio::time::interval(interval);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);

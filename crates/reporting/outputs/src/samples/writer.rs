@@ -139,6 +139,7 @@ impl SampleSink for Distributor {
         // its last batch, so the sum is the current number on all cores.
         self.test.get_or_init(|| Arc::clone(&batch.test));
         self.vus.fetch_add(batch.vus_change, Relaxed);
+        // A core reports `vus_max` for the whole test, or 0 if it is unknown, so it is not summed.
         self.vus_max.fetch_max(batch.vus_max, Relaxed);
 
         // A batch may carry nothing but a change in the number of VUs.
