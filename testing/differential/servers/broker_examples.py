@@ -122,6 +122,9 @@ def a_durable_consumer_has_acknowledged_what_steps_have_received(server: Nats) -
     assert server.ask("CONSUMER.INFO.J.brief")["delivered"]["consumer_seq"] == 50
     assert sorted(server.ask("CONSUMER.NAMES.J")["consumers"]) == ["brief", "pickers"]
 
+    # The first pull must not wait for the server's first ping, which comes after 2 s.
+    server.runner.run_steps([(nats(**take, receive=1, wait="1500ms"), "ok")])
+
 
 @examples.on("rabbitmq")
 def each_unroutable_message_without_a_confirmation_fails_its_own_step(server: RabbitMq) -> None:

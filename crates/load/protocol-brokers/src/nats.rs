@@ -318,9 +318,11 @@ impl Nats {
         let prefetch = if options.pulls_once { None } else { Some(options.prefetch) };
         let consumer =
             PullConsumer { inbox, full_name, is_temporary, deliver_to, prefetch, consumed: 0 };
-        // The pull stays buffered until the next request, or until the background task wakes up.
         self.write(&consumer.pull_request(options.prefetch)?)?;
         self.consumers.push(consumer);
+
+        // No request may follow that would flush the pull, so the background task has to send it.
+        self.link.state.borrow_mut().wake_readers();
         Ok(())
     }
 
