@@ -262,7 +262,7 @@ fn a_long_job_keeps_a_worker_small_and_its_percentiles_close() {
 
     let latency = Tally::combined_row([&tally]).latency_us;
     assert!((latency.p50 / 2_500_000.0 - 1.0).abs() < 0.13, "{latency:?}");
-    assert!(encode_value(&(tally, group)).unwrap().len() < 1_200);
+    assert!(hyperscale_wire::encode_value(&(tally, group)).unwrap().len() < 1_200);
 }
 
 /// A job on equal workers, with a ramp, an outage, bursts on single workers, two kinds of requests,
