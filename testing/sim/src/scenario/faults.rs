@@ -126,7 +126,8 @@ impl Faults {
     }
 
     /// Enables each kind with its own probability. `random` is the scenario's main stream, and
-    /// `operator` is the stream for the actions of the simulated operator.
+    /// `operator` is the stream for the actions of the simulated operator. `kind` is the shape of
+    /// the cluster: only `Cluster` has random numbers of gates and managers.
     pub(super) fn draw(
         random: &mut SplitMix,
         operator: &mut SplitMix,

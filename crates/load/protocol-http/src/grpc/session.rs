@@ -58,7 +58,8 @@ impl Session {
                 let stream = Stream::open(core, method, answer).await?;
                 // This drops, and so cancels, an earlier stream with the same ID.
                 self.streams.insert(id, stream);
-                // A test file's step ends here without a response, so it measures no latency.
+                // A test file's step ends here without a response. Its duration is recorded, but
+                // the combined latency of several steps normally leaves it out.
                 answer.trace.is_one_way.set(id == TEST_FILE_STREAM);
             }
 

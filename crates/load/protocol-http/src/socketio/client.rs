@@ -105,7 +105,8 @@ impl Client {
         let from = if emit.is_some() { self.connection.next_sequence() } else { OLDEST_MESSAGE };
         if let Some(Emit { data, wants_ack }) = emit {
             self.connection.ensure_open()?;
-            // The duration of a step that only sends says nothing about the target.
+            // The duration of a step that only sends says nothing about the target. It is recorded,
+            // but the combined latency of several steps normally leaves it out.
             answer.trace.is_one_way.set(!wants_ack && expect.is_none());
 
             // An ID asks the server to acknowledge the event.
