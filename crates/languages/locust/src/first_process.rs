@@ -41,6 +41,7 @@ pub struct Invocation {
 #[derive(Debug, Deserialize)]
 pub struct Options {
     /// The flags of Hyperscale with their values, unless the file defines them itself.
+    #[serde(rename = "own")]
     pub hyperscale_flags: Vec<String>,
     /// The value of `--processes`; -1 for all cores.
     pub processes: Option<i32>,
