@@ -69,6 +69,7 @@ fn outcome(text: &str) -> Result<RunOutcome, UnknownOutcome> {
 
 pub(crate) async fn history(args: HistoryArgs) -> Result<Exit, Failure> {
     // The flag `--gate` conflicts with these flags, but its variable does not. Clap would reject both.
+    // If the variable cannot be read, the address must have come from the flag.
     let has_gate_flag = args.gate.is_some() && args.gate != std::env::var("HYPERSCALE_GATE").ok();
     if has_gate_flag && (args.open || args.local) {
         let flag = if args.open { "--open" } else { "--local" };

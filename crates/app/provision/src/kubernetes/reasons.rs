@@ -247,6 +247,7 @@ fn not_created(count: u32, error_message: Option<&str>) -> Reason {
         return Reason { count, cause: Cause::Starting, detail };
     };
 
+    // Only the message tells these causes apart.
     let cause = if message.contains("quota") {
         Cause::Quota
     } else if message.contains("error looking up service account") {

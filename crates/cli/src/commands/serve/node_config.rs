@@ -29,6 +29,7 @@ pub(super) fn build(
 ) -> Result<NodeConfig, Failure> {
     // `run --on` sets this variable, to read what a test logs from the worker's standard output.
     // The key encrypts the result of `setup()`, which also reaches the client through that output.
+    // Other nodes lack the variable, which is not an error.
     let transcript_key = std::env::var(transcript::KEY).ok();
     let transcript = transcript_key.map(|key| transcript::to_stdout(&key)).transpose()?;
 

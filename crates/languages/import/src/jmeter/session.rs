@@ -166,6 +166,7 @@ impl<'e> Reader<'_, '_, 'e> {
     /// Returns `name=value` for each cookie of a manager that applies to a request. A host, domain,
     /// or cookie path that is known only at run time is assumed to match.
     fn user_defined_cookies(&mut self, manager: &Element, request: &Request) -> Vec<Text> {
+        // The prefix is not a whole URL if the host is known only at run time.
         let url = Url::parse(&self.constant_url_prefix(request)).ok();
         let mut pairs = Vec::new();
 

@@ -185,6 +185,7 @@ fn string_example(schema: &Value, name: &str) -> String {
 fn filler_text(schema: &Value) -> String {
     const WORD: &str = "text";
 
+    // A length that does not fit into `usize` is treated like a missing one.
     let limit = |key: &str| usize::try_from(schema[key].as_u64()?).ok();
     let length = limit("minLength").unwrap_or(0).clamp(WORD.len(), STRING_LENGTH_MAX);
     let length = length.min(limit("maxLength").unwrap_or(usize::MAX));

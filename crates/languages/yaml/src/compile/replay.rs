@@ -129,6 +129,7 @@ impl<'n> Compiler<'n> {
 }
 
 fn speed(consts: &Consts, node: &Node) -> Result<f64, Draft> {
+    // One message covers both an invalid number and a number that is out of range.
     let speed = consts.text(node)?.trim_end_matches('x').parse().ok();
     let speed = speed.filter(|speed| (0.001..=1e6).contains(speed));
     speed

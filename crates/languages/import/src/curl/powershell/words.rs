@@ -183,6 +183,7 @@ fn read_escape(scanner: &mut Scanner<'_, '_>, text: &mut Text) {
         'u' if scanner.consume("{") => {
             let digits = scanner.take_while(|c| c.is_ascii_hexdigit());
             scanner.consume("}");
+            // An invalid escape stays visible in the test, as the replacement character.
             let code_point = u32::from_str_radix(digits, 16).ok();
             code_point.and_then(char::from_u32).unwrap_or(char::REPLACEMENT_CHARACTER)
         }

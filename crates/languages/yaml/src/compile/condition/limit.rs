@@ -24,6 +24,7 @@ pub(super) fn parse_limit(
 
     // Custom metrics record plain numbers in their unit, so the limit may be a plain number too.
     let unitless = aggregate.unit(subject.kind, &Unit::NONE);
+    // If that fails too, the first error is the useful one, because it expects the metric's unit.
     let plain_number = parse_in_unit(token, &unitless).ok();
     plain_number.or_else(|| convert_to_custom_unit(token.text, unit)).ok_or(error)
 }
