@@ -16,11 +16,15 @@ use hyperscale_plan::{Capabilities, CoreEstimate, Slice};
 use hyperscale_wire::Lack;
 
 use crate::placement::{Allocation, Candidate, take_cores, total_cores};
+use crate::refusals::WorkerProcess;
 use crate::sizing::portion;
 use crate::state::{Placement, first_attempt, shard_id};
 
 /// Maximum estimated and measured utilization, in thousandths, up to which small jobs share a core.
 pub(crate) const SHARED_MAX: u32 = 500;
+
+/// A single refusal can have a passing cause, such as an interrupted transfer of the plan.
+const REFUSALS_UNTIL_UNFIT: usize = 2;
 
 /// An attempt that holds an allocation.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -89,6 +93,8 @@ pub(crate) struct Claimant<'a> {
     /// Older workers would ignore or misread some of its load.
     pub(crate) release_min: WorkerRelease,
     pub(crate) needs: &'a Capabilities,
+    /// Set if the part waits while no worker can run it. Otherwise it fails.
+    pub(crate) waits_for_fit_worker: bool,
 }
 
 /// The free and the allocated cores of a datacenter.
@@ -98,6 +104,8 @@ pub(crate) struct CorePool {
     pub(crate) candidates: Vec<Candidate>,
     /// What each worker has advertised, including the workers that take no load at the moment.
     pub(crate) capabilities: BTreeMap<NodeId, Option<Capabilities>>,
+    /// For each part, the workers that could not run it, with the number of their refusals.
+    pub(crate) unfit_workers: BTreeMap<PartId, BTreeMap<WorkerProcess, usize>>,
     pub(crate) allocations: BTreeMap<AttemptId, HeldAllocation>,
 }
 
@@ -183,23 +191,51 @@ impl CorePool {
             .collect()
     }
 
+    /// The workers that can run the load of a part, whether or not they have free cores.
+    pub(crate) fn fit_workers(&self, claimant: Claimant<'_>) -> BTreeSet<NodeId> {
+        let can_run = self.worker_filter(claimant);
+        let fit = self.candidates.iter().filter(|candidate| can_run(candidate));
+        fit.map(|candidate| candidate.worker).collect()
+    }
+
     /// Returns a predicate for the workers that may be offered the load of a part.
     ///
-    /// If no worker has the capabilities, waiting would not help. The load is then offered anyway,
-    /// so that the job fails at once with the worker's explanation, such as a missing
+    /// If no worker can run a new job, waiting would not help. The load is then offered anyway, so
+    /// that the job fails at once with the worker's explanation, such as a missing
     /// `--allow-python`.
     fn worker_filter(&self, claimant: Claimant<'_>) -> impl Fn(&Candidate) -> bool {
         // A worker that advertises nothing is chosen by its release alone.
         let is_capable = move |advertised: &Option<Capabilities>| {
             advertised.as_ref().is_none_or(|supported| supported.covers(claimant.needs))
         };
-        let is_any_capable = self.capabilities.values().any(is_capable);
+        let needs_capabilities =
+            claimant.waits_for_fit_worker || self.capabilities.values().any(is_capable);
+        let is_supported = move |candidate: &Candidate| {
+            candidate.release >= claimant.release_min
+                && (!needs_capabilities
+                    || self.capabilities.get(&candidate.worker).is_none_or(is_capable))
+        };
+
+        // A worker that has refused the part is asked again only if all others have refused too.
+        let has_willing_worker = self.candidates.iter().any(|candidate| {
+            is_supported(candidate) && self.refusals_by(candidate, claimant.part) == 0
+        });
+        let refusals_max = if has_willing_worker {
+            0
+        } else if claimant.waits_for_fit_worker {
+            REFUSALS_UNTIL_UNFIT - 1
+        } else {
+            usize::MAX
+        };
 
         move |candidate| {
-            candidate.release >= claimant.release_min
-                && (!is_any_capable
-                    || self.capabilities.get(&candidate.worker).is_none_or(is_capable))
+            is_supported(candidate) && self.refusals_by(candidate, claimant.part) <= refusals_max
         }
+    }
+
+    fn refusals_by(&self, candidate: &Candidate, part: PartId) -> usize {
+        let Some(unfit) = self.unfit_workers.get(&part) else { return 0 };
+        unfit.get(&(candidate.worker, candidate.incarnation)).copied().unwrap_or(0)
     }
 
     /// Selects up to `cores` free cores without taking them. If the job limits its workers, the

@@ -10,7 +10,7 @@
 //! | Close attempts that are over | `closing` |
 //! | Lease shared iterations and unique rows | `supply` |
 //! | Advance each part | `parts`, `progress`, `workflows`, `outcome`, `datacenter_sync` |
-//! | Assign cores | `allocator`, `successor`, `queue`, `part_placement`, `moves` |
+//! | Assign cores | `allocator`, `successor`, `queue`, `part_placement`, `worker_count`, `moves` |
 //! | Inform workers and gates | `dispatch`, `reports`, `waits`, `demand` |
 //! | Set the time of the next review | `schedule` |
 //!
@@ -40,6 +40,7 @@ mod schedule;
 mod successor;
 mod supply;
 mod waits;
+mod worker_count;
 mod workflow_view;
 mod workflows;
 

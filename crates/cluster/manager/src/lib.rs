@@ -63,6 +63,7 @@ mod messages;
 mod offers;
 mod peers;
 mod placement;
+mod refusals;
 mod relay;
 mod roster;
 mod rows;

@@ -11,6 +11,7 @@ use hyperscale_wire::{
     WorkerToManager,
 };
 
+use crate::refusals::is_unfit;
 use crate::state::Entry;
 use crate::{Event, Leadership, Manager, Output};
 
@@ -179,8 +180,7 @@ impl Manager {
         }
 
         // An invalid or oversized job must not keep other jobs from the worker.
-        let is_worker_fault =
-            !matches!(why, RefuseAttempt::BadPlan { .. } | RefuseAttempt::TooLarge { .. });
+        let is_worker_fault = !is_unfit(&why);
         live.refusal = Some(why);
         if is_worker_fault {
             self.record_offer_response(now, worker, false);

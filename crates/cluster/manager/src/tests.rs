@@ -31,6 +31,7 @@ mod handover;
 mod leadership;
 mod sharing;
 mod stops;
+mod survivors;
 mod workers;
 
 const GATE: NodeId = NodeId(1);

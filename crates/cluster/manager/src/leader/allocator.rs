@@ -11,6 +11,7 @@ use hyperscale_wire::{Lack, is_current};
 use crate::Manager;
 use crate::core_pool::{Claimant, CorePool, Holder, SHARED_MAX};
 use crate::placement::Allocation;
+use crate::refusals::{has_had_fit_worker, unfit_workers};
 use crate::sizing::Sizing;
 use crate::state::{Attempt, Part};
 
@@ -54,6 +55,9 @@ impl Manager {
         let mut pool =
             CorePool { candidates: self.candidates(now), capabilities, ..CorePool::default() };
 
+        for (&id, part) in &self.state.parts {
+            pool.unfit_workers.insert(id, unfit_workers(part));
+        }
         for (id, attempt) in self.state.open_attempts() {
             self.add_to_pool(&mut pool, id, attempt);
         }
@@ -107,6 +111,7 @@ impl Manager {
             allowance: part.tenant.cores_max,
             needs: &plan.needs,
             release_min,
+            waits_for_fit_worker: has_had_fit_worker(part),
         }
     }
 

@@ -6,10 +6,11 @@ use std::time::Duration;
 use hyperscale_model::{Abort, EndStatus, FailureCause, PartId, WorkflowIndex};
 use hyperscale_plan::expr::Value;
 use hyperscale_plan::{Action, Context, Load, OnError, Supply, TestClock};
-use hyperscale_wire::{AttemptEnd, LoadCause, RefuseAttempt, enforce_publish_limit};
+use hyperscale_wire::{AttemptEnd, LoadCause, enforce_publish_limit};
 
 use super::workflow_view::WorkflowView;
 use crate::placement::has_work;
+use crate::refusals::{describe_refusals, is_budget_spent};
 use crate::state::{CloseReason, Closed, Entry, Shard};
 use crate::{Manager, ManagerConfig};
 
@@ -237,22 +238,8 @@ impl WorkflowView<'_> {
             }
         }
 
-        self.placement_failure(config)
-    }
-
-    /// Fails the workflow if workers have refused one of its shards, or its whole part, too often.
-    fn placement_failure(&self, config: &ManagerConfig) -> Option<FailureCause> {
-        let shards = &self.workflow.shards;
-        let refusals: Vec<&RefuseAttempt> = shards.iter().flat_map(Shard::refusals).collect();
-        if refusals.is_empty() {
-            return None;
-        }
-
-        let shards_of_part = self.part.workflows.iter().flat_map(|workflow| &workflow.shards);
-        let is_exhausted =
-            shards.iter().any(|shard| shard.refusals().count() > config.shard_refusals_max)
-                || shards_of_part.flat_map(Shard::refusals).count() > config.part_refusals_max;
-        is_exhausted.then(|| FailureCause::Placement { reasons: describe_refusals(&refusals) })
+        is_budget_spent(self.part, self.workflow, config)
+            .then(|| FailureCause::Placement { reasons: describe_refusals(self.workflow) })
     }
 
     /// Whether a core hung while it ran a script. Another attempt would only cost another core.
@@ -290,37 +277,5 @@ impl Manager {
         } else {
             shard.iterations_used(load) >= fixed_share
         }
-    }
-}
-
-/// Refusals for lack of memory differ only in their numbers, so only the last one is listed.
-fn describe_refusals(refusals: &[&RefuseAttempt]) -> Vec<String> {
-    let is_memory = |why: &RefuseAttempt| matches!(why, RefuseAttempt::NoMemory { .. });
-    let others = refusals.iter().filter(|why| !is_memory(why));
-    let last = refusals.iter().rfind(|why| is_memory(why));
-    others.chain(last).map(|why| describe_refusal(why)).collect()
-}
-
-fn describe_refusal(why: &RefuseAttempt) -> String {
-    match why {
-        RefuseAttempt::NoCores { free } => format!("a worker had only {free} free cores"),
-        RefuseAttempt::Draining => "a worker was draining".to_owned(),
-        RefuseAttempt::NoMemory { message }
-        | RefuseAttempt::TooLarge { message }
-        | RefuseAttempt::BadPlan { message } => message.clone(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_lack_of_memory_is_reported_once() {
-        let short = |free: u32| RefuseAttempt::NoMemory { message: format!("{free} MiB are free") };
-
-        let words = describe_refusals(&[&short(9), &RefuseAttempt::Draining, &short(8)]);
-
-        assert_eq!(words, ["a worker was draining", "8 MiB are free"]);
     }
 }

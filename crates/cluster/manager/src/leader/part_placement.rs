@@ -10,7 +10,7 @@
 
 use std::time::Duration;
 
-use hyperscale_model::PartId;
+use hyperscale_model::{PartId, Time};
 use hyperscale_plan::{CoreSpread, Plan};
 use hyperscale_wire::Lack;
 
@@ -60,6 +60,7 @@ impl Manager {
     /// `parts_behind` is the number of parts that come later in the queue.
     pub(super) fn place_part(
         &self,
+        now: Time,
         pool: &mut CorePool,
         ready: &ReadyPart<'_>,
         demand: &CoreDemand,
@@ -73,7 +74,7 @@ impl Manager {
         let mut placed = if is_small {
             vec![Vec::new(); ready.workflows.len()]
         } else {
-            self.place_on_own_cores(pool, ready, demand.cores, parts_behind)?
+            self.place_on_own_cores(now, pool, ready, demand.cores, parts_behind)?
         };
         // These are the first shards of their workflows, so they are numbered from 0.
         for (view, shards) in ready.workflows.iter().zip(&placed) {
@@ -102,6 +103,7 @@ impl Manager {
     /// workflows. The part starts on fewer if no more can be had.
     fn place_on_own_cores(
         &self,
+        now: Time,
         pool: &CorePool,
         ready: &ReadyPart<'_>,
         needed: u32,
@@ -138,7 +140,7 @@ impl Manager {
             (None, Sizing::Need) => estimated.max(plan.run.workers.unwrap_or(0)).min(useful),
         };
         let selected = pool.select_cores(claimant, wanted.min(allowed));
-        let workers_required = plan.run.workers.unwrap_or(0).min(useful);
+        let workers_required = self.workers_required(now, pool, ready)?.min(useful);
         check_worker_count(pool, claimant, &selected, workers_required)?;
 
         if plan.policies().core_spread == CoreSpread::SameMixOnEachCore {

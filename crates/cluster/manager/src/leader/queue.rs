@@ -43,7 +43,7 @@ impl Manager {
             parts_behind -= 1;
 
             let pool = allocator.core_pool(self, now);
-            match self.place_part(pool, &ready, &demand, parts_behind) {
+            match self.place_part(now, pool, &ready, &demand, parts_behind) {
                 Ok(placed) => {
                     entries.extend(self.placement_entries(&ready, placed));
                     served_clients.extend(ready.part.tenant.client.clone());

@@ -15,13 +15,14 @@ use hyperscale_wire::LoadCause;
 use super::allocator::{Allocator, CoreDemand};
 use super::moves::Move;
 use super::workflow_view::WorkflowView;
-use crate::Manager;
 use crate::core_pool::{Claimant, CorePool, HeldAllocation};
 use crate::placement::choose;
 use crate::state::{Attempt, Entry, Placement, Shard};
+use crate::{Leadership, Manager};
 
 /// A shard that needs its next attempt.
 struct InterruptedShard<'a> {
+    manager: &'a Manager,
     view: WorkflowView<'a>,
     shard: &'a Shard,
     last_id: AttemptId,
@@ -44,7 +45,7 @@ impl Manager {
         takes_over_at: Option<Duration>,
     ) -> Option<Entry> {
         let WorkflowView { part_id, part, plan, .. } = *view;
-        let interrupted = InterruptedShard::new(*view, index, self.claimant(part_id, part, plan))?;
+        let interrupted = InterruptedShard::new(self, *view, index)?;
         let InterruptedShard { shard, last_id, last, claimant, .. } = interrupted;
 
         // The start command needs `start_margin` to arrive. Earlier attempts may have started
@@ -93,10 +94,11 @@ impl Manager {
 }
 
 impl<'a> InterruptedShard<'a> {
-    fn new(view: WorkflowView<'a>, index: ShardIndex, claimant: Claimant<'a>) -> Option<Self> {
+    fn new(manager: &'a Manager, view: WorkflowView<'a>, index: ShardIndex) -> Option<Self> {
+        let claimant = manager.claimant(view.part_id, view.part, view.plan);
         let shard = view.workflow.shards.get(usize::from(index.0))?;
         let (number, last) = shard.numbered_attempts().last()?;
-        Some(Self { view, shard, last_id: view.attempt_id(index, number), last, claimant })
+        Some(Self { manager, view, shard, last_id: view.attempt_id(index, number), last, claimant })
     }
 
     /// The workflow's load time at `delay` from now.
@@ -200,13 +202,13 @@ impl<'a> InterruptedShard<'a> {
         }
     }
 
-    /// A placement on an allocation where the same part is running. In order of preference: the
+    /// A placement on an allocation where the same part is established. In order of preference: the
     /// same workflow runs there, the shard has not failed on that worker, it is least crowded.
     fn on_cores_of_part(&self, pool: &CorePool) -> Option<Placement> {
-        // After a pause, all shards of a part continue together, so none needs to be running.
+        // After a pause, all shards of a part continue together, so none needs to be accepted.
         let usable = pool.allocations_of(self.view.part_id).filter(|held| {
             self.view.part.steering.is_paused
-                || self.attempts_of_part(held).any(|id| self.is_running(id))
+                || self.attempts_of_part(held).any(|id| self.is_accepted(id))
         });
 
         let best = usable.min_by_key(|held| {
@@ -226,11 +228,17 @@ impl<'a> InterruptedShard<'a> {
         attempts.filter(|id| id.shard.part_id() == self.view.part_id)
     }
 
-    /// Whether an attempt of this part has started, is open, and is the newest of its shard.
-    fn is_running(&self, id: AttemptId) -> bool {
+    /// Whether an attempt of this part is open, is the newest of its shard, and was accepted by its
+    /// worker. It need not have started, because its workflow may be waiting for this very shard.
+    fn is_accepted(&self, id: AttemptId) -> bool {
+        let Leadership::Leading(leading) = &self.manager.leadership else { return false };
+        let is_prepared = leading.live_attempts.get(&id).is_some_and(|live| live.is_accepted);
+
         let Some(workflow) = self.view.part.workflow(id.shard.workflow) else { return false };
         let open = workflow.shards.get(usize::from(id.shard.shard.0)).and_then(Shard::open);
-        open.is_some_and(|(number, attempt)| number == id.number && attempt.started.is_some())
+        open.is_some_and(|(number, attempt)| {
+            number == id.number && (is_prepared || attempt.started.is_some())
+        })
     }
 
     /// Whether the shard has had an attempt on a worker, other than one that ended in a move.

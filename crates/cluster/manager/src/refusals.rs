@@ -1,0 +1,156 @@
+//! What a part learns from workers that cannot run its load.
+//!
+//! Capabilities do not cover everything: a worker may lack a Python package, or the memory for a
+//! shard. Such a refusal is a fact about that worker, so it must not fail a job that other workers
+//! can run. But if the test itself is at fault, every worker refuses it, and the job must fail soon.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use hyperscale_model::{Incarnation, NodeId};
+use hyperscale_wire::RefuseAttempt;
+
+use crate::ManagerConfig;
+use crate::state::{Attempt, CloseReason, Part, Workflow};
+
+/// A job that has never run fails once this many workers could not run one of its shards.
+const WORKERS_TRIED_MAX: usize = 16;
+
+/// One run of a worker's process. A restart gives a worker a new chance, because its operator may
+/// have installed what was missing.
+pub(crate) type WorkerProcess = (NodeId, Incarnation);
+
+/// The workers that have never run any load of a part, with the number of times that each has
+/// refused it for lack of the means.
+pub(crate) fn unfit_workers(part: &Part) -> BTreeMap<WorkerProcess, usize> {
+    let mut unfit = count_unfit_refusals(attempts_of(part));
+    for attempt in attempts_of(part).filter(|attempt| attempt.started.is_some()) {
+        unfit.remove(&(attempt.worker, attempt.incarnation));
+    }
+    unfit
+}
+
+/// Whether a part has had a worker that did not refuse it. If only unfit workers are left, such a
+/// part waits for a replacement instead of failing.
+pub(crate) fn has_had_fit_worker(part: &Part) -> bool {
+    part.workflows.iter().any(|workflow| workflow.started.is_some())
+        || attempts_of(part).any(|attempt| attempt.gap_cause().is_some())
+}
+
+/// Whether workers have refused a workflow so often that it fails.
+pub(crate) fn is_budget_spent(part: &Part, workflow: &Workflow, config: &ManagerConfig) -> bool {
+    let is_temporary = |why: &&RefuseAttempt| !is_unfit(why);
+
+    workflow.shards.iter().filter(|shard| shard.refusals().next().is_some()).any(|shard| {
+        let unfit = count_unfit_refusals(shard.attempts.iter());
+        let temporary_in_part = attempts_of(part).filter_map(refusal_of).filter(is_temporary);
+
+        // A worker is asked repeatedly only if there is no better one.
+        unfit.values().any(|&refusals| refusals > config.shard_refusals_max)
+            || (unfit.len() >= WORKERS_TRIED_MAX && !has_had_fit_worker(part))
+            || shard.refusals().filter(is_temporary).count() > config.shard_refusals_max
+            || temporary_in_part.count() > config.part_refusals_max
+    })
+}
+
+/// The reasons for which workers have refused a workflow. Each reason names its workers.
+pub(crate) fn describe_refusals(workflow: &Workflow) -> Vec<String> {
+    let attempts = workflow.shards.iter().flat_map(|shard| &shard.attempts);
+    let refusals: Vec<Refusal<'_>> = attempts
+        .filter_map(|attempt| {
+            Some(Refusal { worker_name: &attempt.worker_name, why: refusal_of(attempt)? })
+        })
+        .collect();
+    describe_all(&refusals)
+}
+
+struct Refusal<'a> {
+    /// Empty if the worker has not reported a name.
+    worker_name: &'a str,
+    why: &'a RefuseAttempt,
+}
+
+fn describe_all(refusals: &[Refusal<'_>]) -> Vec<String> {
+    // Refusals for lack of memory differ only in their numbers, so only the last one is listed.
+    let is_memory = |refusal: &&Refusal<'_>| matches!(refusal.why, RefuseAttempt::NoMemory { .. });
+    let others = refusals.iter().filter(|refusal| !is_memory(refusal));
+    let listed = others.chain(refusals.iter().rfind(is_memory));
+
+    let mut descriptions = Vec::new();
+    for Refusal { why, .. } in listed {
+        let names: BTreeSet<&str> = refusals
+            .iter()
+            .filter(|other| other.why == *why && !other.worker_name.is_empty())
+            .map(|other| other.worker_name)
+            .collect();
+
+        let reason = describe_reason(why);
+        descriptions.push(if names.is_empty() {
+            reason
+        } else {
+            format!("{reason} (on {})", Vec::from_iter(names).join(", "))
+        });
+    }
+    descriptions
+}
+
+fn describe_reason(why: &RefuseAttempt) -> String {
+    match why {
+        RefuseAttempt::NoCores { free } => format!("a worker had only {free} free cores"),
+        RefuseAttempt::Draining => "a worker was draining".to_owned(),
+        RefuseAttempt::NoMemory { message }
+        | RefuseAttempt::TooLarge { message }
+        | RefuseAttempt::BadPlan { message } => message.clone(),
+    }
+}
+
+/// Whether the worker lacks the means for this load, and is not just busy or leaving.
+pub(crate) const fn is_unfit(why: &RefuseAttempt) -> bool {
+    matches!(why, RefuseAttempt::BadPlan { .. } | RefuseAttempt::TooLarge { .. })
+}
+
+fn count_unfit_refusals<'a>(
+    attempts: impl Iterator<Item = &'a Attempt>,
+) -> BTreeMap<WorkerProcess, usize> {
+    let mut counts = BTreeMap::new();
+    for attempt in attempts.filter(|attempt| refusal_of(attempt).is_some_and(is_unfit)) {
+        *counts.entry((attempt.worker, attempt.incarnation)).or_default() += 1;
+    }
+    counts
+}
+
+fn refusal_of(attempt: &Attempt) -> Option<&RefuseAttempt> {
+    let CloseReason::Refused(why) = &attempt.closed.as_ref()?.why else { return None };
+    Some(why)
+}
+
+/// All attempts that a part has ever had.
+pub(crate) fn attempts_of(part: &Part) -> impl Iterator<Item = &Attempt> {
+    let shards = part.workflows.iter().flat_map(|workflow| &workflow.shards);
+    shards.flat_map(|shard| &shard.attempts)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lack_of_memory_is_reported_once() {
+        let short = |free: u32| RefuseAttempt::NoMemory { message: format!("{free} MiB are free") };
+        let reasons = [short(9), RefuseAttempt::Draining, short(8)];
+
+        let described =
+            describe_all(&reasons.each_ref().map(|why| Refusal { worker_name: "", why }));
+
+        assert_eq!(described, ["a worker was draining", "8 MiB are free"]);
+    }
+
+    #[test]
+    fn a_reason_names_all_workers_that_gave_it() {
+        let why = &RefuseAttempt::BadPlan { message: "no Python".to_owned() };
+
+        let described =
+            describe_all(&["b", "a", "b"].map(|worker_name| Refusal { worker_name, why }));
+
+        assert_eq!(described[0], "no Python (on a, b)");
+    }
+}
