@@ -59,7 +59,7 @@ impl HeldAllocation {
         self.holders.iter().all(|holder| holder.is_handing_over)
     }
 
-    fn has_part(&self, part: PartId) -> bool {
+    pub(crate) fn has_part(&self, part: PartId) -> bool {
         self.holders.iter().any(|holder| holder.attempt.shard.part_id() == part)
     }
 
@@ -68,7 +68,7 @@ impl HeldAllocation {
     }
 
     /// Sum of the portions of its unpaused attempts; `None` if it cannot be shared.
-    fn portions(&self) -> Option<u32> {
+    pub(crate) fn portions(&self) -> Option<u32> {
         let mut sum = 0;
         for holder in &self.holders {
             let portion = holder.portion?;
@@ -128,7 +128,7 @@ impl CorePool {
             .is_some_and(|candidate| candidate.incarnation == allocation.incarnation)
     }
 
-    fn candidate(&self, worker: NodeId) -> Option<&Candidate> {
+    pub(crate) fn candidate(&self, worker: NodeId) -> Option<&Candidate> {
         self.candidates.get(self.candidate_index(worker)?)
     }
 
@@ -153,7 +153,7 @@ impl CorePool {
     }
 
     /// The allocations that take new load.
-    fn open_allocations(&self) -> impl Iterator<Item = &HeldAllocation> {
+    pub(crate) fn open_allocations(&self) -> impl Iterator<Item = &HeldAllocation> {
         self.allocations
             .values()
             .filter(|held| !held.is_vacated() && self.is_candidate(&held.allocation))
@@ -179,6 +179,18 @@ impl CorePool {
         let in_use = || self.cores_where(|held| held.has_part(claimant.part));
         let of_job = claimant.cores_max.map_or(u32::MAX, |max| max.saturating_sub(in_use()));
         of_job.min(self.allowance(claimant))
+    }
+
+    /// Like [`Self::cores_allowed`], once the allocation `leaving` is free, together with all others
+    /// whose attempts have handed over.
+    pub(crate) fn cores_allowed_without(&self, claimant: Claimant<'_>, leaving: AttemptId) -> u32 {
+        let stays = |held: &HeldAllocation| held.allocation.id != leaving && !held.is_vacated();
+        let of_job = self.cores_where(|held| stays(held) && held.has_part(claimant.part));
+        let of_client = self.cores_where(|held| stays(held) && held.has_client(claimant.client));
+
+        let for_job = claimant.cores_max.map_or(u32::MAX, |max| max.saturating_sub(of_job));
+        let for_client = claimant.allowance.map_or(u32::MAX, |max| max.saturating_sub(of_client));
+        for_job.min(for_client)
     }
 
     /// The workers with free cores that can run the load of a part.
@@ -335,6 +347,13 @@ impl CorePool {
         }
     }
 
+    /// Keeps free cores of a worker from all later decisions of this review.
+    pub(crate) fn withhold(&mut self, worker: NodeId, cores: u32) {
+        if let Some(index) = self.candidate_index(worker) {
+            self.candidates[index].free = self.candidates[index].free.saturating_sub(cores);
+        }
+    }
+
     /// Reserves the cores of a placement that is about to be proposed.
     pub(crate) fn reserve(
         &mut self,
@@ -343,10 +362,8 @@ impl CorePool {
         placement: &Placement,
     ) {
         let Placement { worker, incarnation, cores, portion, shared_allocation, .. } = *placement;
-        if shared_allocation.is_none()
-            && let Some(index) = self.candidate_index(worker)
-        {
-            self.candidates[index].free = self.candidates[index].free.saturating_sub(cores);
+        if shared_allocation.is_none() {
+            self.withhold(worker, cores);
         }
 
         let id = shared_allocation.unwrap_or(attempt);

@@ -10,7 +10,8 @@
 //! | Close attempts that are over | `closing` |
 //! | Lease shared iterations and unique rows | `supply` |
 //! | Advance each part | `parts`, `progress`, `workflows`, `outcome`, `datacenter_sync` |
-//! | Assign cores | `allocator`, `successor`, `queue`, `part_placement`, `worker_count`, `moves` |
+//! | Assign cores | `allocator`, `successor`, `standby`, `moves` |
+//! | Place waiting workflows | `queue`, `part_placement`, `worker_count` |
 //! | Inform workers and gates | `dispatch`, `reports`, `waits`, `demand` |
 //! | Set the time of the next review | `schedule` |
 //!
@@ -37,6 +38,7 @@ mod proposals;
 mod queue;
 mod reports;
 mod schedule;
+mod standby;
 mod successor;
 mod supply;
 mod waits;
@@ -60,6 +62,7 @@ use self::allocator::{Allocator, CoreDemand};
 use self::datacenter_sync::PendingStart;
 use self::moves::Move;
 use self::proposals::PendingProposals;
+use self::standby::Replacement;
 use self::supply::{DrawState, SupplyState};
 use crate::forecast::Wait;
 use crate::relay::Relay;
@@ -168,6 +171,8 @@ pub(crate) struct LiveAttempt {
     /// Time of the first report that it is preparing or, later, that it is running.
     phase_since: Option<Time>,
     moving: Option<Move>,
+    /// Set once its worker drains.
+    replacement: Option<Replacement>,
     draws: DrawState,
 }
 
@@ -189,6 +194,7 @@ impl LiveAttempt {
             usage: Usage::default(),
             phase_since: None,
             moving: None,
+            replacement: None,
             draws: DrawState::default(),
         }
     }
@@ -318,6 +324,7 @@ impl Manager {
         // to commit, and the code that starts attempts, expires leases, or forwards metrics checks
         // the confirmation itself.
         if is_confirmed && let Some(mut allocator) = allocator {
+            self.review_standbys(now, &mut allocator);
             self.place_ready(now, &mut allocator);
             self.plan_moves(now, &mut allocator);
             if let Leadership::Leading(leading) = &mut self.leadership {

@@ -160,6 +160,10 @@ impl Manager {
             WorkerToManager::AttemptRefused { attempt, why, .. } => {
                 self.on_attempt_refused(now, from, attempt, why);
             }
+            WorkerToManager::StandbyPrepared { attempt } => self.on_standby_prepared(from, attempt),
+            WorkerToManager::StandbyDropped { attempt } => {
+                self.on_standby_dropped(now, from, attempt)
+            }
             WorkerToManager::AttemptEnded { attempt, end } => {
                 self.on_attempt_ended(from, attempt, end);
             }

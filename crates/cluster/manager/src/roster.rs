@@ -131,6 +131,11 @@ impl Manager {
         self.workers.get(&worker).is_some_and(|view| view.is_connected)
     }
 
+    pub(crate) fn is_worker_draining(&self, worker: NodeId) -> bool {
+        let report = self.workers.get(&worker).and_then(|view| view.report.as_ref());
+        report.is_some_and(|report| report.is_draining)
+    }
+
     /// Whether the process that was given an attempt is connected. A restarted worker does not know
     /// the attempt, which must be closed instead of repeated.
     pub(crate) fn can_reach(&self, attempt: &Attempt) -> bool {

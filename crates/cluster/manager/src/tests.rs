@@ -30,6 +30,7 @@ mod dependencies;
 mod handover;
 mod leadership;
 mod sharing;
+mod standbys;
 mod stops;
 mod survivors;
 mod workers;
@@ -82,6 +83,8 @@ struct Bench {
     tenant: hyperscale_wire::Tenant,
     /// Set to leave proposals pending.
     holds_proposals: bool,
+    /// The worker that reports that it drains.
+    draining: Option<NodeId>,
     /// The release that workers report.
     software: &'static str,
     /// What workers advertise. With `None`, they have revision 0.
@@ -103,6 +106,7 @@ impl Bench {
             is_shared: false,
             tenant: Default::default(),
             holds_proposals: false,
+            draining: None,
             capabilities: None,
             software: "",
         };
@@ -174,12 +178,12 @@ impl Bench {
             capabilities: self.capabilities.clone(),
             version,
             cores: 2,
-            is_draining: false,
+            is_draining: self.draining == Some(worker),
             software: self.software.to_owned(),
             name: String::new(),
             attempts,
             health: Default::default(),
-            leaves_in: None,
+            leaves_in: (self.draining == Some(worker)).then_some(Duration::from_secs(60)),
             process: None,
             revision: if self.capabilities.is_some() { Revision::CURRENT } else { Revision(0) },
             silent_leader: None,

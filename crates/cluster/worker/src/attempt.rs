@@ -25,6 +25,8 @@ pub(crate) struct Attempt {
     /// The manager that sent the last offer, and that serves the plan and the data files.
     pub(crate) offered_by: NodeId,
     pub(crate) phase: Phase,
+    /// Set while it is only a standby: the time at which it is dropped.
+    pub(crate) standby_until: Option<Time>,
     pub(crate) outbox: Outbox,
     /// Backpressure from the acknowledgments of its deltas. It is per attempt, because jobs have
     /// different gates.
@@ -93,6 +95,7 @@ impl Attempt {
             cores,
             offered_by,
             phase: Phase::Fetching,
+            standby_until: None,
             outbox: Outbox::default(),
             pressure: Pressure::None,
             leaders_pressure: Pressure::None,
@@ -143,6 +146,10 @@ impl Attempt {
             Phase::Running { stopping } => stopping.map(|stopping| stopping.deadline),
             Phase::Fetching | Phase::Preparing | Phase::Prepared | Phase::Ended { .. } => None,
         }
+    }
+
+    pub(crate) const fn is_standby(&self) -> bool {
+        self.standby_until.is_some()
     }
 
     pub(crate) const fn is_running(&self) -> bool {

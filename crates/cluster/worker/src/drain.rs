@@ -41,6 +41,7 @@ impl Worker {
         let leave_by = now + self.config.drain_limit;
         let stop_at = now + self.config.drain_limit * 3 / 4;
         self.drain = Some(Drain::Waiting { stop_at, leave_by });
+        self.drop_all_standbys();
 
         // Inform all managers immediately, so that no later leader considers the worker lost.
         self.next_renewal = now + self.config.renewal;

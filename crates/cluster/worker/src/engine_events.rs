@@ -77,6 +77,9 @@ impl Worker {
         attempt.phase = Phase::Prepared;
 
         let manager = leader.unwrap_or(attempt.offered_by);
+        if attempt.is_standby() {
+            return self.send(manager, WorkerToManager::StandbyPrepared { attempt: id });
+        }
         let fence = attempt.assignment.fence;
         self.send(manager, WorkerToManager::AttemptAccepted { attempt: id, fence });
     }

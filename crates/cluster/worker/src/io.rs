@@ -66,6 +66,9 @@ pub enum Output {
 pub enum EngineCommand {
     /// Prepare an attempt.
     Prepare(Box<Preparation>),
+    /// Tell an attempt that was prepared as a standby where its predecessors have stopped: its
+    /// final `iterations_done`, `load_sent`, and `rows`. This precedes its start.
+    Promote(Box<Assignment>),
     /// Start an attempt.
     Start {
         attempt: AttemptId,

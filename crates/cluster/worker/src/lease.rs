@@ -70,8 +70,11 @@ impl Worker {
         // Without a lease, the worker names the leader that it still follows. Managers that have
         // lost their ledger learn from this which fencing token they must exceed.
         let silent_leader = if self.holds_lease(now) { None } else { self.leader };
-        let attempts =
-            self.attempts.iter().map(|(&id, attempt)| self.attempt_report(now, id, attempt));
+        let attempts = self
+            .attempts
+            .iter()
+            .filter(|(_, attempt)| !attempt.is_standby())
+            .map(|(&id, attempt)| self.attempt_report(now, id, attempt));
 
         WorkerReport {
             version: self.version,

@@ -47,6 +47,7 @@ mod monitor;
 mod offers;
 mod outbox;
 mod running;
+mod standby;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -172,6 +173,7 @@ impl Worker {
             Some(Drain::Done) | None => None,
         };
         let stops = self.attempts.values().filter_map(Attempt::stop_deadline).min();
+        let standbys = self.attempts.values().filter_map(|attempt| attempt.standby_until).min();
         let suspension = self.suspension_deadline();
         let resends = if self.link_to_leader().is_some() {
             self.attempts
@@ -182,7 +184,7 @@ impl Worker {
             None
         };
 
-        [renewal, lease, drain, stops, suspension, resends, self.blobs.next_deadline()]
+        [renewal, lease, drain, stops, standbys, suspension, resends, self.blobs.next_deadline()]
             .into_iter()
             .flatten()
             .min()
@@ -276,6 +278,7 @@ impl Worker {
         self.renew_if_due(now);
         self.update_suspension(now);
         self.discard_overdue(now);
+        self.drop_expired_standbys(now);
         for id in self.attempt_ids() {
             self.send_due_results(now, id);
         }

@@ -80,7 +80,7 @@ impl Worker {
                 for (attempt, steering) in steer {
                     self.steer(now, attempt, steering);
                 }
-                // `hand_over` lists the attempts of a leaving worker that have room elsewhere.
+                // `hand_over` lists the attempts of a leaving worker whose replacement is ready.
                 if self.is_draining() {
                     for attempt in hand_over {
                         self.hand_over(now, attempt);
@@ -98,6 +98,9 @@ impl Worker {
             ManagerToWorker::Lead { .. } => self.renew(now, from),
 
             ManagerToWorker::OfferAttempt(assignment) => self.on_offer(now, from, *assignment),
+            ManagerToWorker::PrepareStandby(assignment) => {
+                self.on_standby_request(now, from, *assignment)
+            }
             ManagerToWorker::StartAttempt {
                 attempt,
                 start_in,
@@ -133,7 +136,9 @@ fn fence_of(message: &ManagerToWorker) -> Option<Fence> {
         | ManagerToWorker::SteerAttempt { fence, .. }
         | ManagerToWorker::LeaseRows { fence, .. }
         | ManagerToWorker::SupplyAttempt { fence, .. } => Some(*fence),
-        ManagerToWorker::OfferAttempt(assignment) => Some(assignment.fence),
+        ManagerToWorker::OfferAttempt(assignment) | ManagerToWorker::PrepareStandby(assignment) => {
+            Some(assignment.fence)
+        }
         ManagerToWorker::NotLeader { .. } | ManagerToWorker::AttemptEndedAck { .. } => None,
     }
 }

@@ -43,12 +43,18 @@ impl Worker {
     pub(super) fn on_offer(&mut self, now: Time, from: NodeId, assignment: Assignment) {
         let id = assignment.attempt;
         if self.attempts.contains_key(&id) {
+            if self.is_standby(id) {
+                self.promote_standby(&assignment);
+            }
             return self.on_repeated_offer(now, from, assignment);
         }
         if self.finished.contains(&id) {
             return;
         }
 
+        if self.cores_for(&assignment).is_empty() {
+            self.drop_all_standbys();
+        }
         let cores = self.cores_for(&assignment);
         if let Some(why) = self.reason_to_refuse(&assignment, &cores) {
             return self.refuse(from, id, assignment.fence, why);
@@ -87,7 +93,11 @@ impl Worker {
     }
 
     /// Runs the checks that need no plan. `cores` are the cores that the attempt would get.
-    fn reason_to_refuse(&self, assignment: &Assignment, cores: &[u32]) -> Option<RefuseAttempt> {
+    pub(super) fn reason_to_refuse(
+        &self,
+        assignment: &Assignment,
+        cores: &[u32],
+    ) -> Option<RefuseAttempt> {
         if self.is_draining() {
             Some(RefuseAttempt::Draining)
         } else if self.memory.is_short() {
@@ -120,7 +130,7 @@ impl Worker {
 
     /// The cores for a new attempt. Attempts of the same allocation share their cores, so only the
     /// first of them takes free ones.
-    fn cores_for(&self, assignment: &Assignment) -> Vec<u32> {
+    pub(super) fn cores_for(&self, assignment: &Assignment) -> Vec<u32> {
         let mut holders = self.attempts.values().filter(|other| {
             other.assignment.allocation == assignment.allocation
                 && other.held_cores() == assignment.cores
@@ -187,7 +197,10 @@ impl Worker {
 
     /// Refuses an attempt that cannot be prepared, and frees its cores.
     pub(super) fn remove_and_refuse(&mut self, id: AttemptId, why: RefuseAttempt) {
-        if let Some(attempt) = self.attempts.remove(&id) {
+        if self.is_standby(id) {
+            self.outputs.push(Output::Event(Event::AttemptRefused { attempt: id, why }));
+            self.drop_standby(id);
+        } else if let Some(attempt) = self.attempts.remove(&id) {
             self.refuse(attempt.offered_by, id, attempt.assignment.fence, why);
         }
     }

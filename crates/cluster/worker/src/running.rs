@@ -259,6 +259,9 @@ impl Worker {
         published: BTreeMap<String, Value>,
         draws_made: Option<u64>,
     ) {
+        if self.is_standby(id) {
+            return self.drop_standby(id); // The ledger has no attempt that could end.
+        }
         let Some(attempt) = self.attempts.get_mut(&id) else { return };
 
         let end = end_with_cause(attempt, end);

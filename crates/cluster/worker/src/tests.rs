@@ -17,6 +17,7 @@ use super::*;
 mod cores;
 mod leases;
 mod resources;
+mod standbys;
 mod states;
 mod stops;
 

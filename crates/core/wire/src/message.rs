@@ -277,6 +277,10 @@ pub enum WorkerToManager {
         fence: Fence,
         why: RefuseAttempt,
     },
+    /// The standby could start at once. This is not an acceptance of the attempt.
+    StandbyPrepared { attempt: AttemptId },
+    /// The worker has refused or dropped the standby. Unlike a refusal, this closes no attempt.
+    StandbyDropped { attempt: AttemptId },
     /// The attempt has ended; resent until acknowledged.
     AttemptEnded {
         attempt: AttemptId,
@@ -288,7 +292,10 @@ pub enum WorkerToManager {
 impl WorkerToManager {
     const fn class(&self) -> PriorityClass {
         match self {
-            Self::AttemptAccepted { .. } | Self::AttemptRefused { .. } => PriorityClass::Dispatch,
+            Self::StandbyPrepared { .. }
+            | Self::StandbyDropped { .. }
+            | Self::AttemptAccepted { .. }
+            | Self::AttemptRefused { .. } => PriorityClass::Dispatch,
             Self::RenewLease { .. } | Self::AttemptEnded { .. } => PriorityClass::Control,
         }
     }
@@ -319,7 +326,7 @@ pub enum ManagerToWorker {
         /// Attempts whose steering version is outdated.
         #[serde(default)]
         steer: Vec<(AttemptId, LoadSteering)>,
-        /// Attempts of a draining worker for which another worker has a free core.
+        /// Attempts of a draining worker whose replacement is ready.
         #[serde(default)]
         hand_over: Vec<AttemptId>,
         #[serde(default)]
@@ -334,6 +341,9 @@ pub enum ManagerToWorker {
     },
     /// Prepare to run an attempt.
     OfferAttempt(Box<Assignment>),
+    /// Prepare an attempt that is not in the ledger yet, because its predecessor still runs. The
+    /// worker keeps this standby only while the message is repeated. An offer makes it an attempt.
+    PrepareStandby(Box<Assignment>),
     /// Start a prepared attempt.
     StartAttempt {
         attempt: AttemptId,
@@ -373,7 +383,9 @@ pub enum ManagerToWorker {
 impl ManagerToWorker {
     const fn class(&self) -> PriorityClass {
         match self {
-            Self::OfferAttempt(_) | Self::StartAttempt { .. } => PriorityClass::Dispatch,
+            Self::OfferAttempt(_) | Self::PrepareStandby(_) | Self::StartAttempt { .. } => {
+                PriorityClass::Dispatch
+            }
             Self::LeaseGranted { .. }
             | Self::Lead { .. }
             | Self::NotLeader { .. }

@@ -135,7 +135,7 @@ impl VuHost {
         let fraction = match load.iterations_of(&work.slice) {
             Some(total) => {
                 let done = self.source.shared.iterations.load(Ordering::Relaxed);
-                (work.iterations_done + done) as f64 / total.max(1) as f64
+                (self.run.earlier_load().iterations + done) as f64 / total.max(1) as f64
             }
             None => elapsed.as_secs_f64() / load.duration().as_secs_f64().max(1e-9),
         };

@@ -147,6 +147,11 @@ pub(crate) async fn serve(
                     return; // The receiver is gone: the process is exiting.
                 }
             }
+            Command::ContinueAfter { attempt, earlier } => {
+                if let Some(prepared) = attempts.get(&attempt) {
+                    prepared.run.continue_after(earlier);
+                }
+            }
             Command::Start { attempt, times } => {
                 if let Some(running) = attempts.get(&attempt) {
                     let running = Rc::clone(running);

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use hyperscale_model::{AttemptId, JobId};
 use hyperscale_net::clock;
-use hyperscale_plan::{Batch, LoadSteering, Supply};
+use hyperscale_plan::{Batch, LoadSteering, RowLease, Supply};
 use hyperscale_protocol::BodyBudget;
 use tokio::sync::mpsc;
 
@@ -21,7 +21,7 @@ use crate::messages::{Command, CoreEvent, CoreMessage, Shared, StartTimes};
 use crate::progress::Progress;
 use crate::runtime::{Runtimes, runtime_for};
 use crate::schedule::draws::Draws;
-use crate::work::{RunEnd, Stop, Work};
+use crate::work::{EarlierLoad, RunEnd, Stop, Work};
 use crate::{core, progress};
 
 /// Result of [`Engine::detect_lost_cores`].
@@ -115,6 +115,17 @@ impl Engine {
             }
         }
         true
+    }
+
+    /// Sets the point from which an attempt continues the load, and its first lease of rows. This
+    /// is for an attempt that was prepared while its predecessor still ran, and must precede its
+    /// start. Returns false like [`Self::run`].
+    pub fn continue_after(&self, attempt: AttemptId, earlier: EarlierLoad, rows: RowLease) -> bool {
+        if let Some(draws) = self.draws(attempt) {
+            draws.replace_lease(rows.from..rows.until);
+        }
+        self.send_to_cores(attempt, &Command::ContinueAfter { attempt, earlier })
+            && self.supply(attempt, rows.batches.unwrap_or_default(), rows.supply)
     }
 
     /// Returns the cores that get VUs of an attempt. A core without VUs could not send its share of

@@ -87,4 +87,4 @@ pub use crate::vu::in_flight::InFlight;
 pub use crate::vu::lifecycle::Spawner;
 pub use crate::vu::retry::GroupRetry;
 pub use crate::vu::{Flow, IterationState, Net, Position, UNSENT_PAUSE, Vu};
-pub use crate::work::{RunEnd, Stop, Work};
+pub use crate::work::{EarlierLoad, RunEnd, Stop, Work};

@@ -13,7 +13,7 @@ use hyperscale_plan::{Batch, LoadSteering, Slice, Supply};
 use crate::progress;
 use crate::schedule::draws::Draws;
 use crate::schedule::iterations::Iterations;
-use crate::work::{RunEnd, Stop, Work};
+use crate::work::{EarlierLoad, RunEnd, Stop, Work};
 
 /// State shared by the cores of an attempt.
 #[derive(Debug, Clone, Default)]
@@ -46,6 +46,7 @@ pub(crate) struct StartTimes {
 #[derive(Debug, Clone)]
 pub(crate) enum Command {
     Prepare { work: Arc<Work>, slice: Slice, shared: Shared },
+    ContinueAfter { attempt: AttemptId, earlier: EarlierLoad },
     Start { attempt: AttemptId, times: StartTimes },
     Lease { until: Instant },
     FromCoordinator { job: JobId, bytes: Vec<u8> },

@@ -59,14 +59,20 @@ impl Policy {
         usize::try_from(cores_max).unwrap_or(cores).clamp(1, cores.max(1))
     }
 
-    /// A core's share of the iterations that earlier attempts have done, such that the cores'
-    /// shares sum to it and none has more than its load.
-    pub(crate) fn done_before(&self, work: &Work, slice: &Slice, workflow: &Workflow) -> u64 {
+    /// A core's share of the `done` iterations that earlier attempts have run, such that the
+    /// cores' shares sum to it and none has more than its load.
+    pub(crate) fn done_before(
+        &self,
+        work: &Work,
+        slice: &Slice,
+        workflow: &Workflow,
+        done: u64,
+    ) -> u64 {
         let Some(total) = workflow.load.iterations_of(&work.slice) else { return 0 };
         let cores = self.useful_cores(&work.slice, &workflow.load, work.cores.len());
 
         // Rounding the running total, instead of each core's part, makes the parts add up exactly.
-        let done = u128::from(work.iterations_done.min(total));
+        let done = u128::from(done.min(total));
         let done_among = |iterations: u64| done * u128::from(iterations) / u128::from(total.max(1));
 
         let mut on_earlier_cores = 0;

@@ -49,7 +49,7 @@ use crate::schedule::draws::NoRows;
 use crate::schedule::iterations::Iterations;
 use crate::schedule::lease::Lease;
 use crate::vu::control::Control;
-use crate::work::{Stop, Work};
+use crate::work::{EarlierLoad, Stop, Work};
 
 /// Creates the scraper for an endpoint, with the clients of a core.
 pub type NewScraper = fn(&Scrape, &Protocols) -> Box<dyn Scraper>;
@@ -107,8 +107,7 @@ pub struct Run {
     pub vus: VuCounts,
     pub(crate) stop: StopState,
     pub(crate) lease: Rc<Lease>,
-    /// Iterations of this core's share that earlier attempts have done.
-    pub(crate) iterations_done: u64,
+    earlier_load: Cell<EarlierLoad>,
     has_fixed_count: bool,
     pub(crate) iterations: Arc<Iterations>,
     /// VUs of an arrival rate that wait for an iteration.
@@ -147,7 +146,7 @@ impl Run {
 
         // Iteration numbers come from a counter of the whole attempt, or from one of this core.
         // Either counter skips its share of the iterations that earlier attempts have done.
-        let iterations_done = policy.done_before(&work, &slice, workflow);
+        let iterations_done = policy.done_before(&work, &slice, workflow, work.iterations_done);
         let new_counter = |slice, done| {
             Arc::new(Iterations::new(slice, workflow.load.iterations_of(slice), done))
         };
@@ -173,7 +172,10 @@ impl Run {
             vus: VuCounts::default(),
             stop: StopState::default(),
             lease: Rc::clone(&core_state.lease),
-            iterations_done,
+            earlier_load: Cell::new(EarlierLoad {
+                iterations: work.iterations_done,
+                until: work.load_sent,
+            }),
             has_fixed_count: workflow.load.kind() == LoadKind::Iterations,
             iterations,
             idle: RefCell::default(),
@@ -191,6 +193,27 @@ impl Run {
             core_state: Rc::clone(core_state),
             work,
         })
+    }
+
+    /// The load that earlier attempts of the shard have sent. It is final once this attempt starts.
+    pub fn earlier_load(&self) -> EarlierLoad {
+        self.earlier_load.get()
+    }
+
+    /// The iterations of this core's share that earlier attempts have done.
+    pub(crate) fn earlier_iterations_of_core(&self) -> u64 {
+        let done = self.earlier_load().iterations;
+        self.policy.done_before(&self.work, &self.slice, self.workflow(), done)
+    }
+
+    /// Skips the load that earlier attempts have sent since this one was prepared.
+    pub(crate) fn continue_after(&self, earlier: EarlierLoad) {
+        self.earlier_load.set(earlier);
+
+        let is_counter_shared = self.shared.iterations.get().is_some();
+        let done =
+            if is_counter_shared { earlier.iterations } else { self.earlier_iterations_of_core() };
+        self.iterations.skip_first(done);
     }
 
     /// State of the runtime that all cores of the attempt share. Only one type can be shared.

@@ -21,7 +21,8 @@ pub struct Work {
     pub slice: Slice,
     /// The numbers of the cores that it may use.
     pub cores: Vec<u32>,
-    /// Iterations of the slice that earlier attempts have done.
+    /// Iterations of the slice that earlier attempts have done. This and the next two fields are
+    /// initial values, which [`Engine::continue_after`](crate::Engine::continue_after) replaces.
     pub iterations_done: u64,
     /// The load time up to which earlier attempts may have started iterations.
     pub load_sent: Duration,
@@ -49,6 +50,15 @@ impl Work {
     pub const fn workflow(&self) -> WorkflowIndex {
         self.attempt.shard.workflow
     }
+}
+
+/// The load that the earlier attempts of a shard have sent, or may have.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct EarlierLoad {
+    /// Their iterations, if the load has a fixed number of them.
+    pub iterations: u64,
+    /// The load time up to which they may have started iterations.
+    pub until: Duration,
 }
 
 /// The kind of a stop. The load always ends by the stop's deadline, whatever the plan says.

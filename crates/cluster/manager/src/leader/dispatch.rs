@@ -43,7 +43,9 @@ impl Manager {
         }
 
         let message = match command {
-            Command::Offer => self.offer_message(leading, id, attempt),
+            Command::Offer => self
+                .assignment(leading, id, attempt)
+                .map(|offer| ManagerToWorker::OfferAttempt(Box::new(offer))),
             Command::Start { at } => self.start_message(now, leading, id, at),
             Command::Stop { mode } => {
                 Some(ManagerToWorker::StopAttempt { attempt: id, fence: leading.fence, mode })
@@ -62,12 +64,12 @@ impl Manager {
     }
 
     /// Describes an attempt to its worker; `None` while this leader lacks something that it needs.
-    fn offer_message(
+    pub(super) fn assignment(
         &self,
         leading: &Leading,
         id: AttemptId,
         attempt: &Attempt,
-    ) -> Option<ManagerToWorker> {
+    ) -> Option<Assignment> {
         let part_id = id.shard.part_id();
         let part = self.state.parts.get(&part_id)?;
         let plan = self.plans.get(&part.plan)?;
@@ -103,7 +105,7 @@ impl Manager {
             until: attempt.lease_end(),
         };
 
-        Some(ManagerToWorker::OfferAttempt(Box::new(Assignment {
+        Some(Assignment {
             attempt: id,
             fence: leading.fence,
             plan: part.plan,
@@ -125,7 +127,7 @@ impl Manager {
             secrets: secrets.cloned().unwrap_or_default(),
             window: part.window,
             datacenter: self.config.datacenter.clone(),
-        })))
+        })
     }
 
     /// Starts an attempt at the job time `planned_start`, or at once if that has passed. The

@@ -143,12 +143,11 @@ impl Manager {
         let ReportedAttempts { open, unknown, ended, given_up } = attempts;
         let Some(view) = self.workers.get_mut(&worker) else { return };
         view.last_granted = Some(now);
-        // A draining worker is about to leave. It hands over the attempts for which other workers
-        // have room.
+        // A draining worker is about to leave. It hands over the attempts whose replacement is
+        // ready.
         let is_draining = view.report.as_ref().is_some_and(|report| report.is_draining);
 
-        let hand_over =
-            if is_draining { self.attempts_to_hand_over(now, &open) } else { Vec::new() };
+        let hand_over = if is_draining { self.attempts_to_hand_over(&open) } else { Vec::new() };
         let orders = self.issue_orders(now, worker, &open);
         let mut stop = Vec::new();
         let mut steer = Vec::new();

@@ -91,6 +91,20 @@ impl Manager {
             Some(Entry::ShardSplit { after: last_id, at: continues_at, into: placements })
         }
     }
+
+    /// Finds cores on which a shard could continue once its running attempt has handed over. With
+    /// `may_share`, these can be cores that its part already uses.
+    pub(super) fn cores_for_standby(
+        &self,
+        pool: &CorePool,
+        view: &WorkflowView<'_>,
+        index: ShardIndex,
+        may_share: bool,
+    ) -> Option<Placement> {
+        let shard = InterruptedShard::new(self, *view, index)?;
+        let with_room = shard.as_small_load(pool).or_else(|| shard.on_free_cores(pool));
+        with_room.or_else(|| shard.on_cores_of_part(pool).filter(|_| may_share))
+    }
 }
 
 impl<'a> InterruptedShard<'a> {
@@ -157,6 +171,12 @@ impl<'a> InterruptedShard<'a> {
 
     /// A placement of the whole shard on one worker.
     fn replacement(&self, pool: &CorePool) -> Option<Placement> {
+        if let Some(prepared) = self.manager.placement_on_standby(pool, self.last_id)
+            && (prepared.shared_allocation.is_some() || prepared.cores <= self.cores_allowed(pool))
+        {
+            return Some(prepared);
+        }
+
         // After a hang, the shard may block a shared core again. After a refusal, which has no gap
         // cause, the worker of that core may refuse it again.
         let avoids_sharing = self.last.closed.as_ref().is_some_and(|closed| {
@@ -177,14 +197,7 @@ impl<'a> InterruptedShard<'a> {
 
     /// A placement on up to as many free cores as the last attempt had.
     fn on_free_cores(&self, pool: &CorePool) -> Option<Placement> {
-        // The cores of an attempt that hands over are about to be free, so they do not count
-        // against the limits of the job and the client.
-        let is_sole_holder =
-            pool.allocations.get(&self.last.allocation).is_some_and(|held| held.holders.len() == 1);
-        let soon_free =
-            if self.last.closed.is_none() && is_sole_holder { self.last.cores } else { 0 };
-        let cores =
-            self.last.cores.min(pool.cores_allowed(self.claimant).saturating_add(soon_free));
+        let cores = self.last.cores.min(self.cores_allowed(pool));
         if cores == 0 {
             return None;
         }
@@ -192,6 +205,24 @@ impl<'a> InterruptedShard<'a> {
         let workers = pool.eligible_workers(self.claimant);
         let chosen = choose(&workers, cores, |worker| self.has_failed_on(worker))?;
         Some(chosen.placement(self.shard.slice.clone()))
+    }
+
+    /// The free cores that the shard may take within the limits of its job and its client.
+    fn cores_allowed(&self, pool: &CorePool) -> u32 {
+        // The cores that the shard leaves do not count if they are about to be free: it is their
+        // only holder, or their worker is draining and only this part runs on them.
+        let is_vacating = pool.allocations.get(&self.last.allocation).is_some_and(|held| {
+            let is_sole_holder = held.holders.iter().all(|holder| holder.attempt == self.last_id);
+            let all_leave = self.attempts_of_part(held).count() == held.holders.len()
+                && self.manager.is_worker_draining(held.allocation.worker);
+            is_sole_holder || all_leave
+        });
+
+        if is_vacating {
+            pool.cores_allowed_without(self.claimant, self.last.allocation)
+        } else {
+            pool.cores_allowed(self.claimant)
+        }
     }
 
     /// A placement on a core that other jobs may share, if the last attempt had such a core.

@@ -214,7 +214,7 @@ impl Manager {
         }
     }
 
-    fn is_send_due(&self, now: Time, last_sent: Option<Time>) -> bool {
+    pub(super) fn is_send_due(&self, now: Time, last_sent: Option<Time>) -> bool {
         last_sent.is_none_or(|sent_at| now >= sent_at + self.config.resend_interval)
     }
 

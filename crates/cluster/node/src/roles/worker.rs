@@ -13,7 +13,7 @@ mod events;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hyperscale_engine::{AttemptUpdate, CoreEvent, Engine, RunEnd, Stop, Work};
+use hyperscale_engine::{AttemptUpdate, CoreEvent, EarlierLoad, Engine, RunEnd, Stop, Work};
 use hyperscale_model::{AttemptId, OwnHealth, Role, Time};
 use hyperscale_plan::Capabilities;
 use hyperscale_system::LivenessLock;
@@ -191,6 +191,12 @@ impl WorkerHost {
     fn command_engine(&mut self, now: Time, command: EngineCommand) {
         match command {
             EngineCommand::Prepare(preparation) => self.prepare(now, engine_work(*preparation)),
+            EngineCommand::Promote(offer) => {
+                let earlier =
+                    EarlierLoad { iterations: offer.iterations_done, until: offer.load_sent };
+                let is_delivered = self.engine.continue_after(offer.attempt, earlier, offer.rows);
+                self.check_delivery(now, offer.attempt, is_delivered);
+            }
             // The elapsed times place the start within the job and within the workflow's load.
             // `late` is the delay after the committed start; iterations due in it count as dropped.
             EngineCommand::Start { attempt, start_in, job_elapsed, load_elapsed, late } => {

@@ -9,6 +9,7 @@
 //! If the workflow draws from work pools, each core has a copy of the batches that give a draw its
 //! meaning, and draws only as far as its own copy reaches.
 
+use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use hyperscale_plan::{DataIndex, RowLease, Slice, UniqueRows};
@@ -20,7 +21,7 @@ pub(crate) struct Draws {
     unique: UniqueRows,
     slice: Slice,
     /// The first draw of this attempt.
-    from: u64,
+    from: AtomicU64,
     /// The first draw that finds no row.
     end: u64,
     // No other data is published through the atomics, so relaxed ordering keeps each draw unique.
@@ -42,6 +43,7 @@ impl Draws {
         let unique = UniqueRows::of(&work.plan, work.workflow());
         let RowLease { slice, from, until, batches, .. } = work.rows.clone();
         let next = AtomicU64::new(from);
+        let from = AtomicU64::new(from);
         if batches.is_some() {
             // The end of a work pool is not known here. The worker reports when it is used up.
             return Some(Self { unique, slice, from, end: u64::MAX, next, until: until.into() });
@@ -103,6 +105,13 @@ impl Draws {
         self.next.load(Ordering::Relaxed) >= self.end
     }
 
+    /// Replaces the lease of an attempt that has not drawn anything yet.
+    pub(crate) fn replace_lease(&self, lease: Range<u64>) {
+        self.from.store(lease.start, Ordering::Relaxed);
+        self.next.store(lease.start, Ordering::Relaxed);
+        self.until.store(lease.end.min(self.end), Ordering::Relaxed);
+    }
+
     /// Extends the lease to all draws below `until`.
     pub(crate) fn lease(&self, until: u64) {
         self.until.fetch_max(until.min(self.end), Ordering::Relaxed);
@@ -110,7 +119,7 @@ impl Draws {
 
     /// The number of draws so far.
     pub(crate) fn count(&self) -> u64 {
-        self.next.load(Ordering::Relaxed).saturating_sub(self.from)
+        self.next.load(Ordering::Relaxed).saturating_sub(self.from.load(Ordering::Relaxed))
     }
 
     /// The index of the row that a draw selects in a data source.

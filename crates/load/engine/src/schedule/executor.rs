@@ -38,18 +38,19 @@ pub(crate) async fn execute(
 ) -> Result<(), ExecutionError> {
     let mut pool = VuPool::new(Rc::clone(run), Rc::clone(program), prepared);
     let work = &run.work;
+    let earlier = run.earlier_load();
     let kind = pool.load.kind();
     if kind == LoadKind::Arrivals {
         // Skip the starts that an earlier attempt may have made, for example because it learned of
-        // a pause late. `load_sent` and `position` are both times within the load.
-        begin.position = begin.position.max(work.load_sent);
+        // a pause late. `until` and `position` are both times within the load.
+        begin.position = begin.position.max(earlier.until);
     }
 
     // The tally begins after the load that precedes this attempt.
     let begins_at = match pool.load.iterations_of(&work.slice) {
         // From a work pool, earlier attempts may have taken more than their nominal share.
-        Some(_) if run.rows.has_iterations() => work.iterations_done,
-        Some(all) => work.iterations_done.min(all),
+        Some(_) if run.rows.has_iterations() => earlier.iterations,
+        Some(all) => earlier.iterations.min(all),
         None => pool.load.due_before(&work.slice, begin.position),
     };
     run.tally.borrow_mut().begin(begins_at, begin.position, run.lease.lapsed(clock::now()));
@@ -85,7 +86,7 @@ impl VuPool {
         // An attempt that replaces a lost one does not know how many iterations each VU has run.
         // Its VUs therefore share the remaining iterations.
         let quota = match self.load {
-            Load::PerVuIterations { iterations, .. } if self.run.work.iterations_done == 0 => {
+            Load::PerVuIterations { iterations, .. } if self.run.earlier_load().iterations == 0 => {
                 Quota::Each(iterations)
             }
             _ => Quota::Shared,
@@ -112,7 +113,9 @@ impl VuPool {
         let run = &self.run;
         let iterations = match self.load.iterations() {
             Some(total) if run.rows.has_iterations() => run.slice.count(total),
-            Some(_) | None => self.load.total_due(&run.slice).saturating_sub(run.iterations_done),
+            Some(_) | None => {
+                self.load.total_due(&run.slice).saturating_sub(run.earlier_iterations_of_core())
+            }
         };
         let vus = run.slice.count(u64::from(self.load.vus_max())).min(iterations);
 

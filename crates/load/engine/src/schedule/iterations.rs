@@ -23,6 +23,11 @@ impl Iterations {
         Self { slice: slice.clone(), next: AtomicU64::new(done), end }
     }
 
+    /// Skips the first `done` iterations of the slice.
+    pub(crate) fn skip_first(&self, done: u64) {
+        self.next.fetch_max(done, Ordering::Relaxed);
+    }
+
     pub(crate) fn has_more(&self) -> bool {
         self.next.load(Ordering::Relaxed) < self.end
     }
