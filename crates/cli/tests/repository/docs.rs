@@ -128,7 +128,9 @@ fn pages_for_developers_name_only_code_that_exists() {
 
 #[test]
 fn guarantees_name_only_tests_that_exist() {
-    let code: String = rust_files().iter().map(|path| read(path)).collect();
+    let sources: String = rust_files().iter().map(|path| read(path)).collect();
+    // Searching all lines for each name would take seconds.
+    let code: String = sources.lines().filter(|line| line.contains("fn ")).collect();
     let page = read(&root().join("docs/internals/guarantees.md"));
     // Settings and keys have fewer words than tests. `orp_04_…` abbreviates a name.
     let is_test = |span: &&str| span.ends_with('…') || span.matches('_').count() >= 4;

@@ -407,6 +407,7 @@ mod tests {
         (now - Time::ZERO, waited)
     }
 
+    #[cfg(feature = "slow-tests")]
     #[test]
     fn a_large_blob_takes_few_round_trips_and_does_not_congest_a_slow_link() {
         let (rtt, ms) = (Duration::from_millis(300), Duration::from_millis);

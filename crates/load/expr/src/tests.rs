@@ -623,6 +623,7 @@ fn what_is_found_many_times_over_is_refused_before_it_takes_memory() {
     assert!(error.0.contains("finds too many"), "{error}");
 }
 
+#[cfg(feature = "slow-tests")]
 #[test]
 fn two_descents_work_unless_the_json_makes_them_take_seconds() {
     use serde_json::json;

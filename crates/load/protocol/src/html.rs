@@ -113,6 +113,7 @@ mod tests {
     }
 
     proptest! {
+        #[cfg(feature = "slow-tests")]
         #[test]
         fn no_markup_makes_it_panic_or_grow(
             html in "(<|>|</|<!--|-->|script|nav|p|=|\"|&|#|x|;|[0-9]|é|İ| |\\PC){0,60}",

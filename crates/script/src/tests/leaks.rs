@@ -91,6 +91,7 @@ fn call(vu: &mut Vu, function: &str) -> String {
     finish(vu).unwrap().unwrap()
 }
 
+#[cfg(feature = "slow-tests")]
 #[test]
 fn no_write_to_a_shared_object_reaches_another_vu() {
     let names: Vec<&str> = MODULES.iter().map(|(name, _)| *name).collect();

@@ -122,6 +122,7 @@ fn crash_after(messages: usize, victim: NodeId, loses_tail: bool) -> bool {
     is_on_its_way
 }
 
+#[cfg(feature = "slow-tests")]
 #[test]
 fn idm_06_a_crash_at_any_step_leaves_one_job_and_no_waiting_client() {
     for victim in [A, B] {

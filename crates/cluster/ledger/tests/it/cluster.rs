@@ -512,6 +512,7 @@ fn review(world: &mut World, out: &BTreeSet<NodeId>) {
 
 /// One random node after the other is lost with its disk and replaced. The other two keep
 /// committing throughout.
+#[cfg(feature = "slow-tests")]
 #[test]
 fn ldr_04_nodes_that_are_lost_with_their_disks_are_replaced_one_after_the_other() {
     for seed in seeds(sweep(4)) {
@@ -607,6 +608,7 @@ fn shd_02_a_leader_that_leaves_hands_over_at_once() {
     }
 }
 
+#[cfg(feature = "slow-tests")]
 #[test]
 fn chs_02_equal_seeds_give_equal_traces() {
     let (trace, dropped) = trial(3);

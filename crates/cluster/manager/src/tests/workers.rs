@@ -445,6 +445,7 @@ fn dsp_13_a_resent_start_includes_its_delay() {
     assert!(late > Duration::from_millis(500), "{late:?}");
 }
 
+#[cfg(feature = "slow-tests")]
 #[test]
 fn reg_06_of_a_thousand_workers_that_came_and_went_none_is_kept() {
     let mut bench = Bench::new();

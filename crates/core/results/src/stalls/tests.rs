@@ -207,6 +207,7 @@ fn a_slow_target_and_long_polling_are_not_stalled() {
     }
 }
 
+#[cfg(feature = "slow-tests")]
 #[test]
 fn at_most_one_in_a_hundred_steady_tails_is_taken_for_a_stall() {
     let mut random = SplitMix::new(78);

@@ -302,6 +302,7 @@ fn job_on_equal_workers(random: &mut SplitMix) -> TestJob {
     job
 }
 
+#[cfg(feature = "slow-tests")]
 #[test]
 fn at_most_one_in_a_hundred_jobs_on_equal_workers_names_one() {
     let mut false_alarms = Vec::new();

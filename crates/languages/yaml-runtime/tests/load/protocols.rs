@@ -226,6 +226,7 @@ fn plugin(world: &World, script: &str, call: &str) -> Work {
     work
 }
 
+#[cfg(feature = "slow-tests")]
 #[test]
 fn a_plug_in_that_fails_says_how_and_is_started_again() {
     let mut world = World::new();

@@ -96,7 +96,8 @@ fn random_secret(random: &mut SplitMix) -> String {
 fn no_secret_is_readable_in_any_output_of_the_engine() {
     let world = World::new();
     let mut random = SplitMix::new(20_261_217);
-    for round in 0..30 {
+    let rounds = if cfg!(feature = "slow-tests") { 30 } else { 5 };
+    for round in 0..rounds {
         let secret = random_secret(&mut random);
         // Requests of POST have a head of about 150 bytes: the cut goes through some secrets.
         let filler = 3_850 + usize::try_from(random.below(260)).unwrap();

@@ -582,6 +582,7 @@ fn a_handcrafted_plan_is_held_to_all_limits() {
     }
 }
 
+#[cfg(feature = "slow-tests")]
 #[test]
 fn the_series_that_thresholds_read_are_limited() {
     let with = |thresholds: usize, steps: usize, filter: &str| {

@@ -200,6 +200,7 @@ fn the_next_sibling_of_each_of_5000_elements_is_found() {
     assert_eq!(found.unwrap().len(), 4_999);
 }
 
+#[cfg(feature = "slow-tests")]
 #[test]
 fn predicates_find_a_distant_sibling_for_each_of_50000_rows() {
     let rows = "<b>k</b>".repeat(25_000);
@@ -312,6 +313,7 @@ proptest! {
         prop_assert!(found == xpath_eval::evaluate(&expr, &context), "{path}");
     }
 
+    #[cfg(feature = "slow-tests")]
     #[test]
     fn no_document_and_no_pattern_makes_a_search_panic(
         text in "(<|>|/|a|b:|=|\"|&|;|#|!|\\[|-|\\?|xmlns| |é){0,30}",

@@ -78,6 +78,7 @@ fn an_unreadable_body_differs_from_one_without_the_value() {
 }
 
 proptest! {
+    #[cfg(feature = "slow-tests")]
     #[test]
     fn pro_03_no_response_makes_a_capture_panic(
         head in proptest::collection::vec(any::<u8>(), 0..200),

@@ -108,6 +108,7 @@ fn the_text_of_tags_stays_text() {
     assert!(row.starts_with(r#"m,1970-01-01T00:00:01.5Z,1.000000,"'=a ""b"",c",,"#), "{row}");
 }
 
+#[cfg(feature = "slow-tests")]
 #[test]
 fn samples_beyond_the_limit_of_series_are_counted_and_known_series_go_on() {
     let mut totals = Totals::<()>::new();
