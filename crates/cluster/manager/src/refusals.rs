@@ -44,8 +44,13 @@ pub(crate) fn is_budget_spent(part: &Part, workflow: &Workflow, config: &Manager
         let unfit = count_unfit_refusals(shard.attempts.iter());
         let temporary_in_part = attempts_of(part).filter_map(refusal_of).filter(is_temporary);
 
-        // A worker is asked repeatedly only if there is no better one.
-        unfit.values().any(|&refusals| refusals > config.shard_refusals_max)
+        // A worker is asked again only if there is no better one. A job that has run waits instead
+        // of failing, unless the refusals come from a worker that has run its other load.
+        let excused = if has_had_fit_worker(part) { unfit_workers(part) } else { BTreeMap::new() };
+        let is_hopeless =
+            unfit.iter().any(|(worker, &refusals)| refusals > 1 && !excused.contains_key(worker));
+
+        (is_hopeless && shard.refusals().count() > config.shard_refusals_max)
             || (unfit.len() >= WORKERS_TRIED_MAX && !has_had_fit_worker(part))
             || shard.refusals().filter(is_temporary).count() > config.shard_refusals_max
             || temporary_in_part.count() > config.part_refusals_max
