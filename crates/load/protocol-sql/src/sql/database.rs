@@ -20,7 +20,7 @@ use crate::sql::connect::{OpenConnection, connect};
 use crate::sql::query::{Query, SqlError};
 use crate::sql::rows::Rows;
 use crate::sql::server::Server;
-use crate::sql::session_state::SessionState;
+use crate::sql::session_state::{QueryEnd, SessionState};
 use crate::sql::statements::Statements;
 
 /// A connection that was used more recently is assumed to be open, which saves a system call.
@@ -116,9 +116,16 @@ impl Database {
         self.last_reply = clock::now();
         trace.binding.set(binding_before);
 
-        // PostgreSQL responds to the `COMMIT` of a failed transaction with a silent rollback.
-        // `marks.first` says whether the query's first statement begins or ends a transaction.
-        if statements.marks.first == Some(Mark::Commit) && status_before == Status::Failed {
+        // The session remembers the settings to replay after a reconnect, and the state that would
+        // be lost, such as the ID for MySQL's `LAST_INSERT_ID()`.
+        if rows.last_id.is_some() {
+            self.state.record_generated_id();
+        }
+        let failed_after = error.is_some().then_some(rows.completed_results);
+        let end = QueryEnd { status_before, status: self.status(), failed_after };
+        self.state.record_query(query, statements, end);
+
+        if statements.commits_failed_transaction(status_before) {
             error.get_or_insert_with(rolled_back_error);
         }
 
@@ -131,12 +138,6 @@ impl Database {
             }
             Some(_) => Effect::Refused,
         }));
-        // The session remembers the settings to replay after a reconnect, and the state that would
-        // be lost, such as the ID for MySQL's `LAST_INSERT_ID()`.
-        if rows.last_id.is_some() {
-            self.state.record_generated_id();
-        }
-        self.state.record_query(query, statements, error.is_none(), self.status());
         Ok(error)
     }
 
@@ -250,10 +251,14 @@ impl Transactional for Database {
     }
 
     fn roll_back(&mut self) {
-        self.state.discard_uncommitted_settings();
         // If the `ROLLBACK` cannot be sent at once, dropping the connection has the same effect.
         self.open.take_if(|open| !open.connection.start_rollback());
         self.is_rolling_back = true;
+
+        // Without a connection, the next query records a disconnect instead.
+        if self.open.is_some() {
+            self.state.record_rollback();
+        }
     }
 
     fn end_setup(&mut self) {

@@ -384,6 +384,7 @@ impl Connection {
                     end.into_inner().status_flags()
                 }
             };
+            rows.completed_results += 1;
 
             self.is_autocommit_off = !status.contains(StatusFlags::SERVER_STATUS_AUTOCOMMIT);
             self.is_in_transaction = status.contains(StatusFlags::SERVER_STATUS_IN_TRANS);

@@ -355,6 +355,7 @@ impl Connection {
                     let tag = body.tag().map_err(protocol_violation)?;
                     let tag_count = tag.rsplit(' ').next().and_then(|count| count.parse().ok());
                     rows.count = rows.count.saturating_add(tag_count.unwrap_or(statement_rows));
+                    rows.completed_results += 1;
                     statement_rows = 0;
                     has_committed |= tag == "COMMIT";
                 }

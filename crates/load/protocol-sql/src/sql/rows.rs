@@ -28,11 +28,20 @@ pub(super) struct Rows<'a> {
     pub(super) count: u64,
     /// The last ID that MySQL generated for the query.
     pub(super) last_id: Option<u64>,
+    /// Number of results that ended without an error. Most statements have exactly one result.
+    pub(super) completed_results: usize,
 }
 
 impl<'a> Rows<'a> {
     pub(super) fn new(kept: Option<&'a mut KeptResponse>) -> Self {
-        let mut rows = Self { kept, row: String::new(), has_row: false, count: 0, last_id: None };
+        let mut rows = Self {
+            kept,
+            row: String::new(),
+            has_row: false,
+            count: 0,
+            last_id: None,
+            completed_results: 0,
+        };
         rows.write("{\"rows\":[");
         rows
     }

@@ -48,7 +48,7 @@ pub(super) struct LostVariable {
 impl Settings {
     /// Records a successful statement that changes only the session, such as `SET` or `PREPARE`.
     /// Statements that undo earlier ones, such as `DEALLOCATE`, remove those from the replay list.
-    /// Within a PostgreSQL transaction, the session delays this call until the commit.
+    /// Within a PostgreSQL transaction, the session delays this call until its end.
     pub(super) fn add(&mut self, query: &Query) {
         let normalized = normalize(&query.text);
         let mut words = normalized

@@ -5,7 +5,7 @@
 
 use std::rc::Rc;
 
-use hyperscale_protocol::contract::{Mark, Marks};
+use hyperscale_protocol::contract::{Mark, Marks, Status};
 
 use crate::sql::lexer::{StatementText, split_statements};
 
@@ -27,6 +27,9 @@ const NON_SESSION_SCOPES: [&str; 12] = [
 /// Functions that take a lock for the session, and those that release one.
 const LOCK_FUNCTIONS: [&str; 3] = ["pg_advisory_lock", "pg_try_advisory_lock", "get_lock"];
 const UNLOCK_FUNCTIONS: [&str; 3] = ["pg_advisory_unlock", "release_lock", "release_all_locks"];
+/// The first words of MySQL's statements that can have any number of results.
+const MULTI_RESULT_VERBS: [&str; 8] =
+    ["call", "case", "execute", "for", "if", "loop", "repeat", "while"];
 
 /// State that no new connection can restore.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,8 +63,11 @@ pub(super) struct Statements {
 
 #[derive(Debug, PartialEq)]
 pub(super) enum SessionEvent {
-    /// The setting with this index in [`Statements::settings`].
-    Setting(usize),
+    Setting {
+        /// The position in [`Statements::settings`].
+        index: usize,
+        survives_rollback: bool,
+    },
     Commit,
     Rollback,
     Savepoint(String),
@@ -84,8 +90,11 @@ impl Statements {
             if is_postgres {
                 effects.events.extend(transaction_event(&words, statement_marks));
             }
-            if is_setting(text, &words) {
-                effects.events.push(SessionEvent::Setting(effects.settings.len()));
+            if is_setting(text, &words, is_postgres) {
+                effects.events.push(SessionEvent::Setting {
+                    index: effects.settings.len(),
+                    survives_rollback: matches!(words[..], ["prepare" | "deallocate", ..]),
+                });
                 effects.settings.push(text.trim().into());
             }
             effects.track_resources(&words, is_postgres);
@@ -100,6 +109,12 @@ impl Statements {
             .first()
             .is_some_and(|first| first.words.iter().any(|word| word == "last_insert_id"));
         effects
+    }
+
+    /// Whether the query begins with the `COMMIT` of a failed transaction, to which PostgreSQL
+    /// responds with a silent rollback.
+    pub(super) fn commits_failed_transaction(&self, status_before: Status) -> bool {
+        self.marks.first == Some(Mark::Commit) && status_before == Status::Failed
     }
 
     fn track_resources(&mut self, words: &[&str], is_postgres: bool) {
@@ -139,6 +154,25 @@ impl Statements {
     }
 }
 
+/// Returns the statements of a query that have certainly run, given that the server completed
+/// `result_count` results before it reported an error.
+pub(super) fn completed_part(query: &str, is_postgres: bool, result_count: usize) -> String {
+    // MySQL runs the content of these comments, so the lexer may have missed statements.
+    if !is_postgres && (query.contains("/*!") || query.contains("/*M!")) {
+        return String::new();
+    }
+
+    let mut completed = Vec::new();
+    for statement in split_statements(query, is_postgres).iter().take(result_count) {
+        // From here on, the results cannot be matched with their statements.
+        if !is_postgres && MULTI_RESULT_VERBS.contains(&statement.words[0].as_str()) {
+            break;
+        }
+        completed.push(statement.text);
+    }
+    completed.join(";")
+}
+
 /// Recognizes a statement that ends a transaction or concerns a savepoint.
 fn transaction_event(words: &[&str], marks: &[Option<Mark>]) -> Option<SessionEvent> {
     match *words {
@@ -172,7 +206,7 @@ fn transaction_marks(words: &[&str]) -> &'static [Option<Mark>] {
 }
 
 /// Whether a statement only changes its session, so that a new connection can safely repeat it.
-fn is_setting(text: &str, words: &[&str]) -> bool {
+fn is_setting(text: &str, words: &[&str], is_postgres: bool) -> bool {
     match words {
         // The words omit the `@`, so a variable such as `@query` would look like a scope.
         ["set", ..] if begins_with_user_variable(text) => true,
@@ -183,7 +217,7 @@ fn is_setting(text: &str, words: &[&str]) -> bool {
         // With `true` as its last argument, `set_config` affects only the transaction.
         ["select", "set_config", "false"] => true,
         // MySQL can take the text from a variable, which may differ when the statement is repeated.
-        ["prepare", name, ..] => *name != "transaction" && !text.contains('@'),
+        ["prepare", name, ..] => *name != "transaction" && (is_postgres || !text.contains('@')),
         ["deallocate", ..] => true,
         _ => false,
     }
