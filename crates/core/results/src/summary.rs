@@ -8,7 +8,7 @@ use hyperscale_metrics::{
     combined_times,
 };
 use hyperscale_model::{Abort, EndStatus, FailureCause, JobId, Verdict};
-use hyperscale_plan::{Action, FlowMetric, Plan, Step, walk};
+use hyperscale_plan::{Action, Plan, Step, walk};
 use serde::{Deserialize, Serialize};
 
 use crate::account::AccountView;
@@ -19,6 +19,7 @@ use crate::generator::{GeneratorView, generator_health};
 use crate::input::SummaryInput;
 use crate::load_limit::{Capacity, Ramp};
 use crate::number::millis;
+use crate::standard_metrics::is_standard_metric;
 use crate::step_summary::StepSummary;
 use crate::threshold::ThresholdView;
 use crate::totals::{Latency, MetricSummary, Totals};
@@ -410,17 +411,6 @@ fn better_directions(plan: &Plan) -> BTreeMap<String, Better> {
         }
     }
     directions
-}
-
-/// Whether a metric only repeats what the statistics of steps, checks, and iterations say.
-fn is_standard_metric(plan: &Plan, name: &str) -> bool {
-    const SCRIPT_PREFIXES: [&str; 6] =
-        ["http_req", "data_", "vus", "dropped_", "checks{", "iterations"];
-
-    BuiltIn::named(name).is_some()
-        || name.starts_with(FlowMetric::IterationDuration.name())
-        || (plan.policies().records_own_metrics
-            && SCRIPT_PREFIXES.iter().any(|prefix| name.starts_with(prefix)))
 }
 
 /// Request steps that never started a request. Script steps and the steps that clean up after a

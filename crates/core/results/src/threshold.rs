@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::format::job_time;
 use crate::number::millis;
+use crate::standard_metrics::is_script_failure_rate;
 
 /// The state of a threshold.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -192,7 +193,7 @@ pub(crate) const fn is_lower_bound(threshold: &Threshold) -> bool {
 /// Whether a threshold is about failed requests, in a test file or in a script.
 pub(crate) fn is_about_failures(threshold: &Threshold) -> bool {
     threshold.metric == BuiltIn::Failed.definition().name
-        || threshold.metric.starts_with("http_req_failed")
+        || is_script_failure_rate(&threshold.metric)
 }
 
 /// Whether a threshold makes no sense for a part of a run. Counts and rates grow with time or load,

@@ -5,17 +5,14 @@ use std::time::Duration;
 use hyperscale_metrics::{
     Aggregate, DatacenterMetrics, Filter, MetricKind, TargetMetrics, Unit, read_metric,
 };
-use hyperscale_plan::Plan;
-use hyperscale_results::{JobResult, MetricSummary, PeriodStats, nine_digits};
+use hyperscale_plan::{FlowMetric, Plan};
+use hyperscale_results::{JobResult, MetricSummary, PeriodStats, is_standard_metric, nine_digits};
 
 /// The maximum number of values in a chart.
 const VALUES_MAX: u64 = 200;
 const CHARTS_MAX: usize = 30;
 /// The minimum time that one value covers.
 const INTERVAL_MIN_MS: u64 = 1_000;
-/// Name prefixes of k6's built-in metrics, which the standard charts already show. In another kind
-/// of test, a metric with such a name is the user's own.
-const K6_PREFIXES: [&str; 5] = ["http_req", "data_", "vus", "group_", "dropped_"];
 
 /// Divides the run into equal intervals, and computes one value of each metric for each interval.
 /// Returns `None` if there is nothing to chart.
@@ -52,11 +49,11 @@ pub(crate) fn metric_charts(result: &JobResult) -> Option<TargetMetrics> {
 fn needs_chart(metric: &MetricSummary, plan: &Plan) -> bool {
     let name = &metric.name;
     let is_total = metric.tags.is_empty() && !name.contains([':', '{']);
-    let is_from_k6 = plan.policies().records_own_metrics
-        && K6_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
-    let is_standard = is_from_k6 || name.starts_with("iteration");
+    // The merged duration of different groups is meaningless.
+    let merges_groups =
+        plan.policies().records_own_metrics && name == FlowMetric::GroupDuration.name();
 
-    metric.is_listed(plan) && is_total && !is_standard
+    metric.is_listed(plan) && is_total && !merges_groups && !is_standard_metric(plan, name)
 }
 
 struct Chart<'a> {
@@ -105,5 +102,39 @@ impl<'a> Chart<'a> {
             value = Some(0.0);
         }
         self.values.push(value.map(|value| nine_digits(value * self.unit_factor)));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use hyperscale_plan::Policies;
+
+    use super::*;
+
+    #[test]
+    fn a_custom_metric_gets_a_chart_even_if_it_begins_like_a_standard_one() {
+        let policies = Policies { records_own_metrics: true, ..Policies::default() };
+        let plan = Plan { stated_policies: Some(policies), ..crate::sample::result().plan };
+
+        for (name, has_chart) in [
+            ("data_rows", true),
+            ("group_size", true),
+            ("iteration_cost", true),
+            ("data_sent", false),
+            ("group_duration", false),
+            ("iteration_duration", false),
+        ] {
+            let metric = MetricSummary {
+                name: name.to_owned(),
+                kind: MetricKind::Counter,
+                unit: Unit::NONE,
+                tags: BTreeMap::new(),
+                values: BTreeMap::new(),
+            };
+
+            assert_eq!(needs_chart(&metric, &plan), has_chart, "{name}");
+        }
     }
 }

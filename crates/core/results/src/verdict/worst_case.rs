@@ -17,6 +17,7 @@ use hyperscale_model::Outcome;
 use hyperscale_plan::{Action, Plan, walk};
 
 use crate::python::stuck_calls;
+use crate::standard_metrics::is_script_request_metric;
 use crate::threshold::metric_source;
 
 /// Beyond any limit that a test sets for a custom metric.
@@ -116,7 +117,8 @@ impl<'a> MetricSamples<'a> {
         let requests = steps.iter().map(|step| step.outcomes.total()).sum();
         let reported = values.as_ref().and_then(Values::samples).unwrap_or(requests);
 
-        let is_request_metric = BuiltIn::named(metric).is_some() || metric.starts_with("http_req_");
+        let is_request_metric =
+            BuiltIn::named(metric).is_some() || is_script_request_metric(metric);
         let is_of_protocol =
             !plan.policies().records_own_metrics && is_recorded_by_steps(threshold, scopes);
         // A consumer that waits in vain says nothing about delivery times, unless a message is due.

@@ -1,0 +1,71 @@
+//! Tells the standard metrics from custom ones, whose names may begin in the same way.
+
+use hyperscale_metrics::BuiltIn;
+use hyperscale_plan::{FlowMetric, Plan};
+
+const SCRIPT_FAILURE_RATE: &str = "http_req_failed";
+/// The times that a script records for each request.
+const SCRIPT_REQUEST_TIMES: [&str; 7] = [
+    "http_req_blocked",
+    "http_req_connecting",
+    "http_req_duration",
+    "http_req_receiving",
+    "http_req_sending",
+    "http_req_tls_handshaking",
+    "http_req_waiting",
+];
+/// The other metrics of a script that repeat the statistics of every test.
+const SCRIPT_TOTALS: [&str; 8] = [
+    "checks",
+    "data_received",
+    "data_sent",
+    "dropped_iterations",
+    "http_reqs",
+    "iterations",
+    "vus",
+    "vus_max",
+];
+
+/// Whether a metric only repeats what the statistics of steps, checks, and iterations say.
+#[must_use]
+pub fn is_standard_metric(plan: &Plan, name: &str) -> bool {
+    let is_script_metric =
+        is_script_request_metric(name) || SCRIPT_TOTALS.contains(&without_tags(name));
+
+    BuiltIn::named(name).is_some()
+        || without_tags(name) == FlowMetric::IterationDuration.name()
+        || (plan.policies().records_own_metrics && is_script_metric)
+}
+
+/// Whether a metric has a time or the outcome of each request of a script.
+pub(crate) fn is_script_request_metric(name: &str) -> bool {
+    is_script_failure_rate(name) || SCRIPT_REQUEST_TIMES.contains(&without_tags(name))
+}
+
+pub(crate) fn is_script_failure_rate(name: &str) -> bool {
+    without_tags(name) == SCRIPT_FAILURE_RATE
+}
+
+/// Removes the tags from the name of a submetric, such as `http_reqs{status:200}`.
+fn without_tags(name: &str) -> &str {
+    name.split_once('{').map_or(name, |(metric, _tags)| metric.trim_end())
+}
+
+#[cfg(test)]
+mod tests {
+    use hyperscale_plan::Policies;
+
+    use super::*;
+
+    #[test]
+    fn a_custom_metric_may_begin_like_a_standard_one() {
+        let policies = Policies { records_own_metrics: true, ..Policies::default() };
+        let plan = Plan { stated_policies: Some(policies), ..crate::sample::result().plan };
+
+        for name in ["data_sent", "vus_max", "http_req_failed", "iteration_duration", "checks"] {
+            assert!(is_standard_metric(&plan, name), "{name}");
+            assert!(is_standard_metric(&plan, &format!("{name}{{a:b}}")), "{name}");
+            assert!(!is_standard_metric(&plan, &format!("{name}_by_cart")), "{name}");
+        }
+    }
+}
