@@ -23,6 +23,7 @@ mod attachments;
 mod bundle;
 mod capabilities;
 mod compile;
+mod computed_imports;
 mod describe;
 mod duration;
 mod environment;

@@ -10,7 +10,8 @@ use hyperscale_script::Bundle;
 use serde_json::{Value, json};
 
 use crate::archive::{Contents, Unpacked, is_archive};
-use crate::bundle::{Bundled, ComputedImports, MISSING, bundle};
+use crate::bundle::{Bundled, MISSING, bundle};
+use crate::computed_imports::with_computed_imports;
 use crate::duration::parse_duration_option;
 use crate::environment::Variables;
 use crate::error::{CompileError, MissingFunction, OptionsError, SourceError};
@@ -22,9 +23,6 @@ use crate::settings::{Notice, Settings};
 use crate::standalone_http::Fetch;
 use crate::table::{Scope, Values};
 use crate::{describe, scenario};
-
-/// Maximum number of computed `require()` names. Each can cost another run of the init code.
-const COMPUTED_MAX: usize = 200;
 
 /// A bundled script whose init code has run once.
 #[derive(Debug)]
@@ -305,10 +303,9 @@ impl Input {
         };
 
         let piped_text = self.piped_text.as_deref();
-        let mut computed = ComputedImports::new();
-        while computed.len() <= COMPUTED_MAX {
+        let (bundled, variables, inspected) = with_computed_imports(|computed| {
             let mut bundled =
-                bundle(&self.entry, piped_text, &settings.files, &fetch_and_keep, &computed)
+                bundle(&self.entry, piped_text, &settings.files, &fetch_and_keep, computed)
                     .map_err(SourceError::Bundle)?;
 
             let archived =
@@ -330,18 +327,10 @@ impl Input {
             let values = variables.for_vus(settings.is_local);
             // `inspect` runs the init code. `missing` has the imports that the bundle lacked.
             let (inspected, missing) = inspect(&Rc::new(bundled.bundle.clone()), disk, &values);
+            Ok(((bundled, variables, inspected), missing))
+        })?;
 
-            if missing.is_subset(&computed) {
-                return Ok(Initialized {
-                    bundled,
-                    variables,
-                    inspected: inspected?,
-                    remote: remote.take(),
-                });
-            }
-            computed.extend(missing);
-        }
-        Err(SourceError::TooManyComputedImports { max: COMPUTED_MAX }.into())
+        Ok(Initialized { bundled, variables, inspected: inspected?, remote: remote.take() })
     }
 
     /// Returns the options of the archive, or else those that the script has `exported`.

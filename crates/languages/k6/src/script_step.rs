@@ -9,8 +9,9 @@ use hyperscale_yaml::ScriptCode;
 use serde_json::json;
 
 use crate::attachments::Attachments;
-use crate::bundle::{Bundled, ComputedImports, bundle};
+use crate::bundle::{Bundled, bundle};
 use crate::capabilities::needs_of;
+use crate::computed_imports::with_computed_imports;
 use crate::error::{CompileError, OptionsError, SourceError};
 use crate::files::Files;
 use crate::inspect::{Disk, inspect};
@@ -27,22 +28,26 @@ pub fn compile_step_script(
     environment: &dyn Fn(&str) -> Option<String>,
     fetch: Fetch<'_>,
 ) -> Result<ScriptCode, CompileError> {
-    // `None` means that the script is read from its file, and not from a pipe.
-    let Bundled { mut bundle, usage, folders } =
-        bundle(path, None, files, fetch, &ComputedImports::new()).map_err(SourceError::Bundle)?;
+    let (mut bundle, variables, inspected) = with_computed_imports(|computed| {
+        // `None` means that the script is read from its file, and not from a pipe.
+        let Bundled { bundle, usage, folders } =
+            bundle(path, None, files, fetch, computed).map_err(SourceError::Bundle)?;
 
-    // The init code gets only the environment variables that the script's source names.
-    let mut variables = BTreeMap::new();
-    for name in usage.names {
-        if let Some(value) = environment(&name) {
-            variables.insert(name, value);
+        // The init code gets only the environment variables that the script's source names.
+        let mut variables = BTreeMap::new();
+        for name in usage.names {
+            if let Some(value) = environment(&name) {
+                variables.insert(name, value);
+            }
         }
-    }
-    // This tells `open()` where the files are. Only a script in an archive has a `root`.
-    // `is_uploaded` applies the size limit for files that are sent to workers.
-    let disk = Disk { folders, root: None, files: files.clone(), is_uploaded: true };
-    // `inspect` runs the init code. Modules that it requires by computed names are not added.
-    let (inspected, _missing_imports) = inspect(&Rc::new(bundle.clone()), disk, &variables);
+
+        // This tells `open()` where the files are. Only a script in an archive has a `root`.
+        // `is_uploaded` applies the size limit for files that are sent to workers.
+        let disk = Disk { folders, root: None, files: files.clone(), is_uploaded: true };
+        // `inspect` runs the init code. `missing` has the imports that the bundle lacked.
+        let (inspected, missing) = inspect(&Rc::new(bundle.clone()), disk, &variables);
+        Ok(((bundle, variables, inspected), missing))
+    })?;
     let inspected = inspected?;
 
     // The test file may declare any variable secret, and a `SharedArray` may contain its value. So
@@ -64,4 +69,32 @@ pub fn compile_step_script(
         needs: needs_of(&bundle, files.protocols),
         functions: inspected.functions,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use hyperscale_protocol::Registry;
+    use hyperscale_script::Bundle;
+
+    use super::*;
+    use crate::standalone_http::no_fetch;
+
+    #[test]
+    fn modules_with_computed_names_are_bundled() {
+        let sources = [
+            ("step.js", "const shop = require(`./${__ENV.SHOP}.js`); export const buy = shop.buy;"),
+            ("books.js", "exports.buy = require(['.', 'cart.js'].join('/')).buy;"),
+            ("cart.js", "exports.buy = () => 1;"),
+        ];
+        let sources = sources.map(|(path, code)| (path.to_owned(), code.as_bytes().to_vec()));
+        let files = Files::in_memory(Registry::default(), sources).unwrap();
+        let environment = |name: &str| (name == "SHOP").then(|| "books".to_owned());
+
+        let code =
+            compile_step_script(Path::new("step.js"), &files, &environment, &no_fetch).unwrap();
+
+        let bundle: Bundle = serde_json::from_slice(&code.bundle).unwrap();
+        assert_eq!(bundle.modules.len(), 3);
+        assert_eq!(code.functions, ["buy"]);
+    }
 }
