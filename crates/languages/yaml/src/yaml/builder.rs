@@ -41,7 +41,7 @@ struct Builder {
     /// Number of nodes in `anchors`. It has its own limit, because nested anchors copy the same
     /// nodes several times.
     anchored_nodes: usize,
-    /// The size of the document so far.
+    /// The size of the scalars and the expanded aliases so far.
     total_size: Size,
     root: Option<Node>,
     errors: Vec<Draft>,
@@ -78,6 +78,7 @@ impl Builder {
                     let size = Size { nodes: 1, text_bytes: text.len() };
                     let scalar = Subtree { node, size, depth: 0 };
                     self.remember_anchor(anchor, &scalar)?;
+                    self.count_size(&scalar)?;
                     self.attach(scalar)?;
                 }
                 Event::SequenceStart(anchor, None) => {
@@ -108,6 +109,7 @@ impl Builder {
             return Err(Draft::error(span, "an alias refers to itself").link("yaml"));
         };
         copy.node.span = span;
+        self.count_size(&copy)?;
         self.attach(copy)
     }
 
@@ -139,9 +141,6 @@ impl Builder {
             _ => end_event.end.max(subtree.node.span.end),
         };
         self.remember_anchor(anchor, &subtree)?;
-
-        // The children are already counted, and `attach` counts them again with their collection.
-        self.total_size.subtract(subtree.size);
         self.attach(subtree)
     }
 
@@ -161,11 +160,15 @@ impl Builder {
         Ok(())
     }
 
-    /// Counts a complete node against the limits, and attaches it to its parent.
+    /// Counts a scalar or an expanded alias against the limits on the document's size.
+    fn count_size(&mut self, subtree: &Subtree) -> Result<(), Draft> {
+        self.total_size.add(subtree.size);
+        self.total_size.check(subtree.node.span)
+    }
+
+    /// Attaches a complete node to its parent.
     fn attach(&mut self, subtree: Subtree) -> Result<(), Draft> {
         let span = subtree.node.span;
-        self.total_size.add(subtree.size);
-        self.total_size.check(span)?;
         // An alias adds levels without opening a collection.
         if self.stack.len() + subtree.depth > DEPTH_MAX {
             return Err(depth_error(span));

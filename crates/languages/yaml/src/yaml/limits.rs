@@ -5,7 +5,8 @@ use crate::diagnostics::{Draft, Span};
 pub(crate) const FILE_BYTES_MAX: usize = 1 << 20;
 /// Maximum nesting of lists and mappings. It protects the stack of code that walks a tree.
 pub(crate) const DEPTH_MAX: usize = 64;
-/// Maximum number of nodes, with aliases expanded.
+/// Maximum number of scalars, plus all nodes that aliases copy. Lists and mappings that are written
+/// out do not count, because [`FILE_BYTES_MAX`] already limits their number.
 pub(super) const NODES_MAX: usize = 100_000;
 /// Maximum total size of scalars, with aliases expanded.
 const TEXT_BYTES_MAX: usize = 2 << 20;
@@ -21,11 +22,6 @@ impl Size {
     pub(super) fn add(&mut self, other: Self) {
         self.nodes += other.nodes;
         self.text_bytes += other.text_bytes;
-    }
-
-    pub(super) fn subtract(&mut self, other: Self) {
-        self.nodes = self.nodes.saturating_sub(other.nodes);
-        self.text_bytes = self.text_bytes.saturating_sub(other.text_bytes);
     }
 
     /// Returns an error at `span` if a document of this size is too large.

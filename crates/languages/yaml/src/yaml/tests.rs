@@ -40,6 +40,18 @@ fn hostile_files_end_in_an_error() {
 }
 
 #[test]
+fn collections_count_as_values_only_when_an_alias_copies_them() {
+    let row = format!("[{}]", "[],".repeat(1_000));
+    let row_count = limits::NODES_MAX / 1_000 + 1;
+
+    let written = format!("- {row}\n").repeat(row_count);
+    let copied = format!("- &row {row}\n{}", "- *row\n".repeat(row_count));
+
+    assert!(parse(0, &written).is_ok());
+    assert!(first_error(&copied).contains("more than 100000 values"));
+}
+
+#[test]
 fn plain_scalars_follow_the_core_schema() {
     let meaning = |text: &str| {
         let scalar = Scalar { text: text.into(), is_plain: true, is_block: false, verbatim: None };
