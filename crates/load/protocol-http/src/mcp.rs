@@ -106,7 +106,6 @@ impl Protocol for Mcp {
 
         // The body is always kept and decoded to find the reply, even if no check reads it.
         let keep = std::mem::replace(&mut answer.keep, Keep::All(KEPT_BYTES_MAX));
-        answer.kept.verifies = false;
         let reply = session.run(call, vu, answer).await;
         answer.keep = keep;
 
