@@ -34,3 +34,23 @@ fn a_script_that_runs_as_javascript_declares_no_secrets_and_counts_once() {
     assert!(found.secrets.is_empty(), "{}", found.text);
     assert_eq!(found.report.elements.found, 1);
 }
+
+#[test]
+fn an_empty_object_after_and_is_not_a_fallback() {
+    for (operator, is_captured) in [("||", true), ("??", true), ("&&", false)] {
+        // The sandbox lacks this module, so the script cannot run as JavaScript.
+        let script = [
+            &format!("const cart = pm.response.json().cart {operator} {{}};"),
+            "pm.environment.set('id', cart.id);",
+            "require('xml2js');",
+        ];
+        let event = json!({ "listen": "test", "script": { "exec": script } });
+        let create = json!({ "name": "create", "request": "http://a.example/", "event": [event] });
+        let read = json!({ "name": "read", "request": "http://a.example/{{id}}" });
+        let collection = json!({ "info": { "schema": SCHEMA }, "item": [create, read] });
+
+        let found = check(&collection.to_string(), &[], &["function:"]);
+
+        assert_eq!(found.text.contains("$.cart.id"), is_captured, "{}", found.text);
+    }
+}

@@ -183,10 +183,10 @@ impl Translator<'_, '_> {
     fn evaluate_logical(&mut self, logical: &LogicalExpression<'_>) -> Option<JsValue> {
         let left = self.evaluate(&logical.left)?;
 
-        // The operator is assumed to be `||` or `??`. The fallback is dropped, which makes a
-        // difference if the member is missing or falsy.
+        // The fallback is dropped, which makes a difference if the member is missing or falsy.
         if let (JsValue::Json(_), Expression::ObjectExpression(fallback)) = (&left, &logical.right)
             && fallback.properties.is_empty()
+            && logical.operator != LogicalOperator::And
         {
             self.is_exact = false;
             return Some(left);
