@@ -32,8 +32,43 @@ pub(super) fn read_script(scanner: &mut Scanner<'_, '_>) {
 
         if operator.is_empty() {
             scanner.consume("\n");
+        } else if operator == "||" {
+            skip_fallback(scanner);
         }
         previous_operator = operator;
+    }
+}
+
+/// Skips the command or the group in parentheses after `||`, which runs only after a failure.
+fn skip_fallback(scanner: &mut Scanner<'_, '_>) {
+    scanner.note_skipped_fallback(scanner.line);
+    scanner.skip_blanks();
+    let is_group = scanner.peek() == Some('(');
+    let mut depth: usize = 0;
+
+    while let Some(c) = scanner.peek() {
+        // Neither ends the fallback: `&&` binds more tightly than `||`, and `>&` redirects.
+        if scanner.consume("&&") || scanner.consume(">&") {
+            continue;
+        }
+        if depth == 0 && matches!(c, '\n' | '&') {
+            break;
+        }
+
+        scanner.take_char();
+        match c {
+            '^' => {
+                scanner.consume_line_end();
+                scanner.take_char();
+            }
+            '"' => {
+                scanner.take_while(|c| c != '"' && c != '\n');
+                scanner.consume("\"");
+            }
+            '(' if is_group => depth += 1,
+            ')' => depth = depth.saturating_sub(1),
+            _ => {}
+        }
     }
 }
 

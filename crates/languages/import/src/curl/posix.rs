@@ -5,6 +5,7 @@
 //! expanded during parsing, so the resulting commands contain their values.
 
 mod ansi_c;
+mod compound;
 mod expansion;
 mod pipeline;
 mod word;
@@ -52,7 +53,7 @@ impl Scanner<'_, '_> {
 
         while !self.rest.is_empty() {
             self.skip_blanks();
-            if self.consume("(") {
+            if !is_fallback && self.consume("(") {
                 let message = "variables that a subshell sets stay set after it";
                 self.note_untranslated(self.line, message);
                 nesting.closer = Some(')');
@@ -88,23 +89,23 @@ impl Scanner<'_, '_> {
         }
     }
 
-    /// Skips the pipeline after `||`, which runs only after a failure. The report lists it if it
-    /// would send a request or assign a variable.
+    /// Skips the pipeline or group after `||`, which runs only after a failure. The report lists it
+    /// if it would send a request or assign a variable.
     fn skip_fallback(&mut self, nesting: Nesting) -> Result<(), CurlError> {
         let line = self.line;
         let arrays_before = self.arrays.clone();
         let command_count = self.commands.len();
-        let pipeline = self.read_pipeline(nesting)?;
+        let skipped = self.read_compound_command(nesting)?;
 
         // Parsing has already stored arrays and the commands of `$(…)`, so that must be undone.
         let assigns_array = self.arrays != arrays_before;
         self.arrays = arrays_before;
         let substitutions = self.commands.split_off(command_count);
 
-        let sends_request = pipeline.iter().any(mentions_curl)
+        let sends_request = skipped.iter().any(mentions_curl)
             || substitutions.iter().any(|command| command.program() == "curl");
-        if sends_request || assigns_array || pipeline.iter().any(starts_with_assignment) {
-            self.note_untranslated(line, "left out: a command after `||`");
+        if sends_request || assigns_array || skipped.iter().any(starts_with_assignment) {
+            self.note_skipped_fallback(line);
         }
         Ok(())
     }

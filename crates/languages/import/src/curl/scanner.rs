@@ -104,6 +104,10 @@ impl<'s, 'o> Scanner<'s, 'o> {
         self.variables.insert(name.to_owned(), value);
     }
 
+    pub(super) fn note_skipped_fallback(&mut self, line: usize) {
+        self.note_untranslated(line, "left out: a command after `||`");
+    }
+
     /// Reports syntax whose meaning the test does not keep.
     pub(super) fn note_untranslated(&mut self, line: usize, message: &str) {
         self.test.report.count_untranslated_element(&format!("line {line}"), message);

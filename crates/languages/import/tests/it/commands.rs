@@ -143,6 +143,33 @@ fn a_command_that_runs_only_after_a_failure_is_listed_and_has_no_effect() {
 }
 
 #[test]
+fn a_fallback_is_skipped_with_all_of_its_commands() {
+    let cmd = "@echo off";
+    let powershell = "$env:A = 'b'";
+
+    for (first_line, fallback) in [
+        ("", "{ echo a; WRONG; }"),
+        ("", "{\n echo '}' } # }\n { echo a; }\n WRONG\n} >&2"),
+        ("", "(echo a; (echo b) && WRONG)"),
+        ("", "{ echo a | { cat; }; WRONG; }"),
+        ("", "if true; then if true; then echo fi; fi\n WRONG\nfi"),
+        ("", "for a in 1 2; do\n WRONG\ndone"),
+        ("", "(case a in\n a) echo a\n WRONG;;\nesac)"),
+        (cmd, "WRONG 2>&1 && WRONG"),
+        (cmd, "(\n echo \")\" ^) & WRONG\n WRONG\n)"),
+        (powershell, "\n WRONG"),
+        (powershell, "& { echo '}'; WRONG\n WRONG }"),
+    ] {
+        let fallback = fallback.replace("WRONG", "curl http://a.example/wrong");
+        let script = format!(
+            "{first_line}\ncurl http://a.example/first > out || {fallback}\ncurl http://a.example/last"
+        );
+
+        check(&script, &["get: /first", "get: /last", "a command after `||`"], &["wrong"]);
+    }
+}
+
+#[test]
 fn an_assignment_next_to_a_pipe_has_no_effect() {
     check("X=kept\nX=wrong | true\ncurl http://a.example/$X", &["get: /kept"], &["wrong"]);
 }

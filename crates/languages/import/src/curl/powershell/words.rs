@@ -51,9 +51,13 @@ pub(super) fn read_statement(scanner: &mut Scanner<'_, '_>) -> Result<Vec<Word>,
         scanner.skip_blanks();
         match scanner.peek() {
             None | Some('\n' | ';' | '&') => break,
+            Some('|') if scanner.consume("||") => skip_fallback(scanner)?,
             // Neither a comment nor what happens to the output affects a request.
-            Some(c) if "#|>".contains(c) || scanner.rest.starts_with("2>") => {
+            Some('#' | '|') => {
                 scanner.take_while(|c| c != '\n' && c != ';');
+            }
+            Some(c) if c == '>' || scanner.rest.starts_with("2>") => {
+                scanner.take_while(|c| !"\n;|".contains(c));
             }
             Some('`') if is_at_line_end(&scanner.rest[1..]) => {
                 scanner.take_char();
@@ -68,6 +72,36 @@ pub(super) fn read_statement(scanner: &mut Scanner<'_, '_>) -> Result<Vec<Word>,
 
     scanner.take_char();
     Ok(words)
+}
+
+/// Skips the pipeline or the block after `||`, which runs only after a failure.
+fn skip_fallback(scanner: &mut Scanner<'_, '_>) -> Result<(), CurlError> {
+    scanner.take_while(char::is_whitespace);
+    scanner.note_skipped_fallback(scanner.line);
+    let mut depth: usize = 0;
+
+    while let Some(c) = scanner.peek() {
+        if depth == 0 && (matches!(c, '\n' | ';') || scanner.rest.starts_with("&&")) {
+            break;
+        }
+
+        scanner.take_char();
+        match c {
+            '`' if !scanner.consume_line_end() => {
+                scanner.take_char();
+            }
+            '"' | '\'' => {
+                read_string(scanner, c)?;
+            }
+            '#' => {
+                scanner.take_while(|c| c != '\n');
+            }
+            '(' | '{' => depth += 1,
+            ')' | '}' => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+    }
+    Ok(())
 }
 
 /// Reads up to the next blank or operator that is outside quotes and brackets.
