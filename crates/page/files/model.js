@@ -156,7 +156,8 @@ const RESULTS = {
   WORSE: ["✗ Worse", "bad"],
   BETTER: ["✓ Better", ""],
   "NO CHANGE": ["✓ No change", ""],
-  "NOT CONCLUSIVE": ["! Not conclusive", "ours"],
+  INCONCLUSIVE: ["! Inconclusive", "ours"],
+  "NOT CONCLUSIVE": ["! Inconclusive", "ours"], // In the stored results of earlier releases.
   "NOT COMPARABLE": ["! Not comparable", "ours"],
 };
 

@@ -134,7 +134,7 @@ pub fn exact_rate(rate: f64) -> String {
 pub fn trial_text(trial: &Trial) -> String {
     let (sign, text) = match (trial.outcome, trial.order.kind) {
         (TrialOutcome::Holds, TrialKind::Recovery) => ("✓", "recovered".to_owned()),
-        (TrialOutcome::Holds, _) => ("✓", "holds".to_owned()),
+        (TrialOutcome::Holds, _) => ("✓", "passed".to_owned()),
         (TrialOutcome::Fails, _) => ("✗", trial.reason.clone()),
         _ => ("!", format!("does not count: {}", trial.reason)),
     };
@@ -186,11 +186,11 @@ fn describe_search(search: &Search, bounds: Bounds<'_>, ended: Option<SearchEnd>
     let limit = limit.unwrap_or_default();
     let last_reason = search.trials.last().map_or("", |trial| &trial.reason);
     match end {
-        SearchEnd::Found => format!("Holds at {rate}; {limit}"),
-        SearchEnd::MaxRate => format!("Holds at {rate}, which is --max-rate"),
-        SearchEnd::NeverHolds => format!("Holds at no rate; even {limit}"),
+        SearchEnd::Found => format!("Passes at {rate}; {limit}"),
+        SearchEnd::MaxRate => format!("Passes at {rate}, which is --max-rate"),
+        SearchEnd::NeverHolds => format!("No rate passes; even {limit}"),
         SearchEnd::Generator if passed.is_none() => format!("No result; even {limit}"),
-        SearchEnd::Generator => format!("Holds at least {rate}; {limit}"),
+        SearchEnd::Generator => format!("The capacity is at least {rate}; {limit}"),
         // `contradicted` returns a trial that passed far above a rate that now fails, and the
         // repetition of that trial if there was one.
         SearchEnd::NotRecovered if let Some((earlier, Some(_))) = search.contradicted() => {

@@ -197,7 +197,7 @@ fn headline(comparison: &Comparison) -> String {
     if let Some(reason) = inconclusive {
         let runs_differ = *reason == Uncertainty::NoCommonStep.in_words()
             || *inconclusive == mismatch_reason(comparison);
-        let verdict = if runs_differ { "NOT COMPARABLE" } else { "NOT CONCLUSIVE" };
+        let verdict = if runs_differ { "NOT COMPARABLE" } else { "INCONCLUSIVE" };
         return format!("{verdict}: {reason}");
     }
 
@@ -240,5 +240,6 @@ fn main_change(changes: &[Change], is_selected: fn(&Change) -> bool) -> Option<&
 /// The step or the metric whose time changed. Iterations are left out: they include their steps.
 fn timed_subject(change: &Change) -> Option<&str> {
     let (_, subject) = change.name.split_once(" of ")?;
-    (change.unit == Unit::SECONDS && !subject.starts_with("iterations")).then_some(subject)
+    let is_iteration = subject == "iterations" || subject.starts_with("iterations of ");
+    (change.unit == Unit::SECONDS && !is_iteration).then_some(subject)
 }

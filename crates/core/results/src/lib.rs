@@ -64,6 +64,7 @@ mod result;
 mod sample;
 mod saturation;
 mod stalls;
+mod standard_metrics;
 mod statistics;
 mod step_summary;
 mod summary;
@@ -109,6 +110,7 @@ pub use crate::period::PeriodStats;
 pub use crate::result::{EventRecord, JobResult, RESULT_FORMAT, SeriesPoint};
 pub use crate::saturation::GeneratorSaturation;
 pub use crate::stalls::StallEvidence;
+pub use crate::standard_metrics::is_standard_metric;
 pub use crate::statistics::{count_rise, share_rise};
 pub use crate::step_summary::StepSummary;
 pub use crate::summary::{

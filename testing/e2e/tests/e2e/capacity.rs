@@ -42,7 +42,7 @@ fn the_limit_of_a_pool_is_found_within_ten_percent() {
     let capacity = &read_json(&world.path("c.json"))["capacity"];
     let [holds, fails] = ["holds", "fails"].map(|name| capacity[name].as_f64().unwrap());
     assert!((108.0..=120.0).contains(&holds) && fails > holds, "the limit is 120/s: {ended}");
-    assert!(ended.stdout.starts_with(&format!("Holds at {holds}/s; at {fails}/s ")), "{ended}");
+    assert!(ended.stdout.starts_with(&format!("Passes at {holds}/s; at {fails}/s ")), "{ended}");
     let broke = capacity["broke"].to_string();
     assert!(broke.contains("`shop/order`") && broke.contains("`pool`"), "{ended}");
     let trials = capacity["trials"].as_array().unwrap().len();
@@ -126,7 +126,7 @@ fn a_gate_stores_and_shows_the_result_of_a_search_with_a_script() {
     expect_shown(
         &world,
         &page,
-        &["Holds at 150/s, which is --max-rate", "id=\"capacity\"><canvas"],
+        &["Passes at 150/s, which is --max-rate", "id=\"capacity\"><canvas"],
     );
 }
 

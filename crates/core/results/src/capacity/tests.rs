@@ -146,7 +146,7 @@ fn a_search_has_confirmed_bounds_and_the_metrics_of_the_passing_rate() {
 
     let Capacity { holds, fails, trials, .. } = capacity_of(&result);
     let (holds, fails) = (holds.unwrap(), fails.unwrap());
-    assert!(capacity_of(&result).text.starts_with(&format!("Holds at {holds}/s; at {fails}/s ")));
+    assert!(capacity_of(&result).text.starts_with(&format!("Passes at {holds}/s; at {fails}/s ")));
     assert!((81.0..90.0).contains(&holds), "{holds}");
     let is_proof = |it: &Trial| it.outcome == TrialOutcome::Holds && it.order.measured_s >= 60.0;
     assert!(trials.iter().any(|it| is_proof(it) && it.order.rate >= holds * 1.03), "{trials:#?}");
@@ -164,11 +164,11 @@ fn a_search_without_two_bounds_says_why() {
     use Verdict::{Failed, Inconclusive, Passed};
     let queue = || Queue::new(4, 90.0, 1);
     let rows = [
-        (queue().search(0.3, 50.0, 900.0), Passed, "Holds at 50/s, which is --max-rate"),
+        (queue().search(0.3, 50.0, 900.0), Passed, "Passes at 50/s, which is --max-rate"),
         (
             queue().search(0.001, 50.0, 900.0),
             Failed,
-            "Holds at no rate; even at 1/s latency.p95 fails",
+            "No rate passes; even at 1/s latency.p95 fails",
         ),
         (
             queue().search(0.3, 500.0, 20.0),
@@ -178,7 +178,7 @@ fn a_search_without_two_bounds_says_why() {
         (
             Queue { generator: 45.0, ..queue() }.search(0.3, 500.0, 900.0),
             Inconclusive,
-            "Holds at least 40/s; at 48/s the generator is",
+            "The capacity is at least 40/s; at 48/s the generator is",
         ),
         (
             Queue { damage: 10.0, ..queue() }.search(0.3, 500.0, 900.0),

@@ -54,7 +54,7 @@ pub(super) fn compare_searches(
 
 fn inconclusive(comparison: Comparison, reason: &str) -> Comparison {
     Comparison {
-        headline: format!("NOT CONCLUSIVE: {reason}"),
+        headline: format!("INCONCLUSIVE: {reason}"),
         inconclusive: Some(reason.to_owned()),
         ..comparison
     }

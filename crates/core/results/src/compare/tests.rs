@@ -178,7 +178,7 @@ fn a_median_between_two_groups_of_requests_is_not_a_regression() {
     };
 
     for comparison in both_ways(&cached(51), &cached(49), None) {
-        assert!(comparison.headline.starts_with("NOT CONCLUSIVE"), "{}", comparison.in_words());
+        assert!(comparison.headline.starts_with("INCONCLUSIVE"), "{}", comparison.in_words());
     }
 }
 
@@ -453,7 +453,7 @@ fn searches_compare_by_their_rates() {
             holds: Some(holds),
             fails,
             ended: Some(if fails.is_some() { SearchEnd::Found } else { SearchEnd::MaxRate }),
-            text: format!("Holds at {holds}/s"),
+            text: format!("Passes at {holds}/s"),
             broke: Vec::new(),
             failing_job: None,
             trials: Vec::new(),
@@ -465,8 +465,8 @@ fn searches_compare_by_their_rates() {
         (found(57.0, Some(61.0)), "WORSE: capacity fell from"),
         (found(83.0, Some(88.0)), "NO CHANGE"),
         (found(124.0, Some(131.0)), "BETTER: capacity rose from"),
-        (found(40.0, None), "NOT CONCLUSIVE: the second search did not reach"),
-        (sample::result(), "NOT CONCLUSIVE: only one of the runs"),
+        (found(40.0, None), "INCONCLUSIVE: the second search did not reach"),
+        (sample::result(), "INCONCLUSIVE: only one of the runs"),
     ];
 
     for (after, start) in rows {

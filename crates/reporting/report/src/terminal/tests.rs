@@ -12,13 +12,13 @@ fn the_headline_of_a_search_states_its_capacity() {
         holds: Some(86.0),
         fails: Some(91.0),
         ended: Some(hyperscale_plan::SearchEnd::Found),
-        text: "Holds at 86/s".to_owned(),
+        text: "Passes at 86/s".to_owned(),
         broke: Vec::new(),
         failing_job: None,
         trials: Vec::new(),
     });
 
-    assert_eq!(headline(&summary), "Holds at 86/s");
+    assert_eq!(headline(&summary), "Passes at 86/s");
 }
 
 #[test]
