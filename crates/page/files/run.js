@@ -45,6 +45,7 @@ class Run {
     }
     if (kind === "view") {
       this.view = data;
+      this.events = this.events.filter(({ gap }) => !gap || gap.index < (data.gapCount ?? Infinity));
       if (isOver(data)) paintUnseen();
       if (data.whole) this.windows.whole = data.whole;
     }

@@ -112,7 +112,7 @@ export class Shaper {
     return gaps.map(({ from_ms: from, to_ms: to, workflow, worker, datacenter, cause, text: sentence }, i) => {
       const words = sentence || cause.replaceAll("_", " ");
       const text = `The load of ${workflow} was interrupted: ${words}${worker && ` (${worker})`}`;
-      const gap = { datacenter, cause: words };
+      const gap = { datacenter, cause: words, index: i };
       return ["event", { id: "gap " + i, at: seconds(from), to: seconds(to), fault: "ours", text, short: short(words, "gap"), more: "", gap }];
     });
   }
@@ -127,6 +127,7 @@ export class Shaper {
       state: isWaiting ? "waiting" : d.paused ? "paused" : state === "queued" ? "queued" : "running",
       hasEnded: state === "ended", // Its summary follows.
       starts: "Not started yet",
+      gapCount: d.gaps.length,
       waits: state === "queued" ? "Waiting for free cores." : "The gate is looking for workers.",
       thresholds: this.#thresholds(d.thresholds),
       late: d.generator_limited ? {} : null,
@@ -213,6 +214,7 @@ export class Shaper {
       ramp: d.ramp,
       findings: d.findings,
       times: d.steps,
+      gapCount: d.gaps.length,
       ...this.words,
       idle: idleOf(this.words),
     };

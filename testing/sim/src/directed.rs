@@ -18,6 +18,7 @@ use crate::{Mutation, Options};
 
 mod clocks;
 mod distance;
+mod gaps;
 mod leases;
 mod partial;
 mod recovery;

@@ -10,7 +10,7 @@
 //! | Keep the datacenters in step | `datacenter_sync`, `work_pools` |
 //! | Evaluate thresholds | `thresholds`, `clock` |
 //! | Serve watchers and outputs | `live_view`, `charts`, `export` |
-//! | Compare planned and actual load | `account`, `shortage`, `evidence` |
+//! | Compare planned and actual load | `account`, `shortage`, `evidence`, `gaps` |
 //! | End the job | `ending`, `result` |
 
 mod account;
@@ -23,6 +23,7 @@ mod ending;
 mod evidence;
 mod export;
 mod final_pause;
+mod gaps;
 mod iteration_counters;
 mod live_view;
 mod loading;
@@ -230,6 +231,7 @@ impl OwnedJob {
             | Change::Event(_)
             | Change::Steers(_)
             | Change::Periods { .. }
+            | Change::LastActive { .. }
             | Change::Exported(_) => true,
         });
         self.changes.push(Change::Report(Box::new(report.clone())));

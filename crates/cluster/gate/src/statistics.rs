@@ -7,6 +7,7 @@
 //! An *attempt* is one run of a piece of the load on a worker. Its *watermark* tracks which deltas
 //! have arrived, and `contiguous` is the last one before which none is missing.
 
+mod activity;
 mod thresholds;
 
 use std::collections::BTreeMap;
@@ -15,9 +16,9 @@ use std::time::Duration;
 use hyperscale_metrics::{
     Arrival, AttemptTotals, ChartPoint, Delta, Exchange, Histogram, JobErrors, LoadCause,
     LoadCounts, LongWaits, PendingRequests, Period, SavedRows, Scraped, Screenshots, Shortfall,
-    Shortfalls, SlowRequest, Stats, Timeline, Watermark, WindowStats,
+    Shortfalls, SlowRequest, Stats, Timeline, Watermark, WindowStats, WorkerLabel,
 };
-use hyperscale_model::{AttemptId, DeltaSeq, NodeId, Outcome, PartIndex, WorkflowIndex};
+use hyperscale_model::{AttemptId, DeltaSeq, Outcome, PartIndex, WorkflowIndex};
 use hyperscale_plan::{Plan, StepIndex};
 use hyperscale_results::{ExampleView, Latency, LiveStep, WorkerStatistics};
 use hyperscale_wire::Gap;
@@ -47,7 +48,12 @@ struct Stall {
 pub(crate) struct AttemptProgress {
     watermark: Watermark,
     iterations: u64,
+    /// Start of its first window.
+    #[serde(default)]
+    since: Duration,
     until: Duration,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    worker: Option<WorkerLabel>,
     /// Active VUs in its newest window.
     vus: u32,
     /// Last delta that was acknowledged to the manager.
@@ -99,8 +105,16 @@ impl NewestWindow {
 impl AttemptProgress {
     /// Adds a delta that lasts until `end` to the account of load.
     fn account_for(&mut self, delta: &Delta, end: Duration, length: Duration) {
+        let is_first = delta.seq == DeltaSeq::NONE.next();
+        if is_first {
+            self.since = end.saturating_sub(length);
+        }
+        if self.worker.is_none() {
+            self.worker = delta.stats.worker.as_deref().cloned();
+        }
+
         let micros = u64::try_from(length.as_micros()).unwrap_or(u64::MAX);
-        self.reported.add(&delta.stats, delta.seq == DeltaSeq::NONE.next(), micros);
+        self.reported.add(&delta.stats, is_first, micros);
         let stats = &delta.stats.stats;
         if stats.iterations + stats.iterations_cut > 0 {
             self.active_until = self.active_until.max(end);
@@ -147,6 +161,9 @@ impl AttemptProgress {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Statistics {
     sources: BTreeMap<AttemptId, AttemptProgress>,
+    /// Job times at which attempts were still sending load, by notices that came without metrics.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    last_active: BTreeMap<AttemptId, Duration>,
     totals: BTreeMap<PartIndex, Stats<Histogram>>,
     series: Timeline,
     /// The same for each datacenter, if thresholds need that.
@@ -191,6 +208,7 @@ impl Statistics {
     pub(crate) fn new(window: Duration) -> Self {
         Self {
             sources: BTreeMap::new(),
+            last_active: BTreeMap::new(),
             totals: BTreeMap::new(),
             series: Timeline::new(window),
             series_by_part: None,
@@ -502,9 +520,10 @@ impl Statistics {
         own.map(|(id, source)| (*id, source.reported.with_finished(source.iterations)))
     }
 
-    /// The times in which attempts had no lease. Their workers are not known here.
+    /// The times in which attempts had no lease.
     pub(crate) fn stalls<'a>(&'a self, plan: &'a Plan) -> impl Iterator<Item = Gap> + 'a {
         self.sources.iter().flat_map(move |(id, source)| {
+            let worker = source.worker.as_ref();
             source.stalls.iter().filter_map(move |&Stall { from, to, missing }| {
                 let gap = Gap {
                     shard: id.shard,
@@ -513,8 +532,8 @@ impl Statistics {
                     starts: 0,
                     vu_seconds: 0.0,
                     cause: LoadCause::NoLeader,
-                    worker: NodeId(0),
-                    worker_name: String::new(),
+                    worker: worker.map_or(Gap::NO_WORKER, |worker| worker.id),
+                    worker_name: worker.map(|worker| worker.name.clone()).unwrap_or_default(),
                     range: None,
                 };
                 Some(gap.with_amount(plan.workflow(id.shard.workflow)?.load.kind(), missing))

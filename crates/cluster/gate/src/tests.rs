@@ -19,6 +19,7 @@ use hyperscale_wire::{
 
 use super::*;
 
+mod gaps;
 mod iterations;
 mod workers;
 
@@ -1253,6 +1254,7 @@ fn partial_and_gaps_after(cause: hyperscale_wire::LoadCause) -> (bool, usize) {
         until: 0,
         scale: 1.0,
         vus: None,
+        wanted: None,
     };
     report.gaps.push(Gap {
         shard: attempt.shard,

@@ -34,6 +34,7 @@ pub(crate) fn gaps(id: PartId, part: &Part, plan: &Plan, elapsed: Duration) -> V
             let timeline = ShardTimeline {
                 id: shard_id(id, index, shard_index),
                 shard,
+                siblings: &workflow.shards,
                 load: &planned.load,
                 pauses: &part.pauses,
                 scaled_to: part.steering.amounts.get(&index).copied(),
@@ -76,6 +77,8 @@ pub(crate) fn longest_gaps(state: &State) -> BTreeMap<NodeId, Option<Duration>> 
 struct ShardTimeline<'a> {
     id: ShardId,
     shard: &'a Shard,
+    /// All shards of the workflow.
+    siblings: &'a [Shard],
     load: &'a Load,
     pauses: &'a Pauses,
     /// Set if the user has scaled the workflow.
@@ -137,7 +140,10 @@ impl ShardTimeline<'_> {
     /// The gap with which a shard begins if it continues a split shard or a lost datacenter.
     fn gap_before_first_attempt(&self) -> Option<Interruption<'_>> {
         let begins = self.shard.origin?.at;
-        let attempt = self.shard.attempts.first()?;
+        // A split is due to the worker that the load has left.
+        let parent = self.siblings.iter().find(|shard| shard.split_at == Some(begins));
+        let attempt =
+            parent.map_or(self.shard.attempts.first(), |parent| parent.attempts.last())?;
         let from = self.job_time(begins);
         let end = self.resumption(0).unwrap_or_else(|| self.end_of_timeline());
         let is_inherited = self.inherited_at == Some(begins);
@@ -271,8 +277,24 @@ impl ShardTimeline<'_> {
                 until: interruption.missing.until,
                 scale,
                 vus: has_fixed_iterations.then(|| self.load.cores_max(&self.shard.slice)),
+                wanted: self.wanted_period(from..to),
             }),
         }
+    }
+
+    /// A range of job time without the periods at its ends in which the shard was scaled to
+    /// nothing; `None` if there are no such periods.
+    fn wanted_period(&self, job_times: Range<Duration>) -> Option<(Duration, Duration)> {
+        let Range { start, end } = job_times;
+        let mut periods = self.scale_history.periods(job_times, self.scaled_to);
+        periods.retain(|(period, level)| {
+            let [from, to] = [period.start, period.end].map(|at| self.load_time(at));
+            self.scale_between(*level, from, to) > 0.0
+        });
+
+        let from = periods.first().map_or(start, |(period, _)| period.start);
+        let to = periods.last().map_or(start, |(period, _)| period.end);
+        (from != start || to != end).then_some((from, to))
     }
 
     /// The ratio of scaled to planned load over a range of job time.
@@ -293,6 +315,7 @@ impl ShardTimeline<'_> {
     }
 
     /// The ratio of scaled to planned load, measured in the middle between two load times.
+    #[expect(clippy::cast_precision_loss, reason = "numbers of VUs")]
     fn scale_between(&self, level: Option<ScaleLevel>, from: Duration, to: Duration) -> f64 {
         let Some(amount) = level else { return 1.0 };
         let middle = from + to.saturating_sub(from) / 2;
@@ -302,7 +325,13 @@ impl ShardTimeline<'_> {
             return amount.share();
         }
         let scaled_vus = self.load.scaled_vus_at(middle, Some(amount)).unwrap_or(0);
-        f64::from(scaled_vus) / f64::from(planned_vus)
+
+        // VUs cannot be divided, so scaling may leave one shard all of its VUs and another none.
+        let slice = &self.shard.slice;
+        match slice.count(u64::from(planned_vus)) {
+            0 => f64::from(scaled_vus) / f64::from(planned_vus),
+            planned_here => slice.count(u64::from(scaled_vus)) as f64 / planned_here as f64,
+        }
     }
 
     fn load_time(&self, job_time: Duration) -> Duration {

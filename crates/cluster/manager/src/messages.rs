@@ -162,6 +162,7 @@ impl Manager {
             WorkerToManager::AttemptEnded { attempt, end } => {
                 self.on_attempt_ended(from, attempt, end);
             }
+            WorkerToManager::LastActive { attempt, at } => self.report_last_active(attempt, at),
         }
     }
 

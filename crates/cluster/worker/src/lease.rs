@@ -50,6 +50,7 @@ impl Worker {
         }
         self.next_renewal = now + self.config.renewal;
         self.redirects_left = REDIRECTS_MAX;
+        self.send_activity_notices();
 
         let ask_all_at = self.last_granted + self.config.renewal * MISSED_RENEWALS_MAX;
         match self.link_to_leader() {
@@ -187,6 +188,9 @@ impl Worker {
         } else if !is_suspended && !self.holds_lease(now) && self.runs_load() {
             self.suspended_since = Some(now);
             self.outputs.push(Output::Event(Event::LeaseLost));
+            for id in self.attempts_where(Attempt::is_running) {
+                self.note_last_activity(id);
+            }
         }
     }
 

@@ -32,6 +32,7 @@
 
 #![warn(clippy::wildcard_enum_match_arm)]
 
+mod activity;
 mod attempt;
 mod config;
 mod drain;
@@ -54,6 +55,7 @@ use hyperscale_model::{AttemptId, Fence, NodeId, OverloadState, Time, Version};
 use hyperscale_replication::blobs::Blobs;
 use hyperscale_wire::{Message, RefuseAttempt};
 
+use crate::activity::Activity;
 use crate::attempt::{Attempt, Phase};
 pub use crate::config::WorkerConfig;
 use crate::drain::Drain;
@@ -80,6 +82,7 @@ pub struct Worker {
     lease_until: Time,
     /// Set while attempts are suspended because the lease has expired.
     suspended_since: Option<Time>,
+    activity: Activity,
     next_renewal: Time,
     /// Arrival time of the last lease grant.
     last_granted: Time,
@@ -112,6 +115,7 @@ impl Worker {
             leader: None,
             lease_until: Time::ZERO,
             suspended_since: None,
+            activity: Activity::new(),
             next_renewal: Time::ZERO,
             last_granted: Time::ZERO,
             redirects_left: REDIRECTS_MAX,
@@ -133,6 +137,7 @@ impl Worker {
         // Add the time since the last input to each attempt's stall timer first, so that an input
         // which shows progress resets it.
         self.advance_monitors(now);
+        self.activity.advance(now, self.lease_until);
 
         match input {
             Input::Connected { manager } => self.on_connected(now, manager),

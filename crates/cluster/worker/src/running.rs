@@ -213,6 +213,10 @@ impl Worker {
 
     /// Discards an attempt that the leader has closed. Its remaining metrics do not count.
     pub(super) fn forget(&mut self, id: AttemptId) {
+        if self.attempts.get(&id).is_some_and(Attempt::runs_normally) {
+            self.note_last_activity(id);
+        }
+
         let Some(attempt) = self.attempts.remove(&id) else { return };
         self.remember_finished(id);
 

@@ -102,7 +102,8 @@ impl AttemptTotals {
     }
 
     /// The position in the shard's planned load up to which the attempt has reported.
-    const fn range_end(&self) -> u64 {
+    #[must_use]
+    pub const fn range_end(&self) -> u64 {
         self.counts.begins_at + self.counts.due
     }
 

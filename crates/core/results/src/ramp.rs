@@ -305,10 +305,11 @@ fn applicable_thresholds<'a>(
 /// and the generator did their part.
 fn find_problem(result: &JobResult, period: &PeriodStats<'_>) -> Option<Problem> {
     // A gap is a time in which load was not sent, for example because a worker was lost.
-    let mut gaps = result.summary.gaps.iter();
-    if let Some(gap) =
-        gaps.find(|gap| gap.from_ms < period.end_ms() && gap.to_ms > period.start_ms())
-    {
+    let overlapping = result.summary.gaps.iter().find(|gap| {
+        let metrics_end_ms = gap.from_ms.saturating_sub(gap.unreported_ms.unwrap_or(0));
+        metrics_end_ms < period.end_ms() && gap.to_ms > period.start_ms()
+    });
+    if let Some(gap) = overlapping {
         return Some(Problem::Missing(gap.cause));
     }
 

@@ -116,6 +116,10 @@ pub struct GapView {
     /// Index of its datacenter among those of the job.
     #[serde(default)]
     pub datacenter: u16,
+    /// Milliseconds before the gap in which load was still sent, but its metrics were lost. The
+    /// missing amount includes that load.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unreported_ms: Option<u64>,
 }
 
 /// Row usage of a data source.
@@ -150,6 +154,7 @@ pub fn gap_view(plan: &Plan, gap: &Gap, worker: String) -> GapView {
         text: gap.cause.description().sentence.to_owned(),
         worker,
         datacenter: gap.shard.part.0,
+        unreported_ms: None,
     }
 }
 

@@ -225,13 +225,18 @@ pub enum ManagerToGate {
     PartReport(Box<PartReport>),
     /// The part has ended; resent until acknowledged.
     PartEnded(Box<PartResult>),
+    /// The attempt was still sending load at the job time `at`, which its counted metrics may not
+    /// reach. Any manager may send this, even about a part that it does not know.
+    LastActive { attempt: AttemptId, at: Duration },
 }
 
 impl ManagerToGate {
     const fn class(&self) -> PriorityClass {
         match self {
             Self::PartAccepted { .. } | Self::PartRefused { .. } => PriorityClass::Dispatch,
-            Self::DatacenterStatus(_) | Self::PartReport(_) => PriorityClass::Progress,
+            Self::DatacenterStatus(_) | Self::LastActive { .. } | Self::PartReport(_) => {
+                PriorityClass::Progress
+            }
             Self::PartEnded(_) | Self::ProbeAck { .. } => PriorityClass::Control,
         }
     }
@@ -240,6 +245,7 @@ impl ManagerToGate {
         match self {
             Self::PartAccepted { part, .. } | Self::PartRefused { part, .. } => Some(part.job),
             Self::PartReport(report) => Some(report.part.job),
+            Self::LastActive { attempt, .. } => Some(attempt.shard.job),
             Self::PartEnded(result) => Some(result.report.part.job),
             Self::DatacenterStatus(_) | Self::ProbeAck { .. } => None,
         }
@@ -283,12 +289,16 @@ pub enum WorkerToManager {
         /// Its cause and final counts.
         end: AttemptSummary,
     },
+    /// The attempt sent load until the job time `at`, and then lost its lease or was given up. This
+    /// only corrects the start of a gap, so an earlier release may drop it.
+    LastActive { attempt: AttemptId, at: Duration },
 }
 
 impl WorkerToManager {
     const fn class(&self) -> PriorityClass {
         match self {
             Self::AttemptAccepted { .. } | Self::AttemptRefused { .. } => PriorityClass::Dispatch,
+            Self::LastActive { .. } => PriorityClass::Progress,
             Self::RenewLease { .. } | Self::AttemptEnded { .. } => PriorityClass::Control,
         }
     }

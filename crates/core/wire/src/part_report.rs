@@ -135,6 +135,16 @@ pub struct Gap {
 }
 
 impl Gap {
+    /// Stands for the worker of a gap that is not due to any known worker.
+    pub const NO_WORKER: NodeId = NodeId(0);
+
+    /// The missing amount, in iterations or, for looping VUs, in VU-microseconds.
+    #[must_use]
+    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a positive time")]
+    pub fn amount(&self) -> u64 {
+        self.starts + (self.vu_seconds * 1e6).round() as u64
+    }
+
     /// Sets the missing amount, given in iterations or, for looping VUs, in VU-microseconds.
     #[must_use]
     #[expect(clippy::cast_precision_loss, reason = "amounts stay below 2^53")]
@@ -162,6 +172,10 @@ pub struct GapRange {
     /// The VUs of the shard, if it has a fixed number of iterations.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub vus: Option<u64>,
+    /// The job times between which load was wanted, if the gap begins or ends while the user has
+    /// scaled the shard to nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub wanted: Option<(Duration, Duration)>,
 }
 
 /// Consumption of a unique source with `on_end: stop`. All other rows are unused.

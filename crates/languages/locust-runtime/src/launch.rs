@@ -73,6 +73,8 @@ fn spawn_python(
     let private: Value = serde_json::from_str(private).map_err(LaunchError::InvalidSettings)?;
     let mut settings = launch.settings;
     let entries = settings.as_object_mut().ok_or(LaunchError::NoSettings)?;
+    let is_replacement = run.work.attempt.number.0 > 1 || run.work.ancestor_attempts > 0;
+    entries.insert("is_replacement".to_owned(), is_replacement.into());
     entries.extend(private.as_object().cloned().unwrap_or_default());
 
     // Python writes either to the worker's standard output, or through a pipe to the test's log.

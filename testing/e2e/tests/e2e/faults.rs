@@ -158,7 +158,8 @@ fn accounts_for_all(summary: &Value, counted: &TargetCounters, seconds: u64) {
         let (from, to) = (number(&gap["from_ms"]), number(&gap["to_ms"]));
         assert!(from < to && to <= seconds * 1_000 + 500, "{gap}");
         // A third of the rate for as long as it lasted.
-        let planned = (to - from) * RATE / WORKERS / 1_000;
+        let unreported = gap["unreported_ms"].as_u64().unwrap_or(0);
+        let planned = (to - from + unreported) * RATE / WORKERS / 1_000;
         assert!(number(&gap["starts"]).abs_diff(planned) <= 2, "{planned} planned: {gap}");
     }
     let missing: u64 = gaps.iter().map(|gap| number(&gap["starts"])).sum();

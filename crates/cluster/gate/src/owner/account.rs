@@ -16,16 +16,12 @@ use hyperscale_metrics::{
 };
 use hyperscale_model::{AttemptId, EndStatus, FailureCause, NodeId, PartIndex, WorkflowIndex};
 use hyperscale_plan::{Datacenters, Load, LoadKind, Plan, Slice, Split, Workflow};
-use hyperscale_results::{AccountView, DatacenterLoad, GapView, gap_view};
+use hyperscale_results::{AccountView, DatacenterLoad};
 use hyperscale_wire::{Gap, InheritedProgress, WorkflowState};
 
 use crate::owner::OwnedJob;
 use crate::owner::shortage::Correction;
 use crate::state::{Job, PartEnd, Target};
-
-/// A move that costs each VU less than this, such as one during a pause, is counted in the account
-/// but not shown as a gap.
-const NEGLIGIBLE_MOVE_SECONDS: f64 = 0.01;
 
 /// The account of one workflow in one datacenter.
 pub(super) struct LoadAccount {
@@ -71,8 +67,6 @@ impl EndedPart<'_> {
 pub(super) struct Accounts {
     /// By workflow.
     pub(super) views: Vec<AccountView>,
-    /// With exact amounts.
-    pub(super) gaps: Vec<GapView>,
     /// By part and workflow.
     pub(super) parts: Vec<(PartIndex, Vec<LoadAccount>)>,
 }
@@ -134,7 +128,7 @@ fn estimates_by_size(parts: &[LoadAccount]) -> Vec<Estimate> {
 
 impl OwnedJob {
     /// The account of a job whose parts have all ended.
-    pub(super) fn account(&self, job: &Job, name_of: &impl Fn(NodeId) -> String) -> Accounts {
+    pub(super) fn account(&self, job: &Job) -> Accounts {
         let ended = job.current_parts().filter_map(|part| {
             let (target, end) = job.parts.get(usize::from(part.0))?;
             Some(EndedPart { index: part, target, end: end.as_ref()? })
@@ -142,13 +136,9 @@ impl OwnedJob {
         let ended: Vec<EndedPart<'_>> = ended.collect();
 
         let mut parts: Vec<_> = ended.iter().map(|part| (part.index, Vec::new())).collect();
-        let mut gaps = Vec::new();
         let mut views = Vec::new();
         for (workflow, index) in self.plan.workflows.iter().zip((0..).map(WorkflowIndex)) {
             let mut accounts = self.workflow_accounts(job, &ended, workflow, index);
-            for (gap, _) in accounts.iter().flat_map(|account| &account.gaps) {
-                gaps.extend(self.visible_gap(gap, name_of));
-            }
             let by_part = ended.iter().map(|part| part.index).zip(&mut accounts);
             // Workers cannot tell whether unique rows were used up, lost, or late, so the causes
             // that they have reported may need a correction.
@@ -162,7 +152,7 @@ impl OwnedJob {
             views.push(AccountView::new(&self.plan, workflow, &total));
         }
 
-        Accounts { views, gaps: self.with_stalls(gaps), parts }
+        Accounts { views, parts }
     }
 
     /// The account of each workflow, including the causes that only the final analysis finds.
@@ -284,34 +274,6 @@ impl OwnedJob {
         }
     }
 
-    /// The gaps of a running job, with the leaders' estimates.
-    pub(super) fn live_gaps(&self, job: &Job, name_of: &impl Fn(NodeId) -> String) -> Vec<GapView> {
-        self.with_stalls(
-            self.gaps(job).iter().filter_map(|gap| self.visible_gap(gap, name_of)).collect(),
-        )
-    }
-
-    /// The view of a gap; `None` for a handover that lost nothing, and for a loss after the end of
-    /// the load.
-    fn visible_gap(&self, gap: &Gap, name_of: &impl Fn(NodeId) -> String) -> Option<GapView> {
-        let vus =
-            self.plan.workflow(gap.shard.workflow).map_or(0, |workflow| workflow.load.vus_max());
-        let is_negligible = gap.cause == LoadCause::Moved
-            && gap.vu_seconds < f64::from(vus) * NEGLIGIBLE_MOVE_SECONDS;
-        let has_load = gap.starts > 0 || (gap.vu_seconds > 0.0 && !is_negligible);
-        let stood_still =
-            gap.from < gap.to && !matches!(gap.cause, LoadCause::WorkerDrained | LoadCause::Moved);
-        (has_load || stood_still).then(|| gap_view(&self.plan, gap, worker_of(gap, name_of)))
-    }
-
-    /// Adds the periods without a lease, which only workers report.
-    fn with_stalls(&self, mut gaps: Vec<GapView>) -> Vec<GapView> {
-        let stalls = self.statistics.stalls(&self.plan);
-        gaps.extend(stalls.map(|gap| gap_view(&self.plan, &gap, String::new())));
-        gaps.sort_by_key(|gap| gap.from_ms);
-        gaps
-    }
-
     /// Whether an attempt was lost before its last window. If only its last iterations were
     /// running, this leaves no gap.
     pub(super) fn has_lost_metrics(&self, job: &Job) -> bool {
@@ -395,14 +357,13 @@ const fn counting(workflow: &Workflow) -> LoadMeasure {
 }
 
 /// A gap as an input of the account, which measures VU time in microseconds.
-#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a positive time")]
 fn interruption(gap: &Gap) -> Interruption {
     Interruption {
         cause: gap.cause,
         range: gap.range.map(|stretch| {
             ((gap.shard.shard.0, stretch.attempt.0), stretch.begins_at, stretch.until)
         }),
-        estimate: gap.starts + (gap.vu_seconds * 1e6).round() as u64,
+        estimate: gap.amount(),
         scale: gap.range.map_or(1.0, |stretch| stretch.scale),
     }
 }

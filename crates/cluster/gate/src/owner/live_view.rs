@@ -124,7 +124,7 @@ impl Gate {
         };
 
         // A gap is planned load that was not sent, for example because a worker was lost.
-        let gaps = owned.live_gaps(state, &|worker| self.datacenters.name_of(worker));
+        let gaps = owned.live_gaps(state, elapsed, &|worker| self.datacenters.name_of(worker));
         // For data files whose rows may be used only once, the view shows how many were sent.
         let unique_row_usage = hyperscale_results::rows_views(plan, &owned.rows(state));
 

@@ -148,6 +148,9 @@ fn gap_event(plan: &Plan, report: &PartReport, gap: &Gap, worker: &str) -> Optio
         (_, LoadCause::WorkerDrained) => {
             ("handover", format!("{worker} is draining, and stopped running {name}"))
         }
+        _ if report.pauses.is_open() && report.pauses.is_paused(gap.from) => {
+            ("gap", format!("{why} while {name} was paused"))
+        }
         _ => ("gap", format!("{why}; {name} is missing load from +{from:.1} s")),
     };
     Some(ReportEvent { kind, text })

@@ -14,7 +14,7 @@ use hyperscale_metrics::{Histogram, SparseHistogram, Stats};
 use hyperscale_model::{EndStatus, JobId, NodeId, PartIndex, RELEASE, Verdict};
 use hyperscale_plan::{IdleCause, Secrets, Split, TimeBase};
 use hyperscale_results::{
-    DatacenterFigures, DatacenterSkew, GeneratorSaturation, IdleView, JobNames, JobResult,
+    DatacenterFigures, DatacenterSkew, GapView, GeneratorSaturation, IdleView, JobNames, JobResult,
     RESULT_FORMAT, SeriesPoint, Summary, SummaryInput, UnjudgedFailures, job_time, max_missing,
     unreached_peak, verdict,
 };
@@ -48,6 +48,7 @@ struct FinishedRun<'a> {
     state: &'a Job,
     status: &'a EndStatus,
     accounts: Accounts,
+    gaps: Vec<GapView>,
     clock: Clock,
     metrics: FinalMetrics,
     skew: Option<DatacenterSkew>,
@@ -129,10 +130,11 @@ impl OwnedJob {
         Closing { job, status, length, is_incomplete }: Closing<'_>,
         name_of: &impl Fn(NodeId) -> String,
     ) -> (JobResult, bool) {
-        let mut accounts = self.account(state, name_of);
+        let mut accounts = self.account(state);
+        let gaps = self.final_gaps(state, &accounts, length, name_of);
         let is_partial = is_incomplete
             || !state.left_out.is_empty()
-            || !accounts.gaps.is_empty()
+            || !gaps.is_empty()
             || self.has_lost_metrics(state)
             || state.part_ends().any(|end| end.is_missing);
 
@@ -171,6 +173,7 @@ impl OwnedJob {
             state,
             status,
             accounts,
+            gaps,
             clock,
             metrics,
             skew,
@@ -226,7 +229,7 @@ impl OwnedJob {
             inconclusive: inconclusive.as_deref(),
             account: &run.accounts.views,
             thresholds: &self.thresholds,
-            gaps: &run.accounts.gaps,
+            gaps: &run.gaps,
             rows: &rows,
             late_requests: state.part_ends().map(|end| end.late_requests).sum(),
             is_incomplete: run.is_partial,

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use hyperscale_metrics::{Delta, Period};
+use hyperscale_model::AttemptId;
 use hyperscale_results::EventRecord;
 use hyperscale_wire::{EncodeError, PartReport, ReplicaPosition, encode_value};
 use serde::{Deserialize, Deserializer, Serialize};
@@ -61,6 +62,9 @@ impl Checkpoint<'static> {
                 self.statistics.to_mut().keep_periods(&periods, is_by_part);
             }
             Change::Exported(exported) => self.exported = Some(exported),
+            Change::LastActive { attempt, at } => {
+                self.statistics.to_mut().note_last_active(attempt, at);
+            }
             Change::Steers(steers) => self.steers = steers,
             Change::Report(report) => {
                 let index = usize::from(report.part.part.0);
@@ -88,6 +92,12 @@ pub(crate) enum Change {
     },
     /// Only sent if all gates have [`Revision::RECOVERY`](hyperscale_wire::Revision).
     Exported(Exported),
+    /// An attempt was still sending load at this job time. Only sent if all gates have
+    /// [`Revision::LAST_ACTIVE`](hyperscale_wire::Revision).
+    LastActive {
+        attempt: AttemptId,
+        at: Duration,
+    },
 }
 
 /// Reads stored metrics, and upgrades those that an earlier release has written.

@@ -8,13 +8,18 @@
 //! A *draw* takes one unit of leased work, such as a unique data row.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use hyperscale_model::{AttemptId, NodeId, PartId, Time};
-use hyperscale_wire::{AttemptSummary, LoadCause, ManagerToWorker};
+use hyperscale_wire::{AttemptPhase, AttemptSummary, LoadCause, ManagerToGate, ManagerToWorker};
 
 use super::{Leading, LiveAttempt};
 use crate::state::{Attempt, CloseReason, Closed, Entry};
 use crate::{Leadership, Manager};
+
+/// A link that closes within this time after a report dates the worker's death. After a longer
+/// silence, the worker may have been frozen before.
+const REPORT_AGE_MAX: Duration = Duration::from_millis(1_500);
 
 impl Manager {
     /// Records a worker's summary of an attempt. The end is acknowledged once it is committed.
@@ -45,10 +50,23 @@ impl Manager {
         let Leadership::Leading(leading) = &self.leadership else { return };
 
         let mut entries = Vec::new();
+        let mut last_active = Vec::new();
         for (id, attempt) in self.state.open_attempts_of(part) {
             // Every open attempt gets live state when it is placed or when this leadership begins.
             let Some(live) = leading.live_attempts.get(&id) else { continue };
             let Some(why) = self.close_reason(now, leading, attempt, live) else { continue };
+
+            if matches!(why, CloseReason::Lost(_)) {
+                let seen = self.last_seen_running(id, attempt).filter(|at| *at > live.relay.until);
+                last_active.extend(seen.map(|at| (id, at)));
+            }
+
+            // An attempt that ends early reports its last window before that is over.
+            let has_ended_early = matches!(why, CloseReason::Ended(_)) && why.gap_cause().is_some();
+            let until = match self.job_time(now, part) {
+                Some(job_time) if has_ended_early => live.relay.until.min(job_time),
+                Some(_) | None => live.relay.until,
+            };
 
             // `published` holds the values for dependent workflows, such as the result of
             // `setup()`. An attempt can be lost after its summary has arrived, and then publishes
@@ -63,7 +81,7 @@ impl Manager {
                 // The deltas that arrived without a gap count. The relay has the number of the last
                 // one, the job time up to which they reach, and their iterations.
                 last_delta: live.relay.through,
-                until: live.relay.until,
+                until,
                 iterations: live.relay.iterations,
                 // A worker that learned of a pause late may have run ahead to this position in the
                 // load. The next attempt skips that load.
@@ -78,8 +96,37 @@ impl Manager {
             entries.push(Entry::AttemptClosed { attempt: id, closed });
         }
 
+        for (attempt, at) in last_active {
+            self.report_last_active(attempt, at);
+        }
+
         // This skips attempts whose closing entry is already pending.
         self.propose_all(entries);
+    }
+
+    /// Tells the gates that an attempt was still sending load at the job time `at`. All of them get
+    /// the notice, because a manager with a new ledger does not know the job's owner.
+    pub(crate) fn report_last_active(&mut self, attempt: AttemptId, at: Duration) {
+        let gates: Vec<NodeId> = self.gates.keys().copied().collect();
+        for gate in gates {
+            self.send(gate, ManagerToGate::LastActive { attempt, at });
+        }
+    }
+
+    /// The job time of the last sign that an attempt was running. Its metrics end much earlier if
+    /// windows are long, or are merged under backpressure.
+    fn last_seen_running(&self, id: AttemptId, attempt: &Attempt) -> Option<Duration> {
+        let worker = self.workers.get(&attempt.worker)?;
+        let mut reports = worker.report.as_ref()?.attempts.iter();
+        let report = reports.find(|report| report.attempt == id)?;
+        let reported_at = report.job_time.filter(|_| report.phase == AttemptPhase::Running)?;
+
+        let silence = worker.unlinked_at.since(worker.last_heard);
+        Some(if silence <= REPORT_AGE_MAX {
+            reported_at.saturating_add(silence)
+        } else {
+            reported_at
+        })
     }
 
     /// The reason to close an attempt now; `None` if it stays open.

@@ -255,3 +255,97 @@ fn scaling_down_shrinks_only_the_later_part_of_a_gap() {
     let scale = gaps[0].range.unwrap().scale;
     assert!((0.5..0.65).contains(&scale), "half of the gap had the full load: {gaps:?}");
 }
+
+impl Bench {
+    /// The gaps of the only workflow, up to a job time.
+    fn gaps_of(&self, load: Load, elapsed: Duration) -> Vec<hyperscale_wire::Gap> {
+        let plan = plan(vec![Workflow { load, ..workflow("a", After::default()) }]);
+        crate::gap::gaps(part(), self.part(), &plan, elapsed)
+    }
+
+    fn has_sent_last_active(&self, attempt: AttemptId, at: Duration) -> bool {
+        self.sent.contains(&(GATE, ManagerToGate::LastActive { attempt, at }.into()))
+    }
+}
+
+#[test]
+fn a_gap_begins_when_a_core_fails_and_not_at_the_end_of_that_window() {
+    let mut bench = Bench::new();
+    let attempt = bench.run_load(rate());
+    bench.wait(SECOND * 5 / 4);
+    bench.delta(attempt, 1);
+    bench.delta(attempt, 2);
+
+    bench.attempt_ended(WORKER, attempt, AttemptEnd::CoreLost { message: "killed".to_owned() });
+
+    assert_eq!(bench.gaps_of(rate(), 5 * SECOND)[0].from, SECOND * 5 / 4);
+}
+
+#[test]
+fn the_gates_learn_when_a_worker_died_whose_metrics_lag() {
+    let mut bench = Bench::new();
+    let attempt = bench.run_load(rate());
+    bench.wait(4 * SECOND);
+    bench.renew(WORKER, vec![AttemptReport { job_time: Some(4 * SECOND), ..running(attempt) }]);
+    bench.wait(SECOND / 2);
+
+    bench.input(Input::Disconnected { node: WORKER });
+    bench.wait(12 * SECOND);
+
+    assert!(bench.has_sent_last_active(attempt, SECOND * 9 / 2));
+}
+
+#[test]
+fn a_manager_without_the_part_or_the_lead_forwards_when_an_attempt_was_last_active() {
+    let attempt = Bench::new().run_load(rate());
+    let mut bench = Bench::new();
+    bench.connect_gate();
+    bench.input(Input::Leadership { leads: false, leader: None });
+
+    bench.message(WORKER, WorkerToManager::LastActive { attempt, at: SECOND }.into());
+
+    assert!(bench.has_sent_last_active(attempt, SECOND));
+}
+
+#[test]
+fn a_replacement_that_dies_before_its_start_prolongs_the_gap_of_the_first_worker() {
+    let load = Load::ConstantVus { vus: 4, duration: 60 * SECOND };
+    let mut bench = Bench::new();
+    bench.run_load(load.clone());
+    bench.wait(15 * SECOND);
+    bench.connect_worker(OTHER);
+    assert!(bench.offered_to(OTHER).is_some());
+
+    bench.wait(15 * SECOND);
+    bench.hand_over(NodeId(3));
+
+    let [gap] = &bench.gaps_of(load, 90 * SECOND)[..] else { panic!("expected one gap") };
+    assert_eq!(gap.worker, WORKER);
+    assert_eq!(gap.to, gap.from + 60 * SECOND, "it ends with the load");
+}
+
+#[test]
+fn a_shard_that_was_scaled_to_no_vus_misses_nothing() {
+    let load = Load::ConstantVus { vus: 2, duration: 60 * SECOND };
+    let mut bench = Bench::new();
+    bench.connect_gate();
+    bench.connect_worker(WORKER);
+    bench.connect_worker(OTHER);
+    let main = Workflow { load: load.clone(), ..workflow("a", After::default()) };
+    let run = RunSettings { workers: Some(2), ..RunSettings::default() };
+    bench.offer(&Plan { run, ..plan(vec![main]) });
+    bench.start();
+    for (attempt, worker) in bench.open() {
+        bench.accept(worker, attempt);
+    }
+    bench.wait(5 * SECOND);
+
+    let amounts = [(WorkflowIndex(0), hyperscale_plan::ScaleLevel::Users(1))].into();
+    bench.steer(hyperscale_plan::Steering { version: 1, is_paused: false, amounts });
+    bench.wait(15 * SECOND);
+
+    let [busy, idle] = &bench.gaps_of(load, 20 * SECOND)[..] else { panic!("expected two gaps") };
+    assert_eq!((busy.vu_seconds.round(), idle.vu_seconds.round()), (20.0, 5.0));
+    assert_eq!(busy.range.unwrap().wanted, None);
+    assert_eq!(idle.range.unwrap().wanted.map(|(_, to)| to.as_secs()), Some(5));
+}

@@ -105,3 +105,51 @@ fn orp_03_a_claim_at_the_instant_of_expiry_lets_it_run_or_not_and_says_which() {
         assert_eq!(bench.worker.running().count(), 1);
     }
 }
+
+/// The job times, in milliseconds, of the notices that an attempt was last active.
+fn last_active(outputs: &[Output]) -> Vec<u128> {
+    let times = outputs.iter().filter_map(|output| match output {
+        Output::Send {
+            message: Message::WorkerToManager(WorkerToManager::LastActive { at, .. }),
+            ..
+        } => Some(at.as_millis()),
+        _ => None,
+    });
+    times.collect()
+}
+
+#[test]
+fn a_worker_that_was_cut_off_tells_any_manager_when_its_lease_ended() {
+    let mut bench = Bench::new();
+    bench.run(2);
+    bench.input(Input::Disconnected { manager: LEADER });
+    bench.at(10_020);
+    bench.at(25_000);
+
+    let outputs = bench.input(Input::Connected { manager: NodeId(5) });
+
+    assert_eq!(last_active(&outputs), [10_000]);
+}
+
+#[test]
+fn a_frozen_worker_was_last_active_before_it_froze() {
+    let mut bench = Bench::new();
+    bench.run(2);
+    bench.at(3_000);
+
+    bench.at(25_000);
+
+    assert_eq!(last_active(&bench.at(26_000)), [3_000]);
+}
+
+#[test]
+fn the_end_of_a_forgotten_attempt_is_repeated_for_a_limited_time() {
+    let mut bench = Bench::new();
+    let attempt = bench.run(2);
+    bench.at(4_000);
+
+    bench.worker.forget(attempt);
+
+    let outputs: Vec<_> = (5..100).flat_map(|second| bench.at(second * 1_000)).collect();
+    assert_eq!(last_active(&outputs), [4_000; 30]);
+}

@@ -27,6 +27,8 @@ from .schedule import Timeline
 DRAIN_S = 10
 # Time for the other processes to stop, and for the master's listeners of the stop.
 LINGER_S = 5
+# Time for the coordinator to respond to a process whose load is already missing.
+REPLACEMENT_WAIT_S = 3
 # Reports beyond this size are dropped while the coordinator is away.
 BACKLOG_BYTES_MAX = 32 << 20
 
@@ -99,6 +101,9 @@ class Worker:
             self.send(Message(post.CLOCK, state, self.id))
 
     def watch_coordinator(self) -> None:
+        if self.settings["is_replacement"] and not self.settings["needs_coordinator"]:
+            gevent.spawn_later(REPLACEMENT_WAIT_S, self.begin_unless_answered)
+
         while not self.is_alone():
             self.send_clock()
             gevent.sleep(1)
@@ -107,6 +112,14 @@ class Worker:
             self.link.say(frames.FAILED, lost)
             return
         self.link.say(frames.WARNING, f"{lost}, so the test went on without it")
+        self.begin_alone()
+
+    def begin_unless_answered(self) -> None:
+        """The other processes keep running without the coordinator too. If it returns, it gets all statistics."""
+        if not self.post.stream(self.id).acknowledged:
+            self.begin_alone()
+
+    def begin_alone(self) -> None:
         self.post.inbox.put(Message("ack", {}, self.id).serialize())
         while not self.host:
             gevent.sleep(0.1)

@@ -106,6 +106,10 @@ fn gap_text(gap: &GapView) -> String {
     if !gap.worker.is_empty() {
         text += &format!(" ({})", gap.worker);
     }
+    if let Some(unreported_ms) = gap.unreported_ms {
+        let time = duration(Duration::from_millis(unreported_ms));
+        text += &format!("; the amount includes {time} before the gap whose metrics were lost");
+    }
     text
 }
 

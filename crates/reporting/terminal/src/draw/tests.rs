@@ -131,6 +131,7 @@ fn view() -> LiveView {
             shard: 1,
             from_ms: 100_000,
             to_ms: 111_000,
+            unreported_ms: None,
             starts: 2_000,
             vu_seconds: 0.0,
             cause: serde_json::from_str("\"worker_lost\"").unwrap(),

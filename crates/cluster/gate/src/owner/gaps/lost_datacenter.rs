@@ -1,0 +1,282 @@
+//! The gaps of a datacenter that was given up, which its own leader can no longer report.
+//!
+//! Each of its shards has one gap, from the end of its metrics until another datacenter sends the
+//! load, or else until the planned end of the load.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use hyperscale_metrics::{LoadCause, WorkerLabel};
+use hyperscale_model::{AttemptId, AttemptNumber, PartIndex, ShardId, ShardIndex, WorkflowIndex};
+use hyperscale_plan::{Load, LoadKind};
+use hyperscale_wire::{Gap, GapRange, InheritedProgress, WorkflowReport};
+
+use super::{GapEvidence, preceding_attempt};
+use crate::owner::OwnedJob;
+
+/// A started workflow in a datacenter that was given up.
+struct LostWorkflow<'a> {
+    /// Identifies the part and the workflow.
+    first_shard: ShardId,
+    load: &'a Load,
+    /// The job time at which the workflow started.
+    started: Duration,
+    cause: LoadCause,
+}
+
+/// The last that is known of a shard.
+struct SilentShard {
+    attempt: AttemptId,
+    worker: Option<WorkerLabel>,
+    since: Duration,
+    /// Its planned load so far. Gates do not know the slices of shards, so this stands in for them.
+    weight: u64,
+}
+
+/// The end of a lost workflow's gaps.
+struct OutageEnd {
+    at: Duration,
+    /// The load that the next datacenter has missed between its takeover and its start.
+    missed_by_successor: u64,
+}
+
+impl OwnedJob {
+    /// Adds the gaps of all lost datacenters to those that leaders have reported.
+    pub(super) fn add_lost_datacenters(&self, evidence: GapEvidence<'_>, gaps: &mut Vec<Gap>) {
+        // The leader that continues the load can only name its own, healthy workers.
+        for gap in gaps.iter_mut().filter(|gap| gap.cause == LoadCause::DatacenterLost) {
+            gap.worker = Gap::NO_WORKER;
+            gap.worker_name.clear();
+        }
+
+        // A loss absorbs the first gaps of its successor, which may be lost too and needs them.
+        let reported = gaps.clone();
+        let job = evidence.job;
+        for part in job.current_parts().filter(|part| job.is_given_up(*part)) {
+            for workflow in (0..).map(WorkflowIndex).take(self.plan.workflows.len()) {
+                if let Some(lost) = self.lost_workflow(part, workflow) {
+                    self.add_outage(evidence, &lost, &reported, gaps);
+                }
+            }
+        }
+    }
+
+    /// `None` if the workflow has no period in which its load was due.
+    fn lost_workflow(&self, part: PartIndex, workflow: WorkflowIndex) -> Option<LostWorkflow<'_>> {
+        let load = &self.plan.workflow(workflow)?.load;
+        if matches!(load, Load::Once { .. }) {
+            return None;
+        }
+
+        // A later phase that only the other datacenters have started was due here at the same time.
+        let own_start = self.workflow_report(part, workflow).and_then(|report| report.started);
+        let started = own_start.or_else(|| self.workflow_start(usize::from(workflow.0)))?;
+
+        let job = self.reports().next()?.part.job;
+        let first_shard = ShardId { job, part, workflow, shard: ShardIndex(0) };
+        let cause =
+            self.plan.run.best_effort.map_or(LoadCause::DatacenterLost, |_| LoadCause::BestEffort);
+        Some(LostWorkflow { first_shard, load, started, cause })
+    }
+
+    fn workflow_report(&self, part: PartIndex, workflow: WorkflowIndex) -> Option<&WorkflowReport> {
+        self.report(usize::from(part.0))?.workflows.get(usize::from(workflow.0))
+    }
+
+    fn add_outage(
+        &self,
+        evidence: GapEvidence<'_>,
+        lost: &LostWorkflow<'_>,
+        reported: &[Gap],
+        gaps: &mut Vec<Gap>,
+    ) {
+        let shards = self.silent_shards(evidence, lost, reported);
+        let Some(since) = shards.iter().map(|shard| shard.since).min() else { return };
+        let Some(end) = self.take_outage_end(evidence, lost, gaps) else { return };
+
+        let mut amount_left = match remainder(evidence, lost.first_shard, lost.cause) {
+            Some(0) if end.missed_by_successor == 0 => return,
+            Some(exact) => exact + end.missed_by_successor,
+            None => self.planned_between(evidence, lost, since, end.at),
+        };
+        let mut weight_left: u128 = shards.iter().map(|shard| u128::from(shard.weight)).sum();
+        for shard in shards {
+            let share = u128::from(amount_left) * u128::from(shard.weight) / weight_left;
+            let amount = u64::try_from(share).unwrap_or(amount_left);
+            amount_left -= amount;
+            weight_left -= u128::from(shard.weight);
+            gaps.push(shard.into_gap(end.at, lost.cause).with_amount(lost.load.kind(), amount));
+        }
+    }
+
+    /// The shards that were running, or waiting for a worker, when their datacenter fell silent.
+    fn silent_shards(
+        &self,
+        evidence: GapEvidence<'_>,
+        lost: &LostWorkflow<'_>,
+        reported: &[Gap],
+    ) -> Vec<SilentShard> {
+        let ShardId { part, workflow, .. } = lost.first_shard;
+        // A datacenter that returns too late reports an end too, so the final account decides.
+        let ended = self.workflow_report(part, workflow).and_then(|report| report.ended);
+        if ended.is_some() && evidence.accounts.is_none() {
+            return Vec::new();
+        }
+
+        // For each attempt, this has what follows it; `None` if its shard needs no other attempt.
+        let mut after_attempts = BTreeMap::new();
+        let first = AttemptId { shard: lost.first_shard, number: AttemptNumber(0) };
+        let is_own = |id: &AttemptId| id.shard.part == part && id.shard.workflow == workflow;
+        for run in self.statistics.runs_from(first).take_while(|run| is_own(&run.attempt)) {
+            let shard = SilentShard {
+                attempt: run.attempt,
+                worker: run.worker.cloned(),
+                since: run.until,
+                weight: run.position.max(1),
+            };
+            after_attempts.insert(run.attempt, (!run.has_ended).then_some(shard));
+        }
+        for gap in reported {
+            if let Some(attempt) = preceding_attempt(gap).filter(is_own) {
+                // The load of an attempt that was moved continues in new shards.
+                let was_split = gap.cause == LoadCause::Moved && attempt.number.0 > 0;
+                let weight = gap.range.map_or(1, |range| range.until.max(1));
+                let shard = SilentShard { attempt, worker: None, since: gap.to, weight };
+                after_attempts.insert(attempt, (!was_split).then_some(shard));
+            }
+        }
+
+        if after_attempts.is_empty() {
+            let since = first_due_time(evidence, lost);
+            return Vec::from_iter(since.map(|since| SilentShard {
+                attempt: first,
+                worker: None,
+                since,
+                weight: 1,
+            }));
+        }
+
+        let mut latest = BTreeMap::new();
+        for (attempt, shard) in after_attempts {
+            latest.insert(attempt.shard, shard);
+        }
+        latest.into_values().flatten().collect()
+    }
+
+    /// Finds the end of an outage, and removes the gaps with which the next datacenter begins,
+    /// because they belong to it. `None` if that datacenter runs the workflow from its start.
+    fn take_outage_end(
+        &self,
+        evidence: GapEvidence<'_>,
+        lost: &LostWorkflow<'_>,
+        gaps: &mut Vec<Gap>,
+    ) -> Option<OutageEnd> {
+        let ShardId { part, workflow, .. } = lost.first_shard;
+        let load_end = self.planned_end(evidence, lost);
+        let handover = evidence.job.successor(part).and_then(|(successor, inherited)| {
+            Some((successor, inherited.get(usize::from(workflow.0))?))
+        });
+        let (successor, takeover) = match handover {
+            Some((_, InheritedProgress::Waiting)) => return None,
+            Some((next, InheritedProgress::Running { started, at })) => (next, *started + *at),
+            Some((_, InheritedProgress::Ended { .. })) | None => {
+                return Some(OutageEnd { at: load_end, missed_by_successor: 0 });
+            }
+        };
+
+        let cause = LoadCause::DatacenterLost;
+        let is_first_gap = |gap: &mut Gap| {
+            gap.shard.part == successor && gap.shard.workflow == workflow && gap.cause == cause
+        };
+        let first_gaps: Vec<Gap> = gaps.extract_if(.., is_first_gap).collect();
+        if let Some(at) = first_gaps.iter().map(|gap| gap.to).max() {
+            let missed_by_successor = first_gaps.iter().map(Gap::amount).sum();
+            return Some(OutageEnd { at, missed_by_successor });
+        }
+        if evidence.job.is_given_up(successor) {
+            return Some(OutageEnd { at: takeover, missed_by_successor: 0 });
+        }
+
+        // The next datacenter has found no cores for the workflow.
+        let ended = self.workflow_report(successor, workflow).and_then(|report| report.ended);
+        let missed = remainder(evidence, ShardId { part: successor, ..lost.first_shard }, cause);
+        Some(OutageEnd {
+            at: ended.map_or(load_end, |ended| ended.min(load_end)),
+            missed_by_successor: missed.unwrap_or(0),
+        })
+    }
+
+    /// The job time at which the load would have ended. While the job runs, it is at most the
+    /// present.
+    fn planned_end(&self, evidence: GapEvidence<'_>, lost: &LostWorkflow<'_>) -> Duration {
+        let pauses = self.pauses_of(evidence.job, lost.first_shard.part);
+        let end = pauses.job_time(lost.started, lost.load.duration()).unwrap_or(evidence.now);
+
+        // The duration of a fixed number of iterations is only a limit.
+        let is_open = evidence.accounts.is_none() || lost.load.kind() == LoadKind::Iterations;
+        if is_open { end.min(evidence.now) } else { end }
+    }
+
+    /// The datacenter's planned load between two job times.
+    fn planned_between(
+        &self,
+        evidence: GapEvidence<'_>,
+        lost: &LostWorkflow<'_>,
+        from: Duration,
+        to: Duration,
+    ) -> u64 {
+        let part = lost.first_shard.part;
+        let Some(target) = evidence.job.target(part) else { return 0 };
+
+        let pauses = self.pauses_of(evidence.job, part);
+        let [from, to] = [from.min(to), to].map(|at| pauses.load_time(lost.started, at));
+        lost.load.due_between(&target.slice, from, to)
+    }
+}
+
+impl SilentShard {
+    /// The shard's gap, still without an amount.
+    fn into_gap(self, to: Duration, cause: LoadCause) -> Gap {
+        let worker = self.worker.unwrap_or(WorkerLabel { id: Gap::NO_WORKER, name: String::new() });
+        // The account never reads this gap, so its range only has to identify the attempt.
+        let attempt = self.attempt.number;
+        let range =
+            GapRange { attempt, begins_at: 0, until: 0, scale: 1.0, vus: None, wanted: None };
+
+        Gap {
+            shard: self.attempt.shard,
+            from: self.since.min(to),
+            to,
+            starts: 0,
+            vu_seconds: 0.0,
+            cause,
+            worker: worker.id,
+            worker_name: worker.name,
+            range: Some(range),
+        }
+    }
+}
+
+/// The job time from which the datacenter had to send a workflow's load; `None` if the workflow had
+/// ended before the datacenter took over from another one.
+fn first_due_time(evidence: GapEvidence<'_>, lost: &LostWorkflow<'_>) -> Option<Duration> {
+    let ShardId { part, workflow, .. } = lost.first_shard;
+    let continues = evidence.job.target(part)?.continues.as_ref();
+
+    match continues.and_then(|(_, inherited)| inherited.get(usize::from(workflow.0))) {
+        Some(InheritedProgress::Ended { .. }) => None,
+        Some(InheritedProgress::Running { started, at }) => Some(*started + *at),
+        Some(InheritedProgress::Waiting) | None => Some(lost.started),
+    }
+}
+
+/// The load that a shard's workflow and datacenter have missed for a cause, outside the reported
+/// gaps; `None` while the job runs.
+fn remainder(evidence: GapEvidence<'_>, shard: ShardId, cause: LoadCause) -> Option<u64> {
+    let (_, loads) = evidence.accounts?.parts.iter().find(|(part, _)| *part == shard.part)?;
+    let load = loads.get(usize::from(shard.workflow.0))?;
+
+    let missing = load.account.missing.iter().find(|(known, _)| *known == cause);
+    let in_gaps = load.gaps.iter().filter(|(gap, _)| gap.cause == cause).map(|(_, amount)| amount);
+    Some(missing.map_or(0, |(_, amount)| *amount).saturating_sub(in_gaps.sum()))
+}

@@ -1,0 +1,161 @@
+//! The worker, the times, and the amount of the gaps in a result.
+
+use std::ops::Range;
+
+use hyperscale_metrics::{LoadCause, LoadCounts, WorkerLabel};
+use hyperscale_model::{ShardIndex, WorkflowIndex};
+use hyperscale_results::GapView;
+use hyperscale_wire::{GapRange, PartResult, RefusePart};
+
+use super::*;
+
+const MICROS: u64 = 1_000_000;
+
+const fn seconds(count: u64) -> Duration {
+    Duration::from_secs(count)
+}
+
+/// Starts a job whose VUs loop for a minute.
+fn start(vus: u32) -> (Rig, PartId) {
+    let mut plan = plan(vec![workflow("a")]);
+    plan.workflows[0].load = Load::ConstantVus { vus, duration: seconds(60) };
+    let mut rig = Rig::new();
+    rig.ends = seconds(60);
+    let part = rig.submit(&plan);
+    rig.report(part, 1, 1, WorkflowState::Running);
+    (rig, part)
+}
+
+fn attempt(PartId { job, part }: PartId, shard: u16, number: u32) -> AttemptId {
+    let shard = ShardId { job, part, workflow: WorkflowIndex(0), shard: ShardIndex(shard) };
+    AttemptId { shard, number: AttemptNumber(number) }
+}
+
+/// Reports that VUs ran in some seconds of the job, on a worker that is named after its shard.
+fn report_load(rig: &mut Rig, attempt: AttemptId, vus: u64, windows: Range<u64>) {
+    let shard = attempt.shard.shard.0;
+    let worker = WorkerLabel { id: NodeId(10 + u64::from(shard)), name: format!("w{shard}") };
+    let due = vus * MICROS;
+    let load =
+        LoadCounts { begins_at: windows.start * due, due, vu_time: due, ..Default::default() };
+    let stats = WindowStats { load: Some(load), worker: Some(worker.into()), ..Default::default() };
+
+    for (window, seq) in windows.zip((1..).map(DeltaSeq)) {
+        let delta = Delta { attempt, seq, window, span: 1, stats: stats.clone() };
+        rig.message(Message::Delta(delta.into()));
+    }
+}
+
+/// The leader's report that a worker with one VU was lost.
+fn loss(attempt: AttemptId, period: Range<u64>) -> Gap {
+    Gap {
+        shard: attempt.shard,
+        from: seconds(period.start),
+        to: seconds(period.end),
+        starts: 0,
+        vu_seconds: 0.0,
+        cause: LoadCause::WorkerLost,
+        worker: NodeId(10),
+        worker_name: "w0".to_owned(),
+        range: Some(GapRange {
+            attempt: attempt.number,
+            begins_at: period.start * MICROS,
+            until: period.end * MICROS,
+            scale: 1.0,
+            vus: None,
+            wanted: None,
+        }),
+    }
+}
+
+/// Ends the job with the leader's gaps, and returns those of the result.
+fn finish(rig: &mut Rig, part: PartId, gaps: Vec<Gap>) -> Vec<GapView> {
+    let status = EndStatus::Completed;
+    let report = rig.report(part, 1, 2, WorkflowState::Ended(status.clone()));
+    let result = PartResult { report: PartReport { gaps, ..report }, status, attempts: Vec::new() };
+    rig.message(ManagerToGate::PartEnded(result.into()).into());
+    rig.gate.results[&part.job].summary.gaps.clone()
+}
+
+fn periods(gaps: &[GapView]) -> Vec<(&str, Range<u64>)> {
+    gaps.iter().map(|gap| (gap.worker.as_str(), gap.from_ms..gap.to_ms)).collect()
+}
+
+#[test]
+fn the_gap_of_a_cut_off_worker_begins_when_it_stopped_even_after_a_restart_of_the_gate() {
+    let (mut rig, part) = start(1);
+    let lost = attempt(part, 0, 1);
+    report_load(&mut rig, lost, 1, 0..5);
+    rig.wait(seconds(2));
+
+    rig.message(ManagerToGate::LastActive { attempt: lost, at: seconds(15) }.into());
+    rig.wait(seconds(2));
+    rig.restart();
+    rig.lead();
+    rig.connect(1);
+    let gaps = finish(&mut rig, part, vec![loss(lost, 5..17)]);
+
+    assert_eq!(periods(&gaps), [("w0", 15_000..17_000)]);
+    assert_eq!((gaps[0].unreported_ms, gaps[0].vu_seconds), (Some(10_000), 12.0));
+}
+
+#[test]
+fn a_gap_neither_begins_nor_ends_in_a_pause() {
+    for (pause, expected) in [(3..9, 9_000..17_000), (9..30, 5_000..9_000), (7..9, 5_000..17_000)] {
+        let (mut rig, part) = start(1);
+        rig.pauses.pause(seconds(pause.start));
+        rig.pauses.resume(seconds(pause.end));
+
+        let gaps = finish(&mut rig, part, vec![loss(attempt(part, 0, 1), 5..17)]);
+
+        assert_eq!(periods(&gaps), [("w0", expected)]);
+    }
+}
+
+#[test]
+fn a_worker_that_is_replaced_within_a_pause_leaves_no_gap() {
+    let (mut rig, part) = start(1);
+    rig.pauses.pause(seconds(5));
+    rig.pauses.resume(seconds(30));
+    let gap = Gap { from: seconds(7), to: seconds(19), ..loss(attempt(part, 0, 1), 5..5) };
+
+    assert_eq!(finish(&mut rig, part, vec![gap]), []);
+}
+
+#[test]
+fn a_gap_ends_when_its_shard_is_scaled_to_nothing() {
+    let (mut rig, part) = start(1);
+    let mut gap = loss(attempt(part, 0, 1), 5..17);
+    gap.range.as_mut().unwrap().wanted = Some((seconds(5), seconds(8)));
+
+    assert_eq!(periods(&finish(&mut rig, part, vec![gap])), [("w0", 5_000..8_000)]);
+}
+
+#[test]
+fn the_last_of_repeated_gaps_lasts_until_a_late_replacement_really_starts() {
+    let (mut rig, part) = start(1);
+    report_load(&mut rig, attempt(part, 0, 1), 1, 0..5);
+    report_load(&mut rig, attempt(part, 0, 3), 1, 14..60);
+    let losses = vec![loss(attempt(part, 0, 1), 5..7), loss(attempt(part, 0, 2), 7..9)];
+
+    let gaps = finish(&mut rig, part, losses);
+
+    assert_eq!(periods(&gaps), [("w0", 5_000..7_000), ("w0", 7_000..14_000)]);
+}
+
+#[test]
+fn each_worker_of_a_lost_datacenter_has_a_gap_until_the_planned_end() {
+    let (mut rig, part) = start(4);
+    report_load(&mut rig, attempt(part, 0, 1), 3, 0..5);
+    report_load(&mut rig, attempt(part, 1, 1), 1, 0..5);
+    let fence = rig.gate.owned_jobs[&part.job].fence();
+
+    rig.message(ManagerToGate::LastActive { attempt: attempt(part, 1, 1), at: seconds(9) }.into());
+    rig.message(ManagerToGate::PartRefused { part, fence, why: RefusePart::Unknown }.into());
+    rig.wait(seconds(10));
+
+    let gaps = &rig.gate.results[&part.job].summary.gaps;
+    assert_eq!(periods(gaps), [("w0", 5_000..60_000), ("w1", 9_000..60_000)]);
+    assert_eq!((gaps[0].cause, gaps[0].vu_seconds), (LoadCause::DatacenterLost, 165.0));
+    assert_eq!((gaps[1].cause, gaps[1].vu_seconds), (LoadCause::DatacenterLost, 55.0));
+}
