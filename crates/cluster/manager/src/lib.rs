@@ -37,7 +37,7 @@
 //! | Replicated state | [`state`], `ledger`, `audit` |
 //! | Reviews, leases, and failover | `leader` |
 //! | Cores | `sizing`, `placement`, `core_pool`, `forecast` |
-//! | Running load | `job_time`, `steering`, `scale_history`, `rows`, `relay`, `gap` |
+//! | Running load | `job_time`, `steering`, `scale_history`, `rows`, `relay`, `gap`, `supervision` |
 //! | Other nodes and health | `roster`, `peers`, `status`, `shedding` |
 //!
 //! # Terms
@@ -72,6 +72,7 @@ mod sizing;
 pub mod state;
 mod status;
 mod steering;
+mod supervision;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -91,6 +92,7 @@ use crate::offers::PendingOffer;
 use crate::roster::{AttemptsByWorker, WorkerView};
 pub use crate::sizing::Sizing;
 use crate::state::State;
+use crate::supervision::Supervision;
 
 /// This manager's position in the datacenter. The crate's documentation lists the transitions.
 #[derive(Debug)]
@@ -129,6 +131,8 @@ pub struct Manager {
     secrets: BTreeMap<PartId, Secrets>,
     /// Offers whose plan or data has not reached this manager or a majority yet.
     offers: BTreeMap<PartId, PendingOffer>,
+    /// For each part with `abort` thresholds, the time for which no gate has seen its load.
+    supervision: BTreeMap<PartId, Supervision>,
     last_proposal: ProposalId,
     /// Version of the last datacenter status.
     version: Version,
@@ -158,6 +162,7 @@ impl Manager {
             releases: BTreeMap::new(),
             secrets: BTreeMap::new(),
             offers: BTreeMap::new(),
+            supervision: BTreeMap::new(),
             last_proposal: ProposalId::NONE,
             version: Version::NONE,
             is_halted: false,

@@ -103,6 +103,11 @@ impl Relay {
         self.is_abandoned || (self.is_synced && self.acknowledged >= last)
     }
 
+    /// Whether deltas have arrived that the gate has not acknowledged.
+    pub(crate) fn awaits_acknowledgment(&self) -> bool {
+        !self.waiting.is_empty() || !self.out_of_order.is_empty()
+    }
+
     /// Buffers a delta unless it is a duplicate. `window` is the length of a metrics window.
     pub(crate) fn on_delta(&mut self, delta: Box<Delta>, window: Duration) {
         if delta.seq > self.through && (self.out_of_order.len() < OUT_OF_ORDER_MAX) {

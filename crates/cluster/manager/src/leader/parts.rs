@@ -23,6 +23,7 @@ impl Manager {
 
         self.ensure_job_clock(now, id);
         self.review_deadline(now, id, &plan);
+        self.review_supervision(now, id, &plan);
         self.resume_if_stopping(now, id);
         // A resumption that the user has requested waits until the paused load has cores again.
         self.review_resumption(now, id, &plan);
@@ -123,6 +124,7 @@ impl Manager {
     /// Drops the state and blobs that only this part needed.
     pub(crate) fn forget_part(&mut self, now: Time, part: PartId) {
         self.secrets.remove(&part);
+        self.supervision.remove(&part);
         let is_live = |job: &JobId| self.state.parts.keys().any(|part| part.job == *job);
         self.routes.retain(|job, _| is_live(job));
 

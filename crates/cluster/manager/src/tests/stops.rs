@@ -1,5 +1,6 @@
 //! Stops that race with other events, and deadlines.
 
+use hyperscale_metrics::{Aggregate, BuiltIn, Comparison, Threshold};
 use hyperscale_wire::{GateToManager, ManagerToGate, ManagerToWorker, Message, WorkerToManager};
 
 use super::*;
@@ -542,4 +543,95 @@ fn a_workflow_that_fails_before_its_start_is_not_recorded_as_started() {
     let workflow = &bench.part().workflows[0];
     assert!(matches!(workflow.ended, Some((EndStatus::Failed { .. }, _))), "{workflow:?}");
     assert_eq!(workflow.started, None);
+}
+
+/// A part whose long load is running. It has a cleanup workflow and a threshold.
+fn running_with_threshold(abort: bool) -> (Bench, AttemptId) {
+    let load = Load::ConstantVus { vus: 4, duration: Duration::from_secs(600) };
+    let clean_up = After { workflows: vec![WorkflowIndex(0)], any_end: true };
+    let mut plan = plan(vec![
+        Workflow { load, ..workflow("a", After::default()) },
+        workflow("clean_up", clean_up),
+    ]);
+    let threshold =
+        Threshold::of(BuiltIn::Failed, Aggregate::Share, Comparison::Less, 0.1, "failed < 10%");
+    plan.thresholds = vec![Threshold { abort, ..threshold }];
+
+    let mut bench = Bench::new();
+    bench.connect_gate();
+    bench.connect_worker(WORKER);
+    bench.offer(&plan);
+    bench.start();
+    bench.wait(Duration::from_millis(10));
+    let (attempt, _) = bench.open()[0];
+    bench.accept(WORKER, attempt);
+    (bench, attempt)
+}
+
+/// The worker sends the metrics of these seconds, and no gate acknowledges them.
+fn send_load(bench: &mut Bench, attempt: AttemptId, seconds: std::ops::RangeInclusive<u64>) {
+    for second in seconds {
+        bench.renew(WORKER, vec![running(attempt)]);
+        bench.delta(attempt, second);
+        bench.wait(Duration::from_secs(1));
+    }
+}
+
+#[test]
+fn load_stops_and_cleans_up_if_no_gate_evaluates_its_abort_thresholds() {
+    let (mut bench, attempt) = running_with_threshold(true);
+    send_load(&mut bench, attempt, 1..=58);
+    assert_eq!(bench.part().stop, None);
+
+    send_load(&mut bench, attempt, 59..=62);
+    bench.attempt_ended(WORKER, attempt, AttemptEnd::Stopped);
+    bench.wait(Duration::from_millis(300));
+
+    let Some((EndStatus::Failed { cause }, _)) = &bench.part().workflows[0].ended else {
+        panic!("{:?}", bench.part());
+    };
+    assert!(cause.to_string().contains("no gate could evaluate the `abort` thresholds"));
+    assert_eq!(bench.open()[0].0.shard.workflow, WorkflowIndex(1));
+}
+
+#[test]
+fn a_new_leader_that_never_hears_the_owner_stops_load_with_abort_thresholds() {
+    let (mut bench, attempt) = running_with_threshold(true);
+    bench.regain_leadership();
+
+    send_load(&mut bench, attempt, 1..=62);
+
+    assert!(matches!(bench.part().stop, Some((StopReason::Test { .. }, StopMode::Graceful))));
+}
+
+#[test]
+fn an_acknowledgment_renews_the_time_for_load_with_abort_thresholds() {
+    let (mut bench, attempt) = running_with_threshold(true);
+    send_load(&mut bench, attempt, 1..=50);
+
+    bench.acknowledge(attempt, 49);
+    send_load(&mut bench, attempt, 51..=100);
+
+    assert_eq!(bench.part().stop, None);
+}
+
+#[test]
+fn a_frozen_leader_does_not_blame_the_gates() {
+    let (mut bench, attempt) = running_with_threshold(true);
+    send_load(&mut bench, attempt, 1..=2);
+
+    bench.now += Duration::from_secs(100);
+    send_load(&mut bench, attempt, 3..=4);
+
+    assert_eq!(bench.part().stop, None);
+}
+
+#[test]
+fn load_without_abort_thresholds_continues_without_gates() {
+    let (mut bench, attempt) = running_with_threshold(false);
+
+    send_load(&mut bench, attempt, 1..=100);
+
+    assert_eq!(bench.part().stop, None);
+    assert_eq!(bench.open(), [(attempt, WORKER)]);
 }
