@@ -44,6 +44,10 @@ pub(crate) fn decision(index: u64, entry: &Entry) -> Decision {
             detail: format!("part {} to {to}, given up", part.0),
             ..about_job("part_moved", job)
         },
+        Entry::CleanupAssigned { job, to, cleanup, .. } => Decision {
+            detail: format!("cleanup of part {} to {to}", cleanup.from.0),
+            ..about_job("part_moved", job)
+        },
         Entry::JobStarted { job, .. } => about_job("job_started", job),
 
         Entry::CancelAsked { job, by, mode, .. } => {

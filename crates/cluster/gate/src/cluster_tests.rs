@@ -28,6 +28,7 @@ use crate::io::{Event, Input, Output};
 use crate::reply::{Reply, RequestId};
 use crate::request::Request;
 
+mod cleanup;
 mod exports;
 mod leaders;
 mod limits;
@@ -85,6 +86,8 @@ struct Cluster {
     release: (&'static str, Revision),
     /// Managers that report the oldest revision instead.
     outdated: BTreeSet<NodeId>,
+    /// Managers that report no workers.
+    without_workers: BTreeSet<NodeId>,
 }
 
 impl Cluster {
@@ -116,6 +119,7 @@ impl Cluster {
             spares: BTreeSet::new(),
             release: ("", Revision::default()),
             outdated: BTreeSet::new(),
+            without_workers: BTreeSet::new(),
         };
         [A, B, C].into_iter().for_each(|gate| cluster.start(gate));
         cluster.wait(1);
@@ -221,7 +225,7 @@ impl Cluster {
             managers_healthy: 1,
             voters: [manager, NodeId(manager.0 + 2)].into(),
             queue: 0,
-            workers: 1,
+            workers: u32::from(!self.without_workers.contains(&manager)),
             cores: 4,
             free_cores: 4,
             nodes: spares

@@ -120,6 +120,9 @@ impl Gate {
                 self.on_part_end_committed(now, *job, *part, end);
                 self.on_part_continued(now, *job, to);
             }
+            Entry::CleanupAssigned { job, to, cleanup, .. } => {
+                self.on_cleanup_assigned(now, *job, to, cleanup);
+            }
             Entry::PartEnded { job, part, end, .. } => {
                 self.on_part_end_committed(now, *job, *part, end);
             }
@@ -175,6 +178,7 @@ impl Gate {
             | Entry::StartAsked { .. }
             | Entry::PartMoved { .. }
             | Entry::PartContinued { .. }
+            | Entry::CleanupAssigned { .. }
             | Entry::JobStarted { .. }
             | Entry::Steered { .. }
             | Entry::ThresholdFailed { .. }

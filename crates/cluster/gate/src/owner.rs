@@ -11,10 +11,11 @@
 //! | Evaluate thresholds | `thresholds`, `clock` |
 //! | Serve watchers and outputs | `live_view`, `charts`, `export` |
 //! | Compare planned and actual load | `account`, `shortage`, `evidence` |
-//! | End the job | `ending`, `result` |
+//! | End the job | `cleanup`, `ending`, `result` |
 
 mod account;
 mod charts;
+mod cleanup;
 mod clock;
 mod commands;
 mod datacenter_sync;
@@ -49,6 +50,7 @@ use hyperscale_wire::{
     Gap, GateToManager, PartReport, PartResult, ReplicaPosition, RowsUsed, WorkflowState,
 };
 
+use self::cleanup::CleanupSearch;
 use self::export::Exporting;
 use crate::Gate;
 use crate::blob_replication::BlobReplication;
@@ -135,6 +137,8 @@ struct PartProgress {
     /// Time of the last command that is not confirmed yet.
     commanded_at: Option<Time>,
     report: Option<PartReport>,
+    /// Set if this owner has received `report` itself. One from a replica may not be the latest.
+    has_direct_report: bool,
     /// The leader's fencing token and the sequence number of the latest report, which order
     /// reports.
     last_seq: (Fence, ProgressSeq),
@@ -142,6 +146,7 @@ struct PartProgress {
     reported_end: Option<(PartResult, NodeId)>,
     /// When its end was committed, or new metrics arrived. The wait for the rest runs from then.
     advanced_at: Option<Time>,
+    cleanup_search: CleanupSearch,
 }
 
 /// A period in which a part's datacenter has no workers.

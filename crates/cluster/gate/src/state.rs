@@ -8,6 +8,7 @@
 //! | Starting | [`Entry::StartAsked`] | `is_starting` |
 //! | Running | [`Entry::JobStarted`] | `started` |
 //! | Stopping early | a cancel, a failed threshold, or the deadline | [`Job::stop`] |
+//! | Cleaning up after a lost part | [`Entry::CleanupAssigned`] | `parts` |
 //! | Waiting for the last metrics | the last [`Entry::PartEnded`] | `parts` |
 //! | Ended | [`Entry::JobEnded`] | `ended` |
 //! | Removed from the state | [`Entry::JobForgotten`] | |
@@ -16,6 +17,7 @@
 //! first phase only if its single datacenter returns the part.
 
 mod apply;
+mod cleanup;
 mod steer;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,6 +31,7 @@ use hyperscale_results::Annotation;
 use hyperscale_wire::{Gap, InheritedProgress, RowsUsed, StopMode, StopReason};
 use serde::{Deserialize, Serialize};
 
+pub use self::cleanup::Cleanup;
 pub use self::steer::Steer;
 
 /// An entry of the gates' ledger.
@@ -183,6 +186,9 @@ pub enum Entry {
     /// A gate has added runs of a backup to its history, which all others must fetch. Gates before
     /// 0.2.0 cannot read it.
     HistoryImported { gate: NodeId, by: String },
+    /// A new part runs the teardown, or other workflows that run once, in place of a part that has
+    /// ended. Only proposed if all gates know this entry.
+    CleanupAssigned { job: JobId, fence: Fence, to: DatacenterId, cleanup: Cleanup, at: WallTime },
 }
 
 /// Maximum number of annotations in the replicated state.
@@ -218,6 +224,9 @@ pub struct Target {
     /// The part whose load it continues, with the progress of each workflow there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub continues: Option<(PartIndex, Vec<InheritedProgress>)>,
+    /// Set if it sends no load, and only runs what another part has left undone.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cleanup: Option<Cleanup>,
 }
 
 /// The reason that a datacenter was given up.
@@ -229,6 +238,8 @@ pub enum Loss {
     NoMajority,
     /// Its managers have a new ledger, which does not know the part.
     NewLedger,
+    /// It has no workers for the cleanup. Only proposed if all gates know this reason.
+    NoWorkers,
 }
 
 impl Loss {
@@ -239,6 +250,7 @@ impl Loss {
             Self::Unreachable => "is unreachable",
             Self::NoMajority => "has lost the majority of its managers",
             Self::NewLedger => "has lost its ledger, and does not know the job any more",
+            Self::NoWorkers => "has no workers",
         }
     }
 }
@@ -347,7 +359,7 @@ pub struct Job {
     /// Parts may have started, so they can no longer move.
     pub is_starting: bool,
     /// Start of the job's time limits: its acceptance, or the last time that a datacenter returned
-    /// it.
+    /// it or was assigned its cleanup.
     pub waits_from: WallTime,
     /// Start of the load.
     pub started: Option<WallTime>,
@@ -359,6 +371,7 @@ pub struct Job {
     /// Client that cancelled the job, and how it stops.
     pub cancel: Option<(String, StopMode)>,
     /// Time of the first cancel or threshold abort, which starts the wait for silent datacenters.
+    /// A cleanup part starts that wait again.
     pub stopped_at: Option<WallTime>,
     /// Cancelled workflows, each with the client that requested it.
     pub stopped_workflows: Vec<(WorkflowIndex, String)>,
@@ -436,10 +449,10 @@ impl Job {
             .any(|(target, end)| target.datacenter == *datacenter && !was_returned(end))
     }
 
-    /// The parts that were not moved elsewhere, by their index.
+    /// The parts with a share of the load that were not moved elsewhere, by their index.
     pub fn current_parts(&self) -> impl Iterator<Item = PartIndex> {
         let parts = (0..).map(PartIndex).zip(&self.parts).map(|(index, _)| index);
-        parts.filter(|part| !self.is_moved(*part))
+        parts.filter(|part| !self.is_moved(*part) && self.cleanup(*part).is_none())
     }
 
     /// The part that continues the load of a part that was given up, with the progress it inherits.

@@ -74,7 +74,7 @@ impl Gate {
             return Vec::new();
         };
         let Some(report) = owned.report(usize::from(part.part.0)) else { return Vec::new() };
-        if !self.is_shared(job) {
+        if !self.is_shared(job) || state.is_cleaning_up() {
             return Vec::new();
         }
 
@@ -96,7 +96,7 @@ fn waited_for(plan: &Plan) -> BTreeSet<WorkflowIndex> {
 }
 
 /// The combined result of a workflow; `None` until its end in all datacenters is known.
-fn combine_ends(
+pub(crate) fn combine_ends(
     plan: &Plan,
     workflow: WorkflowIndex,
     parts: &[(Option<&PartReport>, Option<&PartEnd>)],

@@ -26,6 +26,12 @@ impl Workflow {
         self.after.any_end && self.runs_once_as(Self::TEARDOWN, ScriptPart::Teardown)
     }
 
+    /// Whether it runs however its dependencies have ended, even during a graceful stop.
+    #[must_use]
+    pub fn is_cleanup(&self) -> bool {
+        self.after.any_end && !self.after.is_nothing()
+    }
+
     /// Whether it is the setup or the teardown of the test.
     #[must_use]
     pub fn is_lifecycle(&self) -> bool {

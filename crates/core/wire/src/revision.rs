@@ -21,6 +21,8 @@ impl Revision {
     pub const CAPABILITIES: Self = Self(4);
     /// Deltas carry saved values and failed requests, which an older manager would not forward.
     pub const SAVED_ROWS: Self = Self(5);
+    /// Gates know cleanup parts, and leaders report the published values that these need.
+    pub const CLEANUP: Self = Self(6);
     /// The revision of this node.
-    pub const CURRENT: Self = Self::SAVED_ROWS;
+    pub const CURRENT: Self = Self::CLEANUP;
 }

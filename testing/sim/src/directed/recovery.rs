@@ -152,6 +152,33 @@ fn the_load_of_a_lost_ledger_continues_in_another_datacenter() {
 }
 
 #[test]
+fn the_teardown_of_a_lost_datacenter_runs_elsewhere_even_after_the_deadline() {
+    for deadline in [300, 45] {
+        let mut job = test(0, 5, arrivals(10.0, seconds(30)));
+        let mut teardown = job.plan.workflows[0].clone();
+        teardown.name = "teardown".to_owned();
+        teardown.load = hyperscale_plan::Load::Once { max_duration: seconds(20) };
+        teardown.after.workflows.push(hyperscale_model::WorkflowIndex(0));
+        teardown.after.any_end = true;
+        job.plan.workflows.push(teardown);
+        job.plan.run.deadline = seconds(deadline);
+        let datacenters = vec![datacenter(3, &[2]), datacenter(3, &[2])];
+        let mut world = world(scenario(1, datacenters, vec![job]), 22, None);
+        world.run_until(at(20));
+
+        world.lose_ledger(0, false, seconds(100));
+        world.run_until(at(120));
+        world.finish();
+
+        let result = world.result("test-0");
+        let account = &result.summary.account[1];
+        assert!(events(&result).contains("takes over teardown"), "{}", events(&result));
+        assert_eq!((account.planned, account.done), (1.0, 1.0), "{}", events(&result));
+        assert!(result.summary.duration_ms < 35_000, "the wait for the teardown lowers the rates");
+    }
+}
+
+#[test]
 fn inv_20_no_job_waits_for_a_lost_ledger() {
     let mut world = with_lost_ledger(true, (false, 200), Some(Mutation::AwaitLostLedger));
 

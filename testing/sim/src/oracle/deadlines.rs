@@ -59,10 +59,12 @@ impl DeadlineChecker {
         datacenter: &str,
     ) -> CheckResult {
         for (&id, job) in &gates.jobs {
-            let is_here = job
-                .parts
-                .iter()
-                .any(|(target, end)| target.datacenter.as_str() == datacenter && end.is_none());
+            // A cleanup part begins after a stop, so the deadlines of that stop do not apply.
+            let is_here = job.parts.iter().any(|(target, end)| {
+                target.datacenter.as_str() == datacenter
+                    && end.is_none()
+                    && target.cleanup.is_none()
+            });
             if job.ended.is_some() || !is_here {
                 continue;
             }

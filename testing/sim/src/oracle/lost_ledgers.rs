@@ -32,7 +32,10 @@ impl LostLedgers {
         for (id, job) in gates.jobs.iter().filter(|(_, job)| job.started.is_some()) {
             for (part, (target, _)) in job.parts.iter().enumerate() {
                 // A part that continues another one may not have been accepted yet.
-                if target.datacenter.as_str() == name && target.continues.is_none() {
+                if target.datacenter.as_str() == name
+                    && target.continues.is_none()
+                    && target.cleanup.is_none()
+                {
                     self.lost_parts.insert((*id, part), now);
                 }
             }

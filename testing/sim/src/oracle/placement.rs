@@ -46,7 +46,9 @@ impl Oracle {
     fn check_context(&mut self, assignment: &Assignment) -> CheckResult {
         let attempt = assignment.attempt;
         let mut part = attempt.shard.part_id();
-        if !self.parts_sharing_load(attempt.shard.job).is_empty() {
+        let is_cleanup =
+            self.gates.jobs.get(&part.job).is_some_and(|job| job.cleanup(part.part).is_some());
+        if !is_cleanup && !self.parts_sharing_load(attempt.shard.job).is_empty() {
             part.part = PartIndex::default(); // The context is the same in all parts.
         }
 
@@ -92,6 +94,9 @@ impl Oracle {
             // workflows.
             if end.as_ref().is_some_and(|end| end.status != EndStatus::Completed) {
                 continue;
+            }
+            if target.cleanup.is_some() {
+                continue; // It has no share of the load.
             }
             let is_target =
                 |dc_index: &usize| datacenter_name(*dc_index) == target.datacenter.as_str();

@@ -73,7 +73,9 @@ impl<'a> Supplies<'a> {
     /// Whether the gates know a part, and have not given it up.
     fn is_part_of_job(&self, PartId { job, part: PartIndex(index) }: PartId) -> bool {
         let part = self.gates.jobs.get(&job).and_then(|job| job.parts.get(usize::from(index)));
-        part.is_some_and(|(_, end)| end.as_ref().is_none_or(|end| !end.is_missing))
+        part.is_some_and(|(target, end)| {
+            target.cleanup.is_none() && end.as_ref().is_none_or(|end| !end.is_missing)
+        })
     }
 
     fn is_open(&self, id: AttemptId) -> bool {

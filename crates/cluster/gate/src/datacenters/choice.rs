@@ -100,6 +100,7 @@ impl Gate {
                 work_pools: pool_shares.iter().map(|shares| shares[index].clone()).collect(),
                 // Only a part that takes over from a lost datacenter has a predecessor.
                 continues: None,
+                cleanup: None,
             });
         }
         targets
@@ -162,6 +163,20 @@ impl Gate {
         })
     }
 
+    /// The datacenters that the test allows, and that could take over its workflows now, best first.
+    pub(crate) fn ready_datacenters(&self, now: Time, plan: &Plan) -> Vec<DatacenterId> {
+        let mut candidates = self.datacenters.candidates(now);
+        candidates.retain(|Candidate { datacenter, .. }| {
+            self.datacenters.silence(now, datacenter).is_none()
+                && self.datacenters.status_of(datacenter).is_some_and(|status| status.workers > 0)
+                && self.datacenters.revision(datacenter) >= Revision::RECOVERY
+                && self.why_too_old(plan, datacenter).is_none()
+        });
+
+        let ranking = rank(now, &candidates, &requirements_of(&plan.run));
+        ranking.order.into_iter().map(|ranked| ranked.datacenter).collect()
+    }
+
     /// Moves a part that was not accepted in time to another datacenter, if there is one.
     pub(crate) fn move_part(&mut self, now: Time, job: JobId, part: PartIndex) {
         let Some(state) = self.state.jobs.get(&job) else { return };
@@ -193,7 +208,8 @@ impl Gate {
         // The datacenter reports this estimate only while the part waits for its first cores.
         let wait = owned.report(usize::from(part.part.0))?.wait?;
         let run = &owned.plan().run;
-        let may_choose = matches!(run.datacenters, Datacenters::Choose(_));
+        let may_choose =
+            matches!(run.datacenters, Datacenters::Choose(_)) && !state.is_cleaning_up();
         if !may_choose || state.current_parts().count() > 1 || !is_too_long(wait) {
             return None;
         }

@@ -135,7 +135,7 @@ fn estimates_by_size(parts: &[LoadAccount]) -> Vec<Estimate> {
 impl OwnedJob {
     /// The account of a job whose parts have all ended.
     pub(super) fn account(&self, job: &Job, name_of: &impl Fn(NodeId) -> String) -> Accounts {
-        let ended = job.current_parts().filter_map(|part| {
+        let ended = job.current_parts().chain(job.cleanup_parts()).filter_map(|part| {
             let (target, end) = job.parts.get(usize::from(part.0))?;
             Some(EndedPart { index: part, target, end: end.as_ref()? })
         });
@@ -209,13 +209,20 @@ impl OwnedJob {
             .map(|(part, attempts)| self.evidence(job, part, workflow, index, attempts))
             .collect();
         // If iterations were handed out on demand, this replaces each part's planned load by what
-        // it has drawn, plus its share of the undrawn iterations.
-        let dropped = self.assign_shared_iterations(parts, index, &mut evidence);
+        // it has drawn, plus its share of the undrawn iterations. Cleanup parts draw none.
+        let loaded = parts.partition_point(|part| part.target.cleanup.is_none());
+        let mut dropped =
+            self.assign_shared_iterations(&parts[..loaded], index, &mut evidence[..loaded]);
+        dropped.resize(parts.len(), None);
 
         let mut accounts = Vec::new();
         for ((part, evidence), dropped) in parts.iter().zip(&evidence).zip(dropped) {
             // The exact amounts replace the leader's estimates of the gaps.
-            let (account, exact_amounts) = Account::of(evidence);
+            let (account, exact_amounts) = if job.is_responsible(part.index, index) {
+                Account::of(evidence)
+            } else {
+                (account_of_repetitions(evidence), Vec::new())
+            };
             let gaps = part.gaps(index).zip(exact_amounts).map(|(gap, (cause, amount))| {
                 (Gap { cause, ..gap.clone() }.with_amount(workflow.load.kind(), amount), amount)
             });
@@ -274,7 +281,11 @@ impl OwnedJob {
         let key = |id: AttemptId| (id.shard.shard.0, id.number.0);
         AccountInputs {
             measure: counting(workflow),
-            planned: until.saturating_sub(inherited.map_or(0, due_before_takeover)),
+            planned: if job.is_responsible(part.index, index) {
+                until.saturating_sub(inherited.map_or(0, due_before_takeover))
+            } else {
+                0
+            },
             attempts: attempts
                 .iter()
                 .map(|(id, totals)| (key(*id), totals))
@@ -379,6 +390,13 @@ impl OwnedJob {
             },
         }
     }
+}
+
+/// The account of a workflow for which another part is responsible, because of a cleanup part.
+/// Nothing is planned or missing here, and whatever has run here counts as repeated.
+fn account_of_repetitions(evidence: &AccountInputs<'_>) -> Account {
+    let (Account { repeated, iterations, .. }, _) = Account::of(evidence);
+    Account { repeated, iterations, ..Account::default() }
 }
 
 /// The name of the worker that a gap is due to.

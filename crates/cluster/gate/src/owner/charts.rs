@@ -24,7 +24,7 @@ impl OwnedJob {
     fn shares(state: &Job) -> Vec<Share> {
         let parts = state.parts.iter().map(|(target, _)| Share {
             name: target.datacenter.to_string(),
-            share: target.slice.share(),
+            share: if target.cleanup.is_some() { 0.0 } else { target.slice.share() },
         });
         parts.collect()
     }

@@ -119,7 +119,8 @@ impl Gate {
         // again. Unless a part was replaced, a committed start implies that all parts were
         // accepted. `is_known` requests that refusal, and `is_starting` means that the start is
         // committed.
-        let has_original_parts = state.latest_parts().count() == state.parts.len();
+        let has_original_parts = target.cleanup.is_none()
+            && state.latest_parts().chain(state.cleanup_parts()).count() == state.parts.len();
         let is_known = state.is_starting
             && (progress.is_accepted || progress.report.is_some() || has_original_parts);
 
@@ -131,7 +132,7 @@ impl Gate {
             slice: target.slice.clone(),
             rows: target.rows.clone(),
             // If datacenters share the load, a workflow waits for its dependencies in all of them.
-            is_shared: self.is_shared(part.job),
+            is_shared: self.is_shared(part.job) && target.cleanup.is_none(),
             window: self.config.window,
             secrets: owned.secrets.clone(),
             tenant: Tenant {
@@ -143,9 +144,9 @@ impl Gate {
             terms: self.terms(state, target, &owned.plan),
             is_known,
             // A part that takes over from a lost datacenter continues at that one's progress.
-            resumes: target.continues.as_ref().map(|(_, workflows)| Resumption {
+            resumes: target.inherited_workflows().map(|workflows| Resumption {
                 job_time: self.elapsed(now, part.job),
-                workflows: workflows.clone(),
+                workflows: workflows.to_vec(),
             }),
         }
     }
@@ -153,6 +154,10 @@ impl Gate {
     /// How a part cooperates with other datacenters. Common starts and moves need the support of
     /// all gates and of the part's datacenter.
     fn terms(&self, job: &Job, target: &Target, plan: &Plan) -> PartTerms {
+        if target.cleanup.is_some() {
+            return PartTerms::default(); // It runs alone.
+        }
+
         let is_supported = self.peers.revision().min(self.datacenters.revision(&target.datacenter))
             >= Revision::RECOVERY;
         let shares = job.latest_parts().count();

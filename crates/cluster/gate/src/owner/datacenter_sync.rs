@@ -63,7 +63,7 @@ impl Gate {
     /// after each `resend`.
     pub(super) fn sync_datacenters(&mut self, now: Time, job: JobId) {
         let Some(state) = self.state.jobs.get(&job) else { return };
-        if state.parts.len() < 2 || !state.has_open_parts() {
+        if state.parts.len() < 2 || !state.has_open_parts() || state.is_cleaning_up() {
             return;
         }
         let updates: Vec<_> = state

@@ -92,6 +92,10 @@ impl Gate {
             return;
         };
 
+        if state.is_cleaning_up() {
+            return; // No load is left to abort, and the wait for the cleanup would distort rates.
+        }
+
         let interval = self.config.evaluation_interval * self.evaluation_slowdown();
         let Some(owned) = self.owned_jobs.get_mut(&job) else { return };
         owned.next_evaluation = now + interval;
@@ -130,6 +134,10 @@ impl Gate {
             return;
         }
 
+        if state.is_cleaning_up() {
+            return; // A cleanup part runs alone, so its leader suffices.
+        }
+
         let mut reported_ends = owned.parts.iter().filter_map(|part| part.reported_end.as_ref());
         let has_timed_out = reported_ends.any(|(end, _)| end.status == EndStatus::TimedOut)
             || state.part_ends().any(|end| !end.is_missing && end.status == EndStatus::TimedOut);
@@ -152,6 +160,12 @@ impl Gate {
         if owned.ending.is_some() {
             return self.propose_end(now, job);
         }
+        if self.review_cleanup(now, job) {
+            return;
+        }
+
+        let Some(state) = self.state.jobs.get(&job) else { return };
+        let Some(owned) = self.owned_jobs.get(&job) else { return };
         if self.waits_for_metrics(now, state, owned) {
             return;
         }
@@ -161,18 +175,22 @@ impl Gate {
             state.part_ends().any(|end| !owned.statistics.is_complete(&end.attempts));
         let status = final_status(&owned.plan, state);
         let elapsed = self.elapsed(now, job);
+        let warnings = self.cleanup_warnings(now, job);
+
+        let Some(owned) = self.owned_jobs.get_mut(&job) else { return };
+        owned.drop_wait_for_cleanup(state);
         // The job's length excludes the wait for the last reports and metrics, if the datacenters
         // have reported when their workflows ended.
         let length = owned.load_time().unwrap_or(elapsed);
 
-        let Some(owned) = self.owned_jobs.get_mut(&job) else { return };
         // The periods that thresholds cover shift with waits and pauses, so they are updated once
         // more.
         owned.keep_periods(length, self.peers.are_current());
         owned.add_job_event(elapsed, "ended", format!("the job ended: {}", status.as_str()));
         let closing = Closing { job, status: &status, length, is_incomplete };
-        let (result, partial) =
+        let (mut result, partial) =
             owned.result(state, closing, &|node| self.datacenters.name_of(node));
+        result.summary.script_warnings.extend(warnings);
         self.begin_ending(now, job, status, &result, partial);
     }
 
@@ -266,7 +284,11 @@ impl Gate {
 /// The status of a job whose parts have all ended.
 fn final_status(plan: &Plan, job: &Job) -> EndStatus {
     // With best effort, missing datacenters do not affect the status if enough have reported.
-    let reported = job.part_ends().filter(|end| end.has_reported()).count();
+    let reported = job
+        .current_parts()
+        .filter_map(|part| job.part_end(part))
+        .filter(|end| end.has_reported())
+        .count();
     let ignores_missing = plan
         .run
         .best_effort

@@ -133,13 +133,18 @@ impl OwnedJob {
                     requests_per_unit: self.requests_per_unit(accounts, totals, workflow),
                     handed_over,
                 };
-                workflows.push(self.sent_load(&run, clock));
+                let mut sent = self.sent_load(&run, clock);
+                if target.cleanup.is_some() {
+                    sent.stalls = None; // Its slice stands for no VUs.
+                }
+                workflows.push(sent);
             }
 
             datacenters.push(DatacenterLoad {
                 datacenter: target.datacenter.to_string(),
                 is_lost: job.is_given_up(*part),
                 is_left_out: false,
+                is_cleanup: target.cleanup.is_some(),
                 workflows,
             });
         }
@@ -171,6 +176,7 @@ impl OwnedJob {
                 datacenter: absent.datacenter.to_string(),
                 is_lost: false,
                 is_left_out: true,
+                is_cleanup: false,
                 workflows,
             });
         }

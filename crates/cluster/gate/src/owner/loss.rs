@@ -131,6 +131,7 @@ impl Gate {
         let without_majority = self.datacenters.without_majority(now, &name);
         let no_majority =
             without_majority.map(|time| self.config.majority_wait.saturating_sub(time));
+        let no_workers = self.wait_for_cleanup_workers(now, part);
 
         let progress = self.part_progress_mut(part)?;
         progress.lost_since = if is_lost { progress.lost_since.or(Some(now)) } else { None };
@@ -143,6 +144,7 @@ impl Gate {
                 .unknown_since
                 .map(|at| (Loss::NewLedger, (at + lease + LEASE_MARGIN).since(now))),
             no_majority.map(|left| (Loss::NoMajority, left)),
+            no_workers.map(|left| (Loss::NoWorkers, left)),
             progress.lost_since.map(|at| (Loss::Unreachable, (at + wait).since(now))),
         ];
         let nearest = losses.into_iter().flatten().min_by_key(|(_, left)| *left);
@@ -207,8 +209,8 @@ impl Gate {
         // Unique rows that the part held but did not report count as possibly sent. It held either
         // a fixed share or, with work pools, a share that transfers between datacenters have
         // changed.
-        let rows = if !state.is_starting {
-            Vec::new() // No part has received a start command.
+        let rows = if !state.is_starting || target.cleanup.is_some() {
+            Vec::new() // The part has received no start command, or has no rows.
         } else if target.work_pools.is_empty() {
             rows_of_missing(&owned.plan, &target.slice.within(&target.rows), reported)
         } else {
@@ -245,7 +247,7 @@ impl Gate {
         let has_stopped = match loss {
             Some(Loss::NewLedger) => true,
             Some(Loss::NoMajority) => self.datacenters.has_stopped(now, datacenter),
-            Some(Loss::Unreachable) | None => false,
+            Some(Loss::Unreachable | Loss::NoWorkers) | None => false,
         };
         let is_unchanged = job.steers.is_empty() && job.stopped_workflows.is_empty();
         has_stopped

@@ -14,6 +14,7 @@ use hyperscale_wire::RowsUsed;
 
 use crate::io::Event;
 use crate::owner::OwnedJob;
+use crate::owner::cleanup::{CLEANUP_WAIT, cleanup_status};
 use crate::owner::decide::{PartAction, PartFacts, decide};
 use crate::state::{Entry, Job, PartEnd};
 use crate::{Gate, JobChange, ProposalSubject};
@@ -102,7 +103,10 @@ impl Gate {
             // `part_wait` cover.
             wait_max: run.deadline + self.config.part_wait + scheduled_delay,
             loss,
-            is_dispensable: owned.is_best_effort_met(state, elapsed),
+            is_dispensable: match target.cleanup {
+                Some(_) => report.is_none() && now.since(heard_at) >= CLEANUP_WAIT,
+                None => owned.is_best_effort_met(state, elapsed),
+            },
             is_accepted: progress.is_accepted,
             needs_offer: progress.needs_offer,
             unanswered_for: now.since(heard_at),
@@ -159,10 +163,13 @@ impl Gate {
     }
 
     fn end_as_reported(&mut self, now: Time, part: PartId, status: EndStatus) {
-        let Some(progress) = self.part_progress_mut(part) else { return };
+        let Some(owned) = self.owned_jobs.get(&part.job) else { return };
+        let Some(progress) = owned.parts.get(usize::from(part.part.0)) else { return };
         let Some((result, _)) = &progress.reported_end else { return };
+
+        let cleanup = self.state.jobs.get(&part.job).and_then(|job| job.cleanup(part.part));
         let end = PartEnd {
-            status,
+            status: cleanup.map_or(status, |cleanup| cleanup_status(cleanup, &result.report)),
             is_missing: false,
             loss: None,
             was_returned: false,

@@ -17,6 +17,7 @@ use hyperscale_wire::{
 };
 
 use crate::io::Event;
+use crate::owner::cleanup::report_before_cleanup;
 use crate::owner::report_events::{ReportEvent, events_between};
 use crate::owner::{PartProgress, WORKFLOW_ENDED};
 use crate::replicas::Change;
@@ -175,7 +176,9 @@ impl Gate {
         if report.steering_version < state.steering_version() && state.steering().is_paused {
             keep_waiting(&mut report, progress.report.as_ref());
         }
-        let previous = progress.replace_report(&report);
+        let previous = progress
+            .replace_report(&report)
+            .or_else(|| Some(report_before_cleanup(state.cleanup(part)?, &report)));
         if let Some(job_time) = report.job_time {
             owned.job_time.get_or_insert(JobClock::new(now, job_time)).apply_report(now, job_time);
         }
@@ -188,7 +191,7 @@ impl Gate {
             owned.resend_all(); // Other datacenters may wait for that workflow.
         }
 
-        let has_several_parts = state.current_parts().count() > 1;
+        let has_several_parts = state.current_parts().count() > 1 || state.is_cleaning_up();
         for ReportEvent { kind, mut text } in events {
             if has_several_parts && let Some(target) = state.target(part) {
                 text = format!("{}: {text}", target.datacenter);
@@ -332,6 +335,7 @@ impl PartProgress {
     fn replace_report(&mut self, report: &PartReport) -> Option<PartReport> {
         self.last_seq = (report.fence, report.seq);
         self.is_accepted = true;
+        self.has_direct_report = true;
         self.needs_offer |= report.needs_offer;
         self.peak_workers = self.peak_workers.max(report.workers);
         self.peak_cores = self.peak_cores.max(report.cores);

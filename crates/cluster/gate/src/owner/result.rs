@@ -5,6 +5,7 @@
 //! far one datacenter lagged behind the others. An *overdue* request was interrupted so late that
 //! its age counts as a timing.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -362,10 +363,18 @@ impl OwnedJob {
             let index = usize::from(part.0);
             let ((target, end), progress) = (state.parts.get(index)?, self.parts.get(index)?);
             let name = target.datacenter.as_str();
+            let mut metrics = stats_of(part).map(Cow::Borrowed);
+            let cleanups = state
+                .cleanup_parts()
+                .filter(|other| *other != part && state.listed_under(*other) == part);
+            for cleanup in cleanups.filter_map(&stats_of) {
+                metrics.get_or_insert_default().to_mut().merge(&cleanup.to_sparse());
+            }
+
             let stats = DatacenterFigures::running(
                 name,
                 (progress.peak_workers, progress.peak_cores),
-                stats_of(part),
+                metrics.as_deref(),
             );
             Some(match end {
                 Some(end) => stats.ended(&end.status, end.is_missing),
@@ -376,7 +385,8 @@ impl OwnedJob {
         let left_out = state.left_out.iter().map(|LeftOut { datacenter, why }| {
             DatacenterFigures::left_out(datacenter.as_str(), why.clone())
         });
-        state.current_parts().filter_map(stats).chain(left_out).collect()
+        let cleanups = state.cleanup_parts().filter(|part| state.listed_under(*part) == *part);
+        state.current_parts().chain(cleanups).filter_map(stats).chain(left_out).collect()
     }
 
     /// From the job's start to the end of its last workflow, as the datacenters report it.

@@ -101,6 +101,9 @@ impl State {
                 let not_ended = None;
                 job.parts.push((Target { datacenter: to.clone(), continues, ..lost }, not_ended));
             }
+            Entry::CleanupAssigned { job, fence, to, cleanup, at } => {
+                self.fenced_job(*job, *fence)?.add_cleanup_part(to, cleanup, *at)?;
+            }
             Entry::JobStarted { job, fence, part, at } => {
                 let job = self.fenced_job(*job, *fence)?;
                 require(job.started.is_none() && !job.is_moved(*part))?;

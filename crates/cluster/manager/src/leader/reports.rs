@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyperscale_model::{AttemptId, DeltaSeq, JobId, NodeId, PartId, Time};
-use hyperscale_plan::{Context, Plan, TestClock};
+use hyperscale_plan::{Context, Load, Plan, TestClock};
 use hyperscale_wire::{
     ManagerToGate, PartReport, PartResult, PartScheduling, WorkflowReport, WorkflowState,
 };
@@ -167,7 +167,7 @@ impl Manager {
             steering_version: part.steering.version,
             pauses: part.pauses.clone(),
             workflows: workflows.map(|view| self.workflow_report(&view, &clock)).collect(),
-            published: published_values(part),
+            published: published_values(part, plan),
             // Confirms which workflows this leader knows to have ended in all datacenters.
             settled: settled.map(|(index, _)| index).collect(),
 
@@ -242,7 +242,16 @@ impl Manager {
 }
 
 /// The values that the workflows of a part have published for use in other datacenters.
-fn published_values(part: &Part) -> Context {
+fn published_values(part: &Part, plan: &Plan) -> Context {
+    // Even if the load cannot move, another datacenter may have to run a teardown.
+    let may_need_cleanup = plan
+        .workflows
+        .iter()
+        .any(|workflow| matches!(workflow.load, Load::Once { .. }) && !workflow.after.is_nothing());
+    if may_need_cleanup && !part.is_shared {
+        return part.context.clone();
+    }
+
     let layers = part
         .indexed_workflows()
         .filter(|(_, workflow)| !workflow.published.is_empty())

@@ -33,6 +33,8 @@ pub struct DatacenterLoad {
     pub is_lost: bool,
     /// Set if the datacenter could not run the job.
     pub is_left_out: bool,
+    /// Set if this is only the cleanup that the datacenter has taken over, and no share of the load.
+    pub is_cleanup: bool,
     /// The load of each workflow, in the plan's order.
     pub workflows: Vec<SentLoad>,
 }
@@ -94,6 +96,9 @@ impl Evidence<'_> {
     /// Whether a threshold that applies to each datacenter may ignore this one.
     fn is_excused(&self, datacenter: &DatacenterLoad, assessment: &Assessment) -> bool {
         let is_best_effort = self.plan.run.best_effort.is_some();
+        if datacenter.is_cleanup {
+            return true;
+        }
         if datacenter.is_left_out {
             return is_best_effort || max_missing(self.plan) >= 1.0;
         }

@@ -1,0 +1,262 @@
+//! Teardowns whose datacenter is lost. The first part, in `eu`, has the workflows that run once.
+
+use hyperscale_model::WorkflowIndex;
+use hyperscale_plan::expr::Value;
+use hyperscale_plan::{After, BestEffort, Load, LocalIndex, Publish, Workflow};
+use hyperscale_wire::{InheritedProgress, PartOffer, RefusePart};
+
+use super::*;
+
+const DONE: WorkflowState = WorkflowState::Ended(EndStatus::Completed);
+const TIMED_OUT: WorkflowState = WorkflowState::Ended(EndStatus::TimedOut);
+const DURING_LOAD: [WorkflowState; 3] = [DONE, WorkflowState::Running, WorkflowState::Waiting];
+
+fn plan_with_teardown(datacenters: Datacenters) -> Plan {
+    let once = Load::Once { max_duration: Duration::from_secs(60) };
+    let after = |index, any_end| After { workflows: vec![WorkflowIndex(index)], any_end };
+    let setup = Workflow {
+        load: once.clone(),
+        locals: vec!["token".to_owned()],
+        publish: vec![Publish { name: "token".to_owned(), local: LocalIndex(0), collect: None }],
+        ..workflow("setup")
+    };
+    let main = Workflow { after: after(0, false), ..workflow("main") };
+    let teardown = Workflow { load: once, after: after(1, true), ..workflow("teardown") };
+
+    let run = RunSettings { datacenters, ..RunSettings::default() };
+    Plan { run, ..plan(vec![setup, main, teardown]) }
+}
+
+fn setup_data() -> BTreeMap<String, Value> {
+    BTreeMap::from([("token".to_owned(), Value::text("t"))])
+}
+
+/// A job whose datacenters the test plays.
+struct Run {
+    cluster: Cluster,
+    job: JobId,
+    reports: u64,
+}
+
+impl Run {
+    /// Starts a job. `eu` reports these states, and `us` finishes its part if it has one.
+    fn start(plan: &Plan, states: [WorkflowState; 3]) -> Self {
+        let mut cluster = Cluster::new();
+        cluster.release = (hyperscale_model::RELEASE, Revision::CURRENT);
+        cluster.wait(3);
+        let id = cluster.submit(A, "k", plan);
+        let job = cluster.accepted(id);
+        cluster.accept_all(job);
+
+        let mut run = Self { cluster, job, reports: 0 };
+        let report = run.report(0, states);
+        run.send(EU, ManagerToGate::PartReport(Box::new(report)));
+        if run.cluster.gates[&A].state().jobs[&job].parts.len() > 1 {
+            let report = run.report(1, [DONE; 3]);
+            run.end(US, report, EndStatus::Completed);
+        }
+        run
+    }
+
+    fn report(&mut self, index: u16, states: [WorkflowState; 3]) -> PartReport {
+        self.reports += 1;
+        let workflows = states.map(|state| WorkflowReport {
+            started: (state == DONE || state == WorkflowState::Running).then_some(Duration::ZERO),
+            ended: matches!(state, WorkflowState::Ended(_)).then_some(Duration::from_secs(1)),
+            is_prepared: false,
+            state,
+        });
+
+        let mut report = report(part(self.job, index), self.reports, DONE);
+        report.workflows = workflows.into();
+        if index == 0 {
+            report.published.layers.insert(WorkflowIndex(0), setup_data());
+        }
+        report
+    }
+
+    fn send(&mut self, manager: NodeId, message: ManagerToGate) {
+        self.cluster.manager_sends(manager, Message::ManagerToGate(message));
+        self.cluster.wait(2);
+    }
+
+    fn end(&mut self, manager: NodeId, report: PartReport, status: EndStatus) {
+        let result = PartResult { report, status, attempts: Vec::new() };
+        self.send(manager, ManagerToGate::PartEnded(Box::new(result)));
+    }
+
+    fn lose_ledger(&mut self, manager: NodeId, index: u16) {
+        let part = part(self.job, index);
+        let fence = self.cluster.fence(self.job);
+        self.send(manager, ManagerToGate::PartRefused { part, fence, why: RefusePart::Unknown });
+    }
+
+    fn cleanup_offer(&self) -> Option<(NodeId, PartOffer)> {
+        self.cluster.sent.iter().rev().find_map(|(_, to, message)| match message {
+            Message::GateToManager(GateToManager::OfferPart(offer)) if offer.resumes.is_some() => {
+                Some((*to, (**offer).clone()))
+            }
+            _ => None,
+        })
+    }
+
+    /// Checks that a datacenter was offered just the teardown, with the setup's data, and ends it.
+    #[track_caller]
+    fn clean_up_in(&mut self, manager: NodeId) -> hyperscale_results::Summary {
+        let (to, offer) = self.cleanup_offer().expect("the teardown was offered");
+        assert_eq!((to, offer.is_shared, offer.is_known), (manager, false, false));
+        let workflows = offer.resumes.unwrap().workflows;
+        let [
+            InheritedProgress::Ended { published, .. },
+            InheritedProgress::Ended { .. },
+            InheritedProgress::Waiting,
+        ] = &workflows[..]
+        else {
+            panic!("{workflows:?}");
+        };
+        assert_eq!(*published, setup_data());
+
+        let report = self.report(offer.part.part.0, [DONE, TIMED_OUT, DONE]);
+        self.end(manager, report, EndStatus::TimedOut);
+        self.summary()
+    }
+
+    fn summary(&mut self) -> hyperscale_results::Summary {
+        self.cluster.result(self.cluster.owner(self.job), self.job).summary.clone()
+    }
+}
+
+#[test]
+fn a_datacenter_that_has_finished_takes_over_the_teardown_of_a_lost_one() {
+    let named = Datacenters::Named(vec!["eu".to_owned(), "us".to_owned()]);
+    for datacenters in [Datacenters::All, Datacenters::Choose(2), named] {
+        let mut run = Run::start(&plan_with_teardown(datacenters), DURING_LOAD);
+
+        run.lose_ledger(EU, 0);
+        let summary = run.clean_up_in(US);
+
+        let planned: Vec<f64> = summary.account.iter().map(|account| account.planned).collect();
+        assert_eq!(planned, [1.0, 80.0, 1.0]);
+        assert_eq!((summary.status.as_str(), summary.datacenters.len()), ("timed_out", 2));
+        assert_eq!(summary.script_warnings, [""; 0], "eu cannot have run the teardown");
+    }
+}
+
+#[test]
+fn the_result_warns_if_an_unreachable_datacenter_may_clean_up_too() {
+    let mut run = Run::start(&plan_with_teardown(Datacenters::Choose(1)), DURING_LOAD);
+
+    run.cluster.answering.remove(&EU);
+    run.cluster.wait(355);
+    let summary = run.clean_up_in(US);
+
+    assert!(summary.script_warnings[0].starts_with("`teardown` may have run twice"));
+}
+
+#[test]
+fn a_best_effort_completes_after_the_teardown_of_a_datacenter_that_it_gave_up() {
+    let mut plan = plan_with_teardown(Datacenters::All);
+    plan.run.split = Split::Each;
+    plan.run.best_effort =
+        Some(BestEffort { min_datacenters: 1, deadline: Duration::from_secs(20) });
+    let mut run = Run::start(&plan, DURING_LOAD);
+
+    run.cluster.wait(20);
+    let summary = run.clean_up_in(US);
+
+    assert_eq!((summary.status.as_str(), summary.account[2].planned), ("completed", 2.0));
+}
+
+#[test]
+fn cleanup_survives_a_change_of_owner_before_and_after_the_loss() {
+    let mut run = Run::start(&plan_with_teardown(Datacenters::All), DURING_LOAD);
+    let first = run.cluster.owner(run.job);
+    run.cluster.kill(first);
+    run.cluster.wait(5);
+    run.cluster.start(first);
+    run.cluster.wait(5);
+
+    run.lose_ledger(EU, 0);
+    run.cluster.kill(run.cluster.owner(run.job));
+    run.cluster.sent.clear();
+    run.cluster.wait(5);
+
+    assert_eq!(run.cleanup_offer().unwrap().1.part, part(run.job, 2));
+    run.clean_up_in(US);
+}
+
+#[test]
+fn a_cleanup_part_that_is_not_accepted_moves_on() {
+    let mut run = Run::start(&plan_with_teardown(Datacenters::All), DURING_LOAD);
+    run.lose_ledger(EU, 0);
+
+    run.cluster.wait(32);
+    let summary = run.clean_up_in(EU);
+
+    assert_eq!(summary.account[2].planned.to_string(), "1");
+}
+
+#[test]
+fn a_teardown_leaves_a_datacenter_without_workers_once_it_is_due() {
+    let mut run = Run::start(&plan_with_teardown(Datacenters::All), DURING_LOAD);
+    run.cluster.without_workers.insert(EU);
+    run.cluster.wait(40);
+    assert_eq!(run.cleanup_offer(), None, "the load still waits for a worker");
+
+    let report = run.report(0, [DONE, DONE, WorkflowState::Ready]);
+    run.send(EU, ManagerToGate::PartReport(Box::new(report)));
+    let summary = run.clean_up_in(US);
+
+    assert_eq!(summary.cause.as_deref(), Some("eu was given up: it has no workers"));
+}
+
+#[test]
+fn a_teardown_that_waited_for_other_datacenters_until_its_part_ended_still_runs() {
+    let mut run = Run::start(&plan_with_teardown(Datacenters::All), DURING_LOAD);
+
+    let report = run.report(0, [DONE, DONE, TIMED_OUT]);
+    run.end(EU, report, EndStatus::TimedOut);
+
+    assert_eq!(run.clean_up_in(EU).script_warnings, [""; 0]);
+}
+
+#[test]
+fn only_a_graceful_cancel_cleans_up_after_a_silent_datacenter() {
+    for mode in [StopMode::Graceful, StopMode::Now] {
+        let mut run = Run::start(&plan_with_teardown(Datacenters::All), DURING_LOAD);
+
+        run.cluster.ask(A, Request::Cancel { job: run.job, workflow: None, mode });
+        run.cluster.wait(65);
+
+        let summary = if mode == StopMode::Graceful { run.clean_up_in(US) } else { run.summary() };
+        assert_eq!(summary.status, "cancelled");
+    }
+}
+
+#[test]
+fn a_workflow_moves_only_if_it_has_not_run_and_its_dependencies_allow_it() {
+    let mut plan = plan_with_teardown(Datacenters::All);
+    plan.workflows[2].after.any_end = false;
+    let after_load = [DONE, DONE, WorkflowState::Waiting];
+
+    for (states, moves) in [(DURING_LOAD, false), (after_load, true), ([DONE; 3], false)] {
+        let mut run = Run::start(&plan, states);
+        run.lose_ledger(EU, 0);
+
+        assert_eq!(run.cleanup_offer().is_some(), moves);
+    }
+}
+
+#[test]
+fn the_result_warns_if_no_named_datacenter_can_clean_up() {
+    let plan = plan_with_teardown(Datacenters::Named(vec!["eu".to_owned()]));
+    let mut run = Run::start(&plan, DURING_LOAD);
+    run.cluster.without_workers.insert(EU);
+    run.cluster.wait(3);
+
+    run.lose_ledger(EU, 0);
+    run.cluster.wait(16);
+
+    assert_eq!(run.cleanup_offer(), None);
+    assert!(run.summary().script_warnings[0].starts_with("`teardown` is not known to have run"));
+}
