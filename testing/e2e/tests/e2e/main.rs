@@ -24,6 +24,7 @@ mod everyday;
 mod evidence;
 mod exchanges;
 mod failover_gaps;
+mod failover_cleanup;
 mod faults;
 mod first_hour;
 mod gates;
