@@ -24,6 +24,15 @@ pub(crate) const CONFINED_RUNTIMES: Runtimes =
 /// Returns what a worker with [`RUNTIMES`] can run at this moment.
 pub(crate) fn capabilities() -> Capabilities {
     let mut capabilities = confined_capabilities();
+    if hyperscale_locust::has_interpreter() {
+        capabilities.insert(Capabilities::PYTHON);
+    }
+    capabilities
+}
+
+/// Returns what the worker of a local run can run. It uses the Python that has read the test.
+pub(crate) fn local_capabilities() -> Capabilities {
+    let mut capabilities = confined_capabilities();
     capabilities.insert(Capabilities::PYTHON);
     capabilities
 }
@@ -34,7 +43,7 @@ pub(crate) fn confined_capabilities() -> Capabilities {
         let mut supported = hyperscale_yaml::supported_capabilities(hyperscale_protocols::ALL);
         supported.merge(&hyperscale_k6::supported_capabilities());
         if !cfg!(feature = "http3") {
-            supported.remove("http.version=3");
+            supported.remove(Capabilities::HTTP3);
         }
         supported
     });

@@ -24,7 +24,7 @@ use crate::gate::{self, api_failure};
 use crate::input::drafts::COMPILER;
 use crate::input::source;
 use crate::locust::Relay;
-use crate::nodes::{RUNTIMES, capabilities};
+use crate::nodes::{RUNTIMES, local_capabilities};
 use crate::outputs::files::Out;
 use crate::outputs::samples;
 use crate::outputs::stream::Streaming;
@@ -60,7 +60,7 @@ impl LocalCluster {
         // The runtimes are the test languages, and `capabilities` says what the worker can run.
         let config = NodeConfig {
             runtimes: RUNTIMES,
-            capabilities,
+            capabilities: local_capabilities,
             protocols: hyperscale_protocols::ALL,
             history,
             transcript,

@@ -40,8 +40,10 @@ pub struct Capabilities(Arc<BTreeSet<String>>);
 impl Capabilities {
     /// A browser has been set up.
     pub const BROWSER: &str = "step.browser";
-    /// The operator allows locustfiles.
+    /// The operator allows locustfiles, and the worker has an interpreter.
     pub const PYTHON: &str = "runtime.python";
+    /// The build includes HTTP/3.
+    pub const HTTP3: &str = "http.version=3";
     /// Failed requests are logged. The name is that of the key in test files.
     pub const FAILURE_LOG: &str = "output.failures";
     /// At the planned end of a load, `graceful_stop` can exceed the worker's limit for stops.
@@ -96,7 +98,33 @@ impl Capabilities {
     /// Returns the capabilities that are newer than the baseline. A worker that lacks one of these
     /// might ignore it silently.
     pub fn newer_than_baseline(&self) -> impl Iterator<Item = &str> {
-        self.names().filter(|name| OPTIONAL.lines().all(|optional| optional != *name))
+        self.names().filter(|name| !is_optional(name))
+    }
+
+    /// Returns the capabilities that depend on a worker's build or setup, and not on its release.
+    pub fn optional(&self) -> impl Iterator<Item = &str> {
+        OPTIONAL.lines().filter(|name| self.contains(name))
+    }
+
+    /// Returns one word for each optional capability, such as `python` or `sql`, alphabetically.
+    #[must_use]
+    pub fn labels(&self) -> Vec<String> {
+        let mut labels: Vec<String> = self.optional().map(|name| label(name).to_owned()).collect();
+        labels.sort();
+        labels
+    }
+
+    /// Lists the capabilities in words that can follow "a worker that can run".
+    #[must_use]
+    pub fn in_words(&self) -> String {
+        let words = self.names().map(|name| match name {
+            Self::PYTHON => "Python".to_owned(),
+            Self::BROWSER => "a browser".to_owned(),
+            Self::HTTP3 => "HTTP/3".to_owned(),
+            _ if is_optional(name) => format!("`{}` steps", label(name)),
+            _ => format!("`{name}`"),
+        });
+        words.collect::<Vec<_>>().join(" and ")
     }
 }
 
@@ -105,6 +133,17 @@ impl<'a> FromIterator<&'a str> for Capabilities {
         let mut capabilities = Self::default();
         names.into_iter().for_each(|name| capabilities.insert(name));
         capabilities
+    }
+}
+
+fn is_optional(name: &str) -> bool {
+    OPTIONAL.lines().any(|optional| optional == name)
+}
+
+fn label(name: &str) -> &str {
+    match name {
+        Capabilities::HTTP3 => "http3",
+        _ => name.split_once('.').map_or(name, |(_table, entry)| entry),
     }
 }
 
@@ -120,6 +159,16 @@ mod tests {
 
         assert_eq!(Vec::from_iter(needs.names()), ["retry.get", "step.sql", "step.teleport"]);
         assert_eq!(Vec::from_iter(needs.newer_than_baseline()), ["retry.get", "step.teleport"]);
+    }
+
+    #[test]
+    fn capabilities_have_plain_names() {
+        let names = ["step.sql", "step.save", Capabilities::PYTHON, Capabilities::HTTP3];
+
+        let capabilities = Capabilities::from_iter(names);
+
+        assert_eq!(capabilities.labels(), ["http3", "python", "sql"]);
+        assert_eq!(capabilities.in_words(), "HTTP/3 and Python and `step.save` and `sql` steps");
     }
 
     #[test]
