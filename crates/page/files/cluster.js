@@ -110,6 +110,7 @@ function about(worker, datacenter, run, source) {
     isUp(worker) && seats?.length > 0 && ["Runs", seats.map(seat)],
     isUp(worker) && users > 0 && ["VUs", count(users)],
     isUp(worker) && lag != null && ["Lag p99", duration(lag)],
+    worker.capabilities?.length > 0 && ["Can run", worker.capabilities.join(", ")],
     ["Version", version || "–"],
     ["Node", id],
   ];

@@ -143,6 +143,7 @@ export async function cluster() {
     cores: node.cores,
     free: node.free_cores,
     version: node.software,
+    capabilities: node.capabilities ?? null,
     isLost: node.lost ?? false,
     silent: node.silent_ms ?? null,
     signals: node.signals ?? null,

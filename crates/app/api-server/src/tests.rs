@@ -277,6 +277,7 @@ fn job_view(state: JobState) -> JobView {
         partial: false,
         datacenters: vec![DatacenterId::from("eu")],
         paused: false,
+        waiting_for: None,
     }
 }
 

@@ -40,8 +40,10 @@ fn node_line(view: &NodeView, cluster: &ClusterView) -> String {
     };
 
     let remark = remark(view, cluster);
+    let capabilities = view.load.capabilities.as_deref().unwrap_or_default().join(", ");
     format!(
-        "{node}  {name:<20} {role:<8} {datacenter:<16} {state:<10} {cores:<20} {software}{remark}"
+        "{node}  {name:<20} {role:<8} {datacenter:<16} {state:<10} {cores:<20} {software}{remark}  \
+         {capabilities}"
     )
 }
 

@@ -18,8 +18,13 @@ pub(crate) fn of(job: &JobView) -> String {
         JobState::Ended(status) => status.as_str().to_owned(),
     };
     let partial = if job.partial { " (partial)" } else { "" };
+    let wait = job
+        .waiting_for
+        .as_ref()
+        .map_or_else(String::new, |reason| format!(", waiting for {reason}"));
+
     // The job's name and the stop reason may contain line breaks and control characters.
-    plain(&format!("{}  {:<24} {state}{partial}", job.job, job.name))
+    plain(&format!("{}  {:<24} {state}{partial}{wait}", job.job, job.name))
 }
 
 /// Prints a job in the format of `--output`.
@@ -52,6 +57,7 @@ pub(crate) mod tests {
             partial: false,
             datacenters: Vec::new(),
             paused: false,
+            waiting_for: None,
         }
     }
 

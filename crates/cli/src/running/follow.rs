@@ -1,6 +1,7 @@
 //! Shows the progress of a running job, and passes the user's keys and signals on to its gate.
 
 mod display;
+mod wait_notice;
 
 use std::time::Duration;
 

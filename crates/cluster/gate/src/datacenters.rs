@@ -4,6 +4,7 @@
 //! it to place jobs. If only another gate reaches a datacenter's leader, the route through that
 //! gate is called a *detour*.
 
+mod capabilities;
 mod choice;
 mod health;
 mod outage;
@@ -259,6 +260,11 @@ impl DatacenterRegistry {
         let leader = self.known_leader(datacenter)?.node;
         let is_reached = self.managers.contains(&leader) || self.detours.contains_key(&leader);
         is_reached.then_some(leader)
+    }
+
+    /// Whether this gate reaches neither a manager nor a leader that could report about it.
+    pub(crate) fn is_out_of_reach(&self, datacenter: &DatacenterId, manager: NodeId) -> bool {
+        !self.managers.contains(&manager) && self.leader_of(datacenter).is_none()
     }
 
     /// One-way latency to a datacenter: zero if unknown, at most [`ONE_WAY_MAX`].

@@ -1,9 +1,9 @@
 //! Builds the views of jobs and nodes that clients see.
 
 use hyperscale_api::{JobView, NodeView};
-use hyperscale_model::{JobId, JobState, Role, Time};
+use hyperscale_model::{DatacenterId, JobId, JobState, Role, Time};
 use hyperscale_results::stopped_by;
-use hyperscale_wire::{NodeLoad, NodeState, SOFTWARE};
+use hyperscale_wire::{NodeLoad, NodeState, NodeStatus, SOFTWARE};
 
 use crate::Gate;
 use crate::state::Job;
@@ -47,20 +47,37 @@ impl Gate {
         });
 
         let others = self.datacenters.statuses(now).flat_map(|(datacenter, is_fresh, status)| {
-            status.nodes.iter().map(move |status| NodeView {
-                node: status.node,
-                role: status.role,
-                datacenter: Some(datacenter.clone()),
-                state: status.state,
-                is_fresh,
-                cores: status.cores,
-                free_cores: status.free_cores,
-                software: status.software.clone(),
-                name: status.name.clone(),
-                load: status.load.clone(),
-            })
+            status.nodes.iter().map(move |node| self.reported_node_view(datacenter, is_fresh, node))
         });
         std::iter::once(own).chain(gates).chain(others).collect()
+    }
+
+    /// A manager or a worker, according to the last status of its datacenter.
+    fn reported_node_view(
+        &self,
+        datacenter: &DatacenterId,
+        is_fresh: bool,
+        status: &NodeStatus,
+    ) -> NodeView {
+        let mut view = NodeView {
+            node: status.node,
+            role: status.role,
+            datacenter: Some(datacenter.clone()),
+            state: status.state,
+            is_fresh,
+            cores: status.cores,
+            free_cores: status.free_cores,
+            software: status.software.clone(),
+            name: status.name.clone(),
+            load: status.load.clone(),
+        };
+
+        // No later status reports that the last manager has left, so it would seem to lead forever.
+        if view.role == Role::Manager && self.datacenters.is_out_of_reach(datacenter, view.node) {
+            view.state = NodeState::Silent;
+            view.load.signals.alive = false;
+        }
+        view
     }
 
     pub(crate) fn job_view(&self, job: JobId, state: &Job) -> JobView {
@@ -80,6 +97,7 @@ impl Gate {
                 .map(|(target, _)| target.datacenter.clone())
                 .collect(),
             paused: state.ended.is_none() && state.steering().is_paused,
+            waiting_for: self.waiting_for(job, state),
         }
     }
 

@@ -8,9 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use hyperscale_model::{AttemptId, JobId, NodeId, OverloadState, Role, Time};
+use hyperscale_plan::Capabilities;
 use hyperscale_resilience::ManagerHealthCounts;
 use hyperscale_wire::{
-    DatacenterStatus, Demand, NODES_LISTED_MAX, NodeLoad, NodeState, NodeStatus, SOFTWARE, SeatLoad,
+    DatacenterStatus, Demand, NODES_LISTED_MAX, NodeLoad, NodeState, NodeStatus, SOFTWARE,
+    SeatLoad, WorkerGroup,
 };
 
 use crate::core_pool::CorePool;
@@ -20,7 +22,9 @@ use crate::state::{Part, Shard};
 use crate::{Leadership, Manager};
 
 /// Maximum number of per-core job entries in a status, so that it fits in a frame with the nodes.
-const ALLOCATIONS_REPORTED_MAX: usize = 4_000;
+pub(crate) const ALLOCATIONS_REPORTED_MAX: usize = 4_000;
+/// Maximum number of different sets of capabilities in a status, for the same reason.
+pub(crate) const WORKER_GROUPS_MAX: usize = 16;
 
 impl Manager {
     /// Builds the next version of the datacenter's status.
@@ -59,7 +63,34 @@ impl Manager {
             // Stranded workers have neither a lease nor any load. Their list shows the gates where
             // load has stopped while the managers cannot commit anything.
             stranded: lacks_majority.then(|| self.stranded_workers(now)),
+            worker_groups: self.worker_groups(now, &pool),
         }
+    }
+
+    /// Groups the workers by their capabilities. Returns `None` instead of an incomplete list, from
+    /// which a gate would conclude that no worker can run some plan.
+    fn worker_groups(&self, now: Time, pool: &CorePool) -> Option<Vec<WorkerGroup>> {
+        let mut free_by_worker: BTreeMap<NodeId, u32> =
+            pool.candidates.iter().map(|candidate| (candidate.worker, candidate.free)).collect();
+        for held in pool.reclaimable() {
+            *free_by_worker.entry(held.allocation.worker).or_default() += held.allocation.cores;
+        }
+
+        let mut groups: Vec<WorkerGroup> = Vec::new();
+        for worker in self.present_workers(now).filter(|worker| !worker.report.is_draining) {
+            let capabilities = worker.report.capabilities.clone()?;
+            let free_cores = free_by_worker.get(&worker.node).copied().unwrap_or(0);
+
+            if let Some(group) = groups.iter_mut().find(|group| group.capabilities == capabilities)
+            {
+                group.free_cores += free_cores;
+            } else if groups.len() < WORKER_GROUPS_MAX {
+                groups.push(WorkerGroup { capabilities, free_cores });
+            } else {
+                return None;
+            }
+        }
+        Some(groups)
     }
 
     /// Counts the managers by health. Disconnected ones count as unhealthy.
@@ -160,6 +191,7 @@ impl Manager {
             // older than this leadership, the result is too high until the next one arrives.
             leaves_in_ms: report.leaves_in.map(|left| millis(left.saturating_sub(silent_for))),
             moved_within_ms: if is_lost { longest_gap.map(millis) } else { None },
+            capabilities: report.capabilities.as_ref().map(Capabilities::labels),
             ..NodeLoad::of(view.health.signals(is_alive))
         };
 

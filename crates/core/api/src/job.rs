@@ -30,6 +30,9 @@ pub struct JobView {
     /// The load is paused.
     #[serde(default)]
     pub paused: bool,
+    /// What some of the load is waiting for, such as `cores` or `a worker that can run Python`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waiting_for: Option<String>,
 }
 
 impl JobView {

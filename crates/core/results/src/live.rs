@@ -108,6 +108,9 @@ pub struct LiveView {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schemas", schemars(with = "[u64; 2]"))]
     pub warmup_ms: Option<(u64, u64)>,
+    /// What some of the load is waiting for, such as `cores` or `a worker that can run Python`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waiting_for: Option<String>,
 }
 
 /// Formats one of a view's rates, or `no data` while a worker is not reporting.

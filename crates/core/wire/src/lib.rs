@@ -75,11 +75,11 @@ pub use resume::{InheritedProgress, Resumption};
 pub use revision::Revision;
 pub use sharing::{
     Demand, Extension, Lack, NodeLoad, Orders, PartScheduling, Saturation, SeatLoad, Tenant, Usage,
-    WaitingJob,
+    WaitDetails, WaitingJob, WorkerRefusal, WorkerShortfall,
 };
 pub use status::{
     DatacenterStatus, NODES_LISTED_MAX, NodeState, NodeStatus, PeerStatus, ReachedLeader, SOFTWARE,
-    is_current,
+    WorkerGroup, is_current,
 };
 pub use work_pool::{
     DrawOrder, DrawReport, Transfer, TransferRequest, Urgency, WorkPoolOrder, WorkPoolReport,

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use hyperscale_model::{AttemptId, ClientId, JobId, Pressure, Signals, SlowWork, WorkflowIndex};
+use hyperscale_plan::Capabilities;
 use serde::{Deserialize, Serialize};
 
 /// The client of a job, with its limits.
@@ -91,6 +92,48 @@ pub struct PartScheduling {
     pub lacks_release: bool,
     /// Set if it stays paused until its load has cores again.
     pub is_resuming: bool,
+    /// Explains `lacks`. Leaders of earlier releases do not report it.
+    pub wait_details: Option<WaitDetails>,
+    /// The workflows that have run on fewer workers than the test asks for.
+    pub worker_shortfalls: Vec<WorkerShortfall>,
+}
+
+/// The workers that a waiting part needs, compared with those of its datacenter.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct WaitDetails {
+    /// The placed workflows with a shard that has lost its worker, and has no other yet.
+    pub interrupted: Vec<WorkflowIndex>,
+    /// The workers that the test asks for, as far as its workflows can use them.
+    pub workers_wanted: u32,
+    /// The workers that take load, advertise all that the plan needs, and have not refused it.
+    pub workers_capable: u32,
+    /// Those of the capable workers that have a free core, or already run the part.
+    pub workers_available: u32,
+    /// The needs of the plan that keep it from using other workers.
+    pub missing: Capabilities,
+    /// The last refusal of the part by a worker that is still present.
+    pub refusal: Option<WorkerRefusal>,
+}
+
+/// A worker's explanation of why it cannot run some load.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WorkerRefusal {
+    /// The name of the worker, or else its ID.
+    pub worker: String,
+    /// The beginning of its message.
+    pub reason: String,
+}
+
+/// A workflow that has run on fewer workers than its test asks for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WorkerShortfall {
+    /// The affected workflow.
+    pub workflow: WorkflowIndex,
+    /// The lowest number of workers, including those of concurrent workflows.
+    pub workers: u32,
+    /// The job time at which it first had that number.
+    pub since: Duration,
 }
 
 /// The reason that load which is ready to start has no cores.
@@ -141,7 +184,7 @@ pub struct WaitingJob {
     pub behind: Option<JobId>,
 }
 
-/// A node's health and load.
+/// A node's health, its load, and the kinds of load that it can run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 #[serde(default)]
@@ -162,6 +205,9 @@ pub struct NodeLoad {
     pub leaves_in_ms: Option<u64>,
     /// For a lost worker, the milliseconds until other workers had taken over all its load.
     pub moved_within_ms: Option<u64>,
+    /// The optional features of a worker, such as `python`, `browser`, or `sql`. Null for other
+    /// roles, and if the release of the worker or its manager does not report them.
+    pub capabilities: Option<Vec<String>>,
 }
 
 impl Default for NodeLoad {
@@ -183,6 +229,7 @@ impl NodeLoad {
             lag_us: None,
             leaves_in_ms: None,
             moved_within_ms: None,
+            capabilities: None,
         }
     }
 }

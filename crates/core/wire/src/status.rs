@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use hyperscale_model::{
     DatacenterId, Fence, NodeId, OverloadState, OwnHealth, Pressure, Role, Version, WallTime,
 };
+use hyperscale_plan::Capabilities;
 use serde::{Deserialize, Serialize};
 
 use crate::{Demand, NodeLoad, PeerProgress, Revision};
@@ -103,6 +104,18 @@ pub struct DatacenterStatus {
     /// neither a lease nor any load.
     #[serde(default)]
     pub stranded: Option<BTreeSet<NodeId>>,
+    /// Its workers by their capabilities, without draining ones; `None` if that is not known.
+    #[serde(default)]
+    pub worker_groups: Option<Vec<WorkerGroup>>,
+}
+
+/// The workers of a datacenter that have the same capabilities.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WorkerGroup {
+    /// What each of them advertises.
+    pub capabilities: Capabilities,
+    /// Their cores that are available for new load.
+    pub free_cores: u32,
 }
 
 /// Maximum number of nodes listed in a datacenter's status, so that it fits in a frame.
@@ -153,6 +166,6 @@ pub enum NodeState {
     Ready,
     /// A worker that finishes its work and accepts no more.
     Draining,
-    /// A worker that has not reported recently, or is lost.
+    /// A worker that has not reported recently or is lost, or a manager that is out of reach.
     Silent,
 }

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use hyperscale_api::{NodeRef, NodeView};
 use hyperscale_client::{Api, ApiError};
-use hyperscale_model::NodeId;
+use hyperscale_model::{NodeId, Role};
+use hyperscale_wire::NodeState;
 use tokio::time::Instant;
 
 use super::POLL_INTERVAL;
@@ -47,7 +48,7 @@ async fn resolve_name(api: &Api, name: &str) -> Result<NodeId, Failure> {
     Err(Failure::new(Exit::Invalid, message))
 }
 
-/// Asks a node to leave, and waits until the gate does not list it.
+/// Asks a node to leave, and waits until it has left.
 pub(super) async fn drain(args: DrainArgs) -> Result<Exit, Failure> {
     let DrainArgs { node, within, list } = args;
     let api = gate::api(&list.gate);
@@ -67,7 +68,7 @@ pub(super) async fn drain(args: DrainArgs) -> Result<Exit, Failure> {
         let now = Instant::now();
         let nodes: Result<Vec<NodeView>, _> = api.get("/nodes").await;
         let may_be_present = match &nodes {
-            Ok(nodes) => nodes.iter().any(|view| view.node == node),
+            Ok(nodes) => is_present(nodes, node),
             Err(error) if is_accepted => !shows_departure(error, is_responding_gate),
             Err(error) => return Err(api_failure(error)),
         };
@@ -95,6 +96,17 @@ pub(super) async fn drain(args: DrainArgs) -> Result<Exit, Failure> {
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Whether the gate's list shows a node as present. The last manager of a datacenter stays listed
+/// as silent, because no other can report that it has left.
+fn is_present(nodes: &[NodeView], node: NodeId) -> bool {
+    let Some(drained) = nodes.iter().find(|view| view.node == node) else { return false };
+    let mut managers = nodes
+        .iter()
+        .filter(|view| view.role == Role::Manager && view.datacenter == drained.datacenter);
+
+    drained.role != Role::Manager || managers.any(|manager| manager.state != NodeState::Silent)
 }
 
 /// Whether an error means that the drained node has left. A gate cannot report its own departure,

@@ -7,6 +7,7 @@ use hyperscale_results::{
 };
 use hyperscale_terminal::{Command, Interrupt, RunContext, Screen, State, TerminalInput};
 
+use super::wait_notice::WaitNotice;
 use crate::console::print::{ProgressStyle, say};
 use crate::system::signals::announce_stop;
 
@@ -119,11 +120,19 @@ pub(super) struct Lines {
     interrupts: u32,
     /// The last error, so that it is printed only once. The next event clears it.
     last_error: String,
+    wait_notice: WaitNotice,
 }
 
 impl Lines {
-    const fn new(is_quiet: bool, interrupt: Interrupt) -> Self {
-        Self { is_quiet, interrupt, last_ms: 0, interrupts: 0, last_error: String::new() }
+    fn new(is_quiet: bool, interrupt: Interrupt) -> Self {
+        Self {
+            is_quiet,
+            interrupt,
+            last_ms: 0,
+            interrupts: 0,
+            last_error: String::new(),
+            wait_notice: WaitNotice::default(),
+        }
     }
 
     fn show_error(&mut self, text: &str) {
@@ -152,6 +161,14 @@ impl Lines {
     }
 
     fn view(&mut self, view: &LiveView) {
+        // Without `--quiet`, an event has already explained the wait.
+        if self.is_quiet
+            && let Some(reason) =
+                self.wait_notice.due_reason(view.elapsed_ms, view.waiting_for.as_deref())
+        {
+            say(&format!("{} the job is waiting for {}", job_time(view.elapsed_ms), plain(reason)));
+        }
+
         let every = u64::try_from(LINE_EVERY.as_millis()).unwrap_or(u64::MAX);
         if self.is_quiet || view.elapsed_ms < self.last_ms + every {
             return;

@@ -2,6 +2,7 @@
 
 use hyperscale_wire::{GateToManager, ManagerToGate, Message, StopReason};
 
+use super::placement::{cluster_with_python_in, python_plan};
 use super::*;
 
 /// A job that waits for cores in one datacenter.
@@ -289,4 +290,18 @@ fn a_returned_part_avoids_a_datacenter_that_is_too_old_for_its_test() {
     waiting.give_back();
 
     assert_eq!(waiting.offered_to(1), [waiting.here].into());
+}
+
+#[test]
+fn a_part_spills_over_only_to_free_cores_that_can_run_it() {
+    let mut waiting = QueuedJob::in_cluster(cluster_with_python_in(EU), 600, &python_plan());
+
+    let is_recalled = [0, 1].map(|free_cores| {
+        let group = hyperscale_wire::WorkerGroup { capabilities: python_plan().needs, free_cores };
+        waiting.cluster.worker_groups.get_mut(&US).unwrap().push(group);
+        waiting.cluster.wait(4);
+        !waiting.asked_back().is_empty()
+    });
+
+    assert_eq!(is_recalled, [false, true]);
 }

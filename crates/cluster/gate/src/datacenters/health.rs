@@ -71,6 +71,7 @@ mod tests {
             demand: Demand::default(),
             pressure: Pressure::Throttle,
             chooses_workers: false,
+            worker_groups: None,
             revision: Default::default(),
             stranded: None,
         }
