@@ -26,6 +26,14 @@ def refreshed(sample: str, output: str) -> str:
             lines.append(line)
             continue
 
+        if line.endswith(f"  {OMISSION}"):
+            # The last column depends on the machine, so the sample keeps its own line.
+            beginning = wording(line.removesuffix(OMISSION))
+            if not any(wording(candidate).startswith(beginning) for candidate in remaining):
+                raise MissingLine(line)
+            lines.append(line)
+            continue
+
         real = next((candidate for candidate in remaining if wording(candidate) == wording(line)), None)
         if real is None:
             raise MissingLine(line)

@@ -127,7 +127,7 @@ export class Shaper {
       state: isWaiting ? "waiting" : d.paused ? "paused" : state === "queued" ? "queued" : "running",
       hasEnded: state === "ended", // Its summary follows.
       starts: "Not started yet",
-      waits: state === "queued" ? "Waiting for free cores." : "The gate is looking for workers.",
+      waits: d.waiting_for ? `Waiting for ${d.waiting_for}.` : state === "queued" ? "Waiting for free cores." : "The gate is looking for workers.",
       thresholds: this.#thresholds(d.thresholds),
       late: d.generator_limited ? {} : null,
       lag: d.lag_p99_us / 1000,

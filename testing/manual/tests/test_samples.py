@@ -10,6 +10,11 @@ class Samples(unittest.TestCase):
     def test_a_sample_gets_the_measured_values(self):
         self.assertEqual(refreshed("PASSED\n…\np95 1.2 ms\n", OUTPUT), "PASSED\n…\np95       950 µs\n")
 
+    def test_the_last_column_may_be_omitted(self) -> None:
+        self.assertEqual(refreshed("ready  …\n", "ready  python\n"), "ready  …\n")
+        with self.assertRaises(MissingLine):
+            refreshed("ready  …\n", "lost  python\n")
+
     def test_identifiers_may_differ(self):
         self.assertEqual(refreshed("job_01mb8rm0tpe9kb\n", "job_01mb8z3dvcemba\n"), "job_01mb8z3dvcemba\n")
 

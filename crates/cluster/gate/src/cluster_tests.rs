@@ -32,6 +32,7 @@ mod exports;
 mod leaders;
 mod limits;
 mod partial;
+mod placement;
 mod releases;
 mod settling;
 mod spillover;
@@ -85,6 +86,8 @@ struct Cluster {
     release: (&'static str, Revision),
     /// Managers that report the oldest revision instead.
     outdated: BTreeSet<NodeId>,
+    /// The capabilities that each manager reports.
+    worker_groups: BTreeMap<NodeId, Vec<hyperscale_wire::WorkerGroup>>,
 }
 
 impl Cluster {
@@ -116,6 +119,7 @@ impl Cluster {
             spares: BTreeSet::new(),
             release: ("", Revision::default()),
             outdated: BTreeSet::new(),
+            worker_groups: BTreeMap::new(),
         };
         [A, B, C].into_iter().for_each(|gate| cluster.start(gate));
         cluster.wait(1);
@@ -233,6 +237,7 @@ impl Cluster {
             demand: Default::default(),
             pressure: Default::default(),
             chooses_workers: false,
+            worker_groups: self.worker_groups.get(&manager).cloned(),
             revision: if self.outdated.contains(&manager) {
                 Revision::default()
             } else {

@@ -28,6 +28,7 @@ mod live_view;
 mod loading;
 mod loss;
 mod parts;
+mod placement_notes;
 mod report_events;
 mod reports;
 mod result;

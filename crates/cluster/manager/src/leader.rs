@@ -39,7 +39,9 @@ mod reports;
 mod schedule;
 mod successor;
 mod supply;
+mod wait_details;
 mod waits;
+mod worker_shortfall;
 mod workflow_view;
 mod workflows;
 

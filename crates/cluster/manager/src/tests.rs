@@ -27,6 +27,7 @@ use super::*;
 use crate::state::{Applied, Entry};
 
 mod dependencies;
+mod explanations;
 mod handover;
 mod leadership;
 mod sharing;

@@ -119,6 +119,9 @@ pub struct Summary {
     /// Sentences that name workers that differ clearly from the others.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub worker_warnings: Vec<String>,
+    /// Sentences that name workflows that ran on fewer workers than the test asked for.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub placement_warnings: Vec<String>,
     /// Each check, with the number of passes and failures.
     pub checks: Vec<CheckSummary>,
     /// Each metric, and each of its series if a custom metric has several.
@@ -291,6 +294,7 @@ impl Summary {
             errors: Vec::new(),
             workers: Vec::new(),
             worker_warnings: Vec::new(),
+            placement_warnings: Vec::new(),
             scrape_problems: Vec::new(),
             after_warmup: None,
             not_compared: None,

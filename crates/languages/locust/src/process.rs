@@ -15,6 +15,8 @@ use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use crate::interpreter::find_interpreter;
+
 macro_rules! modules {
     ($($name:literal)*) => {
         &[$(($name, include_str!(concat!("../python/hyperscale_host/", $name, ".py")))),*]
@@ -241,34 +243,6 @@ fn write_package() -> io::Result<TempDir> {
     }
     let main = format!("from {PACKAGE}.boot import main\nmain()\n");
     std::fs::write(directory.path().join("__main__.py"), main).map(|()| directory)
-}
-
-/// Any Python will do: `install.py` changes to one that has Locust.
-fn find_interpreter() -> Option<PathBuf> {
-    path_variable("HYPERSCALE_PYTHON")
-        .or_else(|| Some(path_variable("VIRTUAL_ENV")?.join("bin/python")))
-        .or_else(|| find_on_path("python3"))
-        .or_else(interpreter_from_uv)
-}
-
-fn path_variable(name: &str) -> Option<PathBuf> {
-    std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from)
-}
-
-fn find_on_path(program: &str) -> Option<PathBuf> {
-    std::env::split_paths(&path_variable("PATH")?)
-        .map(|folder| folder.join(program))
-        .find(|path| path.is_file())
-}
-
-fn interpreter_from_uv() -> Option<PathBuf> {
-    let mut uv = Command::new(find_on_path("uv")?);
-    uv.args(["run", "--no-project", "python", "-c", "import sys; print(sys.executable)"]);
-    let output = uv.stderr(Stdio::inherit()).output().ok()?;
-    if !output.status.success() {
-        return None;
-    }
-    Some(PathBuf::from(String::from_utf8_lossy(&output.stdout).trim()))
 }
 
 /// Returns `FILE:LINE` of a stack frame, unless it is in a library. Python's `faulthandler` writes

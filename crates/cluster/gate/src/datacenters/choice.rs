@@ -34,6 +34,7 @@ impl Gate {
         // The ranking lists the eligible datacenters, best first. If the test names its
         // datacenters, all others are excluded.
         let ranking = self.datacenters.router.route(now, &candidates, &requirements);
+        let ranking = self.datacenters.prefer_capable(ranking, plan);
 
         // A named datacenter is never silently replaced by another.
         if let Some((name, exclusion)) = ranking.missing(&requirements).next() {
@@ -154,6 +155,7 @@ impl Gate {
         let state = self.state.jobs.get(&job)?;
         let plan = self.owned_jobs.get(&job)?.plan();
         let ranking = rank(now, &self.datacenters.candidates(now), &requirements_of(&plan.run));
+        let ranking = self.datacenters.prefer_capable(ranking, plan);
         let mut names = ranking.order.into_iter().map(|ranked| ranked.datacenter);
         names.find(|name| {
             !state.has_tried(name)
@@ -220,6 +222,7 @@ impl Gate {
         // A move is worthwhile if the other datacenter is healthy, has enough free cores and no
         // queue, is not much farther away, and at least halves the wait.
         spill(&waiting, &candidates, &ranking)
+            .filter(|name| self.datacenters.has_capable_cores(name, owned.plan(), waiting.cores))
             .find(|name| !has_had_part(name) && self.why_too_old(owned.plan(), name).is_none())
             .cloned()
     }
@@ -232,13 +235,15 @@ impl Gate {
 
         let ranking =
             rank(now, &self.datacenters.candidates(now), &requirements_of(&owned.plan().run));
+        let ranking = self.datacenters.prefer_capable(ranking, owned.plan());
         let eligible = || ranking.order.iter().map(|ranked| &ranked.datacenter);
         let other = eligible().find(|name| {
             **name != from.datacenter && self.why_too_old(owned.plan(), name).is_none()
         });
         // The release of the previous datacenter was checked when the part went there.
         let previous = eligible().find(|name| **name == from.datacenter);
-        let Some(to) = other.or(previous).cloned() else { return };
+        let capable = other.filter(|name| self.datacenters.can_run(name, owned.plan()));
+        let Some(to) = capable.or(previous).or(other).cloned() else { return };
 
         let fence = state.fence;
         let returned = Some(self.wall_time(now));

@@ -178,6 +178,7 @@ impl Gate {
                 .map(|span| clock.in_job(span))
                 .map(|(from, to)| (millis(from), millis(to))),
             paused: steering.is_paused,
+            waiting_for: self.waiting_for(job, state),
             scales: plan
                 .workflows
                 .iter()

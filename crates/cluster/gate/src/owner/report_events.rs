@@ -8,11 +8,12 @@ use hyperscale_model::{EndStatus, NodeId, SlowWork};
 use hyperscale_plan::units::show_duration;
 use hyperscale_plan::{Load, Plan, Workflow};
 use hyperscale_wire::{
-    Extension, Gap, Lack, LoadCause, PartReport, PartScheduling, StopReason, WorkflowState,
+    Extension, Gap, LoadCause, PartReport, PartScheduling, StopReason, WorkflowState,
 };
 
 use super::WORKFLOW_ENDED;
 use super::account::worker_of;
+use super::placement_notes::{describe_wait, new_interruptions, new_shortfalls, wait_reason};
 
 /// An event of a job, before it gets its time and ID.
 pub(super) struct ReportEvent {
@@ -31,13 +32,15 @@ pub(super) fn events_between(
 
     // A `Ready` workflow waits for the resource in `lacks`, and is announced again if that changes.
     let has_new_wait_reason = report.scheduling.lacks.is_some()
-        && before.is_some_and(|before| before.scheduling.lacks != report.scheduling.lacks);
+        && before.is_some_and(|before| {
+            wait_reason(&before.scheduling) != wait_reason(&report.scheduling)
+        });
     for (index, workflow) in report.workflows.iter().enumerate() {
         let previous = before.and_then(|before| before.workflows.get(index));
         let has_changed = previous.is_none_or(|previous| previous.state != workflow.state);
         if has_changed || (workflow.state == WorkflowState::Ready && has_new_wait_reason) {
             let name = plan.workflows.get(index).map_or("", |workflow| workflow.name.as_str());
-            events.extend(workflow_event(plan, report, name, &workflow.state));
+            events.extend(workflow_event(report, name, &workflow.state));
         }
     }
 
@@ -54,19 +57,20 @@ pub(super) fn events_between(
     let initial_share = PartScheduling::default();
     let previous_share = before.map_or(&initial_share, |before| &before.scheduling);
     events.extend(share_events(plan, previous_share, &report.scheduling));
+    for text in new_interruptions(plan, previous_share, &report.scheduling) {
+        events.push(ReportEvent { kind: "workflow_queued", text });
+    }
+    for text in new_shortfalls(plan, previous_share, &report.scheduling) {
+        events.push(ReportEvent { kind: "fewer_workers", text });
+    }
     events
 }
 
 /// The event for a workflow that has entered a state, if users care about that state.
-fn workflow_event(
-    plan: &Plan,
-    report: &PartReport,
-    name: &str,
-    state: &WorkflowState,
-) -> Option<ReportEvent> {
+fn workflow_event(report: &PartReport, name: &str, state: &WorkflowState) -> Option<ReportEvent> {
     let (kind, text) = match state {
         WorkflowState::Waiting | WorkflowState::Placed => return None,
-        WorkflowState::Ready => ("workflow_queued", describe_wait(plan, report, name)),
+        WorkflowState::Ready => ("workflow_queued", describe_wait(report, name)),
         WorkflowState::Running => ("workflow_started", format!("{name} started")),
 
         // A part is returned if it has never had cores and another datacenter can run it sooner.
@@ -86,31 +90,6 @@ fn workflow_event(
         }
     };
     Some(ReportEvent { kind, text })
-}
-
-/// Says what a workflow that is ready to start is waiting for.
-fn describe_wait(plan: &Plan, report: &PartReport, name: &str) -> String {
-    if report.scheduling.lacks_release {
-        return format!(
-            "{name} is waiting for cores: the free cores are on workers of an earlier release, \
-             which cannot run it"
-        );
-    }
-
-    let seconds = report.wait.map_or(0, |wait| wait.as_secs());
-    let workers = plan.run.workers.unwrap_or(1);
-    match (report.scheduling.lacks, seconds) {
-        (Some(Lack::Workers), _) => {
-            format!("{name} is waiting for {workers} workers with a free core")
-        }
-        (Some(Lack::Allowance), _) => {
-            format!("{name} is waiting for cores: the client has reached its --max-cores limit")
-        }
-        (Some(Lack::Cores), 0) => format!("{name} is waiting for cores"),
-        // The workflow only passes through this state.
-        (None, 0) => format!("{name} is ready to start"),
-        _ => format!("{name} is waiting for cores, for about {seconds} s"),
-    }
 }
 
 /// The event for a new interruption of the load on a worker.

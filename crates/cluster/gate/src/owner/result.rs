@@ -335,6 +335,7 @@ impl OwnedJob {
 
         summary.workers = findings.rows;
         summary.worker_warnings = findings.warnings;
+        summary.placement_warnings = self.placement_warnings(run.state);
         if let Some(after_warmup) = &mut summary.after_warmup {
             after_warmup.workers = findings.rows_after_warmup;
         }

@@ -13,6 +13,7 @@ use hyperscale_wire::{
     ManagerToGate, PartReport, PartResult, PartScheduling, WorkflowReport, WorkflowState,
 };
 
+use super::worker_shortfall::worker_shortfalls;
 use super::workflow_view::WorkflowView;
 use super::{EndBackoff, Leading};
 use crate::gap::gaps;
@@ -237,6 +238,8 @@ impl Manager {
             lacks: unserved.map(|demand| demand.lack),
             lacks_release: unserved.is_some() && has_free_but_outdated_worker(),
             is_resuming: unserved.is_some() && leading.resuming.contains_key(&id),
+            wait_details: unserved.map(|_| self.wait_details(now, id, part, plan)),
+            worker_shortfalls: worker_shortfalls(part, plan),
         }
     }
 }

@@ -41,6 +41,7 @@ pub(super) fn beside_headline(result: &JobResult, headline: &str) -> Vec<String>
 
     // Problems of the load generator.
     warnings.extend(generator_text(&summary.generator));
+    warnings.extend(summary.placement_warnings.iter().cloned());
     // These name the workers whose results differ clearly from the others.
     warnings.extend(summary.worker_warnings.iter().cloned());
     warnings.extend(limited(summary.steps.iter().filter_map(|step| unsent_text(result, step))));

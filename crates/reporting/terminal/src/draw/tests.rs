@@ -79,6 +79,7 @@ fn view() -> LiveView {
     };
     LiveView {
         warmup_ms: None,
+        waiting_for: None,
         no_data: false,
         in_flight: 0,
         oldest_request_ms: 0,
