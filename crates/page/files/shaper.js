@@ -128,7 +128,7 @@ export class Shaper {
       hasEnded: state === "ended", // Its summary follows.
       starts: "Not started yet",
       gapCount: d.gaps.length,
-      waits: state === "queued" ? "Waiting for free cores." : "The gate is looking for workers.",
+      waits: d.waiting_for ? `Waiting for ${d.waiting_for}.` : state === "queued" ? "Waiting for free cores." : "The gate is looking for workers.",
       thresholds: this.#thresholds(d.thresholds),
       late: d.generator_limited ? {} : null,
       lag: d.lag_p99_us / 1000,

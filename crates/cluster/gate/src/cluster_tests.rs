@@ -33,6 +33,7 @@ mod exports;
 mod leaders;
 mod limits;
 mod partial;
+mod placement;
 mod releases;
 mod settling;
 mod spillover;
@@ -88,6 +89,8 @@ struct Cluster {
     outdated: BTreeSet<NodeId>,
     /// Managers that report no workers.
     without_workers: BTreeSet<NodeId>,
+    /// The capabilities that each manager reports.
+    worker_groups: BTreeMap<NodeId, Vec<hyperscale_wire::WorkerGroup>>,
 }
 
 impl Cluster {
@@ -120,6 +123,7 @@ impl Cluster {
             release: ("", Revision::default()),
             outdated: BTreeSet::new(),
             without_workers: BTreeSet::new(),
+            worker_groups: BTreeMap::new(),
         };
         [A, B, C].into_iter().for_each(|gate| cluster.start(gate));
         cluster.wait(1);
@@ -237,6 +241,7 @@ impl Cluster {
             demand: Default::default(),
             pressure: Default::default(),
             chooses_workers: false,
+            worker_groups: self.worker_groups.get(&manager).cloned(),
             revision: if self.outdated.contains(&manager) {
                 Revision::default()
             } else {

@@ -41,8 +41,10 @@ mod schedule;
 mod standby;
 mod successor;
 mod supply;
+mod wait_details;
 mod waits;
 mod worker_count;
+mod worker_shortfall;
 mod workflow_view;
 mod workflows;
 

@@ -25,6 +25,7 @@ mod evidence;
 mod exchanges;
 mod failover_gaps;
 mod failover_cleanup;
+mod failover_placement;
 mod faults;
 mod first_hour;
 mod gates;
