@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use hyperscale_plan::{NetSettings, Secrets};
-use hyperscale_protocol::{Answer, KEPT_BYTES_MAX, Keep, KeptResponse, Trace, readable_body};
+use hyperscale_protocol::{Answer, KEPT_BYTES_MAX, Keep, KeptResponse, Trace, whole_body};
 use hyperscale_protocol_http::{
     Address, HttpSettings, PlainRequest, PreparedCall, Protocols, RequestError, Sessions,
 };
@@ -67,6 +67,9 @@ pub enum SendError {
     /// The HTTP client failed, and has described why.
     #[error("{0}")]
     Exchange(String),
+    /// The body is too large, or cannot be decompressed.
+    #[error(transparent)]
+    Body(Box<dyn std::error::Error + Send + Sync>),
     #[error("no response within {} s", .0.as_secs())]
     Timeout(Duration),
     #[error("the request panicked")]
@@ -201,11 +204,36 @@ async fn exchange(
             }
             _ => {
                 let url = request.method_and_url().map_or("", |(_, url)| url).to_owned();
-                // This decompresses the body according to its `Content-Encoding`. A body that
-                // exceeds `KEPT_BYTES_MAX` is truncated without an error.
-                let body = readable_body(&response).0.into_owned();
+                // This decompresses the body according to its `Content-Encoding`.
+                let body = whole_body(&response)
+                    .map_err(|error| SendError::Body(error.into()))?
+                    .into_owned();
                 return Ok(Received { url, status, head: response.head.clone(), body });
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{BufRead as _, BufReader, Write as _};
+    use std::net::TcpListener;
+
+    use super::*;
+
+    #[test]
+    fn a_module_that_cannot_be_decompressed_is_an_error() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}/lib.js", listener.local_addr().unwrap());
+        std::thread::spawn(move || {
+            let (mut stream, _) = listener.accept().unwrap();
+            BufReader::new(&stream).lines().find(|line| line.as_ref().unwrap().is_empty());
+            let head = "HTTP/1.1 200 OK\r\ncontent-encoding: gzip\r\ncontent-length: 4";
+            write!(stream, "{head}\r\n\r\noops").unwrap();
+        });
+
+        let error = fetch(&url).unwrap_err().to_string();
+
+        assert!(error.contains("gzip"), "{error}");
     }
 }
