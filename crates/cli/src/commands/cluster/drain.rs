@@ -77,7 +77,7 @@ pub(super) async fn drain(args: DrainArgs) -> Result<Exit, Failure> {
             print(&format!("{node} has left"))?;
             return Ok(Exit::Passed);
         }
-        if now >= deadline {
+        if is_accepted && now >= deadline {
             if let Err(error) = &nodes {
                 let context = format!("cannot confirm that {node} is gone");
                 return Err(Failure::caused(Exit::Refused, &context, error));
