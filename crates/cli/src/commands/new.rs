@@ -35,11 +35,13 @@ pub(crate) fn new(args: &NewArgs) -> Result<Exit, Failure> {
     let Some(name) = &args.template else { return list_templates(args) };
 
     // New users often pass a file name instead of a template: use the smallest template.
+    // With --out, that name only selects the language.
+    let destination = args.file.as_deref().unwrap_or_else(|| Path::new(name));
     if name.ends_with(".yaml") || name.ends_with(".yml") {
-        return create_test_file(TEMPLATES[0].text, Path::new(name));
+        return create_test_file(TEMPLATES[0].text, destination);
     }
     if is_locustfile(name) {
-        return create_test_file(hyperscale_locust::TEMPLATE, Path::new(name));
+        return create_test_file(hyperscale_locust::TEMPLATE, destination);
     }
 
     let Some(template) = TEMPLATES.iter().find(|template| template.name == name) else {
@@ -134,6 +136,26 @@ mod tests {
         assert!(new(&args).is_err());
 
         assert_eq!(std::fs::read_to_string(path).unwrap(), "mine");
+    }
+
+    #[test]
+    fn the_out_flag_takes_precedence_over_a_file_name() {
+        for (extension, text) in [("yaml", TEMPLATES[0].text), ("py", hyperscale_locust::TEMPLATE)]
+        {
+            let directory = tempfile::tempdir().unwrap();
+            let named = directory.path().join("named").with_extension(extension);
+            let out = directory.path().join("out").with_extension(extension);
+            let args = NewArgs {
+                template: Some(named.display().to_string()),
+                file: Some(out.clone()),
+                output: "text".to_owned(),
+            };
+
+            new(&args).unwrap();
+
+            assert_eq!(std::fs::read_to_string(out).unwrap(), text);
+            assert!(!named.exists());
+        }
     }
 
     #[test]
