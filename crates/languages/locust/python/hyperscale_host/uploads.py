@@ -36,12 +36,18 @@ KEY_CONTENT = re.compile(
     # A kubeconfig, or a Kubernetes Secret with the keys of nodes.
     rb"|client-key-data:|(?:tls|ca|node|gossip|cluster)\.key\"?: *\"?[\w+/]{32}"
     # The tokens of a gate's API, in a script or a configuration file.
-    rb"|HYPERSCALE_TOKENS?\"?[=:] *[\"']?\w|:(?:view|run|admin):[\w-]{16}",
+    rb"|HYPERSCALE_TOKENS?\"?[=:] *[\"']?\w|:(?:view|run|admin):[\w-]{16}|--api-token[= ]+[\"']?\w"
+    # A backup of a cluster's history.
+    rb"|\A\{\"hyperscale_backup\"",
     re.DOTALL,
 )
-CLIENT_TOKEN = re.compile(rb"(?m)^\s*tokens?\s*=")
+CLIENT_TOKEN = re.compile(rb"(?m)^\s*(?:api_)?tokens?\s*=")
+# A shorter token could occur in test data by chance.
+SEARCHED_TOKEN_LENGTH_MIN = 16
 # These files mark a folder of the cluster itself: a CA, a node's certificates, or a data directory.
 CLUSTER_MARKS = "gossip.key", "cluster.key", "gate.redb", "manager.redb", "worker.lock"
+# The entries of a data directory, for a node that uses the test's own folder as one.
+NODE_DATA = re.compile(r"(gate|manager|worker|checkpoints)(\.(redb|json|address|lock)|-blobs)|history\.db(-\w+)?")
 PUBLIC_CERTIFICATES = "ca.pem", "ca.crt"
 GENERATED_MARKS = "pyvenv.cfg", "CACHEDIR.TAG", "conda-meta"
 # Every machine has its own files below these folders.
@@ -167,8 +173,16 @@ def is_private(path: Path, test_folder: Path) -> bool:
     if (is_of_cluster and path.name not in PUBLIC_CERTIFICATES) or path.parent.suffix == ".secrets":
         return True
 
+    if path.is_relative_to(test_folder):
+        entry = path.relative_to(test_folder).parts[0]
+        if NODE_DATA.fullmatch(entry) and has_any(test_folder, CLUSTER_MARKS):
+            return True
+
     with path.open("rb") as file:
         content = file.read(SEARCHED_BYTES_MAX)
+    own_token = os.fsencode(os.environ.get("HYPERSCALE_TOKEN", ""))
+    if len(own_token) >= SEARCHED_TOKEN_LENGTH_MIN and own_token in content:
+        return True
     return bool(KEY_CONTENT.search(content) or (path.suffix == ".toml" and CLIENT_TOKEN.search(content)))
 
 

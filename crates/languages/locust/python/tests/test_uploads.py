@@ -2,6 +2,7 @@ import tarfile
 import tempfile
 import unittest
 from pathlib import Path
+from unittest import mock
 
 from hyperscale_host.uploads import Uploads
 
@@ -37,6 +38,26 @@ class UploadsTest(unittest.TestCase):
             archive.add(self.write("ca.key", KEY))
 
         self.assertEqual(set(self.select().sizes), {broken})
+
+    def test_the_tokens_of_a_client_stay_behind(self) -> None:
+        token = "0123456789abcdef"
+        self.write("test/token.txt", token)
+        self.write("test/client.toml", "api_token = 'other'")
+        self.write("test/submit.sh", "hyperscale jobs --api-token other")
+        data = self.write("test/tokens.csv", "of-the-target")
+
+        with mock.patch.dict("os.environ", HYPERSCALE_TOKEN=token):
+            uploads = self.select()
+
+        self.assertEqual(set(uploads.sizes), {data})
+
+    def test_the_data_of_a_node_in_the_same_folder_stays_behind(self) -> None:
+        for name in ("gate.redb", "gate-blobs/0a1b", "history.db", "history.db-wal"):
+            self.write(f"test/{name}")
+        self.write("test/runs.jsonl", '{"hyperscale_backup":1}')
+        data = self.write("test/users.csv")
+
+        self.assertEqual(set(self.select().sizes), {data})
 
     def test_a_joined_path_outside_the_folder_gets_a_warning(self):
         self.write("shared/users.csv")
