@@ -196,11 +196,11 @@ pub(super) fn check_writable(path: &Path, subject: &str) -> Result<(), Failure> 
     Ok(())
 }
 
-/// Writes the reports among `outs`, and stops at the first error.
+/// Writes the reports among `outs`.
 pub(crate) fn write(outs: &[Out], result: &JobResult) -> Result<(), Failure> {
-    for out in outs {
+    write_each(outs, |out| {
         let text = match out.kind {
-            Kind::Stream(_) | Kind::Samples(_) | Kind::Page(_) | Kind::Rows(_) => continue,
+            Kind::Stream(_) | Kind::Samples(_) | Kind::Page(_) | Kind::Rows(_) => return Ok(()),
             Kind::Json => {
                 let mut text = serde_json::to_string_pretty(&result.summary)
                     .map_err(|error| Failure::internal("cannot write the summary", &error))?;
@@ -214,9 +214,19 @@ pub(crate) fn write(outs: &[Out], result: &JobResult) -> Result<(), Failure> {
             Kind::Junit => junit(result),
             Kind::Markdown => markdown(result),
         };
-        out.write(&text)?;
+        out.write(&text)
+    })
+}
+
+/// Writes every output, even after one has failed. Returns the last failure, and prints the others.
+fn write_each(outs: &[Out], write: impl Fn(&Out) -> Result<(), Failure>) -> Result<(), Failure> {
+    let mut last_failure = None;
+    for failure in outs.iter().filter_map(|out| write(out).err()) {
+        if let Some(earlier) = last_failure.replace(failure) {
+            earlier.report();
+        }
     }
-    Ok(())
+    last_failure.map_or(Ok(()), Err)
 }
 
 /// The kinds of outputs that have one file for a whole suite.
@@ -224,7 +234,7 @@ pub(crate) const SUITE_KINDS: [&str; 3] = ["json", "junit", "markdown"];
 
 /// Writes outputs of the [`SUITE_KINDS`].
 pub(crate) fn write_suite(outs: &[Out], suite: &Suite) -> Result<(), Failure> {
-    outs.iter().try_for_each(|out| match out.kind {
+    write_each(outs, |out| match out.kind {
         Kind::Json => out.write(&format!("{:#}\n", suite.json())),
         Kind::Junit => out.write(&suite.junit()),
         Kind::Markdown => out.write(&suite.markdown()),
@@ -358,6 +368,21 @@ mod tests {
         std::fs::write(directory.path().join("done.http"), request).unwrap();
 
         check_requests(&test, &outputs).unwrap();
+    }
+
+    #[test]
+    fn an_output_that_fails_does_not_prevent_the_others() {
+        let removed = tempfile::tempdir().unwrap();
+        let kept = tempfile::tempdir().unwrap();
+        let json = format!("json={}/suite.json", removed.path().display());
+        let junit = format!("junit={}/suite.xml", kept.path().display());
+        let outs = parse(&[json, junit]).unwrap();
+        drop(removed);
+
+        let written = write_suite(&outs, &Suite { tests: Vec::new(), skipped: Vec::new() });
+
+        assert_eq!(written.unwrap_err().exit(), Exit::Io);
+        assert!(kept.path().join("suite.xml").is_file());
     }
 
     #[test]
