@@ -97,7 +97,8 @@ impl Api {
         Self { reconnect_for, ..self }
     }
 
-    pub(crate) const fn reconnect_for(&self) -> Duration {
+    /// How long the client keeps reconnecting while no gate serves its job.
+    pub const fn reconnect_for(&self) -> Duration {
         self.reconnect_for
     }
 
@@ -223,6 +224,29 @@ impl Api {
             }
         }
         Err(failure.unwrap_or_else(|| ApiError::Unreadable("no gate was named".to_owned())))
+    }
+
+    /// Sends JSON to the gate that responded last, without failover or retries.
+    pub(crate) async fn post_to_current_gate<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        body: Bytes,
+    ) -> Result<T, ApiError> {
+        let index = self.current.load(Ordering::Relaxed).checked_rem(self.addresses.len());
+        let index = index.ok_or_else(|| ApiError::Unreadable("no gate was named".to_owned()))?;
+
+        let response =
+            self.send_once(&self.addresses[index], Method::POST, path, None, body).await?;
+        parse_json(&read_body(response).await?)
+    }
+
+    /// Makes the next request start with another gate, if there is one.
+    pub(crate) fn switch_gate(&self) {
+        self.current.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(crate) const fn gate_count(&self) -> usize {
+        self.addresses.len()
     }
 
     /// Sends a request to one gate, on a new connection. Any status other than 2xx is an error.

@@ -11,6 +11,7 @@ mod api;
 mod error;
 mod events;
 mod follow;
+mod resubmit;
 mod runs;
 mod submit;
 
@@ -18,5 +19,6 @@ pub use api::{Api, DEFAULT_GATE, Tunnel, TunnelState};
 pub use error::ApiError;
 pub use events::{Events, StreamItem};
 pub use follow::{Follower, Progress};
+pub use resubmit::{Resubmission, SubmitAttempt};
 pub use runs::PROPAGATION_TIMEOUT;
 pub use submit::{SubmitError, submit_with};

@@ -22,6 +22,17 @@ pub enum SubmitError {
     NoKey(getrandom::Error),
 }
 
+impl From<ApiError> for SubmitError {
+    fn from(error: ApiError) -> Self {
+        match error {
+            ApiError::Refused(problem) if problem.is(RequestErrorKind::BadPlan) => {
+                Self::Invalid(problem.detail)
+            }
+            error => Self::Refused(error),
+        }
+    }
+}
+
 impl Api {
     /// Submits a test over HTTP.
     pub async fn submit(
@@ -46,9 +57,7 @@ impl Api {
 pub async fn submit_with(
     mut send: impl AsyncFnMut(&str) -> Result<JobId, ApiError>,
 ) -> Result<JobId, SubmitError> {
-    let mut key = [0; 16];
-    getrandom::fill(&mut key).map_err(SubmitError::NoKey)?;
-    let key = base64::engine::general_purpose::STANDARD.encode(key);
+    let key = new_key()?;
 
     let mut tries = 1;
     loop {
@@ -61,11 +70,15 @@ pub async fn submit_with(
             Err(error) if error.is_transient() && !error.has_retry_after() && tries < TRIES_MAX => {
                 tokio::time::sleep(Duration::from_millis(100 * tries)).await;
             }
-            Err(ApiError::Refused(problem)) if problem.is(RequestErrorKind::BadPlan) => {
-                return Err(SubmitError::Invalid(problem.detail));
-            }
-            Err(error) => return Err(SubmitError::Refused(error)),
+            Err(error) => return Err(error.into()),
         }
         tries += 1;
     }
+}
+
+/// Returns a random idempotency key.
+pub(crate) fn new_key() -> Result<String, SubmitError> {
+    let mut key = [0; 16];
+    getrandom::fill(&mut key).map_err(SubmitError::NoKey)?;
+    Ok(base64::engine::general_purpose::STANDARD.encode(key))
 }
