@@ -80,16 +80,21 @@ fn is_loopback(address: &str) -> bool {
 
 /// Prints the number and size of the files to upload, and submits the test.
 pub(crate) async fn submit(api: &Api, test: Compiled) -> Result<JobId, Failure> {
-    let uploads = uploads_of(&test)?;
+    announce_uploads(&test)?;
+
+    let job = Box::pin(api.submit(test.plan, test.blobs, test.secrets)).await;
+    job.map_err(|error| not_submitted(&error))
+}
+
+pub(crate) fn announce_uploads(test: &Compiled) -> Result<(), Failure> {
+    let uploads = uploads_of(test)?;
     if !uploads.is_empty() {
         say(&format!(
             "uploading {}; `hyperscale plan` lists the files of a test",
             total_of(&uploads)
         ));
     }
-
-    let job = Box::pin(api.submit(test.plan, test.blobs, test.secrets)).await;
-    job.map_err(|error| not_submitted(&error))
+    Ok(())
 }
 
 pub(crate) fn not_submitted(error: &SubmitError) -> Failure {

@@ -2,7 +2,8 @@
 //!
 //! [`runner`] starts nodes for one test, either in this process ([`local`]) or on Kubernetes
 //! ([`remote`]). [`watching`] handles a job on a permanent cluster. Both talk to a gate's HTTP API,
-//! and show progress through [`follow`].
+//! and show progress through [`follow`]. A [`suite`] and a [`search`] run several jobs, which they
+//! submit to a cluster as a [`series`].
 
 pub(crate) mod cores;
 pub(crate) mod debug;
@@ -13,4 +14,6 @@ pub(crate) mod reach;
 pub(crate) mod remote;
 pub(crate) mod runner;
 pub(crate) mod search;
+pub(crate) mod series;
+pub(crate) mod suite;
 pub(crate) mod watching;

@@ -9,7 +9,7 @@ use hyperscale_history::History;
 use hyperscale_plan::{Search, TrialTemplate, UnitError};
 use hyperscale_provision::Keys;
 use hyperscale_provision::kubernetes::Kubernetes;
-use hyperscale_results::{JobResult, exact_rate, threshold_label};
+use hyperscale_results::{ClientVerdict, exact_rate, threshold_label};
 use hyperscale_yaml::Compiled;
 
 use crate::console::print::{note_unoptimized_build, say};
@@ -24,14 +24,15 @@ use crate::flags::platform::PlatformArgs;
 use crate::flags::values::{self, ValueError};
 use crate::gate;
 use crate::input::source;
-use crate::outputs::baseline::{self, Baseline, HistoryLocation};
+use crate::outputs::baseline::{self, Baseline, BaselineOutcome, HistoryLocation};
 use crate::outputs::files::Out;
 use crate::outputs::{files, history};
 use crate::running::local::LocalCluster;
 use crate::running::reach::Checker;
 use crate::running::remote::TemporaryCluster;
 use crate::running::runner::RunLocation;
-use crate::running::search::Searcher;
+use crate::running::search::{SearchFindings, SearchReport, Searcher, TrialNodes};
+use crate::running::series::JobSeries;
 use crate::running::{cores, reach, watching};
 use crate::system::signals;
 
@@ -105,7 +106,7 @@ pub(crate) struct CapacityArgs {
     #[command(flatten)]
     gate: GateArgs,
     #[command(flatten)]
-    platform: PlatformArgs,
+    pub(crate) platform: PlatformArgs,
 }
 
 /// A rate or a duration is malformed, or outside the range of a search.
@@ -189,8 +190,8 @@ pub(crate) async fn capacity(mut args: Box<CapacityArgs>) -> Result<Exit, Failur
                 TemporaryCluster { platform, wanted, client_timeout, token: keys.token, is_forced };
 
             let search = async {
-                let result = remote.search(&searcher, args.outputs.display()).await?;
-                reporter.store_and_show(result, history.as_ref()).await
+                let report = remote.search(&searcher, args.outputs.display()).await?;
+                reporter.store_and_show(report, history.as_ref()).await
             };
             // The pods must be removed even if the search fails.
             let exit = Box::pin(search).await.unwrap_or_else(|failure| failure.report());
@@ -206,8 +207,8 @@ async fn search_at_gate(
     reporter: Reporter,
 ) -> Result<Exit, Failure> {
     let api = gate::api(gate);
-    let result = searcher.run(&api, async |trial| gate::submit(&api, trial).await).await?;
-    reporter.show(result, HistoryLocation::Gate(&api), Some(&watching::results_command(&api))).await
+    let report = run_trials(searcher, TrialNodes::Cluster(JobSeries::new(api.clone()))).await?;
+    reporter.show(report, HistoryLocation::Gate(&api), Some(&watching::results_command(&api))).await
 }
 
 async fn search_locally(
@@ -223,9 +224,9 @@ async fn search_locally(
 
     // The local gate does not get the history, because it would store every trial there.
     let local = LocalCluster::start(cores::of(cores), None, None).await?;
-    let result = searcher.run(local.api(), async |trial| local.submit(trial).await).await?;
-    let page = format!("run.html?run={}", result.summary.job);
-    let exit = reporter.store_and_show(result, history).await?;
+    let report = run_trials(searcher, TrialNodes::Local(&local)).await?;
+    let page = format!("run.html?run={}", report.result.summary.job);
+    let exit = reporter.store_and_show(report, history).await?;
 
     if args.open {
         local.open(&page);
@@ -233,6 +234,12 @@ async fn search_locally(
     }
     local.stop()?;
     Ok(exit)
+}
+
+async fn run_trials(searcher: &Searcher, nodes: TrialNodes<'_>) -> Result<SearchReport, Failure> {
+    let mut findings = SearchFindings::default();
+    let end = Box::pin(searcher.run(nodes, &mut findings)).await;
+    findings.report(end)
 }
 
 /// Presents the result of a search.
@@ -246,30 +253,41 @@ impl Reporter {
     /// Stores the failing trial and the result in this machine's history, and shows the result.
     async fn store_and_show(
         self,
-        result: JobResult,
+        report: SearchReport,
         history: Option<&History>,
     ) -> Result<Exit, Failure> {
         let mut results_command = None;
         if let Some(history) = history {
-            if let Some(failing_trial) = &result.failing_trial {
+            if let Some(failing_trial) = &report.result.failing_trial {
                 history::store(history, failing_trial);
             }
-            history::store(history, &result);
+            history::store(history, &report.result);
             results_command = Some("hyperscale results");
         }
 
-        self.show(result, HistoryLocation::Local, results_command).await
+        self.show(report, HistoryLocation::Local, results_command).await
     }
 
     /// Compares the result with the baseline, writes the outputs, and prints the summary.
     /// `results_command` shows a stored run again; it is `None` if nothing was stored.
     async fn show(
         self,
-        mut result: JobResult,
+        SearchReport { mut result, failure }: SearchReport,
         location: HistoryLocation<'_>,
         results_command: Option<&str>,
     ) -> Result<Exit, Failure> {
-        let comparison = baseline::evaluate_and_store(self.baseline, &mut result, location).await?;
+        let mut error_exit = failure.map(|failure| failure.report());
+
+        // A search that was cut short has no capacity to compare, and its gate may be gone.
+        let baseline = self.baseline.filter(|_| error_exit.is_none());
+        let compared = baseline::evaluate_and_store(baseline, &mut result, location).await;
+        let comparison = compared.unwrap_or_else(|failure| {
+            let reason = format!("the search could not be compared with a baseline: {failure}");
+            ClientVerdict::Inconclusive(reason).apply(&mut result.summary);
+            error_exit = Some(failure.report());
+            BaselineOutcome::default()
+        });
+
         let exit = files::finish(&self.outs, &result, self.is_colorless, results_command)?;
 
         if let Some(command) = results_command
@@ -278,7 +296,7 @@ impl Reporter {
             say(&format!("the trial that failed: {command} {}", failing_trial.summary.job));
         }
         comparison.show()?;
-        Ok(exit)
+        Ok(error_exit.unwrap_or(exit))
     }
 }
 

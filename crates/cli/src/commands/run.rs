@@ -1,10 +1,7 @@
 //! `hyperscale run`: runs a test from start to result.
 
-mod suite;
-
-use std::path::Path;
-
 use hyperscale_loader::Test;
+use hyperscale_results::JobResult;
 
 use crate::console::print::say;
 use crate::exit::{Exit, Failure};
@@ -20,7 +17,9 @@ use crate::outputs::files::{self, Out};
 use crate::outputs::row_paths;
 use crate::running::reach::Checker;
 use crate::running::runner::RunLocation;
+use crate::running::suite::{self, NextTest, SuiteArgs, SuiteLocation};
 use crate::running::{reach, runner};
+use crate::system::signals::Signals;
 
 /// Flags of `run`.
 #[derive(Debug, clap::Args)]
@@ -71,10 +70,7 @@ pub(crate) async fn run(mut args: Box<RunArgs>) -> Result<Exit, Failure> {
     // `Attended` means that this command stays with a locustfile's test until it ends.
     args.load.usage = if args.debug { LocustfileMode::Debug } else { LocustfileMode::Attended };
 
-    let source = match &args.sources[..] {
-        [one] if !Path::new(one).is_dir() => one,
-        _ => return suite::run(&args).await,
-    };
+    let Some(source) = suite::single_source(&args.sources) else { return run_suite(&args).await };
     let mut test = source::load_test(source, &args.load)?;
     // This returns all outputs of the test. If one of them logs failed requests, it also changes
     // the plan to record those.
@@ -102,6 +98,47 @@ pub(crate) async fn run(mut args: Box<RunArgs>) -> Result<Exit, Failure> {
     // This starts nodes, runs the test, and shows the result. The last argument receives the
     // result, which only a suite needs.
     Box::pin(runner::run(location, baseline, test, view, &outs, args.open, &mut None)).await
+}
+
+async fn run_suite(args: &RunArgs) -> Result<Exit, Failure> {
+    let suite_args = SuiteArgs {
+        sources: &args.sources,
+        load: &args.load,
+        outputs: &args.outputs,
+        single_test_flags: &[
+            ("--debug", args.debug),
+            ("--open", args.open),
+            ("--dry-run", args.platform.dry_run),
+        ],
+    };
+    suite::run(&suite_args, OwnNodes { args }).await
+}
+
+/// Runs each test of a suite on nodes that are started for it.
+struct OwnNodes<'a> {
+    args: &'a RunArgs,
+}
+
+impl SuiteLocation for OwnNodes<'_> {
+    async fn run_test(
+        &mut self,
+        NextTest { mut test, outs, baseline, view }: NextTest,
+        signals: &mut Signals,
+        result: &mut Option<JobResult>,
+    ) -> Result<Exit, Failure> {
+        // No stale output files are passed here. The suite has removed them at its start, but only
+        // for the tests that it could compile then. For a local run without `--force`, this also
+        // checks that the target responds, which can take a while.
+        let location = tokio::select! {
+            location = prepare_location(self.args, &mut test, &[]) => location?,
+            failure = suite::interrupt_before_start(signals) => return Err(failure),
+        };
+        // Only `--dry-run` yields no location, and the suite has rejected that flag.
+        let Some(location) = location else { return Ok(Exit::Passed) };
+
+        let opens_web_ui = false;
+        Box::pin(runner::run(location, baseline, test, view, &outs, opens_web_ui, result)).await
+    }
 }
 
 /// Rejects the flags that need a result, and says what `--debug` leaves out.

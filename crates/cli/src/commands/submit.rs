@@ -1,9 +1,11 @@
-//! `hyperscale submit`: submits a test to a gate.
+//! `hyperscale submit`: submits a test to a gate, or runs a suite on its cluster.
 
 use hyperscale_client::PROPAGATION_TIMEOUT;
 use hyperscale_k6::Script;
 use hyperscale_loader::Test;
 use hyperscale_plan::RunSettings;
+use hyperscale_results::JobResult;
+use hyperscale_yaml::Compiled;
 
 use crate::console::print::{print, say};
 use crate::exit::{Exit, Failure};
@@ -16,18 +18,23 @@ use crate::input::source;
 use crate::outputs::baseline::Baseline;
 use crate::outputs::{files, row_files, row_paths, samples};
 use crate::running::runner::RunOutcome;
-use crate::running::watching;
+use crate::running::series::{JobSeries, STOP_TIMEOUT};
+use crate::running::suite::{self, NextTest, SuiteArgs, SuiteLocation};
+use crate::running::watching::{self, ClientCode};
+use crate::system::signals::Signals;
 use crate::{gate, k6};
 
 /// Flags of `submit`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   hyperscale submit test.yaml --watch
+  hyperscale submit tests/ --out junit=report.xml
   hyperscale submit test.yaml --gate 10.0.0.5:7780 --vus 200 --duration 5m")]
 pub(crate) struct SubmitArgs {
-    /// URL to send requests to, YAML test, k6 script, or locustfile
-    #[arg(value_name = "FILE|URL")]
-    pub(crate) source: String,
+    /// URL to send requests to, YAML test, k6 script, or locustfile. Several files, or a folder, run
+    /// as a suite, which this command always follows to its end
+    #[arg(value_name = "FILE|URL", required = true)]
+    pub(crate) sources: Vec<String>,
     #[command(flatten)]
     pub(crate) load: LoadArgs,
     #[command(flatten)]
@@ -47,14 +54,19 @@ pub(crate) struct SubmitArgs {
 pub(crate) async fn submit(mut args: Box<SubmitArgs>) -> Result<Exit, Failure> {
     // This refuses a comparison only for `--smoke`, which sends too few requests for one.
     refuse_comparison(&args.load, &args.outputs)?;
+    let Some(source) = suite::single_source(&args.sources) else {
+        args.load.usage = LocustfileMode::Attended;
+        return run_suite(&args).await;
+    };
+
     // Only with `--watch` does Locust's coordinating process stay until the test ends.
     // Without that flag, a locustfile that needs a master is refused.
     args.load.usage = if args.watch { LocustfileMode::Attended } else { LocustfileMode::Detached };
-    let Test { mut compiled, script, locustfile } = source::load_test(&args.source, &args.load)?;
+    let Test { mut compiled, script, locustfile } = source::load_test(source, &args.load)?;
     request_resources(&args, &mut compiled.plan.run)?;
     // This returns all outputs of the test. If one of them logs failed requests, it also changes
     // the plan to record those.
-    let outs = row_paths::outputs_for(&args.outputs.outs, &mut compiled, &args.source)?;
+    let outs = row_paths::outputs_for(&args.outputs.outs, &mut compiled, source)?;
     check_script_flags(&args, script.as_ref())?;
 
     let baseline = Baseline::of(&args.outputs, Some(&compiled.plan))?;
@@ -63,16 +75,10 @@ pub(crate) async fn submit(mut args: Box<SubmitArgs>) -> Result<Exit, Failure> {
         return Err(Failure::new(Exit::Invalid, message));
     }
 
-    for warning in &compiled.warnings {
-        say(&format!("{warning}\n"));
-    }
     // The workers write raw samples, so those outputs are part of the job. `Persistent` means that
     // the workers and their files outlive the test.
     samples::attach_to_test(&outs, &mut compiled, samples::WorkerLifetime::Persistent)?;
-    if !args.outputs.quiet {
-        // The note points out workflows whose iterations are multiplied by their VUs.
-        crate::console::iteration_note::announce(&compiled.plan);
-    }
+    print_notes(&args, &compiled);
 
     let api = gate::api(&args.gate);
     let job = gate::submit(&api, compiled).await?;
@@ -96,6 +102,78 @@ pub(crate) async fn submit(mut args: Box<SubmitArgs>) -> Result<Exit, Failure> {
     }
     // A new job takes a moment to reach all gates, so "unknown job" is retried for this timeout.
     watching::watch_job(&api, job, PROPAGATION_TIMEOUT, view, outs, baseline, script.as_ref()).await
+}
+
+async fn run_suite(args: &SubmitArgs) -> Result<Exit, Failure> {
+    let suite_args = SuiteArgs {
+        sources: &args.sources,
+        load: &args.load,
+        outputs: &args.outputs,
+        single_test_flags: &[],
+    };
+    let series = JobSeries::new(gate::api(&args.gate));
+    suite::run(&suite_args, PermanentCluster { args, series }).await
+}
+
+/// Runs each test of a suite as a job.
+struct PermanentCluster<'a> {
+    args: &'a SubmitArgs,
+    series: JobSeries,
+}
+
+impl SuiteLocation for PermanentCluster<'_> {
+    fn prepare_test(&self, test: &mut Test, outs: &[files::Out]) -> Result<(), Failure> {
+        request_resources(self.args, &mut test.compiled.plan.run)?;
+        check_script_flags(self.args, test.script.as_ref())?;
+        samples::attach_to_test(outs, &mut test.compiled, samples::WorkerLifetime::Persistent)
+    }
+
+    async fn run_test(
+        &mut self,
+        NextTest { test, outs, baseline, view }: NextTest,
+        signals: &mut Signals,
+        result: &mut Option<JobResult>,
+    ) -> Result<Exit, Failure> {
+        let Test { compiled, script, locustfile } = test;
+        print_notes(self.args, &compiled);
+        let job = self.series.submit(compiled, suite::interrupt_before_start(signals)).await?;
+        say(&job.to_string());
+
+        let api = self.series.api();
+        let code = ClientCode { script, locustfile };
+        let mut ended = RunOutcome::default();
+        let watch = watching::watch_attended_job(api, job, view, outs, baseline, code, &mut ended);
+        // The suite's own listener must keep its signal, so that the remaining tests do not start.
+        let exit = tokio::select! {
+            exit = Box::pin(watch) => exit,
+            () = until_stop_is_overdue(Signals::new()?) => {
+                let message = format!("interrupted, but {job} has not ended and may continue");
+                Err(Failure::new(Exit::Interrupted, message))
+            }
+        };
+
+        let exit = exit.map(|exit| ended.exit(exit));
+        *result = ended.result;
+        exit
+    }
+}
+
+/// The second signal stops a job at once. If that has no effect, the cluster is down, and the user
+/// should not have to kill this process and lose the suite's results.
+async fn until_stop_is_overdue(mut signals: Signals) {
+    signals.next().await;
+    signals.next().await;
+    tokio::time::sleep(STOP_TIMEOUT).await;
+}
+
+fn print_notes(args: &SubmitArgs, compiled: &Compiled) {
+    for warning in &compiled.warnings {
+        say(&format!("{warning}\n"));
+    }
+    if !args.outputs.quiet {
+        // The note points out workflows whose iterations are multiplied by their VUs.
+        crate::console::iteration_note::announce(&compiled.plan);
+    }
 }
 
 /// Writes `--cores` and `--workers` into the plan.

@@ -20,7 +20,8 @@ pub(crate) struct GateArgs {
     /// API token. Prefer the environment variable: other users of the machine can see flags
     #[arg(long, value_name = "TOKEN", env = "HYPERSCALE_TOKEN", hide_env_values = true)]
     pub(crate) api_token: Option<String>,
-    /// Time for which a command that follows a job tries to reach a gate again
+    /// Time for which a command that follows a job tries to reach a gate again. Suites and
+    /// capacity searches also wait this long for the cluster to accept their next job
     #[arg(long, value_name = "DURATION", env = "HYPERSCALE_RECONNECT_FOR", default_value = "5m",
           value_parser = values::duration, hide_short_help = true)]
     pub(crate) reconnect_for: Duration,

@@ -27,7 +27,8 @@ use crate::outputs::samples;
 use crate::outputs::stream::Streaming;
 use crate::running::follow::{self, FollowOutcome};
 use crate::running::reach;
-use crate::running::search::Searcher;
+use crate::running::search::{SearchFindings, SearchReport, Searcher, TrialNodes};
+use crate::running::series::JobSeries;
 use crate::system::browser;
 use crate::system::signals::Signals;
 
@@ -114,18 +115,21 @@ impl<P: Platform> TemporaryCluster<P> {
         &mut self,
         searcher: &Searcher,
         display: ProgressStyle,
-    ) -> Result<JobResult, Failure> {
+    ) -> Result<SearchReport, Failure> {
         let first = searcher.first();
         let api = unless_interrupted(self.start(&first, display), &mut Signals::new()?).await?;
-        let submit = async |trial| gate::submit(&api, trial).await;
-        self.until_result(searcher.run(&api, submit)).await
+
+        let mut findings = SearchFindings::default();
+        let trials = searcher.run(TrialNodes::Cluster(JobSeries::new(api)), &mut findings);
+        let end = self.until_result(Box::pin(trials)).await;
+        findings.report(end)
     }
 
     /// Waits for a result, or fails if the nodes are lost. Then removes the workers.
-    async fn until_result(
+    async fn until_result<T>(
         &mut self,
-        result: impl Future<Output = Result<JobResult, Failure>>,
-    ) -> Result<JobResult, Failure> {
+        result: impl Future<Output = Result<T, Failure>>,
+    ) -> Result<T, Failure> {
         let result = tokio::select! {
             result = result => result?,
             cause = until_lost(&mut self.platform, log_line) => {

@@ -54,6 +54,27 @@ pub(crate) async fn watch_locust_job(
     locustfile: Option<Locustfile>,
     ended: &mut RunOutcome,
 ) -> Result<Exit, Failure> {
+    let code = ClientCode { script: None, locustfile };
+    Box::pin(watch_attended_job(api, job, viewing, outs, baseline, code, ended)).await
+}
+
+/// The code of a test that runs on this machine: a script's summary, or Locust's coordinator.
+pub(crate) struct ClientCode {
+    pub(crate) script: Option<Script>,
+    pub(crate) locustfile: Option<Locustfile>,
+}
+
+/// Watches a job that was just submitted, and stops it on an interrupt. `ended` receives the
+/// result, even if showing it fails.
+pub(crate) async fn watch_attended_job(
+    api: &Api,
+    job: JobId,
+    viewing: ViewOptions,
+    outs: Vec<files::Out>,
+    baseline: Option<Baseline>,
+    ClientCode { script, locustfile }: ClientCode,
+    ended: &mut RunOutcome,
+) -> Result<Exit, Failure> {
     let attendant = locustfile.map(Attendant::begin).transpose()?;
     if let Some(attendant) = &attendant {
         attendant.relay().connect(api, job);
@@ -68,7 +89,7 @@ pub(crate) async fn watch_locust_job(
         conclude_locustfile(result, ended.locust_code, ended.command, HistoryLocation::Gate(api))
             .await;
     }
-    show(api, result, viewing, &outs, baseline, None).await
+    show(api, result, viewing, &outs, baseline, script.as_ref()).await
 }
 
 /// Shows a job's progress and feeds the live outputs until it ends. Returns its result, or `None`

@@ -202,6 +202,8 @@ pub enum SearchEnd {
     TimeLimit,
     /// The user stopped it.
     Stopped,
+    /// An error ended it, such as a long outage of the cluster.
+    Error,
 }
 
 impl Search {

@@ -89,7 +89,8 @@ pub fn end_search(result: &mut JobResult, search: &Search, end: SearchEnd) {
         | SearchEnd::NotRecovered
         | SearchEnd::Disturbed
         | SearchEnd::TimeLimit
-        | SearchEnd::Stopped => (Verdict::Inconclusive, Some(capacity.text.clone())),
+        | SearchEnd::Stopped
+        | SearchEnd::Error => (Verdict::Inconclusive, Some(capacity.text.clone())),
     };
     (summary.status, summary.cause) = match end {
         SearchEnd::Stopped => ("cancelled".to_owned(), Some(capacity.text.clone())),
@@ -99,6 +100,17 @@ pub fn end_search(result: &mut JobResult, search: &Search, end: SearchEnd) {
     // The findings are about the last trial, which says nothing about the limit.
     summary.findings.clear();
     summary.capacity = Some(capacity);
+}
+
+/// Like [`end_search`], for a search that cannot continue because of an error.
+pub fn abandon_search(result: &mut JobResult, search: &Search, error: &str) {
+    end_search(result, search, SearchEnd::Error);
+
+    let summary = &mut result.summary;
+    if let Some(capacity) = &mut summary.capacity {
+        capacity.text = format!("{}. The error: {error}", capacity.text);
+        summary.inconclusive = Some(capacity.text.clone());
+    }
 }
 
 /// Replaces the verdict and the thresholds of a job with those of its evaluation as a trial.
@@ -203,6 +215,7 @@ fn describe_search(search: &Search, bounds: Bounds<'_>, ended: Option<SearchEnd>
         SearchEnd::Disturbed => format!("Trials do not count: {last_reason}; before, {so_far}"),
         SearchEnd::TimeLimit => format!("The time limit ended the search; {so_far}"),
         SearchEnd::Stopped => format!("The search was stopped; {so_far}"),
+        SearchEnd::Error => format!("An error ended the search; {so_far}"),
     }
 }
 

@@ -85,7 +85,7 @@ pub use crate::account::{
 pub use crate::annotations::{Annotation, AnnotationContent, RunOutcome, notes_as_events};
 pub use crate::breakdown::{ServerTiming, SlowView};
 pub use crate::capacity::overload::{OverloadMonitor, TrialProgress};
-pub use crate::capacity::{conclude_trial, end_search, exact_rate, trial_text};
+pub use crate::capacity::{abandon_search, conclude_trial, end_search, exact_rate, trial_text};
 pub use crate::charts::planned::script_tags;
 pub use crate::charts::schedule::{ScaleChange, Schedule};
 pub use crate::charts::{

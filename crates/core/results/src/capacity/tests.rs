@@ -238,6 +238,23 @@ fn refusals_that_go_on_are_no_backlog_although_latency_falls() {
 }
 
 #[test]
+fn an_abandoned_search_keeps_its_trials_and_is_inconclusive() {
+    let mut result = Queue::new(4, 90.0, 1).search(9.0, 50.0, 900.0);
+    let search = conclude_trial(&mut result).unwrap();
+
+    abandon_search(&mut result, &search, "no datacenter is reachable");
+
+    let capacity = capacity_of(&result);
+    assert_eq!(capacity.ended, Some(SearchEnd::Error));
+    assert_eq!(capacity.trials.len(), search.trials.len());
+    assert_eq!(result.summary.verdict, Verdict::Inconclusive);
+    assert_eq!(
+        result.summary.inconclusive.unwrap(),
+        "An error ended the search; the target sustained 50/s. The error: no datacenter is reachable"
+    );
+}
+
+#[test]
 fn a_trial_without_data_fails_no_rate() {
     let mut result = Queue::new(4, 90.0, 1).search(0.3, 50.0, 900.0);
     result.summary.capacity = None;

@@ -10,16 +10,16 @@ use hyperscale_loader::Test;
 use hyperscale_report::{Suite, SuiteTest};
 use hyperscale_results::JobResult;
 
-use super::{RunArgs, prepare_location};
 use crate::console::print::{print, say};
 use crate::exit::{Exit, Failure};
+use crate::flags::load::LoadArgs;
+use crate::flags::outputs::OutputArgs;
 use crate::input::source;
 use crate::input::suite_files::SuiteFiles;
 use crate::outputs::baseline::Baseline;
 use crate::outputs::ending::ViewOptions;
 use crate::outputs::files::{self, Out, SUITE_KINDS};
 use crate::outputs::row_paths;
-use crate::running::runner;
 use crate::system::signals::Signals;
 
 /// The kinds of outputs of which each test gets a file of its own.
@@ -27,6 +27,53 @@ const KINDS_PER_TEST: [&str; 10] = [
     "failures", "html", "csv", "steps", "errors", "requests", "jsonl", "live-csv", "k6-json",
     "k6-csv",
 ];
+
+/// The arguments that `run` and `submit` have in common.
+pub(crate) struct SuiteArgs<'a> {
+    pub(crate) sources: &'a [String],
+    pub(crate) load: &'a LoadArgs,
+    pub(crate) outputs: &'a OutputArgs,
+    /// The command's own flags that a suite refuses, each with whether it is given.
+    pub(crate) single_test_flags: &'a [(&'a str, bool)],
+}
+
+/// Where the tests of a suite run.
+pub(crate) trait SuiteLocation {
+    /// Adapts a test to this location, or refuses it. This is a part of its compilation.
+    fn prepare_test(&self, _test: &mut Test, _outs: &[Out]) -> Result<(), Failure> {
+        Ok(())
+    }
+
+    /// Runs a test, and shows its result. `result` receives that result, even if showing it fails.
+    async fn run_test(
+        &mut self,
+        next: NextTest,
+        signals: &mut Signals,
+        result: &mut Option<JobResult>,
+    ) -> Result<Exit, Failure>;
+}
+
+/// The test whose turn has come.
+pub(crate) struct NextTest {
+    pub(crate) test: Test,
+    pub(crate) outs: Vec<Out>,
+    pub(crate) baseline: Option<Baseline>,
+    pub(crate) view: ViewOptions,
+}
+
+/// Returns the only test that the arguments name, or `None` if they are a suite.
+pub(crate) fn single_source(sources: &[String]) -> Option<&str> {
+    match sources {
+        [source] if !Path::new(source).is_dir() => Some(source),
+        _ => None,
+    }
+}
+
+/// Waits for a signal, and returns the failure of a test that has not started by then.
+pub(crate) async fn interrupt_before_start(signals: &mut Signals) -> Failure {
+    signals.next().await;
+    Failure::new(Exit::Interrupted, "interrupted before its start")
+}
 
 /// A test of the suite that has not run yet.
 struct Member {
@@ -64,12 +111,15 @@ impl OutFlags {
 }
 
 /// Runs all tests, even after one has failed. After an interrupt, the rest are listed as not run.
-pub(super) async fn run(args: &RunArgs) -> Result<Exit, Failure> {
+pub(crate) async fn run(
+    args: &SuiteArgs<'_>,
+    location: impl SuiteLocation,
+) -> Result<Exit, Failure> {
     refuse_flags(args)?;
     let out_flags = OutFlags::split(&args.outputs.outs);
     let suite_outs = files::parse(&out_flags.for_suite)?;
-    let SuiteFiles { tests, skipped } = SuiteFiles::find(&args.sources, &args.load)?;
-    let members = compile(args, tests, &out_flags)?;
+    let SuiteFiles { tests, skipped } = SuiteFiles::find(args.sources, args.load)?;
+    let members = compile(args, &location, tests, &out_flags)?;
 
     refuse_shared_files(&suite_outs, &members)?;
     for member in &members {
@@ -79,6 +129,7 @@ pub(super) async fn run(args: &RunArgs) -> Result<Exit, Failure> {
 
     let mut runner = SuiteRunner {
         args,
+        location,
         out_flags,
         is_stdout_taken: suite_outs.iter().any(Out::is_stdout),
         signals: Signals::new()?,
@@ -90,8 +141,9 @@ pub(super) async fn run(args: &RunArgs) -> Result<Exit, Failure> {
 }
 
 /// Runs the tests, and collects their results.
-struct SuiteRunner<'a> {
-    args: &'a RunArgs,
+struct SuiteRunner<'a, L> {
+    args: &'a SuiteArgs<'a>,
+    location: L,
     out_flags: OutFlags,
     /// An output of the suite goes to standard output, so the summaries must not.
     is_stdout_taken: bool,
@@ -101,7 +153,7 @@ struct SuiteRunner<'a> {
     exits: Vec<Exit>,
 }
 
-impl SuiteRunner<'_> {
+impl<L: SuiteLocation> SuiteRunner<'_, L> {
     async fn run_all(&mut self, members: Vec<Member>) {
         let count = members.len();
         for (number, member) in (1..).zip(members) {
@@ -131,29 +183,17 @@ impl SuiteRunner<'_> {
         result: &mut Option<JobResult>,
     ) -> Result<Exit, Failure> {
         let args = self.args;
-        let (mut test, outs) = match member.test {
+        let (test, outs) = match member.test {
             Some(test) => (test, member.outs),
-            None => compile_one(args, &member.file, &self.out_flags)?,
+            None => compile_one(args, &self.location, &member.file, &self.out_flags)?,
         };
         // If the flags ask for it, each test is compared with its own baseline run in the history.
-        let baseline = Baseline::of(&args.outputs, Some(&test.compiled.plan))?;
+        let baseline = Baseline::of(args.outputs, Some(&test.compiled.plan))?;
 
-        // No stale output files are passed here. The suite has removed them at its start, but only
-        // for the tests that it could compile then. For a local run without `--force`, this also
-        // checks that the target responds, which can take a while.
-        let location = tokio::select! {
-            location = prepare_location(args, &mut test, &[]) => location?,
-            () = self.signals.next() => {
-                return Err(Failure::new(Exit::Interrupted, "interrupted before its start"));
-            }
-        };
-        // Only `--dry-run` yields no location, and `refuse_flags` has rejected that flag.
-        let Some(location) = location else { return Ok(Exit::Passed) };
-
-        let mut view = ViewOptions::from(&args.outputs);
+        let mut view = ViewOptions::from(args.outputs);
         view.is_stdout_taken = self.is_stdout_taken;
-        let opens_web_ui = false;
-        Box::pin(runner::run(location, baseline, test, view, &outs, opens_web_ui, result)).await
+        let next = NextTest { test, outs, baseline, view };
+        self.location.run_test(next, &mut self.signals, result).await
     }
 
     /// Adds a test to the summary, with an error message unless its result explains its exit code.
@@ -187,21 +227,18 @@ impl SuiteRunner<'_> {
 }
 
 /// Rejects the flags that only make sense for a single test.
-fn refuse_flags(args: &RunArgs) -> Result<(), Failure> {
+fn refuse_flags(args: &SuiteArgs<'_>) -> Result<(), Failure> {
     // In `--baseline main.json`, without `=`, the file is parsed as a second test.
     let is_result = |file: &String| file.ends_with(".json") && args.outputs.compares();
     if let Some(file) = args.sources.iter().find(|file| is_result(file)) {
         return Err(invalid(format!("to compare with a file, write --baseline={file}")));
     }
 
-    let single_test_flags = [
-        ("--debug", args.debug),
-        ("--open", args.open),
-        ("--dry-run", args.platform.dry_run),
+    let shared_flags = [
         ("--baseline=FILE", args.outputs.baseline_file().is_some()),
         ("--summary-export", args.load.script.summary_export.is_some()),
     ];
-    match single_test_flags.iter().find(|(_, is_given)| *is_given) {
+    match args.single_test_flags.iter().chain(&shared_flags).find(|(_, is_given)| *is_given) {
         Some((flag, _)) => Err(invalid(format!("{flag} is for one test, not for a suite"))),
         None => Ok(()),
     }
@@ -213,14 +250,15 @@ fn kind_of(out: &str) -> &str {
 
 /// Compiles all tests, so that a mistake in the last one does not wait for the load of the others.
 fn compile(
-    args: &RunArgs,
+    args: &SuiteArgs<'_>,
+    location: &impl SuiteLocation,
     tests: Vec<String>,
     out_flags: &OutFlags,
 ) -> Result<Vec<Member>, Failure> {
     let mut members: Vec<Member> = Vec::new();
     let mut failures: Vec<Failure> = Vec::new();
     for file in tests {
-        match compile_one(args, &file, out_flags) {
+        match compile_one(args, location, &file, out_flags) {
             Ok((test, outs)) => {
                 // The test may have read an old version of a file that an earlier test will save.
                 let mut must_wait = members.iter().any(Member::has_unknown_outputs);
@@ -250,11 +288,12 @@ fn compile(
 }
 
 fn compile_one(
-    args: &RunArgs,
+    args: &SuiteArgs<'_>,
+    location: &impl SuiteLocation,
     file: &str,
     out_flags: &OutFlags,
 ) -> Result<(Test, Vec<Out>), Failure> {
-    let mut test = source::load_test(file, &args.load)?;
+    let mut test = source::load_test(file, args.load)?;
 
     // As for one test, the command line takes precedence.
     test.compiled
@@ -263,6 +302,7 @@ fn compile_one(
     let own: Vec<String> =
         out_flags.per_test.iter().map(|out| out_flag_for_test(out, file)).collect();
     let outs = row_paths::outputs_for(&own, &mut test.compiled, file)?;
+    location.prepare_test(&mut test, &outs)?;
     Ok((test, outs))
 }
 

@@ -1,0 +1,125 @@
+//! Submits the jobs of a suite or a search, and waits out the cluster's outages between them.
+
+use std::collections::BTreeSet;
+use std::pin::pin;
+use std::time::Duration;
+
+use hyperscale_api::{Cancellation, JobView};
+use hyperscale_client::{Api, ApiError, Resubmission, SubmitAttempt};
+use hyperscale_model::JobId;
+use hyperscale_results::{duration, plain};
+use hyperscale_yaml::Compiled;
+use tokio::time::{sleep, timeout};
+
+use crate::console::print::say;
+use crate::exit::Failure;
+use crate::gate;
+
+/// The wait for a cluster that is not known to work. A wrong address must fail soon, and so must
+/// the remaining tests of a suite after one of them has waited in vain.
+const SHORT_WAIT: Duration = Duration::from_secs(5);
+
+/// How long a command that has to stop still waits for a response from the cluster.
+pub(crate) const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Jobs that run one after another on the cluster of a gate.
+pub(crate) struct JobSeries {
+    api: Api,
+    /// The cluster has accepted a job, and no wait has been in vain since then.
+    is_known_to_work: bool,
+}
+
+impl JobSeries {
+    pub(crate) const fn new(api: Api) -> Self {
+        Self { api, is_known_to_work: false }
+    }
+
+    pub(crate) const fn api(&self) -> &Api {
+        &self.api
+    }
+
+    /// Submits the next job as soon as the cluster takes it. If `stop` completes first, this
+    /// returns its failure.
+    pub(crate) async fn submit(
+        &mut self,
+        test: Compiled,
+        stop: impl Future<Output = Failure>,
+    ) -> Result<JobId, Failure> {
+        gate::announce_uploads(&test)?;
+        let mut submission =
+            Resubmission::new(&self.api, test.plan, test.blobs, test.secrets, self.wait_max())
+                .map_err(|error| gate::not_submitted(&error))?;
+
+        let outcome = Box::pin(self.repeat_submission(&mut submission, stop)).await;
+        if outcome.is_err() && submission.may_have_started() {
+            say(&format!(
+                "warning: the cluster may have accepted the job; check with `hyperscale jobs{}`",
+                self.api.as_flag()
+            ));
+        }
+        outcome
+    }
+
+    const fn wait_max(&self) -> Duration {
+        if self.is_known_to_work { self.api.reconnect_for() } else { SHORT_WAIT }
+    }
+
+    async fn repeat_submission(
+        &mut self,
+        submission: &mut Resubmission,
+        stop: impl Future<Output = Failure>,
+    ) -> Result<JobId, Failure> {
+        let mut stop = pin!(stop);
+        let mut shown_reasons = BTreeSet::new();
+
+        loop {
+            let mut attempt = pin!(submission.attempt());
+            let outcome = tokio::select! {
+                outcome = &mut attempt => outcome,
+                failure = &mut stop => {
+                    // The request may be on its way, and its job must not run unattended.
+                    let response = timeout(STOP_TIMEOUT, attempt).await;
+                    if let Ok(Ok(SubmitAttempt::Accepted(job))) = response {
+                        cancel_job(&self.api, job, true).await;
+                    }
+                    return Err(failure);
+                }
+            };
+
+            let (reason, pause) = match outcome {
+                Ok(SubmitAttempt::Postponed { reason, pause }) => (reason.to_string(), pause),
+                Ok(SubmitAttempt::Accepted(job)) => {
+                    self.is_known_to_work = true;
+                    return Ok(job);
+                }
+                Err(error) => {
+                    // An immediate refusal is about the test, and says nothing about the cluster.
+                    self.is_known_to_work &= shown_reasons.is_empty();
+                    return Err(gate::not_submitted(&error));
+                }
+            };
+
+            // This is printed even with --quiet, because the wait would look like a hang.
+            if shown_reasons.insert(reason.clone()) {
+                let limit = duration(self.wait_max());
+                say(&format!("waiting for the cluster, for up to {limit}: {}", plain(&reason)));
+            }
+            tokio::select! {
+                () = sleep(pause) => {}
+                failure = &mut stop => return Err(failure),
+            }
+        }
+    }
+}
+
+/// Cancels a job, gracefully or `now`. Returns whether a gate has confirmed that, and otherwise
+/// tells the user.
+pub(crate) async fn cancel_job(api: &Api, job: JobId, now: bool) -> bool {
+    let path = format!("/jobs/{job}/cancel");
+    let cancellation = Cancellation { workflow: None, now };
+    let response = timeout(STOP_TIMEOUT, api.post::<JobView>(&path, &cancellation)).await;
+
+    let Err(error) = response.unwrap_or(Err(ApiError::Silent)) else { return true };
+    say(&format!("cannot stop {job}, which may run to its end: {error}"));
+    false
+}
