@@ -38,6 +38,7 @@ use std::os::unix::net::UnixStream;
 use clap::{CommandFactory as _, Parser, Subcommand};
 use hyperscale_model::Role;
 
+use crate::console::ignored_gate::IgnoredBy;
 use crate::exit::{EXIT_CODES, Exit, Failure};
 use crate::flags::gate::{JobArgs, ListArgs, WatchArgs};
 use crate::flags::global::{ConfigArgs, LogArgs};
@@ -160,6 +161,15 @@ impl Command {
             Self::Submit(args) => args.load.note_aliases(line),
             Self::Plan(args) => args.load.note_aliases(line),
             _ => {}
+        }
+    }
+
+    /// Returns why the command runs a test without the gate that the user may have configured.
+    pub(crate) fn gate_ignored_by(&self) -> Option<IgnoredBy> {
+        match self {
+            Self::Run(_) => Some(IgnoredBy::Run),
+            Self::Capacity(args) if args.platform.on.is_some() => Some(IgnoredBy::Platform),
+            _ => None,
         }
     }
 

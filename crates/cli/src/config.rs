@@ -18,6 +18,7 @@ use hyperscale_outputs::redact_credentials;
 use crate::commands::Args;
 use crate::config::file::{File, Position};
 use crate::console::groups::with_groups;
+use crate::console::ignored_gate::GATE_VARIABLE;
 use crate::console::usage::is_test;
 use crate::exit::{Exit, Failure};
 
@@ -146,6 +147,8 @@ pub(crate) struct ParsedArgs {
     command: String,
     /// The settings that this command has.
     effective: Vec<EffectiveSetting>,
+    /// A warning, if a gate is configured but the command sends load without it.
+    pub(crate) gate_warning: Option<String>,
 }
 
 #[derive(Debug)]
@@ -181,7 +184,9 @@ pub(crate) fn parse(
     let args = Args::from_arg_matches(&matches).map_err(ParseError::Usage)?;
     let selected = SelectedCommand::find(&root, &matches);
     let effective = selected.effective_settings(&sources);
-    Ok(ParsedArgs { args, command: selected.full_name, effective })
+    let ignored_gate = args.command.gate_ignored_by().zip(sources.gate_setting());
+    let gate_warning = ignored_gate.map(|(ignored_by, setting)| ignored_by.warning(&setting));
+    Ok(ParsedArgs { args, command: selected.full_name, effective, gate_warning })
 }
 
 /// The sources of settings other than flags. A flag's ID in clap is the key of its setting.
@@ -199,6 +204,15 @@ impl Sources<'_> {
 
         let values = self.file.as_ref()?.values(arg.get_id().as_str())?;
         Some(values.iter().map(OsString::from).collect())
+    }
+
+    /// Names the variable or the line of the file that sets a gate, even if the command has no flag
+    /// for it.
+    fn gate_setting(&self) -> Option<String> {
+        if (self.variables)(GATE_VARIABLE).is_some_and(|gate| !gate.is_empty()) {
+            return Some(GATE_VARIABLE.to_owned());
+        }
+        Some(format!("the gate in {}", self.file.as_ref()?.position("gate")?))
     }
 
     /// Returns where a flag that is absent from the command line gets its value.

@@ -1,6 +1,7 @@
 //! What the command line prints, apart from results.
 
 pub(crate) mod groups;
+pub(crate) mod ignored_gate;
 pub(crate) mod iteration_note;
 pub(crate) mod job_line;
 pub(crate) mod k6_log;

@@ -39,7 +39,7 @@ use std::process::ExitCode;
 
 use crate::commands::Command;
 use crate::config::ParseError;
-use crate::console::print::print;
+use crate::console::print::{print, say};
 use crate::console::{logging, run_help, usage};
 use crate::exit::Failure;
 
@@ -77,6 +77,10 @@ fn run_as_hyperscale(line: &[OsString]) -> Result<ExitCode, Failure> {
     if parsed.args.config.print_config {
         print(parsed.settings_as_toml().trim_end())?;
         return Ok(ExitCode::SUCCESS);
+    }
+
+    if let Some(warning) = &parsed.gate_warning {
+        say(warning);
     }
 
     let mut args = parsed.args;

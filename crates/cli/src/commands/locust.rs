@@ -9,6 +9,7 @@ use clap::{CommandFactory as _, Parser as _};
 use hyperscale_loader::Test;
 use hyperscale_locust::{Invocation, LoadError, Locustfile, RunSettings};
 
+use crate::console::ignored_gate::IgnoredBy;
 use crate::console::print::{ProgressStyle, print, say};
 use crate::console::style::disables_colors;
 use crate::exit::{Exit, Failure};
@@ -177,6 +178,8 @@ async fn run(
 
     // `--on` takes precedence over a gate, which may come from `HYPERSCALE_GATE`.
     if args.platform.on.is_some() || args.gate.gate.is_empty() {
+        IgnoredBy::Platform.warn_of_variable();
+
         // Like Locust, this command starts even if the target does not respond.
         let is_forced = true;
         let location =

@@ -399,3 +399,34 @@ fn credentials_are_neither_in_the_help_nor_in_the_printed_settings() {
         assert!(shown.contains("HYPERSCALE_TOKEN") && !shown.contains("s3cret"), "{line}: {shown}");
     }
 }
+
+#[test]
+fn only_a_command_that_ignores_the_configured_gate_warns() {
+    let gate = [("HYPERSCALE_GATE", "127.0.0.1:7780")];
+    let cases = [
+        ("run test.yaml", true),
+        ("capacity test.yaml --max-rate 9 --on kubernetes", true),
+        ("capacity test.yaml --max-rate 9", false),
+        ("submit first.yaml second.yaml", false),
+    ];
+
+    for (line, warns) in cases {
+        let words: Vec<&str> = line.split(' ').collect();
+
+        assert_eq!(parsed(&words, &gate).gate_warning.is_some(), warns, "{line}");
+        assert_eq!(parsed(&words, &[]).gate_warning, None, "{line}");
+    }
+}
+
+#[test]
+fn run_warns_of_a_gate_in_the_configuration_file() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("client.toml");
+    std::fs::write(&path, "gate = ['127.0.0.1:7780']").unwrap();
+
+    let run = parsed(&["run", "test.yaml", "--config", path.to_str().unwrap()], &[]);
+
+    let warning = run.gate_warning.unwrap();
+    assert!(warning.contains("client.toml:1:"), "{warning}");
+    assert!(warning.contains("`hyperscale submit --watch`"), "{warning}");
+}

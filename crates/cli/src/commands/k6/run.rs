@@ -9,6 +9,7 @@ use hyperscale_loader::Test;
 use hyperscale_yaml::Compiled;
 
 use super::{load, outs, usage};
+use crate::console::ignored_gate::IgnoredBy;
 use crate::console::k6_log::{Format, K6Log};
 use crate::console::print::{ProgressStyle, say};
 use crate::exit::{Exit, Failure};
@@ -71,6 +72,7 @@ pub(super) async fn run(matches: &ArgMatches, mut settings: Settings) -> Result<
     if !own.gate.gate.is_empty() {
         return Box::pin(run_at_gate(&own, compiled, &script, outs, view)).await;
     }
+    IgnoredBy::K6Run.warn_of_variable();
 
     // Like k6, this command starts even if the target does not respond.
     let is_forced = true;
