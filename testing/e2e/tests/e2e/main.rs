@@ -26,6 +26,7 @@ mod exchanges;
 mod failover_gaps;
 mod failover_cleanup;
 mod failover_placement;
+mod failover_commands;
 mod faults;
 mod first_hour;
 mod gates;
