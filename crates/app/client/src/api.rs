@@ -37,6 +37,13 @@ const NOTICEABLE_PAUSE: Duration = Duration::from_secs(3);
 /// Default time for which a client keeps reconnecting while no gate serves its job.
 const RECONNECT_FOR: Duration = Duration::from_secs(30);
 
+/// A gate responds within a minute, if only with an error. One that takes longer is frozen or cut
+/// off, although its system may still accept connections.
+const RESPONSE_WAIT: Duration = Duration::from_secs(90);
+
+/// Uploads get more time, which is enough at this many bytes per second.
+const UPLOAD_RATE_MIN: u64 = 8 << 10;
+
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
 
 /// A client for one or several gates of a cluster, each of which can serve every request.
@@ -261,6 +268,7 @@ impl Api {
         let address = &self.resolve(address).await?;
         let host = address.strip_prefix("https://").unwrap_or(address);
         let stream = self.connect(address).await?;
+        let wait = RESPONSE_WAIT + Duration::from_secs(body.len() as u64 / UPLOAD_RATE_MIN);
 
         let mut request = Request::builder()
             .method(method)
@@ -276,8 +284,9 @@ impl Api {
         let request =
             request.body(body).map_err(|error| ApiError::Unreadable(error.to_string()))?;
 
-        // Connecting has a timeout, but this wait for the response has none.
-        let response = control::send(stream, request).await?;
+        let response = tokio::time::timeout(wait, control::send(stream, request))
+            .await
+            .map_err(|_elapsed| ApiError::NoResponse(wait))??;
         if response.status().is_success() {
             return Ok(response);
         }
@@ -446,6 +455,22 @@ mod tests {
         let jobs: Vec<String> = api.get("/jobs").await.unwrap();
 
         assert_eq!((jobs.len(), server.requests().len()), (0, 3 + 1));
+    }
+
+    #[tokio::test]
+    async fn a_request_to_a_frozen_gate_ends() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let api = Api::new(vec![listener.local_addr().unwrap().to_string()], None);
+        let freeze = async {
+            let (stream, _) = listener.accept().await.unwrap();
+            stream.peek(&mut [0]).await.unwrap();
+            tokio::time::pause();
+            stream
+        };
+
+        let (jobs, _open_stream) = tokio::join!(api.get::<Vec<String>>("/jobs"), freeze);
+
+        assert_eq!(jobs.unwrap_err().to_string(), "the gate has not responded for 90 s");
     }
 
     #[tokio::test]

@@ -26,6 +26,8 @@ pub enum ApiError {
     Broken(#[from] hyper::Error),
     #[error("the gate has been silent for {} s", SILENCE_MAX.as_secs())]
     Silent,
+    #[error("the gate has not responded for {} s", .0.as_secs())]
+    NoResponse(Duration),
     #[error("the gate's response cannot be read: {0}")]
     Unreadable(String),
     #[error("{}", .0.detail)]
@@ -60,7 +62,7 @@ impl ApiError {
             | Self::Authority { .. }
             | Self::Unreachable { .. }
             | Self::Broken(_)
-            | Self::Silent
+            | Self::Silent | Self::NoResponse(_)
             | Self::Unreadable(_) => ErrorClass::Permanent,
         }
     }
@@ -68,7 +70,7 @@ impl ApiError {
     /// Whether the same request may succeed later or at another gate.
     pub fn is_transient(&self) -> bool {
         match self {
-            Self::Unreachable { .. } | Self::Broken(_) | Self::Silent => true,
+            Self::Unreachable { .. } | Self::Broken(_) | Self::Silent | Self::NoResponse(_) => true,
             Self::Authority { .. } | Self::Unreadable(_) => false,
             Self::Refused(problem) => problem.is_transient(),
         }
