@@ -942,3 +942,49 @@ fn a_workflow_whose_requests_were_all_cut_has_no_failures() {
 
     assert!(!UnjudgedFailures::of(&totals).are_many(&job.plan, &totals));
 }
+
+/// A job whose only threshold is the one that the compiler adds for a `fail` step.
+fn with_implicit_threshold(load: &str, failures: u32) -> Job {
+    let failing = sample::plan(
+        "target: http://127.0.0.1
+workflows:
+  w:
+    load: { vus: 1, duration: 1s }
+    steps: [{ get: / }, { fail: broken }]",
+    );
+    let mut job = Job::healthy(load, P95, "");
+    job.plan.thresholds = failing.thresholds;
+
+    let series = job.series("failed_iterations", MetricKind::Rate, &[]);
+    for iteration in 0..1_000 {
+        job.recorders[0].record(series, Duration::ZERO, f64::from(iteration < failures));
+    }
+    job
+}
+
+#[test]
+fn a_small_loss_makes_only_a_written_limit_on_failed_iterations_inconclusive() {
+    let job = || with_implicit_threshold(STEADY, 0).unreported((50.0, 51.0), WorkerLost, 5);
+    let mut written = job();
+    written.plan.thresholds[0].filter.tags.clear();
+
+    assert_eq!(job().state(), "held");
+    assert_eq!(written.assess().doubt, Some(Doubt::Unreported(5)));
+}
+
+#[test]
+fn a_failover_at_the_peak_does_not_make_an_implicit_threshold_inconclusive() {
+    let job = |cause| with_implicit_threshold(RAMP, 0).missing(0, (92.0, 98.0), cause, 250);
+
+    assert_eq!(job(WorkerLost).state(), "held");
+    assert!(matches!(job(NoFreeVu).assess().doubt, Some(Doubt::MissingPeak(..))));
+}
+
+#[test]
+fn a_large_loss_and_real_failures_count_for_an_implicit_threshold() {
+    let large_loss = with_implicit_threshold(STEADY, 0).missing(0, (0.0, 40.0), WorkerLost, 200);
+    let failure = with_implicit_threshold(STEADY, 1).unreported((50.0, 51.0), WorkerLost, 5);
+
+    assert!(matches!(large_loss.assess().doubt, Some(Doubt::Missing(..))));
+    assert_eq!(failure.state(), "failed");
+}
