@@ -55,6 +55,7 @@ mod core_pool;
 mod event;
 mod forecast;
 mod gap;
+mod home_cores;
 mod interface;
 mod job_time;
 mod leader;

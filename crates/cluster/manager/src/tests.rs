@@ -28,6 +28,7 @@ use crate::state::{Applied, Entry};
 
 mod dependencies;
 mod handover;
+mod home_cores;
 mod leadership;
 mod sharing;
 mod stops;

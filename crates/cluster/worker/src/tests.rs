@@ -66,6 +66,7 @@ fn assignment(number: u32, cores: u32) -> Assignment {
         window: Duration::from_secs(1),
         datacenter: DatacenterId::from("eu"),
         ancestor_attempts: 0,
+        home: None,
     }
 }
 

@@ -37,6 +37,10 @@ pub struct Policies {
     pub time_base: TimeBase,
     /// The number of cores over which the VUs are spread.
     pub core_spread: CoreSpread,
+    /// The test divides its data among the processes with which it starts. Each of them is
+    /// replaced by exactly one process with the same VUs, and the load never spreads.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_processes: bool,
 
     /// The runtime records requests, iterations, groups, and VUs as series under k6's names, such
     /// as `http_req_duration`. These series have no `step` tag.

@@ -10,7 +10,7 @@ use hyperscale_model::{
     Abort, AttemptId, BlobHash, DatacenterId, DeltaSeq, Fence, NodeId, OwnHealth, Version,
 };
 use hyperscale_plan::expr::Value;
-use hyperscale_plan::{Capabilities, Context, LoadSteering, RowLease, Secrets, Slice};
+use hyperscale_plan::{Capabilities, Context, HomeCores, LoadSteering, RowLease, Secrets, Slice};
 use serde::{Deserialize, Serialize};
 
 use crate::{DrawReport, ProcessIdentity, Revision, Usage};
@@ -130,6 +130,9 @@ pub struct Assignment {
     /// If the shard was split from other shards, the number of attempts that those had.
     #[serde(rename = "forerunners", default)]
     pub ancestor_attempts: u32,
+    /// The cores on which the shard began, if the plan keeps its processes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub home: Option<HomeCores>,
     /// Its lease of unique rows.
     pub rows: RowLease,
     /// The pause and scaling state of its load.

@@ -24,6 +24,7 @@ mod http_metrics;
 mod init;
 mod metadata;
 mod meters;
+mod moves;
 mod op;
 mod operations;
 mod protocol_call;

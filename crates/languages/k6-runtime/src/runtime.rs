@@ -6,7 +6,8 @@ use std::pin::Pin;
 use std::rc::Rc;
 
 use hyperscale_engine::{
-    Behavior, Flow, Policy, Program, Run, Runtime, RuntimeError, Sampler, SavedVu, Spawner, Vu,
+    Behavior, Flow, MoveEffects, Policy, Program, Run, Runtime, RuntimeError, Sampler, SavedVu,
+    Spawner, Vu,
 };
 use hyperscale_expr::EvalError;
 use hyperscale_metrics::{SampledTest, SeriesKey};
@@ -19,6 +20,7 @@ use crate::call::call_script;
 use crate::error::SourceError;
 use crate::host::ScriptVu;
 use crate::init::prepare_script;
+use crate::moves::move_effects;
 use crate::op::ScriptOp;
 use crate::samples::{self, whole_script};
 use crate::source::Sources;
@@ -78,6 +80,10 @@ impl Program for ScriptOp {
 
     fn prepare_vu(&self, mut vu: Vu) -> Pin<Box<dyn Future<Output = Option<SavedVu>> + '_>> {
         Box::pin(async move { Some(prepare_script(&mut vu, self).await? as SavedVu) })
+    }
+
+    fn move_effects(&self, _run: &Run) -> MoveEffects {
+        move_effects(self.source.bundle.modules.values().map(|module| &*module.code))
     }
 
     fn dropped_counters(&self, run: &Run) -> Vec<SeriesKey> {

@@ -23,25 +23,38 @@ use crate::supervisor::supervise;
 /// A longer line of Python's output is split.
 const LOG_LINE_BYTES_MAX: u64 = 16 << 10;
 
+/// The user classes of a core share a process if they have the same key.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct ProcessKey {
+    job: JobId,
+    home: Option<String>,
+}
+
 thread_local! {
     /// The processes of this core, which is one thread.
-    static HOSTS: RefCell<BTreeMap<JobId, Weak<PythonHost>>> =
+    static HOSTS: RefCell<BTreeMap<ProcessKey, Weak<PythonHost>>> =
         const { RefCell::new(BTreeMap::new()) };
 }
 
-/// The process of the run's job on this core. The first user class starts it.
+/// The process for the run's users on this core. The first user class starts it.
 pub(crate) fn host_for(run: &Rc<Run>, task: &LocustStep) -> Result<Rc<PythonHost>, LaunchError> {
     HOSTS.with_borrow_mut(|hosts| {
         hosts.retain(|_, host| host.upgrade().is_some_and(|host| host.phase() < Phase::Ending));
-        let job = run.work.attempt.shard.job;
-        if let Some(host) = hosts.get(&job).and_then(Weak::upgrade) {
+        let key = ProcessKey { job: run.work.attempt.shard.job, home: home_name(run) };
+        if let Some(host) = hosts.get(&key).and_then(Weak::upgrade) {
             return Ok(host);
         }
 
         let host = start_host(run, task)?;
-        hosts.insert(job, Rc::downgrade(&host));
+        hosts.insert(key, Rc::downgrade(&host));
         Ok(host)
     })
+}
+
+/// Names the core on which the run's users began, if the test keeps its processes. The coordinator
+/// gives all processes with the same name the same `worker_index`.
+fn home_name(run: &Run) -> Option<String> {
+    run.work.home.map(|home| format!("{}/{}", home.allocation, run.lane))
 }
 
 fn start_host(run: &Rc<Run>, task: &LocustStep) -> Result<Rc<PythonHost>, LaunchError> {
@@ -74,6 +87,7 @@ fn spawn_python(
     let mut settings = launch.settings;
     let entries = settings.as_object_mut().ok_or(LaunchError::NoSettings)?;
     entries.extend(private.as_object().cloned().unwrap_or_default());
+    entries.insert("home".to_owned(), home_name(run).into());
 
     // Python writes either to the worker's standard output, or through a pipe to the test's log.
     // Only a local test of `hyperscale locust` shares the standard output.

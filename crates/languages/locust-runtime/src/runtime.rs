@@ -6,7 +6,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use hyperscale_engine::{
-    ExternalProcess, Lifecycle, Policy, Program, Run, Runtime, RuntimeError, SavedVu, Spawner, Vu,
+    ExternalProcess, Lifecycle, MoveEffects, Policy, Program, Run, Runtime, RuntimeError, SavedVu,
+    Spawner, Vu,
 };
 use hyperscale_locust::Place;
 use hyperscale_net::clock;
@@ -75,6 +76,11 @@ impl Program for ClassProgram {
 
     fn lifecycle(&self) -> Lifecycle {
         Lifecycle { has_start: true, has_close: true, has_requests: true, ..Lifecycle::default() }
+    }
+
+    fn move_effects(&self, _run: &Run) -> MoveEffects {
+        let warnings = vec!["Python's variables do not move, so they may have repeated data"];
+        MoveEffects { warnings, ..MoveEffects::default() }
     }
 
     fn external_process(&self) -> Option<&dyn ExternalProcess> {

@@ -34,7 +34,7 @@ pub struct Launch {
     pub place: Place,
     /// Whether processes write to the worker's standard output, and not to the test's log.
     pub shares_output: bool,
-    /// Only Python reads these.
+    /// The settings for Python.
     pub settings: Value,
 }
 

@@ -179,6 +179,7 @@ fn apply_locust_rules(plan: &mut Plan, test: &Description) {
     plan.stated_policies = Some(Policies {
         runs_until_stopped: !test.has_end,
         short_ramp: test.short_ramp,
+        keeps_processes: test.launch.settings["reads_worker_index"] == true,
         ..locustfile_policies()
     });
     plan.needs.insert(Capabilities::PYTHON);

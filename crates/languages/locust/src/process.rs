@@ -26,7 +26,7 @@ const MODULES: &[(&str, &str)] = modules!(
     "__init__" "boot" "client" "config_files" "coordinator" "description" "direct" "errors" "failures" "fast_path"
     "first" "frames" "guard" "install" "link" "options" "package" "patches" "post" "python_clients"
     "recording" "responses" "runners" "schedule" "shared_state" "statistics" "stream" "uploads"
-    "users" "worker"
+    "users" "worker" "worker_indexes"
 );
 /// Python writes its stack here when it crashes, or is asked to.
 const STACK_FILE: &str = "stack.txt";

@@ -18,6 +18,7 @@ mod control_flow;
 mod error;
 mod failures;
 mod interpreter;
+mod moves;
 mod oauth;
 mod pages;
 mod partial_setup;

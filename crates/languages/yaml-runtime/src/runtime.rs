@@ -4,7 +4,8 @@ use std::pin::Pin;
 use std::rc::Rc;
 
 use hyperscale_engine::{
-    Behavior, Flow, Lifecycle, Program, Run, Runtime, RuntimeError, SavedVu, Spawner, Vu,
+    Behavior, Flow, Lifecycle, MoveEffects, Program, Run, Runtime, RuntimeError, SavedVu, Spawner,
+    Vu,
 };
 use hyperscale_plan::RuntimeName;
 use hyperscale_runtime_support::{ScriptFunction, ScriptLanguage};
@@ -55,6 +56,10 @@ impl Program for CompiledWorkflow {
             has_stop: !self.teardown.is_empty(),
             has_requests: self.has_requests,
         }
+    }
+
+    fn move_effects(&self, run: &Run) -> MoveEffects {
+        crate::moves::move_effects(run.plan(), run.workflow())
     }
 
     fn vus_to_prepare(&self, run: &Run) -> u64 {

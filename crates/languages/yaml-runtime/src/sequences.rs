@@ -67,11 +67,7 @@ impl Sequences {
         };
 
         let drawn = calls.into_keys().map(|name| (name, AtomicU64::new(0))).collect();
-        // Attempts are numbered from 1. If this shard was split from others, their attempts have
-        // used up ranges too.
-        let earlier_attempts =
-            u64::from(work.attempt.number.0 + work.ancestor_attempts).saturating_sub(1);
-        let first = earlier_attempts * NUMBERS_PER_ATTEMPT;
+        let first = work.earlier_attempts() * NUMBERS_PER_ATTEMPT;
         Self { drawn, by_iteration, slice, outer, is_divided, first }
     }
 

@@ -50,6 +50,8 @@ mod http2;
 mod lifecycle;
 #[path = "load/logs.rs"]
 mod logs;
+#[path = "load/moves.rs"]
+mod moves;
 #[path = "load/outcomes.rs"]
 mod outcomes;
 #[path = "load/protocols.rs"]
@@ -252,6 +254,7 @@ fn work(plan: Plan, cores: u32) -> Work {
         window: Duration::from_millis(100),
         datacenter: DatacenterId::from("local"),
         ancestor_attempts: 0,
+        home: None,
     }
 }
 

@@ -17,7 +17,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hyperscale_net::clock;
-use hyperscale_plan::Slice;
 use tokio::task::yield_now;
 
 use crate::error::{ExecutionError, PrepareError};
@@ -32,7 +31,7 @@ use crate::schedule::executor;
 use crate::schedule::pool::StartPoint;
 use crate::vu::Vu;
 use crate::vu::behavior::SavedVu;
-use crate::work::{RunEnd, Stop, Work};
+use crate::work::{Lane, RunEnd, Stop, Work};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
@@ -59,7 +58,7 @@ pub(crate) struct Attempt {
 impl Attempt {
     pub(crate) fn new(
         work: Arc<Work>,
-        slice: Slice,
+        lane: Lane,
         shared: Shared,
         core_state: &Rc<CoreState>,
         runtimes: Runtimes,
@@ -68,7 +67,7 @@ impl Attempt {
         let runtime = runtime_for(runtimes, workflow).ok_or(PrepareError::UnknownLanguage)?;
         let policy = runtime.policy(workflow);
 
-        let mut run = Run::new(work, slice, policy, shared, core_state)?;
+        let mut run = Run::new(work, lane, policy, shared, core_state)?;
         let program = runtime.load(&run).map_err(PrepareError::Runtime)?;
         run.lifecycle = program.lifecycle();
         run.sampler = Sampler::for_attempt(&run.work, policy, |test| program.describe(&run, test));

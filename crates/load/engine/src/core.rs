@@ -124,31 +124,43 @@ pub(crate) async fn serve(
 ) {
     let runtimes = config.runtimes;
     let core_state = Rc::new(new_core_state(core, config, bodies, events.clone()));
-    let mut attempts: BTreeMap<AttemptId, Rc<Attempt>> = BTreeMap::new();
+    let mut attempts: AttemptsByLane = BTreeMap::new();
 
     while let Some(command) = commands.recv().await {
         attempts.retain(|_, running| !running.is_over());
         match command {
-            Command::Prepare { work, slice, shared } => {
+            Command::Prepare { work, lanes, shared } => {
                 let attempt = work.attempt;
-                let secrets = work.secrets.clone();
-                let error = match Attempt::new(work, slice, shared, &core_state, runtimes) {
-                    Ok(created) => {
-                        let created = Rc::new(created);
-                        attempts.insert(attempt, Rc::clone(&created));
-                        tokio::task::spawn_local(created.prepare());
-                        continue;
-                    }
-                    Err(error) => error,
-                };
+                for lane in lanes {
+                    let number = lane.number;
+                    let created = Attempt::new(
+                        Arc::clone(&work),
+                        lane,
+                        shared.clone(),
+                        &core_state,
+                        runtimes,
+                    );
+                    let error = match created.map(Rc::new) {
+                        Ok(created) => {
+                            attempts.insert((attempt, number), Rc::clone(&created));
+                            tokio::task::spawn_local(created.prepare());
+                            continue;
+                        }
+                        Err(error) => error,
+                    };
 
-                let message = CoreMessage::Unprepared(secrets.mask(&error.to_string()));
-                if events.send(CoreEvent { core, attempt, message }).await.is_err() {
-                    return; // The receiver is gone: the process is exiting.
+                    let message = CoreMessage::Unprepared(work.secrets.mask(&error.to_string()));
+                    if events
+                        .send(CoreEvent { core, lane: number, attempt, message })
+                        .await
+                        .is_err()
+                    {
+                        return; // The receiver is gone: the process is exiting.
+                    }
                 }
             }
             Command::Start { attempt, times } => {
-                if let Some(running) = attempts.get(&attempt) {
+                for running in lanes_of(&attempts, attempt) {
                     let running = Rc::clone(running);
                     tokio::task::spawn_local(running.drive(times));
                 }
@@ -157,7 +169,7 @@ pub(crate) async fn serve(
             Command::Lease { until } => core_state.lease.renew(until),
             // The test's coordinator addresses the external processes that run its VUs.
             Command::FromCoordinator { job, bytes } => {
-                for (attempt, running) in &attempts {
+                for ((attempt, _), running) in &attempts {
                     if attempt.shard.job == job {
                         running.deliver(&bytes);
                     }
@@ -165,29 +177,35 @@ pub(crate) async fn serve(
             }
             // The user has paused, resumed, or scaled the load.
             Command::Steer { attempt, steering } => {
-                if let Some(running) = attempts.get(&attempt) {
+                for running in lanes_of(&attempts, attempt) {
                     running.run.steer((*steering).clone());
                 }
             }
             // The supply of unique data rows or shared iterations has changed.
             Command::Rows { attempt, batches, supply } => {
-                if let Some(running) = attempts.get(&attempt) {
+                for running in lanes_of(&attempts, attempt) {
                     running.run.on_rows(&batches, supply);
                 }
             }
             // Another attempt continues the load from the load time `at`. This one ends by `by`.
             Command::HandOver { attempt, at, by } => {
-                if let Some(running) = attempts.get(&attempt) {
+                for running in lanes_of(&attempts, attempt) {
                     running.run.hand_over(at, by);
                 }
             }
             Command::Stop { attempt, stop, by } => {
-                if let Some(running) = attempts.get(&attempt) {
+                for running in lanes_of(&attempts, attempt) {
                     running.stop(stop, by).await;
                 }
             }
         }
     }
+}
+
+type AttemptsByLane = BTreeMap<(AttemptId, usize), Rc<Attempt>>;
+
+fn lanes_of(attempts: &AttemptsByLane, id: AttemptId) -> impl Iterator<Item = &Rc<Attempt>> {
+    attempts.range((id, 0)..=(id, usize::MAX)).map(|(_, running)| running)
 }
 
 fn new_core_state(

@@ -21,7 +21,7 @@ use crate::messages::{Command, CoreEvent, CoreMessage, Shared, StartTimes};
 use crate::progress::Progress;
 use crate::runtime::{Runtimes, runtime_for};
 use crate::schedule::draws::Draws;
-use crate::work::{RunEnd, Stop, Work};
+use crate::work::{Lane, RunEnd, Stop, Work};
 use crate::{core, progress};
 
 /// Result of [`Engine::detect_lost_cores`].
@@ -90,26 +90,25 @@ impl Engine {
     /// Prepares an attempt. Returns false if one of its cores no longer accepts commands.
     pub fn prepare(&mut self, work: Work) -> bool {
         let attempt = work.attempt;
-        let cores = self.cores_for(&work);
-        let slices = work.slice.split_evenly(cores.len());
+        let lanes_by_core = self.lanes_by_core(&work);
         let draws = Draws::for_attempt(&work).map(Arc::new);
         let shared = Shared { draws: draws.clone(), ..Shared::default() };
 
         let workflow = work.plan.workflow(work.workflow());
         let has_fixed_count = workflow.is_some_and(|workflow| workflow.load.iterations().is_some());
         let running = RunningAttempt {
-            cores: cores.clone(),
+            cores: lanes_by_core.keys().copied().collect(),
             draws,
             iterations: has_fixed_count.then_some(0),
             progress: Arc::clone(&shared.progress),
         };
         self.attempts.insert(attempt, running);
-        self.merger.expect(attempt, &cores);
+        self.merger.expect(attempt, lanes_by_core.values().flatten().map(|lane| lane.number));
 
         let work = Arc::new(work);
-        for (core, slice) in cores.into_iter().zip(slices) {
+        for (core, lanes) in lanes_by_core {
             let command =
-                Command::Prepare { work: Arc::clone(&work), slice, shared: shared.clone() };
+                Command::Prepare { work: Arc::clone(&work), lanes, shared: shared.clone() };
             if !self.send_to_core(core, command) {
                 return false;
             }
@@ -117,16 +116,28 @@ impl Engine {
         true
     }
 
-    /// Returns the cores that get VUs of an attempt. A core without VUs could not send its share of
-    /// the load, so it is left out.
-    fn cores_for(&self, work: &Work) -> Vec<u32> {
-        let Some(workflow) = work.plan.workflow(work.workflow()) else { return work.cores.clone() };
-        let runtime = runtime_for(self.runtimes, workflow);
-        let policy = runtime.map(|runtime| runtime.policy(workflow)).unwrap_or_default();
+    /// Divides an attempt into lanes, and assigns them to its cores. A lane without VUs could not
+    /// send its share of the load, so it is left out.
+    fn lanes_by_core(&self, work: &Work) -> BTreeMap<u32, Vec<Lane>> {
+        let workflow = work.plan.workflow(work.workflow());
+        let policy = workflow
+            .and_then(|workflow| Some(runtime_for(self.runtimes, workflow)?.policy(workflow)))
+            .unwrap_or_default();
 
-        let mut cores = policy.cores_in_order(work);
-        cores.truncate(policy.useful_cores(&work.slice, &workflow.load, cores.len()));
-        cores
+        let mut numbers = policy.lanes_in_order(work);
+        if let Some(workflow) = workflow {
+            numbers.truncate(policy.useful_cores(&work.slice, &workflow.load, numbers.len()));
+        }
+
+        // The core depends only on the lane's number, so workflows that shared a core still do.
+        let slices = work.slice.split_evenly(numbers.len());
+        let mut lanes = BTreeMap::<u32, Vec<Lane>>::new();
+        for (number, slice) in numbers.into_iter().zip(slices) {
+            if let Some(&core) = work.cores.iter().cycle().nth(number) {
+                lanes.entry(core).or_default().push(Lane { number, slice });
+            }
+        }
+        lanes
     }
 
     /// Starts a prepared attempt after `start_in`. At that moment, the job time is `job_elapsed`,

@@ -69,7 +69,7 @@ pub use crate::engine::{Engine, LostCores};
 pub use crate::error::RuntimeError;
 pub use crate::merger::AttemptUpdate;
 pub use crate::messages::CoreEvent;
-pub use crate::policy::{Lifecycle, Policy};
+pub use crate::policy::{Lifecycle, MoveEffects, Policy};
 pub use crate::progress::Progress;
 pub use crate::record::iteration_series::{FailedBy, flow_series};
 pub use crate::record::sampler::{Sampler, Try, in_sample_unit, milliseconds, sample_unit};

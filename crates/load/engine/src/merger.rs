@@ -1,7 +1,8 @@
 //! Merges the messages of an attempt's cores into updates about the whole attempt.
 //!
 //! Cores report the same window at slightly different times. So a window waits here until every
-//! core has reported it or a later one, or has ended.
+//! core has reported it or a later one, or has ended. A core with several lanes reports each of
+//! them separately, and counts as that many cores here.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,8 +28,8 @@ struct AttemptMerger {
     /// The most severe end among the cores that have ended.
     end: RunEnd,
     published: BTreeMap<String, Value>,
-    /// For each core, the first window to which it may still add, or [`NO_MORE_WINDOWS`].
-    next_windows: BTreeMap<u32, u64>,
+    /// For each lane, the first window to which it may still add, or [`NO_MORE_WINDOWS`].
+    next_windows: BTreeMap<usize, u64>,
     /// The windows to which some core may still add, by their number.
     waiting: BTreeMap<u64, WindowStats>,
     /// The waiting windows for which a core has reported its VUs.
@@ -70,15 +71,15 @@ pub enum AttemptUpdate {
 }
 
 impl Merger {
-    /// Expects an attempt on these cores.
-    pub(crate) fn expect(&mut self, attempt: AttemptId, cores: &[u32]) {
+    /// Expects an attempt with these lanes.
+    pub(crate) fn expect(&mut self, attempt: AttemptId, lanes: impl Iterator<Item = usize>) {
         let merger = AttemptMerger {
             prepared_cores: 0,
             is_refused: false,
             ended_cores: 0,
             end: RunEnd::Finished,
             published: BTreeMap::new(),
-            next_windows: cores.iter().map(|&core| (core, 0)).collect(),
+            next_windows: lanes.map(|lane| (lane, 0)).collect(),
             waiting: BTreeMap::new(),
             with_vus: BTreeSet::new(),
             ended_vus: BTreeMap::new(),
@@ -93,7 +94,7 @@ impl Merger {
 
     /// Merges a message from a core, and returns the updates that result.
     pub(crate) fn merge(&mut self, event: CoreEvent) -> Vec<AttemptUpdate> {
-        let CoreEvent { core, attempt, message } = event;
+        let CoreEvent { core, lane, attempt, message } = event;
         let Some(merger) = self.attempts.get_mut(&attempt) else { return Vec::new() };
 
         let mut updates = Vec::new();
@@ -101,7 +102,7 @@ impl Merger {
             CoreMessage::Prepared => updates.extend(merger.on_prepared()),
             CoreMessage::Unprepared(reason) => updates.extend(merger.on_unprepared(reason)),
             CoreMessage::Window { window, stats, ended_vus } => {
-                merger.on_window(core, window, *stats, ended_vus);
+                merger.on_window(lane, window, *stats, ended_vus);
                 merger.release_complete_windows(&mut updates);
             }
             CoreMessage::ToCoordinator(bytes) => {
@@ -109,10 +110,10 @@ impl Merger {
             }
             CoreMessage::RowsWanted => updates.push(AttemptUpdate::RowsWanted),
             CoreMessage::Ended { end, published, .. } => {
-                merger.on_ended(core, end, published);
+                merger.on_ended(lane, end, published);
                 merger.release_complete_windows(&mut updates);
 
-                // `next_windows` has one entry for each core of the attempt.
+                // `next_windows` has one entry for each lane of the attempt.
                 if merger.ended_cores == merger.next_windows.len()
                     && let Some(AttemptMerger { end, published, .. }) =
                         self.attempts.remove(&attempt)
@@ -154,9 +155,9 @@ impl AttemptMerger {
         Some(AttemptUpdate::Unprepared(reason))
     }
 
-    fn on_window(&mut self, core: u32, window: u64, stats: WindowStats, ended_vus: Option<u32>) {
+    fn on_window(&mut self, lane: usize, window: u64, stats: WindowStats, ended_vus: Option<u32>) {
         let next = if stats.is_last { NO_MORE_WINDOWS } else { window + 1 };
-        let first_unreported = self.next_windows.insert(core, next).unwrap_or(window);
+        let first_unreported = self.next_windows.insert(lane, next).unwrap_or(window);
 
         if let Some(vus) = ended_vus {
             *self.ended_vus.entry(first_unreported).or_default() += vus;
@@ -171,8 +172,8 @@ impl AttemptMerger {
         }
     }
 
-    fn on_ended(&mut self, core: u32, end: RunEnd, published: BTreeMap<String, Value>) {
-        self.next_windows.insert(core, NO_MORE_WINDOWS);
+    fn on_ended(&mut self, lane: usize, end: RunEnd, published: BTreeMap<String, Value>) {
+        self.next_windows.insert(lane, NO_MORE_WINDOWS);
         self.ended_cores += 1;
         if severity(&end) > severity(&self.end) {
             self.end = end;
@@ -226,18 +227,18 @@ mod tests {
         let shard = ShardId { job, part, workflow: WorkflowIndex(0), shard: ShardIndex(0) };
         let attempt = AttemptId { shard, number: AttemptNumber(1) };
         let mut windows = Merger::default();
-        windows.expect(attempt, &[0, 1]);
+        windows.expect(attempt, 0..2);
         let report = |window, vus, ended_vus| {
             let stats = Box::new(WindowStats { vus, ..WindowStats::default() });
             CoreMessage::Window { window, stats, ended_vus }
         };
         let mut joined = Vec::new();
-        for (core, (whole, last)) in (0..).zip(cores) {
+        for (lane, (whole, last)) in (0..).zip(cores) {
             let end = RunEnd::Finished;
             let ended = CoreMessage::Ended { end, published: BTreeMap::new(), stop: None };
             let whole = whole.iter().map(|&window| report(window, 1, None));
             for message in whole.chain([report(last, 0, Some(1)), ended]) {
-                for update in windows.merge(CoreEvent { core, attempt, message }) {
+                for update in windows.merge(CoreEvent { core: 0, lane, attempt, message }) {
                     if let AttemptUpdate::Window(window, stats) = update {
                         joined.push((window, stats.vus));
                     }

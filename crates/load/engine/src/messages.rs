@@ -8,12 +8,12 @@ use std::time::{Duration, Instant};
 use hyperscale_metrics::{RowBudget, WindowStats};
 use hyperscale_model::{AttemptId, JobId};
 use hyperscale_plan::expr::Value;
-use hyperscale_plan::{Batch, LoadSteering, Slice, Supply};
+use hyperscale_plan::{Batch, LoadSteering, Supply};
 
 use crate::progress;
 use crate::schedule::draws::Draws;
 use crate::schedule::iterations::Iterations;
-use crate::work::{RunEnd, Stop, Work};
+use crate::work::{Lane, RunEnd, Stop, Work};
 
 /// State shared by the cores of an attempt.
 #[derive(Debug, Clone, Default)]
@@ -45,7 +45,7 @@ pub(crate) struct StartTimes {
 /// A command to a core. The methods of [`Engine`](crate::Engine) describe their effects.
 #[derive(Debug, Clone)]
 pub(crate) enum Command {
-    Prepare { work: Arc<Work>, slice: Slice, shared: Shared },
+    Prepare { work: Arc<Work>, lanes: Vec<Lane>, shared: Shared },
     Start { attempt: AttemptId, times: StartTimes },
     Lease { until: Instant },
     FromCoordinator { job: JobId, bytes: Vec<u8> },
@@ -59,6 +59,7 @@ pub(crate) enum Command {
 #[derive(Debug)]
 pub struct CoreEvent {
     pub(crate) core: u32,
+    pub(crate) lane: usize,
     pub(crate) attempt: AttemptId,
     pub(crate) message: CoreMessage,
 }

@@ -38,16 +38,16 @@ pub struct Policy {
 }
 
 impl Policy {
-    /// The cores of an attempt, in the order in which they get VUs.
-    pub(crate) fn cores_in_order(&self, work: &Work) -> Vec<u32> {
-        let mut cores = work.cores.clone();
+    /// The lanes of an attempt, in the order in which they get VUs.
+    pub(crate) fn lanes_in_order(&self, work: &Work) -> Vec<usize> {
+        let mut lanes: Vec<usize> = (0..work.lane_count()).collect();
         if self.assigns_vus_round_robin {
             let earlier = work.plan.workflows.iter().take(work.workflow().0.into());
             let earlier_vus: u64 =
                 earlier.map(|workflow| work.slice.count(workflow.load.vus_max().into())).sum();
-            cores.rotate_left(usize::try_from(earlier_vus).unwrap_or(0) % work.cores.len().max(1));
+            lanes.rotate_left(usize::try_from(earlier_vus).unwrap_or(0) % work.lane_count().max(1));
         }
-        cores
+        lanes
     }
 
     /// The number of cores, out of `cores`, that would have VUs to run.
@@ -63,7 +63,7 @@ impl Policy {
     /// shares sum to it and none has more than its load.
     pub(crate) fn done_before(&self, work: &Work, slice: &Slice, workflow: &Workflow) -> u64 {
         let Some(total) = workflow.load.iterations_of(&work.slice) else { return 0 };
-        let cores = self.useful_cores(&work.slice, &workflow.load, work.cores.len());
+        let cores = self.useful_cores(&work.slice, &workflow.load, work.lane_count());
 
         // Rounding the running total, instead of each core's part, makes the parts add up exactly.
         let done = u128::from(work.iterations_done.min(total));
@@ -97,4 +97,14 @@ pub struct Lifecycle {
     pub has_stop: bool,
     /// Iterations are meant to send requests, so one that sends none counts as idle.
     pub has_requests: bool,
+}
+
+/// What it means for a test that its VUs start again after a move, without their state.
+#[derive(Debug, Clone, Default)]
+pub struct MoveEffects {
+    /// The test treats iteration 0 specially, typically to log in. Its VUs could not work without
+    /// that iteration, so they repeat this one number.
+    pub needs_iteration_zero: bool,
+    /// Each of these clauses becomes a warning about data that may be repeated or skipped.
+    pub warnings: Vec<&'static str>,
 }

@@ -48,8 +48,9 @@ use crate::run::vu_counts::VuCounts;
 use crate::schedule::draws::NoRows;
 use crate::schedule::iterations::Iterations;
 use crate::schedule::lease::Lease;
+use crate::schedule::numbering::Numbering;
 use crate::vu::control::Control;
-use crate::work::{Stop, Work};
+use crate::work::{Lane, Stop, Work};
 
 /// Creates the scraper for an endpoint, with the clients of a core.
 pub type NewScraper = fn(&Scrape, &Protocols) -> Box<dyn Scraper>;
@@ -88,6 +89,8 @@ pub struct Run {
     pub work: Arc<Work>,
     /// This core's share of the load.
     pub slice: Slice,
+    /// The position of this core among those of the attempt, or of its [home](Work::home).
+    pub lane: usize,
     pub(crate) policy: Policy,
     pub(crate) lifecycle: Lifecycle,
     shared: Shared,
@@ -111,6 +114,7 @@ pub struct Run {
     pub(crate) iterations_done: u64,
     has_fixed_count: bool,
     pub(crate) iterations: Arc<Iterations>,
+    pub(crate) numbering: Cell<Numbering>,
     /// VUs of an arrival rate that wait for an iteration.
     pub(crate) idle: RefCell<Vec<Rc<Control>>>,
     pub(crate) handover: Cell<Option<Handover>>,
@@ -129,15 +133,16 @@ pub struct Run {
 }
 
 impl Run {
-    /// Creates the state for the core that runs `slice`. The caller sets `lifecycle` and `sampler`
+    /// Creates the state for the core that runs `lane`. The caller sets `lifecycle` and `sampler`
     /// afterward, because they depend on the program, which needs a run to be loaded.
     pub(crate) fn new(
         work: Arc<Work>,
-        slice: Slice,
+        lane: Lane,
         policy: Policy,
         shared: Shared,
         core_state: &Rc<CoreState>,
     ) -> Result<Self, PrepareError> {
+        let Lane { number: lane, slice } = lane;
         let plan = &work.plan;
         let workflow = plan.workflow(work.workflow()).ok_or(PrepareError::UnknownWorkflow)?;
         let protocols = new_protocols(&work, policy, core_state)?;
@@ -162,6 +167,7 @@ impl Run {
 
         Ok(Self {
             slice,
+            lane,
             policy,
             lifecycle: Lifecycle::default(),
             renews_cookies: protocols.renews_cookies(workflow.load.kind()),
@@ -176,6 +182,7 @@ impl Run {
             iterations_done,
             has_fixed_count: workflow.load.kind() == LoadKind::Iterations,
             iterations,
+            numbering: Cell::default(),
             idle: RefCell::default(),
             handover: Cell::new(None),
             changed: Notify::new(),
@@ -272,7 +279,12 @@ impl Run {
     }
 
     fn event(&self, message: CoreMessage) -> CoreEvent {
-        CoreEvent { core: self.core_state.core, attempt: self.work.attempt, message }
+        CoreEvent {
+            core: self.core_state.core,
+            lane: self.lane,
+            attempt: self.work.attempt,
+            message,
+        }
     }
 
     /// The plan of the job.

@@ -9,7 +9,7 @@ use hyperscale_metrics::{SampledTest, SeriesKey};
 use hyperscale_plan::{RuntimeName, Workflow};
 
 use crate::error::RuntimeError;
-use crate::policy::{Lifecycle, Policy};
+use crate::policy::{Lifecycle, MoveEffects, Policy};
 use crate::record::sampler::Sampler;
 use crate::run::Run;
 use crate::vu::Vu;
@@ -61,6 +61,11 @@ pub trait Program {
     /// preparation.
     fn prepare_vu(&self, _vu: Vu) -> Pin<Box<dyn Future<Output = Option<SavedVu>> + '_>> {
         Box::pin(std::future::ready(None))
+    }
+
+    /// Called before the load starts, if its VUs have run in an earlier attempt.
+    fn move_effects(&self, _run: &Run) -> MoveEffects {
+        MoveEffects::default()
     }
 
     /// Called for iterations that never start. The engine counts them as missing load.

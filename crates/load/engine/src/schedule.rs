@@ -11,6 +11,7 @@ pub(crate) mod executor;
 pub(crate) mod iterations;
 pub(crate) mod lease;
 mod looping;
+pub(crate) mod numbering;
 pub(crate) mod pool;
 mod recorded;
 pub(crate) mod starts;

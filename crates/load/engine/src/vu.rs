@@ -184,7 +184,7 @@ impl Vu {
         self.iteration.unsent = None;
 
         self.position.is_in_iteration = true;
-        self.position.iteration = self.begun;
+        self.position.iteration = run.numbering.get().vu_iteration(self.begun);
         self.position.row = row;
         self.position.draw = draw;
         self.random = SplitMix::new(run.seed_of(row, SEED_OF_ITERATION));
@@ -349,7 +349,7 @@ impl Vu {
 pub struct Position {
     /// The VU's number within the whole load, from 0.
     pub vu: u64,
-    /// The iteration's number within the VU, from 0.
+    /// The iteration's number within the VU, from 0. It skips ahead when the VU moves.
     pub iteration: u64,
     /// The iteration's number within the whole load, which selects its data rows.
     pub row: u64,

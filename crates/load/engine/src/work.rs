@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use hyperscale_metrics::SampleSink;
 use hyperscale_model::{Abort, AttemptId, BlobHash, DatacenterId, WorkflowIndex};
-use hyperscale_plan::{Context, LoadSteering, Plan, RowLease, Secrets, Slice};
+use hyperscale_plan::{Context, HomeCores, LoadSteering, Plan, RowLease, Secrets, Slice};
 
 /// One execution of a shard.
 #[derive(Debug, Clone)]
@@ -27,6 +27,8 @@ pub struct Work {
     pub load_sent: Duration,
     /// Number of attempts of the shards from which its shard was split.
     pub ancestor_attempts: u32,
+    /// The cores on which its shard began, if the plan keeps its processes.
+    pub home: Option<HomeCores>,
     /// The initial lease of unique rows.
     pub rows: RowLease,
     /// Initial pauses and scaling of its load.
@@ -49,6 +51,25 @@ impl Work {
     pub const fn workflow(&self) -> WorkflowIndex {
         self.attempt.shard.workflow
     }
+
+    /// The number of attempts that had its VUs before it, including those that never started.
+    #[must_use]
+    pub fn earlier_attempts(&self) -> u64 {
+        (u64::from(self.attempt.number.0) + u64::from(self.ancestor_attempts)).saturating_sub(1)
+    }
+
+    /// The number of lanes among which it may divide its VUs.
+    pub(crate) fn lane_count(&self) -> usize {
+        self.home.map_or(self.cores.len(), |home| usize::from(home.count).max(1))
+    }
+}
+
+/// A share of an attempt with its own executor and external process. Each core has one lane, unless
+/// the attempt has another number of cores than its [home](Work::home).
+#[derive(Debug, Clone)]
+pub(crate) struct Lane {
+    pub(crate) number: usize,
+    pub(crate) slice: Slice,
 }
 
 /// The kind of a stop. The load always ends by the stop's deadline, whatever the plan says.

@@ -23,6 +23,7 @@ mod event_loop;
 mod everyday;
 mod evidence;
 mod exchanges;
+mod failover_identity;
 mod faults;
 mod first_hour;
 mod gates;

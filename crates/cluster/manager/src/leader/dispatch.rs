@@ -118,6 +118,7 @@ impl Manager {
             // A shard has an origin if it continues a split shard or a lost datacenter. Counting
             // their attempts keeps its iteration numbers distinct from theirs.
             ancestor_attempts: shard.origin.map_or(0, |origin| origin.ancestor_attempts),
+            home: shard.home_cores(plan),
             rows,
             // The user's pauses and scaling, and the values that dependencies have published.
             steering: part.load_steering(id.shard.workflow),

@@ -239,7 +239,8 @@ impl Manager {
         // A slice can be subdivided only a limited number of times.
         let can_be_split =
             || slice.split_evenly(2).iter().all(|half| half.within(&part.rows).is_valid());
-        if !may_grow || !can_be_split() {
+        let keeps_processes = self.plans.get(&part.plan)?.policies().keeps_processes;
+        if !may_grow || keeps_processes || !can_be_split() {
             return None;
         }
 

@@ -17,6 +17,7 @@ use super::moves::Move;
 use super::workflow_view::WorkflowView;
 use crate::Manager;
 use crate::core_pool::{Claimant, CorePool, HeldAllocation};
+use crate::home_cores::place_with_same_home;
 use crate::placement::choose;
 use crate::state::{Attempt, Entry, Placement, Shard};
 
@@ -120,7 +121,10 @@ impl<'a> InterruptedShard<'a> {
             return Some(placements);
         }
 
-        Some(vec![self.replacement(pool)?])
+        let placement =
+            place_with_same_home(pool, self.view.plan, self.view.part, self.last_id.shard)
+                .or_else(|| self.replacement(pool))?;
+        Some(vec![placement])
     }
 
     /// Placements on up to `cores` cores, of which `added` are new; `None` if no core is free.

@@ -359,6 +359,7 @@ fn engine_work(preparation: Preparation) -> Work {
         iterations_done: assignment.iterations_done,
         load_sent: assignment.load_sent,
         ancestor_attempts: assignment.ancestor_attempts,
+        home: assignment.home,
         rows: assignment.rows,
         steering: assignment.steering,
         context: assignment.context,

@@ -9,13 +9,15 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use hyperscale_metrics::{
-    Aggregate, DatacenterFilter, DatacenterMetrics, LoadCause, Source, SparseHistogram, Stats,
-    StepName, StepStats, Threshold, ThresholdResult, Unit, evaluate, matches_any,
+    Aggregate, DatacenterFilter, DatacenterMetrics, LoadCause, Side, Source, SparseHistogram,
+    Stats, StepName, StepStats, Threshold, ThresholdResult, Unit, evaluate, matches_any,
 };
 use hyperscale_plan::Plan;
 
 use crate::account::counts_as_missing;
-use crate::threshold::{is_implicit_threshold, is_lower_bound, metric_source};
+use crate::threshold::{
+    is_implicit_threshold, is_lower_bound, is_request_name_guard, metric_source,
+};
 use crate::verdict::assessment::{Assessment, Doubt};
 use crate::verdict::load::{
     Missing, Profile, SentLoad, TimeRange, lowered_peak, missing_at_peak, missing_in_scope,
@@ -273,7 +275,9 @@ impl Evaluation<'_> {
         samples: &MetricSamples<'_>,
         profiles: &[Vec<Profile<'_>>],
     ) -> Option<Doubt> {
-        if metric_source(self.threshold) == Some(Source::Load) {
+        // Any lost iteration could have failed, so no lost worker would ever meet an implicit
+        // limit of zero failures. `max_missing` limits the loss instead.
+        if metric_source(self.threshold) == Some(Source::Load) || self.is_implicit() {
             return None;
         }
 
@@ -283,9 +287,7 @@ impl Evaluation<'_> {
             profiles.iter().flatten().map(|profile| profile.unreported(range, &counts)).sum();
         let lost = LostRequests { unreported, reported: self.reported_requests() };
 
-        let unanswered = if self.job.plan.policies().ignores_unanswered
-            || is_implicit_threshold(self.threshold)
-        {
+        let unanswered = if self.job.plan.policies().ignores_unanswered {
             Unanswered::Ignored
         } else {
             Unanswered::Counted
@@ -376,9 +378,11 @@ impl Evaluation<'_> {
         }
 
         let range = while_running(own, self.time_range().unwrap_or(TimeRange::WHOLE_TEST))?;
-        let missing = missing_at_peak(own, range, &counts_for_threshold)
+        let counts_at_own_peak = |cause| counts_for_threshold(cause) && self.spoils_peak(cause);
+        let counts_at_job_peak = |cause| counts_for_job(cause) && self.spoils_peak(cause);
+        let missing = missing_at_peak(own, range, &counts_at_own_peak)
             .filter(is_too_much)
-            .or_else(|| missing_at_peak(all, range, &counts_for_job).filter(is_too_much))?;
+            .or_else(|| missing_at_peak(all, range, &counts_at_job_peak).filter(is_too_much))?;
         Some(Doubt::MissingPeak(missing.share, missing.cause))
     }
 
@@ -400,6 +404,21 @@ impl Evaluation<'_> {
         let actual = while_running(own, TimeRange::WHOLE_TEST)?;
         let missing = lowered_peak(all, planned, actual)?;
         self.is_too_much(&missing).then_some(Doubt::MissingPeak(missing.share, missing.cause))
+    }
+
+    /// Whether a cause counts at a peak. An implicit threshold makes no claim about the peak, so a
+    /// short failover must not matter more there than at any other time.
+    fn spoils_peak(&self, cause: LoadCause) -> bool {
+        let is_failover = cause.description().side == Side::Cluster || cause.hides_requests();
+        !is_failover || !self.is_implicit()
+    }
+
+    /// Whether Hyperscale has added the threshold to the test.
+    fn is_implicit(&self) -> bool {
+        let plan = self.job.plan;
+        let index = plan.thresholds.iter().position(|threshold| threshold == self.threshold);
+        is_implicit_threshold(self.threshold)
+            || index.is_some_and(|index| is_request_name_guard(plan, index))
     }
 
     fn is_too_much(&self, missing: &Missing) -> bool {

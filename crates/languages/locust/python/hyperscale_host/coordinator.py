@@ -15,6 +15,7 @@ from locust import runners
 from . import options, post, statistics
 from .runners import Role
 from .schedule import Timeline
+from .worker_indexes import WorkerIndexes
 
 # If some load has no worker, the others begin this long after the last one has come.
 GATHER_S = 60
@@ -30,6 +31,7 @@ class Server(post.Post):
         self.tell_client = tell_client
         self.routes: dict[str, dict[str, Any]] = {}
         self.left: set[str] = set()
+        self.homes: dict[str, str] = {}
         self.has_sent_own = False
         self.too_late: set[str] = set()
 
@@ -52,10 +54,16 @@ class Server(post.Post):
             logger.warning("the message %r was not delivered, because its worker has ended", message.type)
 
     def recv_from_client(self) -> tuple[str, Any]:
-        """Locust would end the test with its last worker, but another one may continue the load."""
-        while (message := self.recv()).type == "quit":
-            self.left.add(message.node_id)
-        return message.node_id, message
+        while True:
+            message = self.recv()
+            if message.type == "quit":
+                # Locust would end the test with its last worker, but another one may continue the load.
+                self.left.add(message.node_id)
+            elif message.type == post.HOME:
+                # Locust would assign an index before it calls a handler.
+                self.homes[message.node_id] = message.data
+            else:
+                return message.node_id, message
 
 
 class Coordinator(Role):
@@ -76,6 +84,9 @@ class Coordinator(Role):
         self.exit_code = 0
         self.ending: tuple[int, str] | None = None
         self.counts: dict[str, int] = {}
+        self.indexes = WorkerIndexes(server.homes, self.has_vacated_index)
+        self.runner.get_worker_index = lambda client_id: self.indexes.index_of(client_id)
+        self.runner.worker_indexes = self.indexes.by_process
         self.runner.register_message(post.JOIN, self.on_join)
         self.runner.register_message(post.CLOCK, self.on_clock)
         self.runner.register_message(post.STOPPED, self.on_stopped)
@@ -87,8 +98,10 @@ class Coordinator(Role):
     def on_join(self, msg: Any, **_: Any) -> None:
         is_new, self.joined_at = msg.node_id not in self.shares, monotonic()
         self.shares[msg.node_id] = msg.data
+        # A process that was replaced before the start must not count beside its replacement.
+        latest = {self.indexes.index_of(worker): shares for worker, shares in self.shares.items()}
         placed: Counter[str] = Counter()
-        for name, here, _all in (share for shares in self.shares.values() for share in shares):
+        for name, here, _all in (share for shares in latest.values() for share in shares):
             placed[name] += here
         if self.is_running and is_new:
             if self.server.has_sent_own:
@@ -99,7 +112,7 @@ class Coordinator(Role):
 
     def begin(self) -> None:
         if not self.has_begun:
-            self.environment.parsed_options.expect_workers = len(self.shares)
+            self.environment.parsed_options.expect_workers = self.indexes.count
             super().begin()
             self.is_running = True
             for worker in self.shares:
@@ -128,6 +141,10 @@ class Coordinator(Role):
 
     def is_missing(self, worker: str) -> bool:
         return monotonic() - self.server.stream(worker).heard_at > MISSING_S
+
+    def has_vacated_index(self, worker: str) -> bool:
+        """Before the start, a silent process may only be busy with the listeners of `init`."""
+        return self.is_running and (worker in self.server.left or self.is_missing(worker))
 
     def watch(self) -> None:
         while True:

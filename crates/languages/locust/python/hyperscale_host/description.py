@@ -150,6 +150,7 @@ def launch_of(
     launch = {name: settings[name] for name in ("has_coordinator", "is_like_locust", "pace")}
     launch.update(needs_coordinator=bool(use), marks=planned["marks"][:MARKS_MAX])
     launch.update(reads_statistics=any(".stats" in text for text in code.modules.values()))
+    launch.update(reads_worker_index=any("worker_index" in text for text in code.modules.values()))
     passes_exit_code = code.sets_exit_code() and settings["has_coordinator"] and not settings["is_like_locust"]
     launch.update(needs_all_statistics=passes_exit_code and launch["reads_statistics"])
     if settings["processes"] or not uploads:

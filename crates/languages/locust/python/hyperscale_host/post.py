@@ -20,6 +20,8 @@ STOPPED, LEAVE = "hyperscale:stopped", "hyperscale:leave"
 EXIT_CODE = "hyperscale:exit_code"
 # A process asks for the statistics of all processes, and the master replies.
 STATISTICS = "hyperscale:statistics"
+# Before it asks for its index, a process names the core on which its users began.
+HOME = "hyperscale:home"
 # The other end is lost after this time without a letter.
 LOST_S = 30
 

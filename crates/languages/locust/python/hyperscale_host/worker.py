@@ -48,6 +48,8 @@ class Worker:
 
     def connect(self, _host: str, _port: int, own_id: str) -> Worker:
         self.id = own_id
+        if home := self.settings["home"]:
+            self.send(Message(post.HOME, home, own_id))
         if self.settings["has_coordinator"]:
             gevent.spawn(self.watch_coordinator)
         else:
@@ -91,7 +93,13 @@ class Worker:
             planned = sum({name: vus for name, _here, vus in self.shares}.values())
             host.timeline.share = sum(here for _name, here, _vus in self.shares) / max(1, planned)
             host.runner.worker_state = runners.STATE_RUNNING
+            self.check_index(host.runner.worker_index, changed.get("expect_workers"))
             host.begin()
+
+    def check_index(self, index: int, expected: int | None) -> None:
+        if self.settings.get("reads_worker_index") and expected and index >= expected:
+            what = f"a process joined with a `worker_index` beyond the {expected} that the test began with"
+            self.link.say(frames.WARNING, f"{what}, so it may have used the data of others")
 
     def send_clock(self) -> None:
         if (host := self.host) and host.has_begun:

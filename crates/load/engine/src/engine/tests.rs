@@ -2,6 +2,9 @@
 //! to timer, and an iteration is a pause. So all counts and times are exact, however busy the
 //! machine is.
 
+mod moves;
+
+use std::cell::RefCell;
 use std::ops::{Deref, DerefMut};
 use std::rc::Rc;
 
@@ -24,7 +27,7 @@ use crate::run::Run;
 use crate::runtime::{Program, Runtime};
 use crate::vu::behavior::{Behavior, SavedVu};
 use crate::vu::lifecycle::Spawner;
-use crate::vu::{Flow, Vu};
+use crate::vu::{Flow, Position, Vu};
 use crate::work::{RunEnd, Stop, Work};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -68,6 +71,7 @@ struct Observed {
     windows: Vec<WindowStats>,
     end: RunEnd,
     took: Duration,
+    begun: Vec<Begun>,
 }
 
 impl Case {
@@ -108,6 +112,7 @@ impl Case {
             iterations_done: 0,
             load_sent: Duration::ZERO,
             ancestor_attempts: 0,
+            home: None,
             rows: RowLease {
                 slice: Slice::whole(),
                 from: 0,
@@ -125,14 +130,21 @@ impl Case {
     }
 
     fn run(self) -> Observed {
-        let mut builder = tokio::runtime::Builder::new_current_thread();
-        let runtime = builder.enable_all().start_paused(true).build_local(LocalOptions::default());
-        runtime.unwrap().block_on(self.drive())
+        let work = self.work();
+        self.run_work(work)
     }
 
-    async fn drive(mut self) -> Observed {
+    /// Starts at the load time up to which earlier attempts have sent the load.
+    fn run_work(self, work: Work) -> Observed {
+        let mut builder = tokio::runtime::Builder::new_current_thread();
+        let runtime = builder.enable_all().start_paused(true).build_local(LocalOptions::default());
+        runtime.unwrap().block_on(self.drive(work))
+    }
+
+    async fn drive(mut self, work: Work) -> Observed {
         let (mut engine, mut events) = engine_of_tasks();
-        let (work, begin) = (self.work(), clock::now());
+        let begin = clock::now();
+        let elapsed = work.load_sent + self.late;
         let (attempt, late, mut windows) = (work.attempt, self.late, Vec::new());
         engine.lease(begin + self.lease);
         assert!(engine.prepare(work));
@@ -149,11 +161,16 @@ impl Case {
             for update in engine.merge_event(event.unwrap()) {
                 match update {
                     AttemptUpdate::Prepared => {
-                        assert!(engine.run(attempt, Duration::ZERO, late, late, late));
+                        assert!(engine.run(attempt, Duration::ZERO, elapsed, elapsed, late));
                     }
                     AttemptUpdate::Window(_, window) => windows.push(*window),
                     AttemptUpdate::Ended { end, .. } => {
-                        return Observed { windows, end, took: clock::now() - begin };
+                        return Observed {
+                            windows,
+                            end,
+                            took: clock::now() - begin,
+                            begun: BEGUN.take(),
+                        };
                     }
                     AttemptUpdate::Unprepared(_)
                     | AttemptUpdate::RowsWanted
@@ -173,6 +190,18 @@ struct Pauses;
 struct Loaded(Lifecycle);
 
 struct Sleeper(Vu);
+
+/// The numbers with which an iteration has begun.
+struct Begun {
+    lane: usize,
+    position: Position,
+    /// From the counter for runtimes that number iterations as they begin.
+    counted: Option<u64>,
+}
+
+thread_local! {
+    static BEGUN: RefCell<Vec<Begun>> = const { RefCell::new(Vec::new()) };
+}
 
 impl Runtime for Pauses {
     fn name(&self) -> RuntimeName {
@@ -208,6 +237,11 @@ impl Sleeper {
 
 impl Behavior for Sleeper {
     async fn iterate(&mut self) -> Flow {
+        let is_fixed = self.run.workflow().load.iterations().is_some();
+        let counted = if is_fixed { None } else { self.run.take_iteration_number() };
+        let begun = Begun { lane: self.run.lane, position: self.position, counted };
+        BEGUN.with_borrow_mut(|all| all.push(begun));
+
         self.sleep(|workflow| &workflow.steps).await
     }
 

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use hyperscale_metrics::{Leftover, LoadCause};
+use hyperscale_metrics::{Leftover, LoadCause, MetricKind, SCRIPT_WARNINGS, SeriesKey, Unit};
 use hyperscale_net::clock;
 use hyperscale_plan::{Load, LoadKind};
 
@@ -21,6 +21,7 @@ use crate::error::ExecutionError;
 use crate::record::tally::Tally;
 use crate::run::Run;
 use crate::runtime::Program;
+use crate::schedule::numbering::Numbering;
 use crate::schedule::pool::{StartPoint, VuPool};
 use crate::vu::behavior::SavedVu;
 use crate::vu::lifecycle::Quota;
@@ -54,6 +55,9 @@ pub(crate) async fn execute(
     };
     run.tally.borrow_mut().begin(begins_at, begin.position, run.lease.lapsed(clock::now()));
     pool.follow_pauses();
+    if let Some(numbering) = Numbering::after_move(work, &pool.load, begins_at, begin.position) {
+        pool.continue_after_move(numbering);
+    }
 
     let mut quota = None;
     match kind {
@@ -75,6 +79,29 @@ pub(crate) async fn execute(
 }
 
 impl VuPool {
+    /// Skips the iteration numbers of earlier attempts, and warns about what can still repeat.
+    fn continue_after_move(&self, numbering: Numbering) {
+        let name = &self.run.workflow().name;
+        if matches!(self.load, Load::Once { .. }) {
+            return self.warn(&format!("{name} started again, and may have repeated its requests"));
+        }
+
+        let effects = self.program.move_effects(&self.run);
+        self.run
+            .numbering
+            .set(Numbering { repeats_zero: effects.needs_iteration_zero, ..numbering });
+        for effect in effects.warnings {
+            self.warn(&format!("VUs of {name} moved and started again: {effect}"));
+        }
+    }
+
+    fn warn(&self, text: &str) {
+        let tags = [("error", text)].into_iter().collect();
+        let key = SeriesKey { metric: SCRIPT_WARNINGS.to_owned(), tags, unit: Unit::NONE };
+        let series = self.run.recorder.borrow_mut().series(key, MetricKind::Counter);
+        self.run.record_now(series, 1.0);
+    }
+
     /// Runs a fixed number of iterations. Returns the quota that VUs had, unless the load was
     /// stopped.
     async fn run_fixed_iterations(&mut self) -> Option<Quota> {

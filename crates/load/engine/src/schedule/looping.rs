@@ -26,9 +26,6 @@ use crate::vu::lifecycle::Quota;
 /// Interval at which a ramp adjusts the number of VUs.
 const RAMP_STEP: Duration = Duration::from_millis(20);
 
-/// More iterations than a load of looping VUs ever runs.
-const ITERATIONS_PER_ATTEMPT: u64 = 1 << 40;
-
 type Vus = BTreeMap<u64, PooledVu>;
 
 /// What the executor has done so far.
@@ -204,10 +201,7 @@ impl VuPool {
             self.count_missing_until(run.clock.load_time(clock::now()), LoadCause::GeneratorLate);
         }
 
-        // It is unknown how many numbers a lost attempt has used, so each attempt has its own range.
-        let earlier_attempts =
-            u64::from(run.work.attempt.number.0 + run.work.ancestor_attempts).saturating_sub(1);
-        run.iterations.skip_to(earlier_attempts * ITERATIONS_PER_ATTEMPT);
+        run.iterations.skip_to(run.numbering.get().load_start);
     }
 
     fn count_missing_until(&self, load_time: Duration, cause: LoadCause) {

@@ -61,6 +61,8 @@ struct Poisson {
     share: f64,
     /// The area under the rate curve up to the latest start.
     area: f64,
+    /// Added to the numbers of its starts, because earlier attempts had a random number of them.
+    number_offset: u64,
 }
 
 impl Poisson {
@@ -77,6 +79,7 @@ impl Poisson {
             thinning: SplitMix::new(run.seed_of(first_number, SEED_OF_THINNING)),
             share: run.slice.share(),
             area: arrivals.area_at(begin),
+            number_offset: run.numbering.get().load_start,
         })
     }
 
@@ -129,6 +132,12 @@ impl Schedule {
         let local = slice.count(skipped);
         // An earlier attempt may have used the iteration numbers of the skipped starts.
         run.iterations.skip_to(skipped);
+        // It may have used even more, if its starts were random or the load has been scaled up.
+        let workflow = run.workflow();
+        let was_steered = run.clock.steering.borrow().version > 0;
+        if workflow.load.is_poisson() || (workflow.ceiling.is_some() && was_steered) {
+            run.iterations.skip_to(run.numbering.get().load_start);
+        }
 
         let poisson = Poisson::for_run(run, &arrivals, begin);
         let recorded = match run.workflow().load.recording() {
@@ -175,10 +184,11 @@ impl Schedule {
 
         // Scaling down does not change the schedule: `survives_scaling` filters its starts.
         let scaled_up = amount.filter(|amount| amount.share() > 1.0);
-        let number = self.slice.global(self.local)?;
+        let mut number = self.slice.global(self.local)?;
         let after = match &mut self.poisson {
             None => self.arrivals.time_of(number)?,
             Some(poisson) => {
+                number = number.saturating_add(poisson.number_offset);
                 let area = poisson.next_area(scaled_up.map_or(1.0, ScaleLevel::share));
                 self.arrivals.time_of_area(area)?
             }

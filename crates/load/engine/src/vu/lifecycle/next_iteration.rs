@@ -8,6 +8,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use hyperscale_net::clock;
+use hyperscale_plan::Load;
 
 use super::Quota;
 use crate::run::Run;
@@ -109,15 +110,23 @@ impl Vu {
     /// The number, within the whole load, of the iteration that begins; `None` if another core took
     /// the last one.
     fn take_number(&self, run: &Run, quota: Quota, draw: Option<u64>) -> Option<u64> {
-        match quota {
-            Quota::Shared if run.rows.has_iterations() => run.rows.iteration(draw?),
-            Quota::Shared => run.iterations.take(),
-            Quota::Each(_) | Quota::Unlimited | Quota::Assigned => {
-                // VUs interleave their numbers, so that each number belongs to one iteration of one
-                // VU.
-                let vus = u64::from(run.workflow().vus_at_ceiling().max(1));
-                Some(self.begun.saturating_mul(vus).saturating_add(self.position.vu))
+        let workflow = run.workflow();
+        if quota == Quota::Shared {
+            let number = if run.rows.has_iterations() {
+                run.rows.iteration(draw?)?
+            } else {
+                run.iterations.take()?
+            };
+            // Per-VU iterations are shared only after a move. The faster VUs have already used some
+            // of the counter's numbers by then.
+            if !matches!(workflow.load, Load::PerVuIterations { .. }) {
+                return Some(number);
             }
         }
+
+        // VUs interleave their numbers, so that each number belongs to one iteration of one VU.
+        let vus = u64::from(workflow.vus_at_ceiling().max(1));
+        let iteration = run.numbering.get().vu_start + self.begun;
+        Some(iteration.saturating_mul(vus).saturating_add(self.position.vu))
     }
 }

@@ -1,0 +1,81 @@
+//! Finds out from the source of a script how a move of its VUs affects it.
+
+use hyperscale_engine::MoveEffects;
+
+/// The names under which a script reads the number of a VU's iteration.
+const VU_ITERATION_NAMES: [&str; 3] = ["__ITER", "iterationInScenario", "vu.iterationInInstance"];
+
+pub(crate) fn move_effects<'a>(sources: impl Iterator<Item = &'a str>) -> MoveEffects {
+    let mut reads_numbers = false;
+    let mut needs_iteration_zero = false;
+    for source in sources {
+        reads_numbers |= source.contains("iterationInTest");
+        for (at, name) in VU_ITERATION_NAMES.iter().flat_map(|name| source.match_indices(name)) {
+            reads_numbers = true;
+            needs_iteration_zero |= is_test_for_zero(&source[..at], &source[at + name.len()..]);
+        }
+    }
+
+    let mut warnings = vec!["their global variables were reset, so they may have repeated data"];
+    if needs_iteration_zero {
+        warnings.push("they repeated iteration 0, because the script checks for that number");
+    }
+    if reads_numbers {
+        warnings
+            .push("their iteration numbers skipped ahead, which matters if they index an array");
+    }
+    MoveEffects { needs_iteration_zero, warnings }
+}
+
+/// Whether the code around a number tells 0 from all other values, as in `__ITER === 0`.
+fn is_test_for_zero(before: &str, after: &str) -> bool {
+    let is_operator = |c: char| "=!<>".contains(c);
+    let is_in_operand = |c: char| c.is_alphanumeric() || "_$.".contains(c);
+
+    let after = after.trim_start();
+    let (operator, rest) = after.split_at(after.find(|c| !is_operator(c)).unwrap_or(after.len()));
+    let operand = rest.trim_start().split(|c| !is_in_operand(c)).next().unwrap_or_default();
+    if matches!(
+        (operator, operand),
+        ("==" | "===" | "!=" | "!==" | ">" | "<=", "0") | ("<" | ">=", "1")
+    ) {
+        return true;
+    }
+    if after.starts_with('%') {
+        return false;
+    }
+
+    // Minifiers write `!__ITER` or `0===__ITER`. The name may follow a path such as `exec.vu.`.
+    let before = before.trim_end_matches(is_in_operand).trim_end();
+    let (rest, operator) = before.split_at(before.trim_end_matches(is_operator).len());
+    let operand = rest.trim_end().rsplit(|c| !is_in_operand(c)).next().unwrap_or_default();
+    matches!((operand, operator), (_, "!") | ("0", "==" | "===" | "!=" | "!==" | "<"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_script_that_checks_for_iteration_zero_repeats_it() {
+        let cases = [
+            ("if (__ITER === 0) login();", true),
+            ("if (exec.vu.iterationInScenario<1) login();", true),
+            ("if (!exec.vu.iterationInInstance) login();", true),
+            ("0==__ITER&&login()", true),
+            ("if (__ITER > 0) return;", true),
+            ("get(`/${__VU}/${__ITER}`)", false),
+            ("if (__ITER % 10 === 0 || 0 === __ITER % 7) report();", false),
+            ("if (__ITER < 10 || 20 == __ITER) report();", false),
+            ("if (exec.scenario.iterationInTest === 0) seed();", false),
+        ];
+
+        for (source, expected) in cases {
+            assert_eq!(
+                move_effects([source].into_iter()).needs_iteration_zero,
+                expected,
+                "{source}"
+            );
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! The numbers and warnings of VUs that continue after a move.
+
+use hyperscale_metrics::SCRIPT_WARNINGS;
+
+use super::*;
+
+/// Runs the last two of a VU's five iterations in a second attempt.
+fn continue_with(step: &str) -> Observed {
+    let world = World::new();
+    let text = "
+target: TARGET
+data:
+  users: { csv: users.csv, pick: sequential }
+workflows:
+  main:
+    load: { executor: per-vu-iterations, vus: 1, iterations: 5 }
+    steps: [ STEP, { set: { row: vu.iteration } } ]
+    publish: { rows: { collect: row } }
+"
+    .replace("STEP", step);
+
+    let mut work = Work { iterations_done: 3, ..compile_work(&world, &text) };
+    work.attempt.number.0 = 2;
+    world.run_with(work, |_| {})
+}
+
+fn warns(observed: &Observed, words: &str) -> bool {
+    observed.figures.series.iter().any(|(key, _)| {
+        key.metric == SCRIPT_WARNINGS && key.tags.get("error").unwrap().contains(words)
+    })
+}
+
+#[test]
+fn iteration_numbers_skip_ahead_and_sequential_rows_cause_a_warning() {
+    let observed = continue_with("{ get: '/?user=${users.name}' }");
+
+    assert_eq!(Vec::from_iter(drawn(&[&observed]).into_keys()), ["1000000000", "1000000001"]);
+    assert!(warns(&observed, "repeated data rows"));
+    assert!(!warns(&observed, "iteration 0"));
+}
+
+#[test]
+fn a_vu_that_logs_in_during_iteration_zero_does_so_again() {
+    let observed = continue_with("{ get: /, when: vu.iteration == 0 }");
+
+    assert_eq!(Vec::from_iter(drawn(&[&observed]).into_keys()), ["0", "1000000001"]);
+    assert!(warns(&observed, "iteration 0"));
+    assert!(!warns(&observed, "repeated data rows"));
+}
