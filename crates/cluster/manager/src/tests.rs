@@ -29,6 +29,7 @@ use crate::state::{Applied, Entry};
 mod dependencies;
 mod explanations;
 mod handover;
+mod home_cores;
 mod leadership;
 mod sharing;
 mod standbys;

@@ -27,6 +27,7 @@ mod failover_gaps;
 mod failover_cleanup;
 mod failover_placement;
 mod failover_commands;
+mod failover_identity;
 mod faults;
 mod first_hour;
 mod gates;

@@ -71,6 +71,7 @@ fn both_ways(before: &JobResult, after: &JobResult, tolerance: Option<&str>) -> 
     ]
 }
 
+#[cfg(feature = "slow-tests")]
 #[test]
 fn equal_runs_are_called_equal_and_a_tenth_is_found() {
     let mut random = SplitMix::new(11);
