@@ -65,7 +65,10 @@ pub(crate) fn api_failure(error: &ApiError) -> Failure {
         }
         ApiError::Authority { .. } => Failure::invalid(error),
         ApiError::Refused(problem) => Failure::new(Exit::Refused, problem.detail.clone()),
-        ApiError::Broken(_) | ApiError::Silent | ApiError::NoResponse(_) | ApiError::Unreadable(_) => {
+        ApiError::Broken(_)
+        | ApiError::Silent
+        | ApiError::NoResponse(_)
+        | ApiError::Unreadable(_) => {
             Failure::caused(Exit::Refused, "the request to the gate failed", error)
         }
     }

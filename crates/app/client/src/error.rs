@@ -62,7 +62,8 @@ impl ApiError {
             | Self::Authority { .. }
             | Self::Unreachable { .. }
             | Self::Broken(_)
-            | Self::Silent | Self::NoResponse(_)
+            | Self::Silent
+            | Self::NoResponse(_)
             | Self::Unreadable(_) => ErrorClass::Permanent,
         }
     }

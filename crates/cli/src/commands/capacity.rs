@@ -191,7 +191,7 @@ pub(crate) async fn capacity(mut args: Box<CapacityArgs>) -> Result<Exit, Failur
 
             let search = async {
                 let report = remote.search(&searcher, args.outputs.display()).await?;
-                reporter.store_and_show(report, history.as_ref()).await
+                Box::pin(reporter.store_and_show(report, history.as_ref())).await
             };
             // The pods must be removed even if the search fails.
             let exit = Box::pin(search).await.unwrap_or_else(|failure| failure.report());
@@ -226,7 +226,7 @@ async fn search_locally(
     let local = LocalCluster::start(cores::of(cores), None, None).await?;
     let report = run_trials(searcher, TrialNodes::Local(&local)).await?;
     let page = format!("run.html?run={}", report.result.summary.job);
-    let exit = reporter.store_and_show(report, history).await?;
+    let exit = Box::pin(reporter.store_and_show(report, history)).await?;
 
     if args.open {
         local.open(&page);

@@ -142,7 +142,7 @@ impl Gap {
     #[must_use]
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a positive time")]
     pub fn amount(&self) -> u64 {
-        self.starts + (self.vu_seconds * 1e6).round() as u64
+        self.starts.saturating_add((self.vu_seconds * 1e6).round() as u64)
     }
 
     /// Sets the missing amount, given in iterations or, for looping VUs, in VU-microseconds.

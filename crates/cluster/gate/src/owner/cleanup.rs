@@ -101,8 +101,8 @@ impl Gate {
         // An older leader reports published values only if the load is shared or may move.
         let datacenter = &leftover.job.target(part.part)?.datacenter;
         let status = self.datacenters.status_of(datacenter);
-        let may_withhold_values =
-            !leftover.is_shared && status.is_some_and(|status| status.revision < Revision::FAILOVER);
+        let may_withhold_values = !leftover.is_shared
+            && status.is_some_and(|status| status.revision < Revision::FAILOVER);
         if self.peers.revision() < Revision::FAILOVER || may_withhold_values {
             return None;
         }
