@@ -10,8 +10,8 @@ from random import Random
 from urllib.parse import parse_qsl
 
 from ..recording import Connection, Request
+from ..senders import sending_worker
 from .case import CAPTURES, CHECKS, MESSAGE_CHECK, Case, Fault, FaultKind
-from .senders import sending_worker
 
 # Error responses quote the ID of their attempt, by which an example can be traced to the log.
 FIRST_ID = 7_000_000

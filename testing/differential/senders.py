@@ -5,7 +5,7 @@ import os
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-from ..recording import Request
+from .recording import Request
 
 
 def sending_worker(request: Request, worker_pids: Mapping[str, int]) -> str | None:
