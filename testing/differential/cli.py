@@ -6,6 +6,7 @@ import sys
 from types import FrameType
 
 from .errors import suite as errors
+from .failover import suite as failover
 from .imports import suite as imports
 from .k6 import suite as k6
 from .locust import suite as locust
@@ -19,6 +20,7 @@ SUITES = {
     "locust": locust,
     "verdicts": verdicts,
     "errors": errors,
+    "failover": failover,
     "imports": imports,
     "servers": servers,
     "models": models,

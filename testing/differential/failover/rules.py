@@ -1,0 +1,92 @@
+"""What must be true of a completed job, apart from its gaps. Each rule yields its violations."""
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+
+from ..reports import Json
+from .case import VUS, Case, Load, Phase
+from .holes import vu_activities
+from .target import Entry, entries_of
+from .trial import Observation
+
+INCONCLUSIVE = 115
+# The default of `run.max_missing`.
+MAX_MISSING = 0.1
+ROUNDING = 1e-3
+
+
+def ending_problems(case: Case, seen: Observation) -> Iterator[str]:
+    # The phases are so short that a quick failover can lose enough load to make a test inconclusive.
+    lacks_load = any(account["missing"] > MAX_MISSING * account["planned"] for account in seen.summary["account"])
+    if seen.exit_code != 0 and not (seen.exit_code == INCONCLUSIVE and lacks_load):
+        yield f"the client exited with {seen.exit_code}: {seen.summary.get('inconclusive') or seen.summary['verdict']}"
+
+    for name in ("setup", *(phase.name for phase in case.phases), "teardown"):
+        if not entries_of(seen.log, name):
+            yield f"{name}: no request reached the target"
+
+    for name in ("setup", "teardown"):
+        entries = entries_of(seen.log, name)
+        # The worker may have died before it could report that it had run the phase.
+        may_repeat = case.fault.kills_worker and any(entry.at < seen.victim.hit_at for entry in entries)
+        if len(entries) > (2 if may_repeat else 1):
+            yield f"{name}: ran {len(entries)} times"
+
+    last = max(seen.log, key=lambda entry: entry.at, default=None)
+    if last and last.phase != "teardown":
+        yield f"the log ends with `{last.phase}` instead of the teardown"
+
+
+def account_problems(case: Case, seen: Observation) -> Iterator[str]:
+    accounts = {account["workflow"]: account for account in seen.summary["account"]}
+    for name, account in accounts.items():
+        if abs(account["planned"] - account["done"] - account["cut"] - account["missing"]) > ROUNDING:
+            yield f"{name}: the account does not add up"
+
+        explained = sum(cause["amount"] for cause in account["causes"] if cause["cause"] != "unexplained")
+        if abs(account["missing"] - explained) > ROUNDING:
+            yield f"{name}: {account['missing']} is missing, but the causes explain {explained}"
+
+    for phase in case.phases:
+        if phase.name not in accounts:
+            yield f"{phase.name}: the report has no account"
+            continue
+        entries = entries_of(seen.log, phase.name)
+        for problem in load_problems(phase, accounts[phase.name], entries, case.fault.kills_worker):
+            yield f"{phase.name}: {problem}"
+
+
+def load_problems(phase: Phase, account: Json, entries: Sequence[Entry], may_lose_metrics: bool) -> Iterator[str]:
+    planned = VUS * phase.seconds if phase.load == Load.LOOPING else phase.iterations
+    if abs(account["planned"] - planned) > ROUNDING:
+        yield f"the test plans {planned} {account['unit']}, but the account {account['planned']}"
+
+    # A looping VU sends at once when it starts, so each start can add a request.
+    activities = vu_activities(entries)
+    limit = phase.iterations + (len(activities) if phase.load == Load.LOOPING else 0)
+    if len(entries) > limit:
+        yield f"the target got {len(entries)} requests, but the plan allows {limit}"
+
+    peak_vus = max((sum(each.start <= entry.at < each.end for each in activities) for entry in entries), default=0)
+    if phase.load != Load.RATE and peak_vus > VUS:
+        yield f"{peak_vus} VUs sent at the same time, but the plan has {VUS}"
+
+    # An interrupted iteration may not have sent its request.
+    has_too_many = account["iterations"] - account["cut"] > len(entries)
+    has_too_few = account["iterations"] < len(entries) and not may_lose_metrics
+    if has_too_many or has_too_few:
+        yield f"the target got {len(entries)} requests, but the account has {account['iterations']} iterations"
+
+
+def identity_problems(case: Case, seen: Observation) -> Iterator[str]:
+    pairs = Counter((each.phase, each.query["vu"], each.query["iteration"]) for each in seen.log if "vu" in each.query)
+    repeated = [pair for pair, count in pairs.items() if count > 1]
+    if repeated and not case.fault.kills_worker:
+        yield f"{len(repeated)} pairs of VU and iteration were repeated, such as {repeated[0]}"
+
+    queries = [entry.query for entry in seen.log if "worker_index" in entry.query]
+    if queries:
+        highest_index = max(int(query["worker_index"]) for query in queries)
+        worker_count = min(int(query["worker_count"]) for query in queries)
+        if highest_index >= worker_count:
+            yield f"`worker_index` reached {highest_index}, but `expect_workers` was {worker_count}"
