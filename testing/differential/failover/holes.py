@@ -45,9 +45,9 @@ def find_holes(phase: Phase, entries: Sequence[Entry], fault_at: float) -> list[
     if phase.load == Load.ITERATIONS:
         return vu_holes(entries, start, None)
 
-    # If a phase is too short in the log, it has lost the end that is nearer to the fault.
-    if fault_at < start:
-        start = min(start, entries[-1].at + 1 / RATE - phase.seconds)
+    # A phase that is too short in the log may have lost its beginning, but not the time before the fault.
+    start_by_end = entries[-1].at + 1 / RATE - phase.seconds
+    start = min(start, max(fault_at, start_by_end))
     if phase.load == Load.LOOPING:
         return vu_holes(entries, start, start + phase.seconds)
     return arrival_holes(entries, Period(start, start + phase.seconds))

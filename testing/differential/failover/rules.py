@@ -4,8 +4,8 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from ..reports import Json
-from .case import VUS, Case, Load, Phase
-from .holes import vu_activities
+from .case import PAUSE_SECONDS, VUS, Case, Language, Load, Moment, Phase
+from .holes import SILENCE_SECONDS, find_holes, vu_activities
 from .target import Entry, entries_of
 from .trial import Observation
 
@@ -13,6 +13,8 @@ INCONCLUSIVE = 115
 # The default of `run.max_missing`.
 MAX_MISSING = 0.1
 ROUNDING = 1e-3
+# Moved VUs finish their iterations before they start elsewhere, so even a drain interrupts them briefly.
+MAX_HANDOVER_SECONDS = 2
 
 
 def ending_problems(case: Case, seen: Observation) -> Iterator[str]:
@@ -35,6 +37,23 @@ def ending_problems(case: Case, seen: Observation) -> Iterator[str]:
     last = max(seen.log, key=lambda entry: entry.at, default=None)
     if last and last.phase != "teardown":
         yield f"the log ends with `{last.phase}` instead of the teardown"
+
+
+def recovery_problems(case: Case, seen: Observation) -> Iterator[str]:
+    """Reporting a gap does not excuse it, if another node could have kept the load running."""
+    phase = case.phases[0]
+    entries = entries_of(seen.log, phase.name)
+    if case.fault.moment != Moment.LOAD or case.fault.is_sole or not entries:
+        return
+
+    # On a busy machine, a new Python process can take the rest of the phase to start.
+    must_resume = phase.load != Load.ITERATIONS and case.language != Language.LOCUST
+    last_iteration_at = entries[0].at + phase.seconds - PAUSE_SECONDS
+    for hole in find_holes(phase, entries, seen.victim.hit_at):
+        if not case.fault.kills_worker and hole.length > MAX_HANDOVER_SECONDS:
+            yield f"{phase.name}: load stopped for {hole.length:.2f} s, although no worker was killed"
+        elif must_resume and hole.length > SILENCE_SECONDS and hole.end > last_iteration_at:
+            yield f"{phase.name}: load stopped {hole.length:.2f} s before its end, and never resumed"
 
 
 def account_problems(case: Case, seen: Observation) -> Iterator[str]:

@@ -14,7 +14,7 @@ from ..processes import CannotCompare
 from .case import Case, generate
 from .gaps import compare_gaps
 from .nodes import Nodes
-from .rules import account_problems, ending_problems, identity_problems
+from .rules import account_problems, ending_problems, identity_problems, recovery_problems
 from .trial import Trial, TrialFailed
 
 STAGGER_SECONDS = 2
@@ -74,6 +74,7 @@ def examine(options: argparse.Namespace, case: Case, folder: Path, gap_errors: d
         gap_errors[case.seed] = max(gaps.errors)
     problems_by_subject = {
         "ending": ending_problems(case, seen),
+        "recovery": recovery_problems(case, seen),
         "account": account_problems(case, seen),
         "identity": identity_problems(case, seen),
         "gaps": gaps.problems,

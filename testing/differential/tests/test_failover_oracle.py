@@ -4,7 +4,7 @@ from unittest import TestCase
 from ..failover.case import RATE, VUS, Case, Fault, Language, Load, Moment, Phase, Placement, Role, generate
 from ..failover.gaps import compare_gaps
 from ..failover.holes import find_holes
-from ..failover.rules import account_problems, ending_problems, identity_problems
+from ..failover.rules import account_problems, ending_problems, identity_problems, recovery_problems
 from ..failover.target import Entry, entries_of
 from ..failover.trial import Observation, Victim
 
@@ -61,11 +61,12 @@ class Holes(TestCase):
 
         self.assertEqual(self.holes(Load.RATE, log), [])
 
-    def test_a_short_phase_has_lost_the_end_near_the_fault(self):
+    def test_a_short_phase_has_lost_only_load_after_the_fault(self):
         log = arrivals()[3 * RATE :]
 
         self.assertEqual(self.holes(Load.RATE, log, fault_at=0), [(0, 3)])
         self.assertEqual(self.holes(Load.RATE, log, fault_at=8), [(7.95, 11)])
+        self.assertEqual(self.holes(Load.RATE, log, fault_at=2.99), [(7.94, 10.99)])
 
     def test_one_vu_leaves_a_hole_until_it_is_replaced(self):
         for load in (Load.LOOPING, Load.ITERATIONS):
@@ -117,6 +118,11 @@ class Rules(TestCase):
 
         self.assertFalse(list(ending_problems(CASE, observation(log, 115, account=account(30)))))
         self.assertTrue(list(ending_problems(CASE, observation(log, 115, account=account(3)))))
+
+    def test_load_resumes_after_a_kill_and_continues_during_a_drain(self):
+        self.assertFalse(list(recovery_problems(CASE, observation(arrivals(2, 5)))))
+        self.assertTrue(list(recovery_problems(CASE, observation(arrivals(2)))))
+        self.assertTrue(list(recovery_problems(DRAINED, observation(arrivals(2, 5)))))
 
     def test_the_account_must_fit_the_log(self):
         log = arrivals(2, 5)
