@@ -24,6 +24,7 @@ use hyperscale_worker::{EngineCommand, EngineEvent, Preparation};
 
 use self::draws::{Draw, Draws};
 use self::run::{Phase, Run};
+use crate::fleet::WorkerProfile;
 use crate::mutation::Mutation;
 use crate::sharing::{Quirk, Quirks};
 use crate::target::Route;
@@ -52,6 +53,12 @@ pub(crate) struct Behavior {
 }
 
 impl Behavior {
+    /// Whether attempts neither fail nor hang by themselves.
+    pub(crate) fn is_reliable(&self) -> bool {
+        let Quirks { stalls, silent, .. } = self.quirks;
+        self.core_loss + self.abort + self.unprepared + stalls + silent == 0.0
+    }
+
     fn has(&self, mutation: Mutation) -> bool {
         self.mutation == Some(mutation)
     }
@@ -79,6 +86,17 @@ pub(crate) struct SentLoad {
     pub(crate) draws: Vec<Draw>,
 }
 
+/// A step of an attempt that has started, whether or not any load was due in it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Activity {
+    pub(crate) attempt: AttemptId,
+    /// The job time from which the attempt accounts for the load.
+    pub(crate) due_at: Duration,
+    pub(crate) job_time: Duration,
+    /// The attempt could start iterations: it had a lease, and was neither paused nor stopping.
+    pub(crate) is_sending: bool,
+}
+
 /// An attempt that draws its iterations or rows from work pools.
 pub(crate) struct PoolReader<'a> {
     pub(crate) preparation: &'a Preparation,
@@ -98,25 +116,34 @@ enum Ending {
 #[derive(Debug)]
 pub(crate) struct Engine {
     behavior: Behavior,
+    profile: WorkerProfile,
     random: SplitMix,
     runs: BTreeMap<AttemptId, Run>,
     /// End of the execution lease, exclusive.
     lease_until: Time,
     events: Vec<EngineEvent>,
     sent: Vec<SentLoad>,
+    activity: Vec<Activity>,
     /// Access to the modeled target. Without one, each request ends at once.
     route: Option<Route>,
 }
 
 impl Engine {
-    pub(crate) fn new(behavior: Behavior, random: SplitMix, route: Option<Route>) -> Self {
+    pub(crate) fn new(
+        behavior: Behavior,
+        profile: WorkerProfile,
+        random: SplitMix,
+        route: Option<Route>,
+    ) -> Self {
         Self {
             behavior,
+            profile,
             random,
             runs: BTreeMap::new(),
             lease_until: Time::ZERO,
             events: Vec::new(),
             sent: Vec::new(),
+            activity: Vec::new(),
             route,
         }
     }
@@ -124,6 +151,10 @@ impl Engine {
     /// Takes the pending output: sent load and events, to be handled in that order.
     pub(crate) fn drain(&mut self) -> (Vec<SentLoad>, Vec<EngineEvent>) {
         (std::mem::take(&mut self.sent), std::mem::take(&mut self.events))
+    }
+
+    pub(crate) fn take_activity(&mut self) -> Vec<Activity> {
+        std::mem::take(&mut self.activity)
     }
 
     /// The preparation of each current attempt.
@@ -230,6 +261,11 @@ impl Engine {
     /// Begins to prepare an attempt, which may fail at once or take a random time.
     fn prepare(&mut self, now: Time, preparation: Box<Preparation>) {
         let attempt = preparation.assignment.attempt;
+        if !self.profile.can_run(&preparation.plan) {
+            let message = "the worker lacks a runtime or protocol of the test".to_owned();
+            self.events.push(EngineEvent::PreparationFailed { attempt, message });
+            return;
+        }
         if self.random.chance(self.behavior.unprepared) {
             let message = "the core threads do not come up".to_owned();
             self.events.push(EngineEvent::PreparationFailed { attempt, message });
@@ -237,8 +273,11 @@ impl Engine {
         }
 
         let quirk = self.behavior.quirks.of(attempt);
-        let slowness =
-            if let Some(Quirk::Slow { takes, .. }) = quirk { takes } else { Duration::ZERO };
+        let slowness = if let Some(Quirk::Slow { takes, .. }) = quirk {
+            takes
+        } else {
+            self.profile.preparation
+        };
         let ready_at = now + slowness + Duration::from_millis(1 + self.random.below(300));
         self.runs.insert(attempt, Run::new(now, ready_at, preparation, quirk, self.route.clone()));
     }

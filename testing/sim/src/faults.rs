@@ -38,6 +38,7 @@ enum FaultKind {
     CutSome,
     FalseDeath,
     CloneWorker,
+    KillWorker,
 }
 
 impl World {
@@ -60,6 +61,7 @@ impl World {
             (faults.cut_gate && self.gates.len() >= 3, FaultKind::CutGate),
             (faults.cut_some, FaultKind::CutSome),
             (faults.clone_worker, FaultKind::CloneWorker),
+            (faults.kill_worker, FaultKind::KillWorker),
         ]
         .into_iter()
         .filter_map(|(is_on, kind)| is_on.then_some(kind))
@@ -113,7 +115,14 @@ impl World {
                 let Some(edge) = self.any_edge() else { return };
                 self.break_link(edge, Duration::ZERO);
             }
-            FaultKind::Drain => self.drain_random_worker(),
+            FaultKind::Drain => {
+                let Some(node) = self.any_dispensable_worker() else { return };
+                self.drain_worker(node);
+            }
+            FaultKind::KillWorker => {
+                let Some(node) = self.any_dispensable_worker() else { return };
+                self.kill_worker(node);
+            }
         }
     }
 
@@ -164,6 +173,13 @@ impl World {
 
     /// Excuses delays during `period` and while links recover afterwards.
     pub(crate) fn excuse_delays(&mut self, period: Duration) {
+        self.oracle.faults.on_disturbance(self.now..self.now + period);
+        self.postpone_deadlines(period);
+    }
+
+    /// Like [`World::excuse_delays`], for a fault that does not disturb the surviving nodes. The
+    /// bounds on a failover still apply.
+    pub(crate) fn postpone_deadlines(&mut self, period: Duration) {
         self.excused_until.all = self.excused_until.all.max(self.now + period + SETTLE_TIME);
     }
 

@@ -15,15 +15,16 @@ use hyperscale_gate::{Gate, Reply, Request, RequestId};
 use hyperscale_ledger::{Input as LedgerInput, Ledger, LedgerConfig};
 use hyperscale_manager::Manager;
 use hyperscale_manager::state::Entry;
-use hyperscale_model::{AttemptId, Incarnation, NodeId, Role, Time};
+use hyperscale_model::{Incarnation, NodeId, Role, Time};
 use hyperscale_results::JobResult;
 use hyperscale_wire::{BetweenPeers, ChunkAssembler, Message, decode_value, ledger_chunks};
 use hyperscale_worker::{Preparation, Worker};
 
 use crate::clock::Clock;
 use crate::disk::Disk;
-use crate::engine::{Engine, SentLoad};
+use crate::engine::{Activity, Engine, SentLoad};
 use crate::event::Event;
+use crate::fleet::{Fleet, WorkerProfile};
 use crate::invariant::{InvariantError, violation};
 use crate::mutation::Mutation;
 use crate::sharing::Sharing;
@@ -90,14 +91,13 @@ pub(crate) enum Effect {
         entry: Vec<u8>,
     },
     SentLoad(SentLoad),
+    Activity(Activity),
     /// The engine received an attempt to prepare.
     Prepared {
         preparation: Box<Preparation>,
     },
-    /// The engine received another command for an attempt.
-    Commanded {
-        attempt: AttemptId,
-    },
+    /// The engine received any other command.
+    Commanded,
     /// The worker has nothing left to do and leaves.
     Drained,
     /// The node checks whether the process with this token has ended.
@@ -169,6 +169,7 @@ pub(crate) struct Settings {
     pub(crate) forget_after: Duration,
     pub(crate) snapshot_after: u64,
     pub(crate) sharing: Sharing,
+    pub(crate) fleet: Fleet,
     /// The execution lease that managers assume; workers use the default.
     pub(crate) manager_lease: Duration,
     pub(crate) gates: usize,
@@ -188,6 +189,8 @@ pub(crate) struct Host {
     pub(crate) boot: u64,
     /// Number of cores for load; 0 for a gate or manager.
     pub(crate) cores: u32,
+    /// What the node can run, if it is a worker.
+    pub(crate) profile: WorkerProfile,
     pub(crate) clock: Clock,
     pub(crate) disk: Disk,
     /// `None` while the node is down.
@@ -233,6 +236,7 @@ impl Host {
             dc_index,
             boot: 0,
             cores,
+            profile: settings.fleet.profile_of(id),
             // This clock without drift is a placeholder, which `start` replaces.
             clock: Clock::new(Time::ZERO, 0),
             disk: Disk::default(),

@@ -36,6 +36,8 @@ macro_rules! invariants {
         }
 
         impl Invariant {
+            pub(crate) const IDS: &[&str] = &[$($id,)*];
+
             /// The start of a violation's message.
             const fn prefix(self) -> &'static str {
                 match self {
@@ -84,6 +86,24 @@ invariants! {
     OldDiskDetected = "INV-19",
     /// A part whose datacenter has lost its ledger is given up in time.
     LostLedger = "INV-20",
+
+    /// Work for which a capable worker has room reaches a worker in time.
+    WorkStarts = "LIV-1",
+    /// No job fails for lack of workers while a capable one is there.
+    SurvivorsSuffice = "LIV-2",
+    /// No work is offered to a worker that has advertised that it cannot run it.
+    OffersMatchCapabilities = "LIV-3",
+    /// A draining worker sends its load until the replacement is ready.
+    DrainsKeepLoad = "LIV-4",
+    /// A job that ran its setup runs its teardown.
+    CleanupRuns = "LIV-5",
+    /// Load with an `abort` threshold stops if no gate is reachable.
+    AbortNeedsGate = "LIV-6",
+
+    /// A gap names the worker that stopped.
+    GapNamesWorker = "GAP-1",
+    /// Gaps begin and end with the real interruptions.
+    GapTimes = "GAP-2",
 
     /// No shared iteration runs twice.
     IterationsOnce = "WRK-1",

@@ -17,7 +17,7 @@
 //! | to add | start in |
 //! |---|---|
 //! | an invariant | `oracle.rs`, which lists the hooks; its ID goes into `invariant.rs` |
-//! | a job shape | `scenario/jobs.rs`, or `twins/draw.rs` for twin runs |
+//! | a job shape | `scenario/jobs.rs`, `failover/draw.rs`, or `twins/draw.rs` |
 //! | a kind of fault | `faults.rs` |
 //! | a deliberate bug | `mutation.rs` |
 //! | a test with scripted faults | `directed/` |
@@ -31,7 +31,9 @@ mod directed;
 mod disk;
 mod engine;
 mod event;
+mod failover;
 mod faults;
+mod fleet;
 mod histories;
 mod host;
 mod invariant;
@@ -71,6 +73,8 @@ pub enum Kind {
     Reference,
     /// One test against a target that depends on load, run without and with faults.
     Twins,
+    /// A small cluster of unequal workers, with faults that are aimed at the phases of a short job.
+    Failover,
 }
 
 impl Kind {
@@ -82,6 +86,7 @@ impl Kind {
             Self::Cluster => "cluster",
             Self::Reference => "reference",
             Self::Twins => "twins",
+            Self::Failover => "failover",
         }
     }
 }
@@ -170,6 +175,15 @@ pub struct Violation {
     pub replay: String,
 }
 
+impl Violation {
+    /// The ID of the violated invariant, if it has one.
+    #[must_use]
+    pub fn invariant(&self) -> Option<&str> {
+        let (id, _) = self.what.split_once(": ")?;
+        invariant::Invariant::IDS.contains(&id).then_some(id)
+    }
+}
+
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { seed, at, what, replay } = self;
@@ -200,6 +214,7 @@ pub fn on_every_core<T>(items: impl Iterator<Item = T> + Send, work: impl Fn(T) 
 pub fn run(seed: u64, options: &Options) -> Outcome {
     let simulate = || match options.kind {
         Kind::Twins => twins::run(seed, options),
+        Kind::Failover => (failover::run(seed, options), None),
         Kind::Local | Kind::Cluster | Kind::Reference => (World::new(seed, options).run(), None),
     };
 

@@ -1,11 +1,11 @@
-//! `hyperscale-sim --seeds FROM..TO [--minutes M] [--world local|cluster|reference|twins]
+//! `hyperscale-sim --seeds FROM..TO [--minutes M] [--world local|cluster|reference|twins|failover]
 //! [--falls] [--no-faults] [--mutation NAME] [--trace] [--shrink] [--calm SECOND] [--without KINDS]
 //! [--skip BITS]`, or `hyperscale-sim --mutations --seeds FROM..TO`, which tries each mutation.
 
 #![expect(clippy::print_stdout, clippy::print_stderr, reason = "a command line")]
 #![expect(clippy::disallowed_methods, reason = "its own speed is measured")]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::{ParseFloatError, ParseIntError};
 use std::ops::Range;
 use std::process::ExitCode;
@@ -16,10 +16,13 @@ use hyperscale_sim::{
     Kind, Mutation, Options, Outcome, UnknownMutation, fault_names, on_every_core, run, shrink,
 };
 
-const USAGE: &str = "usage: hyperscale-sim --seeds FROM..TO [--minutes M] [--world local|cluster|reference|twins] \
+const USAGE: &str = "usage: hyperscale-sim --seeds FROM..TO [--minutes M] [--world local|cluster|reference|twins|failover] \
                      [--falls] [--no-faults] [--mutation NAME] [--trace] [--shrink] [--calm SECOND] \
                      [--without KINDS] [--skip BITS]
        hyperscale-sim --mutations --seeds FROM..TO";
+
+/// Number of seeds that the summary lists for each violated invariant.
+const SEEDS_SHOWN: usize = 10;
 
 struct Arguments {
     seeds: Range<u64>,
@@ -106,7 +109,7 @@ fn parse_arguments(mut words: impl Iterator<Item = String>) -> Result<Arguments,
 }
 
 fn parse_world(name: String) -> Result<Kind, ArgumentError> {
-    let kinds = [Kind::Local, Kind::Cluster, Kind::Reference, Kind::Twins];
+    let kinds = [Kind::Local, Kind::Cluster, Kind::Reference, Kind::Twins, Kind::Failover];
     kinds.into_iter().find(|kind| kind.as_str() == name).ok_or(ArgumentError::UnknownWorld { name })
 }
 
@@ -168,7 +171,8 @@ fn try_mutations(arguments: &Arguments) -> ExitCode {
 #[derive(Default)]
 struct SweepTotals {
     seeds: u64,
-    violations: u64,
+    /// The seeds that violate each invariant.
+    violations: BTreeMap<String, BTreeSet<u64>>,
     simulated: Duration,
     /// The number of twin runs with each ending.
     twins: BTreeMap<String, u64>,
@@ -182,7 +186,10 @@ fn sweep(arguments: &Arguments) -> ExitCode {
         let outcome = run_and_report(seed, arguments);
         let mut totals = totals.lock().unwrap_or_else(PoisonError::into_inner);
         totals.seeds += 1;
-        totals.violations += u64::from(outcome.violation.is_some());
+        if let Some(violation) = &outcome.violation {
+            let invariant = violation.invariant().unwrap_or("other rules");
+            totals.violations.entry(invariant.to_owned()).or_default().insert(seed);
+        }
         totals.simulated += outcome.virtual_time;
         // Twin runs run a test with and without faults. This counts how their verdicts compare.
         if let Some(twins) = outcome.twins {
@@ -202,8 +209,18 @@ fn sweep(arguments: &Arguments) -> ExitCode {
     let SweepTotals { seeds, violations, simulated, twins } =
         totals.into_inner().unwrap_or_else(PoisonError::into_inner);
     twins.iter().for_each(|(ending, count)| println!("{count:>6} {ending}"));
+    for (invariant, seeds) in &violations {
+        let first: Vec<_> = seeds.iter().take(SEEDS_SHOWN).collect();
+        println!("{:>6} violations of {invariant}, first in the seeds {first:?}", seeds.len());
+    }
+
+    let violations: usize = violations.values().map(BTreeSet::len).sum();
+    let total = simulated.as_secs();
     let speed = simulated.as_secs_f64() / start.elapsed().as_secs_f64().max(1e-9);
-    println!("seeds={seeds} violations={violations} virtual_seconds_per_second={speed:.0}");
+    println!(
+        "seeds={seeds} violations={violations} virtual_seconds={total} \
+         virtual_seconds_per_second={speed:.0}"
+    );
     ExitCode::from(u8::from(violations > 0))
 }
 

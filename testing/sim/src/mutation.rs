@@ -152,6 +152,26 @@ mutations! {
     EndWhenScarce = "end-when-scarce",
     /// Gates do not learn that a datacenter has lost its majority or its ledger.
     AwaitLostLedger = "await-lost-ledger",
+    /// A worker refuses a command with a stale fencing token, but also carries it out.
+    ObeyAfterRefusal = "obey-after-refusal",
+    /// A leader does not use a worker again once that worker has ended an attempt.
+    ForgetSurvivors = "forget-survivors",
+    /// Workers refuse to continue the load of others.
+    RefuseTakeovers = "refuse-takeovers",
+    /// A leader ignores the capabilities that workers advertise.
+    IgnoreCapabilities = "ignore-capabilities",
+    /// A draining worker stops its load without waiting for a replacement.
+    DrainAtOnce = "drain-at-once",
+    /// A teardown ends without running.
+    SkipTeardown = "skip-teardown",
+    /// Load is not stopped while no gate is reachable.
+    RunWithoutGates = "run-without-gates",
+    /// Gaps name a neighbor of the worker that stopped.
+    BlameNeighbor = "blame-neighbor",
+    /// Gaps end two seconds early.
+    ShortenGaps = "shorten-gaps",
+    /// Gaps end two seconds late.
+    StretchGaps = "stretch-gaps",
 }
 
 impl Mutation {
@@ -162,6 +182,7 @@ impl Mutation {
     pub const fn kind(self) -> Kind {
         match self {
             Self::AcceptLowerFence
+            | Self::ObeyAfterRefusal
             | Self::EarlyRedispatch
             | Self::StretchLease
             | Self::IgnoreLease
@@ -221,6 +242,16 @@ impl Mutation {
             | Self::IgnoreLostRequests
             | Self::IgnoreUnanswered
             | Self::ForgetLeftOut => Kind::Twins,
+
+            Self::ForgetSurvivors
+            | Self::RefuseTakeovers
+            | Self::IgnoreCapabilities
+            | Self::DrainAtOnce
+            | Self::SkipTeardown
+            | Self::RunWithoutGates
+            | Self::BlameNeighbor
+            | Self::ShortenGaps
+            | Self::StretchGaps => Kind::Failover,
         }
     }
 

@@ -13,6 +13,7 @@
 //! | a node sends a message | [`Oracle::on_send`] | [`messages`] |
 //! | an engine gets an attempt | [`Oracle::on_prepared`] | [`placement`] |
 //! | an engine sends load | [`Oracle::on_load`] | [`load`] |
+//! | an engine advances an attempt | [`Oracle::on_activity`] | [`activity`] |
 //! | a ledger commits an entry | [`Oracle::on_logged`] | [`ledgers`] |
 //! | a manager has applied entries | [`CommittedFacts::on_manager`] | [`committed`] |
 //! | a job ends | [`Oracle::check_result`] | [`results`] |
@@ -24,11 +25,18 @@
 //! [`crate::Mutation`] that violates the invariant, to show that the check can fail.
 
 mod account;
+mod activity;
+mod capabilities;
+mod cleanup;
 mod committed;
 mod deadlines;
 pub(crate) mod departed;
+mod drains;
+mod fault_log;
 mod final_state;
+mod gaps;
 mod ledgers;
+mod liveness;
 mod load;
 mod lost_ledgers;
 mod messages;
@@ -40,27 +48,31 @@ mod sharing;
 mod work;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 use std::time::Duration;
 
 use hyperscale_gate::state::{JobEnd, State as GateState};
 use hyperscale_metrics::Delta;
 use hyperscale_model::{
-    AttemptId, DatacenterId, Fence, JobId, NodeId, PartId, PartIndex, Time, WorkflowIndex,
+    AttemptId, DatacenterId, Fence, JobId, NodeId, PartId, PartIndex, ShardId, Time, WorkflowIndex,
 };
 use hyperscale_plan::{Context, DataIndex, Plan, Slice};
 use hyperscale_results::JobResult;
 
+use self::activity::RunSpan;
 use self::committed::CommittedFacts;
 use self::deadlines::DeadlineChecker;
 use self::departed::DepartedNodes;
+use self::fault_log::FaultLog;
 use self::ledgers::Leader;
 use self::lost_ledgers::LostLedgers;
 use self::responses::LastView;
 use self::sharing::SharingChecker;
-use crate::host::Hosts;
+use crate::engine::Behavior;
+use crate::host::{Host, Hosts};
 use crate::network::Edge;
 use crate::scenario::Scenario;
-use crate::sharing::{Quirks, Sharing};
+use crate::sharing::Sharing;
 
 /// The times until which faults excuse delays. A deadline counts from the later of its own start
 /// and one of these times.
@@ -82,6 +94,13 @@ pub(crate) struct WorldView<'a> {
     pub(crate) hosts: &'a Hosts,
     /// Directions of links in which nothing passes.
     pub(crate) cuts: &'a BTreeSet<Edge>,
+}
+
+impl<'a> WorldView<'a> {
+    /// The workers of a datacenter that are up.
+    fn workers_at(self, dc_index: Option<usize>) -> impl Iterator<Item = &'a Host> {
+        self.hosts.values().filter(move |host| host.dc_index == dc_index && host.worker().is_some())
+    }
 }
 
 /// A delta as its worker sent it.
@@ -117,6 +136,10 @@ struct AttemptTruth {
     slice: Slice,
     /// The steering version of the last load sent.
     steering_version: u64,
+    /// `None` until it has started.
+    span: Option<RunSpan>,
+    /// The start of its worker's drain, if other workers had room for it then.
+    drained_with_room_at: Option<Time>,
 }
 
 impl AttemptTruth {
@@ -129,7 +152,7 @@ impl AttemptTruth {
 /// The ground truth about a job.
 #[derive(Debug, Default)]
 struct JobTruth {
-    plan: Option<Plan>,
+    plan: Option<Rc<Plan>>,
     started: Option<Time>,
     /// The time at which the cancellation was committed.
     cancelled_at: Option<Time>,
@@ -145,6 +168,8 @@ struct JobTruth {
     rows: BTreeMap<DataIndex, BTreeSet<u64>>,
     /// The drawn iterations that have begun, with their part if each has the whole load.
     iterations: BTreeSet<(Option<PartIndex>, WorkflowIndex, u64)>,
+    /// The datacenters in which, at some time, no capable worker had a core for the job.
+    lacked_room_in: BTreeSet<String>,
 }
 
 /// Records what really happens in a world, and checks the roles against that record.
@@ -161,7 +186,9 @@ pub(crate) struct Oracle {
     /// The scenario's core sizing, core limit, and overload of managers.
     sharing: Sharing,
     /// Determines which attempts behave unusually, for example by stalling.
-    quirks: Quirks,
+    behavior: Behavior,
+    /// Length of a metrics window.
+    window: Duration,
     /// Time for which gates keep a job in their ledger after its end.
     retention: Duration,
     /// The highest fencing token that each worker has received, by boot number.
@@ -183,6 +210,17 @@ pub(crate) struct Oracle {
     lost_ledgers: LostLedgers,
     /// The leader for each datacenter and fencing token.
     leaders: BTreeMap<(Option<usize>, Fence), Leader>,
+    pub(crate) faults: FaultLog,
+    /// The time since which each shard has waited although a worker has room for it.
+    waiting_work: BTreeMap<ShardId, Time>,
+    /// The time since which each worker has been ready for new load.
+    available_since: BTreeMap<NodeId, Time>,
+    /// Each attempt with the workers that it was offered to.
+    offers: BTreeSet<(AttemptId, NodeId)>,
+    /// Parts that have failed for lack of workers.
+    unplaced_parts: BTreeSet<PartId>,
+    /// The last time that each datacenter heard from a gate.
+    gate_contacts: BTreeMap<Option<usize>, Time>,
 }
 
 impl Oracle {
@@ -198,7 +236,8 @@ impl Oracle {
             deadline_checkers: datacenters.iter().map(|_| DeadlineChecker::default()).collect(),
             sharing_checkers: datacenters.iter().map(|_| SharingChecker::default()).collect(),
             sharing: scenario.sharing,
-            quirks: scenario.behavior.quirks,
+            behavior: scenario.behavior,
+            window: scenario.window,
             retention: scenario.retention,
             fences: BTreeMap::new(),
             contexts: BTreeMap::new(),
@@ -211,6 +250,12 @@ impl Oracle {
             majority: scenario.gates / 2 + 1,
             lost_ledgers: LostLedgers::default(),
             leaders: BTreeMap::new(),
+            faults: FaultLog::default(),
+            waiting_work: BTreeMap::new(),
+            available_since: BTreeMap::new(),
+            offers: BTreeSet::new(),
+            unplaced_parts: BTreeSet::new(),
+            gate_contacts: BTreeMap::new(),
         }
     }
 
@@ -273,7 +318,12 @@ impl Oracle {
     }
 
     fn plan_of(&self, job: JobId) -> Option<&Plan> {
-        self.jobs.get(&job)?.plan.as_ref()
+        self.jobs.get(&job)?.plan.as_deref()
+    }
+
+    fn was_paused(&self, part: PartId) -> bool {
+        let changes = self.committed.iter().filter_map(|facts| facts.steering_changes(part));
+        changes.flatten().any(|change| change.steering.is_paused)
     }
 
     fn result_of(&self, job: JobId) -> Option<&JobResult> {

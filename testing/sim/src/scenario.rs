@@ -6,6 +6,7 @@
 
 pub(crate) mod faults;
 pub(crate) mod jobs;
+pub(crate) mod phases;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -16,7 +17,9 @@ use hyperscale_model::{NodeId, SplitMix, Time};
 
 use self::faults::Faults;
 use self::jobs::{Test, draw_tests};
+use self::phases::{draw_datacenter_options, draw_lifecycle};
 use crate::engine::Behavior;
+use crate::fleet::Fleet;
 use crate::random::{between, between_u32, one_of};
 use crate::sharing::{Quirks, Sharing};
 use crate::target::Target;
@@ -27,6 +30,7 @@ use crate::{Kind, Options};
 pub(crate) struct Scenario {
     pub(crate) gates: usize,
     pub(crate) datacenters: Vec<Datacenter>,
+    pub(crate) fleet: Fleet,
     pub(crate) tests: Vec<Test>,
     pub(crate) behavior: Behavior,
     pub(crate) sharing: Sharing,
@@ -71,8 +75,8 @@ impl Scenario {
         let (gates, datacenters) = match kind {
             // One gate, one manager, and up to eight workers.
             Kind::Local => (1, vec![Datacenter::draw(&mut random, 1, 8)]),
-            // Twin runs do not get here; they build their scenarios in `twins/case.rs`.
-            Kind::Cluster | Kind::Twins => draw_cluster(&mut random),
+            // Twin runs and failover worlds do not get here; they build their own scenarios.
+            Kind::Cluster | Kind::Twins | Kind::Failover => draw_cluster(&mut random),
             // Each seed gets the same three gates and two datacenters, with two cores per worker.
             Kind::Reference => {
                 let datacenter = Datacenter { managers: 3, workers: vec![2; 4] };
@@ -83,7 +87,7 @@ impl Scenario {
 
         // This separate stream decides on resizes, restored disks, lost ledgers, and witnesses.
         let mut operator = SplitMix::new(seed.rotate_left(56));
-        let faults = if with_faults {
+        let mut faults = if with_faults {
             Faults::draw(&mut random, &mut operator, seed, kind)
         } else {
             Faults::default()
@@ -95,9 +99,17 @@ impl Scenario {
         let (sharing, quirks) = Sharing::draw(seed, with_faults, &mut tests);
         behavior.quirks = quirks;
 
+        // Every sixth seed has unequal workers that can die for good, and tests with more phases.
+        let mut fleet = Fleet::default();
+        if seed % 6 == 4 {
+            fleet = draw_mixed_fleet(seed, &mut tests, datacenters.len());
+            faults.kill_worker = with_faults;
+        }
+
         Self {
             gates,
             datacenters,
+            fleet,
             tests,
             behavior,
             sharing,
@@ -123,6 +135,19 @@ impl Scenario {
         }
         self.faults.disable(options.without);
     }
+}
+
+/// Draws unequal workers from a separate stream, and adds needs and phases to the tests.
+fn draw_mixed_fleet(seed: u64, tests: &mut [Test], dc_count: usize) -> Fleet {
+    let mut random = SplitMix::new(seed.rotate_left(12));
+    let fleet = Fleet::draw(&mut random);
+
+    for Test { plan, .. } in tests {
+        plan.needs = fleet.draw_needs(&mut random);
+        draw_lifecycle(&mut random, plan);
+        draw_datacenter_options(&mut random, plan, dc_count);
+    }
+    fleet
 }
 
 fn draw_behavior(random: &mut SplitMix, with_faults: bool) -> Behavior {

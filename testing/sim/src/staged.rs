@@ -8,6 +8,7 @@ use hyperscale_plan::{Datacenters, Load, Plan, RunSettings, Split, StepName};
 
 use crate::engine::Behavior;
 use crate::event::Event;
+use crate::fleet::Fleet;
 use crate::network::Edge;
 use crate::scenario::faults::Faults;
 use crate::scenario::jobs::{Test, empty_plan, plain_workflow};
@@ -70,6 +71,7 @@ pub(crate) fn scenario(gates: usize, datacenters: Vec<Datacenter>, tests: Vec<Te
     Scenario {
         gates,
         datacenters,
+        fleet: Fleet::default(),
         tests,
         behavior,
         // Each job takes all free cores, and no manager is overloaded.

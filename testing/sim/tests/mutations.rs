@@ -3,12 +3,32 @@
 use hyperscale_sim::{Mutation, Options, on_every_core, run};
 
 /// Whether one of these seeds detects the mutation.
-fn is_found(mutation: Mutation, mut seeds: impl Iterator<Item = u64>) -> bool {
+fn is_found(mutation: Mutation, seeds: impl Iterator<Item = u64>) -> bool {
     let kind = mutation.kind();
     let falls = mutation.needs_takeovers();
     let mutation = Some(mutation);
     let options = Options { kind, faults: true, falls, mutation, ..Options::default() };
-    seeds.any(|seed| run(seed, &options).violation.is_some())
+
+    let expected = mutation.and_then(expected_invariant);
+    seeds
+        .filter_map(|seed| run(seed, &options).violation)
+        .any(|violation| expected.is_none() || violation.invariant() == expected)
+}
+
+/// The invariant that must detect a mutation; `None` if any may.
+const fn expected_invariant(mutation: Mutation) -> Option<&'static str> {
+    Some(match mutation {
+        Mutation::ObeyAfterRefusal => "INV-11",
+        Mutation::ForgetSurvivors => "LIV-1",
+        Mutation::RefuseTakeovers => "LIV-2",
+        Mutation::IgnoreCapabilities => "LIV-3",
+        Mutation::DrainAtOnce => "LIV-4",
+        Mutation::SkipTeardown => "LIV-5",
+        Mutation::RunWithoutGates => "LIV-6",
+        Mutation::BlameNeighbor => "GAP-1",
+        Mutation::ShortenGaps | Mutation::StretchGaps => "GAP-2",
+        _ => return None,
+    })
 }
 
 /// A seed known to detect the mutation, which is tried first; 0 if nearly every seed does. `None`
@@ -59,6 +79,16 @@ const fn hint(mutation: Mutation) -> Option<u64> {
         Mutation::DropResult => 65,
         Mutation::ForgetAbort => 114,
         Mutation::RepeatIterations => 153,
+        Mutation::ObeyAfterRefusal
+        | Mutation::ForgetSurvivors
+        | Mutation::RefuseTakeovers
+        | Mutation::IgnoreCapabilities
+        | Mutation::DrainAtOnce
+        | Mutation::SkipTeardown
+        | Mutation::RunWithoutGates
+        | Mutation::BlameNeighbor
+        | Mutation::ShortenGaps
+        | Mutation::StretchGaps => 4,
         Mutation::IgnoreScope => 67_202,
         Mutation::IgnorePeak => 676_690,
         Mutation::IgnoreLostRequests => 1_078_128,

@@ -40,6 +40,12 @@ fn orp_02_sta_05_nothing_restarts_and_all_is_counted_when_leaders_die() {
 }
 
 #[test]
+fn jobs_continue_on_the_surviving_workers() {
+    let options = Options { kind: Kind::Failover, faults: true, ..Options::default() };
+    assert_no_violation(0..12, &options);
+}
+
+#[test]
 fn faults_turn_no_clear_failure_into_a_pass() {
     let options = Options { kind: Kind::Twins, faults: true, ..Options::default() };
     let clear = AtomicUsize::new(0);
@@ -89,7 +95,7 @@ fn trace(world: &str, seed: u64) -> String {
 
 #[test]
 fn chs_02_equal_seeds_give_equal_traces_in_two_processes() {
-    for world in ["local", "cluster"] {
+    for world in ["local", "cluster", "failover"] {
         let first = trace(world, 7);
         assert_eq!(first, trace(world, 7));
         assert_ne!(first, trace(world, 8));

@@ -56,6 +56,8 @@ pub(super) struct Run {
     pub(super) started: Time,
     pub(super) job_at_start: Duration,
     pub(super) load_at_start: Duration,
+    /// The job time of the committed start, which is earlier if the command came late.
+    pub(super) due_at: Duration,
     pub(super) steering: LoadSteering,
     /// The load time up to which everything was sent.
     pub(super) load_done: Duration,
@@ -111,6 +113,7 @@ impl Run {
             started: now,
             job_at_start: Duration::ZERO,
             load_at_start: Duration::ZERO,
+            due_at: Duration::ZERO,
             steering: preparation.assignment.steering.clone(),
             load_done: preparation.assignment.load_sent,
             last_step: now,
@@ -141,11 +144,12 @@ impl Run {
         self.started = at;
         self.job_at_start = job_time;
         self.load_at_start = load_time;
+        self.due_at = job_time.saturating_sub(late);
         self.window = self.window_at(at);
 
         // The attempt accounts for the load from its committed start on.
         let load_zero = job_time - load_time;
-        self.advance_load(self.steering.pauses.load_time(load_zero, job_time.saturating_sub(late)));
+        self.advance_load(self.steering.pauses.load_time(load_zero, self.due_at));
 
         let assignment = &self.preparation.assignment;
         let begins_at = if self.iterations_left().is_some() {
@@ -217,7 +221,7 @@ impl Run {
         self.counts.count_missing(cause, due);
     }
 
-    /// Records the time for which VUs with a fixed number of iterations could not self.
+    /// Records the time for which VUs with a fixed number of iterations could not run.
     pub(super) fn record_stall(&mut self, cause: LoadCause, time: Duration) {
         let load = self
             .workflow()

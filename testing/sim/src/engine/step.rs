@@ -10,13 +10,13 @@ use std::time::Duration;
 
 use hyperscale_metrics::{Leftover, LoadCause};
 use hyperscale_model::{AttemptId, Time};
-use hyperscale_plan::{Load, LoadKind, Supply};
+use hyperscale_plan::{Load, LoadKind, Supply, Workflow};
 use hyperscale_wire::AttemptEnd;
 use hyperscale_worker::EngineEvent;
 
 use super::open_requests::OpenRequests;
 use super::run::{Phase, Run};
-use super::{Ending, Engine, IDLE_STEP, STEP, SentLoad};
+use super::{Activity, Ending, Engine, IDLE_STEP, STEP, SentLoad};
 use crate::mutation::Mutation;
 
 /// As in the real engine, VUs count as paused once they have waited this long for a draw.
@@ -55,7 +55,16 @@ impl Engine {
 
         let left_before = run.iterations_left();
         let mut demand = run.advance_schedule(now, self.lease_until, &load);
-        if demand.is_active {
+        self.activity.push(Activity {
+            attempt: id,
+            due_at: run.due_at,
+            job_time: run.job_time(now),
+            is_sending: demand.is_active,
+        });
+
+        let is_skipped = self.behavior.has(Mutation::SkipTeardown)
+            && run.workflow().is_some_and(Workflow::is_teardown);
+        if demand.is_active && !is_skipped {
             run.plan_starts(&mut demand, &load, self.behavior.pace);
         }
         // Now and then, a tenth of the arrivals finds no free VU.

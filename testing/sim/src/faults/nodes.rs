@@ -9,6 +9,7 @@ use hyperscale_model::{NodeId, Role, Time};
 
 use crate::event::Event;
 use crate::host::{Host, Node, Stimulus};
+use crate::oracle::WorldView;
 use crate::random::{between_u32, pick};
 use crate::world::{LEADER_CRASH_INTERVAL, LostNode, World};
 
@@ -86,18 +87,33 @@ impl World {
         self.stimulate(observer, Stimulus::Gone { node });
     }
 
-    pub(super) fn drain_random_worker(&mut self) {
-        let Some(node) = self.any_node(Some(Role::Worker)) else { return };
-        let dc_index = self.hosts.get(&node).and_then(|host| host.dc_index);
-        // At least one worker must remain.
-        if self.peers_at(Role::Worker, dc_index).len() < 2 {
-            return;
-        }
+    /// A random worker, unless it is the last one of its datacenter.
+    pub(super) fn any_dispensable_worker(&mut self) -> Option<NodeId> {
+        let node = self.any_node(Some(Role::Worker))?;
+        let dc_index = self.hosts.get(&node)?.dc_index;
+        (self.peers_at(Role::Worker, dc_index).len() > 1).then_some(node)
+    }
 
-        if let Some(host) = self.hosts.get_mut(&node) {
-            host.is_leaving = true;
-        }
-        self.excuse_delays(DRAIN_TIME);
+    /// Stops a worker immediately and permanently.
+    pub(crate) fn kill_worker(&mut self, node: NodeId) {
+        let Some(host) = self.hosts.get_mut(&node).filter(|host| host.is_up()) else { return };
+        host.is_leaving = true;
+        self.postpone_deadlines(Duration::ZERO);
+        self.crash(node);
+    }
+
+    pub(crate) fn drain_worker(&mut self, node: NodeId) {
+        let Some(host) = self.hosts.get_mut(&node).filter(|host| host.is_awake()) else { return };
+        host.is_leaving = true;
+        let view = WorldView {
+            now: self.now,
+            excused_until: self.excused_until,
+            hosts: &self.hosts,
+            cuts: &self.network.cuts,
+        };
+        self.oracle.on_drain(view, &self.hosts[&node]);
+
+        self.postpone_deadlines(DRAIN_TIME);
         self.excuse_gate_delays(DRAIN_TIME);
         self.stimulate(node, Stimulus::Drain);
     }
@@ -113,6 +129,11 @@ impl World {
     pub(crate) fn after_crash(&mut self, node: NodeId) {
         self.note(|| format!("{node} stops"));
         self.close_connections_of(node);
+        let is_worker = self.role(node) == Some(Role::Worker);
+        if is_worker {
+            self.oracle.faults.on_worker_exit(self.now);
+        }
+
         // A node that was leaving anyway, such as a draining worker, does not restart.
         if self.hosts.get(&node).is_some_and(|host| host.is_leaving) {
             return self.retire(node);
@@ -120,9 +141,12 @@ impl World {
 
         let pause = if self.is_calm { Duration::from_secs(1) } else { self.draw_fault_duration() };
         // The oracle postpones the deadlines that depend on this node.
-        self.excuse_delays_of(node, pause);
+        if is_worker {
+            self.postpone_deadlines(pause);
+        } else {
+            self.excuse_delays_of(node, pause);
+        }
 
-        let is_worker = self.role(node) == Some(Role::Worker);
         if is_worker && self.scenario.faults.lose_disk && self.random.chance(0.5) {
             // A worker without its disk returns with a new ID.
             let (cores, dc_index) =

@@ -1,6 +1,7 @@
 //! The driver of a simulated worker, which connects the role to its modeled engine and the world.
 
-use hyperscale_model::Time;
+use hyperscale_model::{AttemptId, Time};
+use hyperscale_plan::Plan;
 use hyperscale_wire::ProcessIdentity;
 use hyperscale_worker::{EngineCommand, Input, Output, Worker, WorkerConfig};
 
@@ -12,8 +13,37 @@ impl Host {
         // Workers share two machine names, so that one can confirm the exit of another.
         let host = (self.id.0 % 2).to_string();
         let process = Some(ProcessIdentity { host, token: self.token(), container: None });
-        let worker = Worker::new(WorkerConfig { process, ..WorkerConfig::new(self.cores) });
+        let capabilities = self.profile.capabilities.clone();
+        let worker =
+            Worker::new(WorkerConfig { process, capabilities, ..WorkerConfig::new(self.cores) });
         Node::Worker { worker: Box::new(worker), engine: Box::new(engine) }
+    }
+
+    /// Whether this is a worker that takes new load at the world's time `now`.
+    pub(crate) fn is_available(&self, now: Time) -> bool {
+        let Some(worker) = self.worker() else { return false };
+        !self.is_frozen && !worker.is_draining() && worker.is_registered(self.clock.local(now))
+    }
+
+    pub(crate) fn is_available_for(&self, now: Time, plan: &Plan) -> bool {
+        self.is_available(now) && self.profile.can_run(plan)
+    }
+
+    pub(crate) fn free_cores(&self) -> u32 {
+        self.worker().map_or(0, Worker::free_cores)
+    }
+
+    /// The attempts that the engine prepares or runs.
+    pub(crate) fn engine_attempts(&self) -> impl Iterator<Item = AttemptId> {
+        let preparations = self.engine().into_iter().flat_map(Engine::prepared);
+        preparations.map(|preparation| preparation.assignment.attempt)
+    }
+
+    /// Lets a worker notice the world's time `now`, even if none of its timers is due.
+    pub(crate) fn advance_worker(&mut self, now: Time) {
+        if let Some(Node::Worker { worker, .. }) = &mut self.node {
+            worker.handle(self.clock.local(now), Input::Tick);
+        }
     }
 
     /// Translates a stimulus into inputs of the worker and its engine. `now` is on their clock.
@@ -69,6 +99,7 @@ impl Host {
             return PumpResult::Stopped;
         }
 
+        effects.extend(engine.take_activity().into_iter().map(Effect::Activity));
         let (sent, events) = engine.drain();
         effects.extend(sent.into_iter().map(Effect::SentLoad));
         let has_events = !events.is_empty();
@@ -96,7 +127,7 @@ fn forward_outputs(
                 effects.push(Effect::ConfirmExit { token: process.token, asked_by });
             }
             Output::Engine(command) => {
-                effects.extend(effect_of(&command));
+                effects.push(effect_of(&command));
                 engine.command(now, command);
             }
             Output::Event(_) => {}
@@ -106,20 +137,12 @@ fn forward_outputs(
     has_outputs
 }
 
-/// The effect by which the checks learn of a command that starts, changes, or ends an attempt.
-fn effect_of(command: &EngineCommand) -> Option<Effect> {
+/// The effect by which the checks learn of a command to the engine.
+fn effect_of(command: &EngineCommand) -> Effect {
     match command {
         EngineCommand::Prepare(preparation) => {
-            Some(Effect::Prepared { preparation: preparation.clone() })
+            Effect::Prepared { preparation: preparation.clone() }
         }
-        EngineCommand::Start { attempt, .. }
-        | EngineCommand::Steer { attempt, .. }
-        | EngineCommand::HandOver { attempt, .. }
-        | EngineCommand::Stop { attempt, .. }
-        | EngineCommand::Discard { attempt } => Some(Effect::Commanded { attempt: *attempt }),
-        EngineCommand::Lease { .. }
-        | EngineCommand::LeaseRows { .. }
-        | EngineCommand::Supply { .. }
-        | EngineCommand::TakeBack { .. } => None,
+        _ => Effect::Commanded,
     }
 }

@@ -5,7 +5,7 @@
 //! one run of a shard on a worker. A *fence* is the fencing token of a command, by which receivers
 //! reject a sender that has been replaced. A *delta* is a message with an attempt's new metrics.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use hyperscale_metrics::{LoadCause, WindowStats};
@@ -24,6 +24,9 @@ use super::Mutation;
 use crate::commands::fence_of;
 use crate::host::Host;
 
+/// The error of a falsified gap, which is just beyond what the oracle tolerates.
+const GAP_ERROR: Duration = Duration::from_secs(2);
+
 /// The state that mutations need between messages.
 #[derive(Debug, Default)]
 pub(crate) struct Tampering {
@@ -36,6 +39,8 @@ pub(crate) struct Tampering {
     statuses: BTreeMap<NodeId, DatacenterStatus>,
     /// Each attempt's last delta that reached the gate, and duplicate metrics to count again.
     deltas: BTreeMap<AttemptId, (DeltaSeq, Option<WindowStats>)>,
+    /// The workers that have reported an attempt.
+    used_workers: BTreeSet<NodeId>,
 }
 
 /// A response that the receiver of a message never sent.
@@ -143,6 +148,17 @@ impl Tampering {
             (Mutation::ForgetGaps, ManagerToGate::PartEnded(result)) => {
                 result.report.gaps.clear();
             }
+            (Mutation::BlameNeighbor, ManagerToGate::PartEnded(result)) => {
+                result.report.gaps.iter_mut().for_each(|gap| gap.worker.0 ^= 1);
+            }
+            (Mutation::ShortenGaps, ManagerToGate::PartEnded(result)) => {
+                for gap in &mut result.report.gaps {
+                    gap.to = gap.to.saturating_sub(GAP_ERROR).max(gap.from);
+                }
+            }
+            (Mutation::StretchGaps, ManagerToGate::PartEnded(result)) => {
+                result.report.gaps.iter_mut().for_each(|gap| gap.to += GAP_ERROR);
+            }
             (Mutation::IgnoreLostRequests, ManagerToGate::PartEnded(result)) => {
                 // A gap is a period of missing load. One in which unreported requests may have been
                 // sent, as on a lost worker, now looks like load that never ran.
@@ -248,6 +264,44 @@ impl Tampering {
         }
     }
 
+    /// Implements the mutations of failovers that depend on the sender or the receiver. Returns
+    /// `None` to drop the message. `lacks_gates` is set if the datacenter reaches no gate.
+    pub(crate) fn tamper_failover(
+        &mut self,
+        from: NodeId,
+        to: &Host,
+        lacks_gates: bool,
+        mut message: Message,
+    ) -> Option<Message> {
+        let drops_stops = self.is(Mutation::RunWithoutGates) && lacks_gates;
+
+        match &mut message {
+            Message::WorkerToManager(WorkerToManager::RenewLease { report, .. })
+                if self.is(Mutation::ForgetSurvivors) =>
+            {
+                if !report.attempts.is_empty() {
+                    self.used_workers.insert(from);
+                } else if self.used_workers.contains(&from) {
+                    report.cores = 0;
+                }
+            }
+            Message::ManagerToWorker(ManagerToWorker::StopAttempt { .. }) if drops_stops => {
+                return None;
+            }
+            Message::ManagerToWorker(ManagerToWorker::LeaseGranted { stop, hand_over, .. }) => {
+                if drops_stops {
+                    stop.clear();
+                }
+                // A worker ignores this list unless it is draining.
+                if self.is(Mutation::DrainAtOnce) {
+                    *hand_over = to.engine_attempts().collect();
+                }
+            }
+            _ => {}
+        }
+        Some(message)
+    }
+
     /// Makes the gate count duplicate deltas again.
     pub(crate) fn tamper_delta(&mut self, message: &mut Message) {
         let Message::Delta(delta) = message else { return };
@@ -334,6 +388,8 @@ fn tamper_assignment(mutation: Mutation, assignment: &mut Assignment) {
                 batch.firsts.fill(0);
             }
         }
+        // No manager has a plan with this hash.
+        Mutation::RefuseTakeovers if is_takeover => assignment.plan.0.reverse(),
         // The context has the values that earlier workflows have published.
         Mutation::RecomputeContext if is_takeover => assignment.context.layers.clear(),
         _ => {}
@@ -343,6 +399,9 @@ fn tamper_assignment(mutation: Mutation, assignment: &mut Assignment) {
 fn tamper_worker_report(mutation: Mutation, report: &mut WorkerReport) {
     if mutation == Mutation::ReleaseTwice {
         report.cores *= 2;
+    }
+    if mutation == Mutation::IgnoreCapabilities {
+        report.capabilities = None;
     }
 
     for attempt in &mut report.attempts {

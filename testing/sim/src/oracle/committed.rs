@@ -42,6 +42,7 @@ pub(crate) struct SteeringChange {
 #[derive(Debug, Default)]
 pub(crate) struct CommittedFacts {
     closed: BTreeMap<AttemptId, Closed>,
+    workers: BTreeMap<AttemptId, NodeId>,
     /// The time at which each part's stop was committed in its datacenter.
     stopped: BTreeMap<PartId, Time>,
     workflows: BTreeMap<(PartId, WorkflowIndex), EndStatus>,
@@ -161,6 +162,7 @@ impl CommittedFacts {
             let shard_id = shard_id(id, index, shard_index);
             for (attempt, number) in shard.attempts.iter().zip(1u32..) {
                 let id = AttemptId { shard: shard_id, number: AttemptNumber(number) };
+                self.workers.insert(id, attempt.worker);
                 let Some(closed) = &attempt.closed else {
                     let is_newest = usize::try_from(number).ok() == Some(shard.attempts.len());
                     if !is_newest && attempt.handed_over_at.is_none() {
@@ -196,6 +198,11 @@ impl CommittedFacts {
     /// The steering history of a part, if it runs in this datacenter.
     pub(crate) fn steering_changes(&self, part: PartId) -> Option<&[SteeringChange]> {
         self.steering_changes.get(&part).map(Vec::as_slice)
+    }
+
+    /// Each attempt that was ever opened, with its worker.
+    pub(super) fn assignments(&self) -> impl Iterator<Item = (AttemptId, NodeId)> {
+        self.workers.iter().map(|(&attempt, &worker)| (attempt, worker))
     }
 
     /// Attempts that were closed because their worker was declared lost.

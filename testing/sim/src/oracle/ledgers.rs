@@ -4,6 +4,7 @@
 //! A manager's *barrier* is the entry that starts its leadership. The index of that entry is part
 //! of its fencing token. A leader is *confirmed* while a majority has recently acknowledged it.
 
+use std::rc::Rc;
 use std::time::Duration;
 
 use hyperscale_gate::read_entry;
@@ -77,7 +78,7 @@ impl Oracle {
         // `truth` is the oracle's own record. Other checks count deadlines from its times.
         let truth = self.jobs.entry(id).or_default();
         if truth.plan.is_none() {
-            truth.plan = self.plans.get(&job.name).cloned();
+            truth.plan = self.plans.get(&job.name).cloned().map(Rc::new);
         }
         if job.started.is_some() {
             truth.started.get_or_insert(now);
@@ -123,7 +124,9 @@ impl Oracle {
         let Some(facts) = host.dc_index.and_then(|index| self.committed.get_mut(index)) else {
             return Ok(());
         };
-        facts.on_manager(now, manager.state(), hosts, |job| self.jobs.get(&job)?.plan.as_ref())
+        facts
+            .on_manager(now, manager.state(), hosts, |job| self.jobs.get(&job)?.plan.as_deref())?;
+        self.check_placement_failures(now, hosts, host.dc_index, manager.state())
     }
 
     /// Checks the leaders of all datacenters, after any manager has handled an input.
@@ -177,6 +180,12 @@ impl Oracle {
             ));
         }
         Ok(())
+    }
+
+    /// The time at which a datacenter got its newest leader.
+    pub(super) fn last_election(&self, dc_index: Option<usize>) -> Time {
+        let leaders = self.leaders.iter().filter(|((of, _), _)| *of == dc_index);
+        leaders.map(|(_, leader)| leader.since).max().unwrap_or_default()
     }
 
     /// Records that a datacenter will never commit an entry again.

@@ -40,7 +40,8 @@ impl Oracle {
         period: Range<Time>,
         sent: &SentLoad,
     ) -> CheckResult {
-        let Some(plan) = self.plan_of(sent.attempt.shard.job).cloned() else {
+        let job = self.jobs.get(&sent.attempt.shard.job);
+        let Some(plan) = job.and_then(|truth| truth.plan.clone()) else {
             return Err(violation!(Unnumbered, "{} has no plan", sent.attempt));
         };
         self.record_draws(&plan, sent)?;

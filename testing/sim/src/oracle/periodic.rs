@@ -29,6 +29,10 @@ impl Oracle {
     pub(crate) fn on_time(&mut self, world: WorldView<'_>) -> CheckResult {
         let WorldView { now, excused_until, hosts, .. } = world;
 
+        self.record_registrations(world);
+        self.record_room_for_cleanup(world);
+
+        self.check_liveness(world)?;
         self.check_leases(now, hosts)?;
         self.check_reach(now, hosts)?;
         self.departed.check(now, hosts)?;
@@ -143,10 +147,10 @@ impl Oracle {
             now: world.now,
             excused_until: world.excused_until,
             sharing: &self.sharing,
-            quirks: &self.quirks,
+            quirks: &self.behavior.quirks,
             state: manager.state(),
             workers: hosts.filter(|host| host.role == Role::Worker).collect(),
-            plans: &|job| jobs.get(&job)?.plan.as_ref(),
+            plans: &|job| jobs.get(&job)?.plan.as_deref(),
         };
         // The first checker verifies that stops, pauses, scaling, and starts happen in time. The
         // second verifies core limits, time extensions, and the handling of stalls and overload.

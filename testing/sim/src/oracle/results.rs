@@ -21,7 +21,9 @@ impl Oracle {
         let parts = requested_datacenters(job, &result.plan);
         check_account(result, parts, |workflow| self.iterations_run(id, workflow))?;
         check_breakdowns(id, result)?;
-        self.check_request_total(world, id, job, result)
+        self.check_request_total(world, id, job, result)?;
+        self.check_cleanup(world.now, id, job)?;
+        self.check_gaps(id, job, result)
     }
 
     /// Checks that a gate adds the committed result to its history.
@@ -60,7 +62,7 @@ impl Oracle {
         Ok(())
     }
 
-    fn iterations_run(&self, job: JobId, workflow: WorkflowIndex) -> IterationCounts {
+    pub(super) fn iterations_run(&self, job: JobId, workflow: WorkflowIndex) -> IterationCounts {
         let mut counts = IterationCounts::default();
         for (_, truth) in self.attempts_of(job).filter(|(id, _)| id.shard.workflow == workflow) {
             counts.finished += truth.iterations;

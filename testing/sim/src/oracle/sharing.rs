@@ -202,7 +202,7 @@ impl CheckContext<'_> {
 }
 
 /// The cores of these attempts, without those that hand over.
-fn cores_held<'a>(attempts: impl Iterator<Item = (AttemptId, &'a Attempt)>) -> u32 {
+pub(super) fn cores_held<'a>(attempts: impl Iterator<Item = (AttemptId, &'a Attempt)>) -> u32 {
     let staying = attempts.filter(|(_, attempt)| attempt.handed_over_at.is_none());
     // Attempts with the same allocation share their cores, which count once.
     let by_allocation: BTreeMap<_, _> =

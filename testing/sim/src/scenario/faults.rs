@@ -46,6 +46,8 @@ pub(crate) struct Faults {
     pub(crate) cut_some: bool,
     /// A worker starts from a copy of the data directory of a running worker.
     pub(crate) clone_worker: bool,
+    /// A worker dies, and nothing replaces it.
+    pub(crate) kill_worker: bool,
     /// Ledgers are resized to one, three, or five voters; removed nodes never return.
     pub(crate) resize: bool,
     /// Gates and managers start from old copies of their disks.
@@ -60,7 +62,7 @@ pub(crate) struct Faults {
 
 impl Faults {
     /// The name of each kind, in the order of `switches`.
-    pub(crate) const NAMES: [&str; 25] = [
+    pub(crate) const NAMES: [&str; 26] = [
         "crash-gate",
         "crash-manager",
         "crash-worker",
@@ -86,9 +88,10 @@ impl Faults {
         "restore",
         "lose-datacenter",
         "clone-worker",
+        "kill-worker",
     ];
 
-    fn switches(&mut self) -> [&mut bool; 25] {
+    fn switches(&mut self) -> [&mut bool; 26] {
         [
             &mut self.crash_gate,
             &mut self.crash_manager,
@@ -115,6 +118,7 @@ impl Faults {
             &mut self.restore,
             &mut self.lose_datacenter,
             &mut self.clone_worker,
+            &mut self.kill_worker,
         ]
     }
 

@@ -226,7 +226,7 @@ fn draw_workflow(random: &mut SplitMix, index: usize, steps: &mut Vec<StepName>)
 }
 
 /// Draws a small load of up to 25 s. All types of load are equally likely.
-fn draw_load(random: &mut SplitMix) -> Load {
+pub(crate) fn draw_load(random: &mut SplitMix) -> Load {
     let duration = Duration::from_millis(between(random, 1_000, 25_000));
     let vus = between_u32(random, 1, 12);
     // The modeled engine ignores the distribution of arrivals.
@@ -271,7 +271,7 @@ fn draw_load(random: &mut SplitMix) -> Load {
 }
 
 /// A threshold between the two error rates that an engine can have, 1 % and 20 %.
-fn draw_threshold(random: &mut SplitMix) -> Threshold {
+pub(crate) fn draw_threshold(random: &mut SplitMix) -> Threshold {
     Threshold {
         abort: random.chance(0.7),
         after: Duration::from_secs(between(random, 0, 3)),
@@ -280,7 +280,7 @@ fn draw_threshold(random: &mut SplitMix) -> Threshold {
     }
 }
 
-fn draw_datacenters(random: &mut SplitMix, dc_count: usize) -> Datacenters {
+pub(crate) fn draw_datacenters(random: &mut SplitMix, dc_count: usize) -> Datacenters {
     match random.below(3) {
         0 => Datacenters::All,
         1 => Datacenters::Choose(u16::try_from(1 + pick(random, dc_count)).unwrap_or(1)),
@@ -292,7 +292,7 @@ fn draw_datacenters(random: &mut SplitMix, dc_count: usize) -> Datacenters {
     }
 }
 
-fn draw_cancel(random: &mut SplitMix, workflows: &[Workflow]) -> Cancel {
+pub(crate) fn draw_cancel(random: &mut SplitMix, workflows: &[Workflow]) -> Cancel {
     let selects_workflows = random.chance(0.5);
     let after = Duration::from_millis(between(random, 0, 40_000));
 
@@ -308,7 +308,7 @@ fn draw_cancel(random: &mut SplitMix, workflows: &[Workflow]) -> Cancel {
 }
 
 /// Adds small and large sources of unique rows, which some workflows use. Returns their blobs.
-fn draw_data(random: &mut SplitMix, plan: &mut Plan) -> Vec<Bytes> {
+pub(crate) fn draw_data(random: &mut SplitMix, plan: &mut Plan) -> Vec<Bytes> {
     let sources = one_of(random, &[0, 1, 1, 2]);
     let mut blobs = Vec::new();
 
@@ -357,7 +357,7 @@ fn draw_clean_ups(seed: Time, plan: &mut Plan) {
 
 /// Draws pauses, most of which are resumed, and scale amounts that are valid for each load.
 /// The time `after` of each request counts from the job's submission.
-fn draw_steers(random: &mut SplitMix, plan: &Plan) -> Vec<SteerRequest> {
+pub(crate) fn draw_steers(random: &mut SplitMix, plan: &Plan) -> Vec<SteerRequest> {
     if random.chance(0.4) {
         return Vec::new();
     }

@@ -4,8 +4,9 @@
 //! record of events for the checks, and a *mutation* is a deliberate bug that they must detect.
 
 use std::hash::Hash;
+use std::time::Duration;
 
-use hyperscale_model::{AttemptId, Fence, NodeId, OverloadState, Role};
+use hyperscale_model::{Fence, NodeId, OverloadState, Role};
 use hyperscale_wire::{
     FrameDecoder, ManagerToGate, ManagerToWorker, Message, WorkerToManager, decode_message,
 };
@@ -16,6 +17,9 @@ use crate::host::{Effect, Host, Stimulus};
 use crate::invariant::{CheckResult, InvariantError, violation};
 use crate::mutation::Mutation;
 use crate::network::Frame;
+
+/// A datacenter that has not heard from a gate for this long reaches none.
+const GATES_SILENT_AFTER: Duration = Duration::from_secs(10);
 
 impl World {
     /// Handles a frame at its arrival time: drops it, holds it back while its direction is cut, or
@@ -112,6 +116,11 @@ impl World {
         {
             self.oracle.on_probe_response(self.now, to, status.datacenter.clone());
         }
+        if self.role(from) == Some(Role::Gate)
+            && let Some(receiver) = self.hosts.get(&to)
+        {
+            self.oracle.on_gate_contact(self.now, receiver.dc_index);
+        }
         #[cfg(test)]
         self.delivered.push((self.now, from, to, message.clone()));
     }
@@ -133,7 +142,8 @@ impl World {
         // Any input makes a role check its timers. Tick first, so that an action that was due
         // anyway, such as stopping a part that has timed out, is not mistaken for obeying the
         // command.
-        if is_stale {
+        if is_stale && let Some(host) = self.hosts.get_mut(&to) {
+            host.advance_worker(self.now);
             self.stimulate(to, Stimulus::Tick);
         }
 
@@ -141,8 +151,16 @@ impl World {
             return;
         };
         let Some(host) = self.hosts.get_mut(&to).filter(|host| host.is_up()) else { return };
-        let before = if is_stale { part_snapshot(host, &message) } else { None };
-        let effects = host.handle(self.now, Stimulus::Message { from, message: delivered });
+        let before = if is_stale { snapshot(host, &message) } else { None };
+        let mut effects = host.handle(self.now, Stimulus::Message { from, message: delivered });
+
+        if is_stale && host.has(Mutation::ObeyAfterRefusal) && host.role == Role::Worker {
+            let mut current = message.clone();
+            if let Some((fence, known)) = fence_of(&mut current).zip(known_fence) {
+                *fence = known;
+            }
+            effects.extend(host.handle(self.now, Stimulus::Message { from, message: current }));
+        }
 
         if is_stale {
             let checked = check_rejected(host, &message, before, &effects);
@@ -169,7 +187,8 @@ impl World {
         known_fence: Option<Fence>,
     ) -> Option<Message> {
         let Some(mutation) = self.tampering.mutation else { return Some(message) };
-        let receiver_time = self.hosts.get(&to)?.clock.local(self.now);
+        let receiver = self.hosts.get(&to)?;
+        let receiver_time = receiver.clock.local(self.now);
 
         let is_overloaded = self.scenario.sharing.overload_at(self.now) > OverloadState::default();
         let is_renewal =
@@ -177,6 +196,10 @@ impl World {
         if mutation == Mutation::ShedLeases && is_overloaded && is_renewal {
             return None;
         }
+
+        let lacks_gates =
+            self.oracle.gate_silence(self.now, receiver.dc_index) > GATES_SILENT_AFTER;
+        let message = self.tampering.tamper_failover(from, receiver, lacks_gates, message)?;
 
         self.tampering.observe(from, &message);
         let mut delivered = self.tampering.tamper(message, known_fence, receiver_time)?;
@@ -188,7 +211,7 @@ impl World {
 }
 
 /// Checks that a node has refused a stale command, and has not acted on it. `before` is the
-/// [`part_snapshot`] from before the command, and `effects` are those that the command caused.
+/// [`snapshot`] from before the command, and `effects` are those that the command caused.
 fn check_rejected(
     host: &Host,
     message: &Message,
@@ -199,28 +222,16 @@ fn check_rejected(
         return Ok(()); // The node may have crashed before it could refuse.
     }
 
-    let after = part_snapshot(host, message);
-    let has_obeyed = match message {
-        Message::ManagerToWorker(ManagerToWorker::OfferAttempt(assignment)) => {
-            has_engine_command(effects, assignment.attempt)
-        }
-        Message::ManagerToWorker(ManagerToWorker::StartAttempt { attempt, .. })
-        | Message::ManagerToWorker(ManagerToWorker::StopAttempt { attempt, .. }) => {
-            has_engine_command(effects, *attempt)
-        }
-        // Only managers have snapshots, so a worker's other commands are checked only for a
-        // refusal.
-        _ => before != after,
-    };
+    let after = snapshot(host, message);
+    let has_commanded_engine =
+        effects.iter().any(|effect| matches!(effect, Effect::Prepared { .. } | Effect::Commanded));
+    let has_obeyed = has_commanded_engine || before != after;
 
     if has_obeyed || !effects.iter().any(is_refusal) {
         let node = host.id;
         let name = message.name();
         let did = if has_obeyed { "obeyed" } else { "did not refuse" };
-        return Err(violation!(
-            Fencing,
-            "{node} {did} a {name} of a deposed sender: {before:?}, then {after:?}"
-        ));
+        return Err(violation!(Fencing, "{node} {did} a {name} of a deposed sender"));
     }
     Ok(())
 }
@@ -234,23 +245,16 @@ fn is_refusal(effect: &Effect) -> bool {
     )
 }
 
-/// Whether the engine received any command for an attempt.
-fn has_engine_command(effects: &[Effect], of: AttemptId) -> bool {
-    effects.iter().any(|effect| match effect {
-        Effect::Prepared { preparation } => preparation.assignment.attempt == of,
-        Effect::Commanded { attempt } => *attempt == of,
-        _ => false,
-    })
+/// The state that a command can change: all of a worker, or a manager's part and its log, which
+/// also has the proposals that are not committed yet.
+fn snapshot(host: &Host, message: &Message) -> Option<String> {
+    if let Some(worker) = host.worker() {
+        return Some(format!("{worker:?}"));
+    }
+
+    let part = host.manager()?.state().parts.get(&commanded_part(message)?)?;
+    Some(format!("{part:?} with {} entries", host.ledger()?.last_index()))
 }
 
-/// A snapshot of the fields of a part that a gate's command can change.
-fn part_snapshot(host: &Host, message: &Message) -> Option<String> {
-    let part = host.manager()?.state().parts.get(&commanded_part(message)?)?;
-    let stopped: Vec<_> = part.workflows.iter().map(|workflow| &workflow.stopped_by).collect();
-    let settled: Vec<_> = part.workflows.iter().map(|workflow| &workflow.settled).collect();
-    let steered = part.steering.version;
-    Some(format!(
-        "{:?} {:?} {:?} {steered} {stopped:?} {settled:?}",
-        part.fence, part.started, part.stop
-    ))
-}
+#[cfg(test)]
+mod tests;

@@ -1,7 +1,7 @@
 //! Gives inputs to nodes, carries out their effects, and reports these to the oracle.
 
 use hyperscale_model::{NodeId, Role};
-use hyperscale_wire::{ExitProbe, Message, encode_message};
+use hyperscale_wire::{ExitProbe, ManagerToWorker, Message, WorkerToManager, encode_message};
 use hyperscale_worker::Preparation;
 
 use super::World;
@@ -67,9 +67,13 @@ impl World {
                 self.histories.stored.insert(result.summary.job);
                 self.record_check(self.oracle.on_stored(&result));
             }
-            Effect::Decided | Effect::Commanded { .. } => {}
+            Effect::Decided | Effect::Commanded => {}
             Effect::SentLoad(sent) => self.check_load(node, &sent),
             Effect::Prepared { preparation } => self.check_preparation(node, &preparation),
+            Effect::Activity(step) => {
+                let checked = self.oracle.on_activity(self.now, &self.hosts[&node], &step);
+                self.record_check(checked);
+            }
             Effect::Drained => self.retire(node),
             Effect::Violation(error) => self.fail(error),
         }
@@ -77,7 +81,18 @@ impl World {
 
     fn send_message(&mut self, from: NodeId, to: NodeId, mut message: Message) {
         if let Some(host) = self.hosts.get(&from) {
+            if let Message::WorkerToManager(WorkerToManager::RenewLease { report, .. }) =
+                &mut message
+            {
+                host.profile.downgrade_report(report);
+            }
             let checked = self.oracle.on_send(self.now, host, &message);
+            self.record_check(checked);
+        }
+        if let Message::ManagerToWorker(ManagerToWorker::OfferAttempt(assignment)) = &message
+            && let Some(worker) = self.hosts.get(&to)
+        {
+            let checked = self.oracle.on_offer(self.now, &self.hosts, worker, assignment.attempt);
             self.record_check(checked);
         }
 

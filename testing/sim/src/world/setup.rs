@@ -60,6 +60,9 @@ impl World {
         world.schedule(calm - Time::ZERO, Event::Calm);
         // This fraction of the frames is delayed by a retransmission; none is dropped.
         world.network.loss = if world.scenario.faults.lossy { 0.05 } else { 0.0 };
+        if world.scenario.faults.lossy {
+            world.oracle.faults.on_disturbance(Time::ZERO..calm);
+        }
         // This schedules only the first random fault. Each fault schedules the next one.
         world.plan_fault();
         if world.scenario.faults.lose_datacenter {
@@ -194,7 +197,8 @@ impl World {
         // Only twin runs have a modeled target. The route is the engine's access to it.
         let route = self.scenario.target.clone().zip(dc_index);
         let route = route.map(|(target, dc_index)| Route { target, worker: node, dc_index, clock });
-        let engine = Engine::new(self.scenario.behavior, self.random.fork(), route);
+        let profile = self.scenario.fleet.profile_of(node);
+        let engine = Engine::new(self.scenario.behavior, profile, self.random.fork(), route);
 
         let now = self.now;
         let Some(host) = self.hosts.get_mut(&node).filter(|host| !host.is_up()) else { return };
@@ -241,6 +245,7 @@ fn node_settings(scenario: &Scenario, mutation: Option<Mutation>) -> Settings {
         gates: scenario.gates,
         managers: scenario.datacenters.iter().map(|datacenter| datacenter.managers).collect(),
         sharing: scenario.sharing,
+        fleet: scenario.fleet,
         mutation,
     }
 }

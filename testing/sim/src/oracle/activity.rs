@@ -1,0 +1,82 @@
+//! Records when each attempt really ran, and checks that no load runs unsupervised for long.
+
+use std::time::Duration;
+
+use hyperscale_model::{AttemptId, Time};
+
+use super::Oracle;
+use crate::engine::Activity;
+use crate::host::Host;
+use crate::invariant::{CheckResult, violation};
+
+/// A leader waits 60 s for a gate. A worker that misses its stop sends until its lease ends.
+const UNSUPERVISED_MAX: Duration = Duration::from_secs(60 + 15);
+
+/// The time in which an attempt ran. Durations count from the start of the job.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct RunSpan {
+    pub(super) from: Duration,
+    /// The last time at which it could start iterations.
+    pub(super) sending_until: Duration,
+    /// `sending_until` on the world's clock.
+    pub(super) stopped_at: Time,
+    /// Its last step, in which it may only have finished iterations or waited for a lease.
+    pub(super) until: Duration,
+}
+
+impl Oracle {
+    /// Records and checks a step of an attempt on the worker `host`.
+    pub(crate) fn on_activity(&mut self, now: Time, host: &Host, step: &Activity) -> CheckResult {
+        let truth = self.attempts.entry(step.attempt).or_default();
+        let is_first_step = truth.span.is_none();
+        let span = truth.span.get_or_insert(RunSpan {
+            from: step.due_at,
+            sending_until: step.due_at,
+            stopped_at: now,
+            until: step.job_time,
+        });
+        span.until = step.job_time;
+
+        if step.is_sending {
+            span.sending_until = step.job_time;
+            span.stopped_at = now;
+            self.check_supervised(now, host, step.attempt)?;
+        }
+        if is_first_step {
+            self.check_drain_pause(now, step)?;
+        }
+        Ok(())
+    }
+
+    /// Records that a manager of a datacenter has received a message from a gate.
+    pub(crate) fn on_gate_contact(&mut self, now: Time, dc_index: Option<usize>) {
+        self.gate_contacts.insert(dc_index, now);
+    }
+
+    /// The time for which no manager of a datacenter has heard from a gate.
+    pub(crate) fn gate_silence(&self, now: Time, dc_index: Option<usize>) -> Duration {
+        now.since(self.gate_contacts.get(&dc_index).copied().unwrap_or_default())
+    }
+
+    /// LIV-6: load with an `abort` threshold stops if no gate can evaluate that threshold.
+    fn check_supervised(&self, now: Time, worker: &Host, attempt: AttemptId) -> CheckResult {
+        let silence = self.gate_silence(now, worker.dc_index);
+        if silence <= UNSUPERVISED_MAX {
+            return Ok(());
+        }
+        let Some(plan) = self.plan_of(attempt.shard.job) else { return Ok(()) };
+        let Some(workflow) = plan.workflow(attempt.shard.workflow) else { return Ok(()) };
+
+        let is_cleanup = workflow.after.any_end && !workflow.after.is_nothing();
+        let may_abort = plan.thresholds.iter().any(|threshold| threshold.abort);
+        // A new leader cannot know for how long its predecessor has waited.
+        let is_leader_new = now <= self.last_election(worker.dc_index) + UNSUPERVISED_MAX;
+        if may_abort && !is_cleanup && !is_leader_new {
+            return Err(violation!(
+                AbortNeedsGate,
+                "{attempt} still sends load after {silence:?} without a gate"
+            ));
+        }
+        Ok(())
+    }
+}
