@@ -56,7 +56,7 @@ use hyperscale_metrics::Delta;
 use hyperscale_model::{
     AttemptId, DatacenterId, Fence, JobId, NodeId, PartId, PartIndex, ShardId, Time, WorkflowIndex,
 };
-use hyperscale_plan::{Context, DataIndex, Plan, Slice};
+use hyperscale_plan::{Context, DataIndex, Plan, Slice, Steering};
 use hyperscale_results::JobResult;
 
 use self::activity::RunSpan;
@@ -321,9 +321,9 @@ impl Oracle {
         self.jobs.get(&job)?.plan.as_deref()
     }
 
-    fn was_paused(&self, part: PartId) -> bool {
-        let changes = self.committed.iter().filter_map(|facts| facts.steering_changes(part));
-        changes.flatten().any(|change| change.steering.is_paused)
+    /// All pauses and scale levels that the datacenters of a job have committed.
+    fn steerings_of(&self, job: JobId) -> impl Iterator<Item = &Steering> {
+        self.committed.iter().flat_map(move |facts| facts.steerings_of(job))
     }
 
     fn result_of(&self, job: JobId) -> Option<&JobResult> {

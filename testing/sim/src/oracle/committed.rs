@@ -200,6 +200,11 @@ impl CommittedFacts {
         self.steering_changes.get(&part).map(Vec::as_slice)
     }
 
+    pub(super) fn steerings_of(&self, job: JobId) -> impl Iterator<Item = &Steering> {
+        let of_job = self.steering_changes.iter().filter(move |(part, _)| part.job == job);
+        of_job.flat_map(|(_, changes)| changes).map(|change| &change.steering)
+    }
+
     /// Each attempt that was ever opened, with its worker.
     pub(super) fn assignments(&self) -> impl Iterator<Item = (AttemptId, NodeId)> {
         self.workers.iter().map(|(&attempt, &worker)| (attempt, worker))

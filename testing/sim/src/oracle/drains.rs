@@ -55,7 +55,7 @@ impl Oracle {
         };
 
         let has_other_cause = self.faults.last_fault_end(now) > Some(drained_at)
-            || self.was_paused(id.shard.part_id())
+            || self.steerings_of(id.shard.job).any(|steering| steering.is_paused)
             || !self.behavior.is_reliable();
         let pause = step.job_time.saturating_sub(span.until);
         if pause > PAUSE_MAX && !has_other_cause {

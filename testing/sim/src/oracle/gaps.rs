@@ -10,6 +10,7 @@ use std::time::Duration;
 use hyperscale_gate::state::Job;
 use hyperscale_metrics::LoadCause;
 use hyperscale_model::{AttemptId, JobId, PartIndex, ShardId, ShardIndex, WorkflowIndex};
+use hyperscale_plan::{Load, Steering};
 use hyperscale_results::{GapView, JobResult};
 
 use super::activity::RunSpan;
@@ -35,6 +36,7 @@ struct RanAttempt<'a> {
 struct GapCheck<'a> {
     oracle: &'a Oracle,
     job: &'a Job,
+    load: &'a Load,
     attempts: Vec<RanAttempt<'a>>,
     /// In the order of their starts.
     gaps: Vec<&'a GapView>,
@@ -50,7 +52,8 @@ impl Oracle {
                 .filter_map(|(&id, truth)| Some(RanAttempt { id, truth, span: truth.span? }))
                 .collect();
             let gaps = result.summary.gaps.iter().filter(|gap| gap.workflow == planned.name);
-            let check = GapCheck { oracle: self, job, attempts, gaps: gaps.collect() };
+            let check =
+                GapCheck { oracle: self, job, load: &planned.load, attempts, gaps: gaps.collect() };
 
             // An attempt that waits for a lease does not end, and no worker is to blame for it.
             for gap in check.gaps.iter().filter(|gap| gap.cause != LoadCause::NoLeader) {
@@ -84,7 +87,7 @@ impl GapCheck<'_> {
             // A shard that continues others begins with a gap that one of them has left.
             (id.shard == shard || needs_no_name)
                 && from + TOLERANCE >= self.known_until(ran)
-                && from <= ran.span.until + TOLERANCE
+                && (from <= ran.span.until + TOLERANCE || self.may_have_idled(ran))
         });
 
         if !has_stopped {
@@ -121,7 +124,8 @@ impl GapCheck<'_> {
         // A handover in which no load was due is not shown. A lost datacenter reports nothing.
         let is_handover = self.oracle.committed.iter().any(|facts| facts.has_ended(lost.id));
         let (_, end) = &self.job.parts[usize::from(next.id.shard.part.0)];
-        if is_handover || end.as_ref().is_none_or(|end| end.is_missing) {
+        if is_handover || self.may_have_idled(lost) || end.as_ref().is_none_or(|end| end.is_missing)
+        {
             return Ok(());
         }
 
@@ -161,6 +165,22 @@ impl GapCheck<'_> {
         next.id > earlier.id
             && (next.id.shard.part == part || Some(next.id.shard.part) == substitute)
             && (0..SAMPLE_NUMBERS).any(is_common)
+    }
+
+    /// Whether the client has ever paused an attempt's load, or scaled it to nothing. Gaps leave
+    /// such times out.
+    fn may_have_idled(&self, ran: &RanAttempt<'_>) -> bool {
+        let ShardId { job, workflow, .. } = ran.id.shard;
+        let is_idle = |steering: &Steering| {
+            let Some(&level) = steering.amounts.get(&workflow) else { return false };
+            let mut times = (0..self.load.duration().as_secs()).map(Duration::from_secs);
+            level.share() == 0.0
+                || times.any(|at| {
+                    let vus = self.load.scaled_vus_at(at, Some(level));
+                    vus.is_some_and(|vus| ran.truth.slice.count(vus.into()) == 0)
+                })
+        };
+        self.oracle.steerings_of(job).any(|steering| steering.is_paused || is_idle(steering))
     }
 
     /// The time until which the cluster must know that an attempt was sending.
