@@ -79,16 +79,14 @@ const fn hint(mutation: Mutation) -> Option<u64> {
         Mutation::DropResult => 65,
         Mutation::ForgetAbort => 114,
         Mutation::RepeatIterations => 153,
-        Mutation::ObeyAfterRefusal
-        | Mutation::ForgetSurvivors
-        | Mutation::RefuseTakeovers
-        | Mutation::IgnoreCapabilities
-        | Mutation::DrainAtOnce
-        | Mutation::SkipTeardown
-        | Mutation::RunWithoutGates
+        Mutation::SkipTeardown => 2,
+        Mutation::ObeyAfterRefusal | Mutation::ForgetSurvivors | Mutation::RefuseTakeovers => 5,
+        Mutation::IgnoreCapabilities
         | Mutation::BlameNeighbor
         | Mutation::ShortenGaps
-        | Mutation::StretchGaps => 4,
+        | Mutation::StretchGaps => 8,
+        Mutation::RunWithoutGates => 38,
+        Mutation::DrainAtOnce => 79,
         Mutation::IgnoreScope => 67_202,
         Mutation::IgnorePeak => 676_690,
         Mutation::IgnoreLostRequests => 1_078_128,

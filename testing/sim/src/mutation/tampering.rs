@@ -388,8 +388,8 @@ fn tamper_assignment(mutation: Mutation, assignment: &mut Assignment) {
                 batch.firsts.fill(0);
             }
         }
-        // No manager has a plan with this hash.
-        Mutation::RefuseTakeovers if is_takeover => assignment.plan.0.reverse(),
+        // No worker has this many cores.
+        Mutation::RefuseTakeovers if is_takeover => assignment.cores = u32::MAX,
         // The context has the values that earlier workflows have published.
         Mutation::RecomputeContext if is_takeover => assignment.context.layers.clear(),
         _ => {}
