@@ -205,6 +205,10 @@ impl CommittedFacts {
         of_job.flat_map(|(_, changes)| changes).map(|change| &change.steering)
     }
 
+    pub(super) fn ended_parts_of(&self, job: JobId) -> usize {
+        self.parts.keys().filter(|part| part.job == job).count()
+    }
+
     /// Each attempt that was ever opened, with its worker.
     pub(super) fn assignments(&self) -> impl Iterator<Item = (AttemptId, NodeId)> {
         self.workers.iter().map(|(&attempt, &worker)| (attempt, worker))

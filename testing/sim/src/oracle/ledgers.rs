@@ -90,15 +90,10 @@ impl Oracle {
             end.as_ref().is_some_and(|end| end.is_missing)
                 && !self.lost_ledgers.was_ever_lost(&target.datacenter)
         });
-        // With `best_effort`, a job does not wait for a slow part once enough others have reported.
-        let reported = job
-            .parts
-            .iter()
-            .filter_map(|(_, end)| end.as_ref())
-            .filter(|end| end.has_reported())
-            .count();
+        // With `best_effort`, a job does not wait for a slow part once enough others have ended.
+        let ended: usize = self.committed.iter().map(|facts| facts.ended_parts_of(id)).sum();
         let best_effort = truth.plan.as_ref().and_then(|plan| plan.run.best_effort.as_ref());
-        let has_enough = best_effort.is_some_and(|terms| reported >= terms.min_datacenters.into());
+        let has_enough = best_effort.is_some_and(|terms| ended >= terms.min_datacenters.into());
         // Until `excused_until.all`, faults may have made the datacenter unreachable.
         if is_missing
             && !has_enough
