@@ -4,6 +4,7 @@
 //! A manager's *barrier* is the entry that starts its leadership. The index of that entry is part
 //! of its fencing token. A leader is *confirmed* while a majority has recently acknowledged it.
 
+use std::rc::Rc;
 use std::time::Duration;
 
 use hyperscale_gate::read_entry;
@@ -77,7 +78,7 @@ impl Oracle {
         // `truth` is the oracle's own record. Other checks count deadlines from its times.
         let truth = self.jobs.entry(id).or_default();
         if truth.plan.is_none() {
-            truth.plan = self.plans.get(&job.name).cloned();
+            truth.plan = self.plans.get(&job.name).cloned().map(Rc::new);
         }
         if job.started.is_some() {
             truth.started.get_or_insert(now);
@@ -89,8 +90,16 @@ impl Oracle {
             end.as_ref().is_some_and(|end| end.is_missing)
                 && !self.lost_ledgers.was_ever_lost(&target.datacenter)
         });
+        // With `best_effort`, a job does not wait for a slow part once enough others have ended.
+        let ended: usize = self.committed.iter().map(|facts| facts.ended_parts_of(id)).sum();
+        let best_effort = truth.plan.as_ref().and_then(|plan| plan.run.best_effort.as_ref());
+        let has_enough = best_effort.is_some_and(|terms| ended >= terms.min_datacenters.into());
         // Until `excused_until.all`, faults may have made the datacenter unreachable.
-        if is_missing && truth.ended.is_none() && now > world.excused_until.all + ABANDONED_WITHIN {
+        if is_missing
+            && !has_enough
+            && truth.ended.is_none()
+            && now > world.excused_until.all + ABANDONED_WITHIN
+        {
             return Err(violation!(
                 JobsEnd,
                 "a part of {id} was abandoned although no fault affected it"
@@ -123,7 +132,9 @@ impl Oracle {
         let Some(facts) = host.dc_index.and_then(|index| self.committed.get_mut(index)) else {
             return Ok(());
         };
-        facts.on_manager(now, manager.state(), hosts, |job| self.jobs.get(&job)?.plan.as_ref())
+        facts
+            .on_manager(now, manager.state(), hosts, |job| self.jobs.get(&job)?.plan.as_deref())?;
+        self.check_placement_failures(now, hosts, host.dc_index, manager.state())
     }
 
     /// Checks the leaders of all datacenters, after any manager has handled an input.
@@ -177,6 +188,12 @@ impl Oracle {
             ));
         }
         Ok(())
+    }
+
+    /// The time at which a datacenter got its newest leader.
+    pub(super) fn last_election(&self, dc_index: Option<usize>) -> Time {
+        let leaders = self.leaders.iter().filter(|((of, _), _)| *of == dc_index);
+        leaders.map(|(_, leader)| leader.since).max().unwrap_or_default()
     }
 
     /// Records that a datacenter will never commit an entry again.
