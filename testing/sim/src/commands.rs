@@ -8,9 +8,9 @@ use hyperscale_wire::{GateToManager, ManagerToWorker, Message};
 pub(crate) fn fence_of(message: &mut Message) -> Option<&mut Fence> {
     match message {
         Message::GateToManager(GateToManager::OfferPart(offer)) => Some(&mut offer.fence),
-        Message::ManagerToWorker(ManagerToWorker::OfferAttempt(assignment)) => {
-            Some(&mut assignment.fence)
-        }
+        Message::ManagerToWorker(
+            ManagerToWorker::OfferAttempt(assignment) | ManagerToWorker::PrepareStandby(assignment),
+        ) => Some(&mut assignment.fence),
         Message::GateToManager(GateToManager::StartPart { fence, .. })
         | Message::GateToManager(GateToManager::StopPart { fence, .. })
         | Message::GateToManager(GateToManager::StopWorkflow { fence, .. })

@@ -183,6 +183,12 @@ impl Engine {
     pub(crate) fn command(&mut self, now: Time, command: EngineCommand) {
         match command {
             EngineCommand::Prepare(preparation) => self.prepare(now, preparation),
+            // A standby was prepared while its predecessor ran, and now learns where to continue.
+            EngineCommand::Promote(assignment) => {
+                if let Some(run) = self.runs.get_mut(&assignment.attempt) {
+                    run.promote(*assignment);
+                }
+            }
             // The two elapsed times are the job's age and the position in the schedule at the
             // start. `late` is the delay after the committed start, whose load is skipped.
             EngineCommand::Start { attempt, start_in, job_elapsed, load_elapsed, late } => {

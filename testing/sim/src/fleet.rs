@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use hyperscale_model::{NodeId, SplitMix};
 use hyperscale_plan::{Capabilities, Plan};
-use hyperscale_wire::{Revision, WorkerReport};
+use hyperscale_wire::{ManagerToWorker, Message, Revision, WorkerReport, WorkerToManager};
 
 use crate::random::{between, one_of};
 
@@ -83,6 +83,16 @@ impl WorkerProfile {
 
     pub(crate) fn advertises_capabilities(&self) -> bool {
         self.revision >= Revision::CAPABILITIES
+    }
+
+    /// Whether this worker's release can send or read a message.
+    pub(crate) fn knows_message(&self, message: &Message) -> bool {
+        let is_recent = matches!(
+            message,
+            Message::ManagerToWorker(ManagerToWorker::PrepareStandby(_))
+                | Message::WorkerToManager(WorkerToManager::LastActive { .. })
+        );
+        !is_recent || self.revision >= Revision::FAILOVER
     }
 
     /// Turns a report of the current release into one of this worker's release.

@@ -217,6 +217,8 @@ pub(crate) struct Oracle {
     available_since: BTreeMap<NodeId, Time>,
     /// Each attempt with the workers that it was offered to.
     offers: BTreeSet<(AttemptId, NodeId)>,
+    /// The offers that have arrived. Any other attempt in an engine is a standby.
+    received_offers: BTreeSet<(AttemptId, NodeId)>,
     /// Parts that have failed for lack of workers.
     unplaced_parts: BTreeSet<PartId>,
     /// The last time that each datacenter heard from a gate.
@@ -254,6 +256,7 @@ impl Oracle {
             waiting_work: BTreeMap::new(),
             available_since: BTreeMap::new(),
             offers: BTreeSet::new(),
+            received_offers: BTreeSet::new(),
             unplaced_parts: BTreeSet::new(),
             gate_contacts: BTreeMap::new(),
         }

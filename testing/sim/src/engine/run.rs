@@ -13,6 +13,7 @@ use hyperscale_metrics::{LoadCause, LoadCounts, Recorder, Sample, WindowStats};
 use hyperscale_model::{AttemptId, Outcome, SplitMix, Time};
 use hyperscale_plan::expr::Value;
 use hyperscale_plan::{Arrivals, Batch, LoadKind, LoadSteering, StepIndex, Supply, Workflow};
+use hyperscale_wire::Assignment;
 use hyperscale_worker::{EngineEvent, Preparation};
 
 use super::SentLoad;
@@ -129,6 +130,13 @@ impl Run {
             starved_since: None,
             preparation,
         }
+    }
+
+    /// Replaces the provisional assignment of a standby. Steering has its own command.
+    pub(super) fn promote(&mut self, assignment: Assignment) {
+        self.load_done = assignment.load_sent;
+        self.preparation.assignment = assignment;
+        self.draws = Draws::of(&self.preparation);
     }
 
     /// Lets the attempt start at `at`, with this job time and load time. The start is `late`

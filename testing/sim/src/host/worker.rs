@@ -3,7 +3,7 @@
 use hyperscale_model::{AttemptId, Time};
 use hyperscale_plan::Plan;
 use hyperscale_wire::ProcessIdentity;
-use hyperscale_worker::{EngineCommand, Input, Output, Worker, WorkerConfig};
+use hyperscale_worker::{EngineCommand, Input, Output, Preparation, Worker, WorkerConfig};
 
 use super::{Effect, Host, Node, PumpResult, Stimulus};
 use crate::engine::Engine;
@@ -127,7 +127,7 @@ fn forward_outputs(
                 effects.push(Effect::ConfirmExit { token: process.token, asked_by });
             }
             Output::Engine(command) => {
-                effects.push(effect_of(&command));
+                effects.push(effect_of(&command, engine));
                 engine.command(now, command);
             }
             Output::Event(_) => {}
@@ -138,10 +138,19 @@ fn forward_outputs(
 }
 
 /// The effect by which the checks learn of a command to the engine.
-fn effect_of(command: &EngineCommand) -> Effect {
+fn effect_of(command: &EngineCommand, engine: &Engine) -> Effect {
     match command {
         EngineCommand::Prepare(preparation) => {
             Effect::Prepared { preparation: preparation.clone() }
+        }
+        EngineCommand::Promote(assignment) => {
+            let standby =
+                engine.prepared().find(|standby| standby.assignment.attempt == assignment.attempt);
+            standby.map_or(Effect::Commanded, |standby| {
+                let promoted =
+                    Preparation { assignment: (**assignment).clone(), ..standby.clone() };
+                Effect::Prepared { preparation: Box::new(promoted) }
+            })
         }
         _ => Effect::Commanded,
     }

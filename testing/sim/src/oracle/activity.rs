@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use hyperscale_model::{AttemptId, Time};
+use hyperscale_wire::Revision;
 
 use super::Oracle;
 use crate::engine::Activity;
@@ -28,6 +29,10 @@ impl Oracle {
     /// Records and checks a step of an attempt on the worker `host`.
     pub(crate) fn on_activity(&mut self, now: Time, host: &Host, step: &Activity) -> CheckResult {
         let truth = self.attempts.entry(step.attempt).or_default();
+        if truth.runs_on.is_none() {
+            return Err(violation!(OneAttempt, "{} runs without an offer", step.attempt));
+        }
+
         let is_first_step = truth.span.is_none();
         let span = truth.span.get_or_insert(RunSpan {
             from: step.due_at,
@@ -42,7 +47,8 @@ impl Oracle {
             span.stopped_at = now;
             self.check_supervised(now, host, step.attempt)?;
         }
-        if is_first_step {
+        // Workers of earlier releases can only prepare after the handover.
+        if is_first_step && host.profile.revision >= Revision::FAILOVER {
             self.check_drain_pause(now, step)?;
         }
         Ok(())

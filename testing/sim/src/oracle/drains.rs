@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use hyperscale_model::Time;
-use hyperscale_wire::Revision;
 
 use super::{Oracle, WorldView};
 use crate::engine::Activity;
@@ -23,7 +22,7 @@ impl Oracle {
         self.faults.on_worker_exit(now);
 
         let Some(worker) = leaving.worker() else { return };
-        if !is_calm || leaving.profile.revision < Revision::CURRENT {
+        if !is_calm {
             return;
         }
 

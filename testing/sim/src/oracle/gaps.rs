@@ -2,7 +2,8 @@
 //!
 //! All durations count from the start of the job. Nobody can know for how long a worker kept
 //! sending after its metrics stopped arriving. So if links or managers failed around that time, a
-//! gap may begin as early as the end of the metrics that a gate has acknowledged.
+//! gap may begin as early as the end of the metrics that a gate has acknowledged, unless the
+//! worker has returned in time to report when it stopped.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -12,15 +13,18 @@ use hyperscale_metrics::LoadCause;
 use hyperscale_model::{AttemptId, JobId, PartIndex, ShardId, ShardIndex, WorkflowIndex};
 use hyperscale_plan::{Load, Steering};
 use hyperscale_results::{GapView, JobResult};
+use hyperscale_wire::Revision;
 
 use super::activity::RunSpan;
-use super::{AttemptTruth, Oracle};
+use super::{AttemptTruth, Oracle, WorldView};
 use crate::invariant::{CheckResult, violation};
 
 /// One metrics window, one step of the modeled engine, and the delay of a message.
 const TOLERANCE: Duration = Duration::from_millis(1_300);
 /// A fault within this time of an attempt's end can lose its last metrics.
 const FAULT_REACH: Duration = Duration::from_secs(15);
+/// Time for the notice of a worker that has returned to reach a gate.
+const NOTICE_TIME: Duration = Duration::from_secs(5);
 /// Slices that overlap have one of this many first numbers in common.
 const SAMPLE_NUMBERS: u64 = 1_000;
 
@@ -35,6 +39,7 @@ struct RanAttempt<'a> {
 /// The truth and the report about one workflow.
 struct GapCheck<'a> {
     oracle: &'a Oracle,
+    world: WorldView<'a>,
     job: &'a Job,
     load: &'a Load,
     attempts: Vec<RanAttempt<'a>>,
@@ -44,7 +49,13 @@ struct GapCheck<'a> {
 
 impl Oracle {
     /// Checks the gaps of a job that has just ended.
-    pub(super) fn check_gaps(&self, id: JobId, job: &Job, result: &JobResult) -> CheckResult {
+    pub(super) fn check_gaps(
+        &self,
+        world: WorldView<'_>,
+        id: JobId,
+        job: &Job,
+        result: &JobResult,
+    ) -> CheckResult {
         for (planned, workflow) in result.plan.workflows.iter().zip((0..).map(WorkflowIndex)) {
             let attempts = self
                 .attempts_of(id)
@@ -52,8 +63,14 @@ impl Oracle {
                 .filter_map(|(&id, truth)| Some(RanAttempt { id, truth, span: truth.span? }))
                 .collect();
             let gaps = result.summary.gaps.iter().filter(|gap| gap.workflow == planned.name);
-            let check =
-                GapCheck { oracle: self, job, load: &planned.load, attempts, gaps: gaps.collect() };
+            let check = GapCheck {
+                oracle: self,
+                world,
+                job,
+                load: &planned.load,
+                attempts,
+                gaps: gaps.collect(),
+            };
 
             // An attempt that waits for a lease does not end, and no worker is to blame for it.
             for gap in check.gaps.iter().filter(|gap| gap.cause != LoadCause::NoLeader) {
@@ -187,7 +204,9 @@ impl GapCheck<'_> {
     fn known_until(&self, ran: &RanAttempt<'_>) -> Duration {
         let RunSpan { from, sending_until, stopped_at, .. } = ran.span;
         let disturbed_until = self.oracle.faults.last_disturbance_end(stopped_at + FAULT_REACH);
-        if disturbed_until.is_none_or(|until| until + FAULT_REACH < stopped_at) {
+        if disturbed_until.is_none_or(|until| until + FAULT_REACH < stopped_at)
+            || self.has_returned(ran)
+        {
             return sending_until;
         }
 
@@ -195,6 +214,21 @@ impl GapCheck<'_> {
         let windows = acknowledged.map_or(0, |last| last.delta.window + u64::from(last.delta.span));
         let metrics_end = self.oracle.window * u32::try_from(windows).unwrap_or(u32::MAX);
         metrics_end.max(from).min(sending_until)
+    }
+
+    /// Whether an attempt's worker has outlived its lease, and has since had the time to tell a
+    /// healthy cluster when it stopped.
+    fn has_returned(&self, ran: &RanAttempt<'_>) -> bool {
+        let WorldView { now, hosts, .. } = self.world;
+        let Some((worker, boot)) = ran.truth.runs_on else { return false };
+        let Some(&returned_at) = self.oracle.available_since.get(&worker) else { return false };
+
+        hosts[&worker].boot == boot
+            && hosts[&worker].profile.revision >= Revision::FAILOVER
+            && ran.span.until > ran.span.sending_until
+            && (ran.span.stopped_at..ran.span.stopped_at + FAULT_REACH).contains(&returned_at)
+            && now > returned_at + NOTICE_TIME
+            && self.oracle.faults.last_disturbance_end(now) <= Some(returned_at)
     }
 
     fn describe_attempts(&self) -> String {

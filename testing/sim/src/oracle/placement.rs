@@ -1,7 +1,7 @@
 //! Checks of an attempt that reaches an engine: its cores, its dependencies, and its context (the
 //! values that earlier workflows have published).
 
-use hyperscale_model::{AttemptId, EndStatus, JobId, PartId, PartIndex, ShardId};
+use hyperscale_model::{AttemptId, EndStatus, JobId, NodeId, PartId, PartIndex, ShardId};
 use hyperscale_plan::Split;
 use hyperscale_wire::Assignment;
 use hyperscale_worker::Preparation;
@@ -16,10 +16,20 @@ impl Oracle {
     /// Records and checks an attempt that the engine of `host` is to prepare.
     pub(crate) fn on_prepared(&mut self, host: &Host, preparation: &Preparation) -> CheckResult {
         let assignment = &preparation.assignment;
-        check_cores(host, preparation)?;
         self.check_dependencies(assignment.attempt)?;
         self.check_context(assignment)?;
+
+        // A standby cannot send load. It is checked again when an offer promotes it.
+        let is_standby = |attempt| !self.received_offers.contains(&(attempt, host.id));
+        if is_standby(assignment.attempt) {
+            return Ok(());
+        }
+        check_cores(host, preparation, is_standby)?;
         self.record_placement(host, assignment)
+    }
+
+    pub(crate) fn on_offer_received(&mut self, worker: NodeId, attempt: AttemptId) {
+        self.received_offers.insert((attempt, worker));
     }
 
     /// Checks that the dependencies of an attempt's workflow have ended in all datacenters.
@@ -110,13 +120,17 @@ impl Oracle {
 }
 
 /// Checks that an attempt's cores exist, and that no other attempt uses them without permission.
-fn check_cores(host: &Host, preparation: &Preparation) -> CheckResult {
+fn check_cores(
+    host: &Host,
+    preparation: &Preparation,
+    is_standby: impl Fn(AttemptId) -> bool,
+) -> CheckResult {
     let Preparation { assignment, cores, .. } = preparation;
     let attempt = assignment.attempt;
 
     for other in host.engine().into_iter().flat_map(Engine::prepared) {
         let other_id = other.assignment.attempt;
-        let overlaps = other.cores.iter().any(|core| cores.contains(core));
+        let overlaps = !is_standby(other_id) && other.cores.iter().any(|core| cores.contains(core));
         if other_id != attempt && overlaps && !may_share_cores(preparation, other) {
             return Err(violation!(
                 CoreAllocation,

@@ -23,7 +23,7 @@ impl Oracle {
         check_breakdowns(id, result)?;
         self.check_request_total(world, id, job, result)?;
         self.check_cleanup(world.now, id, job)?;
-        self.check_gaps(id, job, result)
+        self.check_gaps(world, id, job, result)
     }
 
     /// Checks that a gate adds the committed result to its history.

@@ -102,6 +102,12 @@ impl World {
             let name = message.name();
             return Err(violation!(Unnumbered, "a {sender} sends {name} to a {receiver}"));
         }
+        if let Some(receiver) = self.hosts.get(&frame.to)
+            && receiver.role == Role::Worker
+            && !receiver.profile.knows_message(&message)
+        {
+            return Err(violation!(Unnumbered, "{} is too old for {}", frame.to, message.name()));
+        }
         Ok(message)
     }
 
@@ -150,6 +156,11 @@ impl World {
         let Some(delivered) = self.apply_mutation(from, to, message.clone(), known_fence) else {
             return;
         };
+        if !is_stale
+            && let Message::ManagerToWorker(ManagerToWorker::OfferAttempt(offer)) = &message
+        {
+            self.oracle.on_offer_received(to, offer.attempt);
+        }
         let Some(host) = self.hosts.get_mut(&to).filter(|host| host.is_up()) else { return };
         let before = if is_stale { snapshot(host, &message) } else { None };
         let mut effects = host.handle(self.now, Stimulus::Message { from, message: delivered });

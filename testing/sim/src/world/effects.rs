@@ -81,6 +81,9 @@ impl World {
 
     fn send_message(&mut self, from: NodeId, to: NodeId, mut message: Message) {
         if let Some(host) = self.hosts.get(&from) {
+            if host.role == Role::Worker && !host.profile.knows_message(&message) {
+                return;
+            }
             if let Message::WorkerToManager(WorkerToManager::RenewLease { report, .. }) =
                 &mut message
             {
@@ -89,7 +92,9 @@ impl World {
             let checked = self.oracle.on_send(self.now, host, &message);
             self.record_check(checked);
         }
-        if let Message::ManagerToWorker(ManagerToWorker::OfferAttempt(assignment)) = &message
+        if let Message::ManagerToWorker(
+            ManagerToWorker::OfferAttempt(assignment) | ManagerToWorker::PrepareStandby(assignment),
+        ) = &message
             && let Some(worker) = self.hosts.get(&to)
         {
             let checked = self.oracle.on_offer(self.now, &self.hosts, worker, assignment.attempt);
