@@ -35,7 +35,7 @@ pub(crate) fn move_effects(plan: &Plan, workflow: &Workflow) -> MoveEffects {
     if reads_numbers {
         warnings.push("`vu.iteration` skipped ahead, which matters if it indexes a list");
     }
-    MoveEffects { needs_iteration_zero, warnings }
+    MoveEffects { needs_iteration_zero, needs_small_numbers: false, warnings }
 }
 
 /// Whether an expression tells a VU's first iteration from all others.

@@ -111,6 +111,9 @@ pub struct MoveEffects {
     /// The test treats iteration 0 specially, typically to log in. Its VUs could not work without
     /// that iteration, so they repeat this one number.
     pub needs_iteration_zero: bool,
+    /// The test uses iteration numbers as indexes, so a jump would make its iterations fail. Its
+    /// VUs count from 0 again instead.
+    pub needs_small_numbers: bool,
     /// Each of these clauses becomes a warning about data that may be repeated or skipped.
     pub warnings: Vec<&'static str>,
 }

@@ -88,9 +88,11 @@ impl VuPool {
         }
 
         let effects = self.program.move_effects(&self.run);
-        self.run
-            .numbering
-            .set(Numbering { repeats_zero: effects.needs_iteration_zero, ..numbering });
+        self.run.numbering.set(Numbering {
+            vu_start: if effects.needs_small_numbers { 0 } else { numbering.vu_start },
+            repeats_zero: effects.needs_iteration_zero,
+            ..numbering
+        });
         for effect in effects.warnings {
             self.warn(&format!("VUs of {name} moved and started again: {effect}"));
         }

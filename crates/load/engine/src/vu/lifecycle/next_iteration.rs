@@ -119,7 +119,8 @@ impl Vu {
             };
             // Per-VU iterations are shared only after a move. The faster VUs have already used some
             // of the counter's numbers by then.
-            if !matches!(workflow.load, Load::PerVuIterations { .. }) {
+            let has_own_range = run.numbering.get().vu_start > 0;
+            if !has_own_range || !matches!(workflow.load, Load::PerVuIterations { .. }) {
                 return Some(number);
             }
         }
