@@ -70,9 +70,28 @@ impl History {
             return Ok(Self(Arc::new(Mutex::new(db))));
         }
 
-        // Removed runs free their space, and readers do not wait for writers.
-        db.execute_batch("PRAGMA auto_vacuum = INCREMENTAL; PRAGMA journal_mode = WAL;")?;
+        Self::set_modes(&db)?;
         Self::migrated(db)
+    }
+
+    /// Lets removed runs free their space, and keeps readers from waiting for writers.
+    #[expect(clippy::disallowed_methods, reason = "it waits for a lock, as SQLite does")]
+    fn set_modes(db: &Connection) -> rusqlite::Result<()> {
+        const RETRY_PAUSE: std::time::Duration = std::time::Duration::from_millis(10);
+
+        // If two processes change the journal mode at once, waiting could deadlock them. SQLite
+        // then ignores the busy timeout, and fails one of them immediately.
+        let deadline = std::time::Instant::now() + BUSY_MAX;
+        loop {
+            let outcome =
+                db.execute_batch("PRAGMA auto_vacuum = INCREMENTAL; PRAGMA journal_mode = WAL;");
+            let code = outcome.as_ref().err().and_then(rusqlite::Error::sqlite_error_code);
+            let is_busy = code == Some(rusqlite::ErrorCode::DatabaseBusy);
+            if !is_busy || std::time::Instant::now() >= deadline {
+                return outcome;
+            }
+            std::thread::sleep(RETRY_PAUSE);
+        }
     }
 
     /// Opens a file that may only be read, such as one of another user or in an archive.
