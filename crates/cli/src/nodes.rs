@@ -43,7 +43,7 @@ pub(crate) fn confined_capabilities() -> Capabilities {
         let mut supported = hyperscale_yaml::supported_capabilities(hyperscale_protocols::ALL);
         supported.merge(&hyperscale_k6::supported_capabilities());
         if !cfg!(feature = "http3") {
-            supported.remove(Capabilities::HTTP3);
+            supported.remove("http.version=3");
         }
         supported
     });

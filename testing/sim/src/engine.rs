@@ -86,7 +86,7 @@ pub(crate) struct SentLoad {
     pub(crate) draws: Vec<Draw>,
 }
 
-/// A step of an attempt that has started, whether or not any load was due in it.
+/// A step of an attempt that has started, even if no load was due in it.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Activity {
     pub(crate) attempt: AttemptId,

@@ -203,7 +203,7 @@ impl CorePool {
             .collect()
     }
 
-    /// The workers that can run the load of a part, whether or not they have free cores.
+    /// The workers that can run the load of a part, even if they have no free cores.
     pub(crate) fn fit_workers(&self, claimant: Claimant<'_>) -> BTreeSet<NodeId> {
         let can_run = self.worker_filter(claimant);
         let fit = self.candidates.iter().filter(|candidate| can_run(candidate));

@@ -36,7 +36,7 @@ pub(crate) fn has_had_fit_worker(part: &Part) -> bool {
         || attempts_of(part).any(|attempt| attempt.gap_cause().is_some())
 }
 
-/// Whether workers have refused a workflow so often that it fails.
+/// Whether workers have refused a workflow too many times, which fails it.
 pub(crate) fn is_budget_spent(part: &Part, workflow: &Workflow, config: &ManagerConfig) -> bool {
     let is_temporary = |why: &&RefuseAttempt| !is_unfit(why);
 

@@ -45,7 +45,7 @@ impl Manager {
             leading.live_attempts.iter().filter(|(attempt, _)| attempt.shard.part_id() == id);
         let acknowledged =
             attempts.fold(0, |sum, (_, live)| live.relay.acknowledged.0.saturating_add(sum));
-        // A setup or a teardown is no load, and a stop would only shorten its time.
+        // A setup or a teardown does not count as load, and a stop would only shorten its time.
         let has_unseen_load = self.state.open_attempts_of(id).any(|(attempt, _)| {
             let workflow = plan.workflow(attempt.shard.workflow);
             let live = leading.live_attempts.get(&attempt);

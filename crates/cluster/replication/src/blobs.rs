@@ -378,6 +378,7 @@ mod tests {
 
     /// Fetches `len` bytes over a link with round-trip time `rtt` that takes `per_chunk` to
     /// transmit each chunk. Returns the total time, and the longest queueing delay of a chunk.
+    #[cfg(feature = "slow-tests")]
     fn fetch_over(len: usize, rtt: Duration, per_chunk: Duration) -> (Duration, Duration) {
         let (mut holder, mut seeker) = (Blobs::default(), Blobs::default());
         let hash = holder.insert(vec![7; len].into());

@@ -110,6 +110,13 @@ pub use watermark::{Arrival, Watermark};
 
 /// Counts the warnings of a script. The tag `error` has the warning's text.
 pub const SCRIPT_WARNINGS: &str = "script_warnings";
+
+/// The counter through which a warning with this text reaches the report.
+#[must_use]
+pub fn warning_series(text: &str) -> SeriesKey {
+    let tags = [("error", text)].into_iter().collect();
+    SeriesKey { metric: SCRIPT_WARNINGS.to_owned(), tags, unit: Unit::NONE }
+}
 /// Counts the requests of a locustfile. The tag `path` is `direct`, `prepared`, or `python`.
 pub const LOCUST_REQUESTS: &str = "locust_requests";
 /// Counts the requests whose latency Python has measured, with their name in the tag `request`.

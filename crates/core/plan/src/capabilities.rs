@@ -42,8 +42,6 @@ impl Capabilities {
     pub const BROWSER: &str = "step.browser";
     /// The operator allows locustfiles, and the worker has an interpreter.
     pub const PYTHON: &str = "runtime.python";
-    /// The build includes HTTP/3.
-    pub const HTTP3: &str = "http.version=3";
     /// Failed requests are logged. The name is that of the key in test files.
     pub const FAILURE_LOG: &str = "output.failures";
     /// At the planned end of a load, `graceful_stop` can exceed the worker's limit for stops.
@@ -109,7 +107,7 @@ impl Capabilities {
     /// Returns one word for each optional capability, such as `python` or `sql`, alphabetically.
     #[must_use]
     pub fn labels(&self) -> Vec<String> {
-        let mut labels: Vec<String> = self.optional().map(|name| label(name).to_owned()).collect();
+        let mut labels: Vec<String> = self.optional().map(label).collect();
         labels.sort();
         labels
     }
@@ -120,8 +118,10 @@ impl Capabilities {
         let words = self.names().map(|name| match name {
             Self::PYTHON => "Python".to_owned(),
             Self::BROWSER => "a browser".to_owned(),
-            Self::HTTP3 => "HTTP/3".to_owned(),
-            _ if is_optional(name) => format!("`{}` steps", label(name)),
+            _ if is_optional(name) && name.starts_with("step.") => {
+                format!("`{}` steps", label(name))
+            }
+            _ if is_optional(name) => label(name),
             _ => format!("`{name}`"),
         });
         words.collect::<Vec<_>>().join(" and ")
@@ -140,10 +140,12 @@ fn is_optional(name: &str) -> bool {
     OPTIONAL.lines().any(|optional| optional == name)
 }
 
-fn label(name: &str) -> &str {
-    match name {
-        Capabilities::HTTP3 => "http3",
-        _ => name.split_once('.').map_or(name, |(_table, entry)| entry),
+/// The name of the entry or, for a choice such as a version, that of the table with the choice.
+fn label(name: &str) -> String {
+    let (table, entry) = name.split_once('.').unwrap_or(("", name));
+    match entry.split_once('=') {
+        Some((_key, choice)) => format!("{table}{choice}"),
+        None => entry.to_owned(),
     }
 }
 
@@ -163,12 +165,12 @@ mod tests {
 
     #[test]
     fn capabilities_have_plain_names() {
-        let names = ["step.sql", "step.save", Capabilities::PYTHON, Capabilities::HTTP3];
+        let names = ["step.sql", "step.save", Capabilities::PYTHON, "http.version=3"];
 
         let capabilities = Capabilities::from_iter(names);
 
         assert_eq!(capabilities.labels(), ["http3", "python", "sql"]);
-        assert_eq!(capabilities.in_words(), "HTTP/3 and Python and `step.save` and `sql` steps");
+        assert_eq!(capabilities.in_words(), "http3 and Python and `step.save` and `sql` steps");
     }
 
     #[test]

@@ -1,9 +1,11 @@
 //! No write of one VU reaches another: to any object that a script can reach, by any means.
 
 use super::*;
+#[cfg(feature = "slow-tests")]
 use crate::library::MODULES;
 
 /// Statements that change the object `o`, or each of its keys `k`. They may throw.
+#[cfg(feature = "slow-tests")]
 const MEANS: &[&str] = &[
     "o[k] = 7",
     "o.added = o.name = o.length = o.constructor = o.message = 7",
@@ -24,6 +26,7 @@ const MEANS: &[&str] = &[
     "for (let at = 0; at < mutators.length; at++) try { apply(mutators[at], o, [7, 7]) } catch {}",
 ];
 
+#[cfg(feature = "slow-tests")]
 const SCRIPT: &str = r"
 const { ownKeys, getOwnPropertyDescriptor, getPrototypeOf, setPrototypeOf, set, apply } = Reflect;
 const { assign, defineProperty, freeze, preventExtensions, isExtensible } = Object;
@@ -86,6 +89,7 @@ exports.write = () => {
 };
 ";
 
+#[cfg(feature = "slow-tests")]
 fn call(vu: &mut Vu, function: &str) -> String {
     vu.call(function, None, true).unwrap();
     finish(vu).unwrap().unwrap()

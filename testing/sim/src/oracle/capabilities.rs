@@ -34,7 +34,7 @@ impl Oracle {
         attempt: AttemptId,
     ) -> CheckResult {
         if !self.offers.insert((attempt, worker.id)) {
-            return Ok(()); // A repeated offer is no new decision.
+            return Ok(()); // A repeated offer is not a new decision.
         }
         let Some(plan) = self.plan_of(attempt.shard.job) else { return Ok(()) };
         if worker.profile.can_run(plan) || !worker.profile.advertises_capabilities() {

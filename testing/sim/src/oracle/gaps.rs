@@ -1,6 +1,6 @@
 //! Compares the gaps in a job's result with the times in which its attempts really ran.
 //!
-//! All durations count from the start of the job. Nobody can know for how long a worker kept
+//! All durations count from the start of the job. No node can know for how long a worker kept
 //! sending after its metrics stopped arriving. So if links or managers failed around that time, a
 //! gap may begin as early as the end of the metrics that a gate has acknowledged, unless the
 //! worker has returned in time to report when it stopped.

@@ -75,6 +75,7 @@ fn idm_06_of_two_entries_with_one_key_the_ledger_takes_the_first() {
 
 /// A client submits at `B`, and `victim` crashes after `messages` deliveries; the ledger may lose
 /// entries that only the victim has. False if all messages had arrived before the crash.
+#[cfg(feature = "slow-tests")]
 fn crash_after(messages: usize, victim: NodeId, loses_tail: bool) -> bool {
     let story = format!("{victim} dies after {messages} messages, loses its tail: {loses_tail}");
     let mut cluster = Cluster::new();

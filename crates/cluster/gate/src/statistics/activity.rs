@@ -40,7 +40,7 @@ impl Statistics {
             })
     }
 
-    /// Records that an attempt was still sending load at a job time. False if that is no news.
+    /// Records that an attempt was still sending load at a job time. False if that was known.
     pub(crate) fn note_last_active(&mut self, attempt: AttemptId, at: Duration) -> bool {
         let is_news = match self.last_active(attempt) {
             Some(known) => known < at,

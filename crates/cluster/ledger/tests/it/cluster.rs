@@ -483,6 +483,7 @@ fn a_node_with_an_empty_disk_takes_the_place_of_one_that_is_lost() {
 
 /// The leader's management of the electorate: removed nodes lose their vote, learners that have
 /// caught up replace them, and new nodes become learners.
+#[cfg(feature = "slow-tests")]
 fn review(world: &mut World, out: &BTreeSet<NodeId>) {
     let leads = |id: &&u64| world.leads.get(id) == Some(&true);
     let alive = world.members.iter().filter(|(_, member)| member.ledger.is_some());

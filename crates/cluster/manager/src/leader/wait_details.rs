@@ -90,7 +90,7 @@ impl Manager {
             }
         }
 
-        // Whoever adds a worker has to know how to set it up.
+        // An operator who adds a worker has to know how to set it up.
         if details.workers_capable == 0 {
             details.missing.merge(&needs.optional().collect());
         }

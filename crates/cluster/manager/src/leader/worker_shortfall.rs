@@ -7,7 +7,7 @@
 //! - One of its shards *continues* on a worker that already has load, so that the running workflows
 //!   have fewer workers than they began with.
 //!
-//! The regular end of a workflow is no shortfall of the others. Neither is a shard that has no
+//! The regular end of a workflow is not a shortfall of the others. Neither is a shard that has no
 //! worker at all, which is reported as a gap.
 
 use std::collections::BTreeMap;

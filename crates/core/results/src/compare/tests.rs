@@ -40,6 +40,7 @@ fn run_of(seconds: u64, rate: u64, mut ms: impl FnMut(usize, u64) -> f64) -> Job
 
 /// 40 s under a growing load, with a slow tail and a stall. `slow` is by how much the second step
 /// is slower; a run as a whole is up to 1.5 % faster or slower, as on real machines.
+#[cfg(feature = "slow-tests")]
 fn run(random: &mut SplitMix, slow: f64) -> JobResult {
     let mood = 1.0 + (random.unit() - 0.5) * 0.03;
     let stalled = random.below(40);
@@ -221,7 +222,7 @@ fn an_unsound_run_on_either_side_is_inconclusive() {
             spoil(&mut runs[side].summary);
 
             for comparison in both_ways(&runs[0], &runs[1], None) {
-                assert!(!comparison.is_worse && comparison.headline.starts_with("NOT CO"));
+                assert!(!comparison.is_worse && comparison.headline.starts_with("INCONCLUSIVE"));
                 assert!(comparison.inconclusive.unwrap().contains(words), "{words}");
             }
         }

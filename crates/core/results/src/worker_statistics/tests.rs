@@ -45,6 +45,7 @@ fn delta(worker: u64, window: u64, behavior: Behavior) -> Delta {
     Delta { attempt, seq: DeltaSeq(window + 1), window, span: 1, stats }
 }
 
+#[cfg(feature = "slow-tests")]
 fn add_request(delta: &mut Delta, outcome: Outcome, seconds: f64) {
     let (_, step) = &mut delta.stats.stats.steps[0];
     step.outcomes[outcome] += 1;
@@ -267,6 +268,7 @@ fn a_long_job_keeps_a_worker_small_and_its_percentiles_close() {
 
 /// A job on equal workers, with a ramp, an outage, bursts on single workers, two kinds of requests,
 /// unequal loads, and workers that join late or die.
+#[cfg(feature = "slow-tests")]
 fn job_on_equal_workers(random: &mut SplitMix) -> TestJob {
     let windows = 5 + random.below(40);
     let outage_start = random.below(windows * 2);

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use hyperscale_metrics::{Leftover, LoadCause, MetricKind, SCRIPT_WARNINGS, SeriesKey, Unit};
+use hyperscale_metrics::{Leftover, LoadCause, MetricKind, warning_series};
 use hyperscale_net::clock;
 use hyperscale_plan::{Load, LoadKind};
 
@@ -99,9 +99,8 @@ impl VuPool {
     }
 
     fn warn(&self, text: &str) {
-        let tags = [("error", text)].into_iter().collect();
-        let key = SeriesKey { metric: SCRIPT_WARNINGS.to_owned(), tags, unit: Unit::NONE };
-        let series = self.run.recorder.borrow_mut().series(key, MetricKind::Counter);
+        let series =
+            self.run.recorder.borrow_mut().series(warning_series(text), MetricKind::Counter);
         self.run.record_now(series, 1.0);
     }
 

@@ -6,6 +6,7 @@ use hyperscale_metrics::{
 };
 
 use super::*;
+#[cfg(feature = "slow-tests")]
 use crate::samples::totals::{SERIES_MAX, Totals};
 
 fn parse(

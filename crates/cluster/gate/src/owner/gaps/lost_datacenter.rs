@@ -29,7 +29,7 @@ struct SilentShard {
     attempt: AttemptId,
     worker: Option<WorkerLabel>,
     since: Duration,
-    /// Its planned load so far. Gates do not know the slices of shards, so this stands in for them.
+    /// Its planned load so far. Gates do not know the slices of shards, so this replaces them.
     weight: u64,
 }
 
