@@ -230,10 +230,10 @@ impl RoleOpener<'_> {
         settings.allowances = config.allowances.clone();
         settings.reap_voters_after = timers.reap_voters_after;
         settings.start_margin = config.start_margin;
-        // Without a listener, the only worker is in this process. The gate then assigns all
-        // iterations and unique data rows at the start, instead of having them handed out on
-        // demand, unless several workflows compete for them.
-        settings.has_only_local_worker = self.listener.is_none();
+        // A node that neither listens nor joins others has its only worker in this process. The gate
+        // then assigns all iterations and unique data rows at the start, instead of having them
+        // handed out on demand, unless several workflows compete for them.
+        settings.has_only_local_worker = self.listener.is_none() && config.join.is_empty();
         Ok(settings)
     }
 

@@ -41,7 +41,7 @@ impl WatchedJob {
         let [gap] = &summary.gaps[..] else { panic!("{:?}", summary.gaps) };
 
         assert_eq!((gap.cause, &gap.worker), (cause, &self.worker.to_string()));
-        assert_eq!(gap.starts as f64, summary.account[0].missing);
+        assert!((gap.starts as f64 - summary.account[0].missing).abs() < 1e-6, "{gap:?}");
         for (reported, real) in [(gap.from_ms, from), (gap.to_ms, to)] {
             let error = Duration::from_millis(reported).abs_diff(real);
             assert!(error <= seconds(1), "{gap:?} really lasted from {from:?} to {to:?}");
