@@ -2,7 +2,9 @@ use std::ops::Range;
 use std::time::Duration;
 
 use hyperscale_metrics::{LoadCounts, StepIndex, StepStats, WindowStats, WorkerLabel};
-use hyperscale_model::{AttemptId, AttemptNumber, DeltaSeq, JobId, Outcome, ShardId, SplitMix};
+#[cfg(feature = "slow-tests")]
+use hyperscale_model::SplitMix;
+use hyperscale_model::{AttemptId, AttemptNumber, DeltaSeq, JobId, Outcome, ShardId};
 
 use super::*;
 
