@@ -222,7 +222,10 @@ fn an_unsound_run_on_either_side_is_inconclusive() {
             spoil(&mut runs[side].summary);
 
             for comparison in both_ways(&runs[0], &runs[1], None) {
-                assert!(!comparison.is_worse && comparison.headline.starts_with("INCONCLUSIVE"));
+                let runs_differ = words == "no step in common";
+                let verdict = if runs_differ { "NOT COMPARABLE" } else { "INCONCLUSIVE" };
+                assert!(!comparison.is_worse, "{words}");
+                assert!(comparison.headline.starts_with(verdict), "{}", comparison.headline);
                 assert!(comparison.inconclusive.unwrap().contains(words), "{words}");
             }
         }
