@@ -156,7 +156,7 @@ fn a_killed_python_process_is_replaced_by_one_with_its_index() {
 }
 
 #[test]
-fn a_drain_repeats_no_iteration_number_under_any_executor() {
+fn a_drain_continues_the_iteration_numbers_under_any_executor() {
     let world = World::new().with_missing_load();
     let target = Recorder::start();
     let mut cluster = SmallCluster::start(&world, 1);
@@ -166,22 +166,33 @@ fn a_drain_repeats_no_iteration_number_under_any_executor() {
     cluster.control.until_free(1);
 
     cluster.workers[0].signal(Signal::TERM);
-    let (ended, _) = cluster.watch(&job);
+    let (ended, summary) = cluster.watch(&job);
 
     let paths = target.paths();
     let mut of_vus = BTreeSet::new();
     let mut of_scenarios = BTreeSet::new();
-    let mut moved = BTreeSet::new();
+    let mut numbers_by_vu = BTreeMap::<_, Vec<usize>>::new();
     for path in &paths {
         let [_, scenario, vu, iteration, in_test] = path.split('/').collect::<Vec<_>>()[..] else {
             panic!("{path}")
         };
         assert!(of_vus.insert((vu, iteration)), "{path}");
         assert!(of_scenarios.insert((scenario, in_test)), "{path}");
-        if iteration.parse::<u64>().unwrap() >= 1_000_000_000 {
-            moved.insert(scenario);
-        }
+        assert!(in_test.parse::<u64>().unwrap() < 1_000, "{path}");
+        numbers_by_vu.entry((scenario, vu)).or_default().push(iteration.parse().unwrap());
     }
-    assert_eq!(moved.len(), 5, "only {moved:?} moved: {ended}");
-    assert!(ended.to_string().contains("VUs of looping moved"), "{ended}");
+
+    for ((scenario, vu), numbers) in numbers_by_vu {
+        // The attempts of a rate overlap for a second, in which one VU might get all starts.
+        let skipped_max = if scenario == "rate" { 20 } else { 0 };
+        let end = numbers.len() + skipped_max;
+        assert!(numbers.iter().all(|&number| number < end), "{scenario}, VU {vu}: {numbers:?}");
+        assert!(scenario != "each" || numbers.len() == 80, "VU {vu}: {numbers:?}");
+    }
+
+    let warnings = summary["script_warnings"].to_string();
+    for scenario in ["looping", "ramping", "each", "shared", "rate"] {
+        assert!(warnings.contains(&format!("VUs of {scenario} moved")), "{ended}");
+    }
+    assert!(!warnings.contains("repeated iteration numbers"), "{ended}");
 }

@@ -31,10 +31,11 @@ fn warns(observed: &Observed, words: &str) -> bool {
 }
 
 #[test]
-fn iteration_numbers_skip_ahead_and_sequential_rows_cause_a_warning() {
+fn after_a_crash_a_vu_counts_from_zero_and_the_report_warns() {
     let observed = continue_with("{ get: '/?user=${users.name}' }");
 
-    assert_eq!(Vec::from_iter(drawn(&[&observed]).into_keys()), ["1000000000", "1000000001"]);
+    assert_eq!(Vec::from_iter(drawn(&[&observed]).into_keys()), ["0", "1"]);
+    assert!(warns(&observed, "repeated iteration numbers"));
     assert!(warns(&observed, "repeated data rows"));
     assert!(!warns(&observed, "iteration 0"));
 }
