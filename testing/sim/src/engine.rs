@@ -241,6 +241,9 @@ impl Engine {
                 self.end_stall(now, attempt);
                 if let Some(run) = self.runs.get_mut(&attempt) {
                     run.hands_over_at = Some(at);
+                    // The model has no individual VUs, so its counts are empty.
+                    let counts = hyperscale_plan::IterationCounts::default();
+                    self.events.push(EngineEvent::IterationsCounted { attempt, counts });
                 }
             }
             // Unlike a stop, a discard reports nothing, and drops the attempt's pending events.
@@ -410,6 +413,7 @@ fn attempt_of(event: &EngineEvent) -> Option<AttemptId> {
         | EngineEvent::Window { attempt, .. }
         | EngineEvent::RowsWanted { attempt, .. }
         | EngineEvent::TakenBack { attempt, .. }
+        | EngineEvent::IterationsCounted { attempt, .. }
         | EngineEvent::Progress { attempt, .. }
         | EngineEvent::Ended { attempt, .. } => Some(*attempt),
         EngineEvent::CoreLost { .. } => None,

@@ -90,7 +90,9 @@ impl WorkerProfile {
         let is_recent = matches!(
             message,
             Message::ManagerToWorker(ManagerToWorker::PrepareStandby(_))
-                | Message::WorkerToManager(WorkerToManager::LastActive { .. })
+                | Message::WorkerToManager(
+                    WorkerToManager::LastActive { .. } | WorkerToManager::IterationsCounted { .. }
+                )
         );
         !is_recent || self.revision >= Revision::FAILOVER
     }

@@ -28,6 +28,7 @@ mod demand;
 mod dispatch;
 mod exit_confirmation;
 mod handover;
+mod iteration_counts;
 mod leases;
 mod moves;
 mod outcome;
@@ -56,7 +57,7 @@ use hyperscale_model::{
     AttemptId, BlobHash, ClientId, DeltaSeq, Fence, JobClock, NodeId, PartId, ProgressSeq, Time,
     WorkflowIndex,
 };
-use hyperscale_plan::Steering;
+use hyperscale_plan::{IterationCounts, Steering};
 use hyperscale_resilience::{Alarm, BreakerConfig, Breakers, ManagersAlert};
 use hyperscale_wire::{AttemptSummary, RefuseAttempt, StopMode, Usage};
 
@@ -164,6 +165,8 @@ pub(crate) struct LiveAttempt {
     absent_since: Option<Time>,
     /// Load time from which it starts no more iterations, because its load is handed over.
     hands_over_at: Option<Duration>,
+    /// The iteration numbers from which its successor continues.
+    iteration_counts: Option<IterationCounts>,
     /// The newest steering version that its worker has confirmed.
     pub(crate) steering_version: u64,
     /// The job time of that confirmation.
@@ -190,6 +193,7 @@ impl LiveAttempt {
             stop_sent: None,
             absent_since: None,
             hands_over_at: None,
+            iteration_counts: None,
             steering_version: 0,
             steering_confirmed_at: Duration::ZERO,
             relay,

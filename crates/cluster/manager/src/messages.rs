@@ -164,6 +164,9 @@ impl Manager {
             WorkerToManager::StandbyDropped { attempt } => {
                 self.on_standby_dropped(now, from, attempt)
             }
+            WorkerToManager::IterationsCounted { attempt, counts } => {
+                self.on_iterations_counted(from, attempt, counts);
+            }
             WorkerToManager::AttemptEnded { attempt, end } => {
                 self.on_attempt_ended(from, attempt, end);
             }

@@ -11,6 +11,7 @@
 use std::time::Duration;
 
 use hyperscale_model::{NodeId, Pressure, SlowWork, Time};
+use hyperscale_plan::IterationCounts;
 use hyperscale_wire::{Assignment, AttemptEnd, AttemptSummary, StopMode};
 
 use crate::draws::Draws;
@@ -51,6 +52,8 @@ pub(crate) struct Attempt {
     pub(crate) load_started: Duration,
     /// Load time from which another attempt starts the iterations.
     pub(crate) hands_over_at: Option<Duration>,
+    /// The iteration numbers from which another attempt can continue.
+    pub(crate) iteration_counts: Option<IterationCounts>,
     /// Load time that it had reached at the last steering change. A pause begins before that.
     pub(crate) load_sent: Duration,
 }
@@ -110,6 +113,7 @@ impl Attempt {
             has_arrivals: false,
             load_started: Duration::ZERO,
             hands_over_at: None,
+            iteration_counts: None,
             load_sent: Duration::ZERO,
         }
     }

@@ -57,6 +57,13 @@ impl Worker {
                 }
             }
 
+            EngineEvent::IterationsCounted { attempt, counts } => {
+                let Some(state) = self.attempts.get_mut(&attempt) else { return };
+                state.iteration_counts = Some(counts);
+                if state.hands_over_at.is_some() {
+                    self.report_to_leader(now);
+                }
+            }
             EngineEvent::Ended { attempt, end, published, draws_made } => {
                 if !self.attempts.get(&attempt).is_some_and(Attempt::is_known_to_engine) {
                     return self.log_unexpected_event(attempt, "the end of the attempt");

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use hyperscale_metrics::WindowStats;
 use hyperscale_model::{AttemptId, BlobHash, Fence, NodeId, OverloadState, Time};
 use hyperscale_plan::expr::Value;
-use hyperscale_plan::{Batch, Capabilities, LoadSteering, Plan, Supply};
+use hyperscale_plan::{Batch, Capabilities, IterationCounts, LoadSteering, Plan, Supply};
 use hyperscale_wire::{Assignment, AttemptEnd, Message, ProcessIdentity, RefuseAttempt, StopMode};
 
 /// Input of a worker.
@@ -167,6 +167,9 @@ pub enum EngineEvent {
     RowsWanted { attempt: AttemptId, draws_made: u64 },
     /// The attempt will never make these draws. Its next one is at their end.
     TakenBack { attempt: AttemptId, draws: (u64, u64) },
+    /// The iteration numbers from which a successor can continue. An upper bound follows
+    /// [`EngineCommand::HandOver`], and the final counts precede the end.
+    IterationsCounted { attempt: AttemptId, counts: IterationCounts },
     /// The attempt ended. No further windows follow.
     Ended {
         attempt: AttemptId,

@@ -62,6 +62,16 @@ impl Worker {
 
     /// Sends the worker's report to a manager, and asks it for a lease.
     pub(super) fn renew(&mut self, now: Time, manager: NodeId) {
+        // The leader places a successor as soon as a report announces a handover.
+        for (&id, attempt) in &self.attempts {
+            if attempt.hands_over_at.is_some()
+                && let Some(counts) = attempt.iteration_counts.clone()
+            {
+                let message = WorkerToManager::IterationsCounted { attempt: id, counts }.into();
+                self.outputs.push(Output::Send { to: manager, message });
+            }
+        }
+
         self.version = self.version.next();
         let report = self.worker_report(now);
         self.send(manager, WorkerToManager::RenewLease { sent_at: now, report });
@@ -119,7 +129,8 @@ impl Worker {
             rows_until: attempt.assignment.rows.until,
             rows_wanted: attempt.draws.wanted,
             draws: attempt.draw_report(),
-            hands_over_at: attempt.hands_over_at,
+            // A successor needs the counts, which the engine reports a moment after the order.
+            hands_over_at: attempt.hands_over_at.filter(|_| attempt.iteration_counts.is_some()),
             usage: attempt.monitor.usage(now, attempt.slow_work()),
         }
     }

@@ -208,7 +208,6 @@ impl Worker {
         let within = time_to_finish(now, deadline);
         let command = EngineCommand::HandOver { attempt: id, at: load_time, within };
         self.outputs.push(Output::Engine(command));
-        self.report_to_leader(now);
     }
 
     /// Discards an attempt that the leader has closed. Its remaining metrics do not count.
@@ -298,6 +297,15 @@ impl Worker {
             && sent_at.is_none_or(|sent_at| now >= sent_at + self.config.resend)
         {
             *sent_at = Some(now);
+            let may_continue = matches!(
+                summary.end,
+                AttemptEnd::Drained | AttemptEnd::Moved | AttemptEnd::OutOfMemory
+            );
+            if may_continue && let Some(counts) = attempt.iteration_counts.clone() {
+                let message = WorkerToManager::IterationsCounted { attempt: id, counts }.into();
+                self.outputs.push(Output::Send { to: leader, message });
+            }
+
             let message = Message::WorkerToManager(WorkerToManager::AttemptEnded {
                 attempt: id,
                 end: summary.clone(),

@@ -66,6 +66,7 @@ fn assignment(number: u32, cores: u32) -> Assignment {
         secrets: Secrets::default(),
         window: Duration::from_secs(1),
         datacenter: DatacenterId::from("eu"),
+        earlier_counts: None,
         ancestor_attempts: 0,
         home: None,
     }

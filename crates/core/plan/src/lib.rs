@@ -49,6 +49,7 @@ mod implied_policies;
 mod index;
 mod invalid;
 mod ir;
+mod iteration_counts;
 mod iteration_estimate;
 pub mod limits;
 mod load;
@@ -90,6 +91,7 @@ pub use flow::{COLLECTED_VALUES, EVALUATION_ERRORS, failed_step_reason, limits_a
 pub use home_cores::HomeCores;
 pub use invalid::{InvalidPlan, WorkflowProblem};
 pub use ir::*;
+pub use iteration_counts::{IterationCounts, VuIterations};
 pub use iteration_estimate::IterationEstimate;
 pub use load::{Arrivals, Distribution, Load, LoadKind, Rounding, Stage};
 pub use net::{Dns, DnsFamily, DnsSelect, NetSettings, Proxy, ProxyKind, Tls, TlsVersion};

@@ -10,7 +10,9 @@ use hyperscale_model::{
     Abort, AttemptId, BlobHash, DatacenterId, DeltaSeq, Fence, NodeId, OwnHealth, Version,
 };
 use hyperscale_plan::expr::Value;
-use hyperscale_plan::{Capabilities, Context, HomeCores, LoadSteering, RowLease, Secrets, Slice};
+use hyperscale_plan::{
+    Capabilities, Context, HomeCores, IterationCounts, LoadSteering, RowLease, Secrets, Slice,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::{DrawReport, ProcessIdentity, Revision, Usage};
@@ -127,6 +129,9 @@ pub struct Assignment {
     /// of this one: they received a pause late or never, or are still handing over.
     #[serde(default)]
     pub load_sent: Duration,
+    /// The iteration numbers from which its VUs continue, if their last attempt has reported them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub earlier_counts: Option<IterationCounts>,
     /// If the shard was split from other shards, the number of attempts that those had.
     #[serde(rename = "forerunners", default)]
     pub ancestor_attempts: u32,

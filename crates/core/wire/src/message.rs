@@ -13,7 +13,7 @@ use hyperscale_model::{
     PriorityClass, ProposalId, Role, Time, WantedVoters, WorkflowIndex,
 };
 use hyperscale_plan::expr::Value;
-use hyperscale_plan::{LoadSteering, Steering};
+use hyperscale_plan::{IterationCounts, LoadSteering, Steering};
 use serde::{Deserialize, Serialize};
 use strum::IntoStaticStr;
 
@@ -287,6 +287,10 @@ pub enum WorkerToManager {
     StandbyPrepared { attempt: AttemptId },
     /// The worker has refused or dropped the standby. Unlike a refusal, this closes no attempt.
     StandbyDropped { attempt: AttemptId },
+    /// The iteration numbers from which the attempt's successor continues. This precedes each
+    /// message that announces a handover, and has the same priority so that it arrives first. An
+    /// earlier release drops it, and the successor then counts from 0.
+    IterationsCounted { attempt: AttemptId, counts: IterationCounts },
     /// The attempt has ended; resent until acknowledged.
     AttemptEnded {
         attempt: AttemptId,
@@ -306,7 +310,9 @@ impl WorkerToManager {
             | Self::AttemptAccepted { .. }
             | Self::AttemptRefused { .. } => PriorityClass::Dispatch,
             Self::LastActive { .. } => PriorityClass::Progress,
-            Self::RenewLease { .. } | Self::AttemptEnded { .. } => PriorityClass::Control,
+            Self::IterationsCounted { .. }
+            | Self::RenewLease { .. }
+            | Self::AttemptEnded { .. } => PriorityClass::Control,
         }
     }
 }

@@ -8,11 +8,7 @@ const VU_ITERATION_NAMES: [&str; 3] = ["__ITER", "iterationInScenario", "vu.iter
 pub(crate) fn move_effects<'a>(sources: impl Iterator<Item = &'a str>) -> MoveEffects {
     let mut reads_numbers = false;
     let mut needs_iteration_zero = false;
-    let mut needs_small_numbers = false;
     for source in sources {
-        for name in VU_ITERATION_NAMES.into_iter().chain(["iterationInTest"]) {
-            needs_small_numbers |= source.split(name).skip(1).any(ends_an_index);
-        }
         reads_numbers |= source.contains("iterationInTest");
         for (at, name) in VU_ITERATION_NAMES.iter().flat_map(|name| source.match_indices(name)) {
             reads_numbers = true;
@@ -24,18 +20,13 @@ pub(crate) fn move_effects<'a>(sources: impl Iterator<Item = &'a str>) -> MoveEf
     if needs_iteration_zero {
         warnings.push("they repeated iteration 0, because the script checks for that number");
     }
-    if needs_small_numbers {
-        warnings.push("they may have repeated iteration numbers, which the script uses as indexes");
-    } else if reads_numbers {
-        warnings
-            .push("their iteration numbers skipped ahead, which matters if they index an array");
-    }
-    MoveEffects { needs_iteration_zero, needs_small_numbers, warnings }
-}
 
-/// Whether the code after a number closes an index without limiting it, as in `rows[__ITER + 1]`.
-fn ends_an_index(after: &str) -> bool {
-    after.chars().find(|c| "[]%,;}\n".contains(*c)) == Some(']')
+    let mut warnings_without_counts = Vec::new();
+    if reads_numbers {
+        warnings_without_counts
+            .push("they counted from 0 again, so they may have repeated iteration numbers");
+    }
+    MoveEffects { needs_iteration_zero, warnings_without_counts, warnings }
 }
 
 /// Whether the code around a number tells 0 from all other values, as in `__ITER === 0`.
@@ -66,16 +57,6 @@ fn is_test_for_zero(before: &str, after: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn numbers_do_not_jump_in_a_script_that_uses_them_as_indexes() {
-        let needs_small_numbers = |source| move_effects([source].into_iter()).needs_small_numbers;
-
-        assert!(needs_small_numbers("login(users[exec.scenario.iterationInTest]);"));
-        assert!(needs_small_numbers("rows[__ITER * 10 + __VU]"));
-        assert!(!needs_small_numbers("rows[__ITER % rows.length]"));
-        assert!(!needs_small_numbers("batch([`/${__ITER}`])"));
-    }
 
     #[test]
     fn only_a_script_that_checks_for_iteration_zero_repeats_it() {

@@ -26,16 +26,19 @@ pub(crate) fn move_effects(plan: &Plan, workflow: &Workflow) -> MoveEffects {
         || matches!(load, Load::PerVuIterations { .. });
 
     let mut warnings = Vec::new();
+    let mut warnings_without_counts = Vec::new();
     if reads_rows_in_order && loses_position {
-        warnings.push("they may have repeated data rows; use `pick: unique` to prevent that");
+        warnings_without_counts
+            .push("they may have repeated data rows; use `pick: unique` to prevent that");
     }
     if needs_iteration_zero {
         warnings.push("they repeated iteration 0, because the test checks for that number");
     }
     if reads_numbers {
-        warnings.push("`vu.iteration` skipped ahead, which matters if it indexes a list");
+        warnings_without_counts
+            .push("they counted from 0 again, so they may have repeated iteration numbers");
     }
-    MoveEffects { needs_iteration_zero, needs_small_numbers: false, warnings }
+    MoveEffects { needs_iteration_zero, warnings_without_counts, warnings }
 }
 
 /// Whether an expression tells a VU's first iteration from all others.

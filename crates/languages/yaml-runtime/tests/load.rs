@@ -178,6 +178,7 @@ impl World {
                             watch(&mut engine, &observed);
                         }
                         AttemptUpdate::CoordinatorMessage { .. } => panic!("steps send no letters"),
+                        AttemptUpdate::IterationsCounted(_) => {}
                         AttemptUpdate::RowsWanted => {
                             observed.rows_wanted += 1;
                             let leased = engine.draws_made(attempt) + 50;
@@ -253,6 +254,7 @@ fn work(plan: Plan, cores: u32) -> Work {
         secrets: Secrets::default(),
         window: Duration::from_millis(100),
         datacenter: DatacenterId::from("local"),
+        earlier_counts: None,
         ancestor_attempts: 0,
         home: None,
     }

@@ -161,7 +161,7 @@ pub(crate) async fn serve(
             }
             Command::ContinueAfter { attempt, earlier } => {
                 for prepared in lanes_of(&attempts, attempt) {
-                    prepared.run.continue_after(earlier);
+                    prepared.run.continue_after(&earlier);
                 }
             }
             Command::Start { attempt, times } => {

@@ -103,7 +103,8 @@ impl Engine {
             progress: Arc::clone(&shared.progress),
         };
         self.attempts.insert(attempt, running);
-        self.merger.expect(attempt, lanes_by_core.values().flatten().map(|lane| lane.number));
+        let lane_numbers = lanes_by_core.values().flatten().map(|lane| lane.number);
+        self.merger.expect(attempt, work.slice.clone(), lane_numbers);
 
         let work = Arc::new(work);
         for (core, lanes) in lanes_by_core {

@@ -9,8 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use hyperscale_metrics::WindowStats;
 use hyperscale_model::AttemptId;
 use hyperscale_plan::expr::Value;
+use hyperscale_plan::{IterationCounts, Slice};
 
 use crate::messages::{CoreEvent, CoreMessage};
+use crate::schedule::numbering::{LaneCounts, merge_counts};
 use crate::work::RunEnd;
 
 /// The attempts whose cores have not all ended.
@@ -36,6 +38,10 @@ struct AttemptMerger {
     with_vus: BTreeSet<u64>,
     /// VUs of cores that have ended, by the first window for which they were not reported.
     ended_vus: BTreeMap<u64, u32>,
+    /// The attempt's share of the load.
+    slice: Slice,
+    /// The latest iteration counts of each lane.
+    counts: BTreeMap<usize, LaneCounts>,
 }
 
 /// The next window of a core that has sent its last one. It delays no other core's windows.
@@ -59,6 +65,9 @@ pub enum AttemptUpdate {
         /// The content.
         bytes: Vec<u8>,
     },
+    /// The iteration numbers from which a successor can continue. An upper bound follows
+    /// [`Engine::hand_over`](crate::Engine::hand_over), and the final counts precede the end.
+    IterationsCounted(IterationCounts),
     /// All cores are done.
     Ended {
         /// The most severe end among the cores.
@@ -72,7 +81,12 @@ pub enum AttemptUpdate {
 
 impl Merger {
     /// Expects an attempt with these lanes.
-    pub(crate) fn expect(&mut self, attempt: AttemptId, lanes: impl Iterator<Item = usize>) {
+    pub(crate) fn expect(
+        &mut self,
+        attempt: AttemptId,
+        slice: Slice,
+        lanes: impl Iterator<Item = usize>,
+    ) {
         let merger = AttemptMerger {
             prepared_cores: 0,
             is_refused: false,
@@ -83,6 +97,8 @@ impl Merger {
             waiting: BTreeMap::new(),
             with_vus: BTreeSet::new(),
             ended_vus: BTreeMap::new(),
+            slice,
+            counts: BTreeMap::new(),
         };
         self.attempts.insert(attempt, merger);
     }
@@ -107,6 +123,9 @@ impl Merger {
             }
             CoreMessage::ToCoordinator(bytes) => {
                 updates.push(AttemptUpdate::CoordinatorMessage { core, bytes })
+            }
+            CoreMessage::IterationsCounted(counts) => {
+                updates.extend(merger.on_counts(lane, counts))
             }
             CoreMessage::RowsWanted => updates.push(AttemptUpdate::RowsWanted),
             CoreMessage::Ended { end, published, .. } => {
@@ -140,6 +159,15 @@ fn join_published(all: &mut BTreeMap<String, Value>, more: BTreeMap<String, Valu
 }
 
 impl AttemptMerger {
+    /// Merges the iteration counts once all lanes have some, and again once all are final.
+    fn on_counts(&mut self, lane: usize, counts: LaneCounts) -> Option<AttemptUpdate> {
+        let is_first = self.counts.insert(lane, counts).is_none();
+        let is_complete = self.counts.len() == self.next_windows.len();
+        let is_due = is_complete && (is_first || self.counts.values().all(|lane| lane.is_final));
+
+        is_due.then(|| AttemptUpdate::IterationsCounted(merge_counts(&self.slice, &self.counts)))
+    }
+
     /// Returns an update once the last core is prepared.
     fn on_prepared(&mut self) -> Option<AttemptUpdate> {
         self.prepared_cores += 1;

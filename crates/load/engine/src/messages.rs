@@ -13,6 +13,7 @@ use hyperscale_plan::{Batch, LoadSteering, Supply};
 use crate::progress;
 use crate::schedule::draws::Draws;
 use crate::schedule::iterations::Iterations;
+use crate::schedule::numbering::LaneCounts;
 use crate::work::{EarlierLoad, Lane, RunEnd, Stop, Work};
 
 /// State shared by the cores of an attempt.
@@ -87,6 +88,7 @@ pub(crate) enum CoreMessage {
         ended_vus: Option<u32>,
     },
     RowsWanted,
+    IterationsCounted(LaneCounts),
     ToCoordinator(Vec<u8>),
     /// `stop` is the kind of stop, if there was one.
     Ended {

@@ -111,9 +111,8 @@ pub struct MoveEffects {
     /// The test treats iteration 0 specially, typically to log in. Its VUs could not work without
     /// that iteration, so they repeat this one number.
     pub needs_iteration_zero: bool,
-    /// The test uses iteration numbers as indexes, so a jump would make its iterations fail. Its
-    /// VUs count from 0 again instead.
-    pub needs_small_numbers: bool,
+    /// Further warnings for VUs that count their iterations from 0 again, as after a crash.
+    pub warnings_without_counts: Vec<&'static str>,
     /// Each of these clauses becomes a warning about data that may be repeated or skipped.
     pub warnings: Vec<&'static str>,
 }

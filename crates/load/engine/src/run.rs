@@ -110,7 +110,7 @@ pub struct Run {
     pub vus: VuCounts,
     pub(crate) stop: StopState,
     pub(crate) lease: Rc<Lease>,
-    earlier_load: Cell<EarlierLoad>,
+    earlier_load: RefCell<EarlierLoad>,
     has_fixed_count: bool,
     pub(crate) iterations: Arc<Iterations>,
     pub(crate) numbering: Cell<Numbering>,
@@ -178,9 +178,10 @@ impl Run {
             vus: VuCounts::default(),
             stop: StopState::default(),
             lease: Rc::clone(&core_state.lease),
-            earlier_load: Cell::new(EarlierLoad {
+            earlier_load: RefCell::new(EarlierLoad {
                 iterations: work.iterations_done,
                 until: work.load_sent,
+                counts: work.earlier_counts.clone(),
             }),
             has_fixed_count: workflow.load.kind() == LoadKind::Iterations,
             iterations,
@@ -204,7 +205,7 @@ impl Run {
 
     /// The load that earlier attempts of the shard have sent. It is final once this attempt starts.
     pub fn earlier_load(&self) -> EarlierLoad {
-        self.earlier_load.get()
+        self.earlier_load.borrow().clone()
     }
 
     /// The iterations of this core's share that earlier attempts have done.
@@ -214,13 +215,20 @@ impl Run {
     }
 
     /// Skips the load that earlier attempts have sent since this one was prepared.
-    pub(crate) fn continue_after(&self, earlier: EarlierLoad) {
-        self.earlier_load.set(earlier);
+    pub(crate) fn continue_after(&self, earlier: &EarlierLoad) {
+        self.earlier_load.replace(earlier.clone());
 
-        let is_counter_shared = self.shared.iterations.get().is_some();
-        let done =
-            if is_counter_shared { earlier.iterations } else { self.earlier_iterations_of_core() };
+        let done = if self.shares_counter() {
+            earlier.iterations
+        } else {
+            self.earlier_iterations_of_core()
+        };
         self.iterations.skip_first(done);
+    }
+
+    /// Whether all lanes of the attempt take their iteration numbers from one counter.
+    pub(crate) fn shares_counter(&self) -> bool {
+        self.shared.iterations.get().is_some()
     }
 
     /// State of the runtime that all cores of the attempt share. Only one type can be shared.

@@ -184,7 +184,10 @@ impl Vu {
         self.iteration.unsent = None;
 
         self.position.is_in_iteration = true;
-        self.position.iteration = run.numbering.get().vu_iteration(self.begun);
+        let number = self.control.next_iteration.get();
+        self.control.next_iteration.set(number.wrapping_add(1));
+        let repeats_zero = self.begun == 0 && run.numbering.get().repeats_zero;
+        self.position.iteration = if repeats_zero { 0 } else { number };
         self.position.row = row;
         self.position.draw = draw;
         self.random = SplitMix::new(run.seed_of(row, SEED_OF_ITERATION));
@@ -349,7 +352,7 @@ impl Vu {
 pub struct Position {
     /// The VU's number within the whole load, from 0.
     pub vu: u64,
-    /// The iteration's number within the VU, from 0. It skips ahead when the VU moves.
+    /// The iteration's number within the VU, from 0. It continues after a handover.
     pub iteration: u64,
     /// The iteration's number within the whole load, which selects its data rows.
     pub row: u64,

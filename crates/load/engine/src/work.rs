@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use hyperscale_metrics::SampleSink;
 use hyperscale_model::{Abort, AttemptId, BlobHash, DatacenterId, WorkflowIndex};
-use hyperscale_plan::{Context, HomeCores, LoadSteering, Plan, RowLease, Secrets, Slice};
+use hyperscale_plan::{
+    Context, HomeCores, IterationCounts, LoadSteering, Plan, RowLease, Secrets, Slice,
+};
 
 /// One execution of a shard.
 #[derive(Debug, Clone)]
@@ -26,6 +28,8 @@ pub struct Work {
     pub iterations_done: u64,
     /// The load time up to which earlier attempts may have started iterations.
     pub load_sent: Duration,
+    /// See [`EarlierLoad::counts`].
+    pub earlier_counts: Option<Arc<IterationCounts>>,
     /// Number of attempts of the shards from which its shard was split.
     pub ancestor_attempts: u32,
     /// The cores on which its shard began, if the plan keeps its processes.
@@ -74,12 +78,14 @@ pub(crate) struct Lane {
 }
 
 /// The load that the earlier attempts of a shard have sent, or may have.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EarlierLoad {
     /// Their iterations, if the load has a fixed number of them.
     pub iterations: u64,
     /// The load time up to which they may have started iterations.
     pub until: Duration,
+    /// The iteration numbers from which the VUs continue. They are unknown after a crash.
+    pub counts: Option<Arc<IterationCounts>>,
 }
 
 /// The kind of a stop. The load always ends by the stop's deadline, whatever the plan says.

@@ -117,6 +117,7 @@ impl Manager {
             // attempts may have run.
             iterations_done: load.map_or(0, |load| shard.iterations_used(load)),
             load_sent: shard.load_sent(),
+            earlier_counts: self.counts_before(leading, id),
             // A shard has an origin if it continues a split shard or a lost datacenter. Counting
             // their attempts keeps its iteration numbers distinct from theirs.
             ancestor_attempts: shard.origin.map_or(0, |origin| origin.ancestor_attempts),

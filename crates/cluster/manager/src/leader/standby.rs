@@ -195,6 +195,7 @@ impl Manager {
         assignment.attempt = successor_of(id);
         assignment.cores = standby.placement.cores;
         assignment.allocation = standby.allocation;
+        assignment.earlier_counts = None;
         // A standby gets no rows. Its empty lease lies at 0 only if the shard leases nothing, which
         // tells the engine whether to count draws at all.
         let rows = &mut assignment.rows;

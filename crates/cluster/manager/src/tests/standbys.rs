@@ -1,5 +1,7 @@
 //! A drain keeps the load running until its replacement is prepared.
 
+use hyperscale_plan::IterationCounts;
+
 use super::*;
 
 const OTHER: NodeId = NodeId(11);
@@ -98,4 +100,22 @@ fn without_a_free_core_the_standby_joins_the_job_after_a_third_of_the_drain() {
     let second = (1..=45).find(|_| !bench.run_for_a_second(&workers).standbys.is_empty());
 
     assert_eq!(second, Some(20));
+}
+
+#[test]
+fn the_successor_is_offered_the_iteration_counts_of_the_drained_attempt() {
+    let mut bench = draining_bench(&["a"], 1, &[WORKER, OTHER]);
+    bench.run_for_a_second(&[WORKER, OTHER]);
+    let (attempt, _) = bench.open().into_iter().next().unwrap();
+    let counts = IterationCounts::new(Default::default(), &[], 7);
+
+    let counted = WorkerToManager::IterationsCounted { attempt, counts: counts.clone() };
+    bench.message(WORKER, counted.into());
+    bench.attempt_ended(WORKER, attempt, AttemptEnd::Drained);
+
+    let offered = bench.take().into_iter().find_map(|(_, message)| match message {
+        Message::ManagerToWorker(ManagerToWorker::OfferAttempt(offer)) => offer.earlier_counts,
+        _ => None,
+    });
+    assert_eq!(offered, Some(counts));
 }

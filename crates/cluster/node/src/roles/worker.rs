@@ -152,6 +152,9 @@ impl WorkerHost {
             AttemptUpdate::RowsWanted => {
                 EngineEvent::RowsWanted { attempt, draws_made: self.engine.draws_made(attempt) }
             }
+            AttemptUpdate::IterationsCounted(counts) => {
+                EngineEvent::IterationsCounted { attempt, counts }
+            }
             // `published` holds the named values that the test's iterations have published.
             AttemptUpdate::Ended { end, published, draws_made } => {
                 let end = attempt_end(end);
@@ -192,8 +195,11 @@ impl WorkerHost {
         match command {
             EngineCommand::Prepare(preparation) => self.prepare(now, engine_work(*preparation)),
             EngineCommand::Promote(offer) => {
-                let earlier =
-                    EarlierLoad { iterations: offer.iterations_done, until: offer.load_sent };
+                let earlier = EarlierLoad {
+                    iterations: offer.iterations_done,
+                    until: offer.load_sent,
+                    counts: offer.earlier_counts.map(Arc::new),
+                };
                 let is_delivered = self.engine.continue_after(offer.attempt, earlier, offer.rows);
                 self.check_delivery(now, offer.attempt, is_delivered);
             }
@@ -364,6 +370,7 @@ fn engine_work(preparation: Preparation) -> Work {
         cores,
         iterations_done: assignment.iterations_done,
         load_sent: assignment.load_sent,
+        earlier_counts: assignment.earlier_counts.map(Arc::new),
         ancestor_attempts: assignment.ancestor_attempts,
         home: assignment.home,
         rows: assignment.rows,

@@ -64,3 +64,28 @@ fn a_standby_on_other_cores_than_the_offer_names_is_not_promoted() {
 
     assert_eq!(bench.worker.free_cores(), 2);
 }
+
+#[test]
+fn a_handover_is_announced_only_after_its_iteration_counts() {
+    let mut bench = Bench::new();
+    let attempt = bench.run(2);
+    bench.worker.attempts.get_mut(&attempt).unwrap().has_arrivals = true;
+    let counts = hyperscale_plan::IterationCounts::default();
+
+    bench.worker.hand_over(bench.now, attempt);
+    bench.worker.report_to_leader(bench.now);
+    let event = EngineEvent::IterationsCounted { attempt, counts: counts.clone() };
+    let outputs = bench.input(Input::Engine(event));
+
+    let counted = to_leader(WorkerToManager::IterationsCounted { attempt, counts });
+    let counted_at = outputs.iter().position(|output| *output == counted).unwrap();
+    assert_eq!(outputs.iter().position(announces_handover), Some(counted_at + 1));
+}
+
+fn announces_handover(output: &Output) -> bool {
+    let Output::Send { message: Message::WorkerToManager(message), .. } = output else {
+        return false;
+    };
+    let WorkerToManager::RenewLease { report, .. } = message else { return false };
+    report.attempts.iter().any(|attempt| attempt.hands_over_at.is_some())
+}

@@ -124,6 +124,7 @@ fn tmo_02_a_hung_core_loses_its_attempts_and_the_others_go_on() {
                         assert_eq!(attempt, healthy, "the hung core reports nothing");
                         figures.merge(&window.stats);
                     }
+                    AttemptUpdate::IterationsCounted(_) => {}
                     AttemptUpdate::Ended { end: how, .. } => end = Some((attempt, how)),
                     other => panic!("{other:?}"),
                 }

@@ -12,8 +12,8 @@ use hyperscale_metrics::{LoadCause, LoadCounts, WindowStats};
 use hyperscale_model::{AttemptNumber, JobId, PartIndex, ShardId, ShardIndex, WorkflowIndex};
 use hyperscale_net::clock;
 use hyperscale_plan::{
-    Action, Distribution, Load, LoadSteering, Pause, Plan, Policies, RowLease, RuntimeName, Slice,
-    Stage, Step, Workflow,
+    Action, Distribution, IterationCounts, Load, LoadSteering, Pause, Plan, Policies, RowLease,
+    RuntimeName, Slice, Stage, Step, Workflow,
 };
 use tokio::runtime::LocalOptions;
 
@@ -51,6 +51,8 @@ fn rate(rate: f64, seconds: u32, max_vus: u32) -> Load {
 enum Event {
     /// With a limit of 2 s.
     Stop(Stop),
+    /// At this load time.
+    HandOver(Duration),
     Lease,
     /// The whole process is suspended for this long.
     Suspend(Duration),
@@ -64,6 +66,8 @@ struct Case {
     lease: Duration,
     event: Option<(Duration, Event)>,
     policies: Policies,
+    /// Passed to [`Engine::continue_after`] once the attempt is prepared.
+    promotion: Option<EarlierLoad>,
 }
 
 struct Observed {
@@ -72,6 +76,8 @@ struct Observed {
     end: RunEnd,
     took: Duration,
     begun: Vec<Begun>,
+    /// The first counts that the attempt has reported.
+    counts: Option<Arc<IterationCounts>>,
 }
 
 impl Case {
@@ -87,6 +93,7 @@ impl Case {
             lease: 24 * HOUR,
             event: None,
             policies: Policies::default(),
+            promotion: None,
         }
     }
 
@@ -111,6 +118,7 @@ impl Case {
             cores: vec![0, 1],
             iterations_done: 0,
             load_sent: Duration::ZERO,
+            earlier_counts: None,
             ancestor_attempts: 0,
             home: None,
             rows: RowLease {
@@ -144,7 +152,10 @@ impl Case {
     async fn drive(mut self, work: Work) -> Observed {
         let (mut engine, mut events) = engine_of_tasks();
         let begin = clock::now();
-        let elapsed = work.load_sent + self.late;
+        let load_sent = self.promotion.as_ref().map_or(work.load_sent, |earlier| earlier.until);
+        let elapsed = load_sent + self.late;
+        let rows = work.rows.clone();
+        let mut counts = None;
         let (attempt, late, mut windows) = (work.attempt, self.late, Vec::new());
         engine.lease(begin + self.lease);
         assert!(engine.prepare(work));
@@ -153,6 +164,7 @@ impl Case {
             let Ok(event) = tokio::time::timeout_at(next.into(), events.recv()).await else {
                 match self.event.take().expect("the load goes on after an hour").1 {
                     Event::Stop(stop) => assert!(engine.stop(attempt, stop, 2 * SECOND)),
+                    Event::HandOver(at) => assert!(engine.hand_over(attempt, at, HOUR)),
                     Event::Lease => engine.lease(next + HOUR),
                     Event::Suspend(time) => tokio::time::advance(time).await,
                 }
@@ -160,7 +172,13 @@ impl Case {
             };
             for update in engine.merge_event(event.unwrap()) {
                 match update {
+                    AttemptUpdate::IterationsCounted(reported) => {
+                        counts.get_or_insert_with(|| Arc::new(reported));
+                    }
                     AttemptUpdate::Prepared => {
+                        if let Some(earlier) = self.promotion.take() {
+                            assert!(engine.continue_after(attempt, earlier, rows.clone()));
+                        }
                         assert!(engine.run(attempt, Duration::ZERO, elapsed, elapsed, late));
                     }
                     AttemptUpdate::Window(_, window) => windows.push(*window),
@@ -170,6 +188,7 @@ impl Case {
                             end,
                             took: clock::now() - begin,
                             begun: BEGUN.take(),
+                            counts,
                         };
                     }
                     AttemptUpdate::Unprepared(_)

@@ -44,13 +44,25 @@ impl VuPool {
 
         let mut last_wake_up = None;
         let mut starts = 0u64;
+        let mut has_reported_bound = false;
         // `amount` is the user's current scaling of the load, and `due.after` is a load time.
         let mut next = schedule.next(run.clock.amount());
-        while let Some(due) = next
-            && !self.is_handed_over(&schedule, &due)
-        {
+        while let Some(due) = next {
+            if let Some(handover) = run.handover.get() {
+                if !schedule.precedes(&due, handover.at) {
+                    break;
+                }
+                if !has_reported_bound {
+                    has_reported_bound = true;
+                    let later_starts = schedule.fix_starts_before(handover.at, run.clock.amount());
+                    self.note_next_start(&schedule);
+                    self.report_bound_of_counts(1 + later_starts).await;
+                }
+            }
+
             let now = clock::now();
             if self.is_stopped() {
+                self.note_next_start(&schedule);
                 return Ok(());
             }
 
@@ -91,13 +103,16 @@ impl VuPool {
             }
         }
 
+        self.note_next_start(&schedule);
         self.finish_schedule(&mut schedule, next).await;
+        if run.handover.get().is_some() && !has_reported_bound {
+            self.report_bound_of_counts(0).await;
+        }
         Ok(())
     }
 
-    /// Returns whether a start belongs to the attempt that takes over the load.
-    fn is_handed_over(&self, schedule: &Schedule, due: &DueStart) -> bool {
-        self.run.handover.get().is_some_and(|handover| !schedule.precedes(due, handover.at))
+    fn note_next_start(&mut self, schedule: &Schedule) {
+        self.next_start_number = schedule.next_number().unwrap_or(0);
     }
 
     /// Counts the rest of this attempt's planned load, and waits for the end of the load or for a

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use hyperscale_metrics::{Leftover, LoadCause, MetricKind, warning_series};
+use hyperscale_metrics::{Leftover, LoadCause};
 use hyperscale_net::clock;
 use hyperscale_plan::{Load, LoadKind};
 
@@ -21,7 +21,6 @@ use crate::error::ExecutionError;
 use crate::record::tally::Tally;
 use crate::run::Run;
 use crate::runtime::Program;
-use crate::schedule::numbering::Numbering;
 use crate::schedule::pool::{StartPoint, VuPool};
 use crate::vu::behavior::SavedVu;
 use crate::vu::lifecycle::Quota;
@@ -56,9 +55,7 @@ pub(crate) async fn execute(
     };
     run.tally.borrow_mut().begin(begins_at, begin.position, run.lease.lapsed(clock::now()));
     pool.follow_pauses();
-    if let Some(numbering) = Numbering::after_move(work, &pool.load, begins_at, begin.position) {
-        pool.continue_after_move(numbering);
-    }
+    pool.continue_numbering(begins_at, begin.position);
 
     let mut quota = None;
     match kind {
@@ -76,34 +73,11 @@ pub(crate) async fn execute(
     if let Some(quota) = quota {
         pool.count_unstarted(quota);
     }
+    pool.report_final_counts().await;
     pool.failure.map_or(Ok(()), Err)
 }
 
 impl VuPool {
-    /// Skips the iteration numbers of earlier attempts, and warns about what can still repeat.
-    fn continue_after_move(&self, numbering: Numbering) {
-        let name = &self.run.workflow().name;
-        if matches!(self.load, Load::Once { .. }) {
-            return self.warn(&format!("{name} started again, and may have repeated its requests"));
-        }
-
-        let effects = self.program.move_effects(&self.run);
-        self.run.numbering.set(Numbering {
-            vu_start: if effects.needs_small_numbers { 0 } else { numbering.vu_start },
-            repeats_zero: effects.needs_iteration_zero,
-            ..numbering
-        });
-        for effect in effects.warnings {
-            self.warn(&format!("VUs of {name} moved and started again: {effect}"));
-        }
-    }
-
-    fn warn(&self, text: &str) {
-        let series =
-            self.run.recorder.borrow_mut().series(warning_series(text), MetricKind::Counter);
-        self.run.record_now(series, 1.0);
-    }
-
     /// Runs a fixed number of iterations. Returns the quota that VUs had, unless the load was
     /// stopped.
     async fn run_fixed_iterations(&mut self) -> Option<Quota> {
@@ -113,16 +87,18 @@ impl VuPool {
 
         // An attempt that replaces a lost one does not know how many iterations each VU has run.
         // Its VUs therefore share the remaining iterations.
+        let knows_counts = self.earlier_counts.is_some() || self.run.earlier_load().iterations == 0;
         let quota = match self.load {
-            Load::PerVuIterations { iterations, .. } if self.run.earlier_load().iterations == 0 => {
-                Quota::Each(iterations)
-            }
+            Load::PerVuIterations { iterations, .. } if knows_counts => Quota::Each(iterations),
             _ => Quota::Shared,
         };
         let vus = self.vus_for_iterations(quota);
 
         let mut yielded_at = clock::now();
         for number in 0..vus {
+            if quota == Quota::Each(self.earlier_count(number)) {
+                continue; // The VU has finished in an earlier attempt.
+            }
             self.spawn_vu(number, quota);
             // The result is false if the load has ended or was stopped meanwhile.
             if !self.yield_while_spawning(number, &mut yielded_at).await {
@@ -141,6 +117,7 @@ impl VuPool {
         let run = &self.run;
         let iterations = match self.load.iterations() {
             Some(total) if run.rows.has_iterations() => run.slice.count(total),
+            Some(_) if quota != Quota::Shared => self.load.total_due(&run.slice),
             Some(_) | None => {
                 self.load.total_due(&run.slice).saturating_sub(run.earlier_iterations_of_core())
             }
@@ -168,7 +145,9 @@ impl VuPool {
         let mut unstarted = match quota {
             Quota::Each(_) => {
                 let begun = run.vus.completed() + run.vus.interrupted() + run.vus.active();
-                self.load.total_due(&run.slice).saturating_sub(begun)
+                let vus = 0..self.vus_for_iterations(quota);
+                let earlier: u64 = vus.map(|number| self.earlier_count(number)).sum();
+                self.load.total_due(&run.slice).saturating_sub(earlier + begun)
             }
             // Other attempts may still draw the iterations of a work pool.
             _ if run.rows.has_iterations() => 0,
@@ -183,7 +162,8 @@ impl VuPool {
         if let Quota::Each(per_vu) = quota {
             for exit in self.vus.values().filter_map(|vu| vu.exit.as_ref()) {
                 let Some(cause) = exit.cause else { continue };
-                let missed = per_vu.saturating_sub(exit.begun).min(unstarted);
+                let begun = self.earlier_count(exit.number) + exit.begun;
+                let missed = per_vu.saturating_sub(begun).min(unstarted);
                 tally.skip(cause, missed);
                 unstarted -= missed;
             }

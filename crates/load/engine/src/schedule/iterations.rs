@@ -38,6 +38,12 @@ impl Iterations {
         (local < self.end).then(|| self.slice.global(local).unwrap_or(local))
     }
 
+    /// The number in the whole load that is next once `count` more iterations have been taken.
+    pub(crate) fn number_after(&self, count: u64) -> u64 {
+        let local = self.next.load(Ordering::Relaxed).saturating_add(count);
+        self.slice.global(local).unwrap_or(local)
+    }
+
     /// Takes all remaining iterations, and returns their count.
     pub(crate) fn take_rest(&self) -> u64 {
         self.end.saturating_sub(self.next.swap(self.end, Ordering::Relaxed))

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hyperscale_metrics::LoadCause;
 use hyperscale_net::clock;
-use hyperscale_plan::Load;
+use hyperscale_plan::{IterationCounts, Load};
 use tokio::task::JoinSet;
 
 use crate::error::ExecutionError;
@@ -41,6 +42,10 @@ pub(crate) struct VuPool {
     /// VUs that were prepared before the load, by their number.
     prepared: BTreeMap<u64, SavedVu>,
     pub(crate) load: Load,
+    /// The iteration numbers from which the VUs continue after a handover.
+    pub(crate) earlier_counts: Option<Arc<IterationCounts>>,
+    /// The first start number that an arrival rate has left unused at its stop or handover.
+    pub(crate) next_start_number: u64,
     /// Keyed by the VU's number within the slice. VUs that have exited stay, so that they are not
     /// spawned again.
     pub(crate) vus: BTreeMap<u64, PooledVu>,
@@ -83,6 +88,8 @@ impl VuPool {
             program,
             prepared,
             load,
+            earlier_counts: None,
+            next_start_number: 0,
             vus: BTreeMap::new(),
             sessions: BTreeMap::new(),
             tasks,
@@ -100,6 +107,7 @@ impl VuPool {
             Some(exit) => exit.resume(&mut vu),
             None => self.prepared.remove(&number),
         };
+        control.next_iteration.set(self.earlier_count(number).saturating_add(vu.begun));
 
         Rc::clone(&self.program).spawn(vu, saved, Spawner { tasks: &mut self.tasks, quota });
         let pooled = PooledVu { control: Rc::clone(&control), exit: None, interrupt_at: None };

@@ -47,7 +47,8 @@ pub(crate) struct Schedule {
     counted: u64,
     poisson: Option<Poisson>,
     recorded: Option<Recorded>,
-    /// Extra starts of a scaled-up load that follow the last planned one.
+    /// Starts that are computed ahead: the extra ones of a scaled-up load, and the last ones before
+    /// a handover.
     added: VecDeque<DueStart>,
 }
 
@@ -61,7 +62,7 @@ struct Poisson {
     share: f64,
     /// The area under the rate curve up to the latest start.
     area: f64,
-    /// Added to the numbers of its starts, because earlier attempts had a random number of them.
+    /// The numbers of the slice to skip, because earlier attempts were ahead of the plan.
     number_offset: u64,
 }
 
@@ -79,7 +80,10 @@ impl Poisson {
             thinning: SplitMix::new(run.seed_of(first_number, SEED_OF_THINNING)),
             share: run.slice.share(),
             area: arrivals.area_at(begin),
-            number_offset: run.numbering.get().load_start,
+            number_offset: run
+                .slice
+                .count(run.numbering.get().load_start)
+                .saturating_sub(run.slice.count(arrivals.due_before(begin))),
         })
     }
 
@@ -184,11 +188,10 @@ impl Schedule {
 
         // Scaling down does not change the schedule: `survives_scaling` filters its starts.
         let scaled_up = amount.filter(|amount| amount.share() > 1.0);
-        let mut number = self.slice.global(self.local)?;
+        let number = self.next_number()?;
         let after = match &mut self.poisson {
             None => self.arrivals.time_of(number)?,
             Some(poisson) => {
-                number = number.saturating_add(poisson.number_offset);
                 let area = poisson.next_area(scaled_up.map_or(1.0, ScaleLevel::share));
                 self.arrivals.time_of_area(area)?
             }
@@ -201,6 +204,30 @@ impl Schedule {
             Some(amount) if self.poisson.is_none() => self.add_scaled_starts(planned, amount),
             Some(_) | None => planned,
         })
+    }
+
+    /// The number, within the whole load, of the first planned start that is not computed yet.
+    pub(crate) fn next_number(&self) -> Option<u64> {
+        let offset = self.poisson.as_ref().map_or(0, |poisson| poisson.number_offset);
+        self.slice.global(self.local.saturating_add(offset))
+    }
+
+    /// Computes the remaining starts before the load time `at`, and returns how many there are.
+    /// Later scaling cannot add to them.
+    pub(crate) fn fix_starts_before(&mut self, at: Duration, amount: Option<ScaleLevel>) -> u64 {
+        let mut fixed = VecDeque::new();
+        let mut count = 0;
+        while let Some(due) = self.next(amount) {
+            fixed.push_back(due);
+            if !self.precedes(&due, at) {
+                break;
+            }
+            count += 1;
+        }
+
+        fixed.append(&mut self.added);
+        self.added = fixed;
+        count
     }
 
     /// Replaces a planned start with those of the scaled-up load, spread over the time until the

@@ -84,6 +84,8 @@ pub(crate) struct Control {
     start: Cell<Option<Start>>,
     session: RefCell<Option<Box<Session>>>,
     waker: RefCell<Option<Waker>>,
+    /// The number of the VU's next iteration, which includes those in earlier attempts.
+    pub(crate) next_iteration: Cell<u64>,
     /// The VU's helpers share this struct with it, so their failures delay it too.
     pub(super) pacing: RefCell<Option<Box<Pacing>>>,
     /// The start of the VU's first iteration, or of the one after its last failed connection.
@@ -130,6 +132,12 @@ impl Control {
     pub(crate) fn interrupt(&self) {
         self.leave.set(Leave::Now);
         self.wake();
+    }
+
+    /// The number of starts that were assigned to the VU, and that it has not begun.
+    pub(crate) fn pending_starts(&self) -> u64 {
+        let queued = self.session.borrow().as_ref().map_or(0, |session| session.queued.len());
+        u64::from(self.start.get().is_some()) + queued as u64
     }
 
     pub(crate) fn assign(&self, start: Start) {

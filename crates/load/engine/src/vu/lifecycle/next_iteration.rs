@@ -8,7 +8,6 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use hyperscale_net::clock;
-use hyperscale_plan::Load;
 
 use super::Quota;
 use crate::run::Run;
@@ -59,7 +58,7 @@ impl Vu {
     pub(super) fn may_iterate_again(&self, quota: Quota) -> bool {
         let run = &self.run;
         let has_more = match quota {
-            Quota::Each(times) => self.begun < times,
+            Quota::Each(times) => self.control.next_iteration.get() < times,
             // With `has_iterations`, iterations come from a pool that all attempts share, and
             // only a draw can tell whether any are left.
             Quota::Shared => run.rows.has_iterations() || run.iterations.has_more(),
@@ -110,24 +109,16 @@ impl Vu {
     /// The number, within the whole load, of the iteration that begins; `None` if another core took
     /// the last one.
     fn take_number(&self, run: &Run, quota: Quota, draw: Option<u64>) -> Option<u64> {
-        let workflow = run.workflow();
-        if quota == Quota::Shared {
-            let number = if run.rows.has_iterations() {
-                run.rows.iteration(draw?)?
-            } else {
-                run.iterations.take()?
-            };
-            // Per-VU iterations are shared only after a move. The faster VUs have already used some
-            // of the counter's numbers by then.
-            let has_own_range = run.numbering.get().vu_start > 0;
-            if !has_own_range || !matches!(workflow.load, Load::PerVuIterations { .. }) {
-                return Some(number);
+        match quota {
+            Quota::Shared if run.rows.has_iterations() => run.rows.iteration(draw?),
+            Quota::Shared => run.iterations.take(),
+            Quota::Each(_) | Quota::Unlimited | Quota::Assigned => {
+                // VUs interleave their numbers, so that each number belongs to one iteration of one
+                // VU.
+                let vus = u64::from(run.workflow().vus_at_ceiling().max(1));
+                let iteration = self.control.next_iteration.get();
+                Some(iteration.saturating_mul(vus).saturating_add(self.position.vu))
             }
         }
-
-        // VUs interleave their numbers, so that each number belongs to one iteration of one VU.
-        let vus = u64::from(workflow.vus_at_ceiling().max(1));
-        let iteration = run.numbering.get().vu_start + self.begun;
-        Some(iteration.saturating_mul(vus).saturating_add(self.position.vu))
     }
 }
