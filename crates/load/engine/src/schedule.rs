@@ -15,3 +15,4 @@ pub(crate) mod numbering;
 pub(crate) mod pool;
 mod recorded;
 pub(crate) mod starts;
+mod succession;
