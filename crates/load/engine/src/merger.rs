@@ -255,7 +255,7 @@ mod tests {
         let shard = ShardId { job, part, workflow: WorkflowIndex(0), shard: ShardIndex(0) };
         let attempt = AttemptId { shard, number: AttemptNumber(1) };
         let mut windows = Merger::default();
-        windows.expect(attempt, 0..2);
+        windows.expect(attempt, Slice::whole(), 0..2);
         let report = |window, vus, ended_vus| {
             let stats = Box::new(WindowStats { vus, ..WindowStats::default() });
             CoreMessage::Window { window, stats, ended_vus }

@@ -55,7 +55,7 @@ impl VuPool {
     }
 
     /// With a fixed number of iterations per VU, the counts also decide how much load is left. So
-    /// they must add up to the iterations that are `done`, which they do not after an earlier crash.
+    /// they must add up to the iterations that are `done`, which they do not after a crash.
     fn can_continue_from(&self, counts: &IterationCounts, done: u64) -> bool {
         if !counts.is_valid() {
             return false;
