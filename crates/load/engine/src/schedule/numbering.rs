@@ -1,62 +1,46 @@
-//! Iteration numbers that stay unique when a load moves.
+//! Iteration numbers that continue when a load moves.
 //!
-//! A replacement cannot know how far each VU has counted: the earlier attempt may be lost, or may
-//! still run. So each attempt has its own range of numbers, which needs no message at all.
+//! Tests use these numbers as unique keys and as indexes, so they should neither repeat nor jump.
+//! An attempt therefore reports how far each VU has counted, and its successor continues there.
+//!
+//! The successor of an arrival rate starts before the final counts are known. It gets an upper
+//! bound instead: any one VU might run all the starts that its lane has left. After a crash there
+//! are no counts, so VUs count from 0 again, and the report warns.
 
-use std::time::Duration;
+use std::collections::BTreeMap;
 
-use hyperscale_plan::Load;
+use hyperscale_plan::{IterationCounts, Slice, VuIterations};
 
-use crate::work::Work;
-
-/// The size of an attempt's range for each VU. It lasts for a day at 10,000 iterations per second.
-const ITERATIONS_PER_VU: u64 = 1_000_000_000;
-/// The size of an attempt's range for the whole load.
-const ITERATIONS_PER_LOAD: u64 = 1 << 40;
-
-/// The ranges of an attempt's iteration numbers. By default, they begin at 0.
+/// How an attempt numbers its iterations after a move.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Numbering {
-    /// The first number of each VU.
-    pub(crate) vu_start: u64,
     /// The first number within the whole load, for a load that cannot compute where it continues.
     pub(crate) load_start: u64,
-    /// The test sees 0 instead of `vu_start`.
+    /// The test sees 0 as the number of each VU's first iteration in this attempt.
     pub(crate) repeats_zero: bool,
 }
 
-impl Numbering {
-    /// The ranges of an attempt that begins at the load time `position`, after `load_before` of
-    /// its load. Returns `None` if no earlier attempt can have run an iteration, for example
-    /// because its worker refused it.
-    pub(crate) fn after_move(
-        work: &Work,
-        load: &Load,
-        load_before: u64,
-        position: Duration,
-    ) -> Option<Self> {
-        let has_begun = match load {
-            Load::PerVuIterations { .. } => load_before > 0,
-            _ => load_before > 0 || !position.is_zero(),
-        };
-        let earlier_attempts = work.earlier_attempts();
-        if earlier_attempts == 0 || !has_begun {
-            return None;
-        }
+/// How far the VUs of one lane have counted.
+#[derive(Debug)]
+pub(crate) struct LaneCounts {
+    pub(crate) vus: Vec<VuIterations>,
+    /// The first number of the iteration counter that stays unused, apart from `pending_shared`.
+    pub(crate) next_of_counter: u64,
+    /// The numbers that the lane may still take from a counter that all lanes share.
+    pub(crate) pending_shared: u64,
+    pub(crate) next_start_number: u64,
+    /// Whether the lane has ended. Until then, its counts are upper bounds.
+    pub(crate) is_final: bool,
+}
 
-        // A load that runs once does not continue. It repeats its only iteration.
-        if matches!(load, Load::Once { .. }) {
-            return Some(Self::default());
-        }
-        Some(Self {
-            vu_start: earlier_attempts * ITERATIONS_PER_VU,
-            load_start: earlier_attempts.saturating_mul(ITERATIONS_PER_LOAD),
-            repeats_zero: false,
-        })
-    }
+/// Merges the counts of all lanes of an attempt, whose share of the load is `slice`.
+pub(crate) fn merge_counts(slice: &Slice, lanes: &BTreeMap<usize, LaneCounts>) -> IterationCounts {
+    let vus: Vec<_> = lanes.values().flat_map(|lane| &lane.vus).copied().collect();
 
-    /// The number that the test sees, once a VU has begun this many iterations in the attempt.
-    pub(crate) const fn vu_iteration(self, begun: u64) -> u64 {
-        if self.repeats_zero && begun == 0 { 0 } else { self.vu_start + begun }
-    }
+    let counter = lanes.values().map(|lane| lane.next_of_counter).max().unwrap_or(0);
+    let pending: u64 = lanes.values().map(|lane| lane.pending_shared).sum();
+    let counter_end = slice.global(slice.count(counter).saturating_add(pending)).unwrap_or(counter);
+    let schedule_end = lanes.values().map(|lane| lane.next_start_number).max().unwrap_or(0);
+
+    IterationCounts::new(slice.clone(), &vus, counter_end.max(schedule_end))
 }
