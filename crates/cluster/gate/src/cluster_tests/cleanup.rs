@@ -1,15 +1,18 @@
 //! Teardowns whose datacenter is lost. The first part, in `eu`, has the workflows that run once.
 
-use hyperscale_model::WorkflowIndex;
+use hyperscale_metrics::{LoadCounts, WindowStats};
+use hyperscale_model::{ShardIndex, WorkflowIndex};
 use hyperscale_plan::expr::Value;
 use hyperscale_plan::{After, BestEffort, Load, LocalIndex, Publish, Workflow};
-use hyperscale_wire::{InheritedProgress, PartOffer, RefusePart};
+use hyperscale_wire::{InheritedProgress, Lack, PartOffer, RefusePart};
 
+use super::placement::{cluster_with_python_in, python_plan};
 use super::*;
 
 const DONE: WorkflowState = WorkflowState::Ended(EndStatus::Completed);
 const TIMED_OUT: WorkflowState = WorkflowState::Ended(EndStatus::TimedOut);
 const DURING_LOAD: [WorkflowState; 3] = [DONE, WorkflowState::Running, WorkflowState::Waiting];
+const AFTER_LOAD: [WorkflowState; 3] = [DONE, DONE, WorkflowState::Waiting];
 
 fn plan_with_teardown(datacenters: Datacenters) -> Plan {
     let once = Load::Once { max_duration: Duration::from_secs(60) };
@@ -27,6 +30,14 @@ fn plan_with_teardown(datacenters: Datacenters) -> Plan {
     Plan { run, ..plan(vec![setup, main, teardown]) }
 }
 
+/// One datacenter is enough after 20 s.
+fn best_effort_plan() -> Plan {
+    let mut plan = plan_with_teardown(Datacenters::All);
+    plan.run.best_effort =
+        Some(BestEffort { min_datacenters: 1, deadline: Duration::from_secs(20) });
+    plan
+}
+
 fn setup_data() -> BTreeMap<String, Value> {
     BTreeMap::from([("token".to_owned(), Value::text("t"))])
 }
@@ -41,7 +52,16 @@ struct Run {
 impl Run {
     /// Starts a job. `eu` reports these states, and `us` finishes its part if it has one.
     fn start(plan: &Plan, states: [WorkflowState; 3]) -> Self {
-        let mut cluster = Cluster::new();
+        let mut run = Self::start_in(Cluster::new(), plan, states);
+        if run.cluster.gates[&A].state().jobs[&run.job].parts.len() > 1 {
+            let report = run.report(1, [DONE; 3]);
+            run.end(US, report, EndStatus::Completed);
+        }
+        run
+    }
+
+    /// Starts a job, of which only `eu` has reported.
+    fn start_in(mut cluster: Cluster, plan: &Plan, states: [WorkflowState; 3]) -> Self {
         cluster.release = (hyperscale_model::RELEASE, Revision::CURRENT);
         cluster.wait(3);
         let id = cluster.submit(A, "k", plan);
@@ -51,10 +71,6 @@ impl Run {
         let mut run = Self { cluster, job, reports: 0 };
         let report = run.report(0, states);
         run.send(EU, ManagerToGate::PartReport(Box::new(report)));
-        if run.cluster.gates[&A].state().jobs[&job].parts.len() > 1 {
-            let report = run.report(1, [DONE; 3]);
-            run.end(US, report, EndStatus::Completed);
-        }
         run
     }
 
@@ -75,6 +91,19 @@ impl Run {
         report
     }
 
+    /// Reports that one VU of the main workflow ran in `eu` for a window.
+    fn report_load(&mut self, window: u64) {
+        let PartId { job, part } = part(self.job, 0);
+        let shard = ShardId { job, part, workflow: WorkflowIndex(1), shard: ShardIndex(0) };
+        let attempt = AttemptId { shard, number: AttemptNumber(1) };
+
+        let due = 1_000_000;
+        let load = LoadCounts { due, vu_time: due, ..LoadCounts::default() };
+        let stats = WindowStats { load: Some(load), ..WindowStats::default() };
+        let delta = Delta { attempt, seq: DeltaSeq(window + 1), window, span: 1, stats };
+        self.cluster.manager_sends(EU, Message::Delta(delta.into()));
+    }
+
     fn send(&mut self, manager: NodeId, message: ManagerToGate) {
         self.cluster.manager_sends(manager, Message::ManagerToGate(message));
         self.cluster.wait(2);
@@ -89,6 +118,10 @@ impl Run {
         let part = part(self.job, index);
         let fence = self.cluster.fence(self.job);
         self.send(manager, ManagerToGate::PartRefused { part, fence, why: RefusePart::Unknown });
+    }
+
+    fn is_given_up(&self, index: u16) -> bool {
+        self.cluster.gates[&A].state().jobs[&self.job].is_given_up(part(self.job, index).part)
     }
 
     fn cleanup_offer(&self) -> Option<(NodeId, PartOffer)> {
@@ -155,10 +188,8 @@ fn the_result_warns_if_an_unreachable_datacenter_may_clean_up_too() {
 
 #[test]
 fn a_best_effort_completes_after_the_teardown_of_a_datacenter_that_it_gave_up() {
-    let mut plan = plan_with_teardown(Datacenters::All);
+    let mut plan = best_effort_plan();
     plan.run.split = Split::Each;
-    plan.run.best_effort =
-        Some(BestEffort { min_datacenters: 1, deadline: Duration::from_secs(20) });
     let mut run = Run::start(&plan, DURING_LOAD);
 
     run.cluster.wait(20);
@@ -237,9 +268,8 @@ fn only_a_graceful_cancel_cleans_up_after_a_silent_datacenter() {
 fn a_workflow_moves_only_if_it_has_not_run_and_its_dependencies_allow_it() {
     let mut plan = plan_with_teardown(Datacenters::All);
     plan.workflows[2].after.any_end = false;
-    let after_load = [DONE, DONE, WorkflowState::Waiting];
 
-    for (states, moves) in [(DURING_LOAD, false), (after_load, true), ([DONE; 3], false)] {
+    for (states, moves) in [(DURING_LOAD, false), (AFTER_LOAD, true), ([DONE; 3], false)] {
         let mut run = Run::start(&plan, states);
         run.lose_ledger(EU, 0);
 
@@ -259,4 +289,97 @@ fn the_result_warns_if_no_named_datacenter_can_clean_up() {
 
     assert_eq!(run.cleanup_offer(), None);
     assert!(run.summary().script_warnings[0].starts_with("`teardown` is not known to have run"));
+}
+
+#[test]
+fn a_best_effort_gives_up_the_datacenter_that_holds_up_the_teardown() {
+    let mut run = Run::start_in(Cluster::new(), &best_effort_plan(), AFTER_LOAD);
+    let report = run.report(1, DURING_LOAD);
+    run.send(US, ManagerToGate::PartReport(Box::new(report)));
+    assert!(!run.is_given_up(1), "the deadline has not passed");
+
+    run.cluster.wait(25);
+
+    assert_eq!([run.is_given_up(0), run.is_given_up(1)], [false, true]);
+}
+
+#[test]
+fn a_best_effort_waits_for_a_teardown_only_while_its_datacenter_responds() {
+    let mut run = Run::start(&best_effort_plan(), [DONE, DONE, WorkflowState::Running]);
+    run.cluster.wait(25);
+    assert!(!run.is_given_up(0));
+
+    run.cluster.answering.remove(&EU);
+    run.cluster.wait(40);
+
+    assert!(run.is_given_up(0));
+}
+
+#[test]
+fn a_teardown_avoids_a_datacenter_whose_workers_cannot_run_it() {
+    let plan = Plan { needs: python_plan().needs, ..plan_with_teardown(Datacenters::All) };
+    let mut run = Run::start_in(cluster_with_python_in(EU), &plan, DURING_LOAD);
+    let report = run.report(1, [DONE; 3]);
+    run.end(US, report, EndStatus::Completed);
+
+    run.lose_ledger(EU, 0);
+
+    run.clean_up_in(EU);
+}
+
+#[test]
+fn a_cleanup_part_that_loses_its_ledger_moves_on() {
+    let mut run = Run::start(&plan_with_teardown(Datacenters::All), DURING_LOAD);
+    run.lose_ledger(EU, 0);
+    let report = run.report(2, [DONE, TIMED_OUT, WorkflowState::Running]);
+    run.send(US, ManagerToGate::PartReport(Box::new(report)));
+
+    run.lose_ledger(US, 2);
+    let summary = run.clean_up_in(EU);
+
+    assert!(summary.script_warnings[0].starts_with("`teardown` may have run twice"));
+}
+
+#[test]
+fn a_job_says_what_its_moved_teardown_is_waiting_for() {
+    let mut run = Run::start(&plan_with_teardown(Datacenters::All), DURING_LOAD);
+    run.lose_ledger(EU, 0);
+    let mut report = run.report(2, [DONE, TIMED_OUT, WorkflowState::Ready]);
+    report.scheduling.lacks = Some(Lack::Cores);
+
+    run.send(US, ManagerToGate::PartReport(Box::new(report)));
+
+    let request = run.cluster.ask(A, Request::Get { job: run.job });
+    let Reply::Job(view) = &run.cluster.replies[&request] else { panic!("the job is unknown") };
+    assert_eq!(view.waiting_for.as_deref(), Some("cores (in us)"));
+}
+
+#[test]
+fn a_lost_setup_has_a_gap_and_a_moved_teardown_has_none() {
+    let during_setup = [WorkflowState::Running, WorkflowState::Waiting, WorkflowState::Waiting];
+    let mut run = Run::start(&plan_with_teardown(Datacenters::All), during_setup);
+
+    run.lose_ledger(EU, 0);
+    let report = run.report(2, [TIMED_OUT, TIMED_OUT, DONE]);
+    run.end(US, report, EndStatus::TimedOut);
+
+    let gaps = run.summary().gaps;
+    let missing = |name: &str| gaps.iter().find(|gap| gap.workflow == name).map(|gap| gap.starts);
+    assert_eq!([missing("setup"), missing("teardown")], [Some(1), None]);
+}
+
+#[test]
+fn the_gap_of_a_datacenter_that_was_given_up_begins_when_it_has_stopped_sending() {
+    let mut plan = best_effort_plan();
+    plan.workflows[1].load = Load::ConstantVus { vus: 2, duration: Duration::from_secs(60) };
+    let mut run = Run::start(&plan, DURING_LOAD);
+    run.report_load(0);
+    run.cluster.wait(20);
+
+    run.report_load(1);
+    run.report_load(2);
+    let gaps = run.clean_up_in(US).gaps;
+
+    let gap = gaps.iter().find(|gap| gap.workflow == "main").unwrap();
+    assert_eq!((gap.from_ms, gap.unreported_ms), (3_000, Some(2_000)));
 }

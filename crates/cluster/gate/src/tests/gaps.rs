@@ -159,3 +159,53 @@ fn each_worker_of_a_lost_datacenter_has_a_gap_until_the_planned_end() {
     assert_eq!((gaps[0].cause, gaps[0].vu_seconds), (LoadCause::DatacenterLost, 165.0));
     assert_eq!((gaps[1].cause, gaps[1].vu_seconds), (LoadCause::DatacenterLost, 55.0));
 }
+
+/// The missing VU-seconds of a datacenter with four VUs that is lost after 10 s. It has applied the
+/// first of two scale levels.
+fn missing_after_scaling(applied: &str, unconfirmed: &str) -> u64 {
+    let (mut rig, part) = start(4);
+    let mut report = rig.report(part, 1, 2, WorkflowState::Running);
+    rig.steer(part.job, None, &[("a", applied)]);
+    report.seq = hyperscale_model::ProgressSeq(3);
+    report.steering_version = rig.gate.state.jobs[&part.job].steering_version();
+    rig.message(ManagerToGate::PartReport(report.into()).into());
+    report_load(&mut rig, attempt(part, 0, 1), 4, 0..10);
+    rig.steer(part.job, None, &[("a", unconfirmed)]);
+
+    let fence = rig.gate.owned_jobs[&part.job].fence();
+    rig.message(ManagerToGate::PartRefused { part, fence, why: RefusePart::Unknown }.into());
+    rig.wait(seconds(10));
+
+    let gaps = &rig.gate.results[&part.job].summary.gaps;
+    gaps.iter().map(|gap| Duration::from_secs_f64(gap.vu_seconds).as_secs()).sum()
+}
+
+#[test]
+fn a_lost_datacenter_misses_only_the_load_to_which_it_was_scaled() {
+    assert_eq!(missing_after_scaling("1", "1"), 50);
+    assert_eq!(missing_after_scaling("0", "0"), 0);
+    assert_eq!(missing_after_scaling("1", "75%"), 150);
+    assert_eq!(missing_after_scaling("2", "1"), 100, "it may still be running two VUs");
+}
+
+#[test]
+fn the_last_event_about_a_gap_has_its_corrected_start() {
+    for is_notice_first in [false, true] {
+        let (mut rig, part) = start(1);
+        let lost = attempt(part, 0, 1);
+        let mut report = rig.report(part, 1, 2, WorkflowState::Running);
+        report.seq = hyperscale_model::ProgressSeq(3);
+        report.gaps.push(loss(lost, 5..17));
+        let report = ManagerToGate::PartReport(report.into());
+        let notice = ManagerToGate::LastActive { attempt: lost, at: seconds(15) };
+
+        let messages = if is_notice_first { [notice, report] } else { [report, notice] };
+        for message in messages {
+            rig.message(message.into());
+        }
+
+        let events = rig.news(part.job, 0);
+        let last = events.iter().rfind(|event| event.kind == "gap").unwrap();
+        assert!(last.text.ends_with("a is missing load from +15.0 s"), "{events:?}");
+    }
+}

@@ -7,6 +7,7 @@ use hyperscale_plan::Distribution;
 use hyperscale_wire::Assignment;
 
 use super::*;
+use crate::state::Origin;
 
 const OTHER: NodeId = NodeId(11);
 const SECOND: Duration = Duration::from_secs(1);
@@ -348,4 +349,33 @@ fn a_shard_that_was_scaled_to_no_vus_misses_nothing() {
     assert_eq!((busy.vu_seconds.round(), idle.vu_seconds.round()), (20.0, 5.0));
     assert_eq!(busy.range.unwrap().wanted, None);
     assert_eq!(idle.range.unwrap().wanted.map(|(_, to)| to.as_secs()), Some(5));
+}
+
+#[test]
+fn shards_that_were_split_at_the_same_time_each_name_their_own_worker() {
+    let mut bench = Bench::new();
+    bench.run_load(rate());
+    let mut state = bench.part().clone();
+    let shards = &mut state.workflows[0].shards;
+    let whole = shards.remove(0);
+
+    let mut children = Vec::new();
+    for (half, worker) in whole.slice.split_evenly(2).into_iter().zip([WORKER, OTHER]) {
+        let mut child = whole.clone();
+        child.slice = half.split_evenly(2).remove(1);
+        child.origin = Some(Origin { at: SECOND, ancestor_attempts: 1 });
+        children.push(child);
+
+        let mut parent = whole.clone();
+        parent.slice = half;
+        parent.split_at = Some(SECOND);
+        parent.attempts[0].worker = worker;
+        shards.push(parent);
+    }
+    shards.extend(children);
+
+    let plan = plan(vec![Workflow { load: rate(), ..workflow("a", After::default()) }]);
+    let gaps = crate::gap::gaps(part(), &state, &plan, 5 * SECOND);
+
+    assert_eq!(gaps.iter().map(|gap| gap.worker).collect::<Vec<_>>(), [WORKER, OTHER]);
 }
