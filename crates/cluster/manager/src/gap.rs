@@ -141,9 +141,8 @@ impl ShardTimeline<'_> {
     fn gap_before_first_attempt(&self) -> Option<Interruption<'_>> {
         let begins = self.shard.origin?.at;
         // A split is due to the worker that the load has left.
-        let parent = self.siblings.iter().find(|shard| shard.split_at == Some(begins));
         let attempt =
-            parent.map_or(self.shard.attempts.first(), |parent| parent.attempts.last())?;
+            self.parent().map_or(self.shard.attempts.first(), |parent| parent.attempts.last())?;
         let from = self.job_time(begins);
         let end = self.resumption(0).unwrap_or_else(|| self.end_of_timeline());
         let is_inherited = self.inherited_at == Some(begins);
@@ -158,6 +157,18 @@ impl ShardTimeline<'_> {
                 amount: self.load.due_between(&self.shard.slice, begins, end.load_time),
             },
         })
+    }
+
+    /// The shard from which this one was split. Several shards can be split at the same load time,
+    /// so it is the latest earlier one that had this shard's load.
+    fn parent(&self) -> Option<&Shard> {
+        let begins = self.shard.origin?.at;
+        let first_number = self.shard.slice.global(0)?;
+
+        let earlier = self.siblings.get(..usize::from(self.id.shard.0))?;
+        earlier
+            .iter()
+            .rfind(|shard| shard.split_at == Some(begins) && shard.slice.contains(first_number))
     }
 
     /// The gap that the attempt at `index` has left, if it was closed early.
