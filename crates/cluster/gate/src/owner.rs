@@ -5,7 +5,7 @@
 //! | Task | Modules |
 //! |---|---|
 //! | Load a job after its acceptance or a takeover | `loading` |
-//! | Offer, start, stop, and give up its parts | `parts`, `decide`, `commands`, `loss` |
+//! | Offer, start, stop, and give up its parts | `parts`, `decide`, `commands`, `loss`, `best_effort` |
 //! | Process what the datacenters send | `reports`, `report_events` |
 //! | Keep the datacenters in step | `datacenter_sync`, `work_pools` |
 //! | Evaluate thresholds | `thresholds`, `clock` |
@@ -14,6 +14,7 @@
 //! | End the job | `cleanup`, `ending`, `result` |
 
 mod account;
+mod best_effort;
 mod charts;
 mod cleanup;
 mod clock;

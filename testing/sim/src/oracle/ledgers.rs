@@ -10,10 +10,12 @@ use std::time::Duration;
 use hyperscale_gate::read_entry;
 use hyperscale_gate::state::{Job, JobEnd};
 use hyperscale_manager::state::index_of;
-use hyperscale_model::{Fence, JobId, NodeId, Role, Time};
+use hyperscale_model::{Fence, JobId, NodeId, PartId, Role, Time, WorkflowIndex};
+use hyperscale_plan::{Load, Plan, Split};
 use hyperscale_results::JobResult;
 use hyperscale_wire::decode_value;
 
+use super::committed::CommittedFacts;
 use super::{JobTruth, Oracle, WorldView};
 use crate::host::{Host, Hosts, Node, is_barrier};
 use crate::invariant::{CheckResult, InvariantError, violation};
@@ -90,10 +92,10 @@ impl Oracle {
             end.as_ref().is_some_and(|end| end.is_missing)
                 && !self.lost_ledgers.was_ever_lost(&target.datacenter)
         });
-        // With `best_effort`, a job does not wait for a slow part once enough others have ended.
-        let ended: usize = self.committed.iter().map(|facts| facts.ended_parts_of(id)).sum();
-        let best_effort = truth.plan.as_ref().and_then(|plan| plan.run.best_effort.as_ref());
-        let has_enough = best_effort.is_some_and(|terms| ended >= terms.min_datacenters.into());
+        let has_enough = truth
+            .plan
+            .as_deref()
+            .is_some_and(|plan| is_best_effort_met(&self.committed, id, job, plan));
         // Until `excused_until.all`, faults may have made the datacenter unreachable.
         if is_missing
             && !has_enough
@@ -243,4 +245,25 @@ fn read_result(
         Some(Ok(result)) => Ok(Box::new(result)),
         other => Err(violation!(Unnumbered, "the result of {id} cannot be decoded: {other:?}")),
     }
+}
+
+/// Whether enough parts have ended, or have sent their share of the load, for a job with
+/// `best_effort` to stop waiting for a slow part.
+fn is_best_effort_met(committed: &[CommittedFacts], id: JobId, job: &Job, plan: &Plan) -> bool {
+    let Some(terms) = plan.run.best_effort else { return false };
+    let ended: usize = committed.iter().map(|facts| facts.ended_parts_of(id)).sum();
+
+    let shared_loads: Vec<WorkflowIndex> = (plan.workflows.iter().zip(0..))
+        .filter(|(workflow, _)| {
+            plan.run.split != Split::Each && !matches!(workflow.load, Load::Once { .. })
+        })
+        .map(|(_, index)| WorkflowIndex(index))
+        .collect();
+    let past_load = job.current_parts().filter(|&part| {
+        let part = PartId { job: id, part };
+        let has_ended = |load| committed.iter().any(|facts| facts.has_workflow_ended(part, load));
+        !shared_loads.is_empty() && shared_loads.iter().copied().all(has_ended)
+    });
+
+    ended.max(past_load.count()) >= usize::from(terms.min_datacenters)
 }

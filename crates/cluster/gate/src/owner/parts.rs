@@ -89,6 +89,11 @@ impl Gate {
         let is_steered = progress.is_steered(state.steering_version());
         let lacks_workflow_results = !self.missing_workflow_results(part).is_empty();
 
+        let is_dispensable = match target.cleanup {
+            Some(_) => report.is_none() && now.since(heard_at) >= CLEANUP_WAIT,
+            None => self.is_best_effort_met_without(now, part, elapsed),
+        };
+
         Some(PartFacts {
             is_ended: end.is_some(),
             // After a change of leader or owner, only another offer tells the datacenter where to
@@ -103,10 +108,7 @@ impl Gate {
             // `part_wait` cover.
             wait_max: run.deadline + self.config.part_wait + scheduled_delay,
             loss,
-            is_dispensable: match target.cleanup {
-                Some(_) => report.is_none() && now.since(heard_at) >= CLEANUP_WAIT,
-                None => owned.is_best_effort_met(state, elapsed),
-            },
+            is_dispensable,
             is_accepted: progress.is_accepted,
             needs_offer: progress.needs_offer,
             unanswered_for: now.since(heard_at),
@@ -251,22 +253,6 @@ pub(super) fn rows_of_missing(plan: &Plan, draws: &Slice, reported: &[RowsUsed])
         RowsUsed { source, sent, possibly_sent: rows.saturating_sub(sent) }
     };
     owned.into_iter().map(of_source).collect()
-}
-
-impl OwnedJob {
-    /// Whether a job with `best_effort` may end without its other parts: it has waited long enough,
-    /// and enough datacenters have reported their end.
-    fn is_best_effort_met(&self, state: &Job, elapsed: Duration) -> bool {
-        let Some(effort) = self.plan.run.best_effort else { return false };
-
-        let reported = self.parts.iter().zip(&state.parts).filter(|(progress, (_, end))| {
-            let is_move = end.as_ref().is_some_and(PartEnd::is_move);
-            // Ends that were reported to a previous owner are only in the ledger.
-            let is_recorded = end.as_ref().is_some_and(PartEnd::has_reported);
-            is_recorded || (progress.reported_end.is_some() && !is_move)
-        });
-        elapsed >= effort.deadline && reported.count() >= usize::from(effort.min_datacenters)
-    }
 }
 
 #[cfg(test)]
