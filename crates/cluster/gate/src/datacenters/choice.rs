@@ -171,6 +171,7 @@ impl Gate {
         candidates.retain(|Candidate { datacenter, .. }| {
             self.datacenters.silence(now, datacenter).is_none()
                 && self.datacenters.status_of(datacenter).is_some_and(|status| status.workers > 0)
+                && self.datacenters.can_run(datacenter, plan)
                 && self.datacenters.revision(datacenter) >= Revision::RECOVERY
                 && self.why_too_old(plan, datacenter).is_none()
         });
