@@ -22,7 +22,8 @@ impl Gate {
         }
 
         let mut reasons = Vec::new();
-        for part in state.latest_parts().filter(|part| state.part_end(*part).is_none()) {
+        let parts = state.latest_parts().chain(state.cleanup_parts());
+        for part in parts.filter(|part| state.is_open(*part)) {
             let reason =
                 self.known_report(job, part).and_then(|report| wait_reason(&report.scheduling));
             reasons.extend(reason.map(|reason| with_datacenter(reason, state, part)));
