@@ -64,9 +64,6 @@ impl OwnedJob {
     /// `None` if the workflow has no period in which its load was due.
     fn lost_workflow(&self, part: PartIndex, workflow: WorkflowIndex) -> Option<LostWorkflow<'_>> {
         let load = &self.plan.workflow(workflow)?.load;
-        if matches!(load, Load::Once { .. }) {
-            return None;
-        }
 
         // A later phase that only the other datacenters have started was due here at the same time.
         let own_start = self.workflow_report(part, workflow).and_then(|report| report.started);
@@ -90,6 +87,11 @@ impl OwnedJob {
         reported: &[Gap],
         gaps: &mut Vec<Gap>,
     ) {
+        // Until the job ends, a cleanup part may still take over a workflow that runs once.
+        if matches!(lost.load, Load::Once { .. }) && evidence.accounts.is_none() {
+            return;
+        }
+
         let shards = self.silent_shards(evidence, lost, reported);
         let Some(since) = shards.iter().map(|shard| shard.since).min() else { return };
         let Some(end) = self.take_outage_end(evidence, lost, gaps) else { return };
