@@ -24,6 +24,7 @@ use hyperscale_results::{ExampleView, Latency, LiveStep, WorkerStatistics};
 use hyperscale_wire::Gap;
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::activity::ReportedRun;
 pub(crate) use self::thresholds::{Times, threshold_view};
 use crate::rates::CurrentRates;
 

@@ -34,6 +34,16 @@ pub(super) struct LoadAccount {
     pub(super) correction: Option<Correction>,
 }
 
+impl LoadAccount {
+    /// The load that is missing for a cause, apart from the gaps that the leader has reported.
+    pub(super) fn missing_outside_gaps(&self, cause: LoadCause) -> u64 {
+        let missing = self.account.missing.iter().find(|(known, _)| *known == cause);
+        let gaps = self.gaps.iter().filter(|(gap, _)| gap.cause == cause);
+        let in_gaps: u64 = gaps.map(|(_, amount)| amount).sum();
+        missing.map_or(0, |(_, amount)| *amount).saturating_sub(in_gaps)
+    }
+}
+
 /// Shared iterations that no attempt has drawn.
 #[derive(Clone)]
 pub(super) struct DroppedIterations {
@@ -139,6 +149,10 @@ impl OwnedJob {
         let mut views = Vec::new();
         for (workflow, index) in self.plan.workflows.iter().zip((0..).map(WorkflowIndex)) {
             let mut accounts = self.workflow_accounts(job, &ended, workflow, index);
+            for (part, load) in ended.iter().zip(&mut accounts) {
+                self.scale_lost_load(job, part.index, index, load);
+            }
+
             let by_part = ended.iter().map(|part| part.index).zip(&mut accounts);
             // Workers cannot tell whether unique rows were used up, lost, or late, so the causes
             // that they have reported may need a correction.

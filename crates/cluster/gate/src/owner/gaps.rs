@@ -12,6 +12,7 @@
 //! the sum of the amounts, which must agree with the account.
 
 mod lost_datacenter;
+mod scaling;
 
 use std::time::Duration;
 

@@ -13,15 +13,27 @@ use hyperscale_wire::{Gap, GapRange, InheritedProgress, WorkflowReport};
 
 use super::{GapEvidence, preceding_attempt};
 use crate::owner::OwnedJob;
+use crate::statistics::ReportedRun;
 
 /// A started workflow in a datacenter that was given up.
-struct LostWorkflow<'a> {
+pub(super) struct LostWorkflow<'a> {
     /// Identifies the part and the workflow.
-    first_shard: ShardId,
-    load: &'a Load,
+    pub(super) first_shard: ShardId,
+    pub(super) load: &'a Load,
     /// The job time at which the workflow started.
-    started: Duration,
-    cause: LoadCause,
+    pub(super) started: Duration,
+    pub(super) cause: LoadCause,
+}
+
+impl LostWorkflow<'_> {
+    /// Stands for the time before the first attempt, and sorts before all attempts.
+    const fn attempt_zero(&self) -> AttemptId {
+        AttemptId { shard: self.first_shard, number: AttemptNumber(0) }
+    }
+
+    fn includes(&self, shard: ShardId) -> bool {
+        shard.part == self.first_shard.part && shard.workflow == self.first_shard.workflow
+    }
 }
 
 /// The last that is known of a shard.
@@ -62,7 +74,11 @@ impl OwnedJob {
     }
 
     /// `None` if the workflow has no period in which its load was due.
-    fn lost_workflow(&self, part: PartIndex, workflow: WorkflowIndex) -> Option<LostWorkflow<'_>> {
+    pub(super) fn lost_workflow(
+        &self,
+        part: PartIndex,
+        workflow: WorkflowIndex,
+    ) -> Option<LostWorkflow<'_>> {
         let load = &self.plan.workflow(workflow)?.load;
 
         // A later phase that only the other datacenters have started was due here at the same time.
@@ -78,6 +94,15 @@ impl OwnedJob {
 
     fn workflow_report(&self, part: PartIndex, workflow: WorkflowIndex) -> Option<&WorkflowReport> {
         self.report(usize::from(part.0))?.workflows.get(usize::from(workflow.0))
+    }
+
+    /// The attempts of a workflow that have reported metrics.
+    pub(super) fn runs_of<'a>(
+        &'a self,
+        lost: &'a LostWorkflow<'a>,
+    ) -> impl Iterator<Item = ReportedRun<'a>> {
+        let runs = self.statistics.runs_from(lost.attempt_zero());
+        runs.take_while(move |run| lost.includes(run.attempt.shard))
     }
 
     fn add_outage(
@@ -99,8 +124,13 @@ impl OwnedJob {
         let mut amount_left = match remainder(evidence, lost.first_shard, lost.cause) {
             Some(0) if end.missed_by_successor == 0 => return,
             Some(exact) => exact + end.missed_by_successor,
-            None => self.planned_between(evidence, lost, since, end.at),
+            None => self.wanted_between(evidence, lost, since, end.at),
         };
+        // A fixed number of iterations has no schedule, so its estimate is always zero.
+        if amount_left == 0 && lost.load.kind() != LoadKind::Iterations {
+            return;
+        }
+
         let mut weight_left: u128 = shards.iter().map(|shard| u128::from(shard.weight)).sum();
         for shard in shards {
             let share = u128::from(amount_left) * u128::from(shard.weight) / weight_left;
@@ -127,9 +157,7 @@ impl OwnedJob {
 
         // For each attempt, this has what follows it; `None` if its shard needs no other attempt.
         let mut after_attempts = BTreeMap::new();
-        let first = AttemptId { shard: lost.first_shard, number: AttemptNumber(0) };
-        let is_own = |id: &AttemptId| id.shard.part == part && id.shard.workflow == workflow;
-        for run in self.statistics.runs_from(first).take_while(|run| is_own(&run.attempt)) {
+        for run in self.runs_of(lost) {
             let shard = SilentShard {
                 attempt: run.attempt,
                 worker: run.worker.cloned(),
@@ -138,8 +166,9 @@ impl OwnedJob {
             };
             after_attempts.insert(run.attempt, (!run.has_ended).then_some(shard));
         }
-        for gap in reported {
-            if let Some(attempt) = preceding_attempt(gap).filter(is_own) {
+
+        for gap in reported.iter().filter(|gap| lost.includes(gap.shard)) {
+            if let Some(attempt) = preceding_attempt(gap) {
                 // The load of an attempt that was moved continues in new shards.
                 let was_split = gap.cause == LoadCause::Moved && attempt.number.0 > 0;
                 let weight = gap.range.map_or(1, |range| range.until.max(1));
@@ -149,13 +178,13 @@ impl OwnedJob {
         }
 
         if after_attempts.is_empty() {
-            let since = first_due_time(evidence, lost);
-            return Vec::from_iter(since.map(|since| SilentShard {
-                attempt: first,
+            let Some(since) = first_due_time(evidence, lost) else { return Vec::new() };
+            return vec![SilentShard {
+                attempt: lost.attempt_zero(),
                 worker: None,
                 since,
                 weight: 1,
-            }));
+            }];
         }
 
         let mut latest = BTreeMap::new();
@@ -219,20 +248,17 @@ impl OwnedJob {
         if is_open { end.min(evidence.now) } else { end }
     }
 
-    /// The datacenter's planned load between two job times.
-    fn planned_between(
+    /// The datacenter's load between two job times, after scaling.
+    fn wanted_between(
         &self,
         evidence: GapEvidence<'_>,
         lost: &LostWorkflow<'_>,
         from: Duration,
         to: Duration,
     ) -> u64 {
-        let part = lost.first_shard.part;
-        let Some(target) = evidence.job.target(part) else { return 0 };
-
-        let pauses = self.pauses_of(evidence.job, part);
+        let pauses = self.pauses_of(evidence.job, lost.first_shard.part);
         let [from, to] = [from.min(to), to].map(|at| pauses.load_time(lost.started, at));
-        lost.load.due_between(&target.slice, from, to)
+        self.wanted_load(evidence.job, lost, from..to)
     }
 }
 
@@ -277,8 +303,5 @@ fn first_due_time(evidence: GapEvidence<'_>, lost: &LostWorkflow<'_>) -> Option<
 fn remainder(evidence: GapEvidence<'_>, shard: ShardId, cause: LoadCause) -> Option<u64> {
     let (_, loads) = evidence.accounts?.parts.iter().find(|(part, _)| *part == shard.part)?;
     let load = loads.get(usize::from(shard.workflow.0))?;
-
-    let missing = load.account.missing.iter().find(|(known, _)| *known == cause);
-    let in_gaps = load.gaps.iter().filter(|(gap, _)| gap.cause == cause).map(|(_, amount)| amount);
-    Some(missing.map_or(0, |(_, amount)| *amount).saturating_sub(in_gaps.sum()))
+    Some(load.missing_outside_gaps(cause))
 }
