@@ -436,7 +436,7 @@ impl Gate {
             }
             ManagerToGate::PartReport(report) => self.on_report(now, from, *report),
             ManagerToGate::PartEnded(result) => self.on_part_ended(now, from, *result),
-            ManagerToGate::LastActive { attempt, at } => self.on_last_active(attempt, at),
+            ManagerToGate::LastActive { attempt, at } => self.on_last_active(now, attempt, at),
         }
     }
 

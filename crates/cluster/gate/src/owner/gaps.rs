@@ -17,8 +17,8 @@ mod scaling;
 use std::time::Duration;
 
 use hyperscale_metrics::LoadCause;
-use hyperscale_model::{AttemptId, NodeId, PartIndex};
-use hyperscale_plan::Pauses;
+use hyperscale_model::{AttemptId, NodeId, PartIndex, Time};
+use hyperscale_plan::{Load, Pauses};
 use hyperscale_results::{GapView, gap_view};
 use hyperscale_wire::{Gap, Revision};
 
@@ -49,13 +49,49 @@ struct GapEvidence<'a> {
 
 impl Gate {
     /// Handles the notice that an attempt was still sending load at the job time `at`.
-    pub(crate) fn on_last_active(&mut self, attempt: AttemptId, at: Duration) {
+    pub(crate) fn on_last_active(&mut self, now: Time, attempt: AttemptId, at: Duration) {
+        let announced_start = self.gap_after(attempt).map(|gap| gap.from);
+        self.record_last_active(attempt, at);
+
+        if let Some(gap) = self.gap_after(attempt)
+            && announced_start != Some(gap.from)
+        {
+            self.announce_later_start(now, &gap);
+        }
+    }
+
+    fn record_last_active(&mut self, attempt: AttemptId, at: Duration) {
         let Some(owned) = self.owned_jobs.get_mut(&attempt.shard.job) else { return };
 
         let is_news = owned.ending.is_none() && owned.statistics.note_last_active(attempt, at);
         if is_news && self.peers.revision() >= Revision::FAILOVER {
             owned.changes.push(Change::LastActive { attempt, at });
         }
+    }
+
+    /// The gap that a leader has reported after an attempt, with its start as far as it is known.
+    fn gap_after(&self, attempt: AttemptId) -> Option<Gap> {
+        let owned = self.owned_jobs.get(&attempt.shard.job)?;
+        let report = owned.report(usize::from(attempt.shard.part.0))?;
+        let gap = report.gaps.iter().find(|gap| preceding_attempt(gap) == Some(attempt))?;
+        Some(Gap { from: owned.end_of_sending(gap), ..gap.clone() })
+    }
+
+    /// Corrects the event about a gap with a second one, because watchers have shown the first.
+    fn announce_later_start(&mut self, now: Time, gap: &Gap) {
+        let Some(owned) = self.owned_jobs.get(&gap.shard.job) else { return };
+        let Some(workflow) = owned.plan.workflow(gap.shard.workflow) else { return };
+        if matches!(workflow.load, Load::Once { .. }) {
+            return; // Its event names no time.
+        }
+
+        let worker = worker_of(gap, &|node| self.datacenters.name_of(node));
+        let text = format!(
+            "{worker} kept sending after its last report; {} is missing load from +{:.1} s",
+            workflow.name,
+            gap.from.as_secs_f64()
+        );
+        self.add_job_event(now, gap.shard.job, "gap", text);
     }
 }
 
@@ -124,7 +160,7 @@ impl OwnedJob {
     }
 
     /// The job time at which the attempt before a gap stopped sending load.
-    fn end_of_sending(&self, gap: &Gap) -> Duration {
+    pub(super) fn end_of_sending(&self, gap: &Gap) -> Duration {
         let lost_attempt = preceding_attempt(gap).filter(|_| gap.cause.hides_requests());
         match lost_attempt.and_then(|attempt| self.statistics.last_active(attempt)) {
             Some(at) if at.saturating_sub(gap.from) >= UNREPORTED_MIN => at.min(gap.to),

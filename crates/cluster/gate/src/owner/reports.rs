@@ -185,6 +185,11 @@ impl Gate {
         // The next checkpoint copies the report to the other gates, for a later owner.
         owned.queue_report(&report);
 
+        // The notice of a worker's last activity can arrive before its gap is announced.
+        for gap in &mut report.gaps {
+            gap.from = owned.end_of_sending(gap);
+        }
+
         let name_of = |node| self.datacenters.name_of(node);
         let events = events_between(&owned.plan, previous.as_ref(), &report, name_of);
         if events.iter().any(|event| event.kind == WORKFLOW_ENDED) {
