@@ -89,7 +89,9 @@ impl GapCheck<'_> {
     /// GAP-1: the worker that a gap names stopped at the gap's start, or never began its attempt.
     fn check_worker(&self, shard: ShardId, gap: &GapView) -> CheckResult {
         let needs_no_name = matches!(gap.cause, LoadCause::DatacenterLost | LoadCause::Moved);
-        if gap.worker.is_empty() && needs_no_name {
+        // `BestEffort` is the loss of a datacenter that the test accepts. The gates know no worker
+        // for a shard that had not reported by then.
+        if gap.worker.is_empty() && (needs_no_name || gap.cause == LoadCause::BestEffort) {
             return Ok(());
         }
 

@@ -16,7 +16,7 @@ mod scaling;
 
 use std::time::Duration;
 
-use hyperscale_metrics::LoadCause;
+use hyperscale_metrics::{Delta, LoadCause};
 use hyperscale_model::{AttemptId, NodeId, PartIndex, Time};
 use hyperscale_plan::{Load, Pauses};
 use hyperscale_results::{GapView, gap_view};
@@ -58,6 +58,22 @@ impl Gate {
         {
             self.announce_later_start(now, &gap);
         }
+    }
+
+    /// Handles metrics of a part that was given up. They do not count, but they show that its gap
+    /// has not begun yet.
+    pub(super) fn on_delta_of_lost_part(&mut self, delta: &Delta) {
+        let Some(owned) = self.owned_jobs.get(&delta.attempt.shard.job) else { return };
+        let Some(load) = &delta.stats.load else { return };
+        let has_load = load.due > 0 || delta.stats.stats.iterations > 0;
+        if !has_load || !load.without_lease.is_zero() {
+            return;
+        }
+
+        let windows = delta.window.saturating_add(u64::from(delta.span));
+        let window = owned.statistics.series().window();
+        let end = window.saturating_mul(u32::try_from(windows).unwrap_or(u32::MAX));
+        self.record_last_active(delta.attempt, end);
     }
 
     fn record_last_active(&mut self, attempt: AttemptId, at: Duration) {

@@ -285,8 +285,12 @@ impl Gate {
             return;
         }
 
-        // The committed end of a part lists the last delta that counts for each attempt.
         let ended = self.state.jobs.get(&shard.job).and_then(|job| job.part_end(shard.part));
+        if ended.is_some_and(|end| end.is_missing) {
+            return self.on_delta_of_lost_part(&delta);
+        }
+
+        // The committed end of a part lists the last delta that counts for each attempt.
         let is_beyond_end = ended.is_some_and(|end| {
             let last = end.attempts.iter().find(|(attempt, _)| *attempt == delta.attempt);
             last.is_none_or(|(_, last)| delta.seq > *last)
