@@ -2,8 +2,8 @@
 //! values that earlier workflows have published).
 
 use hyperscale_model::{AttemptId, EndStatus, JobId, NodeId, PartId, PartIndex, ShardId};
-use hyperscale_plan::Split;
-use hyperscale_wire::Assignment;
+use hyperscale_plan::{Split, Workflow};
+use hyperscale_wire::{Assignment, InheritedProgress};
 use hyperscale_worker::Preparation;
 
 use super::Oracle;
@@ -18,6 +18,7 @@ impl Oracle {
         let assignment = &preparation.assignment;
         self.check_dependencies(assignment.attempt)?;
         self.check_context(assignment)?;
+        self.check_setup_data(assignment)?;
 
         // A standby cannot send load. It is checked again when an offer promotes it.
         let is_standby = |attempt| !self.received_offers.contains(&(attempt, host.id));
@@ -69,6 +70,37 @@ impl Oracle {
                 SameContext,
                 "the context of {attempt} differs from the first context"
             ));
+        }
+        Ok(())
+    }
+
+    /// Checks that a cleanup part gets the setup's data as the lost part had it, if the gates have
+    /// learned that the setup completed.
+    fn check_setup_data(&self, assignment: &Assignment) -> CheckResult {
+        let attempt = assignment.attempt;
+        let ShardId { job, part, workflow, .. } = attempt.shard;
+        let Some(plan) = self.plan_of(job) else { return Ok(()) };
+        let Some(cleanup) = self.gates.jobs.get(&job).and_then(|job| job.cleanup(part)) else {
+            return Ok(());
+        };
+
+        let completed_setup = plan.dependencies_of(workflow).into_iter().find(|needed| {
+            let progress = cleanup.workflows.get(usize::from(needed.0));
+            plan.workflow(*needed).is_some_and(Workflow::is_setup)
+                && matches!(
+                    progress,
+                    Some(InheritedProgress::Ended { status: EndStatus::Completed, .. })
+                )
+        });
+        let Some(setup) = completed_setup else { return Ok(()) };
+
+        let lost_part = PartId { job, part: cleanup.from };
+        let mut contexts = self.contexts.iter().filter(|((part, _), _)| *part == lost_part);
+        let original = contexts.find_map(|(_, context)| context.layers.get(&setup));
+        for (name, value) in original.into_iter().flatten() {
+            if assignment.context.get(setup, name) != Some(value) {
+                return Err(violation!(SameContext, "{attempt} lacks the setup's `{name}`"));
+            }
         }
         Ok(())
     }
