@@ -164,7 +164,7 @@ fn interrupted(scheduling: &PartScheduling) -> &[WorkflowIndex] {
     scheduling.wait_details.as_ref().map_or(&[], |details| &details.interrupted)
 }
 
-fn workflow_name(plan: &Plan, index: WorkflowIndex) -> &str {
+pub(super) fn workflow_name(plan: &Plan, index: WorkflowIndex) -> &str {
     plan.workflow(index).map_or("", |workflow| workflow.name.as_str())
 }
 

@@ -104,22 +104,7 @@ fn gap_event(plan: &Plan, report: &PartReport, gap: &Gap, worker: &str) -> Optio
     let from = gap.from.as_secs_f64();
 
     let (kind, text) = match (load, gap.cause) {
-        // The leader moves load off its cores for two reasons: to free them while the job is paused
-        // (its last pause is still open), or to spread the load over more cores.
-        (_, LoadCause::Moved) if report.pauses.is_open() => (
-            "cores_released",
-            format!(
-                "{name} is paused, and gave its cores on {worker} to another job; its VUs will \
-                 restart"
-            ),
-        ),
-        (_, LoadCause::Moved) => (
-            "spread",
-            format!(
-                "{name} was near the limit of its cores on {worker}, and continues on other \
-                 cores with new VUs"
-            ),
-        ),
+        (_, LoadCause::Moved) => return Some(move_event(report, name, worker)),
         // A workflow with a single iteration, such as a setup, is repeated as a whole.
         (Load::Once { .. }, _) => {
             ("repeat", format!("{why}; {name} runs again unless it had finished"))
@@ -133,6 +118,23 @@ fn gap_event(plan: &Plan, report: &PartReport, gap: &Gap, worker: &str) -> Optio
         _ => ("gap", format!("{why}; {name} is missing load from +{from:.1} s")),
     };
     Some(ReportEvent { kind, text })
+}
+
+/// The leader moves load off its cores for two reasons: to free them while the job is paused, or to
+/// spread the load over more cores.
+fn move_event(report: &PartReport, name: &str, worker: &str) -> ReportEvent {
+    if report.pauses.is_open() {
+        let text = format!(
+            "{name} is paused, and gave its cores on {worker} to another job; its VUs will restart"
+        );
+        return ReportEvent { kind: "cores_released", text };
+    }
+
+    let text = format!(
+        "{name} was near the limit of its cores on {worker}, and continues on other cores with new \
+         VUs"
+    );
+    ReportEvent { kind: "spread", text }
 }
 
 /// Events for new extensions, and for a part that starts waiting to resume.

@@ -66,14 +66,16 @@ impl Checkpoint<'static> {
                 self.statistics.to_mut().note_last_active(attempt, at);
             }
             Change::Steers(steers) => self.steers = steers,
-            Change::Report(report) => {
-                let index = usize::from(report.part.part.0);
-                if self.reports.len() <= index {
-                    self.reports.resize(index + 1, None);
-                }
-                self.reports[index] = Some(*report);
-            }
+            Change::Report(report) => self.keep_report(*report),
         }
+    }
+
+    fn keep_report(&mut self, report: PartReport) {
+        let index = usize::from(report.part.part.0);
+        if self.reports.len() <= index {
+            self.reports.resize(index + 1, None);
+        }
+        self.reports[index] = Some(report);
     }
 }
 

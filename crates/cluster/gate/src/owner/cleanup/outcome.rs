@@ -11,6 +11,7 @@ use hyperscale_wire::{InheritedProgress, PartReport, WorkflowState};
 
 use crate::Gate;
 use crate::owner::OwnedJob;
+use crate::owner::placement_notes::workflow_name;
 use crate::state::{Cleanup, Job};
 
 /// The status of a cleanup part, from the workflows that it has run itself.
@@ -60,32 +61,12 @@ impl OwnedJob {
 impl Gate {
     /// Warnings about workflows that should run once, and may have run twice or not at all.
     pub(in crate::owner) fn cleanup_warnings(&self, now: Time, id: JobId) -> Vec<String> {
-        let (Some(job), Some(owned)) = (self.state.jobs.get(&id), self.owned_jobs.get(&id)) else {
-            return Vec::new();
-        };
-        let name_of = |index| owned.plan.workflow(index).map_or("", |workflow| &workflow.name);
-        let datacenter_of = |part| job.target(part).map_or("", |target| target.datacenter.as_str());
+        let Some(job) = self.state.jobs.get(&id) else { return Vec::new() };
+        let Some(owned) = self.owned_jobs.get(&id) else { return Vec::new() };
 
         let mut warnings = Vec::new();
         for part in job.latest_parts().chain(job.cleanup_parts()) {
-            let datacenter = datacenter_of(part);
-            if let Some(cleanup) = job.cleanup(part) {
-                warnings.extend(cleanup.possibly_repeated.iter().map(|index| {
-                    format!(
-                        "`{}` may have run twice: {datacenter} took it over from {}, which may have \
-                         run it too",
-                        name_of(*index),
-                        datacenter_of(cleanup.from)
-                    )
-                }));
-                if lacks_setup_data(&owned.plan, cleanup) && job.cleanup_after(part).is_none() {
-                    warnings.push(
-                        "the end of the setup was never reported, so the teardown did not get its \
-                         data; check whether the target needs cleaning up"
-                            .to_owned(),
-                    );
-                }
-            }
+            warnings.extend(takeover_warnings(&owned.plan, job, part));
 
             let leftover = self.leftover(now, PartId { job: id, part });
             let Some(undone) = leftover.and_then(|leftover| leftover.cleanup(|_| true)) else {
@@ -93,14 +74,43 @@ impl Gate {
             };
             for index in undone.own_workflows().filter(|index| job.is_responsible(part, *index)) {
                 warnings.push(format!(
-                    "`{}` is not known to have run in {datacenter}, and no other datacenter could \
-                     take it over; check whether the target needs cleaning up",
-                    name_of(index)
+                    "`{}` is not known to have run in {}, and no other datacenter could take it \
+                     over; check whether the target needs cleaning up",
+                    workflow_name(&owned.plan, index),
+                    datacenter_name(job, part)
                 ));
             }
         }
         warnings
     }
+}
+
+/// Warnings about the work that a cleanup part has taken over. Other parts have none.
+fn takeover_warnings(plan: &Plan, job: &Job, part: PartIndex) -> Vec<String> {
+    let Some(cleanup) = job.cleanup(part) else { return Vec::new() };
+
+    let mut warnings = Vec::new();
+    for &index in &cleanup.possibly_repeated {
+        warnings.push(format!(
+            "`{}` may have run twice: {} took it over from {}, which may have run it too",
+            workflow_name(plan, index),
+            datacenter_name(job, part),
+            datacenter_name(job, cleanup.from)
+        ));
+    }
+
+    if lacks_setup_data(plan, cleanup) && job.cleanup_after(part).is_none() {
+        warnings.push(
+            "the end of the setup was never reported, so the teardown did not get its data; check \
+             whether the target needs cleaning up"
+                .to_owned(),
+        );
+    }
+    warnings
+}
+
+fn datacenter_name(job: &Job, part: PartIndex) -> &str {
+    job.target(part).map_or("", |target| target.datacenter.as_str())
 }
 
 /// Whether the values of the setup were lost with its datacenter.
