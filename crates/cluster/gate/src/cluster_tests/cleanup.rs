@@ -1,6 +1,6 @@
 //! Teardowns whose datacenter is lost. The first part, in `eu`, has the workflows that run once.
 
-use hyperscale_metrics::{LoadCounts, WindowStats};
+use hyperscale_metrics::LoadCounts;
 use hyperscale_model::{ShardIndex, WorkflowIndex};
 use hyperscale_plan::expr::Value;
 use hyperscale_plan::{After, BestEffort, Load, LocalIndex, Publish, Workflow};
