@@ -22,7 +22,8 @@ impl Gate {
         }
 
         let mut reasons = Vec::new();
-        for part in state.latest_parts().filter(|part| state.part_end(*part).is_none()) {
+        let parts = state.latest_parts().chain(state.cleanup_parts());
+        for part in parts.filter(|part| state.is_open(*part)) {
             let reason =
                 self.known_report(job, part).and_then(|report| wait_reason(&report.scheduling));
             reasons.extend(reason.map(|reason| with_datacenter(reason, state, part)));
@@ -163,7 +164,7 @@ fn interrupted(scheduling: &PartScheduling) -> &[WorkflowIndex] {
     scheduling.wait_details.as_ref().map_or(&[], |details| &details.interrupted)
 }
 
-fn workflow_name(plan: &Plan, index: WorkflowIndex) -> &str {
+pub(super) fn workflow_name(plan: &Plan, index: WorkflowIndex) -> &str {
     plan.workflow(index).map_or("", |workflow| workflow.name.as_str())
 }
 

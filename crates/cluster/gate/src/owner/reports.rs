@@ -185,6 +185,11 @@ impl Gate {
         // The next checkpoint copies the report to the other gates, for a later owner.
         owned.queue_report(&report);
 
+        // The notice of a worker's last activity can arrive before its gap is announced.
+        for gap in &mut report.gaps {
+            gap.from = owned.end_of_sending(gap);
+        }
+
         let name_of = |node| self.datacenters.name_of(node);
         let events = events_between(&owned.plan, previous.as_ref(), &report, name_of);
         if events.iter().any(|event| event.kind == WORKFLOW_ENDED) {
@@ -280,8 +285,12 @@ impl Gate {
             return;
         }
 
-        // The committed end of a part lists the last delta that counts for each attempt.
         let ended = self.state.jobs.get(&shard.job).and_then(|job| job.part_end(shard.part));
+        if ended.is_some_and(|end| end.is_missing) {
+            return self.on_delta_of_lost_part(&delta);
+        }
+
+        // The committed end of a part lists the last delta that counts for each attempt.
         let is_beyond_end = ended.is_some_and(|end| {
             let last = end.attempts.iter().find(|(attempt, _)| *attempt == delta.attempt);
             last.is_none_or(|(_, last)| delta.seq > *last)
