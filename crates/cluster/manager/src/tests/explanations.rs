@@ -175,3 +175,14 @@ fn the_largest_status_fits_in_a_frame() {
 
     encode_message(&ManagerToGate::DatacenterStatus(status).into()).unwrap();
 }
+
+#[test]
+fn a_wait_for_workers_leaves_out_the_lost_ones() {
+    let run = RunSettings { workers: Some(4), ..RunSettings::default() };
+    let mut bench = started(&Plan { run, ..plan(vec![with_vus("a", 4)]) }, &[WORKER, OTHER]);
+
+    bench.input(Input::Disconnected { node: OTHER });
+    let details = run_for(&mut bench, 2, &[WORKER]).wait_details.unwrap();
+
+    assert_eq!((details.workers_available, details.workers_wanted), (1, 3));
+}

@@ -93,9 +93,7 @@ fn a_shard_that_is_lost_before_the_start_shares_the_cores_of_the_survivor() {
 
 #[test]
 fn a_job_waits_before_its_setup_for_workers_that_it_has_never_had() {
-    let mut plan = two_phases();
-    plan.workflows[0].load = Load::Once { max_duration: 60 * SECOND };
-    let mut bench = bench_with(&[WORKER], &plan);
+    let mut bench = bench_with(&[WORKER], &setup_and_load());
     bench.start();
 
     bench.serve_for(20, &[WORKER], &[]);
@@ -149,4 +147,66 @@ fn a_new_job_that_every_worker_refuses_fails() {
     let is_refused =
         matches!(status, Some(EndStatus::Failed { cause: FailureCause::Placement { .. } }));
     assert!(is_refused, "{status:?}");
+}
+
+fn setup_and_load() -> Plan {
+    let mut plan = two_phases();
+    plan.workflows[0].load = Load::Once { max_duration: 60 * SECOND };
+    plan
+}
+
+/// Starts another job that takes both cores of a worker.
+fn occupy_one_worker(bench: &mut Bench) {
+    let rival = PartId { job: JobId::from_parts(2, 2), part: PartIndex(0) };
+    let run = RunSettings { workers: Some(1), cores: Some(2), ..RunSettings::default() };
+    bench.offer_part(rival, &Plan { run, ..two_phases() });
+    bench.start_part(rival);
+}
+
+#[test]
+fn a_started_job_does_not_wait_for_a_worker_that_another_job_has_taken() {
+    let mut bench = bench_with(&[WORKER, OTHER], &setup_and_load());
+    bench.start();
+    let (setup, worker) = bench.open()[0];
+    occupy_one_worker(&mut bench);
+    bench.serve_for(4, &[WORKER, OTHER], &[]);
+
+    bench.attempt_ended(worker, setup, AttemptEnd::Finished);
+
+    assert_eq!(bench.part().workflows[1].shards.len(), 1);
+}
+
+#[test]
+fn a_job_waits_before_its_setup_for_busy_workers() {
+    let mut bench = bench_with(&[WORKER, OTHER], &setup_and_load());
+    occupy_one_worker(&mut bench);
+
+    bench.start();
+
+    assert!(!bench.part().has_placed_workflows());
+}
+
+#[test]
+fn the_loss_of_a_spare_worker_does_not_end_the_wait_for_busy_workers() {
+    let mut bench = bench_with(&[WORKER, OTHER, IDLE], &two_phases());
+    bench.input(Input::Disconnected { node: IDLE });
+    occupy_one_worker(&mut bench);
+
+    bench.start();
+
+    assert!(!bench.part().has_placed_workflows());
+}
+
+#[test]
+fn a_job_has_begun_once_another_datacenter_has_run_its_setup() {
+    let mut bench = bench_with(&[WORKER], &setup_and_load());
+    let shared = bench.manager.state.parts.get_mut(&part()).unwrap();
+    shared.is_shared = true;
+    shared.workflows[0].ended = Some((EndStatus::Completed, Duration::ZERO));
+    shared.workflows[0].settled = Some((EndStatus::Completed, Duration::ZERO));
+
+    bench.start();
+    bench.serve_for(5, &[WORKER], &[]);
+
+    assert!(bench.part().workflows[1].is_placed());
 }
