@@ -1,12 +1,12 @@
 //! Collects the facts with which a gate tells users what a part is waiting for.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::iter::once;
 
 use hyperscale_model::{NodeId, PartId, Time};
 use hyperscale_plan::{Capabilities, Plan};
 use hyperscale_wire::{RefuseAttempt, WaitDetails, WorkerRefusal};
 
+use super::worker_count::{has_begun, workers_of_widest_workflow};
 use super::worker_shortfall::workers_wanted;
 use super::workflow_view::WorkflowView;
 use crate::Manager;
@@ -31,11 +31,10 @@ impl Manager {
 
         let ready = workflows().filter(|view| view.awaits_cores(&clock)).map(|view| view.planned);
         let mut wanted = workers_wanted(part, plan, ready);
-        if !part.has_placed_workflows() {
+        if plan.run.workers.is_some() && !has_begun(part) {
             // A job does not begin its setup before the workers of its later workflows are there.
-            let of_each =
-                plan.workflows.iter().map(|planned| workers_wanted(part, plan, once(planned)));
-            wanted = of_each.fold(wanted, u32::max);
+            let expected = self.workers_expected(now, &self.core_pool(now), id, part, plan);
+            wanted = wanted.max(workers_of_widest_workflow(part, plan)).min(expected);
         }
 
         let interrupted = workflows().filter(|view| self.has_unplaced_shard(view));

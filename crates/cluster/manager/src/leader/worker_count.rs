@@ -1,19 +1,21 @@
 //! Decides how many workers a part waits for, if its test asks for a number of workers.
 //!
-//! A job waits for its workers before it sends any load, so that an autoscaler can start them. It
-//! also waits for workers that are busy with other jobs. But it never waits for a worker that it
-//! has lost: with `--workers 2`, the survivor runs all later workflows.
+//! Before it begins, a job waits until enough workers have a free core, so that an autoscaler can
+//! start them. It does not wait for a worker that it has lost. Once it has begun in any datacenter,
+//! each workflow takes the workers that have room, and the report warns if those are too few.
 
 use std::collections::BTreeSet;
+use std::iter::once;
 use std::time::Duration;
 
-use hyperscale_model::{NodeId, Time};
+use hyperscale_model::{NodeId, PartId, Time};
+use hyperscale_plan::Plan;
 use hyperscale_wire::Lack;
 
 use super::part_placement::ReadyPart;
-use crate::core_pool::CorePool;
-use crate::refusals::attempts_of;
-use crate::sizing::useful_cores;
+use super::worker_shortfall::workers_wanted;
+use crate::core_pool::{Claimant, CorePool};
+use crate::state::Part;
 use crate::{Leadership, Manager};
 
 /// Time for the workers to find a new leader. Until then, an absent worker is probably not lost.
@@ -24,7 +26,7 @@ impl Manager {
     ///
     /// # Errors
     ///
-    /// If the part must not begin, because too few workers have joined.
+    /// If the part must not begin, because it could not get the workers for its widest workflow.
     pub(super) fn workers_required(
         &self,
         now: Time,
@@ -34,41 +36,53 @@ impl Manager {
         let ReadyPart { id, part, plan, .. } = *ready;
         let Some(requested) = plan.run.workers else { return Ok(0) };
 
-        let fit = pool.fit_workers(self.claimant(id, part, plan));
-        let present = u32::try_from(fit.len()).unwrap_or(u32::MAX);
-        let lost = self.former_workers(now, ready).difference(&fit).count();
-        let remaining = requested.saturating_sub(u32::try_from(lost).unwrap_or(u32::MAX)).max(1);
-
-        // A part can inherit started workflows from a datacenter that was given up.
-        let has_begun = part.has_placed_workflows()
-            || part.workflows.iter().any(|workflow| workflow.started.is_some());
-        if has_begun {
+        if has_begun(part) {
             let is_new_leader = matches!(
                 &self.leadership,
                 Leadership::Leading(leading) if now < leading.since + WORKERS_REPORT_WITHIN
             );
-            return Ok(if is_new_leader { requested } else { remaining.min(present) });
+            return Ok(if is_new_leader { requested } else { 0 });
         }
 
-        // A setup needs only one worker. But after it, the job would no longer wait for the others.
-        let widest = plan.workflows.iter().map(|planned| useful_cores(&planned.load, &part.slice));
-        if present < remaining.min(widest.max().unwrap_or(0)) {
+        // A setup needs only one worker. But after it, the job would not wait for the others.
+        let claimant = self.claimant(id, part, plan);
+        let expected = self.workers_expected(now, pool, id, part, plan);
+        let needed_later = expected.min(workers_of_widest_workflow(part, plan));
+        if pool.allowance(claimant) < needed_later {
+            return Err(Lack::Allowance);
+        }
+        if workers_with_room(pool, claimant) < needed_later {
             return Err(Lack::Workers);
         }
-        Ok(remaining)
+        Ok(expected)
     }
 
-    /// The workers that a part has used, and those that have gone away since its job was submitted.
-    fn former_workers(&self, now: Time, ready: &ReadyPart<'_>) -> BTreeSet<NodeId> {
-        let ReadyPart { id, part, plan, .. } = *ready;
-        let mut former: BTreeSet<NodeId> =
-            attempts_of(part).map(|attempt| attempt.worker).collect();
+    /// The number of workers that a test asks for, less the lost ones that no other can replace.
+    pub(super) fn workers_expected(
+        &self,
+        now: Time,
+        pool: &CorePool,
+        id: PartId,
+        part: &Part,
+        plan: &Plan,
+    ) -> u32 {
+        let Some(requested) = plan.run.workers else { return 0 };
 
+        let fit = pool.fit_workers(self.claimant(id, part, plan));
+        let present = count(fit.iter());
+        let lost = count(self.former_workers(now, id, part, plan).difference(&fit));
+
+        requested.saturating_sub(lost).max(requested.min(present)).max(1)
+    }
+
+    /// The workers that have gone away since the job of a part was submitted.
+    fn former_workers(&self, now: Time, id: PartId, part: &Part, plan: &Plan) -> BTreeSet<NodeId> {
         // The gate's clock has dated the job. If that clock is wrong, only this estimate suffers.
         let submitted = id.job.created().as_millis();
         let before_start = part.started.map_or(0, |at| at.as_millis().saturating_sub(submitted));
         let age = Duration::from_millis(before_start) + self.elapsed(now, id).unwrap_or_default();
 
+        let mut former = BTreeSet::new();
         for (&worker, view) in &self.workers {
             let Some(report) = &view.report else { continue };
             let is_capable =
@@ -83,4 +97,31 @@ impl Manager {
         }
         former
     }
+}
+
+/// Whether a job has begun here, in a datacenter that shares it, or in one that was given up.
+pub(super) fn has_begun(part: &Part) -> bool {
+    part.workflows.iter().any(|workflow| {
+        workflow.is_placed() || workflow.started.is_some() || workflow.settled.is_some()
+    })
+}
+
+/// The most workers that one of the remaining workflows of a part asks for.
+pub(super) fn workers_of_widest_workflow(part: &Part, plan: &Plan) -> u32 {
+    let workflows = part.workflows.iter().zip(&plan.workflows);
+    let remaining = workflows.filter(|(workflow, _)| workflow.ended.is_none());
+    remaining.map(|(_, planned)| workers_wanted(part, plan, once(planned))).max().unwrap_or(0)
+}
+
+/// Counts the fit workers that have a free core, or one that a paused job would release.
+fn workers_with_room(pool: &CorePool, claimant: Claimant<'_>) -> u32 {
+    let mut with_room: BTreeSet<NodeId> =
+        pool.reclaimable().map(|held| held.allocation.worker).collect();
+    with_room.extend(pool.eligible_workers(claimant).iter().map(|candidate| candidate.worker));
+
+    count(with_room.intersection(&pool.fit_workers(claimant)))
+}
+
+fn count<'a>(workers: impl Iterator<Item = &'a NodeId>) -> u32 {
+    u32::try_from(workers.count()).unwrap_or(u32::MAX)
 }
