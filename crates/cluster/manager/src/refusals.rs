@@ -22,11 +22,19 @@ pub(crate) type WorkerProcess = (NodeId, Incarnation);
 /// The workers that have never run any load of a part, with the number of times that each has
 /// refused it for lack of the means.
 pub(crate) fn unfit_workers(part: &Part) -> BTreeMap<WorkerProcess, usize> {
-    let mut unfit = count_unfit_refusals(attempts_of(part));
-    for attempt in attempts_of(part).filter(|attempt| attempt.started.is_some()) {
-        unfit.remove(&(attempt.worker, attempt.incarnation));
-    }
-    unfit
+    count_unfit_refusals(attempts_on_unproven_workers(part))
+}
+
+/// The attempts of a part whose workers have never run any of its load.
+pub(crate) fn attempts_on_unproven_workers(part: &Part) -> impl Iterator<Item = &Attempt> {
+    let started = attempts_of(part).filter(|attempt| attempt.started.is_some());
+    let proven: BTreeSet<WorkerProcess> = started.map(worker_process).collect();
+
+    attempts_of(part).filter(move |attempt| !proven.contains(&worker_process(attempt)))
+}
+
+pub(crate) const fn worker_process(attempt: &Attempt) -> WorkerProcess {
+    (attempt.worker, attempt.incarnation)
 }
 
 /// Whether a part has had a worker that did not refuse it. If only unfit workers are left, such a
@@ -38,23 +46,34 @@ pub(crate) fn has_had_fit_worker(part: &Part) -> bool {
 
 /// Whether workers have refused a workflow too many times, which fails it.
 pub(crate) fn is_budget_spent(part: &Part, workflow: &Workflow, config: &ManagerConfig) -> bool {
-    let is_temporary = |why: &&RefuseAttempt| !is_unfit(why);
+    if workflow.shards.iter().all(|shard| shard.refusals().next().is_none()) {
+        return false;
+    }
+    if count_temporary(attempts_of(part).filter_map(refusal_of)) > config.part_refusals_max {
+        return true;
+    }
 
-    workflow.shards.iter().filter(|shard| shard.refusals().next().is_some()).any(|shard| {
+    // A job that has run waits instead of failing, unless the refusals come from a worker that has
+    // run its other load.
+    let may_wait = has_had_fit_worker(part);
+    let excused = if may_wait { unfit_workers(part) } else { BTreeMap::new() };
+
+    workflow.shards.iter().any(|shard| {
         let unfit = count_unfit_refusals(shard.attempts.iter());
-        let temporary_in_part = attempts_of(part).filter_map(refusal_of).filter(is_temporary);
+        let has_tried_enough_workers = !may_wait && unfit.len() >= WORKERS_TRIED_MAX;
 
-        // A worker is asked again only if there is no better one. A job that has run waits instead
-        // of failing, unless the refusals come from a worker that has run its other load.
-        let excused = if has_had_fit_worker(part) { unfit_workers(part) } else { BTreeMap::new() };
+        // A worker is asked again only if there is no better one. From then on, all refusals count.
         let is_hopeless =
             unfit.iter().any(|(worker, &refusals)| refusals > 1 && !excused.contains_key(worker));
+        let counted =
+            if is_hopeless { shard.refusals().count() } else { count_temporary(shard.refusals()) };
 
-        (is_hopeless && shard.refusals().count() > config.shard_refusals_max)
-            || (unfit.len() >= WORKERS_TRIED_MAX && !has_had_fit_worker(part))
-            || shard.refusals().filter(is_temporary).count() > config.shard_refusals_max
-            || temporary_in_part.count() > config.part_refusals_max
+        has_tried_enough_workers || counted > config.shard_refusals_max
     })
+}
+
+fn count_temporary<'a>(refusals: impl Iterator<Item = &'a RefuseAttempt>) -> usize {
+    refusals.filter(|why| !is_unfit(why)).count()
 }
 
 /// The reasons for which workers have refused a workflow. Each reason names its workers.
@@ -76,7 +95,7 @@ struct Refusal<'a> {
 
 fn describe_all(refusals: &[Refusal<'_>]) -> Vec<String> {
     // Refusals for lack of memory differ only in their numbers, so only the last one is listed.
-    let is_memory = |refusal: &&Refusal<'_>| matches!(refusal.why, RefuseAttempt::NoMemory { .. });
+    let is_memory = |refusal: &&Refusal<'_>| is_lack_of_memory(refusal.why);
     let others = refusals.iter().filter(|refusal| !is_memory(refusal));
     let listed = others.chain(refusals.iter().rfind(is_memory));
 
@@ -98,7 +117,7 @@ fn describe_all(refusals: &[Refusal<'_>]) -> Vec<String> {
     descriptions
 }
 
-fn describe_reason(why: &RefuseAttempt) -> String {
+pub(crate) fn describe_reason(why: &RefuseAttempt) -> String {
     match why {
         RefuseAttempt::NoCores { free } => format!("a worker had only {free} free cores"),
         RefuseAttempt::Draining => "a worker was draining".to_owned(),
@@ -113,17 +132,21 @@ pub(crate) const fn is_unfit(why: &RefuseAttempt) -> bool {
     matches!(why, RefuseAttempt::BadPlan { .. } | RefuseAttempt::TooLarge { .. })
 }
 
+pub(crate) const fn is_lack_of_memory(why: &RefuseAttempt) -> bool {
+    matches!(why, RefuseAttempt::NoMemory { .. })
+}
+
 fn count_unfit_refusals<'a>(
     attempts: impl Iterator<Item = &'a Attempt>,
 ) -> BTreeMap<WorkerProcess, usize> {
     let mut counts = BTreeMap::new();
     for attempt in attempts.filter(|attempt| refusal_of(attempt).is_some_and(is_unfit)) {
-        *counts.entry((attempt.worker, attempt.incarnation)).or_default() += 1;
+        *counts.entry(worker_process(attempt)).or_default() += 1;
     }
     counts
 }
 
-fn refusal_of(attempt: &Attempt) -> Option<&RefuseAttempt> {
+pub(crate) fn refusal_of(attempt: &Attempt) -> Option<&RefuseAttempt> {
     let CloseReason::Refused(why) = &attempt.closed.as_ref()?.why else { return None };
     Some(why)
 }

@@ -11,6 +11,7 @@ use hyperscale_plan::units::show_duration;
 use hyperscale_plan::{Load, Plan};
 use hyperscale_wire::{StopMode, StopReason};
 
+use crate::leader::Leading;
 use crate::{Leadership, Manager};
 
 /// Maximum time for which such load runs without an acknowledgment. A takeover by another gate, or
@@ -41,17 +42,8 @@ impl Manager {
             return;
         }
 
-        let attempts =
-            leading.live_attempts.iter().filter(|(attempt, _)| attempt.shard.part_id() == id);
-        let acknowledged =
-            attempts.fold(0, |sum, (_, live)| live.relay.acknowledged.0.saturating_add(sum));
-        // A setup or a teardown does not count as load, and a stop would only shorten its time.
-        let has_unseen_load = self.state.open_attempts_of(id).any(|(attempt, _)| {
-            let workflow = plan.workflow(attempt.shard.workflow);
-            let live = leading.live_attempts.get(&attempt);
-            workflow.is_some_and(|workflow| !matches!(workflow.load, Load::Once { .. }))
-                && live.is_some_and(|live| live.relay.awaits_acknowledgment())
-        });
+        let acknowledged = acknowledged_deltas(leading, id);
+        let has_unseen_load = self.has_unseen_load(leading, id, plan);
 
         let fresh = Supervision {
             fence: leading.fence,
@@ -80,4 +72,23 @@ impl Manager {
             self.stop_part(now, id, StopReason::Test { message, abort: None }, StopMode::Graceful);
         }
     }
+
+    /// Whether running load of a part has metrics that its owner has not acknowledged.
+    fn has_unseen_load(&self, leading: &Leading, id: PartId, plan: &Plan) -> bool {
+        self.state.open_attempts_of(id).any(|(attempt, _)| {
+            // A setup or a teardown does not count as load, and a stop would only shorten its time.
+            let workflow = plan.workflow(attempt.shard.workflow);
+            let is_load =
+                workflow.is_some_and(|workflow| !matches!(workflow.load, Load::Once { .. }));
+
+            let live = leading.live_attempts.get(&attempt);
+            is_load && live.is_some_and(|live| live.relay.awaits_acknowledgment())
+        })
+    }
+}
+
+fn acknowledged_deltas(leading: &Leading, id: PartId) -> u64 {
+    let attempts =
+        leading.live_attempts.iter().filter(|(attempt, _)| attempt.shard.part_id() == id);
+    attempts.map(|(_, live)| live.relay.acknowledged.0).fold(0, u64::saturating_add)
 }

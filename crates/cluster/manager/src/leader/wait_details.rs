@@ -4,14 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use hyperscale_model::{NodeId, PartId, Time};
 use hyperscale_plan::{Capabilities, Plan};
-use hyperscale_wire::{RefuseAttempt, WaitDetails, WorkerRefusal};
+use hyperscale_wire::{WaitDetails, WorkerRefusal};
 
 use super::worker_count::{has_begun, workers_of_widest_workflow};
 use super::worker_shortfall::workers_wanted;
 use super::workflow_view::WorkflowView;
 use crate::Manager;
 use crate::core_pool::Claimant;
-use crate::state::{Attempt, CloseReason, Part};
+use crate::refusals::{
+    WorkerProcess, attempts_on_unproven_workers, describe_reason, is_lack_of_memory, is_unfit,
+    refusal_of, worker_process,
+};
+use crate::state::{Attempt, Part};
 
 /// A refusal can contain a whole stack trace, but a wait is described in one line.
 const REASON_CHARS_MAX: usize = 300;
@@ -96,22 +100,16 @@ impl Manager {
         details
     }
 
-    /// The refused attempts of a part whose workers have neither left nor restarted. A worker that
-    /// has also run load of the part can run it, so its refusals explain nothing.
+    /// The refused attempts of a part that explain its wait: their workers have neither left nor
+    /// restarted, and have never run its load.
     fn relevant_refusals<'a>(&self, now: Time, part: &'a Part) -> Vec<&'a Attempt> {
-        let shards = part.workflows.iter().flat_map(|workflow| &workflow.shards);
-        let attempts = shards.flat_map(|shard| &shard.attempts);
-
-        let mut unproven: BTreeSet<_> = self
+        let present: BTreeSet<WorkerProcess> = self
             .present_workers(now)
             .map(|worker| (worker.node, worker.view.incarnation))
             .collect();
-        for attempt in attempts.clone().filter(|attempt| attempt.started.is_some()) {
-            unproven.remove(&(attempt.worker, attempt.incarnation));
-        }
 
-        attempts
-            .filter(|attempt| unproven.contains(&(attempt.worker, attempt.incarnation)))
+        attempts_on_unproven_workers(part)
+            .filter(|attempt| present.contains(&worker_process(attempt)))
             .filter(|attempt| explanation(attempt).is_some())
             .collect()
     }
@@ -119,17 +117,12 @@ impl Manager {
 
 /// The refusal of an attempt, if the user can do something about it.
 fn explanation(attempt: &Attempt) -> Option<WorkerRefusal> {
-    let CloseReason::Refused(refusal) = &attempt.closed.as_ref()?.why else { return None };
-    let message = match refusal {
-        RefuseAttempt::BadPlan { message }
-        | RefuseAttempt::TooLarge { message }
-        | RefuseAttempt::NoMemory { message } => message,
-        RefuseAttempt::NoCores { .. } | RefuseAttempt::Draining => return None,
-    };
+    let refusal = refusal_of(attempt).filter(|why| is_unfit(why) || is_lack_of_memory(why))?;
+    let reason = describe_reason(refusal).chars().take(REASON_CHARS_MAX).collect();
 
     let worker = match attempt.worker_name.as_str() {
         "" => attempt.worker.to_string(),
         name => name.to_owned(),
     };
-    Some(WorkerRefusal { worker, reason: message.chars().take(REASON_CHARS_MAX).collect() })
+    Some(WorkerRefusal { worker, reason })
 }
