@@ -140,3 +140,17 @@ fn the_drain_of_the_only_manager_ends_and_leaves_it_silent() {
         "{listed}"
     );
 }
+
+#[test]
+fn a_drain_without_time_to_wait_still_reaches_the_worker() {
+    let world = World::new();
+    let control = world.control();
+    let worker = worker_without_python(&world, &control);
+    control.until_free(1);
+
+    let ended = world.run(["cluster", "drain", "bare", "--within", "0s", "--gate", &control.api]);
+
+    // An idle worker may be gone by the time of the command's only check.
+    ended.expect(if ended.stdout.contains("has not left yet") { 112 } else { 0 });
+    worker.end(WITHIN).expect(0);
+}

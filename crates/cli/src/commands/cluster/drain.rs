@@ -117,7 +117,33 @@ const fn shows_departure(error: &ApiError, is_responding_gate: bool) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use hyperscale_wire::NodeLoad;
+
     use super::*;
+
+    fn silent_manager(leaves_in_ms: Option<u64>) -> NodeView {
+        NodeView {
+            node: NodeId(1),
+            role: Role::Manager,
+            datacenter: Some("eu".into()),
+            state: NodeState::Silent,
+            is_fresh: false,
+            cores: 0,
+            free_cores: 0,
+            software: String::new(),
+            name: String::new(),
+            load: NodeLoad { leaves_in_ms, ..NodeLoad::default() },
+        }
+    }
+
+    #[test]
+    fn a_silent_manager_has_left_only_if_it_has_announced_that() {
+        let cut_off = silent_manager(None);
+        let departed = silent_manager(Some(0));
+
+        assert!(is_present(&[cut_off], NodeId(1)));
+        assert!(!is_present(&[departed], NodeId(1)));
+    }
 
     #[test]
     fn only_a_lost_connection_to_the_drained_gate_shows_that_it_has_left() {

@@ -186,3 +186,19 @@ fn a_wait_for_workers_leaves_out_the_lost_ones() {
 
     assert_eq!((details.workers_available, details.workers_wanted), (1, 3));
 }
+
+#[test]
+fn the_only_manager_tells_the_gates_that_it_leaves() {
+    let mut bench = Bench::new();
+    bench.connect_gate();
+    assert_eq!(bench.status().nodes[0].load.leaves_in_ms, None);
+    bench.take();
+
+    bench.message(GATE, Message::Drain { node: MANAGER });
+
+    let last_status = bench.take().into_iter().rev().find_map(|(_, message)| match message {
+        Message::ManagerToGate(ManagerToGate::DatacenterStatus(status)) => Some(status),
+        _ => None,
+    });
+    assert_eq!(last_status.unwrap().nodes[0].load.leaves_in_ms, Some(0));
+}
