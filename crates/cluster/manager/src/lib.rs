@@ -140,6 +140,8 @@ pub struct Manager {
     version: Version,
     /// Set once the ledger has delivered data that this manager cannot read.
     is_halted: bool,
+    /// Set once a gate has asked the only manager of the datacenter to leave.
+    is_last_to_leave: bool,
     outputs: Vec<Output>,
 }
 
@@ -168,6 +170,7 @@ impl Manager {
             last_proposal: ProposalId::NONE,
             version: Version::NONE,
             is_halted: false,
+            is_last_to_leave: false,
             outputs: Vec::new(),
         }
     }

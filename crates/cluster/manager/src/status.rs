@@ -144,7 +144,10 @@ impl Manager {
             free_cores: 0,
             software: SOFTWARE.to_owned(),
             name: self.config.name.clone(),
-            load: NodeLoad::of(self.peers.health().signals(true)),
+            load: NodeLoad {
+                leaves_in_ms: self.is_last_to_leave.then_some(0),
+                ..NodeLoad::of(self.peers.health().signals(true))
+            },
         };
 
         let others = self.peers.statuses().map(|(node, status)| NodeStatus {

@@ -98,15 +98,15 @@ pub(super) async fn drain(args: DrainArgs) -> Result<Exit, Failure> {
     }
 }
 
-/// Whether the gate's list shows a node as present. The last manager of a datacenter stays listed
-/// as silent, because no other can report that it has left.
+/// Whether the gate's list shows a node as present.
 fn is_present(nodes: &[NodeView], node: NodeId) -> bool {
     let Some(drained) = nodes.iter().find(|view| view.node == node) else { return false };
-    let mut managers = nodes
-        .iter()
-        .filter(|view| view.role == Role::Manager && view.datacenter == drained.datacenter);
 
-    drained.role != Role::Manager || managers.any(|manager| manager.state != NodeState::Silent)
+    // The only manager of a datacenter stays listed, because no other can report that it has left.
+    // Its silence alone could mean that it was cut off before it received the request.
+    let has_announced_leaving =
+        drained.role == Role::Manager && drained.load.leaves_in_ms.is_some();
+    !(has_announced_leaving && drained.state == NodeState::Silent)
 }
 
 /// Whether an error means that the drained node has left. A gate cannot report its own departure,
