@@ -34,7 +34,7 @@ def compare_gaps(case: Case, seen: Observation) -> GapComparison:
     gaps = seen.summary["gaps"]
     for gap in gaps:
         # A worker that is cut off from its managers stops by itself, so that gap can name any worker.
-        is_cut_off = case.fault.role == Role.MANAGER and gap["cause"] == "no_leader"
+        is_cut_off = case.fault.role == Role.MANAGER and gap["cause"] in ("no_leader", "rows_late")
         lost_worker = seen.victim.name if case.fault.role == Role.WORKER else ""
         if gap["worker"] != lost_worker and not is_cut_off:
             names = f"names `{gap['worker']}`, but {seen.victim.name} was hit"

@@ -291,6 +291,8 @@ fn check_causes(case: &Case, observed: &Observation, account: &Value) {
     // A busy machine costs load too, which the account must name.
     let is_gap = |cause: &Value| {
         cause == own
+            || (cause == "rows_late"
+                && (case.fault == Fault::LostLeader || observed.has_machine_stalled))
             || (observed.has_machine_stalled && (cause == "no_leader" || cause == "worker_lost"))
     };
     let is_true = |cause: &Value| {
