@@ -14,7 +14,7 @@ use hyperscale_wire::Lack;
 
 use super::part_placement::ReadyPart;
 use super::worker_shortfall::workers_wanted;
-use crate::core_pool::{Claimant, CorePool};
+use crate::core_pool::CorePool;
 use crate::state::Part;
 use crate::{Leadership, Manager};
 
@@ -51,7 +51,7 @@ impl Manager {
         if pool.allowance(claimant) < needed_later {
             return Err(Lack::Allowance);
         }
-        if workers_with_room(pool, claimant) < needed_later {
+        if count(pool.eligible_workers(claimant).iter()) < needed_later {
             return Err(Lack::Workers);
         }
         Ok(expected)
@@ -113,15 +113,6 @@ pub(super) fn workers_of_widest_workflow(part: &Part, plan: &Plan) -> u32 {
     remaining.map(|(_, planned)| workers_wanted(part, plan, once(planned))).max().unwrap_or(0)
 }
 
-/// Counts the fit workers that have a free core, or one that a paused job would release.
-fn workers_with_room(pool: &CorePool, claimant: Claimant<'_>) -> u32 {
-    let mut with_room: BTreeSet<NodeId> =
-        pool.reclaimable().map(|held| held.allocation.worker).collect();
-    with_room.extend(pool.eligible_workers(claimant).iter().map(|candidate| candidate.worker));
-
-    count(with_room.intersection(&pool.fit_workers(claimant)))
-}
-
-fn count<'a>(workers: impl Iterator<Item = &'a NodeId>) -> u32 {
+fn count(workers: impl Iterator) -> u32 {
     u32::try_from(workers.count()).unwrap_or(u32::MAX)
 }
