@@ -98,15 +98,15 @@ pub(super) async fn drain(args: DrainArgs) -> Result<Exit, Failure> {
     }
 }
 
-/// Whether the gate's list shows a node as present. The last manager of a datacenter stays listed
-/// as silent, because no other can report that it has left.
+/// Whether the gate's list shows a node as present.
 fn is_present(nodes: &[NodeView], node: NodeId) -> bool {
     let Some(drained) = nodes.iter().find(|view| view.node == node) else { return false };
-    let mut managers = nodes
-        .iter()
-        .filter(|view| view.role == Role::Manager && view.datacenter == drained.datacenter);
 
-    drained.role != Role::Manager || managers.any(|manager| manager.state != NodeState::Silent)
+    // The only manager of a datacenter stays listed, because no other can report that it has left.
+    // Its silence alone could mean that it was cut off before it received the request.
+    let has_announced_leaving =
+        drained.role == Role::Manager && drained.load.leaves_in_ms.is_some();
+    !(has_announced_leaving && drained.state == NodeState::Silent)
 }
 
 /// Whether an error means that the drained node has left. A gate cannot report its own departure,
@@ -117,7 +117,33 @@ const fn shows_departure(error: &ApiError, is_responding_gate: bool) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use hyperscale_wire::NodeLoad;
+
     use super::*;
+
+    fn silent_manager(leaves_in_ms: Option<u64>) -> NodeView {
+        NodeView {
+            node: NodeId(1),
+            role: Role::Manager,
+            datacenter: Some("eu".into()),
+            state: NodeState::Silent,
+            is_fresh: false,
+            cores: 0,
+            free_cores: 0,
+            software: String::new(),
+            name: String::new(),
+            load: NodeLoad { leaves_in_ms, ..NodeLoad::default() },
+        }
+    }
+
+    #[test]
+    fn a_silent_manager_has_left_only_if_it_has_announced_that() {
+        let cut_off = silent_manager(None);
+        let departed = silent_manager(Some(0));
+
+        assert!(is_present(&[cut_off], NodeId(1)));
+        assert!(!is_present(&[departed], NodeId(1)));
+    }
 
     #[test]
     fn only_a_lost_connection_to_the_drained_gate_shows_that_it_has_left() {
