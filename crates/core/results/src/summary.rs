@@ -523,4 +523,43 @@ mod tests {
         let RowsView { rows, sent, left, possibly_sent, .. } = views[0];
         assert_eq!((rows, sent, left, possibly_sent), (100, 60, 33, 7));
     }
+
+    fn summary_of_stopped_job(abort: Option<Abort>, verdict: Verdict) -> Summary {
+        let sample = crate::sample::result();
+        let cause = FailureCause::Test { message: "no gate responded".to_owned(), abort };
+        Summary::build(SummaryInput {
+            job: sample.summary.job,
+            plan: &sample.plan,
+            status: &EndStatus::Failed { cause },
+            verdict,
+            thresholds: &[],
+            gaps: &[],
+            rows: &[],
+            late_requests: 0,
+            inconclusive: None,
+            account: &[],
+            is_incomplete: false,
+            duration: Duration::from_secs(60),
+            running: &[],
+            stats: &Stats::default(),
+            datacenters: &[],
+            busiest_core: 0,
+            limited: crate::saturation::GeneratorSaturation::default(),
+        })
+    }
+
+    #[test]
+    fn a_test_that_hyperscale_had_to_stop_does_not_pass() {
+        let summary = summary_of_stopped_job(None, Verdict::Passed);
+
+        assert_eq!(summary.verdict, Verdict::Inconclusive);
+        assert!(summary.inconclusive.unwrap().contains("no gate responded"));
+    }
+
+    #[test]
+    fn a_failed_threshold_and_a_scripts_own_abort_keep_their_verdicts() {
+        for (abort, verdict) in [(None, Verdict::Failed), (Some(Abort::Script), Verdict::Passed)] {
+            assert_eq!(summary_of_stopped_job(abort, verdict).verdict, verdict);
+        }
+    }
 }
