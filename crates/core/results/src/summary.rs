@@ -23,6 +23,7 @@ use crate::standard_metrics::is_standard_metric;
 use crate::step_summary::StepSummary;
 use crate::threshold::ThresholdView;
 use crate::totals::{Latency, MetricSummary, Totals};
+use crate::verdict::forced_stop_reason;
 use crate::views::{DatacenterFigures, GapView, RowsView, rows_views};
 use crate::workers::WorkerSummary;
 
@@ -239,6 +240,10 @@ impl Summary {
             | EndStatus::Completed
             | EndStatus::Skipped { .. } => None,
         };
+        let (verdict, inconclusive) = match forced_stop_reason(input.status, input.verdict) {
+            Some(reason) => (Verdict::Inconclusive, Some(reason)),
+            None => (input.verdict, input.inconclusive.map(str::to_owned)),
+        };
 
         Self {
             schema: SUMMARY_SCHEMA,
@@ -252,8 +257,8 @@ impl Summary {
                 Some(FailureCause::Test { abort, .. }) => *abort,
                 _ => None,
             },
-            verdict: input.verdict,
-            inconclusive: input.inconclusive.map(str::to_owned),
+            verdict,
+            inconclusive,
             thresholds: input.thresholds.to_vec(),
             judged_metrics: better_directions(plan),
 

@@ -13,7 +13,7 @@ mod tests;
 mod worst_case;
 
 use hyperscale_metrics::LoadCause;
-use hyperscale_model::Verdict;
+use hyperscale_model::{EndStatus, FailureCause, Verdict};
 use hyperscale_plan::{MAX_MISSING_DEFAULT, Plan};
 
 use crate::account::{AccountView, percent};
@@ -56,6 +56,18 @@ pub fn verdict(
     // An implicit threshold can fail a test, but only the user's own can make it pass.
     let has_own = thresholds.iter().any(|threshold| !threshold.is_implicit);
     (if has_own { Verdict::Passed } else { Verdict::NotEvaluated }, None)
+}
+
+/// Returns why a test that has met its thresholds is inconclusive, if Hyperscale had to stop it,
+/// for example for lack of gates.
+///
+/// The load after a stop does not count against `max_missing`. That suits a stop that the user or
+/// the test has asked for, but here the thresholds were meant for that load too.
+pub(crate) fn forced_stop_reason(status: &EndStatus, verdict: Verdict) -> Option<String> {
+    let EndStatus::Failed { cause: FailureCause::Test { message, abort: None } } = status else {
+        return None;
+    };
+    (verdict == Verdict::Passed).then(|| format!("the test ended early: {message}"))
 }
 
 /// Maximum share of a test's load that may be missing.
