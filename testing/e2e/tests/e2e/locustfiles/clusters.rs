@@ -114,6 +114,41 @@ fn an_own_client_ends_with_its_lease_even_if_its_worker_is_frozen() {
 
 #[needs("locust")]
 #[test]
+fn a_killed_process_does_not_make_on_stop_look_slow_on_the_other_cores() {
+    let world = World::new().with_python().with_missing_load();
+    let target = Recorder::start();
+    let cluster = SmallCluster::start(&world, 0);
+    let _worker = world.worker_with(&cluster.control, &["--cores", "2"]);
+    cluster.control.until_free(2);
+    let code = "
+class Shopper(HttpUser):
+    wait_time = constant(0.2)
+
+    def on_stop(self) -> None:
+        time.sleep(0.5)
+
+    @task
+    def shop(self) -> None:
+        self.client.get(f'/{os.getpid()}')
+        if os.path.exists(f'$KILL{os.getpid()}'):
+            os.kill(os.getpid(), 9)
+";
+    write(&world, &code.replace("$KILL", world.path("kill-").to_str().unwrap()));
+    let client = submit(&world, &cluster, "-u 2 -d 15s --cores 2", &target.url);
+    let paths = until("requests of both processes", WITHIN, || {
+        Some(target.paths()).filter(|paths| paths.iter().any(|path| *path != paths[0]))
+    });
+
+    world.write(&paths[0].replace('/', "kill-"), "");
+    let (ended, summary) = finish(&world, client);
+
+    let warnings = summary["script_warnings"].to_string();
+    assert!(warnings.contains("had to stop at once"), "{ended}");
+    assert!(!warnings.contains("did not finish in time"), "{ended}");
+}
+
+#[needs("locust")]
+#[test]
 fn a_test_that_loses_its_coordinator_is_inconclusive() {
     let (world, target) = (World::new(), Recorder::start());
     let listener =
