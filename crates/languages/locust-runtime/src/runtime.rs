@@ -157,6 +157,10 @@ async fn close_class(host: &PythonHost, class: &Rc<UserClass>) {
         now + CLOSE_MARGIN >= deadline
     };
 
+    // If the process of another core is killed, for example, all cores of the attempt stop at
+    // once. The locustfile is then not to blame for what it cannot finish.
+    let has_no_time = is_out_of_time();
+
     // This makes the supervisor give up sooner on a blocked process.
     class.is_closing.set(true);
     host.wait_until(|| class.users.get() == 0 || is_out_of_time()).await;
@@ -180,10 +184,15 @@ async fn close_class(host: &PythonHost, class: &Rc<UserClass>) {
     }
 
     if host.phase() < Phase::Ended {
+        let problem = if has_no_time {
+            "may not have run, because the load had to stop at once"
+        } else {
+            "did not finish in time"
+        };
         if has_unfinished_users {
-            class.warn("`on_stop` of some users did not finish in time");
+            class.warn(&format!("`on_stop` of some users {problem}"));
         } else if is_last_class {
-            class.warn("a listener of the stop did not finish in time");
+            class.warn(&format!("a listener of the stop {problem}"));
         }
     }
 
