@@ -164,6 +164,18 @@ def a_list_is_an_array_or_json_as_the_query_needs(server: SqlServer) -> None:
     stored = ["{1,2}", '["a,\\"b\\"","{\\\\}","NULL",null,"","ü "]', '[1, "a"]', "{{1},{2}}"]
     assert server.ask("SELECT a, to_json(b), c, d FROM lists") == [stored]
 
+    # After a column's type has changed, only the call that discovers the change fails.
+    server.ask("CREATE TABLE migrated (a int[])")
+    insert = "INSERT INTO migrated VALUES ($1)"
+    rows = [
+        (sql(server, insert, [[1]]), "ok"),
+        (sql(server, "ALTER TABLE migrated ALTER a TYPE jsonb USING to_jsonb(a)"), "ok"),
+        (sql(server, insert, [[2]]), "rejected"),
+        (sql(server, insert, [[3]]), "ok"),
+    ]
+    server.runner.run_steps(rows)
+    assert server.ask("SELECT a FROM migrated ORDER BY a") == [["[1]"], ["[3]"]]
+
 
 @examples.on("postgresql")
 def urls_take_the_parameters_of_libpq(server: SqlServer) -> None:
