@@ -36,8 +36,13 @@ const UNNAMED: &str = "";
 const STATEMENT: u8 = b'S';
 /// The SQLSTATE for a prepared statement that does not exist.
 const UNKNOWN_STATEMENT: &str = "26000";
-/// The SQLSTATE with which a prepared statement fails after its result columns have changed.
-const OUTDATED_STATEMENT: &str = "0A000";
+/// The SQLSTATEs with which a prepared statement fails after a change of the schema. The statement
+/// keeps the types that its result columns and parameters had when it was prepared.
+const OUTDATED_STATEMENT: [&str; 3] = [
+    "0A000", // The result columns have changed.
+    "42804", // A parameter does not have the type of its column.
+    "42883", // No operator or function takes the type of a parameter.
+];
 
 pub(super) struct Connection {
     pub(super) wire: Wire,
@@ -45,9 +50,9 @@ pub(super) struct Connection {
     out: BytesMut,
     /// The named statements that the server should have.
     prepared: Vec<PreparedStatement>,
-    /// For each query text that was used with a list: whether each parameter is an array.
-    array_parameters: Vec<(Rc<str>, Vec<bool>)>,
-    /// The parameter types of the statement that the server described last.
+    /// The parameters of each query that was used with a list.
+    array_parameters: Vec<ArrayParameters>,
+    /// The parameter types that the last response has described, until they are taken.
     described_types: Vec<u32>,
     /// The transaction status after the last query.
     pub(super) status: Status,
@@ -62,6 +67,14 @@ struct PreparedStatement {
     name: String,
     /// The server describes the columns only once, when the statement is prepared.
     columns: Vec<Column>,
+}
+
+/// Which parameters of a query are arrays.
+struct ArrayParameters {
+    query: Rc<str>,
+    /// The IDs of the parameters' types. `is_array` is valid until the server infers others.
+    types: Vec<u32>,
+    is_array: Vec<bool>,
 }
 
 /// A named statement that was sent, but that the server has not accepted yet.
@@ -185,6 +198,8 @@ impl Connection {
             self.flush(trace).await?;
 
             let error = self.read_response(cached, pending, rows, trace).await?;
+            self.forget_changed_parameters(&query.text);
+
             let is_statement_lost = cached.is_some()
                 && error.as_ref().is_some_and(|error| error.state == UNKNOWN_STATEMENT);
             if !is_statement_lost {
@@ -199,6 +214,15 @@ impl Connection {
             if was_in_transaction {
                 return Ok(error);
             }
+        }
+    }
+
+    /// Forgets which parameters of a query are arrays, if the server has just described other types
+    /// for them, as after `ALTER TABLE`.
+    fn forget_changed_parameters(&mut self, text: &Rc<str>) {
+        let types = std::mem::take(&mut self.described_types);
+        if !types.is_empty() {
+            self.array_parameters.retain(|known| known.query != *text || known.types == types);
         }
     }
 
@@ -272,8 +296,8 @@ impl Connection {
         params: &[Param],
         trace: &Trace,
     ) -> Result<Result<Vec<Param>, SqlError>, Failure> {
-        if let Some((_, is_array)) = self.array_parameters.iter().find(|(known, _)| known == text) {
-            return Ok(arrays::convert_params(params, is_array));
+        if let Some(known) = self.array_parameters.iter().find(|known| known.query == *text) {
+            return Ok(arrays::convert_params(params, &known.is_array));
         }
 
         // The query is described without being run. The response fills `described_types`.
@@ -285,8 +309,9 @@ impl Connection {
             return Ok(Err(error));
         }
 
+        let types = std::mem::take(&mut self.described_types);
         let mut is_array = Vec::new();
-        for id in std::mem::take(&mut self.described_types) {
+        for &id in &types {
             if let Some(known) = arrays::is_array(id) {
                 is_array.push(known);
                 continue;
@@ -305,7 +330,7 @@ impl Connection {
         let converted = arrays::convert_params(params, &is_array);
         // When the cache is full, this entry replaces the newest one.
         self.array_parameters.truncate(PREPARED_MAX - 1);
-        self.array_parameters.push((Rc::clone(text), is_array));
+        self.array_parameters.push(ArrayParameters { query: Rc::clone(text), types, is_array });
         Ok(converted)
     }
 
@@ -370,10 +395,11 @@ impl Connection {
                         return Err(Failure::new(Outcome::Reset, error.message));
                     }
                     // The next call will prepare the statement again.
-                    if error.state == OUTDATED_STATEMENT
+                    if OUTDATED_STATEMENT.contains(&error.state.as_str())
                         && let Some(index) = cached.take()
                     {
-                        self.prepared.swap_remove(index);
+                        let outdated = self.prepared.swap_remove(index);
+                        self.array_parameters.retain(|known| known.query != outdated.query);
                     }
                     // The error does not undo what earlier statements of the query have committed.
                     // With this flag, the session reports the effect as unknown instead of refused.
