@@ -99,6 +99,17 @@ fn doubtful_files_get_the_warnings_beside_them() {
     });
 }
 
+#[test]
+fn double_braces_get_a_warning_in_the_steps_of_other_protocols() {
+    let file = root().join("tests/data/double-braces-in-calls.yaml");
+
+    let compiled = compile_file(&file).unwrap();
+
+    let warnings: String = compiled.warnings.iter().map(ToString::to_string).collect();
+    assert!(warnings.contains("`{{name}}` is not a placeholder"), "{warnings}");
+    assert!(!warnings.contains("`$id`"), "{warnings}");
+}
+
 fn only_lacks_features(errors: &Diagnostics) -> bool {
     errors.items.iter().all(|error| error.to_string().contains("this build lacks the feature"))
 }
