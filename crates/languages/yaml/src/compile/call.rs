@@ -180,9 +180,12 @@ impl<'n> Compiler<'n> {
     fn key_value(&mut self, kind: &Kind, node: &Node) -> Option<JsonTemplate> {
         match (kind, &node.kind) {
             (Kind::Template | Kind::Url(_) | Kind::Text, yaml::Kind::Scalar(scalar)) => {
-                // This looks for the syntax of other tools, such as `{{name}}`, beside our own.
+                // Many protocols give `$name` a meaning, such as a variable in GraphQL. So it is
+                // only suspect beside our own placeholders.
                 if scalar.text.contains("${") {
                     self.warn_of_foreign_placeholders(node, &scalar.text);
+                } else {
+                    self.warn_of_double_braces(node, &scalar.text);
                 }
                 self.json_string(node)
             }
@@ -216,6 +219,10 @@ impl<'n> Compiler<'n> {
                 // The first alternative with the node's form (scalar, list, or mapping) applies.
                 let kind = kinds.iter().find(|kind| has_form(kind, node));
                 self.key_value(kind.unwrap_or(&Kind::Json), node)
+            }
+            (Kind::Json, _) => {
+                self.warn_of_foreign_placeholders_in_json(node);
+                self.json_template(node)
             }
             _ => self.json_template(node),
         }

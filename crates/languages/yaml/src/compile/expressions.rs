@@ -63,10 +63,7 @@ impl<'n> Compiler<'n> {
 
     /// Warns about placeholders in the syntax of other tools, which would be sent verbatim.
     pub(super) fn warn_of_foreign_placeholders(&mut self, node: &Node, text: &str) {
-        if let Some(found) = suggestions::placeholder_in_braces(text)
-            && found.written.starts_with("{{")
-        {
-            self.collector.push(foreign_placeholder_warning(node, found.written, found.name));
+        if self.warn_of_double_braces(node, text) {
             return;
         }
 
@@ -79,6 +76,17 @@ impl<'n> Compiler<'n> {
                 return;
             }
         }
+    }
+
+    /// Warns about `{{name}}`, and returns whether the text has it.
+    pub(super) fn warn_of_double_braces(&mut self, node: &Node, text: &str) -> bool {
+        if let Some(found) = suggestions::placeholder_in_braces(text)
+            && found.written.starts_with("{{")
+        {
+            self.collector.push(foreign_placeholder_warning(node, found.written, found.name));
+            return true;
+        }
+        false
     }
 
     pub(super) fn warn_of_foreign_placeholders_in_json(&mut self, node: &Node) {
