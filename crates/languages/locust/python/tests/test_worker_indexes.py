@@ -22,3 +22,14 @@ class WorkerIndexesTest(unittest.TestCase):
         gone.add("b")
 
         self.assertEqual([indexes.index_of(process) for process in "deb"], [1, 3, 1])
+
+    def test_a_late_replacement_does_not_share_an_index_that_another_home_has_taken(self) -> None:
+        homes = {"a": "eu 0", "b": "us 0", "moved b": "eu 1", "new a": "eu 0"}
+        gone: set[str] = set()
+        indexes = WorkerIndexes(homes, gone.__contains__)
+        for process in "ab":
+            indexes.index_of(process)
+
+        gone.update("ab")
+
+        self.assertEqual([indexes.index_of(process) for process in ("moved b", "new a")], [0, 1])
