@@ -18,7 +18,10 @@ class WorkerIndexes:
         if process not in self.by_process:
             home = self.homes.get(process, process)
             if home not in self.by_home:
-                self.by_home[home] = self.take_index()
+                index = self.take_index()
+                # If the index's previous home gets a process again, that process needs another index.
+                self.by_home = {other: held for other, held in self.by_home.items() if held != index}
+                self.by_home[home] = index
             self.by_process[process] = self.by_home[home]
         return self.by_process[process]
 
