@@ -40,57 +40,104 @@ pub(super) async fn watch_trial(
 ) -> Result<Option<CancelReason>, Failure> {
     // A new job takes a moment to reach all gates, so it may be unknown for `PROPAGATION_TIMEOUT`.
     let mut follower = Follower::start(api.clone(), job, PROPAGATION_TIMEOUT);
-    let mut monitor = OverloadMonitor::of(order);
-    let mut cancelled = None;
-    let mut has_started = false;
-    let mut give_up_at = None;
+    let mut trial = WatchedTrial::new(order);
 
     loop {
-        // If the search is already ending, a further signal stops the trial without a graceful
-        // stop.
-        let is_ending = cancelled.is_some_and(|reason| reason != CancelReason::Overloaded);
+        let give_up_at = trial.give_up_at;
         let reason = tokio::select! {
             progress = follower.next() => match progress {
-                Progress::View(view) if cancelled.is_none() && is_overloaded(&mut monitor, &view) => {
-                    CancelReason::Overloaded
-                }
-                Progress::Event(event) => {
-                    has_started |= event.kind == "workflow_started";
-                    explain_wait(&event);
-                    continue;
-                }
-                Progress::Waiting(time_left) => {
-                    say(&format!("no gate responds; trying for {} more", duration(time_left)));
-                    continue;
-                }
-                Progress::View(_) | Progress::Reconnecting(_) => continue,
-                Progress::End => return Ok(cancelled),
-                Progress::Lost(error) | Progress::Refused(error) => return Err(api_failure(&error)),
+                Progress::End => return Ok(trial.cancelled),
+                progress => trial.on_progress(progress)?,
             },
             () = signals.next() => {
-                announce_stop(is_ending);
-                CancelReason::Signal
+                announce_stop(trial.ends_search());
+                Some(CancelReason::Signal)
             }
-            () = sleep_until(deadline), if !is_ending => CancelReason::TimeLimit,
-            () = sleep_until(give_up_at.unwrap_or(deadline)), if give_up_at.is_some() => break,
+            () = sleep_until(deadline), if !trial.ends_search() => Some(CancelReason::TimeLimit),
+            () = sleep_until(give_up_at.unwrap_or(deadline)), if give_up_at.is_some() => {
+                return Err(trial.stop_failure());
+            }
         };
-        cancelled = Some(reason);
 
-        // An overloaded trial also ends by itself, so the search can continue either way.
-        let is_confirmed = cancel_job(api, job, is_ending).await;
-        if reason == CancelReason::Overloaded {
-            continue;
+        if let Some(reason) = reason {
+            trial.cancel(api, job, reason).await?;
         }
-        if !is_confirmed {
-            break;
-        }
-        // Only the graceful stop of running load has a reason to take long.
-        if is_ending || !has_started {
-            give_up_at.get_or_insert_with(|| Instant::now() + STOP_TIMEOUT);
+    }
+}
+
+/// What this process knows about a trial that has not ended yet.
+struct WatchedTrial {
+    monitor: OverloadMonitor,
+    has_started: bool,
+    cancelled: Option<CancelReason>,
+    /// The end of the wait for a cancelled trial that should stop promptly.
+    give_up_at: Option<Instant>,
+}
+
+impl WatchedTrial {
+    fn new(order: Order) -> Self {
+        Self {
+            monitor: OverloadMonitor::of(order),
+            has_started: false,
+            cancelled: None,
+            give_up_at: None,
         }
     }
 
-    Err(if cancelled == Some(CancelReason::TimeLimit) { out_of_time() } else { interrupted() })
+    /// Whether the trial was cancelled for a reason that ends the whole search.
+    const fn ends_search(&self) -> bool {
+        matches!(self.cancelled, Some(CancelReason::Signal | CancelReason::TimeLimit))
+    }
+
+    /// Explains waits, and returns a reason if the trial should be cancelled.
+    fn on_progress(&mut self, progress: Progress) -> Result<Option<CancelReason>, Failure> {
+        match progress {
+            Progress::View(view) if self.cancelled.is_none() && self.is_overloaded(&view) => {
+                return Ok(Some(CancelReason::Overloaded));
+            }
+            Progress::Event(event) => {
+                self.has_started |= event.kind == "workflow_started";
+                explain_wait(&event);
+            }
+            Progress::Waiting(time_left) => {
+                say(&format!("no gate responds; trying for {} more", duration(time_left)));
+            }
+            Progress::Lost(error) | Progress::Refused(error) => return Err(api_failure(&error)),
+            Progress::View(_) | Progress::Reconnecting(_) | Progress::End => {}
+        }
+        Ok(None)
+    }
+
+    fn is_overloaded(&mut self, view: &LiveView) -> bool {
+        TrialProgress::of(view).is_some_and(|progress| self.monitor.should_stop(progress))
+    }
+
+    /// Asks the cluster to stop the trial. Fails if the search has to end, but no gate confirms.
+    async fn cancel(&mut self, api: &Api, job: JobId, reason: CancelReason) -> Result<(), Failure> {
+        // If the search is already ending, a further signal skips the graceful stop.
+        let stops_at_once = self.ends_search();
+        self.cancelled = Some(reason);
+        let is_confirmed = cancel_job(api, job, stops_at_once).await;
+
+        // An overloaded trial also ends by itself, so the search can continue either way.
+        if reason == CancelReason::Overloaded {
+            return Ok(());
+        }
+        if !is_confirmed {
+            return Err(self.stop_failure());
+        }
+
+        // Only the graceful stop of running load has a reason to take long.
+        if stops_at_once || !self.has_started {
+            self.give_up_at.get_or_insert_with(|| Instant::now() + STOP_TIMEOUT);
+        }
+        Ok(())
+    }
+
+    /// The failure of a search that ends without the result of this trial.
+    fn stop_failure(&self) -> Failure {
+        if self.cancelled == Some(CancelReason::TimeLimit) { out_of_time() } else { interrupted() }
+    }
 }
 
 /// Fetches the result of a trial that has ended. A signal shortens the wait for a gate.
@@ -118,8 +165,4 @@ fn explain_wait(event: &EventRecord) {
     if is_queued || event.kind == "datacenter" {
         say(&plain(&event.text));
     }
-}
-
-fn is_overloaded(monitor: &mut OverloadMonitor, view: &LiveView) -> bool {
-    TrialProgress::of(view).is_some_and(|progress| monitor.should_stop(progress))
 }
