@@ -61,8 +61,8 @@ pub fn verdict(
 /// Returns why a test that has met its thresholds is inconclusive, if Hyperscale had to stop it,
 /// for example for lack of gates.
 ///
-/// The load after a stop does not count against `max_missing`. That suits a stop that the user or
-/// the test has asked for, but here the thresholds were meant for that load too.
+/// A late stop may lose less load than `max_missing` allows. The job has failed all the same, and
+/// no step or script has asked for that.
 pub(crate) fn forced_stop_reason(status: &EndStatus, verdict: Verdict) -> Option<String> {
     let EndStatus::Failed { cause: FailureCause::Test { message, abort: None } } = status else {
         return None;
