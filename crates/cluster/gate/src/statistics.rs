@@ -8,6 +8,7 @@
 //! have arrived, and `contiguous` is the last one before which none is missing.
 
 mod activity;
+mod iteration_waits;
 mod thresholds;
 
 use std::collections::BTreeMap;
@@ -25,6 +26,7 @@ use hyperscale_wire::Gap;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::activity::ReportedRun;
+use self::iteration_waits::IterationWaits;
 pub(crate) use self::thresholds::{Times, threshold_view};
 use crate::rates::CurrentRates;
 
@@ -63,6 +65,8 @@ pub(crate) struct AttemptProgress {
     reported: AttemptTotals,
     #[serde(default)]
     stalls: Vec<Stall>,
+    #[serde(default, skip_serializing_if = "IterationWaits::is_empty")]
+    iteration_waits: IterationWaits,
     /// Whether its last window has arrived.
     #[serde(default)]
     has_ended: bool,
@@ -127,6 +131,7 @@ impl AttemptProgress {
             self.pending.clone_from(&delta.stats.pending);
         }
         self.newest.add(&delta.stats, end, length);
+        self.iteration_waits.add(&delta.stats, end.saturating_sub(length), length);
         if let Some(counts) = &delta.stats.load {
             self.record_stall(counts, end, length);
         }
@@ -521,18 +526,24 @@ impl Statistics {
         own.map(|(id, source)| (*id, source.reported.with_finished(source.iterations)))
     }
 
-    /// The times in which attempts had no lease.
+    /// The times in which attempts had no execution lease, or no leased iterations.
     pub(crate) fn stalls<'a>(&'a self, plan: &'a Plan) -> impl Iterator<Item = Gap> + 'a {
         self.sources.iter().flat_map(move |(id, source)| {
             let worker = source.worker.as_ref();
-            source.stalls.iter().filter_map(move |&Stall { from, to, missing }| {
+            let without_lease = source.stalls.iter().map(|stall| (LoadCause::NoLeader, *stall));
+            // Delayed iterations run later, so none is missing.
+            let waits = source.iteration_waits.periods.iter().map(|wait| {
+                (LoadCause::RowsLate, Stall { from: wait.start, to: wait.end, missing: 0 })
+            });
+
+            without_lease.chain(waits).filter_map(move |(cause, Stall { from, to, missing })| {
                 let gap = Gap {
                     shard: id.shard,
                     from,
                     to,
                     starts: 0,
                     vu_seconds: 0.0,
-                    cause: LoadCause::NoLeader,
+                    cause,
                     worker: worker.map_or(Gap::NO_WORKER, |worker| worker.id),
                     worker_name: worker.map(|worker| worker.name.clone()).unwrap_or_default(),
                     range: None,

@@ -42,7 +42,7 @@ impl Manager {
                     self.send(worker, ack);
                 }
             }
-            Message::Drain { node } if node == self.config.node => self.outputs.push(Output::Leave),
+            Message::Drain { node } if node == self.config.node => self.on_drain(now),
             Message::Drain { node } => self.forward_drain(from, node),
 
             // A worker knows a newer leader. The ledger will report that too.
@@ -55,6 +55,15 @@ impl Manager {
             | Message::Managers { .. }
             | Message::Coordinator(_) => {}
         }
+    }
+
+    fn on_drain(&mut self, now: Time) {
+        // No successor will report that the only manager has left, so its last status says so.
+        if self.peers.voter_count() == 1 && self.leading().is_some() {
+            self.is_last_to_leave = true;
+            self.send_status_to_gates(now);
+        }
+        self.outputs.push(Output::Leave);
     }
 
     fn on_gate_message(&mut self, now: Time, from: NodeId, message: GateToManager) {

@@ -201,7 +201,7 @@ pub struct NodeLoad {
     pub vus: u32,
     /// The highest 99th percentile of iteration start delays among its attempts, in microseconds.
     pub lag_us: Option<u32>,
-    /// Maximum remaining time of a draining worker, in milliseconds.
+    /// Maximum remaining time of a draining worker or sole manager, in milliseconds.
     pub leaves_in_ms: Option<u64>,
     /// For a lost worker, the milliseconds until other workers had taken over all its load.
     pub moved_within_ms: Option<u64>,

@@ -73,7 +73,8 @@ impl Oracle {
             };
 
             // An attempt that waits for a lease does not end, and no worker is to blame for it.
-            for gap in check.gaps.iter().filter(|gap| gap.cause != LoadCause::NoLeader) {
+            let lease_waits = [LoadCause::NoLeader, LoadCause::RowsLate];
+            for gap in check.gaps.iter().filter(|gap| !lease_waits.contains(&gap.cause)) {
                 let part = PartIndex(gap.datacenter);
                 let shard = ShardId { job: id, part, workflow, shard: ShardIndex(gap.shard) };
                 check.check_nothing_ran(shard, gap)?;

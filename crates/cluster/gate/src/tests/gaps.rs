@@ -100,6 +100,24 @@ fn the_gap_of_a_cut_off_worker_begins_when_it_stopped_even_after_a_restart_of_th
 }
 
 #[test]
+fn a_long_wait_for_leased_iterations_is_a_gap() {
+    let (mut rig, part) = start(3);
+    let attempt = attempt(part, 0, 1);
+
+    for (waited_ms, window) in [0, 0, 1_000, 1_000, 400, 0].into_iter().zip(0..) {
+        let mut load = LoadCounts::default();
+        load.record_pause(LoadCause::RowsLate, 3, Duration::from_millis(waited_ms));
+        let stats = WindowStats { load: Some(load), ..Default::default() };
+        let delta = Delta { attempt, seq: DeltaSeq(window + 1), window, span: 1, stats };
+        rig.message(Message::Delta(delta.into()));
+    }
+    let gaps = finish(&mut rig, part, Vec::new());
+
+    assert_eq!(periods(&gaps), [("", 1_500..4_400)]);
+    assert_eq!(gaps[0].cause, LoadCause::RowsLate);
+}
+
+#[test]
 fn a_gap_neither_begins_nor_ends_in_a_pause() {
     for (pause, expected) in [(3..9, 9_000..17_000), (9..30, 5_000..9_000), (7..9, 5_000..17_000)] {
         let (mut rig, part) = start(1);
