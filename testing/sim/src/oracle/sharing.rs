@@ -1,11 +1,10 @@
 //! Invariants of jobs that share the cores of a datacenter. A *quirk* is unusual behavior that the
 //! simulator gives to an attempt, such as a stall or a slow preparation.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use hyperscale_manager::state::{Attempt, Part, State};
-use hyperscale_metrics::LoadCause;
+use hyperscale_manager::state::{Attempt, Part};
 use hyperscale_model::{AttemptId, NodeId, OverloadState, PartId, SlowWork, Time};
 use hyperscale_plan::Load;
 
@@ -36,10 +35,7 @@ pub(crate) struct SharingChecker {
 impl SharingChecker {
     /// Checks the core limits of the client and of each job, and then the rules below.
     pub(crate) fn check(&mut self, context: &CheckContext<'_>) -> CheckResult {
-        let vacating = allocations_being_vacated(context.state);
-        let stays = |(_, attempt): &(AttemptId, &Attempt)| !vacating.contains(&attempt.allocation);
-
-        let held = cores_held(context.state.open_attempts().filter(stays));
+        let held = cores_held(context.state.open_attempts());
         if let Some(max) = context.sharing.cores_max.filter(|max| held > *max) {
             return Err(violation!(
                 CoreLimits,
@@ -48,7 +44,7 @@ impl SharingChecker {
         }
 
         for (&id, part) in &context.state.parts {
-            let held = cores_held(context.state.open_attempts_of(id).filter(stays));
+            let held = cores_held(context.state.open_attempts_of(id));
             if let Some(max) =
                 (context.plans)(id.job).and_then(|plan| plan.run.cores).filter(|max| held > *max)
             {
@@ -203,34 +199,6 @@ impl CheckContext<'_> {
             .filter_map(|host| host.worker())
             .any(|worker| worker.free_cores() > 0 && !worker.is_draining())
     }
-}
-
-/// The allocations that a drain has begun to empty, and that only one part uses.
-///
-/// Attempts that share cores hand over one by one. The first takes the new cores while its siblings
-/// are still on the old ones, which therefore do not count against a limit.
-fn allocations_being_vacated(state: &State) -> BTreeSet<AttemptId> {
-    let mut vacating = BTreeSet::new();
-    for (&id, part) in &state.parts {
-        let shards = part.workflows.iter().flat_map(|workflow| &workflow.shards);
-        let attempts = shards.flat_map(|shard| &shard.attempts);
-
-        for drained in attempts.filter(|attempt| is_drained(attempt)) {
-            let mut holders =
-                state.open_attempts().filter(|(_, open)| open.allocation == drained.allocation);
-            if holders.all(|(holder, _)| holder.shard.part_id() == id) {
-                vacating.insert(drained.allocation);
-            }
-        }
-    }
-    vacating
-}
-
-/// The ledger has the reason for a handover only once the attempt is closed.
-fn is_drained(attempt: &Attempt) -> bool {
-    let cause = attempt.closed.as_ref().and_then(|closed| closed.why.gap_cause());
-    cause == Some(LoadCause::WorkerDrained)
-        || (attempt.handed_over_at.is_some() && cause != Some(LoadCause::Moved))
 }
 
 /// The cores of these attempts, without those that hand over.
