@@ -226,6 +226,26 @@ fn a_suite_reports_its_results_if_the_manager_stays_down() {
 }
 
 #[test]
+fn a_suite_that_has_lost_its_gate_submits_no_test_while_the_earlier_job_runs() {
+    let world = World::new();
+    let mut cluster = Cluster::start(&world);
+    let test = std::fs::read_to_string(world.path("tests/a.yaml")).unwrap();
+    world.write("tests/a.yaml", test.replace("iterations: 30", "duration: 25s"));
+    let suite = cluster.client(&format!("{SUITE} --reconnect-for 10s"));
+    cluster.target.until_count("/a", 10);
+
+    cluster.gate.process.kill();
+    suite.stderr.wait_for("test 2 of 2", &suite.stdout);
+    cluster.gate.restart(&world);
+
+    suite.end(3 * WITHIN).expect(112);
+    assert_eq!(reported_exit_codes(&world), [112, 0]);
+    let mut jobs = cluster.jobs();
+    jobs.sort_by_key(|job| job["accepted"].as_u64());
+    assert!(jobs[0]["ended"].as_u64().unwrap() <= jobs[1]["accepted"].as_u64().unwrap());
+}
+
+#[test]
 fn an_interrupt_cancels_the_job_of_a_suite_and_skips_the_other_tests() {
     let world = World::new();
     let cluster = Cluster::start(&world);

@@ -242,6 +242,25 @@ fn a_teardown_leaves_a_datacenter_without_workers_once_it_is_due() {
 }
 
 #[test]
+fn a_due_teardown_leaves_workers_that_cannot_run_it_unless_a_capable_one_reports_in_time() {
+    let plan = Plan { needs: python_plan().needs, ..plan_with_teardown(Datacenters::All) };
+    for is_worker_back in [false, true] {
+        let mut run = Run::start(&plan, [DONE, DONE, WorkflowState::Ready]);
+        run.cluster.worker_groups = cluster_with_python_in(US).worker_groups;
+        run.cluster.wait(20);
+        assert!(!run.is_given_up(0), "a new leader may not know all workers yet");
+
+        if is_worker_back {
+            let capable = run.cluster.worker_groups[&US].clone();
+            run.cluster.worker_groups.insert(EU, capable);
+        }
+        run.cluster.wait(20);
+
+        assert_eq!(run.cleanup_offer().map(|(to, _)| to), (!is_worker_back).then_some(US));
+    }
+}
+
+#[test]
 fn a_teardown_that_waited_for_other_datacenters_until_its_part_ended_still_runs() {
     let mut run = Run::start(&plan_with_teardown(Datacenters::All), DURING_LOAD);
 

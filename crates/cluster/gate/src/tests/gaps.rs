@@ -207,6 +207,26 @@ fn a_lost_datacenter_misses_only_the_load_to_which_it_was_scaled() {
 }
 
 #[test]
+fn the_gap_of_a_lost_datacenter_begins_when_the_job_is_scaled_up_from_nothing() {
+    let (mut rig, part) = start(4);
+    let mut report = rig.report(part, 1, 2, WorkflowState::Running);
+    rig.steer(part.job, None, &[("a", "0")]);
+    report.seq = hyperscale_model::ProgressSeq(3);
+    report.steering_version = rig.gate.state.jobs[&part.job].steering_version();
+    rig.message(ManagerToGate::PartReport(report.into()).into());
+    report_load(&mut rig, attempt(part, 0, 1), 4, 0..1);
+
+    rig.wait(seconds(5));
+    rig.steer(part.job, None, &[("a", "4")]);
+    let fence = rig.gate.owned_jobs[&part.job].fence();
+    rig.message(ManagerToGate::PartRefused { part, fence, why: RefusePart::Unknown }.into());
+    rig.wait(seconds(10));
+
+    let gaps = &rig.gate.results[&part.job].summary.gaps;
+    assert_eq!(periods(gaps), [("w0", 5_000..60_000)]);
+}
+
+#[test]
 fn the_last_event_about_a_gap_has_its_corrected_start() {
     for is_notice_first in [false, true] {
         let (mut rig, part) = start(1);
