@@ -127,7 +127,7 @@ struct PartProgress {
     unknown_since: Option<Time>,
     /// The loss of its datacenter that was last announced.
     loss: Option<Loss>,
-    /// Set while its datacenter has no workers.
+    /// Set while its datacenter has no workers that can run the plan.
     without_workers: Option<WorkerWait>,
     /// The last messages that informed it about the other parts.
     sync_messages: Vec<GateToManager>,

@@ -250,7 +250,7 @@ impl Loss {
             Self::Unreachable => "is unreachable",
             Self::NoMajority => "has lost the majority of its managers",
             Self::NewLedger => "has lost its ledger, and does not know the job any more",
-            Self::NoWorkers => "has no workers",
+            Self::NoWorkers => "has no workers for this test",
         }
     }
 }

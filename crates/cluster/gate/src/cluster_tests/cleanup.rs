@@ -238,7 +238,7 @@ fn a_teardown_leaves_a_datacenter_without_workers_once_it_is_due() {
     run.send(EU, ManagerToGate::PartReport(Box::new(report)));
     let summary = run.clean_up_in(US);
 
-    assert_eq!(summary.cause.as_deref(), Some("eu was given up: it has no workers"));
+    assert_eq!(summary.cause.as_deref(), Some("eu was given up: it has no workers for this test"));
 }
 
 #[test]

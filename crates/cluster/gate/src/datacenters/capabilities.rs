@@ -4,7 +4,7 @@
 
 use hyperscale_model::DatacenterId;
 use hyperscale_plan::Plan;
-use hyperscale_wire::WorkerGroup;
+use hyperscale_wire::{NodeState, WorkerGroup};
 
 use super::DatacenterRegistry;
 use crate::router::Ranking;
@@ -19,6 +19,16 @@ impl DatacenterRegistry {
 
     pub(super) fn can_run(&self, datacenter: &DatacenterId, plan: &Plan) -> bool {
         self.capable_groups(datacenter, plan).is_none_or(|mut groups| groups.next().is_some())
+    }
+
+    /// Whether a datacenter reports that none of its workers can run a plan. That may be briefly
+    /// true under a new leader, until all workers have registered again.
+    pub(crate) fn lacks_workers_for(&self, datacenter: &DatacenterId, plan: &Plan) -> bool {
+        let Some(status) = self.status_of(datacenter) else { return false };
+
+        // A draining worker is in no group, but it may still be running the plan.
+        let is_draining = status.nodes.iter().any(|node| node.state == NodeState::Draining);
+        status.workers == 0 || (!is_draining && !self.can_run(datacenter, plan))
     }
 
     /// Whether the workers that can run a plan have this many free cores.

@@ -85,13 +85,14 @@ impl Gate {
             return None;
         }
 
-        let status = self.datacenters.status_of(&job.target(part.part)?.datacenter);
+        let owned = self.owned_jobs.get(&part.job)?;
+        let datacenter = &job.target(part.part)?.datacenter;
         Some(Leftover {
             job,
-            owned: self.owned_jobs.get(&part.job)?,
+            owned,
             part: part.part,
             is_shared: self.is_shared(part.job) && job.cleanup(part.part).is_none(),
-            lacks_workers: status.is_some_and(|status| status.workers == 0),
+            lacks_workers: self.datacenters.lacks_workers_for(datacenter, owned.plan()),
             elapsed: self.elapsed(now, part.job),
         })
     }

@@ -168,18 +168,22 @@ impl Gate {
             return;
         };
         let name = target.datacenter.clone();
-        let has_no_workers = !self.datacenters.is_silent(now, &name)
-            && self.datacenters.status_of(&name).is_some_and(|status| status.workers == 0);
+        let Some(owned) = self.owned_jobs.get(&part.job) else { return };
+        let lacks_workers = !self.datacenters.is_silent(now, &name)
+            && self.datacenters.lacks_workers_for(&name, owned.plan());
+        let has_no_workers =
+            self.datacenters.status_of(&name).is_some_and(|status| status.workers == 0);
 
         let Some(progress) = self.part_progress_mut(part) else { return };
-        if !has_no_workers {
+        if !lacks_workers {
             progress.without_workers = None;
             return;
         }
 
         let wait =
             progress.without_workers.get_or_insert(WorkerWait { since: now, is_announced: false });
-        if !wait.is_announced && now >= wait.since + WORKERS_EXPECTED_WITHIN {
+        // If only a capability is missing, the placement notes name it.
+        if has_no_workers && !wait.is_announced && now >= wait.since + WORKERS_EXPECTED_WITHIN {
             wait.is_announced = true;
             let text =
                 format!("{name} has no workers; the job waits for one, at most until its deadline");

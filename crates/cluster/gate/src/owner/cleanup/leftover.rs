@@ -18,7 +18,7 @@ pub(super) struct Leftover<'a> {
     pub(super) part: PartIndex,
     /// Set if the part's workflows wait for their dependencies in all datacenters.
     pub(super) is_shared: bool,
-    /// Set if the part's datacenter has no workers.
+    /// Set if the part's datacenter has no workers that can run the plan.
     pub(super) lacks_workers: bool,
     /// The job time.
     pub(super) elapsed: Duration,
