@@ -137,7 +137,10 @@ impl OwnedJob {
             let amount = u64::try_from(share).unwrap_or(amount_left);
             amount_left -= amount;
             weight_left -= u128::from(shard.weight);
-            gaps.push(shard.into_gap(end.at, lost.cause).with_amount(lost.load.kind(), amount));
+
+            let wanted = self.wanted_period(evidence.job, lost, shard.since..end.at);
+            let gap = shard.into_gap(end.at, lost.cause, wanted);
+            gaps.push(gap.with_amount(lost.load.kind(), amount));
         }
     }
 
@@ -264,12 +267,11 @@ impl OwnedJob {
 
 impl SilentShard {
     /// The shard's gap, still without an amount.
-    fn into_gap(self, to: Duration, cause: LoadCause) -> Gap {
+    fn into_gap(self, to: Duration, cause: LoadCause, wanted: Option<(Duration, Duration)>) -> Gap {
         let worker = self.worker.unwrap_or(WorkerLabel { id: Gap::NO_WORKER, name: String::new() });
-        // The account never reads this gap, so its range only has to identify the attempt.
+        // The account never reads this gap, so its range needs no positions.
         let attempt = self.attempt.number;
-        let range =
-            GapRange { attempt, begins_at: 0, until: 0, scale: 1.0, vus: None, wanted: None };
+        let range = GapRange { attempt, begins_at: 0, until: 0, scale: 1.0, vus: None, wanted };
 
         Gap {
             shard: self.attempt.shard,

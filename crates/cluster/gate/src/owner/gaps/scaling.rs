@@ -28,6 +28,18 @@ struct LevelChange {
     is_confirmed: bool,
 }
 
+/// A range of load time with one scale level.
+struct LevelPeriod {
+    range: Range<Duration>,
+    level: Option<ScaleLevel>,
+}
+
+impl LevelPeriod {
+    const fn is_idle(&self) -> bool {
+        matches!(self.level, Some(ScaleLevel::Users(0) | ScaleLevel::Share(0)))
+    }
+}
+
 impl OwnedJob {
     /// Replaces the planned load that a lost datacenter has missed by the load that was wanted.
     pub(in crate::owner) fn scale_lost_load(
@@ -72,14 +84,50 @@ impl OwnedJob {
         range: Range<Duration>,
     ) -> u64 {
         let Some(target) = job.target(lost.first_shard.part) else { return 0 };
+        let periods = self.level_periods(job, lost, range).into_iter();
+        periods
+            .map(|period| scaled_load(lost.load, &target.slice, period.level, period.range))
+            .sum()
+    }
+
+    /// Narrows a range of job time by the periods at its ends in which the load was scaled to
+    /// nothing. `None` if that was never or always the case.
+    pub(super) fn wanted_period(
+        &self,
+        job: &Job,
+        lost: &LostWorkflow<'_>,
+        range: Range<Duration>,
+    ) -> Option<(Duration, Duration)> {
+        let pauses = self.pauses_of(job, lost.first_shard.part);
+        let [from, to] =
+            [range.start.min(range.end), range.end].map(|at| pauses.load_time(lost.started, at));
+        let mut periods = self.level_periods(job, lost, from..to);
+        if !periods.iter().any(LevelPeriod::is_idle) {
+            return None;
+        }
+
+        periods.retain(|period| !period.is_idle() && !period.range.is_empty());
+        let start = pauses.job_time(lost.started, periods.first()?.range.start)?;
+        let end = pauses.job_time(lost.started, periods.last()?.range.end);
+        Some((start, end.unwrap_or(range.end)))
+    }
+
+    /// Splits a range of load time at each change of the level.
+    fn level_periods(
+        &self,
+        job: &Job,
+        lost: &LostWorkflow<'_>,
+        range: Range<Duration>,
+    ) -> Vec<LevelPeriod> {
+        let Some(target) = job.target(lost.first_shard.part) else { return Vec::new() };
         let load_at = |level, period| scaled_load(lost.load, &target.slice, level, period);
 
-        let mut total = 0;
+        let mut periods = Vec::new();
         let mut from = range.start;
         let mut level = None;
         for change in self.level_changes(job, lost) {
             let to = change.at.min(range.end).max(from);
-            total += load_at(level, from..to);
+            periods.push(LevelPeriod { range: from..to, level });
             from = to;
 
             let next = Some(change.level);
@@ -87,7 +135,8 @@ impl OwnedJob {
                 level = next;
             }
         }
-        total + load_at(level, from..range.end)
+        periods.push(LevelPeriod { range: from..range.end, level });
+        periods
     }
 
     fn level_changes(&self, job: &Job, lost: &LostWorkflow<'_>) -> Vec<LevelChange> {
