@@ -3,6 +3,7 @@
 use hyperscale_client::PROPAGATION_TIMEOUT;
 use hyperscale_k6::Script;
 use hyperscale_loader::Test;
+use hyperscale_model::JobId;
 use hyperscale_plan::RunSettings;
 use hyperscale_results::JobResult;
 use hyperscale_yaml::Compiled;
@@ -112,13 +113,15 @@ async fn run_suite(args: &SubmitArgs) -> Result<Exit, Failure> {
         single_test_flags: &[],
     };
     let series = JobSeries::new(gate::api(&args.gate));
-    suite::run(&suite_args, PermanentCluster { args, series }).await
+    suite::run(&suite_args, PermanentCluster { args, series, unfinished_job: None }).await
 }
 
 /// Runs each test of a suite as a job.
 struct PermanentCluster<'a> {
     args: &'a SubmitArgs,
     series: JobSeries,
+    /// The latest job, unless it is known to have ended.
+    unfinished_job: Option<JobId>,
 }
 
 impl SuiteLocation for PermanentCluster<'_> {
@@ -134,6 +137,14 @@ impl SuiteLocation for PermanentCluster<'_> {
         signals: &mut Signals,
         result: &mut Option<JobResult>,
     ) -> Result<Exit, Failure> {
+        if let Some(earlier) = self.unfinished_job {
+            tokio::select! {
+                ended = Box::pin(self.series.until_job_ended(earlier)) => ended?,
+                failure = suite::interrupt_before_start(signals) => return Err(failure),
+            }
+            self.unfinished_job = None;
+        }
+
         let Test { compiled, script, locustfile } = test;
         print_notes(self.args, &compiled);
         let job = self.series.submit(compiled, suite::interrupt_before_start(signals)).await?;
@@ -153,6 +164,7 @@ impl SuiteLocation for PermanentCluster<'_> {
         };
 
         let exit = exit.map(|exit| ended.exit(exit));
+        self.unfinished_job = ended.result.is_none().then_some(job);
         *result = ended.result;
         exit
     }

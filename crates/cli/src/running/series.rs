@@ -9,15 +9,17 @@ use hyperscale_client::{Api, ApiError, Resubmission, SubmitAttempt};
 use hyperscale_model::JobId;
 use hyperscale_results::{duration, plain};
 use hyperscale_yaml::Compiled;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::console::print::say;
-use crate::exit::Failure;
+use crate::exit::{Exit, Failure};
 use crate::gate;
 
 /// The wait for a cluster that is not known to work. A wrong address must fail soon, and so must
 /// the remaining tests of a suite after one of them has waited in vain.
 const SHORT_WAIT: Duration = Duration::from_secs(5);
+
+const POLL_EVERY: Duration = Duration::from_millis(500);
 
 /// How long a command that has to stop still waits for a response from the cluster.
 pub(crate) const STOP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -58,6 +60,30 @@ impl JobSeries {
             ));
         }
         outcome
+    }
+
+    /// Waits for the end of an earlier job, whose load would distort the results of the next one.
+    pub(crate) async fn until_job_ended(&mut self, job: JobId) -> Result<(), Failure> {
+        say(&format!("waiting for the end of the earlier job {job}"));
+        let path = format!("/jobs/{job}");
+        let mut last_seen = Instant::now();
+
+        loop {
+            let response = timeout(STOP_TIMEOUT, self.api.get::<JobView>(&path)).await;
+            match response.unwrap_or(Err(ApiError::NoResponse(STOP_TIMEOUT))) {
+                Ok(view) if view.end().is_some() => return Ok(()),
+                Ok(_) => last_seen = Instant::now(),
+                Err(error) => {
+                    let may_recover = error.is_transient() || error.is_unknown_job();
+                    if !may_recover || last_seen.elapsed() >= self.wait_max() {
+                        self.is_known_to_work = false;
+                        let what = format!("not run, because {job} may still be running");
+                        return Err(Failure::caused(Exit::Refused, &what, &error));
+                    }
+                }
+            }
+            sleep(POLL_EVERY).await;
+        }
     }
 
     const fn wait_max(&self) -> Duration {
