@@ -58,8 +58,18 @@ fn start_locust(
     target: &Recorder,
     processes: usize,
 ) -> Process {
+    start_locustfile(world, cluster, target, LOCUSTFILE, processes)
+}
+
+fn start_locustfile(
+    world: &World,
+    cluster: &SmallCluster<'_>,
+    target: &Recorder,
+    code: &str,
+    processes: usize,
+) -> Process {
     std::fs::create_dir_all(world.path("test")).unwrap();
-    let code = LOCUSTFILE.replace("$KILL", world.path("kill-").to_str().unwrap());
+    let code = code.replace("$KILL", world.path("kill-").to_str().unwrap());
     world.write("test/locustfile.py", code);
     let line = format!(
         "locust --headless --only-summary -f test/locustfile.py -u 12 -r 12 -t 30 -H {} --gate {} \
@@ -135,6 +145,30 @@ fn a_worker_with_fewer_cores_takes_all_indexes_of_a_drained_one() {
 
     assert_success_with_warning(&world, &ended);
     assert_one_process_for_each(&target, &cluster.workers[0], &["0-of-2", "1-of-2"]);
+}
+
+#[needs("locust")]
+#[test]
+fn the_report_warns_of_a_replacement_that_began_without_the_master() {
+    let world = World::new().with_python();
+    let target = Recorder::start();
+    let mut cluster = SmallCluster::start(&world, 1);
+    // A file that mentions `worker_index` would wait for the master.
+    let code = LOCUSTFILE.replace("self.environment.runner.worker_index", "0");
+    let client = start_locustfile(&world, &cluster, &target, &code, 1);
+
+    client.signal(Signal::STOP);
+    cluster.workers[0].kill();
+    cluster.add_worker();
+    until("a request of the replacement", WITHIN, || {
+        let prefix = format!("/{}/", cluster.workers[1].id());
+        (!processes_by_part(&target, &prefix).is_empty()).then_some(())
+    });
+    client.signal(Signal::CONT);
+    let ended = client.end(2 * WITHIN);
+
+    let warnings = read_json(&world.path("out.json"))["script_warnings"].to_string();
+    assert!(warnings.contains("began without the master"), "{ended}");
 }
 
 #[needs("locust")]
