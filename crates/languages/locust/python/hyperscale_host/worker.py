@@ -131,6 +131,9 @@ class Worker:
         self.post.inbox.put(Message("ack", {}, self.id).serialize())
         while not self.host:
             gevent.sleep(0.1)
+        if not self.host.has_begun:
+            what = "a process began without the master, which did not respond in time"
+            self.link.say(frames.WARNING, f"{what}, so it lacks any options or host that the master's listeners set")
         self.begin(self.host, {})
 
     def on_end(self, *_: Any) -> None:
