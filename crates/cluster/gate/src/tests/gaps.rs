@@ -216,7 +216,7 @@ fn the_gap_of_a_lost_datacenter_begins_when_the_job_is_scaled_up_from_nothing() 
     rig.message(ManagerToGate::PartReport(report.into()).into());
     report_load(&mut rig, attempt(part, 0, 1), 4, 0..1);
 
-    rig.wait(seconds(5));
+    rig.wait((Time::ZERO + seconds(5)).since(rig.now));
     rig.steer(part.job, None, &[("a", "4")]);
     let fence = rig.gate.owned_jobs[&part.job].fence();
     rig.message(ManagerToGate::PartRefused { part, fence, why: RefusePart::Unknown }.into());
