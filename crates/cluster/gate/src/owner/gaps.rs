@@ -33,9 +33,12 @@ use crate::state::Job;
 /// but not shown as a gap.
 const NEGLIGIBLE_MOVE_SECONDS: f64 = 0.01;
 
-/// Every crash loses the metrics of up to one default window. That time stays in the gap, whose
-/// length then matches its amount.
-const UNREPORTED_MIN: Duration = Duration::from_secs(1);
+/// Every crash loses the metrics of its last moments. A loss shorter than this stays in the gap,
+/// whose length then matches its amount, and whose start is still right to well within a second.
+const UNREPORTED_MIN: Duration = Duration::from_millis(500);
+
+/// A drain only delays a fixed number of iterations. From this length on, the delay is a gap.
+const LONG_HANDOVER: Duration = Duration::from_secs(1);
 
 /// What is known about a job when its gaps are listed.
 #[derive(Clone, Copy)]
@@ -214,15 +217,23 @@ impl OwnedJob {
         }
     }
 
-    /// False for a handover that lost nothing, and for a loss at a time when no load was wanted.
+    /// False for a quick handover that lost nothing, and for a loss while no load was wanted.
     fn is_visible(&self, gap: &Gap) -> bool {
-        let vus =
-            self.plan.workflow(gap.shard.workflow).map_or(0, |workflow| workflow.load.vus_max());
+        let load = self.plan.workflow(gap.shard.workflow).map(|workflow| &workflow.load);
+        let vus = load.map_or(0, Load::vus_max);
         let is_negligible = gap.cause == LoadCause::Moved
             && gap.vu_seconds < f64::from(vus) * NEGLIGIBLE_MOVE_SECONDS;
         let has_load = gap.starts > 0 || (gap.vu_seconds > 0.0 && !is_negligible);
-        let stood_still =
-            gap.from < gap.to && !matches!(gap.cause, LoadCause::WorkerDrained | LoadCause::Moved);
+
+        let length = gap.to.saturating_sub(gap.from);
+        let stood_still = match (gap.cause, load) {
+            (
+                LoadCause::WorkerDrained,
+                Some(Load::PerVuIterations { .. } | Load::SharedIterations { .. }),
+            ) => length >= LONG_HANDOVER,
+            (LoadCause::WorkerDrained | LoadCause::Moved, _) => false,
+            _ => !length.is_zero(),
+        };
         has_load || stood_still
     }
 }

@@ -100,6 +100,41 @@ fn the_gap_of_a_cut_off_worker_begins_when_it_stopped_even_after_a_restart_of_th
 }
 
 #[test]
+fn the_gap_of_a_crash_late_in_a_window_begins_with_the_crash() {
+    let (mut rig, part) = start(1);
+    let lost = attempt(part, 0, 1);
+    report_load(&mut rig, lost, 1, 0..5);
+
+    let at = Duration::from_millis(5_950);
+    rig.message(ManagerToGate::LastActive { attempt: lost, at }.into());
+    let gaps = finish(&mut rig, part, vec![loss(lost, 5..17)]);
+
+    assert_eq!(periods(&gaps), [("w0", 5_950..17_000)]);
+}
+
+#[test]
+fn a_drain_that_delays_fixed_iterations_is_a_gap_only_if_it_is_slow() {
+    for (resumed_ms, gap_count) in [(5_200, 0), (7_000, 1)] {
+        let mut plan = plan(vec![workflow("a")]);
+        plan.workflows[0].load =
+            Load::PerVuIterations { vus: 1, iterations: 10, max_duration: seconds(60) };
+        let mut rig = Rig::new();
+        let part = rig.submit(&plan);
+        rig.report(part, 1, 1, WorkflowState::Running);
+
+        let handover = Gap {
+            from: seconds(5),
+            to: Duration::from_millis(resumed_ms),
+            cause: LoadCause::WorkerDrained,
+            ..loss(attempt(part, 0, 1), 0..0)
+        };
+        let gaps = finish(&mut rig, part, vec![handover]);
+
+        assert_eq!(gaps.len(), gap_count, "{gaps:?}");
+    }
+}
+
+#[test]
 fn a_long_wait_for_leased_iterations_is_a_gap() {
     let (mut rig, part) = start(3);
     let attempt = attempt(part, 0, 1);
