@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
-from .case import Case, Load, Phase, Role
+from .case import PAUSE_SECONDS, Case, Load, Phase, Role
 from .holes import Period, find_holes, merge_periods
 from .target import Entry, entries_of
 from .trial import Observation, Victim
@@ -16,7 +16,8 @@ class GapComparison:
     problems: list[str] = field(default_factory=list)
     errors: list[float] = field(default_factory=list)  # In seconds, one for each gap.
 
-    def add_workflow(self, name: str, gaps: list[Period], holes: list[Period], handover: Period) -> None:
+    def add_workflow(self, name: str, gaps: list[Period], holes: list[Period], handover: Period, pause: float) -> None:
+        """Each hole begins with `pause` seconds of think time, in which no load was due."""
         for gap in gaps:
             error, nearest = min((gap_error(gap, hole), hole) for hole in [*holes, handover])
             self.errors.append(error)
@@ -25,7 +26,7 @@ class GapComparison:
 
         for hole in holes:
             is_reported = any(gap_error(gap, hole) <= TOLERANCE_SECONDS for gap in gaps)
-            if hole.length > TOLERANCE_SECONDS and not is_reported:
+            if hole.length - pause > TOLERANCE_SECONDS and not is_reported:
                 self.problems.append(f"{name}: no reported gap matches the hole {describe(hole)}")
 
 
@@ -52,7 +53,8 @@ def compare_gaps(case: Case, seen: Observation) -> GapComparison:
 
         # The log cannot tell shards apart, so gaps that touch count as one.
         periods = [Period(gap["from_ms"] / 1000, gap["to_ms"] / 1000) for gap in gaps if gap["workflow"] == name]
-        comparison.add_workflow(name, merge_periods(periods), holes, find_handover(phase, entries, victim))
+        pause = PAUSE_SECONDS if phase and phase.load == Load.ITERATIONS else 0
+        comparison.add_workflow(name, merge_periods(periods), holes, find_handover(phase, entries, victim), pause)
     return comparison
 
 
