@@ -70,7 +70,7 @@ class Campaign:
             lines = [*result.problems, f"files: {folder}"] if folder else result.problems
             print(f"case {name}", textwrap.indent("\n".join(lines), "  "), sep="\n", flush=True)
         elif folder:
-            shutil.rmtree(folder)
+            shutil.rmtree(folder, onerror=raise_unless_gone)
 
     def require(self, is_met: bool, complaint: str) -> None:
         """Adds a condition on the whole campaign, for example that its cases have sent requests."""
@@ -120,3 +120,10 @@ def run_example(example: Callable[[Resource], None], resource: Resource) -> Case
 
 def case_folder(name: int | str) -> Path:
     return Path(tempfile.mkdtemp(prefix=f"differential-{name}-"))
+
+
+def raise_unless_gone(_function: object, _path: str, details: tuple[object, BaseException, object]) -> None:
+    """The Python processes of a killed worker remove their own folders, perhaps just while we do."""
+    _, error, _ = details
+    if not isinstance(error, FileNotFoundError):
+        raise error
