@@ -21,6 +21,7 @@ use super::*;
 
 mod gaps;
 mod iterations;
+mod rate_periods;
 mod workers;
 
 const GATE: NodeId = NodeId(1);
