@@ -4,6 +4,8 @@
 //! time* excludes waits and pauses, and is the time in which a test states its stages and
 //! thresholds.
 
+mod measured;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -93,9 +95,14 @@ impl OwnedJob {
         let started = self.workflow_start(index);
         // A datacenter that is lost before the start never reports an end.
         let ended = self
-            .workflow_reports(index)
-            .filter(|workflow| workflow.started.is_some() == started.is_some())
-            .try_fold(Duration::ZERO, |last, workflow| Some(last.max(workflow.ended?)));
+            .reports()
+            .filter(|report| {
+                let workflow = report.workflows.get(index);
+                workflow.is_some_and(|workflow| workflow.started.is_some() == started.is_some())
+            })
+            .try_fold(Duration::ZERO, |last, report| {
+                Some(last.max(self.actual_end(report, index)?))
+            });
         WorkflowTimes { started, ended, settled: ended }
     }
 
@@ -175,6 +182,15 @@ impl OwnedJob {
             test,
             window: series.window(),
         }
+    }
+
+    /// The test's clock at an earlier job time, without the time that workflows have run since.
+    pub(super) fn past_clock(&self, at: Duration) -> Clock {
+        let mut clock = self.clock(at);
+        for (_, end) in clock.running.iter_mut().chain(&mut clock.sending).flatten() {
+            *end = clock.now.min(*end);
+        }
+        clock
     }
 
     /// Moves the end of each workflow back to the end of the last VU, if the plan measures time

@@ -144,6 +144,9 @@ impl OwnedJob {
         // time that the stop listeners of a locustfile took.
         let is_shorter = self.drop_last_waits(state, &accounts);
         let length = if is_shorter { self.load_time().unwrap_or(length) } else { length };
+        // A leader may also have recorded the end late. In an interim result, the load continues.
+        let actual_end = self.last_actual_end().filter(|_| self.cut_short.is_none());
+        let length = actual_end.map_or(length, |end| end.min(length));
         self.drop_stop_listeners();
         let clock = self.clock(length);
 

@@ -10,7 +10,7 @@ use hyperscale_metrics::{
     DatacenterMetrics, LoadCause, SparseHistogram, Stats, ThresholdResult, evaluate,
 };
 use hyperscale_model::{EndStatus, WorkflowIndex};
-use hyperscale_plan::{Aggregate, BuiltIn, Load, Threshold};
+use hyperscale_plan::{Aggregate, BuiltIn, Comparison, Load, Threshold};
 use hyperscale_results::{
     Assessment, Evidence, ThresholdView, UnjudgedFailures, is_request_name_guard, max_missing,
     threshold_label, workflows_without_requests,
@@ -34,6 +34,13 @@ pub(super) const fn is_interrupted(status: &EndStatus) -> bool {
     matches!(status, EndStatus::Cancelled { .. } | EndStatus::TimedOut)
 }
 
+/// Whether a threshold requires a minimum rate, or a minimum count by a certain time.
+fn is_minimum_over_time(threshold: &Threshold) -> bool {
+    let depends_on_time = threshold.aggregate == Aggregate::Rate
+        || (threshold.aggregate == Aggregate::Count && !threshold.after.is_zero());
+    depends_on_time && matches!(threshold.op, Comparison::Greater | Comparison::GreaterEqual)
+}
+
 /// The additional inputs of the evaluation at the end of a job.
 #[derive(Clone, Copy)]
 pub(super) struct FinalEvaluation<'a> {
@@ -53,6 +60,14 @@ struct Round<'a> {
     /// The job time at which the load ended; `None` while the job runs.
     load_end: Option<Duration>,
     end: Option<FinalEvaluation<'a>>,
+}
+
+/// The rounds at the two job times between which the counted metrics of a running job end.
+struct MeasuredRounds<'a> {
+    /// Some attempt has reported up to this time.
+    newest: Round<'a>,
+    /// All attempts have reported up to this time.
+    complete: Round<'a>,
 }
 
 /// The outcome of one threshold in one round.
@@ -96,12 +111,18 @@ impl OwnedJob {
             load_end: if end.is_some() { self.load_end() } else { None },
             end,
         };
+        let measured = end.is_none().then(|| self.measured_rounds(state, &round));
 
         let mut aborting = None;
         let mut views = Vec::new();
         let mut events = Vec::new();
         for (index, threshold) in self.plan.thresholds.iter().enumerate() {
-            let evaluation = self.evaluate_threshold(threshold, &round);
+            let evaluation = match &measured {
+                Some(measured) if is_minimum_over_time(threshold) => {
+                    self.evaluate_minimum(threshold, measured)
+                }
+                Some(_) | None => self.evaluate_threshold(threshold, &round),
+            };
 
             // The threshold that has aborted the job stays failed even if it recovers, and keeps
             // the value at which it last failed.
@@ -149,6 +170,29 @@ impl OwnedJob {
             self.add_job_event(elapsed, "threshold", text);
         }
         aborting
+    }
+
+    fn measured_rounds<'a>(&self, state: &Job, round: &Round<'a>) -> MeasuredRounds<'a> {
+        let newest = self.statistics.series().newest().min(round.elapsed);
+        let awaited_from = self.metrics_awaited_from(state, round.elapsed);
+        let complete = awaited_from.map_or(newest, |from| from.min(newest));
+
+        let round_at = |elapsed| Round {
+            names: round.names.clone(),
+            clock: self.past_clock(elapsed),
+            elapsed,
+            ..*round
+        };
+        MeasuredRounds { newest: round_at(newest), complete: round_at(complete) }
+    }
+
+    /// Evaluates a minimum of a running job. It fails only if late metrics cannot be the reason.
+    fn evaluate_minimum(&self, threshold: &Threshold, rounds: &MeasuredRounds<'_>) -> Evaluation {
+        let evaluation = self.evaluate_threshold(threshold, &rounds.newest);
+        let has_failed = evaluation.has_failed
+            && !rounds.complete.clock.now.is_zero()
+            && self.evaluate_threshold(threshold, &rounds.complete).has_failed;
+        Evaluation { has_failed, ..evaluation }
     }
 
     /// Whether a threshold has a value only because k6 treats missing data as 0.
