@@ -190,7 +190,10 @@ fn progress_line(view: &LiveView) -> String {
     let LiveView { vus, vus_max, .. } = view;
     let line = format!("{time}{planned}  VUs {vus}/{vus_max}  requests {}", count(view.requests));
 
-    let sent = live_rate(view, view.request_rate);
+    // If only some workers are silent, the count keeps rising, but the total rate is unknown.
+    let is_partial = view.no_data && view.request_rate > 0.0;
+    let sent =
+        if is_partial { "partial data".to_owned() } else { live_rate(view, view.request_rate) };
     let in_flight = in_flight(view).map_or_else(String::new, |text| format!("  {text}"));
     if view.latency_us.count == 0 {
         return format!("{line}  no responses yet{in_flight}");
