@@ -402,3 +402,20 @@ fn the_gap_of_a_datacenter_that_was_given_up_begins_when_it_has_stopped_sending(
     let gap = gaps.iter().find(|gap| gap.workflow == "main").unwrap();
     assert_eq!((gap.from_ms, gap.unreported_ms), (3_000, Some(2_000)));
 }
+
+#[test]
+fn events_name_only_the_datacenter_that_ran_the_setup_or_the_teardown() {
+    let mut run = Run::start(&plan_with_teardown(Datacenters::All), DURING_LOAD);
+
+    run.lose_ledger(EU, 0);
+    run.clean_up_in(US);
+
+    let result = run.cluster.result(run.cluster.owner(run.job), run.job);
+    let texts = result.events.iter().map(|event| event.text.as_str());
+    let lifecycle: Vec<&str> =
+        texts.filter(|text| text.contains("setup") || text.contains("teardown")).collect();
+    assert_eq!(
+        lifecycle,
+        ["eu: setup completed", "us takes over teardown", "us: teardown completed"]
+    );
+}

@@ -128,3 +128,23 @@ fn the_last_manager_of_a_datacenter_is_silent_once_it_has_left() {
     let states = [EU, US].map(|node| nodes.iter().find(|view| view.node == node).unwrap().state);
     assert_eq!(states, [NodeState::Silent, NodeState::Leading]);
 }
+
+#[test]
+fn the_summary_says_what_a_workflow_waited_for_until_the_deadline() {
+    let (mut cluster, job) = accepted_job();
+    let mut queued = report(part(job, 0), 1, WorkflowState::Ready);
+    queued.workflows[0].started = None;
+    queued.scheduling.lacks = Some(Lack::Workers);
+    let mut last = report(part(job, 0), 2, WorkflowState::Ended(EndStatus::TimedOut));
+    last.workflows[0].started = None;
+
+    send_report(&mut cluster, queued);
+    let end = PartResult { report: last, status: EndStatus::TimedOut, attempts: Vec::new() };
+    cluster.manager_sends(EU, ManagerToGate::PartEnded(Box::new(end)).into());
+    cluster.wait(3);
+
+    assert_eq!(
+        cluster.result(A, job).summary.placement_warnings,
+        ["a never started: it was waiting for more workers with a free core"]
+    );
+}

@@ -635,3 +635,44 @@ fn load_without_abort_thresholds_continues_without_gates() {
     assert_eq!(bench.part().stop, None);
     assert_eq!(bench.open(), [(attempt, WORKER)]);
 }
+
+/// A part with a deadline of 10 s, whose setup waits for a worker.
+fn queued_with_teardown(is_shared: bool) -> Bench {
+    let load = Load::Once { max_duration: Duration::from_secs(1) };
+    let after = After { workflows: vec![WorkflowIndex(0)], any_end: true };
+    let mut plan = plan(vec![
+        Workflow { load: load.clone(), ..workflow("setup", After::default()) },
+        Workflow { load, ..workflow("teardown", after) },
+    ]);
+    plan.run.deadline = Duration::from_secs(10);
+
+    let mut bench = Bench { is_shared, ..Bench::new() };
+    bench.connect_gate();
+    bench.offer(&plan);
+    bench.start();
+    bench.wait(Duration::from_secs(1));
+    bench
+}
+
+#[test]
+fn a_part_that_times_out_in_the_queue_ends_without_its_teardown() {
+    for is_shared in [false, true] {
+        let mut bench = queued_with_teardown(is_shared);
+
+        bench.wait(Duration::from_secs(12));
+
+        assert_eq!(bench.part().ended, Some(EndStatus::TimedOut));
+    }
+}
+
+#[test]
+fn a_part_that_is_cancelled_in_the_queue_ends_without_its_teardown() {
+    let mut bench = queued_with_teardown(false);
+
+    bench.stop(StopMode::Graceful);
+    bench.connect_worker(WORKER);
+    bench.wait(Duration::from_secs(1));
+
+    assert!(!bench.part().has_placed_workflows());
+    assert!(matches!(bench.part().ended, Some(EndStatus::Cancelled { .. })));
+}

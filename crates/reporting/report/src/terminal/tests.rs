@@ -107,7 +107,7 @@ fn a_long_wait_is_shown_and_an_empty_gap_has_no_duration() {
 
     let text = summary_text(&result);
 
-    assert!(text.contains("prepared for 14.0 s") && !text.contains("paused"), "{text}");
+    assert!(text.contains("spent 14.0 s preparing") && !text.contains("paused"), "{text}");
     assert!(text.contains("gap at") && !text.contains(" for 0"), "{text}");
 }
 
@@ -200,4 +200,36 @@ fn the_sections_have_headings() {
         headings,
         ["Thresholds", "Totals", "Steps", "Errors", "Failed checks", "Metrics", "Warnings"]
     );
+}
+
+#[test]
+fn the_warning_about_a_lost_worker_has_the_cause_and_a_command() {
+    let mut result = sample::result();
+    let account = hyperscale_metrics::Account {
+        planned: 200_000_000,
+        done: 80_000_000,
+        missing: vec![(hyperscale_metrics::LoadCause::WorkerLost, 120_000_000)],
+        ..Default::default()
+    };
+    let plan = &result.plan;
+    let summary = &mut result.summary;
+    summary.account =
+        vec![hyperscale_results::AccountView::new(plan, &plan.workflows[0], &account)];
+    (summary.verdict, summary.inconclusive) =
+        hyperscale_results::verdict(&[], &summary.account, None, 0.1);
+
+    let text = summary_text(&result);
+
+    assert!(text.contains("is missing: a worker was lost (`hyperscale watch JOB`"), "{text}");
+}
+
+#[test]
+fn the_gap_of_a_lost_datacenter_calls_its_worker_a_worker() {
+    let mut result = sample::result();
+    result.summary.gaps[0].cause = hyperscale_metrics::LoadCause::DatacenterLost;
+    result.summary.gaps[0].worker = "w1".to_owned();
+
+    let text = summary_warnings(&result).join("\n");
+
+    assert!(text.contains("a datacenter did not report (its worker w1)"), "{text}");
 }
