@@ -222,6 +222,9 @@ pub struct Part {
     /// Set if its load continues elsewhere once this datacenter is given up.
     #[serde(default)]
     pub may_move: bool,
+    /// Set if it has taken over from another part, which may have run more than it reported.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_successor: bool,
 }
 
 /// Committed state of a workflow.

@@ -9,6 +9,7 @@ use hyperscale_model::{
 use hyperscale_plan::{Action, Plan, ScriptPart, TestClock};
 use hyperscale_wire::{StopMode, StopReason};
 
+use crate::placement::has_work;
 use crate::state::{Part, Workflow, shard_id};
 
 /// The committed state of a workflow, with its plan and its part.
@@ -81,10 +82,8 @@ impl<'a> WorkflowView<'a> {
             return Some(Stop { status: reason.end_status(), mode: StopMode::Kill });
         }
 
-        // Cleanup workflows (`after: { any: … }`) still run during a graceful stop. But a part that
-        // never started has nothing to clean up, and no job clock to do it by.
-        let is_cleanup = self.planned.after.any_end && !self.planned.after.is_nothing();
-        if is_cleanup && self.part.started.is_some() && *requested_mode < StopMode::Now {
+        // Cleanup workflows (`after: { any: … }`) still run during a graceful stop.
+        if self.planned.is_cleanup() && *requested_mode < StopMode::Now && self.may_need_cleanup() {
             return None;
         }
 
@@ -93,6 +92,29 @@ impl<'a> WorkflowView<'a> {
             mode = mode.max(StopMode::Now);
         }
         Some(Stop { status: reason.end_status(), mode })
+    }
+
+    /// False if nothing can have reached the target, as when the job has never left the queue.
+    fn may_need_cleanup(&self) -> bool {
+        if self.part.started.is_none() {
+            return false;
+        }
+
+        // The start of a placed workflow may be proposed, but not committed yet.
+        let may_have_begun = self.part.workflows.iter().any(|workflow| {
+            workflow.started.is_some() || (workflow.is_placed() && workflow.ended.is_none())
+        });
+        if may_have_begun || self.part.is_successor {
+            return true;
+        }
+
+        // Other datacenters may have begun their shares, unless they wait for this part's setup.
+        let has_setup = self
+            .plan
+            .workflows
+            .iter()
+            .any(|planned| planned.is_setup() && has_work(&planned.load, &self.part.slice));
+        self.part.is_shared && !has_setup
     }
 
     /// As in k6, these stops interrupt `setup()` and the scenarios of a script, and `teardown()`

@@ -338,6 +338,7 @@ impl Part {
             work_pools: terms.work_pools.iter().map(WorkPool::from).collect(),
             start_wait: terms.start_wait,
             may_move: terms.may_move,
+            is_successor: false,
         };
 
         // `resumes` is set if the part continues the load of a datacenter that was given up.
@@ -466,6 +467,8 @@ impl Part {
     /// Takes over the timer and the progress of a part that was given up.
     fn inherit(&mut self, started: WallTime, workflows: &[InheritedProgress]) {
         self.started = Some(started);
+        self.is_successor = true;
+
         for (inherited, index) in workflows.iter().zip((0..).map(WorkflowIndex)) {
             let Some(workflow) = self.workflows.get_mut(usize::from(index.0)) else { return };
             match inherited {
