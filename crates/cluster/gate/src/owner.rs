@@ -150,6 +150,8 @@ struct PartProgress {
     /// When its end was committed, or new metrics arrived. The wait for the rest runs from then.
     advanced_at: Option<Time>,
     cleanup_search: CleanupSearch,
+    /// What each workflow last waited for, by its position in the plan. Final reports omit that.
+    wait_reasons: BTreeMap<usize, String>,
 }
 
 /// A period in which a part's datacenter has no workers.

@@ -1,13 +1,13 @@
 //! Tells users what a job is waiting for, and that it has fewer workers than its test asks for.
 
-use hyperscale_model::{JobId, PartIndex, WorkflowIndex};
+use hyperscale_model::{EndStatus, JobId, PartIndex, WorkflowIndex};
 use hyperscale_plan::Plan;
 use hyperscale_results::{job_time, pluralize};
 use hyperscale_wire::{
-    Lack, PartReport, PartScheduling, WaitDetails, WorkerRefusal, WorkerShortfall,
+    Lack, PartReport, PartScheduling, WaitDetails, WorkerRefusal, WorkerShortfall, WorkflowState,
 };
 
-use super::{OwnedJob, millis};
+use super::{OwnedJob, PartProgress, millis};
 use crate::Gate;
 use crate::state::Job;
 
@@ -41,11 +41,27 @@ impl Gate {
 }
 
 impl OwnedJob {
-    /// A sentence for each workflow that ran on fewer workers than the test asks for.
+    /// A sentence for each workflow that timed out in the queue, or ran on fewer workers than the
+    /// test asks for.
     pub(super) fn placement_warnings(&self, state: &Job) -> Vec<String> {
         let mut warnings = Vec::new();
         for part in state.current_parts() {
-            let Some(report) = self.report(usize::from(part.0)) else { continue };
+            let Some(progress) = self.parts.get(usize::from(part.0)) else { continue };
+            let Some(report) = &progress.report else { continue };
+
+            for (index, (workflow, planned)) in
+                report.workflows.iter().zip(&self.plan.workflows).enumerate()
+            {
+                if workflow.state == WorkflowState::Ended(EndStatus::TimedOut)
+                    && workflow.started.is_none()
+                    && let Some(reason) = progress.wait_reasons.get(&index)
+                {
+                    let text =
+                        format!("{} never started: it was waiting for {reason}", planned.name);
+                    warnings.push(with_datacenter(text, state, part));
+                }
+            }
+
             for shortfall in &report.scheduling.worker_shortfalls {
                 let text = describe_shortfall(&self.plan, shortfall, "ran");
                 let since = job_time(millis(shortfall.since));
@@ -53,6 +69,21 @@ impl OwnedJob {
             }
         }
         warnings
+    }
+}
+
+impl PartProgress {
+    /// Remembers what the queued workflows of a report are waiting for.
+    pub(super) fn record_wait_reasons(&mut self, report: &PartReport) {
+        for (index, workflow) in report.workflows.iter().enumerate() {
+            if workflow.state == WorkflowState::Placed {
+                self.wait_reasons.remove(&index);
+            } else if workflow.state == WorkflowState::Ready
+                && let Some(reason) = wait_reason(&report.scheduling)
+            {
+                self.wait_reasons.insert(index, reason);
+            }
+        }
     }
 }
 

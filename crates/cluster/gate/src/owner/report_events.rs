@@ -6,7 +6,7 @@
 
 use hyperscale_model::{EndStatus, NodeId, SlowWork};
 use hyperscale_plan::units::show_duration;
-use hyperscale_plan::{Load, Plan, Workflow};
+use hyperscale_plan::{Load, Plan, Slice, Workflow};
 use hyperscale_wire::{
     Extension, Gap, LoadCause, PartReport, PartScheduling, StopReason, WorkflowState,
 };
@@ -24,6 +24,7 @@ pub(super) struct ReportEvent {
 /// The events that follow from the difference between two reports of a part.
 pub(super) fn events_between(
     plan: &Plan,
+    slice: &Slice,
     before: Option<&PartReport>,
     report: &PartReport,
     name_of: impl Fn(NodeId) -> String,
@@ -36,6 +37,11 @@ pub(super) fn events_between(
             wait_reason(&before.scheduling) != wait_reason(&report.scheduling)
         });
     for (index, workflow) in report.workflows.iter().enumerate() {
+        // A part passes through the workflows of which it has no share, such as another's setup.
+        if plan.workflows.get(index).is_some_and(|planned| runs_elsewhere(&planned.load, slice)) {
+            continue;
+        }
+
         let previous = before.and_then(|before| before.workflows.get(index));
         let has_changed = previous.is_none_or(|previous| previous.state != workflow.state);
         if has_changed || (workflow.state == WorkflowState::Ready && has_new_wait_reason) {
@@ -64,6 +70,22 @@ pub(super) fn events_between(
         events.push(ReportEvent { kind: "fewer_workers", text });
     }
     events
+}
+
+/// Whether a workflow has ended between two reports, even one without an event. The workflows of a
+/// returned part do not count, because they run in another datacenter.
+pub(super) fn has_new_end(before: Option<&PartReport>, report: &PartReport) -> bool {
+    report.workflows.iter().enumerate().any(|(index, workflow)| {
+        let WorkflowState::Ended(status) = &workflow.state else { return false };
+        let previous = before.and_then(|before| before.workflows.get(index));
+        *status != StopReason::Returned.end_status()
+            && previous.is_none_or(|previous| previous.state != workflow.state)
+    })
+}
+
+/// Whether a load has VUs, but none of them is in this slice.
+fn runs_elsewhere(load: &Load, slice: &Slice) -> bool {
+    load.vus_max() > 0 && load.cores_max(slice) == 0
 }
 
 /// The event for a workflow that has entered a state, if users care about that state.

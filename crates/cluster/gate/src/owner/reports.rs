@@ -17,9 +17,9 @@ use hyperscale_wire::{
 };
 
 use crate::io::Event;
+use crate::owner::PartProgress;
 use crate::owner::cleanup::report_before_cleanup;
-use crate::owner::report_events::{ReportEvent, events_between};
-use crate::owner::{PartProgress, WORKFLOW_ENDED};
+use crate::owner::report_events::{ReportEvent, events_between, has_new_end};
 use crate::replicas::Change;
 use crate::state::{Entry, PartEnd};
 use crate::{Gate, JobChange, ProposalSubject};
@@ -190,15 +190,17 @@ impl Gate {
             gap.from = owned.end_of_sending(gap);
         }
 
+        let Some(target) = state.target(part) else { return };
         let name_of = |node| self.datacenters.name_of(node);
-        let events = events_between(&owned.plan, previous.as_ref(), &report, name_of);
-        if events.iter().any(|event| event.kind == WORKFLOW_ENDED) {
+        let events =
+            events_between(&owned.plan, &target.slice, previous.as_ref(), &report, name_of);
+        if has_new_end(previous.as_ref(), &report) {
             owned.resend_all(); // Other datacenters may wait for that workflow.
         }
 
         let has_several_parts = state.current_parts().count() > 1 || state.is_cleaning_up();
         for ReportEvent { kind, mut text } in events {
-            if has_several_parts && let Some(target) = state.target(part) {
+            if has_several_parts {
                 text = format!("{}: {text}", target.datacenter);
             }
             owned.add_job_event(elapsed, kind, text);
@@ -348,6 +350,7 @@ impl PartProgress {
         self.needs_offer |= report.needs_offer;
         self.peak_workers = self.peak_workers.max(report.workers);
         self.peak_cores = self.peak_cores.max(report.cores);
+        self.record_wait_reasons(report);
 
         let previous = self.report.replace(report.clone());
         if previous.as_ref().map(|previous| previous.steering_version)
