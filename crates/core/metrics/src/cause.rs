@@ -193,11 +193,15 @@ impl LoadCause {
                 "see its `--deny-target` and `--allow-target`",
             ),
 
-            Self::WorkerLost => (Cluster, "a worker was lost", "see the job's events"),
-            Self::WorkerRestarted => (Cluster, "a worker restarted", "see the worker's log"),
-            Self::WorkerDrained => {
-                (Cluster, "a worker was drained", "keep a core free for the handover")
+            Self::WorkerLost => {
+                (Cluster, "a worker was lost", "`hyperscale watch JOB` shows the job's events")
             }
+            Self::WorkerRestarted => (Cluster, "a worker restarted", "see the worker's log"),
+            Self::WorkerDrained => (
+                Cluster,
+                "a worker was drained",
+                "VUs move once all have finished their iterations and another worker has room",
+            ),
             Self::Moved => (
                 Cluster,
                 "the load moved to other cores",
@@ -226,9 +230,11 @@ impl LoadCause {
                 "a datacenter was left out",
                 "see `hyperscale cluster status`, or allow that with `best_effort`",
             ),
-            Self::MetricsLost => {
-                (Cluster, "metrics did not reach the gate", "see the job's events")
-            }
+            Self::MetricsLost => (
+                Cluster,
+                "metrics did not reach the gate",
+                "`hyperscale watch JOB` shows the job's events",
+            ),
             Self::EarlierRelease => (
                 Cluster,
                 "a node of an earlier release did not report its load",

@@ -90,10 +90,16 @@ fn time_texts(result: &JobResult) -> Vec<String> {
         texts.push(format!("{users} ran for {time}, until the test was stopped"));
     }
 
-    let idle_times =
-        [("waited for cores or prepared", summary.waited_ms), ("was paused", summary.paused_ms)];
-    for (what, ms) in idle_times.into_iter().filter(|(_, ms)| *ms >= IDLE_SHOWN_MS) {
-        texts.push(format!("the job {what} for {}; rates exclude that time", length(ms)));
+    if summary.waited_ms >= IDLE_SHOWN_MS {
+        let time = length(summary.waited_ms);
+        let awaited = if summary.datacenters.len() > 1 { "a datacenter or cores" } else { "cores" };
+        texts.push(format!(
+            "the job spent {time} preparing or waiting for {awaited}; rates exclude that time"
+        ));
+    }
+    if summary.paused_ms >= IDLE_SHOWN_MS {
+        let time = length(summary.paused_ms);
+        texts.push(format!("the job was paused for {time}; rates exclude that time"));
     }
     texts
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use hyperscale_metrics::{LoadCause, Side};
 use hyperscale_model::Outcome;
 use hyperscale_results::{
     AccountView, GapView, GeneratorView, JobResult, PeriodStats, StepSummary, Summary, duration,
@@ -61,15 +62,21 @@ pub(super) fn beside_headline(result: &JobResult, headline: &str) -> Vec<String>
     warnings.iter().map(|warning| plain(warning)).collect()
 }
 
-/// Warnings about the load of a workflow. If the headline has one, only its advice is left to give.
+/// Warnings about the load of a workflow. If the headline has one, its advice is usually enough.
 fn load_texts(account: &AccountView, headline: &str) -> Vec<String> {
     let mut texts = Vec::new();
     for remark in account.remarks().into_iter().filter(|remark| remark.is_warning) {
         let problem = format!("{}: {}", remark.what, remark.why);
         // The headline does not name a test's only workflow.
         let unnamed = problem.replace(&format!("load of {} is", account.workflow), "load is");
+        let is_in_headline = headline.contains(&problem) || headline.contains(&unnamed);
 
-        if !headline.contains(&problem) && !headline.contains(&unnamed) {
+        // Advice about the cluster makes no sense after just the name of a workflow.
+        let needs_cause = account
+            .causes
+            .iter()
+            .any(|missing| missing.side == Side::Cluster && missing.text == remark.why);
+        if !is_in_headline || needs_cause {
             texts.push(remark.to_string());
         } else if !remark.advice.is_empty() {
             texts.push(format!("{}: {}", account.workflow, remark.advice));
@@ -105,7 +112,10 @@ fn gap_text(gap: &GapView) -> String {
     text += &format!(" in {} shard {}, {effect}: {cause}", gap.workflow, gap.shard);
 
     if !gap.worker.is_empty() {
-        text += &format!(" ({})", gap.worker);
+        let is_about_datacenter =
+            matches!(gap.cause, LoadCause::DatacenterLost | LoadCause::BestEffort);
+        let role = if is_about_datacenter { "its worker " } else { "" };
+        text += &format!(" ({role}{})", gap.worker);
     }
     if let Some(unreported_ms) = gap.unreported_ms {
         let time = duration(Duration::from_millis(unreported_ms));
