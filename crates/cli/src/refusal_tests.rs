@@ -131,3 +131,22 @@ fn a_search_refuses_a_test_without_a_single_rate_or_a_threshold() {
         assert_invalid(&[&["capacity", &file, "--max-rate", "9"], flags].concat(), &[reason]);
     }
 }
+
+#[test]
+fn workers_are_refused_without_a_cluster() {
+    assert_invalid(&["run", URL, "--workers", "2"], &["--on"]);
+    assert_invalid(&["capacity", URL, "--max-rate", "9", "--workers", "2"], &["--gate", "--on"]);
+}
+
+#[test]
+fn a_search_needs_a_core_for_each_worker() {
+    let line = format!("capacity {URL} --max-rate 9 --gate {URL} --workers 2 --cores 1");
+    let arguments: Vec<&str> = line.split(' ').collect();
+
+    assert_invalid(&arguments, &["--cores 1 is too few for --workers 2"]);
+}
+
+#[test]
+fn a_user_whose_gate_is_down_is_told_to_check_it() {
+    assert_refused(&["jobs", "--gate", URL], Exit::Refused, &["check that the gate is running"]);
+}

@@ -1,5 +1,6 @@
 //! Capacity searches and suites continue after an outage, and report their results if it lasts.
 
+use hyperscale_test_requires::needs;
 use hyperscale_testkit::{
     Process, Recorder, WITHIN, World, free_addresses, get_json, read_json, until,
 };
@@ -276,4 +277,71 @@ fn local_runs_say_that_they_ignore_the_gate() {
         assert!(ended.stderr.contains(advice), "{ended}");
     }
     assert!(cluster.jobs().is_empty());
+}
+
+/// Asks for two workers on a cluster with one. `$GATE` stands for the gate's address.
+fn assert_waits_for_second_worker(world: &World, line: &str) {
+    let (control, _workers) = world.system(1);
+    let line = format!("{line} --workers 2").replace("$GATE", &control.api);
+
+    let _client =
+        Process::start(world.command().env("HYPERSCALE_GATE", &control.api).args(line.split(' ')));
+
+    until("a job that waits for two workers", WITHIN, || {
+        let jobs = world.run(["jobs", "--gate", &control.api]);
+        jobs.stdout.contains("waiting for 2 workers").then_some(())
+    });
+}
+
+#[test]
+fn k6_run_asks_the_gate_for_its_workers() {
+    let world = World::new();
+    world.write("script.js", "export default function () {}");
+
+    assert_waits_for_second_worker(&world, "k6 run script.js -u 4 -i 8 --gate $GATE");
+}
+
+#[test]
+fn a_search_asks_the_gate_for_its_workers() {
+    let world = World::new();
+    let target = Recorder::start();
+    write_test(&world, &target, "a", "latency.p50 < 20s");
+
+    assert_waits_for_second_worker(&world, "capacity tests/a.yaml --start-rate 40 --max-rate 50");
+}
+
+#[needs("locust")]
+#[test]
+fn locust_asks_the_gate_for_its_workers() {
+    let world = World::new().with_python();
+    let locustfile = "
+from locust import User, constant, task
+
+class Idler(User):
+    wait_time = constant(1)
+
+    @task
+    def rest(self) -> None:
+        pass
+";
+    std::fs::create_dir(world.path("test")).unwrap();
+    world.write("test/locustfile.py", locustfile);
+
+    assert_waits_for_second_worker(
+        &world,
+        "locust --headless -f test/locustfile.py -u 4 -r 4 -t 5",
+    );
+}
+
+#[test]
+fn a_search_announces_its_uploads_once() {
+    let world = World::new();
+    let cluster = Cluster::start(&world);
+    let search = cluster.client(SEARCH);
+    until("the second trial", WITHIN, || (cluster.jobs().len() > 1).then_some(()));
+
+    search.signal(Signal::INT);
+    let ended = search.end(WITHIN);
+
+    assert_eq!(ended.stderr.matches("uploading 1 file").count(), 1, "{ended}");
 }

@@ -286,7 +286,7 @@ fn two_commands_that_add_gates_at_once_both_get_theirs() {
 
     adds.into_iter().for_each(|add| add.end(2 * WITHIN).expect(0));
     cluster.until_active("g0 g1 g2");
-    cluster.expect_output("g0", "cluster drain worker", "has left");
+    cluster.expect_output("g0", "cluster drain worker", "worker has left");
 }
 
 #[test]
