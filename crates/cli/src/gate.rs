@@ -2,6 +2,7 @@
 
 use hyperscale_client::{Api, ApiError, DEFAULT_GATE, SubmitError};
 use hyperscale_model::JobId;
+use hyperscale_plan::RunSettings;
 use hyperscale_provision::kubernetes::forward_to_service;
 use hyperscale_yaml::Compiled;
 
@@ -79,6 +80,24 @@ fn is_loopback(address: &str) -> bool {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let ip = host.trim_matches(['[', ']']).parse::<std::net::IpAddr>();
     host == "localhost" || ip.is_ok_and(|ip| ip.is_loopback())
+}
+
+/// Writes `--workers` into the plan. `cores_flag` is the flag that has set the plan's cores.
+pub(crate) fn request_workers(
+    run: &mut RunSettings,
+    workers: Option<u32>,
+    cores_flag: &str,
+) -> Result<(), Failure> {
+    if let (Some(cores), Some(workers)) = (run.cores, workers)
+        && cores < workers
+    {
+        let message =
+            format!("{cores_flag} {cores} is too few for --workers {workers}: each needs one");
+        return Err(Failure::new(Exit::Invalid, message));
+    }
+
+    run.workers = workers;
+    Ok(())
 }
 
 /// Prints the number and size of the files to upload, and submits the test.

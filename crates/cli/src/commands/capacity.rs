@@ -144,6 +144,7 @@ fn invalid(message: impl Into<String>) -> Failure {
 
 /// Runs a search on the cluster of a gate, on this machine, or on Kubernetes.
 pub(crate) async fn capacity(mut args: Box<CapacityArgs>) -> Result<Exit, Failure> {
+    args.platform.check_workers(&args.gate)?;
     let load = args.take_load_args();
     let mut test = source::load_test(&args.source, &load)?.compiled;
     let outs = args.result_outputs(&test)?;
@@ -151,6 +152,10 @@ pub(crate) async fn capacity(mut args: Box<CapacityArgs>) -> Result<Exit, Failur
     // Only a job on an existing cluster requests cores. Other nodes are started for this search.
     let uses_gate = !args.gate.gate.is_empty() && args.platform.on.is_none();
     test.plan.run.cores = if uses_gate { args.cores.map(|cores| cores.max(1)) } else { None };
+    if uses_gate {
+        gate::request_workers(&mut test.plan.run, args.platform.workers, "--cores")?;
+    }
+
     // With `uses_gate`, the location is `Local`, and is not used.
     let Some(location) = RunLocation::of(&args.platform, args.cores, args.force, &mut test).await?
     else {

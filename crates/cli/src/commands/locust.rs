@@ -85,6 +85,7 @@ pub(crate) async fn locust(words: &[OsString]) -> Result<u8, Failure> {
 
     let args = LocustArgs::try_parse_from(options.hyperscale_flags)
         .map_err(|error| Failure::new(Exit::Invalid, error.to_string()))?;
+    args.platform.check_workers(&args.gate)?;
     Box::pin(compile_and_run(file, &args, options.processes)).await
 }
 
@@ -195,6 +196,8 @@ async fn run(
 
     let Test { mut compiled, locustfile, .. } = test;
     compiled.plan.run.cores = cores;
+    gate::request_workers(&mut compiled.plan.run, args.platform.workers, "--processes")?;
+
     // The workers write raw samples, so the settings of those outputs are sent with the job.
     // `Persistent` means that the workers and their files outlive the test.
     samples::attach_to_test(&outs, &mut compiled, samples::WorkerLifetime::Persistent)?;

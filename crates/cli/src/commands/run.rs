@@ -23,6 +23,7 @@ use crate::system::signals::Signals;
 
 /// Flags of `run`.
 #[derive(Debug, clap::Args)]
+#[command(mut_arg("workers", |workers| workers.requires("on")))]
 #[command(after_help = "Examples:
   hyperscale run http://127.0.0.1:8080 --vus 50 --duration 30s
   hyperscale run http://127.0.0.1:8080 --rate 500/s --duration 1m --out html=report.html

@@ -191,15 +191,7 @@ fn print_notes(args: &SubmitArgs, compiled: &Compiled) {
 /// Writes `--cores` and `--workers` into the plan.
 fn request_resources(args: &SubmitArgs, run: &mut RunSettings) -> Result<(), Failure> {
     run.cores = args.load.cores.map(|cores| cores.max(1));
-    run.workers = args.workers;
-
-    if let (Some(cores), Some(workers)) = (run.cores, run.workers)
-        && cores < workers
-    {
-        let message = format!("--cores {cores} is too few for --workers {workers}: each needs one");
-        return Err(Failure::new(Exit::Invalid, message));
-    }
-    Ok(())
+    gate::request_workers(run, args.workers, "--cores")
 }
 
 /// Rejects or warns of the settings of a k6 script that have no effect on this job.

@@ -9,6 +9,7 @@ use hyperscale_provision::kubernetes::{Context, Cpu, Memory, ParseSettingError, 
 use hyperscale_yaml::Compiled;
 
 use crate::exit::{Exit, Failure};
+use crate::flags::gate::GateArgs;
 use crate::flags::values::{self, ValueError};
 
 const HEADING: &str = "Kubernetes";
@@ -24,10 +25,11 @@ pub(crate) struct PlatformArgs {
     /// Run on workers that are started for this test and removed afterwards; needs kubectl
     #[arg(long, help_heading = HEADING, value_name = "ENGINE", value_parser = ["kubernetes"])]
     pub(crate) on: Option<String>,
-    /// Number of workers in each datacenter [default: 1]
-    #[arg(long, help_heading = HEADING, value_name = "N", requires = "on",
+    /// Number of workers in each datacenter. In commands that use a gate, this flag works as in
+    /// `submit`, and the default does not apply [default: 1]
+    #[arg(long, help_heading = HEADING, value_name = "N",
           value_parser = clap::value_parser!(u32).range(1..=5_000))]
-    workers: Option<u32>,
+    pub(crate) workers: Option<u32>,
     /// Minimum number of workers in each datacenter. The test can run with this many if the other
     /// pods fail to start [default: all]
     #[arg(long, help_heading = HEADING, value_name = "N", requires = "on",
@@ -73,6 +75,15 @@ pub(crate) struct PlatformArgs {
 }
 
 impl PlatformArgs {
+    /// Rejects `--workers` for a local run. The argument parser cannot do that, because it does not
+    /// count a gate from the configuration file as given.
+    pub(crate) const fn check_workers(&self, gate: &GateArgs) -> Result<(), PlatformFlagError> {
+        if self.workers.is_some() && self.on.is_none() && gate.gate.is_empty() {
+            return Err(PlatformFlagError::WorkersWithoutCluster);
+        }
+        Ok(())
+    }
+
     /// The nodes to start for a test. A test that does not choose its datacenters is changed to use
     /// all. `Settings` describes the Kubernetes objects, and `ClusterSpec` says which nodes to wait
     /// for.
@@ -108,7 +119,9 @@ impl PlatformArgs {
 
 /// The flags contradict each other or the test, or a necessary flag is missing.
 #[derive(Debug, thiserror::Error)]
-enum PlatformFlagError {
+pub(crate) enum PlatformFlagError {
+    #[error("--workers needs a cluster; add --gate ADDRESS or --on kubernetes")]
+    WorkersWithoutCluster,
     #[error("--min-workers {min_workers} is more than --workers {workers}")]
     MinWorkersTooHigh { min_workers: u32, workers: u32 },
     #[error(transparent)]

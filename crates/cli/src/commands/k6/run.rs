@@ -49,6 +49,8 @@ pub(super) struct OwnArgs {
 /// Compiles the script and runs it. `settings` has k6's flags; Hyperscale's are read here.
 pub(super) async fn run(matches: &ArgMatches, mut settings: Settings) -> Result<Exit, Failure> {
     let own = OwnArgs::from_arg_matches(matches).map_err(|error| usage(error.to_string()))?;
+    own.platform.check_workers(&own.gate).map_err(|error| usage(error.to_string()))?;
+
     // Local VUs get all of the script's environment. On a cluster, VUs get only the variables that
     // the user or the script names.
     settings.is_local = own.gate.gate.is_empty() && own.platform.on.is_none();
@@ -117,6 +119,7 @@ async fn run_at_gate(
     if own.cores.is_some() {
         say("warning: --cores has no effect with --gate");
     }
+    compiled.plan.run.workers = own.platform.workers;
     samples::attach_to_test(&outs, &mut compiled, samples::WorkerLifetime::Persistent)?;
     files::clear(&outs)?;
 
