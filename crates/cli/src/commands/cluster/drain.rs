@@ -50,11 +50,11 @@ async fn resolve_name(api: &Api, name: &str) -> Result<NodeId, Failure> {
 
 /// Asks a node to leave, and waits until it has left.
 pub(super) async fn drain(args: DrainArgs) -> Result<Exit, Failure> {
-    let DrainArgs { node, within, list } = args;
+    let DrainArgs { node: name, within, list } = args;
     let api = gate::api(&list.gate);
-    let node = match node.parse() {
+    let node = match name.parse() {
         Ok(node) => node,
-        Err(_name) => resolve_name(&api, &node).await?,
+        Err(_not_an_id) => resolve_name(&api, &name).await?,
     };
 
     // The node to drain may be the same gate that serves this command's requests.
@@ -74,15 +74,15 @@ pub(super) async fn drain(args: DrainArgs) -> Result<Exit, Failure> {
         };
 
         if is_accepted && !may_be_present {
-            print(&format!("{node} has left"))?;
+            print(&format!("{name} has left"))?;
             return Ok(Exit::Passed);
         }
         if is_accepted && now >= deadline {
             if let Err(error) = &nodes {
-                let context = format!("cannot confirm that {node} is gone");
+                let context = format!("cannot confirm that {name} is gone");
                 return Err(Failure::caused(Exit::Refused, &context, error));
             }
-            print(&format!("{node} has not left yet"))?;
+            print(&format!("{name} has not left yet"))?;
             return Ok(Exit::Refused);
         }
 
