@@ -53,11 +53,11 @@ pub(crate) fn job_id(job: &str) -> Result<JobId, Failure> {
 /// Converts any error of a request to the gate, and adds a hint if the gate is unreachable.
 pub(crate) fn api_failure(error: &ApiError) -> Failure {
     match error {
-        ApiError::Unreachable { address, source } => {
-            let hint = if is_loopback(address) {
+        ApiError::Unreachable { address, source, is_implied } => {
+            let hint = if *is_implied {
                 "; `hyperscale serve` starts one, and `hyperscale run` needs none"
             } else {
-                "; name another one with --gate"
+                "; check that the gate is running, or name another one with --gate"
             };
             Failure::new(
                 Exit::Refused,
@@ -73,13 +73,6 @@ pub(crate) fn api_failure(error: &ApiError) -> Failure {
             Failure::caused(Exit::Refused, "the request to the gate failed", error)
         }
     }
-}
-
-/// Whether a gate's address is this machine's own.
-fn is_loopback(address: &str) -> bool {
-    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-    let ip = host.trim_matches(['[', ']']).parse::<std::net::IpAddr>();
-    host == "localhost" || ip.is_ok_and(|ip| ip.is_loopback())
 }
 
 /// Writes `--workers` into the plan. `cores_flag` is the flag that has set the plan's cores.

@@ -313,7 +313,11 @@ impl Api {
                 // The `ApiError` names the address already.
                 _ => failure.message.trim_start_matches(&format!("{address}: ")),
             };
-            ApiError::unreachable(address, reason)
+            ApiError::Unreachable {
+                address: address.to_owned(),
+                source: std::io::Error::other(reason),
+                is_implied: address == DEFAULT_GATE && !self.is_chosen_by_user,
+            }
         })
     }
 

@@ -19,7 +19,12 @@ pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(8);
 #[expect(missing_docs, reason = "the messages say it")]
 pub enum ApiError {
     #[error("cannot connect to the gate at {address}")]
-    Unreachable { address: String, source: std::io::Error },
+    Unreachable {
+        address: String,
+        source: std::io::Error,
+        /// The user has named no gate, so there may be no cluster at all.
+        is_implied: bool,
+    },
     #[error("cannot use {} as the certificate authority of the gate: {why}", path.display())]
     Authority { path: PathBuf, why: String },
     #[error("the connection to the gate was lost")]
@@ -36,7 +41,11 @@ pub enum ApiError {
 
 impl ApiError {
     pub(crate) fn unreachable(address: &str, reason: &str) -> Self {
-        Self::Unreachable { address: address.to_owned(), source: std::io::Error::other(reason) }
+        Self::Unreachable {
+            address: address.to_owned(),
+            source: std::io::Error::other(reason),
+            is_implied: false,
+        }
     }
 
     /// Whether the response had `Retry-After`. If so, [`crate::Api::send`] has handled the retries.

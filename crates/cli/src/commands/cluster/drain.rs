@@ -150,6 +150,7 @@ mod tests {
         let unreachable = ApiError::Unreachable {
             address: "127.0.0.1:7780".to_owned(),
             source: std::io::ErrorKind::ConnectionRefused.into(),
+            is_implied: false,
         };
 
         assert!(shows_departure(&unreachable, true));
