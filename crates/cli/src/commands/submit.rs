@@ -147,6 +147,7 @@ impl SuiteLocation for PermanentCluster<'_> {
 
         let Test { compiled, script, locustfile } = test;
         print_notes(self.args, &compiled);
+        gate::announce_uploads(&compiled)?;
         let job = self.series.submit(compiled, suite::interrupt_before_start(signals)).await?;
         say(&job.to_string());
 

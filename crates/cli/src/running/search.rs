@@ -23,6 +23,7 @@ use self::trial::{CancelReason, fetch_result, watch_trial};
 use crate::console::print::say;
 use crate::exit::Failure;
 use crate::flags::load::LoadArgs;
+use crate::gate;
 use crate::input::source;
 use crate::locust::Attendant;
 use crate::outputs::files;
@@ -64,6 +65,11 @@ impl Searcher {
         mut nodes: TrialNodes<'_>,
         findings: &mut SearchFindings,
     ) -> Result<SearchEnd, Failure> {
+        // All trials have the same files.
+        if matches!(nodes, TrialNodes::Cluster(_)) {
+            gate::announce_uploads(&self.test)?;
+        }
+
         let mut search = self.search.clone();
         let mut order = self.order;
         let began = Instant::now();

@@ -47,7 +47,6 @@ impl JobSeries {
         test: Compiled,
         stop: impl Future<Output = Failure>,
     ) -> Result<JobId, Failure> {
-        gate::announce_uploads(&test)?;
         let mut submission =
             Resubmission::new(&self.api, test.plan, test.blobs, test.secrets, self.wait_max())
                 .map_err(|error| gate::not_submitted(&error))?;
