@@ -148,8 +148,10 @@ impl OwnedJob {
         name_of: &impl Fn(NodeId) -> String,
     ) -> Vec<GapView> {
         let mut gaps = reported.to_vec();
+        let estimates = self.gaps(evidence.job);
         for gap in &mut gaps {
             gap.to = self.late_resumption(gap, reported).unwrap_or(gap.to);
+            gap.from = self.start_of_drain(gap, &estimates).unwrap_or(gap.from);
         }
         self.add_lost_datacenters(evidence, &mut gaps);
 
@@ -207,6 +209,28 @@ impl OwnedJob {
         let duration = self.plan.workflow(gap.shard.workflow)?.load.duration();
         let load_end = report.pauses.job_time(started, duration);
         Some(load_end.map_or(next.from, |end| end.min(next.from)))
+    }
+
+    /// The mean time at which the looping VUs of a drained worker stopped. They stop one by one,
+    /// but the leader's gap in `estimates` begins only when the slowest has finished its iteration.
+    fn start_of_drain(&self, gap: &Gap, estimates: &[Gap]) -> Option<Duration> {
+        let attempt = preceding_attempt(gap).filter(|_| gap.cause == LoadCause::WorkerDrained)?;
+        let estimate = estimates.iter().find(|other| preceding_attempt(other) == Some(attempt))?;
+        let report = self.report(usize::from(gap.shard.part.0))?;
+        let standstill = report.pauses.load_time(estimate.from, estimate.to);
+        if standstill.is_zero() || estimate.vu_seconds <= 0.0 {
+            return None;
+        }
+
+        // Too few VUs would extend the gap into a time of full load, so a ramp uses its peak.
+        let mut vus = estimate.vu_seconds / standstill.as_secs_f64();
+        let load = &self.plan.workflow(gap.shard.workflow)?.load;
+        if !matches!(load, Load::ConstantVus { .. }) {
+            vus = vus.max(f64::from(load.vus_max()));
+        }
+
+        let length = Duration::try_from_secs_f64(gap.vu_seconds / vus).ok()?;
+        Some(gap.to.saturating_sub(length).min(gap.from))
     }
 
     /// The pauses of a part. A lost datacenter has missed later ones, so it gets those of the job.

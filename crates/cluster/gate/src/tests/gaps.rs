@@ -82,6 +82,19 @@ fn periods(gaps: &[GapView]) -> Vec<(&str, Range<u64>)> {
 }
 
 #[test]
+fn the_gap_of_a_drain_includes_the_wait_for_the_slowest_vu() {
+    let (mut rig, part) = start(4);
+    let drained = attempt(part, 0, 1);
+    report_load(&mut rig, drained, 4, 0..5);
+    let mut gap = Gap { cause: LoadCause::WorkerDrained, vu_seconds: 4.0, ..loss(drained, 7..8) };
+    gap.range = gap.range.map(|range| GapRange { begins_at: 0, until: 32 * MICROS, ..range });
+
+    let gaps = finish(&mut rig, part, vec![gap]);
+
+    assert_eq!((gaps[0].from_ms, gaps[0].to_ms, gaps[0].vu_seconds), (5_000, 8_000, 12.0));
+}
+
+#[test]
 fn the_gap_of_a_cut_off_worker_begins_when_it_stopped_even_after_a_restart_of_the_gate() {
     let (mut rig, part) = start(1);
     let lost = attempt(part, 0, 1);
