@@ -1,10 +1,10 @@
 //! Invariants of jobs that share the cores of a datacenter. A *quirk* is unusual behavior that the
 //! simulator gives to an attempt, such as a stall or a slow preparation.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use hyperscale_manager::state::{Attempt, Part};
+use hyperscale_manager::state::{Attempt, Part, State};
 use hyperscale_model::{AttemptId, NodeId, OverloadState, PartId, SlowWork, Time};
 use hyperscale_plan::Load;
 
@@ -30,12 +30,19 @@ pub(crate) struct SharingChecker {
     waiting: BTreeMap<PartId, Time>,
     /// Number of time extensions already checked.
     grants: BTreeMap<PartId, usize>,
+    /// The allocations that were seen on a draining worker.
+    draining: BTreeSet<AttemptId>,
 }
 
 impl SharingChecker {
     /// Checks the core limits of the client and of each job, and then the rules below.
     pub(crate) fn check(&mut self, context: &CheckContext<'_>) -> CheckResult {
-        let held = cores_held(context.state.open_attempts());
+        self.record_drains(context);
+        let replaced: BTreeSet<AttemptId> =
+            self.draining.iter().copied().filter(|id| is_replaced(context.state, *id)).collect();
+        let counts = |(_, attempt): &(AttemptId, &Attempt)| !replaced.contains(&attempt.allocation);
+
+        let held = cores_held(context.state.open_attempts().filter(counts));
         if let Some(max) = context.sharing.cores_max.filter(|max| held > *max) {
             return Err(violation!(
                 CoreLimits,
@@ -44,7 +51,7 @@ impl SharingChecker {
         }
 
         for (&id, part) in &context.state.parts {
-            let held = cores_held(context.state.open_attempts_of(id));
+            let held = cores_held(context.state.open_attempts_of(id).filter(counts));
             if let Some(max) =
                 (context.plans)(id.job).and_then(|plan| plan.run.cores).filter(|max| held > *max)
             {
@@ -55,6 +62,16 @@ impl SharingChecker {
 
         self.check_paused(context)?;
         self.check_workers(context)
+    }
+
+    fn record_drains(&mut self, context: &CheckContext<'_>) {
+        for host in &context.workers {
+            if host.worker().is_some_and(|worker| worker.is_draining()) {
+                let attempts = context.state.open_attempts().map(|(_, attempt)| attempt);
+                let own = attempts.filter(|attempt| attempt.worker == host.id);
+                self.draining.extend(own.map(|attempt| attempt.allocation));
+            }
+        }
     }
 
     /// Checks each new extension of a part's deadline. A workflow gets no time for starting its VUs
@@ -199,6 +216,25 @@ impl CheckContext<'_> {
             .filter_map(|host| host.worker())
             .any(|worker| worker.free_cores() > 0 && !worker.is_draining())
     }
+}
+
+/// Whether only one part uses an allocation, and has begun to continue that load on other cores.
+///
+/// In a drain, attempts that share cores hand over one by one, as their iterations end. The first
+/// needs the new cores while the others are still on the old ones, or its load would pause.
+fn is_replaced(state: &State, allocation: AttemptId) -> bool {
+    let mut holders = state.open_attempts().filter(|(_, open)| open.allocation == allocation);
+    let Some((first, _)) = holders.next() else { return false };
+    if holders.any(|(other, _)| other.shard.part_id() != first.shard.part_id()) {
+        return false;
+    }
+
+    let part = state.parts.get(&first.shard.part_id());
+    let workflows = part.into_iter().flat_map(|part| &part.workflows);
+    workflows.flat_map(|workflow| &workflow.shards).any(|shard| {
+        let allocations = shard.attempts.iter().map(|attempt| attempt.allocation);
+        allocations.skip_while(|used| *used != allocation).any(|later| later != allocation)
+    })
 }
 
 /// The cores of these attempts, without those that hand over.
