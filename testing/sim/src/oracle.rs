@@ -170,6 +170,8 @@ struct JobTruth {
     iterations: BTreeSet<(Option<PartIndex>, WorkflowIndex, u64)>,
     /// The datacenters in which, at some time, no capable worker had a core for the job.
     lacked_room_in: BTreeSet<String>,
+    /// The datacenters in which, at some time, all workers were down or leaving.
+    lacked_workers_in: BTreeSet<usize>,
 }
 
 /// Records what really happens in a world, and checks the roles against that record.

@@ -45,6 +45,22 @@ fn jobs_continue_on_the_surviving_workers() {
     assert_no_violation(0..12, &options);
 }
 
+/// Replays one seed of the failover world.
+fn assert_failover_holds(seed: u64) {
+    let options = Options { kind: Kind::Failover, faults: true, ..Options::default() };
+    assert_no_violation(seed..seed + 1, &options);
+}
+
+#[test]
+fn workflows_on_the_only_core_of_a_job_leave_a_draining_worker_one_by_one() {
+    assert_failover_holds(90);
+}
+
+#[test]
+fn a_teardown_moves_long_after_the_last_worker_has_died() {
+    assert_failover_holds(269);
+}
+
 #[test]
 fn faults_turn_no_clear_failure_into_a_pass() {
     let options = Options { kind: Kind::Twins, faults: true, ..Options::default() };

@@ -25,6 +25,9 @@ impl Oracle {
                 if !has_room {
                     truth.lacked_room_in.insert(datacenter_name(dc_index));
                 }
+                if world.workers_at(Some(dc_index)).all(|host| host.is_leaving) {
+                    truth.lacked_workers_in.insert(dc_index);
+                }
             }
         }
     }

@@ -8,9 +8,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use hyperscale_gate::read_entry;
-use hyperscale_gate::state::{Job, JobEnd};
+use hyperscale_gate::state::{Job, JobEnd, Loss};
 use hyperscale_manager::state::index_of;
-use hyperscale_model::{Fence, JobId, NodeId, PartId, Role, Time, WorkflowIndex};
+use hyperscale_model::{Fence, JobId, NodeId, PartId, PartIndex, Role, Time, WorkflowIndex};
 use hyperscale_plan::{Load, Plan, Split};
 use hyperscale_results::JobResult;
 use hyperscale_wire::decode_value;
@@ -88,9 +88,13 @@ impl Oracle {
 
         // The loss of a ledger is a valid cause at any later time.
         // A part is missing if the gates ended it without a final report from its datacenter.
-        let is_missing = job.parts.iter().any(|(target, end)| {
-            end.as_ref().is_some_and(|end| end.is_missing)
-                && !self.lost_ledgers.was_ever_lost(&target.datacenter)
+        let is_missing = job.parts.iter().zip(0..).any(|((target, end), index)| {
+            let Some(end) = end else { return false };
+            let part = PartId { job: id, part: PartIndex(index) };
+            let moves_cleanup = end.loss == Some(Loss::NoWorkers)
+                && is_cleanup_stranded(&self.committed, part, truth);
+
+            end.is_missing && !moves_cleanup && !self.lost_ledgers.was_ever_lost(&target.datacenter)
         });
         let has_enough = truth
             .plan
@@ -266,4 +270,16 @@ fn is_best_effort_met(committed: &[CommittedFacts], id: JobId, job: &Job, plan: 
     });
 
     ended.max(past_load.count()) >= usize::from(terms.min_datacenters)
+}
+
+/// Whether a part's datacenter has lost all workers, and only workflows that run once are left.
+fn is_cleanup_stranded(committed: &[CommittedFacts], part: PartId, truth: &JobTruth) -> bool {
+    let Some(plan) = &truth.plan else { return false };
+
+    truth.lacked_workers_in.iter().any(|&dc_index| {
+        plan.workflows.iter().zip((0..).map(WorkflowIndex)).all(|(workflow, index)| {
+            matches!(workflow.load, Load::Once { .. })
+                || committed[dc_index].has_workflow_ended(part, index)
+        })
+    })
 }
