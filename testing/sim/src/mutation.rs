@@ -164,6 +164,8 @@ mutations! {
     DrainAtOnce = "drain-at-once",
     /// A teardown ends without running.
     SkipTeardown = "skip-teardown",
+    /// A teardown that moves to another datacenter does not get the setup's data.
+    ForgetSetupData = "forget-setup-data",
     /// Load is not stopped while no gate is reachable.
     RunWithoutGates = "run-without-gates",
     /// Gaps name a neighbor of the worker that stopped.
@@ -248,6 +250,7 @@ impl Mutation {
             | Self::IgnoreCapabilities
             | Self::DrainAtOnce
             | Self::SkipTeardown
+            | Self::ForgetSetupData
             | Self::RunWithoutGates
             | Self::BlameNeighbor
             | Self::ShortenGaps

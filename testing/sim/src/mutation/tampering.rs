@@ -16,8 +16,8 @@ use hyperscale_plan::Supply;
 use hyperscale_results::{JobResult, max_missing, verdict};
 use hyperscale_wire::{
     Assignment, AttemptPhase, BetweenPeers, DatacenterStatus, GateToGate, GateToManager,
-    ManagerToGate, ManagerToWorker, Message, PartResult, RefusePart, StopReason, WorkerReport,
-    WorkerToManager,
+    InheritedProgress, ManagerToGate, ManagerToWorker, Message, PartResult, RefusePart, StopReason,
+    WorkerReport, WorkerToManager,
 };
 
 use super::Mutation;
@@ -115,6 +115,14 @@ impl Tampering {
             (Mutation::IgnoreAllowance, GateToManager::OfferPart(offer)) => {
                 // The tenant is the client that submitted the job; its cores now have no limit.
                 offer.tenant.cores_max = None;
+            }
+            (Mutation::ForgetSetupData, GateToManager::OfferPart(offer)) => {
+                for progress in offer.resumes.iter_mut().flat_map(|resumed| &mut resumed.workflows)
+                {
+                    if let InheritedProgress::Ended { published, .. } = progress {
+                        published.clear();
+                    }
+                }
             }
             (Mutation::KeepStocks, GateToManager::SupplyPart { orders, .. }) => {
                 // The datacenter never passes spare rows or iterations on to another one.
