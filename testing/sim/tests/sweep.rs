@@ -62,6 +62,11 @@ fn a_teardown_moves_long_after_the_last_worker_has_died() {
 }
 
 #[test]
+fn the_gap_of_an_attempt_that_hands_over_while_its_ledger_is_lost_begins_at_its_end() {
+    assert_failover_holds(10_093);
+}
+
+#[test]
 fn faults_turn_no_clear_failure_into_a_pass() {
     let options = Options { kind: Kind::Twins, faults: true, ..Options::default() };
     let clear = AtomicUsize::new(0);

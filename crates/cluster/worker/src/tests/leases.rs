@@ -143,6 +143,29 @@ fn a_frozen_worker_was_last_active_before_it_froze() {
 }
 
 #[test]
+fn an_attempt_that_ended_with_uncounted_metrics_was_active_until_then_unless_it_hung() {
+    let hung = AttemptEnd::CoreLost { message: "no heartbeat".to_owned() };
+    for (end, expected) in [(AttemptEnd::Stopped, vec![4_000]), (hung, Vec::new())] {
+        let mut bench = Bench::new();
+        let attempt = bench.run(2);
+        bench.at(4_000);
+        bench.window(attempt, 3);
+        let published = BTreeMap::new();
+        bench.input(Input::Engine(EngineEvent::Ended {
+            attempt,
+            end,
+            published,
+            draws_made: None,
+        }));
+        bench.at(8_000);
+
+        bench.worker.forget(attempt);
+
+        assert_eq!(last_active(&bench.at(9_000)), expected);
+    }
+}
+
+#[test]
 fn the_end_of_a_forgotten_attempt_is_repeated_for_a_limited_time() {
     let mut bench = Bench::new();
     let attempt = bench.run(2);
