@@ -37,6 +37,10 @@ impl Activity {
         Self { active_at: Time::ZERO, notices: BTreeMap::new() }
     }
 
+    pub(crate) const fn active_at(&self) -> Time {
+        self.active_at
+    }
+
     /// Notes that the process is awake. Call this before an input can extend the lease.
     pub(crate) fn advance(&mut self, now: Time, lease_until: Time) {
         if now.since(lease_until) <= WAKE_DELAY_MAX {
@@ -50,7 +54,14 @@ impl Worker {
     pub(super) fn note_last_activity(&mut self, id: AttemptId) {
         let Activity { active_at, notices } = &mut self.activity;
         let Some(attempt) = self.attempts.get(&id) else { return };
-        let Some(job_time) = attempt.job_time(*active_at) else { return };
+
+        // After the end, a notice adds something only if metrics are still unacknowledged.
+        let active_until = if attempt.is_running() {
+            Some(*active_at)
+        } else {
+            attempt.active_until.filter(|_| !attempt.outbox.is_empty())
+        };
+        let Some(job_time) = active_until.and_then(|at| attempt.job_time(at)) else { return };
 
         notices.insert(id, Notice { job_time, sends_left: SENDS_PER_NOTICE });
         if notices.len() > NOTICES_MAX {

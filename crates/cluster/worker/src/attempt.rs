@@ -45,6 +45,8 @@ pub(crate) struct Attempt {
     /// Whether it was stopped because memory is nearly used up.
     pub(crate) was_killed_for_memory: bool,
     pub(crate) start: Option<Start>,
+    /// The last time at which it could send load, once it has ended without a hang.
+    pub(crate) active_until: Option<Time>,
     pub(crate) draws: Draws,
     /// Whether its load is an arrival rate, which starts iterations on a schedule.
     pub(crate) has_arrivals: bool,
@@ -109,6 +111,7 @@ impl Attempt {
             vus: 0,
             was_killed_for_memory: false,
             start: None,
+            active_until: None,
             draws,
             has_arrivals: false,
             load_started: Duration::ZERO,

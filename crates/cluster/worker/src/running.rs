@@ -212,9 +212,7 @@ impl Worker {
 
     /// Discards an attempt that the leader has closed. Its remaining metrics do not count.
     pub(super) fn forget(&mut self, id: AttemptId) {
-        if self.attempts.get(&id).is_some_and(Attempt::runs_normally) {
-            self.note_last_activity(id);
-        }
+        self.note_last_activity(id);
 
         let Some(attempt) = self.attempts.remove(&id) else { return };
         self.remember_finished(id);
@@ -266,6 +264,11 @@ impl Worker {
             return self.drop_standby(id); // The ledger has no attempt that could end.
         }
         let Some(attempt) = self.attempts.get_mut(&id) else { return };
+
+        // An attempt that hung has stopped sending at some unknown time before its end.
+        if !matches!(end, AttemptEnd::CoreLost { .. } | AttemptEnd::Stalled) {
+            attempt.active_until = Some(self.activity.active_at());
+        }
 
         let end = end_with_cause(attempt, end);
         let (end, published) = match check_published(&Context::default(), &published) {
