@@ -67,6 +67,11 @@ fn the_gap_of_an_attempt_that_hands_over_while_its_ledger_is_lost_begins_at_its_
 }
 
 #[test]
+fn a_cancel_ends_in_time_if_no_datacenter_can_run_the_teardown() {
+    assert_failover_holds(10_113);
+}
+
+#[test]
 fn faults_turn_no_clear_failure_into_a_pass() {
     let options = Options { kind: Kind::Twins, faults: true, ..Options::default() };
     let clear = AtomicUsize::new(0);
