@@ -23,6 +23,10 @@ use crate::{Gate, JobChange, ProposalSubject};
 /// then, and the workers of a datacenter with new managers have registered again.
 const DATACENTER_WAIT: Duration = Duration::from_secs(15);
 
+/// Replaces [`DATACENTER_WAIT`] once a cancel has used up its 60 s for silent datacenters, so that
+/// the job ends within 65 s.
+const DATACENTER_WAIT_AFTER_CANCEL: Duration = Duration::from_secs(3);
+
 /// Time for which cleanup waits in a datacenter that has no workers, or does not accept its part.
 /// It is long enough for a restart of the workers or an election.
 pub(super) const CLEANUP_WAIT: Duration = Duration::from_secs(30);
@@ -52,9 +56,10 @@ impl Gate {
     /// Proposes a cleanup part for what one part has left undone. Returns false if there is nothing
     /// to wait for.
     fn seek_cleanup(&mut self, now: Time, part: PartId) -> bool {
+        let wait = self.datacenter_wait(now, part.job);
         let Some(progress) = self.part_progress_mut(part) else { return false };
         let since = *progress.cleanup_search.since.get_or_insert(now);
-        let may_wait = now < since + DATACENTER_WAIT;
+        let may_wait = now < since + wait;
 
         let entry = if let Some(entry) = &progress.cleanup_search.proposed {
             entry.clone()
@@ -76,6 +81,14 @@ impl Gate {
             progress.cleanup_search.proposed = Some(entry);
         }
         true
+    }
+
+    fn datacenter_wait(&self, now: Time, job: JobId) -> Duration {
+        let cancelled = self.state.jobs.get(&job).filter(|job| job.cancel.is_some());
+        let stopped_at = cancelled.and_then(|job| job.stopped_at);
+        let is_overdue = stopped_at.is_some_and(|at| self.since(now, at) >= self.config.stop_wait);
+
+        if is_overdue { DATACENTER_WAIT_AFTER_CANCEL } else { DATACENTER_WAIT }
     }
 
     /// The facts about what a part leaves undone; `None` if no other part could take that over.
