@@ -72,6 +72,11 @@ fn a_cancel_ends_in_time_if_no_datacenter_can_run_the_teardown() {
 }
 
 #[test]
+fn the_gap_of_a_ledger_that_is_lost_before_any_metrics_begins_when_the_lease_ends() {
+    assert_failover_holds(10_239);
+}
+
+#[test]
 fn faults_turn_no_clear_failure_into_a_pass() {
     let options = Options { kind: Kind::Twins, faults: true, ..Options::default() };
     let clear = AtomicUsize::new(0);
