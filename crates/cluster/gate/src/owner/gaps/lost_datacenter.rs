@@ -172,7 +172,8 @@ impl OwnedJob {
                 // The load of an attempt that was moved continues in new shards.
                 let was_split = gap.cause == LoadCause::Moved && attempt.number.0 > 0;
                 let weight = gap.range.map_or(1, |range| range.until.max(1));
-                let shard = SilentShard { attempt, worker: None, since: gap.to, weight };
+                let latest = self.last_known_attempt(attempt);
+                let shard = SilentShard { attempt: latest, worker: None, since: gap.to, weight };
                 after_attempts.insert(attempt, (!was_split).then_some(shard));
             }
         }
@@ -180,7 +181,7 @@ impl OwnedJob {
         if after_attempts.is_empty() {
             let Some(since) = first_due_time(evidence, lost) else { return Vec::new() };
             return vec![SilentShard {
-                attempt: lost.attempt_zero(),
+                attempt: self.last_known_attempt(lost.attempt_zero()),
                 worker: None,
                 since,
                 weight: 1,
@@ -192,6 +193,13 @@ impl OwnedJob {
             latest.insert(attempt.shard, shard);
         }
         latest.into_values().flatten().collect()
+    }
+
+    /// The attempt after `closed` if its worker has said until when it ran, and otherwise `closed`.
+    /// An attempt that starts just before the loss sends load for a whole lease, without metrics.
+    fn last_known_attempt(&self, closed: AttemptId) -> AttemptId {
+        let next = AttemptId { number: AttemptNumber(closed.number.0.saturating_add(1)), ..closed };
+        if self.statistics.last_active(next).is_some() { next } else { closed }
     }
 
     /// Finds the end of an outage, and removes the gaps with which the next datacenter begins,
