@@ -77,6 +77,11 @@ fn the_gap_of_a_ledger_that_is_lost_before_any_metrics_begins_when_the_lease_end
 }
 
 #[test]
+fn a_capable_datacenter_cleans_up_after_a_load_that_another_could_not_run() {
+    assert_failover_holds(10_306);
+}
+
+#[test]
 fn faults_turn_no_clear_failure_into_a_pass() {
     let options = Options { kind: Kind::Twins, faults: true, ..Options::default() };
     let clear = AtomicUsize::new(0);

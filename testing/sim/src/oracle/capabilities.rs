@@ -5,6 +5,7 @@ use std::time::Duration;
 use hyperscale_manager::state::State;
 use hyperscale_model::{AttemptId, EndStatus, FailureCause, NodeId, Time};
 use hyperscale_plan::Plan;
+use hyperscale_wire::InheritedProgress;
 
 use super::{Oracle, WorldView};
 use crate::host::{Host, Hosts};
@@ -72,9 +73,15 @@ impl Oracle {
         }
 
         for (&id, part) in &state.parts {
-            for (status, _) in part.workflows.iter().filter_map(|workflow| workflow.ended.as_ref())
-            {
+            // A cleanup part inherits the ends of the other workflows, which were checked where
+            // they ran.
+            let cleanup = self.gates.jobs.get(&id.job).and_then(|job| job.cleanup(id.part));
+            let inherited = cleanup.map_or(&[][..], |cleanup| &cleanup.workflows);
+
+            for (index, workflow) in part.workflows.iter().enumerate() {
+                let Some((status, _)) = &workflow.ended else { continue };
                 if let EndStatus::Failed { cause: FailureCause::Placement { reasons } } = status
+                    && !matches!(inherited.get(index), Some(InheritedProgress::Ended { .. }))
                     && self.unplaced_parts.insert(id)
                     && let Some(plan) = self.plan_of(id.job)
                     && let Some(worker) = self.known_capable_worker(now, hosts, dc_index, plan)
