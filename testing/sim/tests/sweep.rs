@@ -45,6 +45,42 @@ fn jobs_continue_on_the_surviving_workers() {
     assert_no_violation(0..12, &options);
 }
 
+/// Replays one seed of the failover world.
+fn assert_failover_holds(seed: u64) {
+    let options = Options { kind: Kind::Failover, faults: true, ..Options::default() };
+    assert_no_violation(seed..seed + 1, &options);
+}
+
+#[test]
+fn workflows_on_the_only_core_of_a_job_leave_a_draining_worker_one_by_one() {
+    assert_failover_holds(90);
+}
+
+#[test]
+fn a_teardown_moves_long_after_the_last_worker_has_died() {
+    assert_failover_holds(269);
+}
+
+#[test]
+fn the_gap_of_an_attempt_that_hands_over_while_its_ledger_is_lost_begins_at_its_end() {
+    assert_failover_holds(10_093);
+}
+
+#[test]
+fn a_cancel_ends_in_time_if_no_datacenter_can_run_the_teardown() {
+    assert_failover_holds(10_113);
+}
+
+#[test]
+fn the_gap_of_a_ledger_that_is_lost_before_any_metrics_begins_when_the_lease_ends() {
+    assert_failover_holds(10_239);
+}
+
+#[test]
+fn a_capable_datacenter_cleans_up_after_a_load_that_another_could_not_run() {
+    assert_failover_holds(10_306);
+}
+
 #[test]
 fn faults_turn_no_clear_failure_into_a_pass() {
     let options = Options { kind: Kind::Twins, faults: true, ..Options::default() };
