@@ -144,7 +144,7 @@ fn invalid(message: impl Into<String>) -> Failure {
 
 /// Runs a search on the cluster of a gate, on this machine, or on Kubernetes.
 pub(crate) async fn capacity(mut args: Box<CapacityArgs>) -> Result<Exit, Failure> {
-    args.platform.check_workers(&args.gate)?;
+    args.platform.check_location(&args.gate)?;
     let load = args.take_load_args();
     let mut test = source::load_test(&args.source, &load)?.compiled;
     let outs = args.result_outputs(&test)?;

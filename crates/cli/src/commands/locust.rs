@@ -85,7 +85,7 @@ pub(crate) async fn locust(words: &[OsString]) -> Result<u8, Failure> {
 
     let args = LocustArgs::try_parse_from(options.hyperscale_flags)
         .map_err(|error| Failure::new(Exit::Invalid, error.to_string()))?;
-    args.platform.check_workers(&args.gate)?;
+    args.platform.check_location(&args.gate)?;
     Box::pin(compile_and_run(file, &args, options.processes)).await
 }
 

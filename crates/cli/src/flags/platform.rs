@@ -75,11 +75,14 @@ pub(crate) struct PlatformArgs {
 }
 
 impl PlatformArgs {
-    /// Rejects `--workers` for a local run. The argument parser cannot do that, because it does not
-    /// count a gate from the configuration file as given.
-    pub(crate) const fn check_workers(&self, gate: &GateArgs) -> Result<(), PlatformFlagError> {
+    /// Rejects flags that cannot work where the test runs. The argument parser cannot do that: it
+    /// does not see a gate in the configuration file, and waives `requires = "on"` beside `--gate`.
+    pub(crate) const fn check_location(&self, gate: &GateArgs) -> Result<(), PlatformFlagError> {
         if self.workers.is_some() && self.on.is_none() && gate.gate.is_empty() {
             return Err(PlatformFlagError::WorkersWithoutCluster);
+        }
+        if self.dry_run && self.on.is_none() {
+            return Err(PlatformFlagError::DryRunWithoutKubernetes);
         }
         Ok(())
     }
@@ -122,6 +125,8 @@ impl PlatformArgs {
 pub(crate) enum PlatformFlagError {
     #[error("--workers needs a cluster; add --gate ADDRESS or --on kubernetes")]
     WorkersWithoutCluster,
+    #[error("--dry-run needs --on kubernetes; to preview the load, use `hyperscale plan`")]
+    DryRunWithoutKubernetes,
     #[error("--min-workers {min_workers} is more than --workers {workers}")]
     MinWorkersTooHigh { min_workers: u32, workers: u32 },
     #[error(transparent)]

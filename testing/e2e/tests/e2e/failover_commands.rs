@@ -279,6 +279,19 @@ fn local_runs_say_that_they_ignore_the_gate() {
     assert!(cluster.jobs().is_empty());
 }
 
+#[test]
+fn a_dry_run_of_k6_is_not_submitted_to_the_gate() {
+    let world = World::new();
+    let cluster = Cluster::start(&world);
+    world.write("script.js", "export default function () {}");
+
+    let line = format!("k6 run script.js --gate {} --dry-run", cluster.api);
+    let ended = cluster.client(&line).end(WITHIN);
+
+    assert!(ended.stderr.contains("--dry-run needs --on kubernetes"), "{ended}");
+    assert!(cluster.jobs().is_empty());
+}
+
 /// Asks for two workers on a cluster with one. `$GATE` stands for the gate's address.
 fn assert_waits_for_second_worker(world: &World, line: &str) {
     let (control, _workers) = world.system(1);

@@ -49,7 +49,7 @@ pub(super) struct OwnArgs {
 /// Compiles the script and runs it. `settings` has k6's flags; Hyperscale's are read here.
 pub(super) async fn run(matches: &ArgMatches, mut settings: Settings) -> Result<Exit, Failure> {
     let own = OwnArgs::from_arg_matches(matches).map_err(|error| usage(error.to_string()))?;
-    own.platform.check_workers(&own.gate).map_err(|error| usage(error.to_string()))?;
+    own.platform.check_location(&own.gate).map_err(|error| usage(error.to_string()))?;
 
     // Local VUs get all of the script's environment. On a cluster, VUs get only the variables that
     // the user or the script names.
