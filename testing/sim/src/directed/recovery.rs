@@ -162,14 +162,12 @@ fn the_teardown_of_a_lost_datacenter_runs_elsewhere_even_after_the_deadline() {
         teardown.after.any_end = true;
         job.plan.workflows.push(teardown);
         job.plan.run.deadline = seconds(deadline);
-        // The teardown belongs to the first datacenter, which is the one to be lost.
-        let names = (0..2).map(crate::scenario::datacenter_name);
-        job.plan.run.datacenters = Datacenters::Named(names.collect());
         let datacenters = vec![datacenter(3, &[2]), datacenter(3, &[2])];
         let mut world = world(scenario(1, datacenters, vec![job]), 22, None);
         world.run_until(at(20));
 
-        world.lose_ledger(0, false, seconds(100));
+        // With this seed, dc1 ranks first, and so has the teardown.
+        world.lose_ledger(1, false, seconds(100));
         world.run_until(at(120));
         world.finish();
 
