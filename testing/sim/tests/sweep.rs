@@ -82,6 +82,11 @@ fn a_capable_datacenter_cleans_up_after_a_load_that_another_could_not_run() {
 }
 
 #[test]
+fn the_gaps_of_a_shard_that_splits_after_its_loss_name_the_lost_worker() {
+    assert_failover_holds(10_484);
+}
+
+#[test]
 fn faults_turn_no_clear_failure_into_a_pass() {
     let options = Options { kind: Kind::Twins, faults: true, ..Options::default() };
     let clear = AtomicUsize::new(0);

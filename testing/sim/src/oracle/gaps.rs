@@ -96,6 +96,17 @@ impl GapCheck<'_> {
             return Ok(());
         }
 
+        // If a lost shard is split, the new shards continue its gap, whose worker is checked too.
+        let is_continued = |earlier: &&GapView| {
+            earlier.datacenter == gap.datacenter
+                && earlier.shard < gap.shard
+                && earlier.worker == gap.worker
+                && earlier.to_ms == gap.from_ms
+        };
+        if gap.cause == LoadCause::Moved && self.gaps.iter().any(is_continued) {
+            return Ok(());
+        }
+
         let from = period_of(gap).start;
         let mut of_worker = (self.oracle.committed.iter())
             .flat_map(|facts| facts.assignments())
