@@ -59,7 +59,7 @@ use hyperscale_model::{
 use hyperscale_plan::{Context, DataIndex, Plan, Slice, Steering};
 use hyperscale_results::JobResult;
 
-use self::activity::RunSpan;
+use self::activity::{RunSpan, UnsupervisedLoad};
 use self::committed::CommittedFacts;
 use self::deadlines::DeadlineChecker;
 use self::departed::DepartedNodes;
@@ -156,6 +156,8 @@ struct JobTruth {
     started: Option<Time>,
     /// The time at which the cancellation was committed.
     cancelled_at: Option<Time>,
+    /// The time at which each cleanup part was committed.
+    cleanups_assigned_at: Vec<Time>,
     ended: Option<JobEnd>,
     ended_at: Option<Time>,
     /// The client has received the response that the job was accepted.
@@ -170,7 +172,7 @@ struct JobTruth {
     iterations: BTreeSet<(Option<PartIndex>, WorkflowIndex, u64)>,
     /// The datacenters in which, at some time, no capable worker had a core for the job.
     lacked_room_in: BTreeSet<String>,
-    /// The datacenters in which, at some time, all workers were down or leaving.
+    /// The datacenters in which, at some time, all capable workers were down or leaving.
     lacked_workers_in: BTreeSet<usize>,
 }
 
@@ -225,6 +227,7 @@ pub(crate) struct Oracle {
     unplaced_parts: BTreeSet<PartId>,
     /// The last time that each datacenter heard from a gate.
     gate_contacts: BTreeMap<Option<usize>, Time>,
+    unsupervised_loads: BTreeMap<PartId, UnsupervisedLoad>,
 }
 
 impl Oracle {
@@ -261,6 +264,7 @@ impl Oracle {
             received_offers: BTreeSet::new(),
             unplaced_parts: BTreeSet::new(),
             gate_contacts: BTreeMap::new(),
+            unsupervised_loads: BTreeMap::new(),
         }
     }
 

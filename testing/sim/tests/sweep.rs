@@ -87,6 +87,11 @@ fn the_gaps_of_a_shard_that_splits_after_its_loss_name_the_lost_worker() {
 }
 
 #[test]
+fn time_without_load_needs_no_gate_for_abort_thresholds() {
+    assert_failover_holds(10_708);
+}
+
+#[test]
 fn faults_turn_no_clear_failure_into_a_pass() {
     let options = Options { kind: Kind::Twins, faults: true, ..Options::default() };
     let clear = AtomicUsize::new(0);

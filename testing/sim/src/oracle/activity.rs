@@ -25,6 +25,13 @@ pub(super) struct RunSpan {
     pub(super) until: Duration,
 }
 
+/// The time for which a part has sent load since its leader last heard from a gate.
+#[derive(Debug, Default)]
+pub(super) struct UnsupervisedLoad {
+    length: Duration,
+    counted_until: Time,
+}
+
 impl Oracle {
     /// Records and checks a step of an attempt on the worker `host`.
     pub(crate) fn on_activity(&mut self, now: Time, host: &Host, step: &Activity) -> CheckResult {
@@ -40,12 +47,13 @@ impl Oracle {
             stopped_at: now,
             until: step.job_time,
         });
+        let step_length = step.job_time.saturating_sub(span.until);
         span.until = step.job_time;
 
         if step.is_sending {
             span.sending_until = step.job_time;
             span.stopped_at = now;
-            self.check_supervised(now, host, step.attempt)?;
+            self.check_supervised(now, host, step.attempt, step_length)?;
         }
         // Workers of earlier releases can only prepare after the handover.
         if is_first_step && host.profile.revision >= Revision::FAILOVER {
@@ -64,23 +72,39 @@ impl Oracle {
         now.since(self.gate_contacts.get(&dc_index).copied().unwrap_or_default())
     }
 
-    /// LIV-6: load with an `abort` threshold stops if no gate can evaluate that threshold.
-    fn check_supervised(&self, now: Time, worker: &Host, attempt: AttemptId) -> CheckResult {
-        let silence = self.gate_silence(now, worker.dc_index);
-        if silence <= UNSUPERVISED_MAX {
-            return Ok(());
-        }
+    /// LIV-6: load with an `abort` threshold stops if no gate can evaluate that threshold. The
+    /// attempt has sent load for `step_length` until now.
+    fn check_supervised(
+        &mut self,
+        now: Time,
+        worker: &Host,
+        attempt: AttemptId,
+        step_length: Duration,
+    ) -> CheckResult {
         let Some(plan) = self.plan_of(attempt.shard.job) else { return Ok(()) };
         let Some(workflow) = plan.workflow(attempt.shard.workflow) else { return Ok(()) };
-
         let is_cleanup = workflow.after.any_end && !workflow.after.is_nothing();
-        let may_abort = plan.thresholds.iter().any(|threshold| threshold.abort);
+        if is_cleanup || !plan.thresholds.iter().any(|threshold| threshold.abort) {
+            return Ok(());
+        }
+
         // A new leader cannot know for how long its predecessor has waited.
-        let is_leader_new = now <= self.last_election(worker.dc_index) + UNSUPERVISED_MAX;
-        if may_abort && !is_cleanup && !is_leader_new {
+        let last_contact = self.gate_contacts.get(&worker.dc_index).copied().unwrap_or_default();
+        let since = last_contact.max(self.last_election(worker.dc_index));
+        let load = self.unsupervised_loads.entry(attempt.shard.part_id()).or_default();
+        if load.counted_until <= since {
+            *load = UnsupervisedLoad { length: Duration::ZERO, counted_until: since };
+        }
+
+        // Time in which several attempts send counts once.
+        load.length += step_length.min(now.since(load.counted_until));
+        load.counted_until = now;
+
+        if load.length > UNSUPERVISED_MAX {
             return Err(violation!(
                 AbortNeedsGate,
-                "{attempt} still sends load after {silence:?} without a gate"
+                "{attempt} still sends after {:?} of load without a gate",
+                load.length
             ));
         }
         Ok(())

@@ -18,15 +18,17 @@ impl Oracle {
             for dc_index in 0..self.committed.len() {
                 let mut capable = world
                     .workers_at(Some(dc_index))
-                    .filter(|host| !host.is_leaving && host.profile.can_run(plan));
+                    .filter(|host| !host.is_leaving && host.profile.can_run(plan))
+                    .peekable();
+                if capable.peek().is_none() {
+                    truth.lacked_workers_in.insert(dc_index);
+                }
+
                 let has_room = capable.any(|host| {
                     host.free_cores() > 0 || host.engine_attempts().all(|id| id.shard.job == job)
                 });
                 if !has_room {
                     truth.lacked_room_in.insert(datacenter_name(dc_index));
-                }
-                if world.workers_at(Some(dc_index)).all(|host| host.is_leaving) {
-                    truth.lacked_workers_in.insert(dc_index);
                 }
             }
         }

@@ -85,6 +85,7 @@ impl Oracle {
         if job.started.is_some() {
             truth.started.get_or_insert(now);
         }
+        truth.cleanups_assigned_at.resize(job.cleanup_parts().count(), now);
 
         // The loss of a ledger is a valid cause at any later time.
         // A part is missing if the gates ended it without a final report from its datacenter.
@@ -272,7 +273,8 @@ fn is_best_effort_met(committed: &[CommittedFacts], id: JobId, job: &Job, plan: 
     ended.max(past_load.count()) >= usize::from(terms.min_datacenters)
 }
 
-/// Whether a part's datacenter has lost all workers, and only workflows that run once are left.
+/// Whether a part's datacenter has lost all capable workers, and only workflows that run once are
+/// left.
 fn is_cleanup_stranded(committed: &[CommittedFacts], part: PartId, truth: &JobTruth) -> bool {
     let Some(plan) = &truth.plan else { return false };
 

@@ -119,7 +119,9 @@ impl Oracle {
             let Some(truth) = self.jobs.get_mut(id) else { continue };
 
             let since = *truth.cancelled_at.get_or_insert(now);
-            if now > since.max(excused_until) + CANCELLED_WITHIN {
+            // A teardown that moves to another datacenter gets the same time again.
+            let moved_at = truth.cleanups_assigned_at.last().copied().unwrap_or_default();
+            if now > since.max(moved_at).max(excused_until) + CANCELLED_WITHIN {
                 return Err(violation!(
                     CancellationEnds,
                     "{id} was cancelled at {since} and has not ended"
