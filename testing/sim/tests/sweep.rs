@@ -92,6 +92,16 @@ fn time_without_load_needs_no_gate_for_abort_thresholds() {
 }
 
 #[test]
+fn a_new_leader_fails_no_job_before_a_capable_worker_has_found_it() {
+    assert_failover_holds(20_426);
+}
+
+#[test]
+fn a_link_that_closes_after_a_missed_report_does_not_date_the_crash() {
+    assert_failover_holds(20_675);
+}
+
+#[test]
 fn faults_turn_no_clear_failure_into_a_pass() {
     let options = Options { kind: Kind::Twins, faults: true, ..Options::default() };
     let clear = AtomicUsize::new(0);

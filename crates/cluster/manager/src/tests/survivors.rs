@@ -149,6 +149,21 @@ fn a_new_job_that_every_worker_refuses_fails() {
     assert!(is_refused, "{status:?}");
 }
 
+#[test]
+fn a_new_leader_fails_a_refused_job_only_after_all_workers_had_time_to_find_it() {
+    let workers = [WORKER, OTHER, IDLE];
+    let mut bench = bench_with(&workers, &two_phases());
+    bench.regain_leadership();
+    bench.start();
+
+    bench.serve_for(10, &[], &workers);
+    assert_eq!(bench.part().ended, None);
+
+    bench.serve_for(5, &[], &workers);
+    let status = &bench.part().ended;
+    assert!(matches!(status, Some(EndStatus::Failed { .. })), "{status:?}");
+}
+
 fn setup_and_load() -> Plan {
     let mut plan = two_phases();
     plan.workflows[0].load = Load::Once { max_duration: 60 * SECOND };
