@@ -17,9 +17,8 @@ use super::{Leading, LiveAttempt};
 use crate::state::{Attempt, CloseReason, Closed, Entry};
 use crate::{Leadership, Manager};
 
-/// A link that closes within this time after a report dates the worker's death. After a longer
-/// silence, the worker may have been frozen before.
-const REPORT_AGE_MAX: Duration = Duration::from_millis(1_500);
+/// The default time between two reports of a worker.
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Manager {
     /// Records a worker's summary of an attempt. The end is acknowledged once it is committed.
@@ -121,12 +120,11 @@ impl Manager {
         let report = reports.find(|report| report.attempt == id)?;
         let reported_at = report.job_time.filter(|_| report.phase == AttemptPhase::Running)?;
 
+        // The end of the link dates the worker's death, unless the worker had already missed a
+        // report. In that case, it stopped at some time before that report was due.
         let silence = worker.unlinked_at.since(worker.last_heard);
-        Some(if silence <= REPORT_AGE_MAX {
-            reported_at.saturating_add(silence)
-        } else {
-            reported_at
-        })
+        let ran_for = if silence <= REPORT_INTERVAL { silence } else { REPORT_INTERVAL / 2 };
+        Some(reported_at.saturating_add(ran_for))
     }
 
     /// The reason to close an attempt now; `None` if it stays open.
