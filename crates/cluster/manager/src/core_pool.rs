@@ -104,6 +104,8 @@ pub(crate) struct CorePool {
     pub(crate) candidates: Vec<Candidate>,
     /// What each worker has advertised, including the workers that take no load at the moment.
     pub(crate) capabilities: BTreeMap<NodeId, Option<Capabilities>>,
+    /// Set if the leader is so new that some workers may not have found it yet.
+    pub(crate) expects_workers: bool,
     /// For each part, the workers that could not run it, with the number of their refusals.
     pub(crate) unfit_workers: BTreeMap<PartId, BTreeMap<WorkerProcess, usize>>,
     pub(crate) allocations: BTreeMap<AttemptId, HeldAllocation>,
@@ -214,14 +216,15 @@ impl CorePool {
     ///
     /// If no worker can run a new job, waiting would not help. The load is then offered anyway, so
     /// that the job fails at once with the worker's explanation, such as a missing
-    /// `--allow-python`.
+    /// `--allow-python`. A new leader first waits for the workers of its predecessor.
     fn worker_filter(&self, claimant: Claimant<'_>) -> impl Fn(&Candidate) -> bool {
         // A worker that advertises nothing is chosen by its release alone.
         let is_capable = move |advertised: &Option<Capabilities>| {
             advertised.as_ref().is_none_or(|supported| supported.covers(claimant.needs))
         };
-        let needs_capabilities =
-            claimant.waits_for_fit_worker || self.capabilities.values().any(is_capable);
+        let needs_capabilities = claimant.waits_for_fit_worker
+            || self.expects_workers
+            || self.capabilities.values().any(is_capable);
         let is_supported = move |candidate: &Candidate| {
             candidate.release >= claimant.release_min
                 && (!needs_capabilities
@@ -236,6 +239,8 @@ impl CorePool {
             0
         } else if claimant.waits_for_fit_worker {
             REFUSALS_UNTIL_UNFIT - 1
+        } else if self.expects_workers {
+            0
         } else {
             usize::MAX
         };

@@ -83,6 +83,8 @@ const SERVED_MAX: usize = 1_000;
 pub(crate) struct Leading {
     pub(crate) fence: Fence,
     pub(crate) since: Time,
+    /// Until this time, healthy workers may still follow an earlier leader.
+    pub(crate) expects_workers_until: Time,
     /// Leases may be granted and attempts started only before this time.
     pub(crate) confirmed_until: Time,
     /// The ledger refused a proposal. It would refuse others too, so none is made until the next
@@ -214,6 +216,7 @@ impl Leading {
         Self {
             fence,
             since,
+            expects_workers_until: since,
             confirmed_until,
             is_refused: false,
             live_attempts: (state.open_attempts())

@@ -61,6 +61,8 @@ impl Manager {
             Ok(entry) => entry,
             Err(error) => return self.halt(Some(index), &error),
         };
+        // A leader's first entry adds its own lease, so this is read before.
+        let earlier_lease = self.state.lease_max;
         let applied = self.apply_entry(now, index, &entry);
 
         match &mut self.leadership {
@@ -68,7 +70,7 @@ impl Manager {
                 if proposal == Some(*barrier) =>
             {
                 let confirmed_until = *confirmed_until;
-                self.become_leader(now, index, confirmed_until);
+                self.become_leader(now, index, confirmed_until, earlier_lease);
             }
             Leadership::Leading(leading) => {
                 if let Some(proposal) = proposal {
@@ -111,9 +113,19 @@ impl Manager {
         applied
     }
 
-    fn become_leader(&mut self, now: Time, barrier_index: u64, confirmed_until: Time) {
+    /// `earlier_lease` is the longest lease of earlier leaders, or zero if this is the first one.
+    fn become_leader(
+        &mut self,
+        now: Time,
+        barrier_index: u64,
+        confirmed_until: Time,
+        earlier_lease: Duration,
+    ) {
         let fence = self.state.fence_at(barrier_index);
-        let leading = Leading::new(fence, now, confirmed_until, &self.state);
+        let mut leading = Leading::new(fence, now, confirmed_until, &self.state);
+        if !earlier_lease.is_zero() {
+            leading.expects_workers_until = now + self.config.leader_lease + earlier_lease;
+        }
         self.leadership = Leadership::Leading(Box::new(leading));
 
         // No worker has a lease with the new fencing token yet.

@@ -8,12 +8,12 @@ use hyperscale_model::{AttemptId, PartId, Time};
 use hyperscale_plan::Plan;
 use hyperscale_wire::{Lack, is_current};
 
-use crate::Manager;
 use crate::core_pool::{Claimant, CorePool, Holder, SHARED_MAX};
 use crate::placement::Allocation;
 use crate::refusals::{has_had_fit_worker, unfit_workers};
 use crate::sizing::Sizing;
 use crate::state::{Attempt, Part};
+use crate::{Leadership, Manager};
 
 /// A core admits no other job once an attempt on it has made no progress for this long.
 const STALLED_AFTER_MS: u32 = 3_000;
@@ -52,8 +52,16 @@ impl Manager {
             .present_workers(now)
             .map(|worker| (worker.node, worker.report.capabilities.clone()))
             .collect();
-        let mut pool =
-            CorePool { candidates: self.candidates(now), capabilities, ..CorePool::default() };
+        let expects_workers = matches!(
+            &self.leadership,
+            Leadership::Leading(leading) if now < leading.expects_workers_until
+        );
+        let mut pool = CorePool {
+            candidates: self.candidates(now),
+            capabilities,
+            expects_workers,
+            ..CorePool::default()
+        };
 
         for (&id, part) in &self.state.parts {
             pool.unfit_workers.insert(id, unfit_workers(part));
