@@ -102,6 +102,11 @@ fn a_link_that_closes_after_a_missed_report_does_not_date_the_crash() {
 }
 
 #[test]
+fn a_job_that_loses_its_only_datacenter_in_a_later_phase_lasts_until_then() {
+    assert_failover_holds(21_244);
+}
+
+#[test]
 fn faults_turn_no_clear_failure_into_a_pass() {
     let options = Options { kind: Kind::Twins, faults: true, ..Options::default() };
     let clear = AtomicUsize::new(0);
