@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use hyperscale_model::{ShardIndex, WorkflowIndex};
 use hyperscale_results::Summary;
-use hyperscale_wire::PartResult;
+use hyperscale_wire::{PartResult, RefusePart};
 
 use super::*;
 
@@ -101,6 +101,26 @@ fn rates_end_with_the_load_if_the_leader_records_the_end_late() {
             assert!(summary.thresholds[0].value > Some(4.8), "{:?}", summary.thresholds);
         }
     }
+}
+
+#[test]
+fn rates_cover_a_workflow_whose_datacenter_is_lost_after_another_workflow_has_ended() {
+    let mut plan = plan(vec![workflow("long"), workflow("short")]);
+    plan.workflows[0].load = Load::ConstantVus { vus: 2, duration: SECOND * 60 };
+    let mut rig = Rig::new();
+    let part = rig.submit(&plan);
+    let mut report = rig.report(part, 1, 1, WorkflowState::Running);
+    report.seq = hyperscale_model::ProgressSeq(2);
+    report.workflows[1].state = WorkflowState::Ended(EndStatus::Completed);
+    report.workflows[1].ended = Some(SECOND);
+    rig.message(ManagerToGate::PartReport(report.into()).into());
+    run_load(&mut rig, part, &[0], 0..6);
+
+    let fence = rig.gate.owned_jobs[&part.job].fence();
+    rig.message(ManagerToGate::PartRefused { part, fence, why: RefusePart::Unknown }.into());
+    rig.wait(SECOND * 10);
+
+    assert_eq!(rig.gate.results[&part.job].summary.duration_ms, 6_000);
 }
 
 #[test]
