@@ -108,6 +108,7 @@ fn rates_cover_a_workflow_whose_datacenter_is_lost_after_another_workflow_has_en
     let mut plan = plan(vec![workflow("long"), workflow("short")]);
     plan.workflows[0].load = Load::ConstantVus { vus: 2, duration: SECOND * 60 };
     let mut rig = Rig::new();
+    rig.workflows = 2;
     let part = rig.submit(&plan);
     let mut report = rig.report(part, 1, 1, WorkflowState::Running);
     report.seq = hyperscale_model::ProgressSeq(2);
