@@ -137,7 +137,9 @@ impl OwnedJob {
         let reported: Vec<Gap> =
             loads.flat_map(|load| &load.gaps).map(|(gap, _)| gap.clone()).collect();
 
-        let evidence = GapEvidence { job, now: length, accounts: Some(accounts) };
+        // The workers of a lost datacenter may have sent load after the last counted metrics.
+        let now = length.max(self.statistics.latest_activity().unwrap_or_default());
+        let evidence = GapEvidence { job, now, accounts: Some(accounts) };
         self.gap_views(evidence, &reported, name_of)
     }
 

@@ -398,10 +398,9 @@ impl OwnedJob {
 
     /// From the job's start to the end of its last workflow, as the datacenters report it.
     pub(super) fn load_time(&self) -> Option<Duration> {
-        self.reports()
-            .flat_map(|report| &report.workflows)
-            .filter_map(|workflow| workflow.ended)
-            .max()
+        let workflows = self.reports().flat_map(|report| &report.workflows);
+        let last_end = workflows.filter_map(|workflow| workflow.ended).max()?;
+        Some(last_end.max(self.unfinished_until()))
     }
 }
 

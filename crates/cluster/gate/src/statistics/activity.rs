@@ -53,6 +53,11 @@ impl Statistics {
         is_news
     }
 
+    /// The latest job time in any notice.
+    pub(crate) fn latest_activity(&self) -> Option<Duration> {
+        self.last_active.values().copied().max()
+    }
+
     pub(crate) fn last_active(&self, attempt: AttemptId) -> Option<Duration> {
         self.last_active.get(&attempt).copied()
     }

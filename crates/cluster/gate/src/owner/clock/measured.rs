@@ -31,12 +31,26 @@ impl OwnedJob {
         Some(earlier.map_or(recorded, |end| end.min(recorded)))
     }
 
-    /// The job time at which the last workflow ended, of those that have ended.
+    /// The job time at which the last workflow ended or fell silent; `None` if none has ended.
     pub(in crate::owner) fn last_actual_end(&self) -> Option<Duration> {
         let ends = self.reports().flat_map(|report| {
             (0..report.workflows.len()).filter_map(move |index| self.actual_end(report, index))
         });
-        ends.max()
+        Some(ends.max()?.max(self.unfinished_until()))
+    }
+
+    /// The job time until which workflows without a reported end are known to have run. A lost
+    /// datacenter never reports their ends, but their metrics count.
+    pub(in crate::owner) fn unfinished_until(&self) -> Duration {
+        let mut until = Duration::ZERO;
+        for report in self.reports() {
+            let workflows = report.workflows.iter().zip((0..).map(WorkflowIndex));
+            for (workflow, index) in workflows.filter(|(workflow, _)| workflow.ended.is_none()) {
+                let metrics_end = self.workflow_runs(report.part, index).map(|run| run.until).max();
+                until = until.max(metrics_end.or(workflow.started).unwrap_or_default());
+            }
+        }
+        until
     }
 
     /// The end of a workflow according to its metrics, if they prove that `recorded` is late.
