@@ -107,6 +107,11 @@ fn a_job_that_loses_its_only_datacenter_in_a_later_phase_lasts_until_then() {
 }
 
 #[test]
+fn an_old_worker_does_not_keep_a_teardown_from_moving() {
+    assert_failover_holds(21_341);
+}
+
+#[test]
 fn faults_turn_no_clear_failure_into_a_pass() {
     let options = Options { kind: Kind::Twins, faults: true, ..Options::default() };
     let clear = AtomicUsize::new(0);
