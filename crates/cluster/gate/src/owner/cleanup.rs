@@ -112,10 +112,12 @@ impl Gate {
 
     /// The work that a cleanup part can take over; `None` if there is none.
     fn movable_cleanup(&self, part: PartId, leftover: &Leftover<'_>) -> Option<Cleanup> {
-        // An older leader reports published values only if the load is shared or may move.
+        // An older leader reports published values only if the load is shared or may move. The
+        // revision alone does not identify such a leader, because an old worker lowers it too.
         let datacenter = &leftover.job.target(part.part)?.datacenter;
         let status = self.datacenters.status_of(datacenter);
         let may_withhold_values = !leftover.is_shared
+            && leftover.lacks_published_values()
             && status.is_some_and(|status| status.revision < Revision::FAILOVER);
         if self.peers.revision() < Revision::FAILOVER || may_withhold_values {
             return None;
