@@ -112,6 +112,11 @@ fn an_old_worker_does_not_keep_a_teardown_from_moving() {
 }
 
 #[test]
+fn a_replacement_skips_no_load_for_a_pause_that_was_confirmed_in_time() {
+    assert_failover_holds(22_022);
+}
+
+#[test]
 fn faults_turn_no_clear_failure_into_a_pass() {
     let options = Options { kind: Kind::Twins, faults: true, ..Options::default() };
     let clear = AtomicUsize::new(0);
