@@ -171,8 +171,8 @@ pub(crate) struct LiveAttempt {
     iteration_counts: Option<IterationCounts>,
     /// The newest steering version that its worker has confirmed.
     pub(crate) steering_version: u64,
-    /// The job time of that confirmation.
-    pub(crate) steering_confirmed_at: Duration,
+    /// For the start of each pause, the job time by which its worker knew of that pause.
+    pub(crate) pauses_confirmed_at: BTreeMap<Duration, Duration>,
     pub(crate) relay: Relay,
     usage: Usage,
     /// Time of the first report that it is preparing or, later, that it is running.
@@ -197,7 +197,7 @@ impl LiveAttempt {
             hands_over_at: None,
             iteration_counts: None,
             steering_version: 0,
-            steering_confirmed_at: Duration::ZERO,
+            pauses_confirmed_at: BTreeMap::new(),
             relay,
             usage: Usage::default(),
             phase_since: None,

@@ -65,6 +65,8 @@ impl Manager {
     /// Sends the current steering to the workers of a part.
     pub(crate) fn steer_attempts(&mut self, part: PartId) {
         let Some(fence) = self.leading() else { return };
+        self.unconfirm_open_pause(part);
+
         let targets: Vec<(AttemptId, NodeId)> = self
             .state
             .open_attempts_of(part)
@@ -75,6 +77,20 @@ impl Manager {
         for (attempt, worker) in targets {
             if let Some(steering) = self.steering_after(attempt, 0) {
                 self.send(worker, ManagerToWorker::SteerAttempt { attempt, fence, steering });
+            }
+        }
+    }
+
+    /// Makes the workers confirm an open pause again after a change. That change may have withdrawn
+    /// a resumption, which a worker that misses the change still follows.
+    fn unconfirm_open_pause(&mut self, id: PartId) {
+        let Some(part) = self.state.parts.get(&id) else { return };
+        let Some((paused_at, None)) = part.pauses.iter().last() else { return };
+        let Leadership::Leading(leading) = &mut self.leadership else { return };
+
+        for (attempt, _) in self.state.open_attempts_of(id) {
+            if let Some(live) = leading.live_attempts.get_mut(&attempt) {
+                live.pauses_confirmed_at.remove(&paused_at);
             }
         }
     }
@@ -95,13 +111,18 @@ impl Manager {
             let Some(elapsed) = self.elapsed(now, reported.attempt.shard.part_id()) else {
                 continue;
             };
+            let Some(part) = self.state.part_of(reported.attempt) else { continue };
             let Leadership::Leading(leading) = &mut self.leadership else { return };
 
             if let Some(live) = leading.live_attempts.get_mut(&reported.attempt)
                 && reported.steering_version > live.steering_version
             {
                 live.steering_version = reported.steering_version;
-                live.steering_confirmed_at = elapsed;
+                if live.steering_version >= part.load_version {
+                    for (paused_at, _) in part.pauses.iter() {
+                        live.pauses_confirmed_at.entry(paused_at).or_insert(elapsed);
+                    }
+                }
             }
         }
     }
@@ -143,10 +164,6 @@ impl Manager {
         let part = self.state.part_of(attempt)?;
         let started = part.workflow(attempt.shard.workflow)?.started?;
         let elapsed = self.elapsed(now, attempt.shard.part_id())?;
-        // Each committed change raises `load_version`, and `steering_version` is the highest one
-        // that the worker has confirmed.
-        let knows_all_pauses = live.steering_version >= part.load_version;
-        let last_pause = part.pauses.iter().last();
         // A worker that hears nothing loses its lease before this, even allowing for slow commits.
         let overrun_max = self.config.execution_lease * 2;
 
@@ -158,14 +175,10 @@ impl Manager {
             }
 
             // A worker that has missed a pause keeps sending, even past the end of the pause.
-            let mut overrun_end = elapsed;
-            if knows_all_pauses {
-                overrun_end = overrun_end.min(resumed_at.unwrap_or(elapsed));
-                // The time of the worker's confirmation is known only for the last pause.
-                if last_pause == Some((paused_at, resumed_at)) {
-                    overrun_end = overrun_end.min(live.steering_confirmed_at);
-                }
-            }
+            let overrun_end = match live.pauses_confirmed_at.get(&paused_at) {
+                Some(&confirmed_at) => confirmed_at.min(resumed_at.unwrap_or(elapsed)),
+                None => elapsed,
+            };
 
             let overrun_start = paused_at.max(started);
             let overrun = overrun_end.saturating_sub(overrun_start).min(overrun_max);
