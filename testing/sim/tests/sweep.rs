@@ -87,6 +87,36 @@ fn the_gaps_of_a_shard_that_splits_after_its_loss_name_the_lost_worker() {
 }
 
 #[test]
+fn time_without_load_needs_no_gate_for_abort_thresholds() {
+    assert_failover_holds(10_708);
+}
+
+#[test]
+fn a_new_leader_fails_no_job_before_a_capable_worker_has_found_it() {
+    assert_failover_holds(20_426);
+}
+
+#[test]
+fn a_link_that_closes_after_a_missed_report_does_not_date_the_crash() {
+    assert_failover_holds(20_675);
+}
+
+#[test]
+fn a_job_that_loses_its_only_datacenter_in_a_later_phase_lasts_until_then() {
+    assert_failover_holds(21_244);
+}
+
+#[test]
+fn an_old_worker_does_not_keep_a_teardown_from_moving() {
+    assert_failover_holds(21_341);
+}
+
+#[test]
+fn a_replacement_skips_no_load_for_a_pause_that_was_confirmed_in_time() {
+    assert_failover_holds(22_022);
+}
+
+#[test]
 fn faults_turn_no_clear_failure_into_a_pass() {
     let options = Options { kind: Kind::Twins, faults: true, ..Options::default() };
     let clear = AtomicUsize::new(0);
