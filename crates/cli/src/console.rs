@@ -9,4 +9,5 @@ pub(crate) mod logging;
 pub(crate) mod print;
 pub(crate) mod run_help;
 pub(crate) mod style;
+pub(crate) mod upload;
 pub(crate) mod usage;

@@ -29,7 +29,7 @@ pub use self::patch::Patch;
 pub use self::settings::{Context, Cpu, Memory, ParseSettingError, Settings};
 use self::site::Site;
 use crate::transcript::Reader;
-use crate::{Cause, Error, Keys, NodeKind, Platform, Wait};
+use crate::{Cause, Error, Keys, NodeKind, Platform, UploadProgress, Wait};
 
 /// The nodes of one run.
 pub struct Kubernetes {
@@ -41,6 +41,7 @@ pub struct Kubernetes {
     forward: Option<Forward>,
     /// Whether the user's permissions were checked in all datacenters.
     has_permissions: bool,
+    upload_progress: UploadProgress,
 }
 
 impl Kubernetes {
@@ -55,7 +56,13 @@ impl Kubernetes {
         for index in 0..settings.contexts.len() {
             sites.push(Site::new(settings, keys, index, reader.clone()).await?);
         }
-        Ok(Self { sites, token: keys.token.clone(), forward: None, has_permissions: false })
+        Ok(Self {
+            sites,
+            token: keys.token.clone(),
+            forward: None,
+            has_permissions: false,
+            upload_progress: UploadProgress::default(),
+        })
     }
 
     /// The objects that would be created, as a `List`. Keys and addresses are placeholders.
@@ -116,6 +123,10 @@ impl Platform for Kubernetes {
 
     fn gate(&self) -> Option<Api> {
         self.forward.as_ref()?.api()
+    }
+
+    fn upload_progress(&self) -> UploadProgress {
+        self.upload_progress.clone()
     }
 
     async fn execute(

@@ -10,17 +10,23 @@
 
 #![expect(clippy::missing_errors_doc, reason = "`Error` lists the causes")]
 
+mod binary;
 mod keys;
 pub mod kubernetes;
+mod progress;
 mod startup;
+mod system;
 pub mod transcript;
 mod wait;
 
 use std::time::Duration;
 
+pub use binary::{Binaries, Binary};
 use hyperscale_client::Api;
 pub use keys::Keys;
+pub use progress::{Upload, UploadProgress, UploadTotals};
 pub use startup::{until_lost, until_ready};
+pub use system::System;
 pub use wait::{Cause, NodeKind, Wait};
 
 /// Runs the nodes of one test: a manager and workers in each datacenter, and a gate in the process
@@ -35,6 +41,9 @@ pub trait Platform {
 
     /// A client for the gate, once it is reachable. A broken connection is restored.
     fn gate(&self) -> Option<Api>;
+
+    /// The progress of copying the [`Binary`] to the nodes. It stays empty if none needs a copy.
+    fn upload_progress(&self) -> UploadProgress;
 
     /// Runs a `hyperscale` command in a worker's environment, and returns its exit code and output.
     async fn execute(

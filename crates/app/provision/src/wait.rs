@@ -28,6 +28,10 @@ impl NodeKind {
 pub enum Cause {
     /// The node is starting normally.
     Starting,
+    /// The node is receiving the binary.
+    Copying,
+    /// Its machine cannot store or run the binary.
+    Binary,
     /// The node is running, but the gate does not know it yet.
     Joining,
     /// The node is running, but unreachable.
@@ -56,20 +60,26 @@ impl Cause {
     /// Maximum time to wait for this cause to go away. `None` means until the start timeout.
     pub(crate) const fn grace_period(self) -> Option<Duration> {
         match self {
-            Self::Starting | Self::Joining | Self::Unreachable | Self::NoMachine | Self::Setup => {
-                None
-            }
+            Self::Starting
+            | Self::Copying
+            | Self::Joining
+            | Self::Unreachable
+            | Self::NoMachine
+            | Self::Setup => None,
             // A pull is retried after 10 s, and the previous run may still be releasing its quota.
             Self::Pull | Self::Quota => Some(Duration::from_secs(30)),
-            Self::Image | Self::Admission | Self::OutOfMemory | Self::Crashed | Self::Removed => {
-                Some(Duration::ZERO)
-            }
+            Self::Binary
+            | Self::Image
+            | Self::Admission
+            | Self::OutOfMemory
+            | Self::Crashed
+            | Self::Removed => Some(Duration::ZERO),
         }
     }
 
     /// Whether this is a step of every start.
     pub(crate) const fn is_startup_step(self) -> bool {
-        matches!(self, Self::Starting | Self::Joining)
+        matches!(self, Self::Starting | Self::Copying | Self::Joining)
     }
 
     /// Whether a process that ran is gone.
@@ -80,6 +90,8 @@ impl Cause {
     const fn as_str(self) -> &'static str {
         match self {
             Self::Starting => "starting",
+            Self::Copying => "receiving the binary",
+            Self::Binary => "cannot install the binary",
             Self::Joining => "joining",
             Self::Unreachable => "cannot be reached",
             Self::NoMachine => "no node fits",

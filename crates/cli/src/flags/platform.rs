@@ -1,23 +1,20 @@
 //! Flags for a run on a platform: `--on kubernetes`.
 
+mod kubernetes;
+
 use std::path::PathBuf;
 use std::time::Duration;
 
-use hyperscale_plan::{Capabilities, Datacenters, RunSettings, Split};
 use hyperscale_provision::ClusterSpec;
-use hyperscale_provision::kubernetes::{Context, Cpu, Memory, ParseSettingError, Patch, Settings};
+use hyperscale_provision::kubernetes::{Cpu, Settings};
 use hyperscale_yaml::Compiled;
 
+use self::kubernetes::{CommonSettings, KubernetesArgs};
 use crate::exit::{Exit, Failure};
 use crate::flags::gate::GateArgs;
 use crate::flags::values::{self, ValueError};
 
 const HEADING: &str = "Kubernetes";
-const VERSION: &str = env!("CARGO_PKG_VERSION");
-/// Where the images of releases are published, if this build knows it.
-const REPOSITORY: Option<&str> = option_env!("HYPERSCALE_IMAGE_REPOSITORY");
-
-const CONTEXT_ADVICE: &str = "give each datacenter a context, as --context DATACENTER=CONTEXT";
 
 /// Flags for where a test runs.
 #[derive(Debug, clap::Args)]
@@ -39,27 +36,12 @@ pub(crate) struct PlatformArgs {
     /// this value, rounded up
     #[arg(long, help_heading = HEADING, value_name = "CORES", default_value = "1", requires = "on")]
     worker_cpu: Cpu,
-    /// Memory of a worker, such as 2Gi
-    #[arg(long, help_heading = HEADING, value_name = "SIZE", default_value = "512Mi", requires = "on")]
-    worker_memory: Memory,
-    /// Kubernetes namespace [default: the context's namespace]
-    #[arg(long, help_heading = HEADING, value_name = "NAME", requires = "on", value_parser = namespace)]
-    namespace: Option<String>,
-    /// Kubeconfig context to use. Repeat the flag to run in several datacenters, with one context
-    /// for each [default: the current context]
-    #[arg(long = "context", help_heading = HEADING, value_name = "[DATACENTER=]CONTEXT", requires = "on")]
-    contexts: Vec<Context>,
-    /// Connect to the additional contexts through a LoadBalancer Service, instead of through pod IP
-    /// addresses
-    #[arg(long, help_heading = HEADING, requires = "contexts")]
-    load_balancer: bool,
-    /// Container image for all pods. Build the image with `packaging/build image`, and push it to
-    /// your registry. This flag is required unless your binary was built with a default image
-    #[arg(long, help_heading = HEADING, value_name = "IMAGE", env = "HYPERSCALE_IMAGE")]
-    image: Option<String>,
-    /// Strategic merge patch for all pods, as YAML or JSON; the containers are `control` and `worker`
-    #[arg(long, help_heading = HEADING, value_name = "FILE", requires = "on")]
-    pod_patch: Option<PathBuf>,
+    /// Hyperscale executable to copy to the workers. Repeat the flag to give one for each operating
+    /// system and architecture [default: this program]
+    #[arg(long = "binary", help_heading = HEADING, value_name = "PATH", requires = "on")]
+    binaries: Vec<PathBuf>,
+    #[command(flatten)]
+    kubernetes: KubernetesArgs,
     /// Maximum time to wait for the pods
     #[arg(long, help_heading = HEADING, value_name = "DURATION", default_value = "5m", requires = "on",
           value_parser = values::duration)]
@@ -97,30 +79,23 @@ impl PlatformArgs {
             return Err(PlatformFlagError::MinWorkersTooHigh { min_workers, workers }.into());
         }
 
-        let contexts = choose_contexts(&self.contexts, &mut test.plan.run)?;
-        let datacenters = contexts.iter().map(|context| context.datacenter.clone()).collect();
-        let cluster =
-            ClusterSpec { datacenters, workers, min_workers, timeout: self.start_timeout };
-
-        let needs_python = test.plan.needs.contains(Capabilities::PYTHON);
-        let settings = Settings {
-            contexts,
-            namespace: self.namespace.clone(),
-            image: choose_image(self.image.as_deref(), REPOSITORY, needs_python)?,
+        let common = CommonSettings {
             workers,
             cpu: self.worker_cpu,
-            memory: self.worker_memory,
-            // Blobs are the test's files. The memory of the gate and the managers grows with them.
-            data_bytes: test.blobs.iter().map(|(_, bytes)| bytes.len() as u64).sum(),
-            patch: self.pod_patch.as_deref().map(Patch::read).transpose()?,
-            has_load_balancers: self.load_balancer,
+            binaries: &self.binaries,
             client_timeout: self.client_timeout,
         };
+        let settings = self.kubernetes.settings(&common, test)?;
+
+        let datacenters =
+            settings.contexts.iter().map(|context| context.datacenter.clone()).collect();
+        let cluster =
+            ClusterSpec { datacenters, workers, min_workers, timeout: self.start_timeout };
         Ok((settings, cluster))
     }
 }
 
-/// The flags contradict each other or the test, or a necessary flag is missing.
+/// The flags contradict each other, or a necessary flag is missing.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PlatformFlagError {
     #[error("--workers needs a cluster; add --gate ADDRESS or --on kubernetes")]
@@ -129,29 +104,6 @@ pub(crate) enum PlatformFlagError {
     DryRunWithoutKubernetes,
     #[error("--min-workers {min_workers} is more than --workers {workers}")]
     MinWorkersTooHigh { min_workers: u32, workers: u32 },
-    #[error(transparent)]
-    DatacenterName(#[from] ParseSettingError),
-    #[error("two contexts would be the datacenter {0}; {CONTEXT_ADVICE}")]
-    DuplicateDatacenter(String),
-    #[error(
-        "the test runs in {}, but the datacenters are {}; {CONTEXT_ADVICE}",
-        .required.join(", "),
-        .available.join(", ")
-    )]
-    DifferentDatacenters { required: Vec<String>, available: Vec<String> },
-    #[error(
-        "the test runs in {count} datacenters, but these are {}; {CONTEXT_ADVICE}",
-        .available.join(", ")
-    )]
-    DatacenterCount { count: usize, available: Vec<String> },
-    #[error(
-        "this build has no published image. Build one in the source directory, push it to a \
-         registry that your cluster can pull from, and name it:\n  \
-         packaging/build {package}\n  \
-         skopeo copy oci-archive:ARCHIVE docker://REGISTRY/hyperscale:{tag}\n  \
-         hyperscale run … --image REGISTRY/hyperscale:{tag}"
-    )]
-    NoImage { package: &'static str, tag: String },
 }
 
 impl From<PlatformFlagError> for Failure {
@@ -172,86 +124,6 @@ impl From<hyperscale_provision::Error> for Failure {
     }
 }
 
-/// Returns the kubeconfig contexts to use, one for each datacenter. They must match the test's
-/// datacenters, so that no worker stays idle.
-fn choose_contexts(
-    given: &[Context],
-    run: &mut RunSettings,
-) -> Result<Vec<Context>, PlatformFlagError> {
-    let required = required_datacenters(run);
-    let contexts =
-        if given.is_empty() { vec![current_context(&required)?] } else { given.to_vec() };
-
-    let mut available: Vec<String> =
-        contexts.iter().map(|context| context.datacenter.clone()).collect();
-    available.sort_unstable();
-    if let Some(pair) = available.windows(2).find(|pair| pair[0] == pair[1]) {
-        return Err(PlatformFlagError::DuplicateDatacenter(pair[0].clone()));
-    }
-    if !required.is_empty() && required != available {
-        return Err(PlatformFlagError::DifferentDatacenters { required, available });
-    }
-
-    match run.datacenters {
-        // One datacenter is the default of a test, which several contexts override.
-        Datacenters::Choose(1) if available.len() > 1 => run.datacenters = Datacenters::All,
-        Datacenters::Choose(count) if usize::from(count) != available.len() => {
-            return Err(PlatformFlagError::DatacenterCount { count: count.into(), available });
-        }
-        Datacenters::Choose(_) | Datacenters::All | Datacenters::Named(_) => {}
-    }
-    Ok(contexts)
-}
-
-/// Returns the datacenters that the test names, sorted.
-fn required_datacenters(run: &RunSettings) -> Vec<String> {
-    let mut names = match (&run.datacenters, &run.split) {
-        (Datacenters::Named(names), _) => names.clone(),
-        (_, Split::Shares(shares)) => shares.keys().cloned().collect(),
-        _ => Vec::new(),
-    };
-    names.sort_unstable();
-    names
-}
-
-/// Returns kubectl's current context. If the test names one datacenter, the context stands for it.
-fn current_context(required_datacenters: &[String]) -> Result<Context, ParseSettingError> {
-    let datacenter = match required_datacenters {
-        // The parser of `--context` validates the name. The context `-` is only a placeholder.
-        [only] => format!("{only}=-").parse::<Context>()?.datacenter,
-        _ => "kubernetes".to_owned(),
-    };
-    Ok(Context { name: None, datacenter })
-}
-
-/// Returns the image of `--image`, or else the published image of this version. Both arguments can
-/// come from environment variables, so an empty string counts as unset.
-fn choose_image(
-    given: Option<&str>,
-    repository: Option<&str>,
-    needs_python: bool,
-) -> Result<String, PlatformFlagError> {
-    if let Some(image) = given.filter(|image| !image.is_empty()) {
-        return Ok(image.to_owned());
-    }
-
-    let (package, suffix) = if needs_python { ("python-image", "-python") } else { ("image", "") };
-    let tag = format!("v{VERSION}{suffix}");
-    match repository {
-        None | Some("") => Err(PlatformFlagError::NoImage { package, tag }),
-        Some(repository) => Ok(format!("{repository}:{tag}")),
-    }
-}
-
-/// Rejects an empty name, as from an unset variable: kubectl would use the context's namespace.
-fn namespace(text: &str) -> Result<String, ValueError> {
-    let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
-    if text.is_empty() || !text.chars().all(is_allowed) {
-        return Err(ValueError::Expected("a name of lowercase letters, digits and `-`"));
-    }
-    Ok(text.to_owned())
-}
-
 /// Below 10 s, one slow response from the cluster would end the test.
 fn client_timeout(text: &str) -> Result<Duration, ValueError> {
     let timeout = values::duration(text)?;
@@ -259,65 +131,5 @@ fn client_timeout(text: &str) -> Result<Duration, ValueError> {
         Err(ValueError::Expected("at least 10s"))
     } else {
         Ok(timeout)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn placed(
-        given: &[&str],
-        datacenters: Datacenters,
-    ) -> Result<(String, Datacenters), PlatformFlagError> {
-        let given: Vec<Context> = given.iter().map(|text| text.parse().unwrap()).collect();
-        let mut run = RunSettings { datacenters, ..RunSettings::default() };
-        let names =
-            choose_contexts(&given, &mut run)?.into_iter().map(|context| context.datacenter);
-        Ok((names.collect::<Vec<_>>().join(" "), run.datacenters))
-    }
-
-    #[test]
-    fn the_contexts_are_the_datacenters_of_the_test() {
-        let named =
-            |names: &[&str]| Datacenters::Named(names.iter().map(|name| (*name).into()).collect());
-        let usual = Datacenters::Choose(1);
-
-        assert_eq!(placed(&[], usual.clone()).unwrap(), ("kubernetes".into(), usual.clone()));
-        assert_eq!(placed(&["b", "a"], usual.clone()).unwrap(), ("b a".into(), Datacenters::All));
-        assert_eq!(placed(&[], named(&["eu"])).unwrap().0, "eu");
-        assert_eq!(placed(&["us=x", "eu=y"], named(&["eu", "us"])).unwrap().0, "us eu");
-        assert!(
-            placed(&["eu=x"], named(&["eu", "us"]))
-                .unwrap_err()
-                .to_string()
-                .contains("runs in eu, us")
-        );
-        assert!(placed(&["eu", "us"], named(&["eu"])).is_err(), "the workers in us would be idle");
-        assert!(
-            placed(&["a"], Datacenters::Choose(2))
-                .unwrap_err()
-                .to_string()
-                .contains("2 datacenters")
-        );
-        assert!(placed(&["a/x", "b/x"], usual).unwrap_err().to_string().contains("two contexts"));
-    }
-
-    #[test]
-    fn the_default_image_is_that_of_this_version() {
-        assert_eq!(
-            choose_image(None, Some("example.com/h"), false).unwrap(),
-            format!("example.com/h:v{VERSION}")
-        );
-        assert_eq!(
-            choose_image(Some("own:1"), Some("example.com/h"), true).unwrap(),
-            "own:1".to_owned()
-        );
-        assert!(
-            choose_image(Some(""), Some(""), false)
-                .unwrap_err()
-                .to_string()
-                .contains("packaging/build image")
-        );
     }
 }

@@ -18,6 +18,7 @@ use serde_json::Value;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::console::print::{ProgressStyle, log_line, say};
+use crate::console::upload::UploadDisplay;
 use crate::exit::{Exit, Failure};
 use crate::gate;
 use crate::gate::api_failure;
@@ -154,7 +155,9 @@ impl<P: Platform> TemporaryCluster<P> {
 
         // The reasons for a wait are printed even with --quiet, because it would look like a hang.
         let began = Instant::now();
-        let api = until_ready(&mut self.platform, &self.wanted, say).await?;
+        let uploads = UploadDisplay::new(self.platform.upload_progress(), display);
+        let ready = until_ready(&mut self.platform, &self.wanted, |text| uploads.say(text));
+        let api = uploads.show_during(Box::pin(ready)).await?;
         if display != ProgressStyle::Quiet {
             say(&format!("the workers are ready after {}", duration(began.elapsed())));
         }
