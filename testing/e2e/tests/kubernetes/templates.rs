@@ -16,6 +16,10 @@ fn run(command: &mut Command) -> Ended {
 }
 
 fn helm(arguments: &[&str], values: &Value) -> Ended {
+    helm_without_image(&[arguments, &["--set=image.repository=own"]].concat(), values)
+}
+
+fn helm_without_image(arguments: &[&str], values: &Value) -> Ended {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, values.to_string()).unwrap();
     run(Command::new("helm").args(arguments).arg("--values").arg(file.path()))
@@ -175,9 +179,32 @@ fn the_packaged_chart_uses_the_image_of_its_release() {
         run(build.env("HYPERSCALE_IMAGE_REPOSITORY", "registry.example:5000/load/hyperscale"));
 
     built.expect(0);
-    let rendered = helm(&["template", "hyperscale", &built.stdout], &json!({}));
+    let rendered = helm_without_image(&["template", "hyperscale", &built.stdout], &json!({}));
     let image = concat!("registry.example:5000/load/hyperscale:v", env!("CARGO_PKG_VERSION"));
     assert_eq!(field(&rendered.stdout, "image"), image);
+}
+
+#[needs("helm")]
+#[test]
+fn the_chart_is_not_installed_without_an_image() {
+    let ended = helm_without_image(&["template", "hyperscale", CHART], &json!({}));
+
+    ended.refuses(1, &["image.repository", "packaging/build image"]);
+}
+
+#[needs("helm")]
+#[test]
+fn upgrades_and_values_for_a_local_image_need_no_repository() {
+    let default = concat!("hyperscale:v", env!("CARGO_PKG_VERSION"));
+    for (flag, image) in [
+        ("--is-upgrade", default),
+        ("--set=image.pullPolicy=Never", default),
+        ("--set=image.tag=mine", "hyperscale:mine"),
+    ] {
+        let ended = helm_without_image(&["template", "hyperscale", CHART, flag], &json!({}));
+
+        assert_eq!(field(&ended.stdout, "image"), image, "{flag}");
+    }
 }
 
 #[test]
