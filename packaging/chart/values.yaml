@@ -1,5 +1,6 @@
 image:
-  repository: hyperscale
+  # Required, such as registry.example.com/hyperscale. The chart of a release names its own image.
+  repository: ""
   # Default: `v` and the chart's version.
   tag: ""
   pullPolicy: IfNotPresent

@@ -32,7 +32,7 @@ annotations: {{ merge $annotations (last .) | toJson }}
 
 {{/* What all containers have. */}}
 {{- define "hyperscale.container" -}}
-image: {{ print .Values.image.repository ":" (.Values.image.tag | default (print "v" .Chart.AppVersion)) | quote }}
+image: {{ print (include "hyperscale.repository" .) ":" (.Values.image.tag | default (print "v" .Chart.AppVersion)) | quote }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 terminationMessagePolicy: FallbackToLogsOnError
 securityContext:
@@ -225,4 +225,16 @@ spec:
 {{- end }}
 - name: HYPERSCALE_TOKENS
   value: {{ join "," $tokens | quote }}
+{{- end }}
+
+{{/*
+The repository of the image. No registry has `hyperscale`, the name that `packaging/build image` gives. That name is assumed
+only for an existing installation, and for values that describe an image that was loaded into the nodes.
+*/}}
+{{- define "hyperscale.repository" -}}
+{{- $image := .Values.image -}}
+{{- if not (or $image.repository .Release.IsUpgrade $image.tag (eq $image.pullPolicy "Never")) -}}
+{{- fail "this chart has no default image. Build one with `packaging/build image`, push it to your registry, and add --set image.repository=REGISTRY/hyperscale" -}}
+{{- end -}}
+{{ $image.repository | default "hyperscale" }}
 {{- end }}
