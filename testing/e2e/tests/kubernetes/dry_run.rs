@@ -114,3 +114,39 @@ fn pods_stay_out_of_service_meshes() {
         assert_eq!(ended.stdout.matches(opt_out).count(), 2, "{ended}");
     }
 }
+
+#[cfg(target_os = "linux")]
+#[test]
+fn without_an_image_pods_wait_in_a_stock_image_as_an_unprivileged_user() {
+    let stock = pods(&dry_run(&["--image="], None));
+    let complete = pods(&dry_run(&[], None));
+
+    for pod in stock {
+        assert_eq!(pod["containers"][0]["image"], "python:3.13-slim-trixie");
+        assert_eq!(pod["containers"][0]["command"][0], "/bin/sh");
+        assert_eq!(pod["containers"][0]["securityContext"]["readOnlyRootFilesystem"], true);
+        assert_eq!(pod["securityContext"]["runAsUser"], 65532);
+        assert!(pod["nodeSelector"]["kubernetes.io/arch"].is_string(), "{pod}");
+    }
+    for pod in complete {
+        for field in ["/containers/0/command", "/securityContext/runAsUser", "/nodeSelector"] {
+            assert_eq!(pod.pointer(field), None);
+        }
+    }
+}
+
+#[cfg(target_os = "linux")]
+#[needs("locust")]
+#[test]
+fn a_locustfile_gets_the_image_of_locust() {
+    let directory = tempfile::tempdir().unwrap();
+    let locustfile = "from locust import User\nclass Idle(User):\n    tasks = [print]\n";
+    std::fs::write(directory.path().join("locustfile.py"), locustfile).unwrap();
+    let mut command = Command::new(crate::HYPERSCALE);
+    command.args("run locustfile.py -n 1 --on kubernetes --image= --dry-run".split(' '));
+
+    let [_, worker] = pods(&Process::start(command.current_dir(&directory)).end(WITHIN));
+
+    let image = worker["containers"][0]["image"].as_str().unwrap();
+    assert!(image.starts_with("locustio/locust:2."), "{image}");
+}

@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 use crate::cluster::{Namespace, WITHIN, image, is_long, until};
 
 /// A namespace, and a kubeconfig for it with the contexts `eu` (the current one) and `us`.
-struct User {
-    namespace: Namespace,
+pub(crate) struct User {
+    pub(crate) namespace: Namespace,
 }
 
 impl User {
@@ -31,19 +31,35 @@ impl User {
         Self { namespace }
     }
 
-    fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self::with_role("edit")
     }
 
-    fn write(&self, name: &str, text: &str) {
+    /// A user who has all necessary permissions except `create pods/exec`.
+    pub(crate) fn without_exec() -> Self {
+        let user = Self::with_role("view");
+        let kinds = "jobs.batch,replicasets.apps,services,secrets,pods,pods/portforward";
+        for command in [
+            format!("create role runner --verb=get,create,patch,delete --resource={kinds}"),
+            format!(
+                "create rolebinding runner --role=runner --serviceaccount={}:default",
+                user.namespace.name
+            ),
+        ] {
+            user.namespace.kubectl(&command.split(' ').collect::<Vec<_>>());
+        }
+        user
+    }
+
+    pub(crate) fn write(&self, name: &str, text: &str) {
         fs::write(self.namespace.path(name), text).unwrap();
     }
 
-    fn read(&self, name: &str) -> Value {
+    pub(crate) fn read(&self, name: &str) -> Value {
         serde_json::from_slice(&fs::read(self.namespace.path(name)).unwrap()).unwrap()
     }
 
-    fn hyperscale(&self, words: &str) -> Process {
+    pub(crate) fn hyperscale(&self, words: &str) -> Process {
         let mut command = self.namespace.command(crate::HYPERSCALE);
         command
             .env("KUBECONFIG", self.namespace.path("kubeconfig"))
@@ -52,7 +68,7 @@ impl User {
     }
 
     /// Its pods ask for little CPU, so that they fit beside those of other tests.
-    fn run(&self, words: &str) -> Process {
+    pub(crate) fn run(&self, words: &str) -> Process {
         self.on_kubernetes("run", words)
     }
 
@@ -63,27 +79,27 @@ impl User {
         self.hyperscale(&format!("{command} --on kubernetes --pod-patch patch.yaml{cpu} {words}"))
     }
 
-    fn names(&self, kinds: &str, selector: &str) -> Vec<String> {
+    pub(crate) fn names(&self, kinds: &str, selector: &str) -> Vec<String> {
         let names =
             self.namespace.kubectl(&["get", kinds, "--selector", selector, "--output=name"]);
         names.lines().map(str::to_owned).collect()
     }
 
     /// All objects but the target's.
-    fn left(&self) -> Vec<String> {
+    pub(crate) fn left(&self) -> Vec<String> {
         let mut all = self.names("pods,jobs,replicasets,secrets,services", "!none");
         all.retain(|name| !name.ends_with("/target"));
         all
     }
 
     #[track_caller]
-    fn expect_nothing_left(&self) {
+    pub(crate) fn expect_nothing_left(&self) {
         assert_eq!(self.left(), [""; 0]);
     }
 }
 
 /// The processes below one, with their command lines.
-fn descendants(parent: u32) -> Vec<(u32, String)> {
+pub(crate) fn descendants(parent: u32) -> Vec<(u32, String)> {
     let threads = fs::read_dir(format!("/proc/{parent}/task")).into_iter().flatten().flatten();
     // A thread or a process may end while it is read.
     let children: String =
@@ -94,7 +110,7 @@ fn descendants(parent: u32) -> Vec<(u32, String)> {
         .collect()
 }
 
-fn command_line(process: u32) -> String {
+pub(crate) fn command_line(process: u32) -> String {
     fs::read_to_string(format!("/proc/{process}/cmdline")).unwrap_or_default().replace('\0', " ")
 }
 
@@ -320,18 +336,8 @@ fn each_obstacle_is_named_and_nothing_is_left() {
 #[test]
 #[ignore = "needs a Kubernetes cluster"]
 fn a_test_runs_with_warnings_beside_a_sidecar_and_without_the_right_to_exec() {
-    let user = User::with_role("view");
+    let user = User::without_exec();
     let target = user.namespace.target();
-    let kinds = "jobs.batch,replicasets.apps,services,secrets,pods,pods/portforward";
-    for command in [
-        format!("create role runner --verb=get,create,patch,delete --resource={kinds}"),
-        format!(
-            "create rolebinding runner --role=runner --serviceaccount={}:default",
-            user.namespace.name
-        ),
-    ] {
-        user.namespace.kubectl(&command.split(' ').collect::<Vec<_>>());
-    }
     // What Istio injects, with another program in it.
     let mut sidecar = Namespace::pod("", &["target", "--listen=127.0.0.1:15001", "--threads=1"])["spec"]["containers"][0].take();
     (sidecar["name"], sidecar["restartPolicy"]) = (json!("istio-proxy"), json!("Always"));
