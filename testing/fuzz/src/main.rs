@@ -9,6 +9,7 @@ mod access_log;
 mod brokers;
 mod cluster;
 mod conversation;
+mod executable;
 mod python;
 mod script;
 mod sql;
@@ -41,6 +42,7 @@ const TARGETS: &[Target] = &[
     bodies::TEMPLATE,
     text::CREDENTIALS,
     access_log::ACCESS_LOG,
+    executable::HEADER,
     script::CSV,
     brokers::KAFKA,
     brokers::KAFKA_BATCH,

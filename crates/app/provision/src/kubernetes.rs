@@ -5,18 +5,26 @@
 //! Secrets, a Service, and a ReplicaSet of workers. This process keeps extending the Job's
 //! deadline, so Kubernetes removes everything soon after the process ends. Workers join the IP
 //! address of the Service, which is known before the pod starts and avoids negative DNS caching.
+//!
+//! The pods run either an image that contains Hyperscale, or a base image. With a base image,
+//! `nodes` chooses the binary, `base_image` adapts the pods, and `uploads` copies the binary to
+//! them. Until a pod has the binary, it does not count as running.
 
+mod base_image;
 mod deadline;
 mod forward;
+mod install;
 mod kubectl;
 mod labels;
 mod mesh;
+mod nodes;
 mod objects;
 mod patch;
 mod permissions;
 mod reasons;
 mod settings;
 mod site;
+mod uploads;
 
 use std::sync::Arc;
 
@@ -28,6 +36,7 @@ pub use self::forward::forward_to_service;
 pub use self::patch::Patch;
 pub use self::settings::{Context, Cpu, Memory, ParseSettingError, Settings};
 use self::site::Site;
+use self::uploads::UploadPool;
 use crate::transcript::Reader;
 use crate::{Cause, Error, Keys, NodeKind, Platform, UploadProgress, Wait};
 
@@ -39,8 +48,8 @@ pub struct Kubernetes {
     token: String,
     /// The port forward to the gate, once its pod has started.
     forward: Option<Forward>,
-    /// Whether the user's permissions were checked in all datacenters.
-    has_permissions: bool,
+    /// Whether the user's permissions and the nodes were checked in all datacenters.
+    is_prepared: bool,
     upload_progress: UploadProgress,
 }
 
@@ -60,7 +69,7 @@ impl Kubernetes {
             sites,
             token: keys.token.clone(),
             forward: None,
-            has_permissions: false,
+            is_prepared: false,
             upload_progress: UploadProgress::default(),
         })
     }
@@ -78,11 +87,13 @@ impl Platform for Kubernetes {
     /// Creates what can be created now, and returns why nodes are not running. It is polled during
     /// startup, and during the test to detect lost nodes.
     async fn advance(&mut self) -> Result<Vec<Wait>, Error> {
-        if !self.has_permissions {
-            for site in &self.sites {
+        if !self.is_prepared {
+            let mut pool = UploadPool::new(self.upload_progress.clone());
+            for site in &mut self.sites {
                 site.check_permissions().await?;
+                site.prepare_uploads(&mut pool).await?;
             }
-            self.has_permissions = true;
+            self.is_prepared = true;
         }
 
         // A site is one datacenter. Advancing it creates the objects that are due, and returns a

@@ -86,6 +86,8 @@ impl fmt::Display for System {
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+
     use super::*;
     use crate::binary::tests::{LINUX_ARM, LINUX_X86, MACOS_ARM};
 
@@ -98,6 +100,16 @@ mod tests {
         ] {
             assert_eq!(System::of_executable(header).as_ref(), Some(&labels));
             assert_eq!(System::from_uname(uname), Some(labels));
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn bytes_after_the_header_do_not_matter(kept in 0..=20_usize, rest in any::<[u8; 32]>()) {
+            let file = [&LINUX_X86[..kept], &rest[..]].concat();
+            let header = &file[..usize::try_from(System::HEADER_BYTES).unwrap()];
+
+            prop_assert_eq!(System::of_executable(&file), System::of_executable(header));
         }
     }
 

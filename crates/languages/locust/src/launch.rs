@@ -3,6 +3,8 @@
 use std::os::unix::net::UnixStream;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use hyperscale_plan::Action;
+use hyperscale_yaml::Compiled;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -36,6 +38,19 @@ pub struct Launch {
     pub shares_output: bool,
     /// The settings for Python.
     pub settings: Value,
+}
+
+/// The version of Locust that remote workers need, if the test needs no other Python package.
+#[must_use]
+pub fn sole_locust_requirement(test: &Compiled) -> Option<String> {
+    let Action::Locust(step) = &test.plan.workflows.first()?.steps.first()?.action else {
+        return None;
+    };
+    let (_, blob) = test.blobs.iter().find(|(hash, _)| *hash == step.launch)?;
+    let launch: Launch = serde_json::from_slice(blob).ok()?;
+
+    // With a requirements file, the settings have a `lock` instead.
+    launch.settings["locust"].as_str()?.strip_prefix("locust==").map(str::to_owned)
 }
 
 /// Leaves the first process for the local worker to take. `None` withdraws the offer.

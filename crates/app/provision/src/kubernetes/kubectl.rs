@@ -5,17 +5,22 @@
 
 use std::io::{self, BufRead as _, BufReader, Read, Write as _};
 use std::os::unix::process::CommandExt as _;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, ChildStdin, Command, Stdio};
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::Value;
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 
-use crate::Error;
+use crate::{Error, Upload};
 
 /// Maximum time for one command, which is longer than kubectl's own connection attempts. The flag
 /// `--request-timeout` cannot be used, because it would disable in-cluster authentication.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(45);
+/// Maximum time without progress in an upload. After the last byte, it must suffice for the network's
+/// buffers to drain and for the command to end.
+const STALL_TIMEOUT: Duration = Duration::from_secs(90);
+const UPLOAD_CHUNK_BYTES: usize = 64 << 10;
 
 /// A script that runs its arguments, and kills its process group once its standard input closes.
 /// That happens when this process ends, even by `kill -9`.
@@ -41,6 +46,20 @@ pub(super) struct Output {
 
 /// A child process that is killed on drop.
 struct ChildGuard(Child);
+
+impl ChildGuard {
+    /// Waits for the end of the process.
+    async fn output(&mut self) -> io::Result<Output> {
+        // Both pipes are read at once, so that kubectl never blocks on a full one.
+        let stdout = read_all(self.0.stdout.take());
+        let stderr = read_all(self.0.stderr.take());
+
+        let stdout = stdout.await.map_err(io::Error::other)?;
+        let stderr = stderr.await.map_err(io::Error::other)?;
+        let code = self.0.wait()?.code().unwrap_or(-1);
+        Ok(Output { code, stdout: stdout?, stderr: stderr? })
+    }
+}
 
 impl Drop for ChildGuard {
     fn drop(&mut self) {
@@ -73,18 +92,8 @@ impl Kubectl {
             std::thread::spawn(move || drop(stdin.write_all(&input)));
         }
 
-        // Both pipes are read at once, so that kubectl never blocks on a full one.
-        let stdout = read_all(child.0.stdout.take());
-        let stderr = read_all(child.0.stderr.take());
-        let read = async {
-            let stdout = stdout.await.map_err(io::Error::other)?;
-            let stderr = stderr.await.map_err(io::Error::other)?;
-            let code = child.0.wait()?.code().unwrap_or(-1);
-            io::Result::Ok(Output { code, stdout: stdout?, stderr: stderr? })
-        };
-
         let verb = arguments.first().unwrap_or(&"");
-        match tokio::time::timeout(RESPONSE_TIMEOUT, read).await {
+        match tokio::time::timeout(RESPONSE_TIMEOUT, child.output()).await {
             Ok(read) => {
                 read.map_err(|error| Error::Platform(format!("`kubectl {verb}` failed: {error}")))
             }
@@ -92,6 +101,31 @@ impl Kubectl {
                 "`kubectl {verb}` did not finish within {} s; check that `kubectl get pods` works without a prompt",
                 RESPONSE_TIMEOUT.as_secs()
             ))),
+        }
+    }
+
+    /// Like [`Self::output`], for a large input. It may take any time, as long as it makes progress.
+    pub(super) async fn upload(
+        &self,
+        arguments: &[&str],
+        input: Arc<[u8]>,
+        upload: &mut Upload,
+    ) -> Result<Output, Error> {
+        let mut command = Command::new("kubectl");
+        let mut child = spawn(command.args(&self.flags).args(arguments))?;
+        let (sender, written) = watch::channel(0);
+        if let Some(stdin) = child.0.stdin.take() {
+            // If kubectl does not read all input, its output explains why.
+            std::thread::spawn(move || drop(write_in_chunks(stdin, &input, &sender)));
+        }
+
+        tokio::select! {
+            output = child.output() => {
+                output.map_err(|error| Error::Platform(format!("kubectl failed: {error}")))
+            }
+            () = until_stalled(written, upload) => {
+                Err(Error::Platform(format!("no progress for {} s", STALL_TIMEOUT.as_secs())))
+            }
         }
     }
 
@@ -171,6 +205,34 @@ fn spawn(command: &mut Command) -> Result<ChildGuard, Error> {
             _ => format!("cannot start kubectl: {error}"),
         })
     })
+}
+
+fn write_in_chunks(
+    mut stdin: ChildStdin,
+    input: &[u8],
+    written: &watch::Sender<u64>,
+) -> io::Result<()> {
+    for chunk in input.chunks(UPLOAD_CHUNK_BYTES) {
+        stdin.write_all(chunk)?;
+        written.send_modify(|bytes| *bytes += chunk.len() as u64);
+    }
+    Ok(())
+}
+
+/// Passes the number of written bytes on to `upload`, and returns once it has stopped growing.
+async fn until_stalled(mut written: watch::Receiver<u64>, upload: &mut Upload) {
+    let mut counted = 0;
+    loop {
+        // Once the writer has ended, only the second branch remains.
+        tokio::select! {
+            Ok(()) = written.changed() => {}
+            () = tokio::time::sleep(STALL_TIMEOUT) => return,
+        }
+
+        let total = *written.borrow_and_update();
+        upload.advance(total - counted);
+        counted = total;
+    }
 }
 
 /// Reads a pipe on a detached thread, which does not block the shutdown of the runtime.

@@ -15,3 +15,9 @@ pub(super) const INSTANCE: &str = "app.kubernetes.io/instance";
 
 /// The label that says which part of the datacenter an object belongs to.
 pub(super) const COMPONENT: &str = "app.kubernetes.io/component";
+
+/// The label with the operating system of a Kubernetes node.
+pub(super) const OS: &str = "kubernetes.io/os";
+
+/// The label with the architecture of a Kubernetes node.
+pub(super) const ARCHITECTURE: &str = "kubernetes.io/arch";

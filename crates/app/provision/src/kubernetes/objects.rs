@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use super::labels::{BALANCER, COMPONENT, CONTROL, INSTANCE, WORKER};
-use super::{Settings, mesh};
+use super::{Settings, base_image, mesh};
 use crate::{Error, Keys, NodeKind, transcript};
 
 /// The gate's API listens on the loopback of its pod, so that only a port forward reaches it.
@@ -73,6 +73,11 @@ impl Objects {
 
         let mut control_pod = control_template(settings, kind, &name, datacenter);
         let mut worker_pod = worker_template(settings, &name, datacenter);
+        if settings.binaries.is_some() {
+            base_image::adapt_template(&mut control_pod);
+            base_image::adapt_template(&mut worker_pod);
+        }
+
         // This is the user's `--pod-patch`.
         if let Some(patch) = &settings.patch {
             control_pod = patch.apply(&control_pod, CONTROL).await?;
@@ -94,6 +99,16 @@ impl Objects {
             worker_pod,
             secrets: [(CONTROL, control_secret), (WORKER, worker_secret)],
         })
+    }
+
+    /// The `spec` of the workers' pods, with the user's patch.
+    pub(super) fn worker_spec(&self) -> &Value {
+        &self.worker_pod["spec"]
+    }
+
+    /// The templates of the control pod and of the workers' pods.
+    pub(super) const fn templates_mut(&mut self) -> [&mut Value; 2] {
+        [&mut self.control_pod, &mut self.worker_pod]
     }
 
     /// The Job, which owns all other objects. A gate dials the `managers` of the other datacenters.

@@ -18,8 +18,8 @@ const PERMISSIONS: &[(&str, &str, &[&str])] = &[
     ("", "pods/exec", &["create"]),
     ("", "events", &["list"]),
 ];
-/// Only the check of the target needs it, so a test can run without it.
-const OPTIONAL_PERMISSION: &str = "create pods/exec";
+/// Unless the binary is copied, only the check of the target needs it, so a test can run without it.
+const EXEC_PERMISSION: &str = "create pods/exec";
 
 /// Reports all missing permissions in one error. `context` describes the kubeconfig context for
 /// messages, such as "the current context".
@@ -27,6 +27,7 @@ pub(super) async fn check(
     kubectl: &Kubectl,
     namespace: Option<&str>,
     context: &str,
+    copies_binary: bool,
 ) -> Result<(), Error> {
     let action = format!("reach the cluster of {context}");
     let namespace = match namespace {
@@ -38,9 +39,16 @@ pub(super) async fn check(
     if denied.is_empty() {
         return Ok(());
     }
-    if denied == [OPTIONAL_PERMISSION] {
+    if denied == [EXEC_PERMISSION] {
+        if copies_binary {
+            return Err(Error::Platform(format!(
+                "missing permission in the namespace {namespace} of {context}: {EXEC_PERMISSION}, \
+                 which is needed to copy the binary into the pods; ask for the role `edit`, or \
+                 pass an image that contains Hyperscale with --image"
+            )));
+        }
         tracing::warn!(
-            permission = OPTIONAL_PERMISSION,
+            permission = EXEC_PERMISSION,
             namespace,
             "a permission is missing, so no worker can check the target before the test"
         );

@@ -1,5 +1,7 @@
 //! Derives the reasons why pods are not running from their status and from events.
 
+use std::collections::BTreeMap;
+
 use serde_json::Value;
 
 use super::labels::{COMPONENT, CONTROL, INSTANCE, WORKER};
@@ -10,9 +12,12 @@ use crate::Cause;
 pub(super) struct Snapshot {
     pub(super) objects: Vec<Value>,
     pub(super) warnings: Vec<Value>,
+    /// The pods whose container has started, but still waits for the binary, by name.
+    pub(super) without_binary: BTreeMap<String, Reason>,
 }
 
 /// A number of pods, and why they do not run.
+#[derive(Debug, Clone)]
 pub(super) struct Reason {
     /// This is 0 for a pod that has failed, but runs again or has a replacement. Such a failure is
     /// reported, but the test does not wait for it.
@@ -39,9 +44,11 @@ impl Snapshot {
         })
     }
 
-    /// The pods of a component whose main container is running.
+    /// The pods of a component whose main container is running, except those `without_binary`.
     pub(super) fn running<'a>(&'a self, component: &'a str) -> impl Iterator<Item = &'a Value> {
-        self.all("Pod", component).filter(move |pod| is_running(pod, component))
+        self.all("Pod", component).filter(move |pod| {
+            is_running(pod, component) && !self.without_binary.contains_key(name_of(pod))
+        })
     }
 
     /// The reason why the control pod, which runs the manager and possibly the gate, is not
@@ -110,6 +117,9 @@ impl Snapshot {
         if let Some(unscheduled) = condition(pod, "PodScheduled", "False") {
             return Some(Reason::for_one_pod(Cause::NoMachine, text(&unscheduled["message"])));
         }
+        if let Some(reason) = self.without_binary.get(name_of(pod)) {
+            return Some(reason.clone());
+        }
 
         let failure = first_container_failure(pod);
         if is_running(pod, component) {
@@ -141,6 +151,10 @@ pub(super) fn text(value: &Value) -> &str {
 /// Returns the items of a JSON array, or nothing if the field is missing.
 pub(super) fn list(value: &Value) -> impl Iterator<Item = &Value> {
     value.as_array().into_iter().flatten()
+}
+
+pub(super) fn name_of(object: &Value) -> &str {
+    text(&object["metadata"]["name"])
 }
 
 fn condition<'a>(object: &'a Value, kind: &str, status: &str) -> Option<&'a Value> {
@@ -275,7 +289,7 @@ mod tests {
         let metadata = json!({ "labels": { COMPONENT: WORKER } });
         let pod = |status| json!({ "kind": "Pod", "metadata": metadata, "status": status });
         let snapshot =
-            Snapshot { objects: statuses.iter().map(pod).collect(), warnings: Vec::new() };
+            Snapshot { objects: statuses.iter().map(pod).collect(), ..Snapshot::default() };
         snapshot.worker_reasons(1).into_iter().map(|reason| (reason.count, reason.cause)).collect()
     }
 

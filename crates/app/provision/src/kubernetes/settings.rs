@@ -4,6 +4,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use super::Patch;
+use crate::Binaries;
 
 /// The Kubernetes settings of a run.
 #[derive(Debug)]
@@ -14,6 +15,8 @@ pub struct Settings {
     pub namespace: Option<String>,
     /// Container image of all pods.
     pub image: String,
+    /// The executables to copy into the pods, or `None` if the image contains Hyperscale.
+    pub binaries: Option<Binaries>,
     /// Number of workers per datacenter.
     pub workers: u32,
     /// CPU request of each worker.

@@ -17,10 +17,11 @@ use super::forward::Forward;
 use super::kubectl::{BackgroundKubectl, Kubectl, error_message};
 use super::labels::{BALANCER, COMPONENT, CONTROL, INSTANCE, WORKER};
 use super::objects::{LINK_PORT, Objects};
-use super::reasons::{Reason, Snapshot, list, text};
-use super::{Settings, mesh, permissions};
+use super::reasons::{Reason, Snapshot, list, name_of, text};
+use super::uploads::{UploadPool, Uploads};
+use super::{Settings, base_image, install, mesh, nodes, permissions};
 use crate::transcript::Reader;
-use crate::{Cause, Error, Keys, NodeKind, Wait};
+use crate::{Binaries, Cause, Error, Keys, NodeKind, System, Wait};
 
 /// Maximum time for deleted pods to terminate.
 const GONE_WITHIN: Duration = Duration::from_secs(40);
@@ -33,6 +34,11 @@ pub(super) struct Site {
     namespace: Option<String>,
     datacenter: String,
     objects: Objects,
+    /// The executables to choose from, if the pods run a base image.
+    binaries: Option<Binaries>,
+    /// The system that a dry run shows for a base image, because it cannot ask the cluster.
+    default_system: Option<System>,
+    uploads: Option<Uploads>,
     /// Set before the first object is created, because even a failed command may have created it.
     may_have_objects: bool,
     job: Option<CreatedJob>,
@@ -75,7 +81,7 @@ impl WorkerContainer {
         let status =
             list(&pod["status"]["containerStatuses"]).find(|status| status["name"] == WORKER);
         Self {
-            pod: text(&pod["metadata"]["name"]).to_owned(),
+            pod: name_of(pod).to_owned(),
             restart_count: status.and_then(|status| status["restartCount"].as_u64()),
         }
     }
@@ -89,12 +95,23 @@ impl Site {
         reader: Option<Arc<Reader>>,
     ) -> Result<Self, Error> {
         let context = &settings.contexts[index];
+        let objects = Objects::new(settings, keys, index).await?;
+        let default_system = match &settings.binaries {
+            Some(binaries) => {
+                Some(nodes::default_binary(binaries, objects.worker_spec())?.system().clone())
+            }
+            None => None,
+        };
+
         Ok(Self {
             kubectl: Kubectl::new(context.name.as_deref(), settings.namespace.as_deref()),
             context: context.name.clone(),
             namespace: settings.namespace.clone(),
             datacenter: context.datacenter.clone(),
-            objects: Objects::new(settings, keys, index).await?,
+            objects,
+            binaries: settings.binaries.clone(),
+            default_system,
+            uploads: None,
             may_have_objects: false,
             job: None,
             control: None,
@@ -124,6 +141,11 @@ impl Site {
                     *secret = json!("MADE-FOR-EACH-RUN");
                 }
             }
+            if let Some(system) = &self.default_system
+                && let Some(template) = object.pointer_mut("/spec/template")
+            {
+                base_image::select_nodes(template, system);
+            }
             if let Some(namespace) = &self.namespace {
                 object["metadata"]["namespace"] = json!(namespace);
             }
@@ -133,7 +155,27 @@ impl Site {
 
     /// Reports all missing permissions at once, before anything is created.
     pub(super) async fn check_permissions(&self) -> Result<(), Error> {
-        permissions::check(&self.kubectl, self.namespace.as_deref(), &self.describe_context()).await
+        let context = self.describe_context();
+        let copies_binary = self.binaries.is_some();
+        permissions::check(&self.kubectl, self.namespace.as_deref(), &context, copies_binary).await
+    }
+
+    /// Chooses the binary for a base image, and fits the pods to the cluster. It creates nothing.
+    pub(super) async fn prepare_uploads(&mut self, pool: &mut UploadPool) -> Result<(), Error> {
+        let Some(binaries) = &self.binaries else { return Ok(()) };
+        let context = self.describe_context();
+        let pod = self.objects.worker_spec();
+        let binary = nodes::choose_binary(&self.kubectl, binaries, pod, &context).await?;
+        let assigns_users = nodes::assigns_users(&self.kubectl).await?;
+
+        for template in self.objects.templates_mut() {
+            base_image::select_nodes(template, binary.system());
+            if assigns_users {
+                base_image::remove_default_user(template);
+            }
+        }
+        self.uploads = Some(pool.uploads_for(self.kubectl.clone(), binary));
+        Ok(())
     }
 
     fn describe_context(&self) -> String {
@@ -150,7 +192,10 @@ impl Site {
             Some(job) => job.uid.clone(),
             None => self.create_job(managers).await?,
         };
-        let snapshot = self.snapshot().await?;
+        let mut snapshot = self.snapshot().await?;
+        if let Some(uploads) = &mut self.uploads {
+            snapshot.without_binary = uploads.update(&snapshot);
+        }
         let mut waits = Vec::new();
 
         // The ReplicaSet is created only after the control pod was scheduled. From then on, a
@@ -177,14 +222,18 @@ impl Site {
     }
 
     fn wait_from(&self, kind: NodeKind, Reason { count, cause, detail }: Reason) -> Wait {
-        Wait { datacenter: self.datacenter.clone(), kind, count, cause, detail }
+        let mut wait = Wait { datacenter: self.datacenter.clone(), kind, count, cause, detail };
+        if let Some(uploads) = &self.uploads {
+            base_image::explain_wait(&mut wait, uploads.system());
+        }
+        wait
     }
 
     fn update_control_pod(&mut self, snapshot: &Snapshot) {
         let pod = snapshot.running(CONTROL).find(|pod| pod["status"]["podIP"].is_string());
         if let Some(pod) = pod {
             self.control = Some(ControlPod {
-                name: text(&pod["metadata"]["name"]).to_owned(),
+                name: name_of(pod).to_owned(),
                 address: with_port(text(&pod["status"]["podIP"])),
             });
         }
@@ -273,7 +322,7 @@ impl Site {
     async fn snapshot(&self) -> Result<Snapshot, Error> {
         let arguments = ["get", "jobs.batch,replicasets.apps,pods,services", &self.selector(None)];
         let objects = self.kubectl.objects("list the pods", &arguments, &[]).await?;
-        let mut snapshot = Snapshot { objects, warnings: Vec::new() };
+        let mut snapshot = Snapshot { objects, ..Snapshot::default() };
 
         let expected = 1 + self.objects.workers as usize; // The control pod and the workers.
         let running = snapshot.running(CONTROL).count() + snapshot.running(WORKER).count();
@@ -327,8 +376,8 @@ impl Site {
             .workers
             .first()
             .ok_or_else(|| Error::Platform("no worker is running".to_owned()))?;
-        let arguments =
-            ["exec", "--stdin", pod, "--container", WORKER, "--", "hyperscale", command];
+        let program = if self.binaries.is_some() { install::PROGRAM } else { "hyperscale" };
+        let arguments = ["exec", "--stdin", pod, "--container", WORKER, "--", program, command];
         let output = self.kubectl.output(&arguments, input).await?;
         match output.code {
             // Kubectl itself has failed (1), or was killed (-1).
@@ -340,6 +389,7 @@ impl Site {
     /// Reads the remaining output of the workers, and deletes them even if that fails.
     pub(super) async fn remove_workers(&mut self) -> Result<(), Error> {
         self.logs = None;
+        self.uploads = None;
         let read_result = self.read_recent_logs().await;
         self.delete(&[format!("replicaset.apps/{}-{WORKER}", self.objects.name)]).await?;
         read_result
@@ -359,6 +409,7 @@ impl Site {
     /// Deletes all objects, without waiting for the pods to terminate.
     pub(super) async fn remove(&mut self) -> Result<(), Error> {
         self.logs = None;
+        self.uploads = None;
         if let Some(job) = self.job.take() {
             job.keep_alive.abort();
         }

@@ -1,18 +1,22 @@
 //! The flags that only `--on kubernetes` has.
 
+mod image;
+
 use std::path::PathBuf;
 use std::time::Duration;
 
-use hyperscale_plan::{Capabilities, Datacenters, RunSettings, Split};
+use hyperscale_plan::{Datacenters, RunSettings, Split};
+use hyperscale_provision::Binaries;
 use hyperscale_provision::kubernetes::{Context, Cpu, Memory, ParseSettingError, Patch, Settings};
 use hyperscale_yaml::Compiled;
 
+use self::image::{Image, ImageError, ImageOptions};
+use crate::console::print::say;
 use crate::exit::{Exit, Failure};
 use crate::flags::values::ValueError;
 
 const HEADING: &str = "Kubernetes";
 const DEFAULT_WORKER_MEMORY: &str = "512Mi";
-const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// Where the images of releases are published, if this build knows it.
 const REPOSITORY: Option<&str> = option_env!("HYPERSCALE_IMAGE_REPOSITORY");
 
@@ -35,10 +39,14 @@ pub(super) struct KubernetesArgs {
     /// addresses
     #[arg(long, help_heading = HEADING, requires = "contexts")]
     load_balancer: bool,
-    /// Container image for all pods. Build the image with `packaging/build image`, and push it to
-    /// your registry. This flag is required unless your binary was built with a default image
+    /// Container image that contains Hyperscale, for all pods [default: the published image if this
+    /// build has one; otherwise, this program is copied into a base image]
     #[arg(long, help_heading = HEADING, value_name = "IMAGE", env = "HYPERSCALE_IMAGE")]
     image: Option<String>,
+    /// Container image without Hyperscale, into which this program is copied. It needs a shell and
+    /// glibc [default: python:3.13-slim-trixie, or locustio/locust for most locustfiles]
+    #[arg(long, help_heading = HEADING, value_name = "IMAGE", env = "HYPERSCALE_BASE_IMAGE")]
+    base_image: Option<String>,
     /// Strategic merge patch for all pods, as YAML or JSON; the containers are `control` and `worker`
     #[arg(long, help_heading = HEADING, value_name = "FILE", requires = "on")]
     pod_patch: Option<PathBuf>,
@@ -73,12 +81,16 @@ impl KubernetesArgs {
         test: &mut Compiled,
     ) -> Result<Settings, Failure> {
         let contexts = choose_contexts(&self.contexts, &mut test.plan.run)?;
+        let (image, binaries) = match self.choose_image(common, test)? {
+            Image::Complete(name) => (name, None),
+            Image::Base(name) => (name, Some(Binaries::open(common.binaries)?)),
+        };
 
-        let needs_python = test.plan.needs.contains(Capabilities::PYTHON);
         Ok(Settings {
             contexts,
             namespace: self.namespace.clone(),
-            image: choose_image(self.image.as_deref(), REPOSITORY, needs_python)?,
+            image,
+            binaries,
             workers: common.workers,
             cpu: common.cpu,
             memory: self.worker_memory,
@@ -88,6 +100,26 @@ impl KubernetesArgs {
             has_load_balancers: self.load_balancer,
             client_timeout: common.client_timeout,
         })
+    }
+
+    fn choose_image(
+        &self,
+        common: &CommonSettings<'_>,
+        test: &Compiled,
+    ) -> Result<Image, KubernetesFlagError> {
+        let locust_version = hyperscale_locust::sole_locust_requirement(test);
+        let options = ImageOptions {
+            image: non_empty(self.image.as_deref()),
+            base_image: non_empty(self.base_image.as_deref()),
+            repository: non_empty(REPOSITORY),
+            has_binary_flag: !common.binaries.is_empty(),
+            locust_version: locust_version.as_deref(),
+        };
+
+        if options.image.is_some() && options.base_image.is_some() {
+            say("warning: the base image is not used, because --image or HYPERSCALE_IMAGE is set");
+        }
+        Ok(options.choose_image(&test.plan.needs)?)
     }
 }
 
@@ -109,14 +141,8 @@ enum KubernetesFlagError {
         .available.join(", ")
     )]
     DatacenterCount { count: usize, available: Vec<String> },
-    #[error(
-        "this build has no published image. Build one in the source directory, push it to a \
-         registry that your cluster can pull from, and name it:\n  \
-         packaging/build {package}\n  \
-         skopeo copy oci-archive:ARCHIVE docker://REGISTRY/hyperscale:{tag}\n  \
-         hyperscale run … --image REGISTRY/hyperscale:{tag}"
-    )]
-    NoImage { package: &'static str, tag: String },
+    #[error(transparent)]
+    Image(#[from] ImageError),
 }
 
 impl From<KubernetesFlagError> for Failure {
@@ -177,23 +203,9 @@ fn current_context(required_datacenters: &[String]) -> Result<Context, ParseSett
     Ok(Context { name: None, datacenter })
 }
 
-/// Returns the image of `--image`, or else the published image of this version. Both arguments can
-/// come from environment variables, so an empty string counts as unset.
-fn choose_image(
-    given: Option<&str>,
-    repository: Option<&str>,
-    needs_python: bool,
-) -> Result<String, KubernetesFlagError> {
-    if let Some(image) = given.filter(|image| !image.is_empty()) {
-        return Ok(image.to_owned());
-    }
-
-    let (package, suffix) = if needs_python { ("python-image", "-python") } else { ("image", "") };
-    let tag = format!("v{VERSION}{suffix}");
-    match repository {
-        None | Some("") => Err(KubernetesFlagError::NoImage { package, tag }),
-        Some(repository) => Ok(format!("{repository}:{tag}")),
-    }
+/// An environment variable that is empty counts as unset.
+fn non_empty(value: Option<&str>) -> Option<&str> {
+    value.filter(|value| !value.is_empty())
 }
 
 /// Rejects an empty name, as from an unset variable: kubectl would use the context's namespace.
@@ -244,23 +256,5 @@ mod tests {
                 .contains("2 datacenters")
         );
         assert!(placed(&["a/x", "b/x"], usual).unwrap_err().to_string().contains("two contexts"));
-    }
-
-    #[test]
-    fn the_default_image_is_that_of_this_version() {
-        assert_eq!(
-            choose_image(None, Some("example.com/h"), false).unwrap(),
-            format!("example.com/h:v{VERSION}")
-        );
-        assert_eq!(
-            choose_image(Some("own:1"), Some("example.com/h"), true).unwrap(),
-            "own:1".to_owned()
-        );
-        assert!(
-            choose_image(Some(""), Some(""), false)
-                .unwrap_err()
-                .to_string()
-                .contains("packaging/build image")
-        );
     }
 }
