@@ -5,6 +5,7 @@
 //! - [`limits`] and [`take_next_free_port`] set resource limits, and allow many connections.
 //! - [`Timer`] is the most precise timer of the system.
 //! - [`LivenessLock`] lets a process prove that another one on the same machine has ended.
+//! - [`session`] ends a child process together with all that it has started.
 //!
 //! Most measurements come from `/proc` and `/sys`. Where these are missing, as on macOS and in some
 //! sandboxes, a value is `None`, never 0, so that a report can say what was not measured. This crate
@@ -15,6 +16,7 @@ pub mod limits;
 mod liveness_lock;
 pub mod memory;
 mod ports;
+pub mod session;
 mod signals;
 mod timer;
 pub mod usage;
