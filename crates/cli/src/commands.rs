@@ -26,6 +26,7 @@ mod results;
 pub(crate) mod run;
 mod schema;
 mod serve;
+mod ssh_host;
 mod status;
 mod submit;
 mod target;
@@ -57,7 +58,7 @@ pub(crate) struct Args {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Run a test on this machine, or on Kubernetes
+    /// Run a test on this machine, over SSH, or on Kubernetes
     Run(Box<run::RunArgs>),
     /// Find the highest rate at which a test passes its thresholds
     Capacity(Box<capacity::CapacityArgs>),
@@ -151,6 +152,15 @@ pub(crate) enum Command {
     /// Check the target of a submission on standard input, as `run --on` does beside a worker
     #[command(hide = true, after_help = "Examples:\n  hyperscale reach < submission.json")]
     Reach,
+    /// Run a worker for the client on standard input, as `run --on ssh` does on each host
+    #[command(hide = true, after_help = "Examples:\n  hyperscale ssh-host")]
+    SshHost,
+    /// Remove the worker and the files of `ssh-host` at the end of standard input
+    #[command(
+        hide = true,
+        after_help = "Examples:\n  hyperscale ssh-watchdog /tmp/hyperscale-ssh-a1"
+    )]
+    SshWatchdog(ssh_host::WatchdogArgs),
 }
 
 impl Command {
@@ -206,6 +216,8 @@ impl Command {
             Self::Target(target) => target::serve(target),
             Self::Validate(validate) => validate::validate(&validate),
             Self::Reach => block_on(reach::reach()),
+            Self::SshHost => block_on(ssh_host::supervise()),
+            Self::SshWatchdog(args) => ssh_host::watchdog(&args),
             Self::Schema => schema::schema(),
             Self::Reference(args) => reference::reference(&args),
             Self::New(args) => new::new(&args),

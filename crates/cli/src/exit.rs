@@ -28,7 +28,7 @@ pub(crate) const EXIT_CODES: &str = "Exit codes:
   113  cannot read or write a file
   114  the target does not respond
   115  inconclusive: the test did not take place as written, or could not be compared
-  116  Kubernetes could not start the nodes
+  116  the nodes of --on could not start
   120  internal error: please report it
   255  `hyperscale k6`: invalid usage, or the script cannot be read";
 

@@ -13,6 +13,7 @@ mod executable;
 mod python;
 mod script;
 mod sql;
+mod ssh;
 mod text;
 mod web;
 
@@ -53,6 +54,8 @@ const TARGETS: &[Target] = &[
     sql::POSTGRES,
     sql::MYSQL,
     sql::STEP,
+    ssh::HOSTS,
+    ssh::TUNNEL,
     cluster::FRAMES,
     cluster::GOSSIP,
     python::FRAMES,

@@ -2,13 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use hyperscale_certs::{make_authority, make_node};
+use hyperscale_certs::{CURRENT_GOSSIP_KEY, make_authority, make_node};
 use hyperscale_model::Role;
+use tempfile::TempDir;
 
 use crate::{Error, NodeKind};
 
@@ -81,6 +83,33 @@ impl Keys {
     pub(crate) fn files(&self, index: usize, kind: NodeKind) -> BTreeMap<String, String> {
         self.directories.get(&(index, kind)).cloned().unwrap_or_default()
     }
+
+    /// The same files for a node whose links are tunneled. Datagrams cannot pass the tunnel, and a
+    /// node without the gossip key sends and expects none.
+    pub(crate) fn files_without_gossip(
+        &self,
+        index: usize,
+        kind: NodeKind,
+    ) -> BTreeMap<String, String> {
+        let mut files = self.files(index, kind);
+        files.remove(CURRENT_GOSSIP_KEY);
+        files
+    }
+
+    /// Writes the `--certs` directory for the control node of a datacenter of SSH hosts.
+    pub fn write_control_certificates(&self, index: usize) -> Result<TempDir, Error> {
+        let files = self.files_without_gossip(index, NodeKind::control(index));
+        write_private_files(&files).map_err(|error| Error::Keys(error.to_string()))
+    }
+}
+
+fn write_private_files(files: &BTreeMap<String, String>) -> io::Result<TempDir> {
+    let private = std::fs::Permissions::from_mode(0o700);
+    let directory = tempfile::Builder::new().permissions(private).tempdir()?;
+    for (name, content) in files {
+        std::fs::write(directory.path().join(name), content)?;
+    }
+    Ok(directory)
 }
 
 /// Returns the contents of the files in a directory, by file name.

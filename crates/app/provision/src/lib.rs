@@ -4,8 +4,8 @@
 //! to all platforms: the keys of a run, the rules for waiting ([`until_ready`], [`until_lost`]),
 //! and the transport of a test's log from a worker to the terminal ([`transcript`]).
 //!
-//! A caller generates [`Keys`], creates a platform such as [`kubernetes::Kubernetes`], and passes
-//! it to [`until_ready`] with a [`ClusterSpec`]. That function polls the platform, reports a
+//! A caller generates [`Keys`], creates a [`kubernetes::Kubernetes`] or an [`ssh::Ssh`], and
+//! passes it to [`until_ready`] with a [`ClusterSpec`]. That function polls the platform, reports a
 //! [`Wait`] for each group of nodes that is not running yet, and returns a client for the gate.
 
 #![expect(clippy::missing_errors_doc, reason = "`Error` lists the causes")]
@@ -14,6 +14,7 @@ mod binary;
 mod keys;
 pub mod kubernetes;
 mod progress;
+pub mod ssh;
 mod startup;
 mod system;
 pub mod transcript;
@@ -63,14 +64,30 @@ pub trait Platform {
 /// The nodes that a test requests.
 #[derive(Debug, Clone)]
 pub struct ClusterSpec {
-    /// Names of the datacenters.
-    pub datacenters: Vec<String>,
-    /// Number of workers per datacenter.
-    pub workers: u32,
-    /// Minimum number of workers per datacenter with which the test still starts.
-    pub min_workers: u32,
+    /// The datacenters. The gate is in the first.
+    pub datacenters: Vec<DatacenterSpec>,
     /// Maximum time to wait for the nodes.
     pub timeout: Duration,
+    /// The port that the user's network must allow between nodes, unless their links are tunneled.
+    pub link_port: Option<u16>,
+}
+
+impl ClusterSpec {
+    /// The names of the datacenters, in their order.
+    pub fn datacenter_names(&self) -> Vec<String> {
+        self.datacenters.iter().map(|datacenter| datacenter.name.clone()).collect()
+    }
+}
+
+/// The workers that a test requests in one datacenter.
+#[derive(Debug, Clone)]
+pub struct DatacenterSpec {
+    /// Name of the datacenter.
+    pub name: String,
+    /// Number of workers.
+    pub workers: u32,
+    /// Minimum number of workers with which the test still starts.
+    pub min_workers: u32,
 }
 
 /// A failure to provision a cluster.

@@ -12,7 +12,7 @@ use hyperscale_client::{Api, ApiError};
 use hyperscale_results::pluralize;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::{Cause, ClusterSpec, Error, NodeKind, Platform, Wait};
+use crate::{Cause, ClusterSpec, DatacenterSpec, Error, NodeKind, Platform, Wait};
 
 /// Bounds of the polling interval while the nodes start.
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(300);
@@ -82,7 +82,8 @@ pub async fn until_ready(
 
 /// Returns a phrase such as `3 of 10 workers after 9s`.
 fn describe_progress(wanted: &ClusterSpec, ready_workers: &[u32], elapsed: Duration) -> String {
-    let total = u64::from(wanted.workers) * ready_workers.len() as u64;
+    let total: u64 =
+        wanted.datacenters.iter().map(|datacenter| u64::from(datacenter.workers)).sum();
     let ready: u64 = ready_workers.iter().copied().map(u64::from).sum();
     format!("{ready} of {} after {}", pluralize(total, "worker"), format_duration(elapsed))
 }
@@ -155,7 +156,7 @@ async fn count_ready_workers(gate: &Api, wanted: &ClusterSpec, waits: &mut Vec<W
         let view = views
             .iter()
             .flatten()
-            .find(|view| view.is_fresh && view.datacenter.as_str() == datacenter);
+            .find(|view| view.is_fresh && view.datacenter.as_str() == datacenter.name);
         // A worker that has joined has no free cores until its manager grants it a lease.
         let joined = match view {
             Some(view) if view.free_cores == view.cores => view.workers,
@@ -163,15 +164,15 @@ async fn count_ready_workers(gate: &Api, wanted: &ClusterSpec, waits: &mut Vec<W
         };
 
         // The platform may see a worker later than the gate, and must know it to read its output.
-        let pending = PendingNodes::in_datacenter(datacenter, waits);
-        ready_workers.push(joined.min(wanted.workers.saturating_sub(pending.workers)));
+        let pending = PendingNodes::in_datacenter(&datacenter.name, waits);
+        ready_workers.push(joined.min(datacenter.workers.saturating_sub(pending.workers)));
         if pending.includes_manager {
             // No node can join without the manager, whose wait is listed already.
             continue;
         }
 
         let joining = |kind, count, detail: &str| Wait {
-            datacenter: datacenter.clone(),
+            datacenter: datacenter.name.clone(),
             kind,
             count,
             cause: Cause::Joining,
@@ -184,11 +185,17 @@ async fn count_ready_workers(gate: &Api, wanted: &ClusterSpec, waits: &mut Vec<W
             (Err(_), _) => continue,
             (Ok(_), None) if has_gate => joining(NodeKind::Gate, 1, ""),
             (Ok(_), None) => {
-                joining(NodeKind::Manager, 1, "the gate must reach it on TCP port 7700")
+                let advice = wanted
+                    .link_port
+                    .map(|port| format!("the gate must reach it on TCP port {port}"));
+                joining(NodeKind::Manager, 1, &advice.unwrap_or_default())
             }
             (Ok(_), Some(_)) => {
-                let not_joined = wanted.workers.saturating_sub(joined + pending.workers);
-                joining(NodeKind::Worker, not_joined, "they must reach the manager on port 7700")
+                let not_joined = datacenter.workers.saturating_sub(joined + pending.workers);
+                let advice = wanted
+                    .link_port
+                    .map(|port| format!("they must reach the manager on port {port}"));
+                joining(NodeKind::Worker, not_joined, &advice.unwrap_or_default())
             }
         };
         if wait.count > 0 {
@@ -303,8 +310,8 @@ fn decide(
     tracker: &WaitTracker,
     now: Duration,
 ) -> Decision {
-    let fewest_ready = ready_workers.iter().copied().min().unwrap_or(0);
-    if fewest_ready >= wanted.workers {
+    let mut readiness = wanted.datacenters.iter().zip(ready_workers);
+    if readiness.clone().all(|(datacenter, &ready)| ready >= datacenter.workers) {
         return Decision::Start;
     }
 
@@ -315,11 +322,11 @@ fn decide(
     let can_reach_minimum = wanted
         .datacenters
         .iter()
-        .all(|datacenter| attainable_workers(wanted, datacenter, &failed) >= wanted.min_workers);
+        .all(|datacenter| attainable_workers(datacenter, &failed) >= datacenter.min_workers);
 
     if now < wanted.timeout && can_reach_minimum && !have_all_failed {
         Decision::Wait
-    } else if fewest_ready >= wanted.min_workers {
+    } else if readiness.all(|(datacenter, &ready)| ready >= datacenter.min_workers) {
         Decision::StartWithFewer
     } else {
         Decision::GiveUp
@@ -327,9 +334,9 @@ fn decide(
 }
 
 /// The number of workers that a datacenter will have if all nodes start, except the `failed` ones.
-fn attainable_workers(wanted: &ClusterSpec, datacenter: &str, failed: &[&TrackedWait]) -> u32 {
-    let mut workers = wanted.workers;
-    for tracked in failed.iter().filter(|tracked| tracked.wait.datacenter == datacenter) {
+fn attainable_workers(datacenter: &DatacenterSpec, failed: &[&TrackedWait]) -> u32 {
+    let mut workers = datacenter.workers;
+    for tracked in failed.iter().filter(|tracked| tracked.wait.datacenter == datacenter.name) {
         match tracked.wait.kind {
             NodeKind::Worker => workers = workers.saturating_sub(tracked.wait.count),
             NodeKind::Gate | NodeKind::Manager => return 0,

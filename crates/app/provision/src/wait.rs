@@ -32,6 +32,8 @@ pub enum Cause {
     Copying,
     /// Its machine cannot store or run the binary.
     Binary,
+    /// Its SSH host refuses the login, or cannot run it.
+    Host,
     /// The node is running, but the gate does not know it yet.
     Joining,
     /// The node is running, but unreachable.
@@ -69,6 +71,7 @@ impl Cause {
             // A pull is retried after 10 s, and the previous run may still be releasing its quota.
             Self::Pull | Self::Quota => Some(Duration::from_secs(30)),
             Self::Binary
+            | Self::Host
             | Self::Image
             | Self::Admission
             | Self::OutOfMemory
@@ -92,6 +95,7 @@ impl Cause {
             Self::Starting => "starting",
             Self::Copying => "receiving the binary",
             Self::Binary => "cannot install the binary",
+            Self::Host => "cannot start",
             Self::Joining => "joining",
             Self::Unreachable => "cannot be reached",
             Self::NoMachine => "no node fits",

@@ -7,8 +7,6 @@ use std::time::Duration;
 
 use hyperscale_history::History;
 use hyperscale_plan::{Search, TrialTemplate, UnitError};
-use hyperscale_provision::Keys;
-use hyperscale_provision::kubernetes::Kubernetes;
 use hyperscale_results::{ClientVerdict, exact_rate, threshold_label};
 use hyperscale_yaml::Compiled;
 
@@ -28,8 +26,8 @@ use crate::outputs::baseline::{self, Baseline, BaselineOutcome, HistoryLocation}
 use crate::outputs::files::Out;
 use crate::outputs::{files, history};
 use crate::running::local::LocalCluster;
+use crate::running::platform::prepare_cluster;
 use crate::running::reach::Checker;
-use crate::running::remote::TemporaryCluster;
 use crate::running::runner::RunLocation;
 use crate::running::search::{SearchFindings, SearchReport, Searcher, TrialNodes};
 use crate::running::series::JobSeries;
@@ -142,7 +140,7 @@ fn invalid(message: impl Into<String>) -> Failure {
     Failure::new(Exit::Invalid, message)
 }
 
-/// Runs a search on the cluster of a gate, on this machine, or on Kubernetes.
+/// Runs a search on the cluster of a gate, on this machine, or on the platform of `--on`.
 pub(crate) async fn capacity(mut args: Box<CapacityArgs>) -> Result<Exit, Failure> {
     args.platform.check_location(&args.gate)?;
     let load = args.take_load_args();
@@ -186,19 +184,15 @@ pub(crate) async fn capacity(mut args: Box<CapacityArgs>) -> Result<Exit, Failur
             }
             Box::pin(search_locally(&args, cores, &searcher, reporter, history.as_ref())).await
         }
-        RunLocation::Kubernetes { settings, wanted, is_forced } => {
-            let keys = Keys::new(&wanted.datacenters)?;
-            // With `None`, the workers' logs are not read.
-            let platform = Kubernetes::new(&settings, &keys, None).await?;
-            let client_timeout = settings.client_timeout;
-            let mut remote =
-                TemporaryCluster { platform, wanted, client_timeout, token: keys.token, is_forced };
+        RunLocation::Platform { settings, wanted, is_forced } => {
+            // With `None`, the test's log is not shown.
+            let mut remote = Box::pin(prepare_cluster(settings, wanted, is_forced, None)).await?;
 
             let search = async {
                 let report = remote.search(&searcher, args.outputs.display()).await?;
                 Box::pin(reporter.store_and_show(report, history.as_ref())).await
             };
-            // The pods must be removed even if the search fails.
+            // The nodes must be removed even if the search fails.
             let exit = Box::pin(search).await.unwrap_or_else(|failure| failure.report());
             remote.remove().await;
             Ok(exit)

@@ -32,6 +32,7 @@ use crate::system::signals::Signals;
   hyperscale run test.yaml --workflow browse --vus 5 --duration 10s
   hyperscale run script.js --threshold 'latency.p95 < 300ms'
   hyperscale run tests/ --environment staging --out junit=report.xml
+  hyperscale run test.yaml --on ssh --hosts load1,load2
   hyperscale run test.yaml --on kubernetes --workers 20
   hyperscale run test.yaml --debug
   hyperscale run locustfile.py --vus 100 --duration 1m --threshold 'failed < 1%'
@@ -161,7 +162,7 @@ fn check_debug_run(args: &RunArgs, test: &Test, outs: &[Out]) -> Result<(), Fail
 }
 
 /// Chooses where a test runs, and removes its `stale` output files. For a local run, it also checks
-/// that the target responds; on Kubernetes, a worker's pod does that. Returns `None` after
+/// that the target responds; with `--on`, a worker's machine does that. Returns `None` after
 /// `--dry-run`.
 async fn prepare_location(
     args: &RunArgs,

@@ -1,12 +1,19 @@
 //! Logs go to standard error, to keep standard output for results. They are buffered while the
 //! full-screen view is open.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use hyperscale_node::JOINED_LOG_TARGET;
 use hyperscale_terminal::Log;
+use tracing::level_filters::LevelFilter;
+use tracing::{Level, Metadata};
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::fmt::writer::MakeWriterExt as _;
 
 use crate::exit::{Exit, Failure};
 use crate::flags::global::LogArgs;
+
+static HIDES_LINK_WARNINGS: AtomicBool = AtomicBool::new(false);
 
 /// Starts the log of this process. With `is_node`, it also shows when the node joins its cluster.
 pub(crate) fn start(args: &LogArgs, is_node: bool) -> Result<(), Failure> {
@@ -17,10 +24,24 @@ pub(crate) fn start(args: &LogArgs, is_node: bool) -> Result<(), Failure> {
         Failure::caused(Exit::Invalid, &format!("invalid log filter `{}`", args.log), &error)
     })?;
 
-    let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(|| Log);
+    let writer = (|| Log).with_filter(is_shown);
+    let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(writer);
     let started = match args.log_format.as_str() {
         "json" => builder.json().try_init(),
         _ => builder.try_init(),
     };
     started.map_err(|error| Failure::internal("cannot start logging", error.as_ref()))
+}
+
+/// Shows the warnings about incoming links only in a verbose log. A manager warns whenever a worker
+/// leaves, and knows only the tunnel's address. `--on ssh` itself reports lost workers, by host.
+pub(crate) fn hide_link_warnings() {
+    let is_verbose = LevelFilter::current() > LevelFilter::WARN;
+    HIDES_LINK_WARNINGS.store(!is_verbose, Ordering::Relaxed);
+}
+
+fn is_shown(event: &Metadata<'_>) -> bool {
+    let is_link_warning =
+        *event.level() == Level::WARN && event.target() == "hyperscale_node::transport::net";
+    !(is_link_warning && HIDES_LINK_WARNINGS.load(Ordering::Relaxed))
 }

@@ -185,7 +185,7 @@ impl LocalCluster {
 
 /// Serves the node's API on a loopback port. Returns the address and the only token that it
 /// accepts.
-async fn serve(node: &Node) -> Result<(SocketAddr, String), Failure> {
+pub(super) async fn serve(node: &Node) -> Result<(SocketAddr, String), Failure> {
     let cannot_listen = |error: std::io::Error| {
         Failure::caused(Exit::ApiFailed, "the local API cannot listen on the loopback", &error)
     };

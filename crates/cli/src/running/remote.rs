@@ -147,10 +147,7 @@ impl<P: Platform> TemporaryCluster<P> {
     /// Starts the nodes, checks that they can reach the target, and returns a client for the gate.
     async fn start(&mut self, compiled: &Compiled, display: ProgressStyle) -> Result<Api, Failure> {
         if display != ProgressStyle::Quiet {
-            let workers = pluralize(self.wanted.workers.into(), "worker");
-            let datacenters = &self.wanted.datacenters;
-            let each = if datacenters.len() > 1 { "each of " } else { "" };
-            say(&format!("starting {workers} in {each}{}", datacenters.join(", ")));
+            say(&format!("starting {}", describe_workers(&self.wanted)));
         }
 
         // The reasons for a wait are printed even with --quiet, because it would look like a hang.
@@ -183,7 +180,7 @@ impl<P: Platform> TemporaryCluster<P> {
             .map_err(|error| Failure::internal("cannot write the plan", &error))?;
 
         // If the check itself cannot run, the test still starts.
-        for datacenter in &self.wanted.datacenters {
+        for datacenter in &self.wanted.datacenter_names() {
             // `execute` runs `hyperscale reach` on one worker, with `input` as its standard input,
             // and returns its exit code and its output.
             let why = match self.platform.execute(datacenter, "reach", input.clone()).await {
@@ -222,17 +219,32 @@ impl<P: Platform> TemporaryCluster<P> {
             () = interrupted => "interrupted".to_owned(),
         };
         say(&format!(
-            "warning: {why}; the cluster removes what is left within {}",
+            "warning: {why}; the remaining nodes are removed within {}",
             duration(self.client_timeout)
         ));
     }
+}
+
+/// Returns a phrase such as `2 workers in each of eu, us`, or `2 workers in eu, 1 worker in us`.
+fn describe_workers(wanted: &ClusterSpec) -> String {
+    if let [first, _, ..] = wanted.datacenters.as_slice()
+        && wanted.datacenters.iter().all(|datacenter| datacenter.workers == first.workers)
+    {
+        let workers = pluralize(first.workers.into(), "worker");
+        return format!("{workers} in each of {}", wanted.datacenter_names().join(", "));
+    }
+
+    let phrases = wanted.datacenters.iter().map(|datacenter| {
+        format!("{} in {}", pluralize(datacenter.workers.into(), "worker"), datacenter.name)
+    });
+    phrases.collect::<Vec<_>>().join(", ")
 }
 
 async fn warn_of_other_version(api: &Api) -> Result<(), Failure> {
     let nodes: Vec<NodeView> = api.get("/nodes").await.map_err(|error| api_failure(&error))?;
     let mut versions = nodes.iter().map(|node| node.software.as_str());
     if let Some(version) = versions.find(|version| !version.is_empty() && *version != SOFTWARE) {
-        say(&format!("warning: the image has version {version}, and this command {SOFTWARE}"));
+        say(&format!("warning: the workers have version {version}, and this command {SOFTWARE}"));
     }
     Ok(())
 }

@@ -7,8 +7,7 @@ use hyperscale_k6::Script;
 use hyperscale_loader::Test;
 use hyperscale_locust::Locustfile;
 use hyperscale_plan::Transcript;
-use hyperscale_provision::kubernetes::{Kubernetes, Settings};
-use hyperscale_provision::transcript::Reader;
+use hyperscale_provision::kubernetes::Kubernetes;
 use hyperscale_provision::{ClusterSpec, Keys};
 use hyperscale_results::JobResult;
 use hyperscale_yaml::Compiled;
@@ -16,7 +15,7 @@ use hyperscale_yaml::Compiled;
 use self::test_log::TestLog;
 use crate::console::print::{ProgressStyle, note_unoptimized_build, print_json, say};
 use crate::exit::{Exit, Failure};
-use crate::flags::platform::PlatformArgs;
+use crate::flags::platform::{PlatformArgs, PlatformSettings};
 use crate::input::source;
 use crate::k6::Console;
 use crate::locust::Attendant;
@@ -27,6 +26,7 @@ use crate::outputs::{baseline, ending, history};
 use crate::running::cores;
 use crate::running::exit_rules::{LocustCommand, conclude_locustfile, conclude_script};
 use crate::running::local::LocalCluster;
+use crate::running::platform::{AnyPlatform, prepare_cluster};
 use crate::running::remote::TemporaryCluster;
 use crate::system::signals;
 
@@ -34,8 +34,9 @@ use crate::system::signals;
 pub(crate) enum RunLocation {
     /// Within this process, on all cores unless their number is given.
     Local { cores: Option<u32> },
-    Kubernetes {
-        settings: Box<Settings>,
+    /// On the platform of `--on`.
+    Platform {
+        settings: PlatformSettings,
         wanted: ClusterSpec,
         /// Whether to start even if the target does not respond.
         is_forced: bool,
@@ -61,12 +62,14 @@ impl RunLocation {
             );
         }
 
-        if args.dry_run {
+        if args.dry_run
+            && let PlatformSettings::Kubernetes(settings) = &settings
+        {
             let platform =
-                Kubernetes::new(&settings, &Keys::new(&wanted.datacenters)?, None).await?;
+                Kubernetes::new(settings, &Keys::new(&wanted.datacenter_names())?, None).await?;
             return print_json(&platform.objects()).map(|()| None);
         }
-        Ok(Some(Self::Kubernetes { settings: settings.into(), wanted, is_forced }))
+        Ok(Some(Self::Platform { settings, wanted, is_forced }))
     }
 }
 
@@ -167,11 +170,11 @@ pub(crate) async fn run_job(
             let cores = if is_single_process { Some(1) } else { cores };
             run.in_this_process(compiled, cores, history).await
         }
-        RunLocation::Kubernetes { settings, wanted, is_forced } => {
+        RunLocation::Platform { settings, wanted, is_forced } => {
             // The gate applies this check too, but only after the whole cluster has started.
             source::check_protocols(&compiled.plan)?;
             let mut remote =
-                prepare_cluster(&settings, wanted, is_forced, run.transcript()).await?;
+                Box::pin(prepare_cluster(settings, wanted, is_forced, run.transcript())).await?;
 
             // A failure is printed at once, because removing the nodes takes a while.
             let exit = Box::pin(run.on_cluster(&mut remote, compiled, history.as_ref())).await;
@@ -185,25 +188,10 @@ pub(crate) async fn run_job(
 fn open_console(script: Option<&Script>, location: &RunLocation) -> Result<Console, Failure> {
     let Some(script) = script else { return Ok(Console::default()) };
     let console = Console::of(script)?;
-    if console.http_debug.is_some() && matches!(location, RunLocation::Kubernetes { .. }) {
+    if console.http_debug.is_some() && matches!(location, RunLocation::Platform { .. }) {
         say("warning: `httpDebug` has no effect with --on");
     }
     Ok(console)
-}
-
-/// Creates the keys and the client for a temporary cluster, but starts no nodes yet.
-async fn prepare_cluster(
-    settings: &Settings,
-    wanted: ClusterSpec,
-    is_forced: bool,
-    transcript: Option<Transcript>,
-) -> Result<TemporaryCluster<Kubernetes>, Failure> {
-    let keys = Keys::new(&wanted.datacenters)?;
-    let log_reader = transcript.map(|transcript| Reader::new(&keys, transcript));
-    let platform = Kubernetes::new(settings, &keys, log_reader).await?;
-
-    let client_timeout = settings.client_timeout;
-    Ok(TemporaryCluster { platform, wanted, client_timeout, token: keys.token, is_forced })
 }
 
 /// The parts of a run that stay on this machine, wherever its nodes are.
@@ -250,7 +238,7 @@ impl Run<'_> {
 
     async fn on_cluster(
         self,
-        remote: &mut TemporaryCluster<Kubernetes>,
+        remote: &mut TemporaryCluster<AnyPlatform>,
         test: Compiled,
         history: Option<&History>,
     ) -> Result<Exit, Failure> {

@@ -4,6 +4,50 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+/// Exits with 0 if `install.py` would find Locust, or a tool with which to install it.
+const FINDS_LOCUST: &str = "\
+import sys
+from importlib.util import find_spec
+from shutil import which
+sys.exit(not (any(map(find_spec, ['locust', 'ensurepip', 'uv'])) or which('uv') or which('locust')))";
+
+/// The reason why this machine cannot run locustfiles.
+#[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants")]
+pub enum InterpreterError {
+    #[error(
+        "a locustfile needs Python, but there is no `python3` on the PATH; install Python or uv"
+    )]
+    Missing,
+    #[error("cannot start Python ({interpreter}): {cause}")]
+    Start { interpreter: PathBuf, cause: std::io::Error },
+    #[error(
+        "Python ({0}) has no Locust, and cannot install it; install Locust, uv, or python3-venv"
+    )]
+    NoLocust(PathBuf),
+}
+
+/// Starts the `chosen` interpreter, or else the default one, to check that it can get Locust.
+///
+/// # Errors
+///
+/// If Python does not start, or has neither Locust nor an installer.
+pub fn check_interpreter(chosen: Option<&Path>) -> Result<(), InterpreterError> {
+    let locations = Locations::from_environment();
+    let Some(interpreter) = chosen.map(Path::to_owned).or_else(|| locations.interpreter()) else {
+        // uv provides both Python and Locust.
+        return locations.find_on_path("uv").map(drop).ok_or(InterpreterError::Missing);
+    };
+
+    let checked =
+        Command::new(&interpreter).args(["-c", FINDS_LOCUST]).stdin(Stdio::null()).output();
+    match checked {
+        Ok(output) if output.status.success() => Ok(()),
+        Ok(_) => Err(InterpreterError::NoLocust(interpreter)),
+        Err(cause) => Err(InterpreterError::Start { interpreter, cause }),
+    }
+}
+
 /// Returns whether this machine has the Python that it would start, or uv to get one. This starts
 /// no process, so a worker can ask while it runs load.
 #[must_use]
@@ -90,6 +134,15 @@ mod tests {
         assert!(is_found("uv", 0o755, None));
         assert!(!is_found("python3", 0o644, None));
         assert!(!is_found("perl", 0o755, None));
+    }
+
+    #[test]
+    fn a_missing_interpreter_and_one_without_locust_have_different_errors() {
+        let missing = check_interpreter(Some(Path::new("/nonexistent/python")));
+        let unfit = check_interpreter(Some(Path::new("false")));
+
+        assert!(matches!(missing, Err(InterpreterError::Start { .. })), "{missing:?}");
+        assert!(matches!(unfit, Err(InterpreterError::NoLocust(_))), "{unfit:?}");
     }
 
     #[test]

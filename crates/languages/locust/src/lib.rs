@@ -20,7 +20,7 @@ mod process;
 
 pub use crate::description::{Description, EXIT_CODE_OF_FAILURES, Pace, RunSettings};
 pub use crate::first_process::{Invocation, LoadError, Locustfile, Options};
-pub use crate::interpreter::has_interpreter;
+pub use crate::interpreter::{InterpreterError, check_interpreter, has_interpreter};
 pub use crate::launch::{Launch, PRIVATE_SETTINGS, Place, sole_locust_requirement, take_offered};
 pub use crate::plan::{NAME_TAG, PlanError, PlanOptions, compile};
 pub use crate::process::{Process, Spawn, SpawnError};

@@ -8,10 +8,18 @@ fn wait(kind: NodeKind, count: u32, cause: Cause) -> Wait {
     Wait { datacenter: "eu".to_owned(), kind, count, cause, detail: String::new() }
 }
 
+fn cluster(sizes: &[(&str, u32)], min_workers: u32) -> ClusterSpec {
+    let datacenters = sizes.iter().map(|&(name, workers)| DatacenterSpec {
+        name: name.to_owned(),
+        workers,
+        min_workers,
+    });
+    ClusterSpec { datacenters: datacenters.collect(), timeout: s(300), link_port: None }
+}
+
 /// The decision for 10 workers and a timeout of 300 s, with waits that began at 0 s.
 fn after(seconds: u64, min_workers: u32, ready: u32, waits: &[(u32, Cause)]) -> Decision {
-    let datacenters = vec!["eu".to_owned()];
-    let wanted = ClusterSpec { datacenters, workers: 10, min_workers, timeout: s(300) };
+    let wanted = cluster(&[("eu", 10)], min_workers);
     let mut tracker = WaitTracker::default();
     let waits = waits.iter().map(|(count, cause)| wait(NodeKind::Worker, *count, *cause));
     tracker.update(waits.collect(), s(0), None);
@@ -45,8 +53,7 @@ fn fewer_workers_start_only_when_no_more_can_come() {
 
 #[test]
 fn a_datacenter_without_its_manager_ends_the_wait_for_all() {
-    let datacenters = vec!["us".to_owned(), "eu".to_owned()];
-    let wanted = ClusterSpec { datacenters, workers: 3, min_workers: 1, timeout: s(300) };
+    let wanted = cluster(&[("us", 3), ("eu", 3)], 1);
     let mut tracker = WaitTracker::default();
     tracker.update(vec![wait(NodeKind::Manager, 1, Cause::Image)], s(0), None);
 
@@ -67,4 +74,13 @@ fn problems_are_reported_at_once_and_again_while_they_last() {
     assert_eq!(reported(3), [""; 0]);
     assert_eq!(reported(4), ["1 worker in eu: starting"]);
     assert_eq!(reported(15), ["2 workers in eu: no node fits"]);
+}
+
+#[test]
+fn each_datacenter_waits_for_its_own_number_of_workers() {
+    let wanted = cluster(&[("us", 1), ("eu", 3)], 1);
+    let tracker = WaitTracker::default();
+
+    assert_eq!(decide(&wanted, &[1, 2], &tracker, s(0)), Decision::Wait);
+    assert_eq!(decide(&wanted, &[1, 3], &tracker, s(0)), Decision::Start);
 }

@@ -102,6 +102,11 @@ impl<T: Clone, const FILES: usize> Renewable<T, FILES> {
         observer: Arc<Observer>,
         make: impl Fn(&[Pem; FILES]) -> Result<T, NodeError>,
     ) {
+        // A caller that keeps its keys only in memory removes their directory before the start.
+        if matches!(self.directory.try_exists(), Ok(false)) {
+            return;
+        }
+
         let in_use = self.current.read().unwrap_or_else(PoisonError::into_inner).files.clone();
         let mut state = PollState { last: Ok(in_use.clone()), processed: Ok(in_use) };
         let directory = self.directory.display();

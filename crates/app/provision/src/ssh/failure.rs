@@ -1,0 +1,149 @@
+//! Explains why a session has ended, and what the user can do about it.
+
+use std::time::Duration;
+use std::{fmt, io};
+
+use super::tunnel::TunnelError;
+use crate::System;
+
+/// The exit code with which a shell reports a file that it may not execute.
+const CANNOT_EXECUTE: i32 = 126;
+/// The exit code for a missing file, which can also be the binary's loader or one of its libraries.
+const NOT_FOUND: i32 = 127;
+
+const SAME_RELEASE: &str = "pass --binary with the same release of Hyperscale as this command";
+const OTHER_LIBRARY: &str = "the binary needs system libraries that this host lacks; pass --binary \
+                             with a static build, or with one that was built on this host";
+
+/// Advice for the first of these phrases that occurs in the messages.
+const ADVICE: &[(&str, &str)] = &[
+    (
+        "Host key verification failed",
+        "Hyperscale cannot prompt, so connect once with `ssh`, and check the host's key",
+    ),
+    (
+        "Permission denied (",
+        "Hyperscale cannot prompt, so check the user name, and load your key with `ssh-add`",
+    ),
+    ("cannot store the keys", "free some space, or set TMPDIR on the host to another directory"),
+    ("cannot write", "free some space, or set XDG_CACHE_HOME on the host to another directory"),
+    ("GLIBC_", OTHER_LIBRARY),
+    ("ssh-host", SAME_RELEASE),
+];
+
+/// The end of a session, as the client has observed it.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum SessionError {
+    #[error("cannot run `ssh`: {0}; --on ssh needs the OpenSSH client on the PATH")]
+    Spawn(io::Error),
+    #[error("the connection was closed")]
+    Closed { last_output: String },
+    #[error("the connection was closed: {0}")]
+    Io(#[from] io::Error),
+    #[error("no response for {} s", .0.as_secs())]
+    Timeout(Duration),
+    #[error("unexpected response `{0}`")]
+    Unexpected(String),
+    #[error("the host runs {system}, but {mismatch}")]
+    OtherSystem { system: System, mismatch: String },
+    #[error("the binary uses another protocol; {SAME_RELEASE}")]
+    OtherRelease,
+    #[error("cannot read the binary: {0}")]
+    ReadBinary(io::Error),
+    #[error(transparent)]
+    Tunnel(#[from] TunnelError),
+}
+
+/// A [`SessionError`] with the evidence from the `ssh` process.
+#[derive(Debug)]
+pub(super) struct SessionFailure {
+    pub(super) error: SessionError,
+    /// The last lines of standard error, from `ssh` and from the host.
+    pub(super) messages: String,
+    pub(super) exit_code: Option<i32>,
+}
+
+impl SessionFailure {
+    /// Whether a server has dropped the connection before the login, as a busy one does at random.
+    pub(super) fn is_transient(&self) -> bool {
+        self.messages.contains("_exchange_identification") && self.advice().is_none()
+    }
+
+    fn advice(&self) -> Option<&'static str> {
+        if let Some(&(_, advice)) = ADVICE.iter().find(|(phrase, _)| self.messages.contains(phrase))
+        {
+            return Some(advice);
+        }
+
+        let names_binary = self.messages.contains("/hyperscale-");
+        match self.exit_code? {
+            CANNOT_EXECUTE if names_binary => Some(
+                "if the cache is mounted with `noexec`, set XDG_CACHE_HOME on the host to another \
+                 directory",
+            ),
+            NOT_FOUND if names_binary => Some(OTHER_LIBRARY),
+            _ => None,
+        }
+    }
+}
+
+impl fmt::Display for SessionFailure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.error {
+            // A closed connection is only the symptom of what the messages say.
+            SessionError::Closed { .. }
+            | SessionError::Io(_)
+            | SessionError::Tunnel(TunnelError::Closed(_))
+                if !self.messages.is_empty() =>
+            {
+                f.write_str(&self.messages)?;
+                self.advice().map_or(Ok(()), |advice| write!(f, "; {advice}"))
+            }
+            SessionError::Closed { last_output } if !last_output.is_empty() => {
+                write!(f, "{} after this output: {last_output}", self.error)
+            }
+            SessionError::Timeout(_) if !self.messages.is_empty() => {
+                write!(f, "{} after this message: {}", self.error, self.messages)
+            }
+            error => write!(f, "{error}"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn closed(exit_code: i32, messages: &str) -> SessionFailure {
+        SessionFailure {
+            error: SessionError::Closed { last_output: "Log in as ubuntu".to_owned() },
+            messages: messages.to_owned(),
+            exit_code: Some(exit_code),
+        }
+    }
+
+    #[test]
+    fn messages_are_followed_by_advice() {
+        for (exit_code, messages, advice) in [
+            (255, "ann@a: Permission denied (publickey)", "ssh-add"),
+            (126, "sh: exec: /c/hyperscale-12: Permission denied", "noexec"),
+            (127, "sh: exec: /c/hyperscale-12: not found", "static build"),
+            (1, "libc.so.6: version `GLIBC_2.34' not found", "static build"),
+            (1, "No space left on device; cannot write the binary to /c", "XDG_CACHE_HOME"),
+            (142, "", "Log in as ubuntu"),
+        ] {
+            let text = closed(exit_code, messages).to_string();
+
+            assert!(text.starts_with(messages) && text.contains(advice), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_busy_jump_host_is_retried_but_a_refused_login_is_not() {
+        let dropped = "kex_exchange_identification: Connection closed by remote host";
+        let refused = format!("ann@jump: Permission denied (publickey); {dropped}");
+
+        assert!(closed(255, dropped).is_transient());
+        assert!(!closed(255, &refused).is_transient());
+    }
+}
