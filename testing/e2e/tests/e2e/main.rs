@@ -17,6 +17,7 @@ mod bad_input;
 mod baselines;
 mod capacity;
 mod chaos;
+mod connection_errors;
 mod conservation;
 mod drawn_work;
 mod event_loop;

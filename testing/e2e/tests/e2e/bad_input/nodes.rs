@@ -357,10 +357,10 @@ fn sec_01_nodes_with_a_false_identity_are_refused_with_the_reason() {
     workers(0);
     drop(thief);
     for (certificates, words) in [
-        ("foreign", "certificate"),
+        ("foreign", "another CA"),
         ("manager-only", "claims to be"),
-        ("old", "CertificateExpired"),
-        ("stolen", "the connection failed"),
+        ("old", "this node's certificate has expired"),
+        ("stolen", "this node's certificate was revoked"),
     ] {
         let worker = start(certificates);
         let line = worker.stderr.wait_for("connection to a peer failed", &worker.stdout);
