@@ -4,6 +4,7 @@ pub(crate) mod address_file;
 pub(crate) mod advertised;
 pub(crate) mod exit_probe;
 pub mod gossip;
+pub(crate) mod lookup;
 pub(crate) mod members;
 pub(crate) mod own_address;
 pub(crate) mod polling;

@@ -5,3 +5,4 @@ pub(crate) mod audit;
 pub(crate) mod keys;
 pub(crate) mod pem;
 pub(crate) mod tls;
+pub(crate) mod verifier;

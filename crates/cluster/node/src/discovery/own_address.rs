@@ -8,6 +8,7 @@ use tokio::net::UdpSocket;
 use tokio::sync::watch;
 
 use crate::NodeConfig;
+use crate::discovery::lookup::check_syntax;
 use crate::discovery::polling::{POLL_SOON, pause};
 use crate::discovery::seeds;
 use crate::discovery::voter_list::is_own_name;
@@ -28,9 +29,11 @@ pub(crate) fn check(advertised: &str) -> Result<(), NodeError> {
         return Ok(());
     }
 
-    Err(NodeError::Config(format!(
-        "invalid address `{advertised}` for `--advertise`; expected HOST:PORT, such as 10.0.0.5:7700"
-    )))
+    let reason = match check_syntax(advertised) {
+        Err(error) => error.to_string(),
+        Ok(()) => "expected HOST:PORT, such as 10.0.0.5:7700".to_owned(),
+    };
+    Err(NodeError::Config(format!("invalid address `{advertised}` for `--advertise`: {reason}")))
 }
 
 /// The address at which others reach a socket bound to `bound`. An advertised name is resolved
@@ -159,6 +162,7 @@ mod tests {
         for bad in ["m-0.m", ":7700", "m:port", "m:70000", "http://m:7700", "@file:1"] {
             assert!(check(bad).is_err(), "{bad}");
         }
+        assert!(check("m-0.m").unwrap_err().to_string().contains("has no port"));
     }
 
     #[test]

@@ -12,6 +12,7 @@ use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
 use crate::discovery::advertised::AdvertisedSnapshot;
+use crate::discovery::lookup::{AddressError, lookup};
 use crate::discovery::polling::{POLL_EVERY, POLL_SOON, pause};
 use crate::telemetry::observe::{Component, Observer};
 use crate::transport::dial_list::DialList;
@@ -27,32 +28,67 @@ const UNLINKED_GRACE: Duration = Duration::from_secs(6);
 const ADDRESSES_MAX: usize = 100;
 const FILE_BYTES_MAX: u64 = 64 << 10;
 
+/// What a seed resolves to.
+#[derive(Debug, Default)]
+struct Resolution {
+    addresses: BTreeSet<SocketAddr>,
+    /// The unusable lines of a file. Its other lines remain usable.
+    skipped: Vec<SkippedLine>,
+}
+
+#[derive(Debug)]
+struct SkippedLine {
+    text: String,
+    error: AddressError,
+}
+
 /// Resolves a seed: `HOST:PORT`, or `@PATH` of a file with one such address per line, where `#`
 /// starts a comment.
 pub(crate) async fn resolve(seed: &str) -> io::Result<BTreeSet<SocketAddr>> {
-    let found = match seed.strip_prefix('@') {
-        Some(path) => resolve_file(path).await?,
-        None => tokio::net::lookup_host(seed).await?.collect(),
-    };
-    Ok(found.into_iter().take(ADDRESSES_MAX).collect())
+    Ok(resolve_seed(seed).await?.addresses)
 }
 
-async fn resolve_file(path: &str) -> io::Result<BTreeSet<SocketAddr>> {
-    if std::fs::metadata(path)?.len() > FILE_BYTES_MAX {
+async fn resolve_seed(seed: &str) -> io::Result<Resolution> {
+    let Resolution { addresses, skipped } = match seed.strip_prefix('@') {
+        Some(path) => resolve_file(path).await?,
+        None => {
+            let found = lookup(seed).await.map_err(io::Error::other)?;
+            Resolution { addresses: found.into_iter().collect(), skipped: Vec::new() }
+        }
+    };
+    Ok(Resolution { addresses: addresses.into_iter().take(ADDRESSES_MAX).collect(), skipped })
+}
+
+async fn resolve_file(path: &str) -> io::Result<Resolution> {
+    let unreadable =
+        |error: io::Error| io::Error::new(error.kind(), format!("cannot read {path}: {error}"));
+    if std::fs::metadata(path).map_err(unreadable)?.len() > FILE_BYTES_MAX {
         return Err(io::Error::other(format!("{path} is too large to list nodes")));
     }
-    let text = hyperscale_charset::read(path)?;
+    let text = hyperscale_charset::read(path).map_err(unreadable)?;
 
-    let mut found = BTreeSet::new();
+    let mut found = Resolution::default();
     let lines = text.lines().map(|line| line.split('#').next().unwrap_or("").trim());
     for line in lines.filter(|line| !line.is_empty()) {
-        match tokio::net::lookup_host(line).await {
-            Ok(addresses) => found.extend(addresses),
-            // The other lines remain usable.
-            Err(error) => tracing::debug!(path, line, %error, "no address"),
+        match lookup(line).await {
+            Ok(addresses) => found.addresses.extend(addresses),
+            Err(error) => found.skipped.push(SkippedLine { text: line.to_owned(), error }),
         }
     }
     Ok(found)
+}
+
+/// Explains only the first skipped line, because a file often has the same mistake in every line.
+fn log_skipped_lines(seed: &str, skipped: &[SkippedLine], observer: &Observer) {
+    if let Some(first) = skipped.first()
+        && let Some(held_back) = observer.record_error(Component::Link, "skipped lines", seed)
+    {
+        tracing::warn!(
+            %seed, lines = skipped.len(), first = first.text.as_str(),
+            why = first.error.to_string(), held_back,
+            "lines of an address file skipped"
+        );
+    }
 }
 
 /// Dials every address of a seed for as long as the seed resolves to it. `dial` spawns a task that
@@ -73,12 +109,13 @@ pub(crate) async fn follow(
 
     loop {
         // A failed resolution leaves the dial tasks as they are.
-        let found = resolve(&seed).await;
-        let is_resolved = found.as_ref().is_ok_and(|found| !found.is_empty());
+        let found = resolve_seed(&seed).await;
+        let is_resolved = found.as_ref().is_ok_and(|found| !found.addresses.is_empty());
         let why = match found {
             Ok(found) => {
-                tasks.update(clock.now(), &seed, &found, is_connected, &dial);
-                "it has no address".to_owned()
+                log_skipped_lines(&seed, &found.skipped, &observer);
+                tasks.update(clock.now(), &seed, &found.addresses, is_connected, &dial);
+                "it has no address; write one HOST:PORT per line".to_owned()
             }
             Err(error) => error.to_string(),
         };
@@ -180,6 +217,9 @@ mod tests {
 
         assert_eq!(resolve(&seed).await.unwrap(), [at(1), at(2)].into());
         assert_eq!(resolve("127.0.0.1:7").await.unwrap(), [at(7)].into());
+        let skipped = resolve_seed(&seed).await.unwrap().skipped;
+        assert_eq!(skipped[0].text, "nowhere.invalid:3");
+        assert!(skipped[0].error.to_string().contains("does not resolve"), "{skipped:?}");
         std::fs::remove_file(&path).unwrap();
         assert!(resolve(&seed).await.is_err());
     }

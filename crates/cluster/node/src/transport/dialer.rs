@@ -1,6 +1,6 @@
 //! Outgoing links: a role dials the configured nodes, and those that it discovers.
 
-use std::io;
+use std::cell::RefCell;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -9,13 +9,14 @@ use std::time::Duration;
 use hyperscale_model::NodeId;
 use hyperscale_resilience::Backoff;
 use hyperscale_wire::Hello;
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::TcpStream;
 use tokio::task::spawn_local;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_rustls::client::TlsStream;
 
 use crate::discovery::address_file::AddressFile;
 use crate::discovery::advertised::{self, AdvertisedNodes};
+use crate::discovery::lookup::{AddressError, lookup};
 use crate::discovery::seeds;
 use crate::discovery::voter_list::VoterList;
 use crate::error::chain;
@@ -24,9 +25,11 @@ use crate::roles::drive::deliver;
 use crate::security::tls::{Certificates, PeerIdentity};
 use crate::storage::files::put;
 use crate::telemetry::observe::Component;
+use crate::transport::cause::ConnectionCause;
 use crate::transport::dial_list::{DialClaim, DialList};
+use crate::transport::failure_streaks::FailureStreaks;
 use crate::transport::link::{self, End, ExpectedPeer, LinkError, LinkEvent};
-use crate::transport::net::{CONNECT_TIMEOUT, ConnectionError, Events, Net};
+use crate::transport::net::{CONNECT_TIMEOUT, Events, Net};
 
 /// Maximum time for a TCP connection, which allows for one lost packet. The former address of a
 /// node often drops packets silently, and its name is only resolved again after this timeout.
@@ -45,6 +48,7 @@ pub(crate) struct Dialer {
     hello: Hello,
     events: Events,
     dial_list: DialList,
+    advertised_failures: RefCell<FailureStreaks>,
     /// The manager of this process, to which gate and worker have a link through memory.
     local_manager: Option<NodeId>,
 }
@@ -57,8 +61,10 @@ enum DialOutcome {
     Itself(DialClaim),
     /// The other node dials this one instead.
     DialsBack,
-    /// No link was established, or the link has ended.
-    Failed(ConnectionError),
+    /// No link was established.
+    Failed(ConnectionCause),
+    /// A working link has ended.
+    Ended(ConnectionCause),
 }
 
 impl Dialer {
@@ -68,7 +74,14 @@ impl Dialer {
         events: Events,
         local_manager: Option<NodeId>,
     ) -> Self {
-        Self { net: Rc::clone(net), hello, events, dial_list: DialList::default(), local_manager }
+        Self {
+            net: Rc::clone(net),
+            hello,
+            events,
+            dial_list: DialList::default(),
+            advertised_failures: RefCell::default(),
+            local_manager,
+        }
     }
 
     /// Keeps a gate or worker linked to all managers.
@@ -156,12 +169,10 @@ impl Dialer {
         let dial = move |(node, address): (NodeId, SocketAddr)| {
             let dialer = Rc::clone(&self);
             spawn_local(async move {
-                // Failures are expected, because the address may be stale.
                 let outcome =
                     dialer.dial_once(&address.to_string(), ExpectedPeer::Node(node)).await;
-                if let DialOutcome::Failed(error) = outcome {
-                    let error = chain(&error);
-                    tracing::debug!(%node, %address, error, "link to a discovered node ended");
+                if let DialOutcome::Failed(cause) | DialOutcome::Ended(cause) = outcome {
+                    dialer.log_advertised_failure(node, address, &cause);
                 }
             })
         };
@@ -210,29 +221,41 @@ impl Dialer {
                     sleep(DIAL_BACK_WAIT).await;
                 }
 
-                DialOutcome::Failed(_) if self.events.is_closed() => {}
-                DialOutcome::Failed(error) => {
-                    self.log_failure(&address, &error);
-
-                    // The time that a failed dial took counts toward the delay. After a working
-                    // link, the backoff starts over from now.
-                    let delay_start = if error.was_up() {
-                        backoff.reset();
-                        Instant::now()
-                    } else {
-                        began
-                    };
-                    sleep_until(delay_start + backoff.next_delay()).await;
+                DialOutcome::Failed(_) | DialOutcome::Ended(_) if self.events.is_closed() => {}
+                DialOutcome::Failed(cause) => {
+                    self.log_failure(&address, &cause);
+                    // The time that the dial took counts toward the delay.
+                    sleep_until(began + backoff.next_delay()).await;
+                }
+                DialOutcome::Ended(cause) => {
+                    self.log_failure(&address, &cause);
+                    backoff.reset();
+                    sleep(backoff.next_delay()).await;
                 }
             }
         }
     }
 
-    fn log_failure(&self, address: &str, error: &ConnectionError) {
-        if let Some(held_back) = self.net.observer.record_error(Component::Link, "no link", address)
-        {
+    fn log_advertised_failure(&self, node: NodeId, address: SocketAddr, cause: &ConnectionCause) {
+        let error = chain(cause);
+        let now = self.net.observer.clock().now();
+
+        if self.advertised_failures.borrow_mut().record_failure(now, address) {
+            tracing::warn!(
+                %node, %address, error,
+                "cannot connect to a node's advertised address; if the address is wrong, set \
+                 `--advertise` on that node"
+            );
+        } else {
+            tracing::debug!(%node, %address, error, "link to a discovered node ended");
+        }
+    }
+
+    fn log_failure(&self, address: &str, cause: &ConnectionCause) {
+        let key = cause.throttle_key();
+        if let Some(held_back) = self.net.observer.record_error(Component::Link, key, address) {
             let Hello { node, role, .. } = self.hello;
-            let error = chain(error);
+            let error = chain(cause);
             tracing::warn!(
                 %address, %node, %role, error, held_back,
                 "connection to a peer failed, retrying"
@@ -263,21 +286,21 @@ impl Dialer {
     /// Resolves an address, connects to it, and runs the link until it ends.
     async fn dial_once(&self, address: &str, expected: ExpectedPeer) -> DialOutcome {
         let Some(certificates) = &self.net.config.certificates else {
-            return DialOutcome::Failed(ConnectionError::NoCertificates);
+            return DialOutcome::Failed(ConnectionCause::NoCertificates);
         };
 
         // A second link to a node would replace the first and lose its messages in flight. The
         // claim keeps other tasks from dialing these addresses until it is dropped.
-        let claim = match timeout(CONNECT_TIMEOUT, lookup_host(address)).await {
-            Ok(Ok(found)) => self.dial_list.try_claim(found.collect()),
+        let claim = match timeout(CONNECT_TIMEOUT, lookup(address)).await {
+            Ok(Ok(found)) => self.dial_list.try_claim(found),
             Ok(Err(error)) => return DialOutcome::Failed(error.into()),
-            Err(_elapsed) => return DialOutcome::Failed(ConnectionError::LookupTimeout),
+            Err(_elapsed) => return DialOutcome::Failed(AddressError::LookupTimeout.into()),
         };
         let Some(claim) = claim else { return DialOutcome::Taken };
 
         let (stream, peer_identity) = match connect_tls(certificates, &claim.addresses).await {
             Ok(connected) => connected,
-            Err(error) => return DialOutcome::Failed(error.into()),
+            Err(cause) => return DialOutcome::Failed(cause),
         };
         claim.mark_connected();
 
@@ -299,8 +322,10 @@ impl Dialer {
             DialOutcome::Itself(claim)
         } else if error.dials_back() {
             DialOutcome::DialsBack
+        } else if error.was_up() {
+            DialOutcome::Ended(ConnectionCause::of_link(error))
         } else {
-            DialOutcome::Failed(error.into())
+            DialOutcome::Failed(ConnectionCause::of_link(error))
         }
     }
 }
@@ -309,8 +334,18 @@ impl Dialer {
 async fn connect_tls(
     certificates: &Certificates,
     addresses: &[SocketAddr],
-) -> io::Result<(TlsStream<TcpStream>, PeerIdentity)> {
-    let stream = timeout(TCP_TIMEOUT, TcpStream::connect(addresses)).await??;
-    stream.set_nodelay(true)?;
-    timeout(CONNECT_TIMEOUT, certificates.connect(stream)).await?
+) -> Result<(TlsStream<TcpStream>, PeerIdentity), ConnectionCause> {
+    let stream = timeout(TCP_TIMEOUT, TcpStream::connect(addresses))
+        .await
+        .unwrap_or_else(|elapsed| Err(elapsed.into()))
+        .map_err(ConnectionCause::of_tcp)?;
+    stream.set_nodelay(true).map_err(ConnectionCause::of_tcp)?;
+
+    timeout(CONNECT_TIMEOUT, certificates.connect(stream))
+        .await
+        .unwrap_or_else(|elapsed| Err(elapsed.into()))
+        .map_err(ConnectionCause::of_outgoing_tls)
 }
+
+#[cfg(test)]
+mod tests;

@@ -61,6 +61,9 @@ pub(crate) enum LinkError {
     HandshakeInterrupted(Box<Self>),
     #[error("the peer expects a {0}, which does not run here")]
     NoRole(Role),
+    /// What the dialing end sees of [`Self::NoRole`].
+    #[error("the peer does not run a {0}")]
+    PeerLacksRole(Role),
     #[error("this node rejected the peer: {0}")]
     Refused(HelloError),
     #[error("the peer rejected this node: {0}")]
@@ -467,6 +470,9 @@ impl Hellos {
 
 /// Sends and receives the hellos. The accepting end reads first, because the peer's hello names the
 /// local role that must respond.
+///
+/// If that role does not run there, the accepting end closes the stream in an orderly way instead of
+/// sending a hello. TLS tells this from a crash or a lost connection, which are I/O errors.
 async fn exchange_hellos<R, W>(
     frames: &mut Frames<'_, R>,
     writer: &mut W,
@@ -481,12 +487,16 @@ where
         End::Dialer(ours, expected) => {
             let ours = clones.stamped(ours.clone());
             send(writer, &ours).await?;
-            let theirs = frames.value().await?;
+            let theirs = match frames.value::<Hello>().await {
+                Err(LinkError::Closed) => return Err(LinkError::PeerLacksRole(ours.to)),
+                received => received?,
+            };
             Ok(Hellos { ours, theirs, expected, selected_events: None })
         }
         End::Acceptor(select_role) => {
             let theirs: Hello = frames.value().await?;
             let Some((ours, events)) = select_role(&theirs) else {
+                writer.shutdown().await?;
                 return Err(LinkError::NoRole(theirs.to));
             };
 
@@ -600,8 +610,8 @@ pub(super) mod tests {
             let (dialer, mut acceptor) = tokio::io::duplex(1 << 16);
             let (to_role, _events) = mpsc::channel(8);
             let ours = hello(2, Role::Gate, Role::Manager);
+            send(&mut acceptor, &hello(1, Role::Manager, Role::Gate)).await.unwrap();
             if completes_handshake {
-                send(&mut acceptor, &hello(1, Role::Manager, Role::Gate)).await.unwrap();
                 send(&mut acceptor, &Ok::<(), HelloError>(())).await.unwrap();
             }
             acceptor.shutdown().await.unwrap();
