@@ -50,20 +50,13 @@ pub(crate) fn job_id(job: &str) -> Result<JobId, Failure> {
     })
 }
 
-/// Converts any error of a request to the gate, and adds a hint if the gate is unreachable.
+/// Converts any error of a request to the gate.
 pub(crate) fn api_failure(error: &ApiError) -> Failure {
     match error {
-        ApiError::Unreachable { address, source, is_implied } => {
-            let hint = if *is_implied {
-                "; `hyperscale serve` starts one, and `hyperscale run` needs none"
-            } else {
-                "; check that the gate is running, or name another one with --gate"
-            };
-            Failure::new(
-                Exit::Refused,
-                format!("cannot connect to the gate at {address}: {source}{hint}"),
-            )
+        ApiError::Unreachable { source, .. } => {
+            Failure::new(Exit::Refused, format!("{error}: {source}"))
         }
+        ApiError::NotHttp { .. } => Failure::new(Exit::Refused, error.to_string()),
         ApiError::Authority { .. } => Failure::invalid(error),
         ApiError::Refused(problem) => Failure::new(Exit::Refused, problem.detail.clone()),
         ApiError::Broken(_)

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
-use hyper::{Method, Request, Response};
+use hyper::{Method, Request, Response, StatusCode};
 use hyperscale_api::{Note, Problem};
 use hyperscale_model::JobId;
-use hyperscale_net::{FailureKind, Origin, Stream, control};
+use hyperscale_net::{Stream, control};
 use hyperscale_plan::Tls;
 use hyperscale_resilience::{Backoff, Retry, RetryDecision};
 use hyperscale_results::JobResult;
@@ -19,6 +19,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 
+use crate::cause::{USE_API_ADDRESS, UnreachableCause, parse_address};
 use crate::error::{ApiError, parse_json};
 use crate::events::Events;
 
@@ -286,7 +287,8 @@ impl Api {
 
         let response = tokio::time::timeout(wait, control::send(stream, request))
             .await
-            .map_err(|_elapsed| ApiError::NoResponse(wait))??;
+            .map_err(|_elapsed| ApiError::NoResponse(wait))?
+            .map_err(|error| ApiError::of_exchange(address, error))?;
         if response.status().is_success() {
             return Ok(response);
         }
@@ -294,31 +296,20 @@ impl Api {
     }
 
     async fn connect(&self, address: &str) -> Result<Stream, ApiError> {
-        let Some(origin) = parse_address(address) else {
-            let reason = "expected HOST:PORT, with a port up to 65535";
-            return Err(ApiError::unreachable(address, reason));
-        };
+        let unreachable = |source| ApiError::Unreachable { address: address.to_owned(), source };
+        let origin = parse_address(address).map_err(unreachable)?;
         let ca = match &self.authority {
             Some(path) if origin.is_tls => Some(read_authority(path)?),
             _ => None,
         };
         let tls = Tls { ca, ..Tls::default() };
 
-        control::connect(&origin, &tls).await.map_err(|failure| {
-            let reason = match failure.kind {
-                FailureKind::UnknownAuthority => {
-                    "certificate signed by unknown authority; name the CA in --gate-ca or \
-                     SSL_CERT_FILE"
-                }
-                // The `ApiError` names the address already.
-                _ => failure.message.trim_start_matches(&format!("{address}: ")),
-            };
-            ApiError::Unreachable {
-                address: address.to_owned(),
-                source: std::io::Error::other(reason),
-                is_implied: address == DEFAULT_GATE && !self.is_chosen_by_user,
-            }
-        })
+        let failure = match control::connect(&origin, &tls).await {
+            Ok(stream) => return Ok(stream),
+            Err(failure) => failure,
+        };
+        let is_implied = address == DEFAULT_GATE && !self.is_chosen_by_user;
+        Err(unreachable(UnreachableCause::of_failure(failure, &origin, is_implied).await))
     }
 
     /// Reads a path below `/api/v1`.
@@ -388,18 +379,6 @@ impl Api {
     }
 }
 
-/// Parses `HOST:PORT`, or `https://HOST` with an optional port.
-fn parse_address(address: &str) -> Option<Origin> {
-    let is_tls = address.starts_with("https://");
-    let address = address.strip_prefix("https://").unwrap_or(address);
-    let (host, port) = match address.rsplit_once(':').map(|(host, port)| (host, port.parse())) {
-        Some((host, Ok(port))) => (host, port),
-        _ if is_tls => (address, 443),
-        _ => return None,
-    };
-    Some(Origin { is_tls, host: host.trim_matches(['[', ']']).to_owned(), port })
-}
-
 /// Reads an error response, which may come from the gate or from a proxy in front of it.
 async fn read_problem(response: Response<Incoming>) -> Result<Problem, ApiError> {
     let status = response.status();
@@ -409,6 +388,13 @@ async fn read_problem(response: Response<Incoming>) -> Result<Problem, ApiError>
 
     let bytes = read_body(response).await?;
     let mut problem: Problem = serde_json::from_slice(&bytes).unwrap_or_else(|_not_ours| {
+        // A gate describes even an unknown path with a problem.
+        if status == StatusCode::NOT_FOUND {
+            let detail =
+                format!("the server responded with {status}, and is not a gate; {USE_API_ADDRESS}");
+            return Problem::foreign(status, &detail);
+        }
+
         let text = String::from_utf8_lossy(&bytes).trim().to_owned();
         Problem::foreign(status, &format!("the gate answered {status}: {text}"))
     });
@@ -459,6 +445,28 @@ mod tests {
         let jobs: Vec<String> = api.get("/jobs").await.unwrap();
 
         assert_eq!((jobs.len(), server.requests().len()), (0, 3 + 1));
+    }
+
+    #[tokio::test]
+    async fn a_port_for_nodes_is_named_and_another_gate_is_worth_a_try() {
+        const TLS_ALERT: [u8; 7] = [0x15, 3, 3, 0, 2, 2, 0x32];
+        let node = MockServer::http(|_| Response::raw(TLS_ALERT).then_close());
+        let api = Api::new(vec![node.address().to_string()], None);
+
+        let error = api.get::<Vec<String>>("/jobs").await.unwrap_err();
+
+        assert!(error.to_string().contains("a port for nodes"), "{error}");
+        assert!(error.is_transient());
+    }
+
+    #[tokio::test]
+    async fn another_web_server_is_not_called_a_gate() {
+        let server = MockServer::http(|_| Response::status("404 Not Found").body("<html>"));
+        let api = Api::new(vec![server.address().to_string()], None);
+
+        let error = api.get::<Vec<String>>("/jobs").await.unwrap_err();
+
+        assert!(error.to_string().contains("is not a gate"), "{error}");
     }
 
     #[tokio::test]

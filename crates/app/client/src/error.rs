@@ -8,6 +8,8 @@ use hyperscale_api::RequestErrorKind::{NotEnded, NotFound};
 use hyperscale_resilience::ErrorClass;
 use serde::de::DeserializeOwned;
 
+use crate::cause::{USE_API_ADDRESS, UnreachableCause};
+
 /// A longer `Retry-After` counts as a permanent refusal.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
 
@@ -19,12 +21,13 @@ pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(8);
 #[expect(missing_docs, reason = "the messages say it")]
 pub enum ApiError {
     #[error("cannot connect to the gate at {address}")]
-    Unreachable {
-        address: String,
-        source: std::io::Error,
-        /// The user has named no gate, so there may be no cluster at all.
-        is_implied: bool,
-    },
+    Unreachable { address: String, source: UnreachableCause },
+    /// Unlike with `Unreachable`, the request was sent.
+    #[error(
+        "{address} does not respond with HTTP, so it may be a port for nodes (--listen), or need \
+         https://; {USE_API_ADDRESS}"
+    )]
+    NotHttp { address: String, source: hyper::Error },
     #[error("cannot use {} as the certificate authority of the gate: {why}", path.display())]
     Authority { path: PathBuf, why: String },
     #[error("the connection to the gate was lost")]
@@ -43,8 +46,16 @@ impl ApiError {
     pub(crate) fn unreachable(address: &str, reason: &str) -> Self {
         Self::Unreachable {
             address: address.to_owned(),
-            source: std::io::Error::other(reason),
-            is_implied: false,
+            source: UnreachableCause::Other(reason.to_owned()),
+        }
+    }
+
+    /// Classifies an error that has occurred before the head of a response has arrived.
+    pub(crate) fn of_exchange(address: &str, source: hyper::Error) -> Self {
+        if source.is_parse() {
+            Self::NotHttp { address: address.to_owned(), source }
+        } else {
+            Self::Broken(source)
         }
     }
 
@@ -70,6 +81,7 @@ impl ApiError {
             Self::Refused(_)
             | Self::Authority { .. }
             | Self::Unreachable { .. }
+            | Self::NotHttp { .. }
             | Self::Broken(_)
             | Self::Silent
             | Self::NoResponse(_)
@@ -80,7 +92,11 @@ impl ApiError {
     /// Whether the same request may succeed later or at another gate.
     pub fn is_transient(&self) -> bool {
         match self {
-            Self::Unreachable { .. } | Self::Broken(_) | Self::Silent | Self::NoResponse(_) => true,
+            Self::Unreachable { .. }
+            | Self::NotHttp { .. }
+            | Self::Broken(_)
+            | Self::Silent
+            | Self::NoResponse(_) => true,
             Self::Authority { .. } | Self::Unreadable(_) => false,
             Self::Refused(problem) => problem.is_transient(),
         }

@@ -8,6 +8,7 @@
 #![expect(clippy::missing_errors_doc, reason = "every request fails in the ways of `ApiError`")]
 
 mod api;
+mod cause;
 mod error;
 mod events;
 mod follow;
@@ -16,6 +17,7 @@ mod runs;
 mod submit;
 
 pub use api::{Api, DEFAULT_GATE, Tunnel, TunnelState};
+pub use cause::UnreachableCause;
 pub use error::ApiError;
 pub use events::{Events, StreamItem};
 pub use follow::{Follower, Progress};

@@ -145,7 +145,8 @@ fn rules_out_job(error: &ApiError) -> bool {
         ApiError::Refused(problem) => {
             problem.status < 500 || problem.is(RequestErrorKind::NoDatacenter)
         }
-        ApiError::Broken(_)
+        ApiError::NotHttp { .. }
+        | ApiError::Broken(_)
         | ApiError::Silent
         | ApiError::NoResponse(_)
         | ApiError::Unreadable(_) => false,

@@ -149,8 +149,7 @@ mod tests {
     fn only_a_lost_connection_to_the_drained_gate_shows_that_it_has_left() {
         let unreachable = ApiError::Unreachable {
             address: "127.0.0.1:7780".to_owned(),
-            source: std::io::ErrorKind::ConnectionRefused.into(),
-            is_implied: false,
+            source: hyperscale_client::UnreachableCause::NotListening,
         };
 
         assert!(shows_departure(&unreachable, true));
