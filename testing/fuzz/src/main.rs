@@ -9,6 +9,7 @@ mod access_log;
 mod brokers;
 mod cluster;
 mod conversation;
+mod join;
 mod python;
 mod script;
 mod sql;
@@ -51,6 +52,7 @@ const TARGETS: &[Target] = &[
     sql::POSTGRES,
     sql::MYSQL,
     sql::STEP,
+    join::JOIN,
     cluster::FRAMES,
     cluster::GOSSIP,
     python::FRAMES,

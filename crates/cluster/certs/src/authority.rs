@@ -10,8 +10,8 @@ use std::{fs, io};
 use hyperscale_charset::hex;
 use hyperscale_model::Role;
 use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
-    Issuer, KeyPair, KeyUsagePurpose, SanType,
+    BasicConstraints, Certificate, CertificateParams, DistinguishedName, DnType,
+    ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose, PublicKeyData, SanType,
 };
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
@@ -19,7 +19,9 @@ use sha2::{Digest as _, Sha256};
 use time::OffsetDateTime;
 
 use crate::error::{CertError, disk};
-use crate::files::{create_private, read_text, remove_if_exists, write_text};
+use crate::files::{
+    create_private, read_if_exists, read_text, remove_if_exists, replace_text, write_text,
+};
 use crate::keys::{self, random_key};
 
 /// DNS name in every node's certificate. Nodes are identified by their URI, not by their address.
@@ -86,6 +88,30 @@ pub fn make_node(
     roles: &[Role],
     valid_for: Duration,
 ) -> Result<(), CertError> {
+    let key_pair = generate_node_key()?;
+    let certificate = sign_node(authority, &key_pair, cluster, datacenter, roles, valid_for)?;
+    let ca_pem = read_text(&authority.join("ca.pem"))?;
+
+    fs::create_dir_all(directory).map_err(disk(directory, "cannot create the directory"))?;
+    write_secret(&directory.join("node.key"), &key_pair.serialize_pem())?;
+    write_text(&directory.join("node.pem"), &certificate.pem())?;
+    write_text(&directory.join("ca.pem"), &ca_pem)?;
+    copy_shared_files(authority, directory, roles)
+}
+
+pub(crate) fn generate_node_key() -> Result<KeyPair, CertError> {
+    KeyPair::generate().map_err(|error| cannot_create("the node's key", &error))
+}
+
+/// Issues a node's certificate for a public key.
+pub(crate) fn sign_node(
+    authority: &Path,
+    public_key: &impl PublicKeyData,
+    cluster: &str,
+    datacenter: &str,
+    roles: &[Role],
+    valid_for: Duration,
+) -> Result<Certificate, CertError> {
     check_name("cluster", cluster)?;
     check_name("datacenter", datacenter)?;
 
@@ -95,18 +121,9 @@ pub fn make_node(
     let issuer = Issuer::from_ca_cert_pem(&ca_pem, &ca_key)
         .map_err(|error| cannot_create("the authority's certificate", &error))?;
 
-    let params = node_params(cluster, datacenter, roles, valid_for)
-        .map_err(|error| cannot_create("the node's certificate", &error))?;
-    let key_pair = KeyPair::generate().map_err(|error| cannot_create("the node's key", &error))?;
-    let certificate = params
-        .signed_by(&key_pair, &issuer)
-        .map_err(|error| cannot_create("the node's certificate", &error))?;
-
-    fs::create_dir_all(directory).map_err(disk(directory, "cannot create the directory"))?;
-    write_secret(&directory.join("node.key"), &key_pair.serialize_pem())?;
-    write_text(&directory.join("node.pem"), &certificate.pem())?;
-    write_text(&directory.join("ca.pem"), &ca_pem)?;
-    copy_shared_files(authority, directory, roles)
+    node_params(cluster, datacenter, roles, valid_for)
+        .and_then(|params| params.signed_by(public_key, &issuer))
+        .map_err(|error| cannot_create("the node's certificate", &error))
 }
 
 /// Checks that a name can be a segment of the URI in a certificate.
@@ -175,18 +192,9 @@ fn copy_shared_files(authority: &Path, directory: &Path, roles: &[Role]) -> Resu
 ///
 /// If the certificate cannot be read or the file cannot be written.
 pub fn revoke(authority: &Path, certificate: &Path) -> Result<PathBuf, CertError> {
-    let text = read_text(certificate)?;
-    let Some(Ok(leaf)) = CertificateDer::pem_slice_iter(text.as_bytes()).next() else {
-        let message = format!("{} does not contain a certificate", certificate.display());
-        return Err(CertError::Invalid(message));
-    };
-
+    let fingerprint = read_fingerprint(certificate)?;
     let path = authority.join(REVOKED_FILE);
-    let mut list = match hyperscale_charset::read(&path) {
-        Ok(text) => text,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
-        Err(error) => return Err(disk(&path, "cannot read the file")(error)),
-    };
+    let mut list = read_if_exists(&path)?.unwrap_or_default();
 
     // An operator may have edited the list, and left its last line open.
     if !list.is_empty() && !list.ends_with('\n') {
@@ -194,9 +202,17 @@ pub fn revoke(authority: &Path, certificate: &Path) -> Result<PathBuf, CertError
     }
 
     // Nodes only read the fingerprint. The path tells operators which certificate it was.
-    list.push_str(&format!("{} {}\n", fingerprint(&leaf), certificate.display()));
-    write_text(&path, &list)?;
+    list.push_str(&format!("{fingerprint} {}\n", certificate.display()));
+    replace_text(&path, &list)?;
     Ok(path)
+}
+
+/// The fingerprint of the first certificate in a file.
+pub(crate) fn read_fingerprint(path: &Path) -> Result<String, CertError> {
+    match CertificateDer::pem_slice_iter(read_text(path)?.as_bytes()).next() {
+        Some(Ok(leaf)) => Ok(fingerprint(&leaf)),
+        _ => Err(CertError::Invalid(format!("{} does not contain a certificate", path.display()))),
+    }
 }
 
 /// The SHA-256 of a certificate in DER, as the revocation list has it.
@@ -210,7 +226,7 @@ fn cannot_create(what: &str, error: &dyn std::fmt::Display) -> CertError {
 }
 
 /// Atomically creates or replaces a key file that only its owner can read.
-fn write_secret(path: &Path, text: &str) -> Result<(), CertError> {
+pub(crate) fn write_secret(path: &Path, text: &str) -> Result<(), CertError> {
     let write = || -> io::Result<()> {
         // Write and rename, so that readers never see a partial key or the old file's permissions.
         let temporary = path.with_extension("key.part");

@@ -1,14 +1,36 @@
 //! File operations for certificates and keys.
 
-use std::fs::{self, File, OpenOptions};
-use std::io;
-use std::os::unix::fs::OpenOptionsExt as _;
-use std::path::Path;
+use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::io::{self, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, lchown};
+use std::path::{Path, PathBuf};
 
 use crate::error::{CertError, disk};
 
 pub(crate) fn read_text(path: &Path) -> Result<String, CertError> {
     hyperscale_charset::read(path).map_err(disk(path, "cannot read the file"))
+}
+
+pub(crate) fn read_if_exists(path: &Path) -> Result<Option<String>, CertError> {
+    match hyperscale_charset::read(path) {
+        Ok(text) => Ok(Some(text)),
+        Err(error) if is_absent(&error) => Ok(None),
+        Err(error) => Err(disk(path, "cannot read the file")(error)),
+    }
+}
+
+/// The entries of a directory, which has none if it does not exist.
+pub(crate) fn list_directory(directory: &Path) -> Result<Vec<PathBuf>, CertError> {
+    let paths: io::Result<Vec<PathBuf>> = fs::read_dir(directory)
+        .and_then(|entries| entries.map(|entry| entry.map(|entry| entry.path())).collect());
+    match paths {
+        Err(error) if is_absent(&error) => Ok(Vec::new()),
+        paths => paths.map_err(disk(directory, "cannot read the directory")),
+    }
+}
+
+fn is_absent(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
 }
 
 /// Writes a file that contains no secret.
@@ -27,4 +49,56 @@ pub(crate) fn remove_if_exists(path: &Path) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         result => result,
     }
+}
+
+pub(crate) fn remove_file(path: &Path) -> Result<(), CertError> {
+    remove_if_exists(path).map_err(disk(path, "cannot remove the file"))
+}
+
+/// Creates a directory that only its owner can enter, unless it exists.
+pub(crate) fn create_private_directory(path: &Path) -> Result<(), CertError> {
+    let created = DirBuilder::new().recursive(true).mode(0o700).create(path);
+    created.map_err(disk(path, "cannot create the directory"))
+}
+
+/// Atomically and durably writes a file that contains no secret, while nodes may be reading it.
+pub(crate) fn replace_text(path: &Path, text: &str) -> Result<(), CertError> {
+    let write = || -> io::Result<()> {
+        let temporary = path.with_extension(format!("{}.part", std::process::id()));
+        remove_if_exists(&temporary)?;
+
+        let mut file =
+            OpenOptions::new().write(true).create_new(true).mode(0o644).open(&temporary)?;
+        file.write_all(text.as_bytes())?;
+        inherit_owner(&temporary);
+        file.sync_all()?;
+        rename_durably(&temporary, path)
+    };
+    write().map_err(disk(path, "cannot write the file"))
+}
+
+pub(crate) fn rename_durably(from: &Path, to: &Path) -> io::Result<()> {
+    fs::rename(from, to)?;
+    File::open(directory_of(to))?.sync_all()
+}
+
+/// Gives what root has created to the owner of its directory. An operator may use `sudo` on the
+/// directory of a node that runs as another user.
+pub(crate) fn inherit_owner(path: &Path) {
+    let inherit = || -> io::Result<()> {
+        let directory = fs::metadata(directory_of(path))?;
+        if fs::symlink_metadata(path)?.uid() == 0 && directory.uid() != 0 {
+            lchown(path, Some(directory.uid()), Some(directory.gid()))?;
+        }
+        Ok(())
+    };
+
+    // Root may lack this permission in a container, where the node has the same user anyway.
+    if let Err(error) = inherit() {
+        tracing::warn!(path = %path.display(), %error, "cannot change the owner");
+    }
+}
+
+fn directory_of(path: &Path) -> &Path {
+    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }

@@ -4,6 +4,7 @@ use std::io;
 use std::path::Path;
 
 use hyperscale_membership::{ClusterKey, KeyId, Keys};
+use serde::{Deserialize, Serialize};
 
 use crate::error::{CertError, disk};
 
@@ -18,7 +19,7 @@ pub(crate) const FILES: [&str; 3] = [NEXT, CURRENT, PREVIOUS];
 pub(crate) type Secret = [u8; 32];
 
 /// The gossip keys of a node, which encrypts with the current key and decrypts with all three.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GossipKeys {
     pub(crate) current: Secret,
     pub(crate) next: Option<Secret>,

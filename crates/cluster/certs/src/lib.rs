@@ -9,6 +9,8 @@
 //!    [`change_keys`] can rotate the gossip key, and the list that [`revoke`] writes can exclude a
 //!    node, without a restart.
 //!
+//! With a token from [`join`], a worker gets its directory from a manager instead.
+//!
 //! [`Seal`] encrypts single values before they are stored.
 //!
 //! This crate opens no connection. The TLS handshake and its checks are in `hyperscale-node`.
@@ -16,6 +18,7 @@
 mod authority;
 mod error;
 mod files;
+pub mod join;
 mod keys;
 mod rotation;
 mod seal;

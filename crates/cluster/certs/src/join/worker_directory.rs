@@ -1,0 +1,138 @@
+//! The certificate directory of a worker that joins with a token.
+
+use std::fs::{File, TryLockError};
+use std::path::{Path, PathBuf};
+
+use hyperscale_charset::hex;
+use rcgen::KeyPair;
+use serde::{Deserialize, Serialize};
+
+use super::messages::{ClusterNames, Grant};
+use super::record;
+use super::token::JoinToken;
+use crate::authority::{REVOKED_FILE, generate_node_key, write_secret};
+use crate::error::{CertError, disk};
+use crate::files::{create_private_directory, remove_file, replace_text};
+use crate::keys::{CURRENT, NEXT, PREVIOUS};
+
+/// This file exists only while the other files are complete.
+const ENROLLMENT_FILE: &str = "joined.json";
+/// This file also marks a directory whose certificate a worker may replace.
+const LOCK_FILE: &str = "join.lock";
+
+/// The private key of a new worker.
+pub struct WorkerKey(KeyPair);
+
+impl WorkerKey {
+    /// Creates a random key.
+    ///
+    /// # Errors
+    ///
+    /// If the system has no random numbers.
+    pub fn generate() -> Result<Self, CertError> {
+        generate_node_key().map(Self)
+    }
+
+    /// The public key, in PEM.
+    #[must_use]
+    pub fn public_key(&self) -> String {
+        self.0.public_key_pem()
+    }
+}
+
+/// What a worker remembers about its join.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Enrollment {
+    token_sha256: String,
+    /// The settings of the worker's manager.
+    pub names: ClusterNames,
+}
+
+impl Enrollment {
+    /// Returns `None` if no worker has completed a join in this directory.
+    ///
+    /// # Errors
+    ///
+    /// If the record cannot be read.
+    pub fn read(directory: &Path) -> Result<Option<Self>, CertError> {
+        record::read(&directory.join(ENROLLMENT_FILE))
+    }
+
+    /// Whether the worker has joined with this token.
+    #[must_use]
+    pub fn has_used(&self, token: &JoinToken) -> bool {
+        self.token_sha256 == token.sha256()
+    }
+}
+
+/// Exclusive access to the directory in which a worker stores its credentials.
+#[derive(Debug)]
+pub struct WorkerDirectory {
+    path: PathBuf,
+    _lock: File,
+}
+
+impl WorkerDirectory {
+    /// Creates and locks the directory. Returns `None` while another worker is joining in it.
+    ///
+    /// # Errors
+    ///
+    /// If the directory cannot be written, or has certificates that an operator has put there.
+    pub fn try_lock(path: &Path) -> Result<Option<Self>, CertError> {
+        let lock_path = path.join(LOCK_FILE);
+        let has_certificates =
+            ["ca.pem", "node.key", "tls.key"].iter().any(|name| path.join(name).exists());
+        if has_certificates && !lock_path.exists() {
+            return Err(CertError::Invalid(format!(
+                "{} already contains certificates; leave out the join token to use them, or \
+                 choose another directory",
+                path.display()
+            )));
+        }
+
+        create_private_directory(path)?;
+        let lock = File::create(&lock_path).map_err(disk(&lock_path, "cannot create the file"))?;
+        match lock.try_lock() {
+            Ok(()) => Ok(Some(Self { path: path.to_owned(), _lock: lock })),
+            Err(TryLockError::WouldBlock) => Ok(None),
+            Err(TryLockError::Error(error)) => Err(disk(&lock_path, "cannot lock the file")(error)),
+        }
+    }
+
+    /// Replaces the worker's credentials.
+    ///
+    /// # Errors
+    ///
+    /// If a file cannot be written.
+    pub fn store(
+        &self,
+        token: &JoinToken,
+        key: &WorkerKey,
+        grant: Grant,
+    ) -> Result<Enrollment, CertError> {
+        let enrollment_path = self.path.join(ENROLLMENT_FILE);
+        remove_file(&enrollment_path)?;
+
+        let keys = grant.gossip_keys.as_ref();
+        let gossip_files = [
+            (PREVIOUS, keys.and_then(|keys| keys.previous)),
+            (CURRENT, keys.map(|keys| keys.current)),
+            (NEXT, keys.and_then(|keys| keys.next)),
+        ];
+        for (name, secret) in gossip_files {
+            match secret {
+                Some(secret) => write_secret(&self.path.join(name), &hex::encode(&secret))?,
+                None => remove_file(&self.path.join(name))?,
+            }
+        }
+
+        write_secret(&self.path.join("node.key"), &key.0.serialize_pem())?;
+        replace_text(&self.path.join("node.pem"), &grant.certificate)?;
+        replace_text(&self.path.join("ca.pem"), &grant.ca)?;
+        replace_text(&self.path.join(REVOKED_FILE), &grant.revoked)?;
+
+        let enrollment = Enrollment { token_sha256: token.sha256(), names: grant.names };
+        record::write(&enrollment_path, &enrollment)?;
+        Ok(enrollment)
+    }
+}
