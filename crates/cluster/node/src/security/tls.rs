@@ -2,6 +2,9 @@
 //!
 //! Both ends of a link authenticate with certificates of the same authority (TLS 1.3), and the
 //! handshake of a node must match its certificate.
+//!
+//! A client that asks for [`JOIN_PROTOCOL`] needs no certificate. It gets no [`PeerIdentity`]
+//! either, without which a connection cannot become a link.
 
 use std::io;
 use std::net::IpAddr;
@@ -9,25 +12,31 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use hyperscale_certs::join::Registry;
 use hyperscale_certs::{
     CLUSTER_KEY_FILE, GossipKeys, NODE_DNS_NAME, NODE_URI_SCHEME, REVOKED_FILE, fingerprint,
     read_key,
 };
-use hyperscale_model::WallTime;
+use hyperscale_model::{Role, WallTime};
 use hyperscale_wire::{Hello, HelloError};
+use rustls::client::WebPkiServerVerifier;
 use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::server::WebPkiClientVerifier;
+use rustls::server::{Acceptor, WebPkiClientVerifier};
 use rustls::{
     ClientConfig, ClientConnection, Connection, RootCertStore, ServerConfig, ServerConnection,
 };
 use tokio::net::TcpStream;
 use tokio::time::Instant;
-use tokio_rustls::{TlsAcceptor, TlsConnector};
+use tokio_rustls::{LazyConfigAcceptor, TlsConnector};
 use x509_parser::prelude::{FromDer as _, GeneralName, X509Certificate};
 
 use crate::error::NodeError;
 use crate::security::pem::{Pem, Renewable};
+use crate::security::verifier::{NodeVerifier, Revocations};
 use crate::telemetry::observe::{Component, Observer};
+
+/// The ALPN name with which a new worker asks for a certificate. Links use no ALPN.
+pub(crate) const JOIN_PROTOCOL: &[u8] = b"hyperscale-join/1";
 
 /// Interval at which each link checks the revocation list.
 const REVOCATION_CHECK_EVERY: Duration = Duration::from_secs(2);
@@ -45,6 +54,16 @@ pub struct Certificates {
     cluster_key: Option<[u8; 32]>,
     /// The gossip keys at startup.
     gossip: Option<GossipKeys>,
+    /// The CA with which a manager admits workers.
+    registry: Option<Arc<Registry>>,
+}
+
+/// An incoming connection after its TLS handshake.
+pub(crate) enum Accepted {
+    /// The peer has a certificate of the cluster.
+    Link(tokio_rustls::server::TlsStream<TcpStream>, PeerIdentity),
+    /// The peer is anonymous, and may only present a join token.
+    Join(tokio_rustls::server::TlsStream<TcpStream>),
 }
 
 /// Client and server configuration with the same certificate.
@@ -52,6 +71,8 @@ pub struct Certificates {
 struct Tls {
     server: Arc<ServerConfig>,
     client: Arc<ClientConfig>,
+    /// Serves [`JOIN_PROTOCOL`]. It shares no sessions with `server`.
+    join_server: Arc<ServerConfig>,
     /// End of the certificate's validity.
     expires_at: Option<WallTime>,
 }
@@ -62,20 +83,27 @@ impl std::fmt::Debug for Certificates {
     }
 }
 
-/// The file with the fingerprints of revoked certificates. Each check reads it again.
+/// The files with the fingerprints of revoked certificates. Each check reads them again.
 #[derive(Debug)]
 struct RevocationList {
-    path: PathBuf,
+    /// The node's own list, and that of the CA if the node has the CA.
+    paths: Vec<PathBuf>,
     /// The last content that was read, with its time.
     last: Mutex<Option<(Instant, String)>>,
+}
+
+/// What a node's certificate says about its holder.
+#[derive(Debug, Clone)]
+pub(crate) struct NodeSubject {
+    cluster: String,
+    datacenter: String,
+    pub(crate) roles: Vec<String>,
 }
 
 /// The identity that a peer's certificate proves.
 #[derive(Debug, Clone)]
 pub(crate) struct PeerIdentity {
-    cluster: String,
-    datacenter: String,
-    roles: Vec<String>,
+    subject: NodeSubject,
     /// SHA-256 of the certificate.
     fingerprint: String,
     revoked: Arc<RevocationList>,
@@ -99,7 +127,10 @@ fn read_files(directory: &Path) -> Result<[Pem; 3], NodeError> {
 
 impl Tls {
     /// Configures both ends to present the node's certificate, and to trust only the cluster's CA.
-    fn new([authority, certificate, key]: &[Pem; 3]) -> Result<Self, NodeError> {
+    fn new(
+        [authority, certificate, key]: &[Pem; 3],
+        revoked: &Arc<RevocationList>,
+    ) -> Result<Self, NodeError> {
         let mut roots = RootCertStore::empty();
         for root in authority.chain()? {
             roots.add(root).map_err(|error| authority.unusable(error))?;
@@ -108,28 +139,52 @@ impl Tls {
 
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let versions = [&rustls::version::TLS13];
-        let verifier =
+        let client_verifier =
             WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider))
                 .build()
                 .map_err(|error| authority.unusable(error))?;
+        let server_verifier =
+            WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(&provider))
+                .build()
+                .map_err(|error| authority.unusable(error))?;
+        let client_verifier = Arc::new(NodeVerifier::new(client_verifier, Arc::clone(revoked)));
+        let server_verifier = Arc::new(NodeVerifier::new(server_verifier, Arc::clone(revoked)));
 
         let unusable = |error| certificate.unusable(format!("cannot use it with its key: {error}"));
-        let server = ServerConfig::builder_with_provider(Arc::clone(&provider))
+        let mut server = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&versions)
             .map_err(unusable)?
-            .with_client_cert_verifier(verifier)
+            .with_client_cert_verifier(client_verifier)
             .with_single_cert(certificate.chain()?, key.key()?)
             .map_err(unusable)?;
+        // A resumed session would skip the verifier, which tells a revoked peer the reason.
+        server.send_tls13_tickets = 0;
+
+        // A new worker has only the fingerprint of the CA, so the chain includes the CA.
+        let mut join_server = ServerConfig::builder_with_provider(Arc::clone(&provider))
+            .with_protocol_versions(&versions)
+            .map_err(unusable)?
+            .with_no_client_auth()
+            .with_single_cert([certificate.chain()?, authority.chain()?].concat(), key.key()?)
+            .map_err(unusable)?;
+        join_server.alpn_protocols = vec![JOIN_PROTOCOL.to_vec()];
+        join_server.send_tls13_tickets = 0;
 
         let client = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&versions)
             .map_err(unusable)?
-            .with_root_certificates(roots)
+            .dangerous()
+            .with_custom_certificate_verifier(server_verifier)
             .with_client_auth_cert(certificate.chain()?, key.key()?)
             .map_err(unusable)?;
 
         let expires_at = certificate.chain()?.first().and_then(expiry_of);
-        Ok(Self { server: Arc::new(server), client: Arc::new(client), expires_at })
+        Ok(Self {
+            server: Arc::new(server),
+            client: Arc::new(client),
+            join_server: Arc::new(join_server),
+            expires_at,
+        })
     }
 
     /// Runs a handshake between the client and the server in memory, and returns the chain that a
@@ -174,13 +229,44 @@ impl Certificates {
     ///
     /// If one of them cannot be read or used.
     pub fn read(directory: &Path) -> Result<Self, NodeError> {
+        Self::open(directory, RevocationList::new(directory))
+    }
+
+    /// Like [`Self::read`], for a manager that accepts the join tokens of a CA. The manager also
+    /// obeys the revocation list in the CA's directory.
+    ///
+    /// # Errors
+    ///
+    /// If a file cannot be used, or the node does not trust this CA.
+    pub fn with_ca(directory: &Path, registry: Registry) -> Result<Self, NodeError> {
+        let [trusted, _certificate, _key] = read_files(directory)?;
+        if !trusted.chain()?.iter().any(|ca| fingerprint(ca) == registry.ca_fingerprint()) {
+            return Err(trusted.unusable(format!(
+                "this is another CA than that in {}; pass the CA of this node's certificate to --ca",
+                registry.directory().display()
+            )));
+        }
+
+        let mut revoked = RevocationList::new(directory);
+        revoked.paths.push(registry.directory().join(REVOKED_FILE));
+        Ok(Self { registry: Some(Arc::new(registry)), ..Self::open(directory, revoked)? })
+    }
+
+    fn open(directory: &Path, revoked: RevocationList) -> Result<Self, NodeError> {
+        let revoked = Arc::new(revoked);
         Ok(Self {
             directory: directory.to_owned(),
-            revoked: Arc::new(RevocationList::new(directory)),
-            tls: Renewable::open(directory, read_files, Tls::new)?,
+            tls: Renewable::open(directory, read_files, |files| Tls::new(files, &revoked))?,
+            revoked,
             cluster_key: read_key(&directory.join(CLUSTER_KEY_FILE))?,
             gossip: GossipKeys::read(directory)?,
+            registry: None,
         })
+    }
+
+    /// The CA with which this node admits workers.
+    pub(crate) fn registry(&self) -> Option<&Registry> {
+        self.registry.as_deref()
     }
 
     /// Reloads the certificate whenever its files change, if it is valid for all of `roles`.
@@ -192,7 +278,7 @@ impl Certificates {
     /// Builds the TLS settings from changed files. They must pass the checks that peers will apply,
     /// so that a bad renewal cannot lock this node out of its cluster.
     fn renewed(&self, files: &[Pem; 3], roles: &[Hello]) -> Result<Tls, NodeError> {
-        let tls = Tls::new(files)?;
+        let tls = Tls::new(files, &self.revoked)?;
         let [_authority, certificate, _key] = files;
         let refused = |error: &dyn std::fmt::Display| {
             certificate.unusable(format!("other nodes would reject this one: {error}"))
@@ -221,17 +307,24 @@ impl Certificates {
         self.cluster_key
     }
 
-    /// Runs the server's side of the TLS handshake, and identifies the peer.
-    pub(crate) async fn accept(
-        &self,
-        stream: TcpStream,
-    ) -> io::Result<(tokio_rustls::server::TlsStream<TcpStream>, PeerIdentity)> {
+    /// Runs the server's side of the TLS handshake, and identifies the peer of a link.
+    pub(crate) async fn accept(&self, stream: TcpStream) -> io::Result<Accepted> {
         let address = stream.peer_addr()?.ip();
-        let stream = TlsAcceptor::from(self.tls.current().server).accept(stream).await?;
+        let handshake = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
+        let wants_to_join = handshake
+            .client_hello()
+            .alpn()
+            .is_some_and(|mut protocols| protocols.any(|protocol| protocol == JOIN_PROTOCOL));
 
+        let tls = self.tls.current();
+        if wants_to_join {
+            return Ok(Accepted::Join(handshake.into_stream(tls.join_server).await?));
+        }
+
+        let stream = handshake.into_stream(tls.server).await?;
         let (_socket, session) = stream.get_ref();
         let peer_identity = self.identify_peer(session.peer_certificates())?;
-        Ok((stream, PeerIdentity { address: Some(address), ..peer_identity }))
+        Ok(Accepted::Link(stream, PeerIdentity { address: Some(address), ..peer_identity }))
     }
 
     /// Runs the client's side of the TLS handshake, and identifies the peer.
@@ -261,15 +354,14 @@ impl Certificates {
 
 impl RevocationList {
     fn new(directory: &Path) -> Self {
-        Self { path: directory.join(REVOKED_FILE), last: Mutex::default() }
+        Self { paths: vec![directory.join(REVOKED_FILE)], last: Mutex::default() }
     }
 
-    /// The content of the file, with one certificate per line.
+    /// The content of the files, with one certificate per line.
     fn list(&self, now: Instant) -> io::Result<String> {
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
-        let list = match hyperscale_charset::read(&self.path) {
+        let list = match self.read_files() {
             Ok(list) => list,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
             Err(error) => match &*last {
                 Some((read, list)) if now < *read + REVOCATION_LIST_TTL => return Ok(list.clone()),
                 Some(_) | None => return Err(error),
@@ -278,14 +370,36 @@ impl RevocationList {
         *last = Some((now, list.clone()));
         Ok(list)
     }
+
+    fn read_files(&self) -> io::Result<String> {
+        let mut lists = Vec::new();
+        for path in &self.paths {
+            match hyperscale_charset::read(path) {
+                Ok(list) => lists.push(list),
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(lists.join("\n"))
+    }
+
+    fn lists(&self, fingerprint: &str, now: Instant) -> io::Result<bool> {
+        let known = self.list(now)?;
+        let mut listed = known.lines().filter_map(|line| line.split_whitespace().next());
+        Ok(listed.any(|revoked| revoked == fingerprint))
+    }
+}
+
+impl Revocations for RevocationList {
+    fn contains(&self, fingerprint: &str) -> io::Result<bool> {
+        self.lists(fingerprint, Instant::now())
+    }
 }
 
 impl PeerIdentity {
     /// Whether the revocation list has this certificate. Callers treat an error as a revocation.
     fn is_revoked(&self, now: Instant) -> io::Result<bool> {
-        let known = self.revoked.list(now)?;
-        let mut listed = known.lines().filter_map(|line| line.split_whitespace().next());
-        Ok(listed.any(|revoked| revoked == self.fingerprint))
+        self.revoked.lists(&self.fingerprint, now)
     }
 
     /// Returns once the certificate is revoked, or with an error if the list is unreadable.
@@ -305,9 +419,10 @@ impl PeerIdentity {
 
     /// Checks the claims of a hello against the certificate.
     pub(crate) fn check(&self, hello: &Hello) -> Result<(), HelloError> {
-        let is_match = self.cluster == hello.cluster
-            && self.datacenter == hello.datacenter.as_str()
-            && self.roles.iter().any(|role| role == hello.role.as_str());
+        let subject = &self.subject;
+        let is_match = subject.cluster == hello.cluster
+            && subject.datacenter == hello.datacenter.as_str()
+            && subject.has_role(hello.role);
         if is_match {
             return Ok(());
         }
@@ -316,45 +431,60 @@ impl PeerIdentity {
             claimed: format!("{} of {} in {}", hello.role, hello.cluster, hello.datacenter),
             certified: format!(
                 "{} of {} in {}",
-                self.roles.join(" or "),
-                self.cluster,
-                self.datacenter
+                subject.roles.join(" or "),
+                subject.cluster,
+                subject.datacenter
             ),
         })
     }
 }
 
-/// Reads a node's identity from the URI `hyperscale://CLUSTER/DATACENTER/ROLE+ROLE` in its
-/// certificate. TLS has verified the chain already.
+impl NodeSubject {
+    /// Reads the URI `hyperscale://CLUSTER/DATACENTER/ROLE+ROLE`, without verifying anything.
+    pub(crate) fn parse(certificate: &CertificateDer<'_>) -> io::Result<Self> {
+        let (_, certificate) = X509Certificate::from_der(certificate)
+            .map_err(|error| invalid(&format!("the peer's certificate is invalid: {error}")))?;
+
+        let names = certificate
+            .subject_alternative_name()
+            .ok()
+            .flatten()
+            .ok_or_else(|| invalid("the peer's certificate has no names"))?;
+        let uri = names.value.general_names.iter().find_map(|name| match name {
+            GeneralName::URI(uri) => uri.strip_prefix(NODE_URI_SCHEME),
+            _ => None,
+        });
+        let uri = uri.ok_or_else(|| invalid("the peer's certificate does not belong to a node"))?;
+
+        let segments: Vec<&str> = uri.split('/').collect();
+        let [cluster, datacenter, roles] = segments[..] else {
+            return Err(invalid("the peer's certificate does not belong to a node"));
+        };
+        Ok(Self {
+            cluster: cluster.to_owned(),
+            datacenter: datacenter.to_owned(),
+            roles: roles.split('+').map(str::to_owned).collect(),
+        })
+    }
+
+    pub(crate) fn has_role(&self, role: Role) -> bool {
+        self.roles.iter().any(|name| name == role.as_str())
+    }
+}
+
+fn invalid(message: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, message.to_owned())
+}
+
+/// Reads a node's identity from its certificate. TLS has verified the chain already.
 fn parse_identity(
     chain: Option<&[CertificateDer<'_>]>,
     revoked: Arc<RevocationList>,
 ) -> io::Result<PeerIdentity> {
-    let invalid = |message: &str| io::Error::new(io::ErrorKind::InvalidData, message.to_owned());
     let first =
         chain.and_then(<[_]>::first).ok_or_else(|| invalid("the peer sent no certificate"))?;
-    let (_, certificate) = X509Certificate::from_der(first)
-        .map_err(|error| invalid(&format!("the peer's certificate is invalid: {error}")))?;
-
-    let names = certificate
-        .subject_alternative_name()
-        .ok()
-        .flatten()
-        .ok_or_else(|| invalid("the peer's certificate has no names"))?;
-    let uri = names.value.general_names.iter().find_map(|name| match name {
-        GeneralName::URI(uri) => uri.strip_prefix(NODE_URI_SCHEME),
-        _ => None,
-    });
-    let uri = uri.ok_or_else(|| invalid("the peer's certificate does not belong to a node"))?;
-
-    let segments: Vec<&str> = uri.split('/').collect();
-    let [cluster, datacenter, roles] = segments[..] else {
-        return Err(invalid("the peer's certificate does not belong to a node"));
-    };
     Ok(PeerIdentity {
-        cluster: cluster.to_owned(),
-        datacenter: datacenter.to_owned(),
-        roles: roles.split('+').map(str::to_owned).collect(),
+        subject: NodeSubject::parse(first)?,
         fingerprint: fingerprint(first),
         revoked,
         // `accept` and `connect` fill in the address from their socket.
@@ -367,7 +497,7 @@ mod tests {
     use std::fs;
 
     use hyperscale_certs::{make_authority, make_node};
-    use hyperscale_model::{DatacenterId, Incarnation, NodeId, Role};
+    use hyperscale_model::{DatacenterId, Incarnation, NodeId};
     use hyperscale_wire::{PROTOCOL_MAX, PROTOCOL_MIN};
     use rustls::pki_types::pem::PemObject as _;
 
@@ -456,9 +586,11 @@ mod tests {
         let revoked = Arc::new(RevocationList::new(directory.path()));
         let is_revoked = |fingerprint: &str, now| {
             let peer_identity = PeerIdentity {
-                cluster: "blue".to_owned(),
-                datacenter: "eu".to_owned(),
-                roles: Vec::new(),
+                subject: NodeSubject {
+                    cluster: "blue".to_owned(),
+                    datacenter: "eu".to_owned(),
+                    roles: Vec::new(),
+                },
                 fingerprint: fingerprint.to_owned(),
                 revoked: Arc::clone(&revoked),
                 address: None,

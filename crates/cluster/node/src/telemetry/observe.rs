@@ -189,6 +189,14 @@ counts! {
     "hyperscale_manager_workers_joined_total" counter "" "Workers that joined the datacenter." {
         WorkerJoined = "",
     }
+    "hyperscale_manager_join_requests_total" counter "outcome"
+        "Requests of workers to exchange a join token for a certificate, by outcome." {
+        JoinAccepted = "accepted",
+        JoinWrongToken = "wrong_token",
+        JoinExpired = "expired",
+        JoinRevoked = "revoked",
+        JoinRefused = "other_refusal",
+    }
     "hyperscale_manager_late_requests_total" counter ""
         "Requests not counted because their metrics arrived after the attempt was closed." {
         LateRequests = "",

@@ -16,7 +16,8 @@ use tokio_rustls::server::TlsStream;
 
 use crate::NodeConfig;
 use crate::error::chain;
-use crate::security::tls::PeerIdentity;
+use crate::join;
+use crate::security::tls::{Accepted, PeerIdentity};
 use crate::storage::identity::Identity;
 use crate::telemetry::observe::{Component, Observer};
 use crate::transport::clones::CloneGuard;
@@ -35,7 +36,7 @@ const IN_PROCESS_BUFFER_BYTES: usize = 1 << 20;
 /// The queue through which links report to their role.
 pub(crate) type Events = mpsc::Sender<LinkEvent>;
 
-/// The connections whose TLS handshake is not complete, numbered in the order of arrival.
+/// The connections that have not shown a certificate, numbered in the order of arrival.
 type Unauthenticated = Rc<RefCell<BTreeMap<u64, PendingConnection>>>;
 
 struct PendingConnection {
@@ -190,13 +191,19 @@ async fn serve_connection(
     pending: Unauthenticated,
     IncomingConnection { number, stream, from }: IncomingConnection,
 ) {
-    let accepted_tls = accept_tls(&net.config, stream).await;
-    pending.borrow_mut().remove(&number);
-
-    let ended = match accepted_tls {
-        Ok((stream, peer_identity)) => accept_link(&net, stream, &peer_identity, &acceptors).await,
+    let ended = match accept_tls(&net.config, stream).await {
+        Ok(Accepted::Link(stream, peer_identity)) => {
+            pending.borrow_mut().remove(&number);
+            accept_link(&net, stream, &peer_identity, &acceptors).await
+        }
+        // This connection counts as unauthenticated until it ends.
+        Ok(Accepted::Join(stream)) => {
+            join::server::serve(stream, from.ip(), &net.config, &net.observer).await;
+            Ok(())
+        }
         Err(error) => Err(error),
     };
+    pending.borrow_mut().remove(&number);
 
     if let Err(error) = ended
         && let Some(held_back) = net.observer.record_error(Component::Link, "link ended", from.ip())
@@ -221,14 +228,11 @@ fn evict_connection(pending: &mut BTreeMap<u64, PendingConnection>, observer: &O
     }
 }
 
-async fn accept_tls(
-    config: &NodeConfig,
-    stream: TcpStream,
-) -> Result<(TlsStream<TcpStream>, PeerIdentity), ConnectionError> {
+async fn accept_tls(config: &NodeConfig, stream: TcpStream) -> Result<Accepted, ConnectionError> {
     let certificates = config.certificates.as_ref().ok_or(ConnectionError::NoCertificates)?;
     stream.set_nodelay(true)?;
 
-    match tokio::time::timeout(CONNECT_TIMEOUT, certificates.accept(stream)).await {
+    match tokio::time::timeout(CONNECT_TIMEOUT, Box::pin(certificates.accept(stream))).await {
         Ok(accepted) => Ok(accepted?),
         Err(_elapsed) => Err(ConnectionError::TlsTimeout),
     }
