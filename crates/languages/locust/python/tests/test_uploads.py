@@ -51,6 +51,14 @@ class UploadsTest(unittest.TestCase):
 
         self.assertEqual(set(uploads.sizes), {data})
 
+    def test_join_tokens_and_the_ca_of_a_first_node_stay_behind(self) -> None:
+        self.write("test/nohup.out", f"hyperscale worker --join-token hsj1_0123abcd_{'c' * 64}_{'5' * 32}")
+        for name in ("ca.key", "gossip.key", "tokens/0123abcd.json"):
+            self.write(f"test/data/ca/{name}")
+        data = self.write("test/users.csv")
+
+        self.assertEqual(set(self.select().sizes), {data})
+
     def test_the_data_of_a_node_in_the_same_folder_stays_behind(self) -> None:
         for name in ("gate.redb", "gate-blobs/0a1b", "history.db", "history.db-wal"):
             self.write(f"test/{name}")
