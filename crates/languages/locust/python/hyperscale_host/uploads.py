@@ -37,6 +37,8 @@ KEY_CONTENT = re.compile(
     rb"|client-key-data:|(?:tls|ca|node|gossip|cluster)\.key\"?: *\"?[\w+/]{32}"
     # The tokens of a gate's API, in a script or a configuration file.
     rb"|HYPERSCALE_TOKENS?\"?[=:] *[\"']?\w|:(?:view|run|admin):[\w-]{16}|--api-token[= ]+[\"']?\w"
+    # The join token of a worker.
+    rb"|hsj1_[0-9a-f]{8}_"
     # A backup of a cluster's history.
     rb"|\A\{\"hyperscale_backup\"",
     re.DOTALL,
