@@ -15,7 +15,7 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, CommandFactory as _, FromArgMatches as _};
 use hyperscale_outputs::redact_credentials;
 
-use crate::commands::Args;
+use crate::commands::{self, Args};
 use crate::config::file::{File, Position};
 use crate::console::groups::with_groups;
 use crate::console::ignored_gate::GATE_VARIABLE;
@@ -67,6 +67,11 @@ const SETTINGS: &[Setting] = &[
     setting("out", Kind::Outputs),
     setting("tokens", Kind::Tokens),
     setting("certs", Kind::Text),
+    setting("init", Kind::Switch),
+    setting("ca", Kind::Text),
+    setting("write_join_token", Kind::Text),
+    setting("join_token", Kind::Secret),
+    setting("join_token_file", Kind::Text),
     setting("data_dir", Kind::Text),
     setting("samples_dir", Kind::Text),
     setting("history", Kind::Text),
@@ -181,12 +186,25 @@ pub(crate) fn parse(
         matches = match_line(&mut root, &line, &sources)?;
     }
 
-    let args = Args::from_arg_matches(&matches).map_err(ParseError::Usage)?;
+    let mut args = Args::from_arg_matches(&matches).map_err(ParseError::Usage)?;
     let selected = SelectedCommand::find(&root, &matches);
     let effective = selected.effective_settings(&sources);
+    note_explicit_settings(&mut args.command, &effective);
+
     let ignored_gate = args.command.gate_ignored_by().zip(sources.gate_setting());
     let gate_warning = ignored_gate.map(|(ignored_by, setting)| ignored_by.warning(&setting));
     Ok(ParsedArgs { args, command: selected.full_name, effective, gate_warning })
+}
+
+/// Tells a worker which settings the user has chosen. It may learn the others from its manager.
+fn note_explicit_settings(command: &mut commands::Command, effective: &[EffectiveSetting]) {
+    let explicit = effective.iter().filter(|value| value.origin != Origin::Default);
+    let keys = explicit.map(|value| value.setting.key);
+    match command {
+        commands::Command::Worker(args) => args.explicit_settings.extend(keys),
+        commands::Command::Serve(args) => args.node.explicit_settings.extend(keys),
+        _ => {}
+    }
 }
 
 /// The sources of settings other than flags. A flag's ID in clap is the key of its setting.

@@ -4,6 +4,7 @@ pub(crate) mod groups;
 pub(crate) mod ignored_gate;
 pub(crate) mod iteration_note;
 pub(crate) mod job_line;
+pub(crate) mod join_command;
 pub(crate) mod k6_log;
 pub(crate) mod logging;
 pub(crate) mod print;

@@ -2,6 +2,7 @@
 
 mod kubernetes;
 mod secrets;
+mod token;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -21,7 +22,8 @@ const DAY: Duration = Duration::from_secs(24 * 3_600);
 #[command(after_help = "Examples:
   hyperscale cert init --out ca --cluster blue
   hyperscale cert node --ca ca --out eu-1 --roles manager,worker --datacenter eu --cluster blue
-  hyperscale cert revoke --ca ca eu-1/node.pem")]
+  hyperscale cert revoke --ca ca eu-1/node.pem
+  hyperscale cert token create --ca ca")]
 pub(crate) enum CertCommand {
     /// Create a certificate authority (CA) for a cluster
     Init {
@@ -59,10 +61,13 @@ pub(crate) enum CertCommand {
         /// Directory of the certificate authority
         #[arg(long, value_name = "DIR")]
         ca: PathBuf,
-        /// The node's certificate file, `node.pem`
+        /// The node's certificate file: its `node.pem`, or a file that `cert token list` shows
         #[arg(value_name = "FILE")]
         certificate: PathBuf,
     },
+    /// Manage the tokens with which workers join a cluster
+    #[command(subcommand)]
+    Token(token::TokenCommand),
     /// Create missing certificates and tokens as Kubernetes Secrets. The Helm chart runs this
     /// command in a pod
     Kubernetes(Box<kubernetes::KubernetesArgs>),
@@ -89,11 +94,12 @@ pub(crate) fn cert(command: CertCommand) -> Result<Exit, Failure> {
             let path = revoke(&ca, &certificate)
                 .map_err(|error| cert_failure("cannot revoke the certificate", error))?;
             announce(
-                "copy this file beside the certificates of all other nodes; links that are up \
-                      stay until they break",
+                "copy this file beside the certificates of all other nodes; a manager that has this \
+                 CA, through --init or --ca, needs no copy",
             );
             path
         }
+        CertCommand::Token(command) => return token::run(&command),
         CertCommand::Kubernetes(args) => return super::block_on(kubernetes::create_missing(*args)),
     };
 

@@ -1,20 +1,25 @@
 //! `hyperscale serve`, `gate`, `manager` and `worker`: long-running nodes.
 
+mod admission;
 mod certificates;
 mod endpoints;
 mod exports;
 mod flags;
+mod joining;
 mod node_config;
 mod sharing;
 
 use std::collections::BTreeSet;
 
 pub(crate) use flags::{NodeArgs, ServeArgs};
+use hyperscale_certs::join::FirstNode;
 use hyperscale_gate::Allowances;
 use hyperscale_model::Role;
 use hyperscale_node::{ApiCertificate, Node};
 use hyperscale_playground::OWNED_VARIABLE;
 
+use self::admission::Admission;
+use self::certificates::Identity;
 use self::endpoints::Endpoints;
 use crate::console::print::{UNOPTIMIZED_BUILD, say};
 use crate::exit::{Exit, Failure};
@@ -24,13 +29,24 @@ use crate::system::signals::Signals;
 
 const ALL_ROLES: [Role; 3] = [Role::Gate, Role::Manager, Role::Worker];
 
-pub(crate) async fn serve(args: Box<ServeArgs>) -> Result<Exit, Failure> {
+pub(crate) async fn serve(mut args: Box<ServeArgs>) -> Result<Exit, Failure> {
     let roles: Vec<Role> = args.roles.iter().filter_map(|name| role(name)).collect();
-    node(&args.node, if roles.is_empty() { &ALL_ROLES } else { &roles }).await
+    let roles: &[Role] = if roles.is_empty() { &ALL_ROLES } else { &roles };
+    let first_node =
+        if args.init { Some(admission::expand_init(&mut args.node, roles)?) } else { None };
+    run_node(&args.node, roles, first_node.as_ref()).await
 }
 
 /// Runs a node with these roles until it has drained or is stopped.
 pub(crate) async fn node(args: &NodeArgs, roles: &[Role]) -> Result<Exit, Failure> {
+    run_node(args, roles, None).await
+}
+
+async fn run_node(
+    args: &NodeArgs,
+    roles: &[Role],
+    first_node: Option<&FirstNode>,
+) -> Result<Exit, Failure> {
     // A node holds keys and secrets, which must not end up in a core dump.
     process::keep_private();
     let roles: BTreeSet<Role> = roles.iter().copied().collect();
@@ -53,18 +69,27 @@ pub(crate) async fn node(args: &NodeArgs, roles: &[Role]) -> Result<Exit, Failur
     let api_tls =
         api_certs.map(ApiCertificate::read).transpose().map_err(|error| start_failure(&error))?;
 
-    // Without `--certs`, this may create development certificates. `identity` keeps their temporary
-    // directory, if any, until the node stops.
-    let identity = certificates::load_identity(args, &roles)?;
-    let mut config = node_config::build(args, &roles, identity.certificates, timers, allowances)?;
+    // Handle signals before the announcements: their reader may stop the node at once.
+    let mut signals = Signals::new()?;
+    let joined = tokio::select! {
+        joined = Box::pin(joining::identity(args, &roles)) => joined?,
+        () = signals.next() => return Ok(Exit::Passed),
+    };
+
+    // `identity` keeps the temporary directory of its certificates, if any, until the node stops.
+    let admission = Admission::open(args, &roles, first_node)?;
+    let identity = match (joined, &admission) {
+        (Some(identity), _) => identity,
+        (None, Some(admission)) => Identity::new(admission.certificates.clone()),
+        (None, None) => certificates::load_identity(args, &roles)?,
+    };
+    let mut config = node_config::build(args, &roles, &identity, timers, allowances)?;
 
     // Bind before the node starts, so that a port in use leaves nothing behind. The worker learns
     // the ports, because tests must not send load to the cluster itself.
     let endpoints = Endpoints::bind(args, is_gate, tokens, api_tls).await?;
     config.targets.own_ports.extend(endpoints.ports());
 
-    // Handle signals before the announcements: their reader may stop the node at once.
-    let mut signals = Signals::new()?;
     let node = Node::start(config).map_err(|error| start_failure(&error))?;
     if cfg!(debug_assertions) && roles.contains(&Role::Worker) {
         tracing::warn!("{UNOPTIMIZED_BUILD}");
@@ -80,6 +105,9 @@ pub(crate) async fn node(args: &NodeArgs, roles: &[Role]) -> Result<Exit, Failur
         tokio::spawn(exports::export_all_jobs(gate, outs));
     }
     endpoints.serve(&node);
+    if let Some((admission, bound)) = admission.zip(node.listening()) {
+        admission.invite_workers(args, bound)?;
+    }
 
     wait_for_shutdown(&node, &mut signals).await;
     node.stop().map_err(|error| run_failure(&error))?;

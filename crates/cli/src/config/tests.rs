@@ -26,6 +26,11 @@ const SAMPLES: &[(&str, &str, &str)] = &[
         "ann:run:ann-secret,eve:view:eve-secret",
     ),
     ("certs", r#""certs""#, "certs"),
+    ("init", "true", "true"),
+    ("ca", r#""ca""#, "ca"),
+    ("write_join_token", r#""shared/token""#, "shared/token"),
+    ("join_token", r#""a-token""#, "a-token"),
+    ("join_token_file", r#""token""#, "token"),
     ("data_dir", r#""data""#, "data"),
     ("samples_dir", r#""samples""#, "samples"),
     ("history", r#""90d""#, "90d"),
@@ -387,7 +392,7 @@ fn credentials_are_neither_in_the_help_nor_in_the_printed_settings() {
             Some("postgres=postgres://u:s3cret@h/d,influxdb=http://h/write?db=a&p=s3cret".into())
         }
         "HYPERSCALE_TOKENS" => Some("ann:admin:s3cret".into()),
-        "HYPERSCALE_TOKEN" => Some("s3cret".into()),
+        "HYPERSCALE_TOKEN" | "HYPERSCALE_JOIN_TOKEN" => Some("s3cret".into()),
         _ => None,
     };
     for line in ["hyperscale serve", "hyperscale serve --help", "hyperscale jobs --help"] {

@@ -11,6 +11,7 @@
 //! knows nothing about tests or clusters.
 
 mod cpu_quota;
+mod interfaces;
 pub mod limits;
 mod liveness_lock;
 pub mod memory;
@@ -23,6 +24,7 @@ use std::io;
 use std::path::PathBuf;
 
 pub use crate::cpu_quota::{CpuQuota, Throttling};
+pub use crate::interfaces::interface_addresses;
 pub use crate::liveness_lock::LivenessLock;
 pub use crate::ports::{ephemeral_ports, take_next_free_port};
 pub use crate::signals::is_signal_ignored;

@@ -36,6 +36,7 @@ mod generated;
 mod generator;
 mod importing;
 mod jobs;
+mod join_tokens;
 mod k6_cli;
 mod k6_outputs;
 mod keys;

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
+use hyperscale_certs::join::ClusterNames;
 use hyperscale_certs::{make_authority, make_node};
 use hyperscale_model::Role;
 use hyperscale_node::{Certificates, NodeError};
@@ -22,7 +23,23 @@ const VALIDITY: Duration = Duration::from_secs(365 * 24 * 3_600);
 pub(super) struct Identity {
     /// `None` if the node never talks to another process.
     pub(super) certificates: Option<Certificates>,
+    /// The settings that a worker has learned from its manager by joining with a token.
+    pub(super) names: Option<ClusterNames>,
     _directory: Option<TempDir>,
+}
+
+impl Identity {
+    pub(super) fn new(certificates: Certificates) -> Self {
+        Self { certificates: Some(certificates), names: None, _directory: None }
+    }
+
+    pub(super) fn joined(
+        certificates: Certificates,
+        names: ClusterNames,
+        temporary: Option<TempDir>,
+    ) -> Self {
+        Self { certificates: Some(certificates), names: Some(names), _directory: temporary }
+    }
 }
 
 /// Reads the certificates of `--certs`. Without that flag, a manager uses development certificates.
@@ -31,17 +48,17 @@ pub(super) fn load_identity(args: &NodeArgs, roles: &BTreeSet<Role>) -> Result<I
         && args.listen.is_none()
         && [&args.join, &args.peers, &args.gates].into_iter().all(Vec::is_empty);
     if is_whole_cluster {
-        return Ok(Identity { certificates: None, _directory: None });
+        return Ok(Identity { certificates: None, names: None, _directory: None });
     }
 
     if let Some(directory) = &args.certs {
         let certificates = Certificates::read(directory).map_err(|error| start_failure(&error))?;
-        return Ok(Identity { certificates: Some(certificates), _directory: None });
+        return Ok(Identity::new(certificates));
     }
 
     if !roles.contains(&Role::Manager) {
-        let message = "a node that joins others needs --certs DIR; for development, `serve` without \
-                       --certs says where it has put some";
+        let message = "a node that joins others needs --certs DIR, or a --join-token if it is \
+                       a worker; `hyperscale serve --init` prints such a token";
         return Err(Failure::new(Exit::Invalid, message));
     }
     development_identity(args)
@@ -62,7 +79,7 @@ fn development_identity(args: &NodeArgs) -> Result<Identity, Failure> {
     };
 
     let certificates = read_or_create(&root, args).map_err(|error| start_failure(&error))?;
-    Ok(Identity { certificates: Some(certificates), _directory: temporary })
+    Ok(Identity { certificates: Some(certificates), names: None, _directory: temporary })
 }
 
 /// Creates a CA with one certificate for this node and one for workers, unless an earlier start has

@@ -16,11 +16,16 @@ pub(crate) struct ServeArgs {
     #[arg(long, value_name = "ROLES", value_delimiter = ',', env = "HYPERSCALE_ROLES",
           value_parser = ["gate", "manager", "worker"])]
     pub(crate) roles: Vec<String>,
+    /// Be the first node of a cluster: create a CA in --data-dir, listen on 0.0.0.0:7700 by
+    /// default, and print the command with which workers join. Keep this flag for restarts
+    #[arg(long, env = "HYPERSCALE_INIT")]
+    pub(crate) init: bool,
     #[command(flatten)]
     pub(crate) node: NodeArgs,
 }
 
 const SERVE_EXAMPLES: &str = "Examples:
+  hyperscale serve --init --data-dir data
   hyperscale serve --listen 0.0.0.0:7700 --api 127.0.0.1:7780 --data-dir /var/lib/hyperscale
   hyperscale worker --join 10.0.0.5:7700 --certs /etc/hyperscale/certs
   hyperscale serve --config hyperscale.toml --print-config";
@@ -102,6 +107,20 @@ pub(crate) struct NodeArgs {
     /// change [default: temporary certificates for development]
     #[arg(long, value_name = "DIR", env = "HYPERSCALE_CERTS")]
     pub(crate) certs: Option<PathBuf>,
+    /// Directory of the certificate authority, with which a manager admits workers that have a
+    /// join token
+    #[arg(long, value_name = "DIR", env = "HYPERSCALE_CA")]
+    pub(crate) ca: Option<PathBuf>,
+    /// File in which a manager with the CA keeps a valid join token, instead of printing a token
+    #[arg(long, value_name = "FILE", env = "HYPERSCALE_WRITE_JOIN_TOKEN")]
+    pub(crate) write_join_token: Option<PathBuf>,
+    /// Token with which a worker gets its certificate from a manager. Prefer the environment
+    /// variable or a file: other users of the machine can see flags
+    #[arg(long, value_name = "TOKEN", env = "HYPERSCALE_JOIN_TOKEN", hide_env_values = true)]
+    pub(crate) join_token: Option<String>,
+    /// File with a worker's join token. The worker waits for the file to appear
+    #[arg(long, value_name = "FILE", env = "HYPERSCALE_JOIN_TOKEN_FILE")]
+    pub(crate) join_token_file: Option<PathBuf>,
     /// Directory for persistent data [default: none, everything is lost at exit]
     #[arg(long, value_name = "DIR", env = "HYPERSCALE_DATA_DIR")]
     pub(crate) data_dir: Option<PathBuf>,
@@ -161,6 +180,9 @@ pub(crate) struct NodeArgs {
     pub(crate) quota: QuotaArgs,
     #[command(flatten)]
     pub(crate) sharing: super::sharing::SharingArgs,
+    /// The keys of the settings that come from a flag, a variable, or the configuration file.
+    #[arg(skip)]
+    pub(crate) explicit_settings: Vec<&'static str>,
 }
 
 /// Timeouts and intervals of a node, which are checked together at start.

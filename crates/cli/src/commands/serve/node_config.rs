@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use hyperscale_certs::join::ClusterNames;
 use hyperscale_gate::Allowances;
 use hyperscale_model::{DatacenterId, Role};
-use hyperscale_node::{Certificates, NodeConfig, Quota, Retention, Targets, Timers};
+use hyperscale_node::{NodeConfig, Quota, Retention, Targets, Timers};
 use hyperscale_provision::transcript;
 
+use super::certificates::Identity;
 use super::flags::NodeArgs;
 use crate::exit::Failure;
 use crate::nodes::{CONFINED_RUNTIMES, RUNTIMES, capabilities, confined_capabilities};
@@ -23,7 +25,7 @@ const START_MARGIN: Duration = Duration::from_millis(200);
 pub(super) fn build(
     args: &NodeArgs,
     roles: &BTreeSet<Role>,
-    certificates: Option<Certificates>,
+    identity: &Identity,
     timers: Timers,
     allowances: Allowances,
 ) -> Result<NodeConfig, Failure> {
@@ -33,12 +35,18 @@ pub(super) fn build(
     let transcript_key = std::env::var(transcript::KEY).ok();
     let transcript = transcript_key.map(|key| transcript::to_stdout(&key)).transpose()?;
 
+    let names = identity.names.clone().unwrap_or_else(|| ClusterNames {
+        cluster: args.cluster.clone(),
+        environment: args.environment.clone(),
+        datacenter: args.datacenter.clone(),
+    });
+
     Ok(NodeConfig {
         // The confined runtimes leave out Python, whose code has all permissions of the process.
         runtimes: if args.allow_python { RUNTIMES } else { CONFINED_RUNTIMES },
         capabilities: if args.allow_python { capabilities } else { confined_capabilities },
         protocols: hyperscale_protocols::ALL,
-        name: args.name.clone().unwrap_or_else(host_name),
+        name: node_name(args),
         roles: roles.clone(),
         listen: args.listen,
         advertise: args.advertise.clone(),
@@ -51,10 +59,10 @@ pub(super) fn build(
         is_spare: args.start_as == "spare",
         // With fixed voters, a gate refuses to change the number of voters.
         has_fixed_voters: args.voters == "fixed",
-        certificates,
-        cluster: args.cluster.clone(),
-        environment: args.environment.clone(),
-        datacenter: DatacenterId::from(args.datacenter.as_str()),
+        certificates: identity.certificates.clone(),
+        cluster: names.cluster,
+        environment: names.environment,
+        datacenter: DatacenterId::from(names.datacenter.as_str()),
         data_dir: args.data_dir.clone(),
         // The node opens its own store of finished runs.
         history: None,
@@ -77,6 +85,10 @@ pub(super) fn build(
         sizing: args.sharing.sizing(),
         quota: quota(args),
     })
+}
+
+pub(super) fn node_name(args: &NodeArgs) -> String {
+    args.name.clone().unwrap_or_else(host_name)
 }
 
 /// The host's name without its domain.
