@@ -460,6 +460,21 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_join_token_in_place_of_an_api_token_is_named_but_not_shown() {
+        let gate = MockServer::http(|_| Response::status("401 Unauthorized").body("unknown token"));
+
+        for (token, expected) in
+            [("hsj1_secret", "this is a join token"), ("secret", "unknown token")]
+        {
+            let api = Api::new(vec![gate.address().to_string()], Some(token.to_owned()));
+
+            let message = api.get::<Vec<String>>("/jobs").await.unwrap_err().to_string();
+
+            assert!(message.contains(expected) && !message.contains("secret"), "{message}");
+        }
+    }
+
+    #[tokio::test]
     async fn another_web_server_is_not_called_a_gate() {
         let server = MockServer::http(|_| Response::status("404 Not Found").body("<html>"));
         let api = Api::new(vec![server.address().to_string()], None);
