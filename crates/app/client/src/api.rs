@@ -47,6 +47,9 @@ const UPLOAD_RATE_MIN: u64 = 8 << 10;
 
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
 
+/// The start of the tokens with which workers join, which are easily mistaken for API tokens.
+const JOIN_TOKEN_PREFIX: &str = "hsj1_";
+
 /// A client for one or several gates of a cluster, each of which can serve every request.
 #[derive(Debug, Clone)]
 pub struct Api {
@@ -292,7 +295,17 @@ impl Api {
         if response.status().is_success() {
             return Ok(response);
         }
-        Err(ApiError::Refused(read_problem(response).await?))
+
+        let mut problem = read_problem(response).await?;
+        let has_join_token =
+            self.token.as_ref().is_some_and(|token| token.starts_with(JOIN_TOKEN_PREFIX));
+        if has_join_token && problem.status == StatusCode::UNAUTHORIZED.as_u16() {
+            problem.detail.push_str(
+                "; this is a join token, which only works with `hyperscale worker --join-token`; \
+                 set HYPERSCALE_TOKEN to an API token from the gate's --token",
+            );
+        }
+        Err(ApiError::Refused(problem))
     }
 
     async fn connect(&self, address: &str) -> Result<Stream, ApiError> {

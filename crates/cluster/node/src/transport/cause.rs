@@ -15,7 +15,8 @@ use crate::error::chain;
 use crate::transport::link::LinkError;
 
 const USE_NODE_PORT: &str = "use the port of the node's `--listen`, not that of its `--api`";
-const ISSUE_CERTIFICATE: &str = "create a new certificate with `hyperscale cert node`";
+const ISSUE_CERTIFICATE: &str = "create a new certificate with `hyperscale cert node` (a worker can also restart with a new \
+     `--join-token`)";
 
 /// The reason why a connection to another node has failed or ended.
 #[derive(Debug, thiserror::Error)]
