@@ -48,6 +48,8 @@ pub(crate) enum ConnectionCause {
          `--api`"
     )]
     CallerIsNotNode,
+    #[error("the peer connected, but its TLS handshake timed out")]
+    SilentCaller,
     #[error(
         "this address belongs to a gate, not a manager; give `--join` and `--peers` the `--listen` \
          address of a manager"
@@ -212,7 +214,7 @@ impl ConnectionCause {
             Self::NotListening => "not listening",
             Self::Unreachable(_) => "unreachable",
             Self::PlainService | Self::TlsService | Self::CallerIsNotNode => "not a node",
-            Self::NoHandshake(_) | Self::Unexplained => "no handshake",
+            Self::NoHandshake(_) | Self::SilentCaller | Self::Unexplained => "no handshake",
             Self::GateInsteadOfManager | Self::ManagerInsteadOfGate => "wrong role",
             Self::NoCertificates | Self::OtherCa => "other CA",
             Self::OwnRevoked => "own certificate revoked",
