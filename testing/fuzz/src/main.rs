@@ -10,6 +10,7 @@ mod brokers;
 mod cluster;
 mod conversation;
 mod executable;
+mod join;
 mod python;
 mod script;
 mod sql;
@@ -56,6 +57,7 @@ const TARGETS: &[Target] = &[
     sql::STEP,
     ssh::HOSTS,
     ssh::TUNNEL,
+    join::JOIN,
     cluster::FRAMES,
     cluster::GOSSIP,
     python::FRAMES,
