@@ -47,6 +47,9 @@ const UPLOAD_RATE_MIN: u64 = 8 << 10;
 
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
 
+/// The start of the tokens with which workers join, which are easily mistaken for API tokens.
+const JOIN_TOKEN_PREFIX: &str = "hsj1_";
+
 /// A client for one or several gates of a cluster, each of which can serve every request.
 #[derive(Debug, Clone)]
 pub struct Api {
@@ -292,7 +295,17 @@ impl Api {
         if response.status().is_success() {
             return Ok(response);
         }
-        Err(ApiError::Refused(read_problem(response).await?))
+
+        let mut problem = read_problem(response).await?;
+        let has_join_token =
+            self.token.as_ref().is_some_and(|token| token.starts_with(JOIN_TOKEN_PREFIX));
+        if has_join_token && problem.status == StatusCode::UNAUTHORIZED.as_u16() {
+            problem.detail.push_str(
+                "; this is a join token, which only works with `hyperscale worker --join-token`; \
+                 set HYPERSCALE_TOKEN to an API token from the gate's --token",
+            );
+        }
+        Err(ApiError::Refused(problem))
     }
 
     async fn connect(&self, address: &str) -> Result<Stream, ApiError> {
@@ -457,6 +470,21 @@ mod tests {
 
         assert!(error.to_string().contains("a port for nodes"), "{error}");
         assert!(error.is_transient());
+    }
+
+    #[tokio::test]
+    async fn a_join_token_in_place_of_an_api_token_is_named_but_not_shown() {
+        let gate = MockServer::http(|_| Response::status("401 Unauthorized").body("unknown token"));
+
+        for (token, expected) in
+            [("hsj1_secret", "this is a join token"), ("secret", "unknown token")]
+        {
+            let api = Api::new(vec![gate.address().to_string()], Some(token.to_owned()));
+
+            let message = api.get::<Vec<String>>("/jobs").await.unwrap_err().to_string();
+
+            assert!(message.contains(expected) && !message.contains("secret"), "{message}");
+        }
     }
 
     #[tokio::test]

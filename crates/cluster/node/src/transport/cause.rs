@@ -15,7 +15,8 @@ use crate::error::chain;
 use crate::transport::link::LinkError;
 
 const USE_NODE_PORT: &str = "use the port of the node's `--listen`, not that of its `--api`";
-const ISSUE_CERTIFICATE: &str = "create a new certificate with `hyperscale cert node`";
+const ISSUE_CERTIFICATE: &str = "create a new certificate with `hyperscale cert node` (a worker can also restart with a new \
+     `--join-token`)";
 
 /// The reason why a connection to another node has failed or ended.
 #[derive(Debug, thiserror::Error)]
@@ -47,6 +48,8 @@ pub(crate) enum ConnectionCause {
          `--api`"
     )]
     CallerIsNotNode,
+    #[error("the peer connected, but its TLS handshake timed out")]
+    SilentCaller,
     #[error(
         "this address belongs to a gate, not a manager; give `--join` and `--peers` the `--listen` \
          address of a manager"
@@ -211,7 +214,7 @@ impl ConnectionCause {
             Self::NotListening => "not listening",
             Self::Unreachable(_) => "unreachable",
             Self::PlainService | Self::TlsService | Self::CallerIsNotNode => "not a node",
-            Self::NoHandshake(_) | Self::Unexplained => "no handshake",
+            Self::NoHandshake(_) | Self::SilentCaller | Self::Unexplained => "no handshake",
             Self::GateInsteadOfManager | Self::ManagerInsteadOfGate => "wrong role",
             Self::NoCertificates | Self::OtherCa => "other CA",
             Self::OwnRevoked => "own certificate revoked",
