@@ -20,6 +20,7 @@ use crate::join;
 use crate::security::tls::{Accepted, PeerIdentity};
 use crate::storage::identity::Identity;
 use crate::telemetry::observe::{Component, Observer};
+use crate::transport::cause::ConnectionCause;
 use crate::transport::clones::CloneGuard;
 use crate::transport::link::{self, End, ExpectedPeer, LinkError, LinkEvent};
 
@@ -42,29 +43,6 @@ type Unauthenticated = Rc<RefCell<BTreeMap<u64, PendingConnection>>>;
 struct PendingConnection {
     from: IpAddr,
     task: AbortHandle,
-}
-
-/// The reason why a connection to another process has failed or ended.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum ConnectionError {
-    #[error("this node has no certificates (`--certs`)")]
-    NoCertificates,
-    #[error("name lookup timed out")]
-    LookupTimeout,
-    #[error("TLS handshake timed out")]
-    TlsTimeout,
-    /// The name lookup, the TCP connection, or the TLS handshake has failed.
-    #[error(transparent)]
-    Io(#[from] std::io::Error),
-    #[error(transparent)]
-    Link(#[from] LinkError),
-}
-
-impl ConnectionError {
-    /// Whether a link had been established.
-    pub(crate) const fn was_up(&self) -> bool {
-        matches!(self, Self::Link(error) if error.was_up())
-    }
 }
 
 /// State that all links of a process share.
@@ -206,7 +184,8 @@ async fn serve_connection(
     pending.borrow_mut().remove(&number);
 
     if let Err(error) = ended
-        && let Some(held_back) = net.observer.record_error(Component::Link, "link ended", from.ip())
+        && let Some(held_back) =
+            net.observer.record_error(Component::Link, error.throttle_key(), from.ip())
     {
         tracing::warn!(%from, error = chain(&error), held_back, "link ended");
     }
@@ -228,13 +207,13 @@ fn evict_connection(pending: &mut BTreeMap<u64, PendingConnection>, observer: &O
     }
 }
 
-async fn accept_tls(config: &NodeConfig, stream: TcpStream) -> Result<Accepted, ConnectionError> {
-    let certificates = config.certificates.as_ref().ok_or(ConnectionError::NoCertificates)?;
-    stream.set_nodelay(true)?;
+async fn accept_tls(config: &NodeConfig, stream: TcpStream) -> Result<Accepted, ConnectionCause> {
+    let certificates = config.certificates.as_ref().ok_or(ConnectionCause::NoCertificates)?;
+    stream.set_nodelay(true).map_err(ConnectionCause::of_tcp)?;
 
     match tokio::time::timeout(CONNECT_TIMEOUT, Box::pin(certificates.accept(stream))).await {
-        Ok(accepted) => Ok(accepted?),
-        Err(_elapsed) => Err(ConnectionError::TlsTimeout),
+        Ok(accepted) => accepted.map_err(ConnectionCause::of_incoming_tls),
+        Err(_elapsed) => Err(ConnectionCause::SilentCaller),
     }
 }
 
@@ -244,7 +223,7 @@ async fn accept_link(
     stream: TlsStream<TcpStream>,
     peer_identity: &PeerIdentity,
     acceptors: &Acceptors,
-) -> Result<(), ConnectionError> {
+) -> Result<(), ConnectionCause> {
     // `theirs.to` is the role that the peer wants to reach. Workers only dial, and never accept.
     let select_role = |theirs: &Hello| {
         let acceptor = match theirs.to {
@@ -268,7 +247,7 @@ async fn accept_link(
     if error.dials_back() || error.is_itself() {
         return Ok(());
     }
-    Err(error.into())
+    Err(ConnectionCause::of_link(error))
 }
 
 #[cfg(test)]
