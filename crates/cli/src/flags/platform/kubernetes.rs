@@ -5,12 +5,13 @@ mod image;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use hyperscale_plan::{Datacenters, RunSettings, Split};
+use hyperscale_plan::RunSettings;
 use hyperscale_provision::Binaries;
 use hyperscale_provision::kubernetes::{Context, Cpu, Memory, ParseSettingError, Patch, Settings};
 use hyperscale_yaml::Compiled;
 
 use self::image::{Image, ImageError, ImageOptions};
+use super::datacenters::{DatacenterMismatch, required_datacenters, use_all_datacenters};
 use crate::console::print::say;
 use crate::exit::{Exit, Failure};
 use crate::flags::values::ValueError;
@@ -61,14 +62,16 @@ pub(super) struct CommonSettings<'a> {
 }
 
 impl KubernetesArgs {
-    /// Returns a flag that another platform must refuse. Images are not among them, because they
-    /// can come from environment variables that are set for all runs.
+    /// Returns a flag that another platform must refuse. An image from an environment variable does
+    /// not count, because the variable may be set for all runs.
     pub(super) fn first_given_flag(&self) -> Option<&'static str> {
         let flags = [
             ("--worker-memory", DEFAULT_WORKER_MEMORY.parse::<Memory>() != Ok(self.worker_memory)),
             ("--namespace", self.namespace.is_some()),
             ("--context", !self.contexts.is_empty()),
             ("--pod-patch", self.pod_patch.is_some()),
+            ("--image", self.image != std::env::var("HYPERSCALE_IMAGE").ok()),
+            ("--base-image", self.base_image != std::env::var("HYPERSCALE_BASE_IMAGE").ok()),
         ];
         flags.into_iter().find_map(|(flag, is_given)| is_given.then_some(flag))
     }
@@ -130,17 +133,8 @@ enum KubernetesFlagError {
     DatacenterName(#[from] ParseSettingError),
     #[error("two contexts would be the datacenter {0}; {CONTEXT_ADVICE}")]
     DuplicateDatacenter(String),
-    #[error(
-        "the test runs in {}, but the datacenters are {}; {CONTEXT_ADVICE}",
-        .required.join(", "),
-        .available.join(", ")
-    )]
-    DifferentDatacenters { required: Vec<String>, available: Vec<String> },
-    #[error(
-        "the test runs in {count} datacenters, but these are {}; {CONTEXT_ADVICE}",
-        .available.join(", ")
-    )]
-    DatacenterCount { count: usize, available: Vec<String> },
+    #[error("{0}; {CONTEXT_ADVICE}")]
+    Datacenters(#[from] DatacenterMismatch),
     #[error(transparent)]
     Image(#[from] ImageError),
 }
@@ -167,30 +161,9 @@ fn choose_contexts(
     if let Some(pair) = available.windows(2).find(|pair| pair[0] == pair[1]) {
         return Err(KubernetesFlagError::DuplicateDatacenter(pair[0].clone()));
     }
-    if !required.is_empty() && required != available {
-        return Err(KubernetesFlagError::DifferentDatacenters { required, available });
-    }
 
-    match run.datacenters {
-        // One datacenter is the default of a test, which several contexts override.
-        Datacenters::Choose(1) if available.len() > 1 => run.datacenters = Datacenters::All,
-        Datacenters::Choose(count) if usize::from(count) != available.len() => {
-            return Err(KubernetesFlagError::DatacenterCount { count: count.into(), available });
-        }
-        Datacenters::Choose(_) | Datacenters::All | Datacenters::Named(_) => {}
-    }
+    use_all_datacenters(available, run)?;
     Ok(contexts)
-}
-
-/// Returns the datacenters that the test names, sorted.
-pub(super) fn required_datacenters(run: &RunSettings) -> Vec<String> {
-    let mut names = match (&run.datacenters, &run.split) {
-        (Datacenters::Named(names), _) => names.clone(),
-        (_, Split::Shares(shares)) => shares.keys().cloned().collect(),
-        _ => Vec::new(),
-    };
-    names.sort_unstable();
-    names
 }
 
 /// Returns kubectl's current context. If the test names one datacenter, the context stands for it.
@@ -219,6 +192,8 @@ fn namespace(text: &str) -> Result<String, ValueError> {
 
 #[cfg(test)]
 mod tests {
+    use hyperscale_plan::Datacenters;
+
     use super::*;
 
     fn placed(
