@@ -117,6 +117,11 @@ fn a_replacement_skips_no_load_for_a_pause_that_was_confirmed_in_time() {
 }
 
 #[test]
+fn a_drain_does_not_count_on_an_old_worker_that_may_refuse_the_load() {
+    assert_failover_holds(23_720);
+}
+
+#[test]
 fn faults_turn_no_clear_failure_into_a_pass() {
     let options = Options { kind: Kind::Twins, faults: true, ..Options::default() };
     let clear = AtomicUsize::new(0);
