@@ -31,6 +31,7 @@ mod explanations;
 mod handover;
 mod home_cores;
 mod leadership;
+mod pauses;
 mod sharing;
 mod standbys;
 mod stops;
