@@ -167,6 +167,7 @@ impl Leader {
                 phase,
                 cores: 1,
                 steering_version: 0,
+                steered_at: None,
                 rows_until: 0,
                 rows_wanted: 0,
                 job_time: None,

@@ -100,6 +100,11 @@ impl WorkerProfile {
     /// Turns a report of the current release into one of this worker's release.
     pub(crate) fn downgrade_report(&self, report: &mut WorkerReport) {
         report.revision = self.revision;
+        if self.revision < Revision::FAILOVER {
+            for attempt in &mut report.attempts {
+                attempt.steered_at = None;
+            }
+        }
         if !self.advertises_capabilities() {
             report.capabilities = None;
         }

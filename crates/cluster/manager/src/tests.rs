@@ -58,6 +58,7 @@ fn running(attempt: AttemptId) -> AttemptReport {
         phase: AttemptPhase::Running,
         cores: 2,
         steering_version: 0,
+        steered_at: None,
         rows_until: 0,
         rows_wanted: 0,
         job_time: None,

@@ -119,12 +119,14 @@ impl Worker {
             Phase::Running { .. } => AttemptPhase::Running,
             Phase::Ended { .. } => AttemptPhase::Ended,
         };
+        let was_paused = !attempt.assignment.steering.pauses.is_empty();
 
         AttemptReport {
             attempt: id,
             phase,
             cores: attempt.held_cores(),
             steering_version: attempt.assignment.steering.version,
+            steered_at: was_paused.then_some(attempt.load_sent),
             job_time: attempt.job_time(now),
             rows_until: attempt.assignment.rows.until,
             rows_wanted: attempt.draws.wanted,

@@ -514,6 +514,26 @@ fn more_load_that_arrives_with_a_pause_waits_for_its_end() {
     assert_eq!(steer(3, &pauses, 970_000), Some(ScaleLevel::Share(970_000)));
 }
 
+#[test]
+fn a_worker_reports_how_far_its_load_had_come_when_a_pause_arrived() {
+    let mut bench = Bench::new();
+    let attempt = bench.run(2);
+    let mut steering = hyperscale_plan::LoadSteering { version: 1, ..Default::default() };
+    steering.pauses.pause(Duration::from_secs(1));
+
+    bench.at(3_000);
+    bench.receive(ManagerToWorker::SteerAttempt { attempt, fence: FENCE, steering }.into());
+
+    let reported = bench.at(6_000).into_iter().find_map(|output| match output {
+        Output::Send {
+            message: Message::WorkerToManager(WorkerToManager::RenewLease { report, .. }),
+            ..
+        } => report.attempts[0].steered_at,
+        _ => None,
+    });
+    assert_eq!(reported, Some(Duration::from_secs(3)));
+}
+
 /// The ends of the leased and the requested rows in the last report.
 fn rows_reported(outputs: &[Output]) -> Option<(u64, u64)> {
     outputs.iter().rev().find_map(|output| match output {

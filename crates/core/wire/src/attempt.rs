@@ -66,6 +66,10 @@ pub struct AttemptReport {
     /// The latest steering version that it has received.
     #[serde(rename = "steered", default)]
     pub steering_version: u64,
+    /// The highest load time that it had reached when that version arrived. It is `None` if the job
+    /// was never paused, and before [`Revision::FAILOVER`](crate::Revision::FAILOVER).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub steered_at: Option<Duration>,
     /// The job time on the worker, once the attempt runs. A new leader takes the job time from
     /// this, not from its wall clock.
     #[serde(default)]
