@@ -57,3 +57,16 @@ fn an_attempt_that_is_offered_during_a_pause_cannot_have_missed_it() {
 
     assert!(skipped_after(&bench, second) < SECOND);
 }
+
+#[test]
+fn a_new_leader_learns_from_the_worker_how_far_it_ran_into_a_pause() {
+    let (mut bench, report) = paused_bench();
+
+    bench.regain_leadership();
+    bench.acknowledge(report.attempt, 0);
+    bench.renew(WORKER, vec![AttemptReport { steered_at: Some(2 * SECOND), ..report }]);
+    bench.lose_worker();
+
+    let skipped = skipped_after(&bench, report.attempt);
+    assert!((2 * SECOND..3 * SECOND).contains(&skipped), "{skipped:?}");
+}
