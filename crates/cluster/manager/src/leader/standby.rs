@@ -16,8 +16,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use hyperscale_model::{AttemptId, AttemptNumber, NodeId, Time};
-use hyperscale_wire::{ManagerToWorker, Revision};
+use hyperscale_model::{AttemptId, AttemptNumber, NodeId, PartId, Time};
+use hyperscale_wire::{AttemptPhase, ManagerToWorker, Revision};
 
 use super::allocator::Allocator;
 use super::workflow_view::WorkflowView;
@@ -47,6 +47,16 @@ struct Standby {
     allocation: AttemptId,
     requested_at: Option<Time>,
     is_prepared: bool,
+}
+
+/// How well a worker can take over the load of a draining one, from worst to best.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Readiness {
+    /// Only the offer after the handover will show whether this older worker can run the load.
+    MayRefuse,
+    /// This older worker has known capabilities, but prepares only after the handover.
+    PreparesLate,
+    PreparesStandby,
 }
 
 impl Manager {
@@ -161,10 +171,52 @@ impl Manager {
         willing.candidates.retain(|candidate| is_willing(candidate.worker));
         let view = self.view_of_attempt(now, id)?;
         let may_share = now >= replacement.shares_from;
-        let placement = self.cores_for_standby(&willing, &view, id.shard.shard, may_share)?;
+        let placement = match self.most_reliable_cores(&willing, &view, id, false) {
+            None if may_share => self.most_reliable_cores(&willing, &view, id, true),
+            with_room => with_room,
+        }?;
 
         let allocation = placement.shared_allocation.unwrap_or_else(|| successor_of(id));
         Some(Standby::new(placement, allocation))
+    }
+
+    /// Finds the cores for a standby on which the handover will interrupt the load least.
+    fn most_reliable_cores(
+        &self,
+        pool: &CorePool,
+        view: &WorkflowView<'_>,
+        id: AttemptId,
+        may_share: bool,
+    ) -> Option<Placement> {
+        let cores_with = |minimum: Readiness| {
+            let mut pool = pool.clone();
+            pool.candidates
+                .retain(|candidate| self.readiness(candidate.worker, view.part_id) >= minimum);
+            self.cores_for_standby(&pool, view, id.shard.shard, may_share)
+        };
+
+        match (cores_with(Readiness::PreparesStandby), cores_with(Readiness::PreparesLate)) {
+            // A short interruption costs less than having too few cores for the rest of the load.
+            (Some(early), Some(late)) if late.cores > early.cores => Some(late),
+            (early, late) => early.or(late).or_else(|| cores_with(Readiness::MayRefuse)),
+        }
+    }
+
+    fn readiness(&self, worker: NodeId, part: PartId) -> Readiness {
+        let Some(report) = self.workers.get(&worker).and_then(|view| view.report.as_ref()) else {
+            return Readiness::MayRefuse;
+        };
+        let runs_part = report.attempts.iter().any(|reported| {
+            reported.attempt.shard.part_id() == part && reported.phase == AttemptPhase::Running
+        });
+
+        if report.revision >= Revision::FAILOVER {
+            Readiness::PreparesStandby
+        } else if report.capabilities.is_some() || runs_part {
+            Readiness::PreparesLate
+        } else {
+            Readiness::MayRefuse
+        }
     }
 
     /// The open siblings of an attempt that have not handed over yet.
