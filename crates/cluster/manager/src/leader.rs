@@ -68,6 +68,7 @@ use self::proposals::PendingProposals;
 use self::standby::Replacement;
 use self::supply::{DrawState, SupplyState};
 use crate::forecast::Wait;
+use crate::known_pauses::KnownPauses;
 use crate::relay::Relay;
 use crate::state::State;
 use crate::{Leadership, Manager};
@@ -171,8 +172,9 @@ pub(crate) struct LiveAttempt {
     iteration_counts: Option<IterationCounts>,
     /// The newest steering version that its worker has confirmed.
     pub(crate) steering_version: u64,
-    /// For the start of each pause, the job time by which its worker knew of that pause.
-    pub(crate) pauses_confirmed_at: BTreeMap<Duration, Duration>,
+    /// The load time that it had reached when that version arrived, if its worker reports this.
+    pub(crate) steered_at: Option<Duration>,
+    pub(crate) known_pauses: KnownPauses,
     pub(crate) relay: Relay,
     usage: Usage,
     /// Time of the first report that it is preparing or, later, that it is running.
@@ -197,7 +199,8 @@ impl LiveAttempt {
             hands_over_at: None,
             iteration_counts: None,
             steering_version: 0,
-            pauses_confirmed_at: BTreeMap::new(),
+            steered_at: None,
+            known_pauses: KnownPauses::default(),
             relay,
             usage: Usage::default(),
             phase_since: None,

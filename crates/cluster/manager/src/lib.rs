@@ -58,6 +58,7 @@ mod gap;
 mod home_cores;
 mod interface;
 mod job_time;
+mod known_pauses;
 mod leader;
 mod ledger;
 mod messages;

@@ -17,6 +17,9 @@ use crate::leader::LiveAttempt;
 use crate::state::Entry;
 use crate::{Leadership, Manager};
 
+/// Allowance for the time in which a pause gets from a worker to the cores of its engine.
+const ENGINE_DELAY: Duration = Duration::from_millis(200);
+
 impl Manager {
     /// Handles a change from the job's owner. A resumption waits for [`Self::review_resumption`];
     /// any other change is proposed at once.
@@ -65,7 +68,7 @@ impl Manager {
     /// Sends the current steering to the workers of a part.
     pub(crate) fn steer_attempts(&mut self, part: PartId) {
         let Some(fence) = self.leading() else { return };
-        self.unconfirm_open_pause(part);
+        self.note_changed_pauses(part);
 
         let targets: Vec<(AttemptId, NodeId)> = self
             .state
@@ -81,16 +84,13 @@ impl Manager {
         }
     }
 
-    /// Makes the workers confirm an open pause again after a change. That change may have withdrawn
-    /// a resumption, which a worker that misses the change still follows.
-    fn unconfirm_open_pause(&mut self, id: PartId) {
+    fn note_changed_pauses(&mut self, id: PartId) {
         let Some(part) = self.state.parts.get(&id) else { return };
-        let Some((paused_at, None)) = part.pauses.iter().last() else { return };
         let Leadership::Leading(leading) = &mut self.leadership else { return };
 
         for (attempt, _) in self.state.open_attempts_of(id) {
             if let Some(live) = leading.live_attempts.get_mut(&attempt) {
-                live.pauses_confirmed_at.remove(&paused_at);
+                live.known_pauses.on_change(&part.pauses);
             }
         }
     }
@@ -118,10 +118,9 @@ impl Manager {
                 && reported.steering_version > live.steering_version
             {
                 live.steering_version = reported.steering_version;
+                live.steered_at = reported.steered_at;
                 if live.steering_version >= part.load_version {
-                    for (paused_at, _) in part.pauses.iter() {
-                        live.pauses_confirmed_at.entry(paused_at).or_insert(elapsed);
-                    }
+                    live.known_pauses.confirm(&part.pauses, elapsed);
                 }
             }
         }
@@ -174,15 +173,23 @@ impl Manager {
                 continue;
             }
 
-            // A worker that has missed a pause keeps sending, even past the end of the pause.
-            let overrun_end = match live.pauses_confirmed_at.get(&paused_at) {
-                Some(&confirmed_at) => confirmed_at.min(resumed_at.unwrap_or(elapsed)),
-                None => elapsed,
-            };
-
             let overrun_start = paused_at.max(started);
-            let overrun = overrun_end.saturating_sub(overrun_start).min(overrun_max);
-            highest = highest.max(Some(part.pauses.load_time(started, overrun_start) + overrun));
+            let planned_stop = part.pauses.load_time(started, overrun_start);
+            let running_until =
+                |end: Duration| planned_stop + end.saturating_sub(overrun_start).min(overrun_max);
+
+            let reached = match (live.known_pauses.confirmed_at(paused_at), live.steered_at) {
+                (Some(_), Some(steered_at)) => {
+                    planned_stop.max(steered_at.saturating_add(ENGINE_DELAY))
+                }
+                // An older worker does not report where it stopped.
+                (Some(confirmed_at), None) => {
+                    running_until(confirmed_at.min(resumed_at.unwrap_or(elapsed)))
+                }
+                // A worker that has missed a pause keeps sending, even past the end of the pause.
+                (None, _) => running_until(elapsed),
+            };
+            highest = highest.max(Some(reached));
         }
         highest
     }

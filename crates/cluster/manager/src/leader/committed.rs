@@ -10,6 +10,7 @@ use hyperscale_model::{AttemptId, Fence, NodeId, PartId, Time, WorkflowIndex, ex
 use hyperscale_wire::{ManagerToGate, ManagerToWorker};
 
 use super::LiveAttempt;
+use crate::known_pauses::KnownPauses;
 use crate::relay::Relay;
 use crate::state::{Applied, Attempt, CloseReason, Closed, Entry};
 use crate::{Event, Leadership, Manager};
@@ -132,12 +133,14 @@ impl Manager {
     /// Creates the volatile state for the attempts of a workflow that were just opened.
     fn track_opened(&mut self, part: PartId, workflow: WorkflowIndex) {
         let Leadership::Leading(leading) = &mut self.leadership else { return };
+        let Some(committed) = self.state.parts.get(&part) else { return };
+
         let open = self.state.open_attempts_of(part);
         for (attempt, _) in open.filter(|(id, _)| id.shard.workflow == workflow) {
-            leading
-                .live_attempts
-                .entry(attempt)
-                .or_insert_with(|| LiveAttempt::new(Relay::fresh()));
+            leading.live_attempts.entry(attempt).or_insert_with(|| LiveAttempt {
+                known_pauses: KnownPauses::offered(&committed.pauses),
+                ..LiveAttempt::new(Relay::fresh())
+            });
         }
     }
 }
