@@ -116,7 +116,7 @@ impl Run {
             load_at_start: Duration::ZERO,
             due_at: Duration::ZERO,
             steering: preparation.assignment.steering.clone(),
-            load_done: preparation.assignment.load_sent,
+            load_done: Duration::ZERO,
             last_step: now,
             next_step: now,
             window: 0,
@@ -134,7 +134,6 @@ impl Run {
 
     /// Replaces the provisional assignment of a standby. Steering has its own command.
     pub(super) fn promote(&mut self, assignment: Assignment) {
-        self.load_done = assignment.load_sent;
         self.preparation.assignment = assignment;
         self.draws = Draws::of(&self.preparation);
     }
@@ -154,6 +153,11 @@ impl Run {
         self.load_at_start = load_time;
         self.due_at = job_time.saturating_sub(late);
         self.window = self.window_at(at);
+
+        // As in the real engine, only an arrival rate skips what earlier attempts may have sent.
+        if self.arrivals.is_some() {
+            self.load_done = self.preparation.assignment.load_sent;
+        }
 
         // The attempt accounts for the load from its committed start on.
         let load_zero = job_time - load_time;
