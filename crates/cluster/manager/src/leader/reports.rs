@@ -252,7 +252,15 @@ fn published_values(part: &Part, plan: &Plan) -> Context {
         .iter()
         .any(|workflow| matches!(workflow.load, Load::Once { .. }) && !workflow.after.is_nothing());
     if may_need_cleanup && !part.is_shared {
-        return part.context.clone();
+        // An empty layer tells the gate that there are no values. Without a layer, it has to assume
+        // that an older leader withholds them, and cannot move the teardown.
+        let mut context = part.context.clone();
+        for ((index, workflow), planned) in part.indexed_workflows().zip(&plan.workflows) {
+            if workflow.ended.is_some() && !planned.publish.is_empty() {
+                context.layers.entry(index).or_default();
+            }
+        }
+        return context;
     }
 
     let layers = part
