@@ -295,3 +295,30 @@ fn the_last_event_about_a_gap_has_its_corrected_start() {
         assert!(last.text.ends_with("a is missing load from +15.0 s"), "{events:?}");
     }
 }
+
+#[test]
+fn the_gap_of_fixed_iterations_in_the_only_datacenter_lasts_until_the_job_ends() {
+    let mut plan = plan(vec![workflow("a"), workflow("setup")]);
+    plan.workflows[0].load =
+        Load::PerVuIterations { vus: 1, iterations: 10, max_duration: seconds(60) };
+    plan.workflows[1].load = Load::Once { max_duration: seconds(60) };
+    let mut rig = Rig::new();
+    rig.workflows = 2;
+    let part = rig.submit(&plan);
+
+    let mut report = rig.report(part, 1, 1, WorkflowState::Running);
+    report.seq = hyperscale_model::ProgressSeq(2);
+    report.workflows[1].state = WorkflowState::Ended(EndStatus::Completed);
+    report.workflows[1].ended = report.workflows[1].started;
+    rig.message(ManagerToGate::PartReport(report.into()).into());
+    rig.wait((Time::ZERO + seconds(5)).since(rig.now));
+
+    let fence = rig.gate.owned_jobs[&part.job].fence();
+    rig.message(ManagerToGate::PartRefused { part, fence, why: RefusePart::Unknown }.into());
+    rig.wait(seconds(10));
+
+    let gaps = &rig.gate.results[&part.job].summary.gaps;
+    let gap = gaps.iter().find(|gap| gap.workflow == "a").unwrap();
+    assert_eq!((gap.from_ms, gap.starts), (0, 10));
+    assert!((5_000..=15_000).contains(&gap.to_ms), "{gap:?}");
+}
