@@ -187,7 +187,7 @@ impl Gate {
         // more.
         owned.keep_periods(length, self.peers.are_current());
         owned.add_job_event(elapsed, "ended", format!("the job ended: {}", status.as_str()));
-        let closing = Closing { job, status: &status, length, is_incomplete };
+        let closing = Closing { job, status: &status, length, elapsed, is_incomplete };
         let (mut result, partial) =
             owned.result(state, closing, &|node| self.datacenters.name_of(node));
         result.summary.script_warnings.extend(warnings);

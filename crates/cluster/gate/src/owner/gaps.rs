@@ -44,7 +44,7 @@ const LONG_HANDOVER: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy)]
 struct GapEvidence<'a> {
     job: &'a Job,
-    /// The present job time, or the length of a job that has ended.
+    /// The present job time, or that at which the job has ended.
     now: Duration,
     /// The exact amounts, once the job has ended.
     accounts: Option<&'a Accounts>,
@@ -130,7 +130,7 @@ impl OwnedJob {
         &self,
         job: &Job,
         accounts: &Accounts,
-        length: Duration,
+        ended_at: Duration,
         name_of: &impl Fn(NodeId) -> String,
     ) -> Vec<GapView> {
         let loads = accounts.parts.iter().flat_map(|(_, loads)| loads);
@@ -138,7 +138,7 @@ impl OwnedJob {
             loads.flat_map(|load| &load.gaps).map(|(gap, _)| gap.clone()).collect();
 
         // The workers of a lost datacenter may have sent load after the last counted metrics.
-        let now = length.max(self.statistics.latest_activity().unwrap_or_default());
+        let now = ended_at.max(self.statistics.latest_activity().unwrap_or_default());
         let evidence = GapEvidence { job, now, accounts: Some(accounts) };
         self.gap_views(evidence, &reported, name_of)
     }

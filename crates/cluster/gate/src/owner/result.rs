@@ -39,6 +39,8 @@ pub(super) struct Closing<'a> {
     pub(super) status: &'a EndStatus,
     /// The job time at which its load ends.
     pub(super) length: Duration,
+    /// The present job time, which includes any wait for a lost datacenter.
+    pub(super) elapsed: Duration,
     /// Set if metrics of some part have not arrived.
     pub(super) is_incomplete: bool,
 }
@@ -86,7 +88,8 @@ impl Gate {
         let mut copy = owned.interim(reason.clone());
         copy.add_job_event(length, "ended", reason);
         // The result is incomplete, because it lacks the metrics that have not arrived yet.
-        let closing = Closing { job, status: &status, length, is_incomplete: true };
+        let closing =
+            Closing { job, status: &status, length, elapsed: length, is_incomplete: true };
         let (result, _) = copy.result(&state, closing, &|worker| self.datacenters.name_of(worker));
         self.reply(id, Reply::Results(Arc::new(result)));
     }
@@ -128,11 +131,11 @@ impl OwnedJob {
     pub(super) fn result(
         &mut self,
         state: &Job,
-        Closing { job, status, length, is_incomplete }: Closing<'_>,
+        Closing { job, status, length, elapsed, is_incomplete }: Closing<'_>,
         name_of: &impl Fn(NodeId) -> String,
     ) -> (JobResult, bool) {
         let mut accounts = self.account(state);
-        let gaps = self.final_gaps(state, &accounts, length, name_of);
+        let gaps = self.final_gaps(state, &accounts, elapsed.max(length), name_of);
         let is_partial = is_incomplete
             || !state.left_out.is_empty()
             || !gaps.is_empty()
