@@ -101,6 +101,13 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_check_for_iteration_zero_may_be_in_another_module() {
+        let sources = ["export function start(n) { if (n === 0) login(); }", "start(__ITER);"];
+
+        assert!(move_effects(sources.into_iter()).needs_iteration_zero);
+    }
+
+    #[test]
     fn only_a_script_that_checks_for_iteration_zero_repeats_it() {
         let cases = [
             ("if (__ITER === 0) login();", true),
@@ -114,6 +121,14 @@ mod tests {
             ("if (__ITER) browse(); else login();", true),
             ("switch (__ITER) { case 0: login(); }", true),
             ("const i = __ITER; if (pi === 0 || !items || row.i == 0) get(i);", false),
+            ("function start(n) { if (n === 0) login(); } start(__ITER);", true),
+            ("const start = async (user, n) => { if (!n) login(); }; start(f(1), __ITER);", true),
+            ("const start = n => n < 1 && login(); const i = __ITER; auth.start(i);", true),
+            ("function a(x) { b(x); } const b = function (y) { return !y; }; a(__ITER);", true),
+            ("function row(n) { return data[n % 7] || row(n); } row(__ITER);", false),
+            ("function send(n, body) { if (!body) get(n); } send(__ITER, text);", false),
+            ("function f(n) { return !n; } f(data[__ITER % 7]); f([1, __ITER, 2]);", false),
+            ("function f(n) { return !n; } console.log(__ITER);", false),
             ("const i = __ITER % 10; if (i === 0) report();", false),
             ("get(`/${__VU}/${__ITER}`)", false),
             ("if (__ITER % 10 === 0 || 0 === __ITER % 7) report();", false),
