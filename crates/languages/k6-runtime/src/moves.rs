@@ -5,20 +5,21 @@ use hyperscale_engine::MoveEffects;
 /// The names under which a script reads the number of a VU's iteration.
 const VU_ITERATION_NAMES: [&str; 3] = ["__ITER", "iterationInScenario", "vu.iterationInInstance"];
 
-pub(crate) fn move_effects<'a>(sources: impl Iterator<Item = &'a str>) -> MoveEffects {
-    let mut reads_numbers = false;
-    let mut needs_iteration_zero = false;
-    for source in sources {
-        reads_numbers |= source.contains("iterationInTest");
-        for (at, name) in VU_ITERATION_NAMES.iter().flat_map(|name| source.match_indices(name)) {
-            reads_numbers = true;
+/// Each alias costs a pass over the source. A script with more is assumed to check for 0.
+const ALIASES_MAX: usize = 64;
 
-            let before = &source[..at];
-            let after = &source[at + name.len()..];
-            needs_iteration_zero |= is_test_for_zero(before, after)
-                || copy_name(before, after).is_some_and(|copy| is_tested_for_zero(source, copy));
-        }
-    }
+/// A place that the number of a VU's iteration reaches.
+#[derive(Clone, Copy, PartialEq)]
+enum Alias<'a> {
+    Variable { name: &'a str, source: &'a str },
+    Argument { function: &'a str, position: usize },
+}
+
+pub(crate) fn move_effects<'a>(sources: impl Iterator<Item = &'a str>) -> MoveEffects {
+    let sources: Vec<&str> = sources.collect();
+    let is_read = |name: &str| sources.iter().any(|source| source.contains(name));
+    let reads_numbers = is_read("iterationInTest") || VU_ITERATION_NAMES.into_iter().any(is_read);
+    let needs_iteration_zero = checks_for_iteration_zero(&sources);
 
     let mut warnings = vec!["their global variables were reset, so they may have repeated data"];
     if needs_iteration_zero {
@@ -49,15 +50,112 @@ fn copy_name<'a>(before: &'a str, after: &'a str) -> Option<&'a str> {
     (!name.is_empty()).then_some(name)
 }
 
-/// Whether any use of a variable tells 0 from other values. Scopes are ignored, because repeating
-/// iteration 0 needlessly does less harm than skipping a login.
-fn is_tested_for_zero(source: &str, variable: &str) -> bool {
-    source.match_indices(variable).any(|(at, _)| {
-        let before = &source[..at];
-        let after = &source[at + variable.len()..];
-        let is_whole_name = !before.ends_with(is_in_operand) && !after.starts_with(is_in_operand);
-        is_whole_name && is_test_for_zero(before, after)
-    })
+/// Follows the number through copies and calls, to a use that tells 0 from other values. Scopes are
+/// ignored, because repeating iteration 0 needlessly does less harm than skipping a login.
+fn checks_for_iteration_zero(sources: &[&str]) -> bool {
+    let mut pending = Vec::new();
+    for &source in sources {
+        let names = VU_ITERATION_NAMES.into_iter().filter(|name| source.contains(*name));
+        pending.extend(names.map(|name| Alias::Variable { name, source }));
+    }
+
+    let limit = pending.len() + ALIASES_MAX;
+    let mut visited = Vec::new();
+    while let Some(alias) = pending.pop() {
+        if visited.contains(&alias) {
+            continue;
+        }
+        if visited.len() == limit {
+            return true;
+        }
+        visited.push(alias);
+
+        match alias {
+            Alias::Variable { name, source } => {
+                // Only k6's own names can follow a path, such as `exec.vu.`.
+                let is_original = VU_ITERATION_NAMES.contains(&name);
+                let uses = uses_of(name, source)
+                    .filter(|(before, _)| is_original || !before.ends_with('.'));
+                for (before, after) in uses {
+                    if is_test_for_zero(before, after) {
+                        return true;
+                    }
+                    pending.extend(
+                        copy_name(before, after).map(|name| Alias::Variable { name, source }),
+                    );
+                    pending.extend(call_argument(before, after));
+                }
+            }
+            Alias::Argument { function, position } => {
+                for &source in sources {
+                    let names = uses_of(function, source)
+                        .filter_map(|(_, after)| parameter_name(after, position));
+                    pending.extend(names.map(|name| Alias::Variable { name, source }));
+                }
+            }
+        }
+    }
+    false
+}
+
+/// The code before and after each use of a name.
+fn uses_of<'a>(name: &'a str, source: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
+    source
+        .match_indices(name)
+        .map(move |(at, _)| (&source[..at], &source[at + name.len()..]))
+        .filter(|(before, after)| {
+            !before.ends_with(is_in_name) && !after.starts_with(is_in_operand)
+        })
+}
+
+/// The argument that consists of nothing but a number, as in `start(user, __ITER)`.
+fn call_argument<'a>(before: &'a str, after: &str) -> Option<Alias<'a>> {
+    let before = before.trim_end_matches(is_in_operand).trim_end();
+    if !before.ends_with(['(', ',']) || !after.trim_start().starts_with([')', ',']) {
+        return None;
+    }
+
+    let mut depth = 0_usize;
+    let mut position = 0;
+    for (at, character) in before.char_indices().rev() {
+        match character {
+            '(' if depth == 0 => {
+                let function = before[..at].trim_end().rsplit(|c| !is_in_name(c)).next()?;
+                // The parameters of an anonymous function only look like arguments.
+                let is_call = !matches!(function, "" | "function" | "async");
+                return is_call.then_some(Alias::Argument { function, position });
+            }
+            ',' if depth == 0 => position += 1,
+            ')' | ']' | '}' => depth += 1,
+            '(' | '[' | '{' => depth = depth.checked_sub(1)?,
+            _ => {}
+        }
+    }
+    None
+}
+
+/// The parameter at a position, if the code after a function's name defines that function.
+fn parameter_name(after: &str, position: usize) -> Option<&str> {
+    let mut definition = after.trim_start();
+    for prefix in ["=", ":", "async", "function"] {
+        definition = definition.strip_prefix(prefix).unwrap_or(definition).trim_start();
+    }
+
+    let (parameters, body) = match definition.strip_prefix('(') {
+        Some(list) => list.split_once(')')?,
+        None => definition.split_at(definition.find(|c| !is_in_name(c))?),
+    };
+    // A colon begins a return type in TypeScript.
+    let is_definition =
+        ["{", "=>", ":"].into_iter().any(|start| body.trim_start().starts_with(start));
+
+    let parameter = parameters.split(',').nth(position)?;
+    let name = parameter.trim_start().split(|c| !is_in_name(c)).next()?;
+    (is_definition && !name.is_empty()).then_some(name)
+}
+
+fn is_in_name(character: char) -> bool {
+    character != '.' && is_in_operand(character)
 }
 
 fn is_in_operand(character: char) -> bool {
