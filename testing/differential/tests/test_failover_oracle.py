@@ -88,6 +88,15 @@ class Gaps(TestCase):
         for wrong in (gap(3.1, 6.1), gap(2, 6.2), gap(2, 2.1), gap(2, 5, worker="a")):
             self.assertTrue(self.problems(arrivals(2, 5), wrong), wrong)
 
+    def test_a_held_on_start_does_not_shift_the_schedule(self) -> None:
+        sent = [replace(entry, at=max(entry.at, 2)) for entry in arrivals(0)]
+        log = [Entry(0, "on_start", 1, "b"), *sent]
+
+        self.assertFalse(self.problems(log, gap(2, 8)))
+        for wrong in (gap(0.8, 8), gap(3.2, 8), gap(2, 10)):
+            self.assertTrue(self.problems(log, wrong), wrong)
+        self.assertTrue(self.problems(log))
+
     def test_only_a_short_hole_may_go_unreported(self):
         self.assertFalse(self.problems(arrivals(2, 2.7)))
         self.assertTrue(self.problems(arrivals(2, 3.2)))
