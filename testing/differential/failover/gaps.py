@@ -49,7 +49,7 @@ def compare_gaps(case: Case, seen: Observation) -> GapComparison:
     for name in sorted({*phases, *(gap["workflow"] for gap in gaps)}):
         phase = phases.get(name)
         entries = entries_of(log, name)
-        holes = find_holes(phase, entries, victim.hit_at) if phase and entries else []
+        holes = find_holes(phase, entries, victim.hit_at, entries_of(log, "on_start")) if phase and entries else []
 
         # The log cannot tell shards apart, so gaps that touch count as one.
         periods = [Period(gap["from_ms"] / 1000, gap["to_ms"] / 1000) for gap in gaps if gap["workflow"] == name]

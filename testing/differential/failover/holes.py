@@ -39,8 +39,11 @@ def merge_periods(periods: Iterable[Period], distance: float = 0) -> list[Period
     return merged
 
 
-def find_holes(phase: Phase, entries: Sequence[Entry], fault_at: float) -> list[Period]:
-    """Takes the entries of the phase in the order of their arrival. There must be at least one."""
+def find_holes(phase: Phase, entries: Sequence[Entry], fault_at: float, hooks: Sequence[Entry] = ()) -> list[Period]:
+    """Takes the entries of the phase in the order of their arrival. There must be at least one.
+
+    `hooks` are the requests with which VUs start, which the target may hold until the fault.
+    """
     start = entries[0].at
     if phase.load == Load.ITERATIONS:
         return vu_holes(entries, start, None)
@@ -48,9 +51,15 @@ def find_holes(phase: Phase, entries: Sequence[Entry], fault_at: float) -> list[
     # A phase that is too short in the log may have lost its beginning, but not the time before the fault.
     start_by_end = entries[-1].at + 1 / RATE - phase.seconds
     start = min(start, max(fault_at, start_by_end))
+
+    # While hooks are held, the schedule runs, but even a healthy worker cannot send the phase's requests.
+    is_held = bool(hooks) and hooks[0].at < fault_at <= entries[0].at
+    schedule_start = min(start, max(hooks[0].at, start_by_end)) if is_held else start
+    schedule = Period(schedule_start, schedule_start + phase.seconds)
+
     if phase.load == Load.LOOPING:
-        return vu_holes(entries, start, start + phase.seconds)
-    return arrival_holes(entries, Period(start, start + phase.seconds))
+        return vu_holes(entries, start, schedule.end)
+    return [Period(max(start, hole.start), hole.end) for hole in arrival_holes(entries, schedule) if hole.end > start]
 
 
 def arrival_holes(entries: Sequence[Entry], schedule: Period) -> list[Period]:
