@@ -323,6 +323,22 @@ fn a_best_effort_gives_up_the_datacenter_that_holds_up_the_teardown() {
 }
 
 #[test]
+fn a_best_effort_gives_up_a_silent_datacenter_that_holds_up_the_next_phase() {
+    let mut plan = best_effort_plan();
+    plan.workflows[2] = Workflow { after: plan.workflows[2].after.clone(), ..workflow("second") };
+    let mut run = Run::start_in(Cluster::new(), &plan, AFTER_LOAD);
+    let report = run.report(1, DURING_LOAD);
+    run.send(US, ManagerToGate::PartReport(Box::new(report)));
+    run.cluster.wait(25);
+    assert!(!run.is_given_up(1), "a datacenter that responds may finish its phase");
+
+    run.cluster.answering.remove(&US);
+    run.cluster.wait(40);
+
+    assert_eq!([run.is_given_up(0), run.is_given_up(1)], [false, true]);
+}
+
+#[test]
 fn a_best_effort_waits_for_a_teardown_only_while_its_datacenter_responds() {
     let mut run = Run::start(&best_effort_plan(), [DONE, DONE, WorkflowState::Running]);
     run.cluster.wait(25);
