@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
-use hyperscale_model::{PartId, Time};
+use hyperscale_model::{DatacenterId, PartId, PartIndex, Time, WorkflowIndex};
 use hyperscale_plan::Load;
+use hyperscale_wire::PartReport;
 
 use crate::Gate;
 use crate::state::PartEnd;
 
 impl Gate {
     /// Whether a job with `best_effort` may give up a part: it has waited long enough, and enough
-    /// datacenters have finished.
+    /// datacenters have finished or cannot continue because of it.
     pub(super) fn is_best_effort_met_without(
         &self,
         now: Time,
@@ -30,8 +31,41 @@ impl Gate {
             job.part_end(other).is_some_and(PartEnd::has_reported)
                 || progress.is_some_and(|progress| progress.reported_end.is_some())
                 || self.is_past_shared_load(now, PartId { part: other, ..part })
+                || self.is_held_up_by_silent_part(now, other, part)
         });
         finished.count() >= usize::from(effort.min_datacenters)
+    }
+
+    /// Whether a part runs nothing, and waits for a workflow to end in a datacenter that is silent.
+    ///
+    /// A datacenter that is merely slow is kept, because the later phases need its share.
+    fn is_held_up_by_silent_part(&self, now: Time, waiting: PartIndex, silent: PartId) -> bool {
+        let Some(job) = self.state.jobs.get(&silent.job) else { return false };
+        let Some(owned) = self.owned_jobs.get(&silent.job) else { return false };
+        let Some((target, None)) = job.parts.get(usize::from(waiting.0)) else { return false };
+        let Some(silent_target) = job.target(silent.part) else { return false };
+        let Some(report) = owned.report(usize::from(waiting.0)) else { return false };
+
+        let is_silent = self.datacenters.silence(now, &silent_target.datacenter).is_some();
+        if !self.is_shared(silent.job) || !is_silent || !self.is_responding(now, &target.datacenter)
+        {
+            return false;
+        }
+
+        let silent_report = owned.report(usize::from(silent.part.0));
+        let is_idle = report
+            .workflows
+            .iter()
+            .all(|workflow| workflow.started.is_none() || workflow.ended.is_some());
+        let workflows = owned.plan.workflows.iter().zip(&report.workflows);
+        let mut awaited = workflows
+            .filter(|(_, reported)| reported.ended.is_none())
+            .flat_map(|(planned, _)| &planned.after.workflows);
+        is_idle
+            && awaited.any(|&workflow| {
+                has_ended(report, workflow)
+                    && silent_report.is_none_or(|report| !has_ended(report, workflow))
+            })
     }
 
     /// Whether an open part has sent its share of the load, and its datacenter still responds.
@@ -51,9 +85,16 @@ impl Gate {
         let is_load_over =
             loads.peek().is_some() && loads.all(|(_, reported)| reported.ended.is_some());
 
-        // A gate that has restarted has no status of a datacenter that was lost earlier.
-        let responds = self.datacenters.status_of(&target.datacenter).is_some()
-            && self.datacenters.silence(now, &target.datacenter).is_none();
-        self.is_shared(part.job) && is_load_over && responds
+        self.is_shared(part.job) && is_load_over && self.is_responding(now, &target.datacenter)
     }
+
+    fn is_responding(&self, now: Time, datacenter: &DatacenterId) -> bool {
+        // A gate that has restarted has no status of a datacenter that was lost earlier.
+        self.datacenters.status_of(datacenter).is_some()
+            && self.datacenters.silence(now, datacenter).is_none()
+    }
+}
+
+fn has_ended(report: &PartReport, workflow: WorkflowIndex) -> bool {
+    report.workflows.get(usize::from(workflow.0)).is_some_and(|workflow| workflow.ended.is_some())
 }
