@@ -148,3 +148,45 @@ pub(crate) async fn cancel_job(api: &Api, job: JobId, now: bool) -> bool {
     say(&format!("cannot stop {job}, which may run to its end: {error}"));
     false
 }
+
+#[cfg(test)]
+mod tests {
+    use std::future::pending;
+
+    use hyperscale_mock_server::{MockServer, Response};
+    use hyperscale_yaml::{CompileOptions, compile};
+
+    use super::*;
+
+    fn compiled_test() -> Compiled {
+        let text = "
+workflows:
+  main:
+    load: { vus: 1, duration: 11s }
+    steps:
+      - get: http://127.0.0.1/";
+        let options = CompileOptions {
+            protocols: hyperscale_protocols::ALL,
+            name: "test.yaml",
+            sets: &[],
+            environment: &|_| None,
+            read_file: &|_, _| Err("no files here".into()),
+            read_script: &hyperscale_yaml::no_scripts,
+        };
+        compile(text.as_bytes(), &options).unwrap_or_else(|error| panic!("{error}"))
+    }
+
+    #[tokio::test]
+    async fn no_job_follows_a_submission_that_may_have_started_one() {
+        // A response without a job ID leaves the outcome open. A refusal does not.
+        for (status, submissions) in [("200 OK", 1), ("403 Forbidden", 2)] {
+            let gate = MockServer::http(move |_| Response::status(status));
+            let mut series = JobSeries::new(Api::new(vec![gate.address().to_string()], None));
+
+            series.submit(compiled_test(), pending()).await.unwrap_err();
+            series.submit(compiled_test(), pending()).await.unwrap_err();
+
+            assert_eq!(gate.requests().len(), submissions, "{status}");
+        }
+    }
+}
