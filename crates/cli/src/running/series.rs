@@ -29,11 +29,13 @@ pub(crate) struct JobSeries {
     api: Api,
     /// The cluster has accepted a job, and no wait has been in vain since then.
     is_known_to_work: bool,
+    /// A submission may have started a job. Without its ID, there is no way to wait for its end.
+    has_unconfirmed_job: bool,
 }
 
 impl JobSeries {
     pub(crate) const fn new(api: Api) -> Self {
-        Self { api, is_known_to_work: false }
+        Self { api, is_known_to_work: false, has_unconfirmed_job: false }
     }
 
     pub(crate) const fn api(&self) -> &Api {
@@ -47,12 +49,21 @@ impl JobSeries {
         test: Compiled,
         stop: impl Future<Output = Failure>,
     ) -> Result<JobId, Failure> {
+        if self.has_unconfirmed_job {
+            let message = format!(
+                "not run, because an earlier test may be running; check with `hyperscale jobs{}`",
+                self.api.as_flag()
+            );
+            return Err(Failure::new(Exit::Refused, message));
+        }
+
         let mut submission =
             Resubmission::new(&self.api, test.plan, test.blobs, test.secrets, self.wait_max())
                 .map_err(|error| gate::not_submitted(&error))?;
 
         let outcome = Box::pin(self.repeat_submission(&mut submission, stop)).await;
         if outcome.is_err() && submission.may_have_started() {
+            self.has_unconfirmed_job = true;
             say(&format!(
                 "warning: the cluster may have accepted the job; check with `hyperscale jobs{}`",
                 self.api.as_flag()
