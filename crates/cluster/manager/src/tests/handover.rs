@@ -326,6 +326,24 @@ fn a_replacement_that_dies_before_its_start_prolongs_the_gap_of_the_first_worker
 }
 
 #[test]
+fn the_load_of_a_lost_worker_is_wanted_only_until_the_job_is_stopped() {
+    let mut bench = Bench::new();
+    bench.run_load(Load::ConstantVus { vus: 2, duration: 60 * SECOND });
+    bench.wait(SECOND * 7 / 2);
+
+    bench.stop(StopMode::Graceful);
+    bench.wait(20 * SECOND);
+
+    let gaps = bench.take().into_iter().find_map(|(_, message)| match message {
+        Message::ManagerToGate(ManagerToGate::PartEnded(result)) => Some(result.report.gaps),
+        _ => None,
+    });
+    let Some([gap]) = gaps.as_deref() else { panic!("expected one gap: {gaps:?}") };
+    assert!(gap.to > 5 * SECOND, "the workflow ends only with the worker's lease");
+    assert_eq!(gap.range.unwrap().wanted.map(|(_, to)| to.as_secs()), Some(3));
+}
+
+#[test]
 fn a_shard_that_was_scaled_to_no_vus_misses_nothing() {
     let load = Load::ConstantVus { vus: 2, duration: 60 * SECOND };
     let mut bench = Bench::new();
