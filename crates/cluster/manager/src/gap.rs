@@ -50,6 +50,28 @@ pub(crate) fn gaps(id: PartId, part: &Part, plan: &Plan, elapsed: Duration) -> V
     gaps
 }
 
+/// Marks the time after a stop as unwanted, so that users see the gap end with the stop.
+///
+/// The amount stays as it is. A worker that is cut off does not hear of the stop, and the verdict
+/// derives the requests that it may have sent from that amount.
+pub(crate) fn trim_to_stop(mut gap: Gap, part: &Part, plan: &Plan, stop_limit: Duration) -> Gap {
+    let index = gap.shard.workflow;
+    let is_cleanup = plan.workflow(index).is_some_and(hyperscale_plan::Workflow::is_cleanup);
+    // A cleanup workflow still runs while its part stops.
+    let part_deadline = part.ends_by.filter(|_| !is_cleanup);
+    let own_deadline = part.workflow(index).and_then(|workflow| workflow.ends_by);
+    let Some(deadline) = part_deadline.into_iter().chain(own_deadline).min() else { return gap };
+
+    let stopped_at = deadline.saturating_sub(stop_limit);
+    if stopped_at < gap.to
+        && let Some(range) = &mut gap.range
+    {
+        let (from, to) = range.wanted.unwrap_or((gap.from, gap.to));
+        range.wanted = Some((from, to.min(stopped_at).max(from)));
+    }
+    gap
+}
+
 /// For each worker that lost load, the longest time until another worker resumed it; `None` while
 /// some of it has not resumed.
 pub(crate) fn longest_gaps(state: &State) -> BTreeMap<NodeId, Option<Duration>> {

@@ -269,7 +269,7 @@ fn preceding_attempt(gap: &Gap) -> Option<AttemptId> {
     Some(AttemptId { shard: gap.shard, number: gap.range?.attempt })
 }
 
-/// Removes the time at both ends of a gap in which the shard was paused or scaled to nothing.
+/// Removes the ends of a gap in which the shard was paused, stopped, or scaled to nothing.
 fn trim_idle_ends(gap: &mut Gap, pauses: &Pauses) {
     if let Some((from, to)) = gap.range.and_then(|range| range.wanted) {
         gap.to = gap.to.min(to).max(gap.from);
