@@ -97,10 +97,11 @@ impl Oracle {
 
             end.is_missing && !moves_cleanup && !self.lost_ledgers.was_ever_lost(&target.datacenter)
         });
-        let has_enough = truth
-            .plan
-            .as_deref()
-            .is_some_and(|plan| is_best_effort_met(&self.committed, id, job, plan));
+        let was_disturbed = self.faults.last_disturbance_end(now) > truth.started;
+        let has_enough = truth.plan.as_deref().is_some_and(|plan| {
+            is_best_effort_met(&self.committed, id, job, plan)
+                || (was_disturbed && have_enough_ended_a_phase(&self.committed, id, job, plan))
+        });
         // Until `excused_until.all`, faults may have made the datacenter unreachable.
         if is_missing
             && !has_enough
@@ -271,6 +272,29 @@ fn is_best_effort_met(committed: &[CommittedFacts], id: JobId, job: &Job, plan: 
     });
 
     ended.max(past_load.count()) >= usize::from(terms.min_datacenters)
+}
+
+/// Whether enough remaining parts have ended a workflow that others wait for, for a job with
+/// `best_effort` to stop waiting for a silent part.
+fn have_enough_ended_a_phase(
+    committed: &[CommittedFacts],
+    id: JobId,
+    job: &Job,
+    plan: &Plan,
+) -> bool {
+    let Some(terms) = plan.run.best_effort else { return false };
+    let mut phases = plan.workflows.iter().flat_map(|workflow| &workflow.after.workflows);
+
+    plan.run.split != Split::Each
+        && phases.any(|&phase| {
+            let past_phase = job.current_parts().filter(|&index| {
+                let part = PartId { job: id, part: index };
+                let (_, end) = &job.parts[usize::from(index.0)];
+                end.as_ref().is_none_or(|end| !end.is_missing)
+                    && committed.iter().any(|facts| facts.has_workflow_ended(part, phase))
+            });
+            past_phase.count() >= usize::from(terms.min_datacenters)
+        })
 }
 
 /// Whether a part's datacenter has lost all capable workers, and only workflows that run once are
