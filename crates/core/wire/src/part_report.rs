@@ -173,7 +173,7 @@ pub struct GapRange {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub vus: Option<u64>,
     /// The job times between which load was wanted, if the gap begins or ends while the user has
-    /// scaled the shard to nothing.
+    /// scaled the shard to nothing, or ends after a stop.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wanted: Option<(Duration, Duration)>,
 }
