@@ -29,11 +29,13 @@ pub(crate) struct JobSeries {
     api: Api,
     /// The cluster has accepted a job, and no wait has been in vain since then.
     is_known_to_work: bool,
+    /// A submission may have started a job. Without its ID, there is no way to wait for its end.
+    has_unconfirmed_job: bool,
 }
 
 impl JobSeries {
     pub(crate) const fn new(api: Api) -> Self {
-        Self { api, is_known_to_work: false }
+        Self { api, is_known_to_work: false, has_unconfirmed_job: false }
     }
 
     pub(crate) const fn api(&self) -> &Api {
@@ -47,12 +49,21 @@ impl JobSeries {
         test: Compiled,
         stop: impl Future<Output = Failure>,
     ) -> Result<JobId, Failure> {
+        if self.has_unconfirmed_job {
+            let message = format!(
+                "not run, because an earlier test may be running; check with `hyperscale jobs{}`",
+                self.api.as_flag()
+            );
+            return Err(Failure::new(Exit::Refused, message));
+        }
+
         let mut submission =
             Resubmission::new(&self.api, test.plan, test.blobs, test.secrets, self.wait_max())
                 .map_err(|error| gate::not_submitted(&error))?;
 
         let outcome = Box::pin(self.repeat_submission(&mut submission, stop)).await;
         if outcome.is_err() && submission.may_have_started() {
+            self.has_unconfirmed_job = true;
             say(&format!(
                 "warning: the cluster may have accepted the job; check with `hyperscale jobs{}`",
                 self.api.as_flag()
@@ -147,4 +158,46 @@ pub(crate) async fn cancel_job(api: &Api, job: JobId, now: bool) -> bool {
     let Err(error) = response.unwrap_or(Err(ApiError::Silent)) else { return true };
     say(&format!("cannot stop {job}, which may run to its end: {error}"));
     false
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::pending;
+
+    use hyperscale_mock_server::{MockServer, Response};
+    use hyperscale_yaml::{CompileOptions, compile};
+
+    use super::*;
+
+    fn compiled_test() -> Compiled {
+        let text = "
+workflows:
+  main:
+    load: { vus: 1, duration: 11s }
+    steps:
+      - get: http://127.0.0.1/";
+        let options = CompileOptions {
+            protocols: hyperscale_protocols::ALL,
+            name: "test.yaml",
+            sets: &[],
+            environment: &|_| None,
+            read_file: &|_, _| Err("no files here".into()),
+            read_script: &hyperscale_yaml::no_scripts,
+        };
+        compile(text.as_bytes(), &options).unwrap_or_else(|error| panic!("{error}"))
+    }
+
+    #[tokio::test]
+    async fn no_job_follows_a_submission_that_may_have_started_one() {
+        // A response without a job ID leaves the outcome open. A refusal does not.
+        for (status, submissions) in [("200 OK", 1), ("403 Forbidden", 2)] {
+            let gate = MockServer::http(move |_| Response::status(status));
+            let mut series = JobSeries::new(Api::new(vec![gate.address().to_string()], None));
+
+            series.submit(compiled_test(), pending()).await.unwrap_err();
+            series.submit(compiled_test(), pending()).await.unwrap_err();
+
+            assert_eq!(gate.requests().len(), submissions, "{status}");
+        }
+    }
 }

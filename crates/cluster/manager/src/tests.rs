@@ -31,6 +31,7 @@ mod explanations;
 mod handover;
 mod home_cores;
 mod leadership;
+mod pauses;
 mod sharing;
 mod standbys;
 mod stops;
@@ -57,6 +58,7 @@ fn running(attempt: AttemptId) -> AttemptReport {
         phase: AttemptPhase::Running,
         cores: 2,
         steering_version: 0,
+        steered_at: None,
         rows_until: 0,
         rows_wanted: 0,
         job_time: None,
