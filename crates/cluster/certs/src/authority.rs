@@ -1,9 +1,9 @@
-//! The certificate authority of a cluster, and the certificates that it issues and revokes.
+//! The certificate authority of a cluster, and the certificates that it issues.
 //!
 //! The certificate of a node contains a URI, `hyperscale://CLUSTER/DATACENTER/ROLE+ROLE`.
 
 use std::io::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 use std::{fs, io};
 
@@ -19,9 +19,7 @@ use sha2::{Digest as _, Sha256};
 use time::OffsetDateTime;
 
 use crate::error::{CertError, disk};
-use crate::files::{
-    create_private, read_if_exists, read_text, remove_if_exists, replace_text, write_text,
-};
+use crate::files::{create_private, read_text, remove_if_exists, write_text};
 use crate::keys::{self, random_key};
 
 /// DNS name in every node's certificate. Nodes are identified by their URI, not by their address.
@@ -185,32 +183,15 @@ fn copy_shared_files(authority: &Path, directory: &Path, roles: &[Role]) -> Resu
     Ok(())
 }
 
-/// Adds a node's certificate to the authority's revocation list, and returns the list's path. Other
-/// nodes refuse links with that certificate once the list is copied to their directories.
-///
-/// # Errors
-///
-/// If the certificate cannot be read or the file cannot be written.
-pub fn revoke(authority: &Path, certificate: &Path) -> Result<PathBuf, CertError> {
-    let fingerprint = read_fingerprint(certificate)?;
-    let path = authority.join(REVOKED_FILE);
-    let mut list = read_if_exists(&path)?.unwrap_or_default();
-
-    // An operator may have edited the list, and left its last line open.
-    if !list.is_empty() && !list.ends_with('\n') {
-        list.push('\n');
-    }
-
-    // Nodes only read the fingerprint. The path tells operators which certificate it was.
-    list.push_str(&format!("{fingerprint} {}\n", certificate.display()));
-    replace_text(&path, &list)?;
-    Ok(path)
-}
-
 /// The fingerprint of the first certificate in a file.
 pub(crate) fn read_fingerprint(path: &Path) -> Result<String, CertError> {
+    read_certificate(path).map(|certificate| fingerprint(&certificate))
+}
+
+/// The first certificate in a file.
+pub(crate) fn read_certificate(path: &Path) -> Result<CertificateDer<'static>, CertError> {
     match CertificateDer::pem_slice_iter(read_text(path)?.as_bytes()).next() {
-        Some(Ok(leaf)) => Ok(fingerprint(&leaf)),
+        Some(Ok(leaf)) => Ok(leaf),
         _ => Err(CertError::Invalid(format!("{} does not contain a certificate", path.display()))),
     }
 }

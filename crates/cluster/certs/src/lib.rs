@@ -20,15 +20,17 @@ mod error;
 mod files;
 pub mod join;
 mod keys;
+mod revocation;
 mod rotation;
 mod seal;
 
 pub use authority::{
     CLUSTER_KEY_FILE, NODE_DNS_NAME, NODE_URI_SCHEME, REVOKED_FILE, fingerprint, make_authority,
-    make_node, revoke,
+    make_node,
 };
 pub use error::CertError;
 pub use hyperscale_membership::KeyId;
 pub use keys::{CURRENT as CURRENT_GOSSIP_KEY, GossipKeys, read_key};
+pub use revocation::{CertificateHashes, revoke};
 pub use rotation::{KeyStep, change_keys};
 pub use seal::Seal;

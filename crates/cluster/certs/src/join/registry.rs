@@ -21,7 +21,10 @@ use subtle::ConstantTimeEq as _;
 use super::messages::{ClusterNames, Grant, JoinRequest, JoinResponse, Refusal};
 use super::token::{JoinToken, TokenId};
 use super::{CERTIFICATE_VALIDITY, DAY, TOKEN_TTL, record, safe_name};
-use crate::authority::{REVOKED_FILE, fingerprint, read_fingerprint, sign_node, write_secret};
+use crate::CertificateHashes;
+use crate::authority::{
+    REVOKED_FILE, fingerprint, read_certificate, read_fingerprint, sign_node, write_secret,
+};
 use crate::error::CertError;
 use crate::files::{
     create_private_directory, inherit_owner, list_directory, read_if_exists, read_text, remove_file,
@@ -199,8 +202,8 @@ impl Registry {
             let Some(IssueRecord { address, joined_at }) = record::read(&certificate)? else {
                 continue;
             };
-            let fingerprint = read_fingerprint(&certificate)?;
-            let is_revoked = revoked.lines().any(|line| line.trim().starts_with(&fingerprint));
+            let is_revoked =
+                CertificateHashes::of(&read_certificate(&certificate)?).is_listed_in(&revoked);
             workers.push(JoinedWorker { certificate, address, joined_at, is_revoked });
         }
         workers.sort_by_key(|worker| worker.joined_at);

@@ -14,8 +14,8 @@ use std::time::Duration;
 
 use hyperscale_certs::join::Registry;
 use hyperscale_certs::{
-    CLUSTER_KEY_FILE, GossipKeys, NODE_DNS_NAME, NODE_URI_SCHEME, REVOKED_FILE, fingerprint,
-    read_key,
+    CLUSTER_KEY_FILE, CertificateHashes, GossipKeys, NODE_DNS_NAME, NODE_URI_SCHEME, REVOKED_FILE,
+    fingerprint, read_key,
 };
 use hyperscale_model::{Role, WallTime};
 use hyperscale_wire::{Hello, HelloError};
@@ -104,8 +104,7 @@ pub(crate) struct NodeSubject {
 #[derive(Debug, Clone)]
 pub(crate) struct PeerIdentity {
     subject: NodeSubject,
-    /// SHA-256 of the certificate.
-    fingerprint: String,
+    hashes: CertificateHashes,
     revoked: Arc<RevocationList>,
     /// Remote address of the connection.
     pub(crate) address: Option<IpAddr>,
@@ -383,23 +382,21 @@ impl RevocationList {
         Ok(lists.join("\n"))
     }
 
-    fn lists(&self, fingerprint: &str, now: Instant) -> io::Result<bool> {
-        let known = self.list(now)?;
-        let mut listed = known.lines().filter_map(|line| line.split_whitespace().next());
-        Ok(listed.any(|revoked| revoked == fingerprint))
+    fn lists(&self, certificate: &CertificateHashes, now: Instant) -> io::Result<bool> {
+        Ok(certificate.is_listed_in(&self.list(now)?))
     }
 }
 
 impl Revocations for RevocationList {
-    fn contains(&self, fingerprint: &str) -> io::Result<bool> {
-        self.lists(fingerprint, Instant::now())
+    fn contains(&self, certificate: &CertificateHashes) -> io::Result<bool> {
+        self.lists(certificate, Instant::now())
     }
 }
 
 impl PeerIdentity {
     /// Whether the revocation list has this certificate. Callers treat an error as a revocation.
     fn is_revoked(&self, now: Instant) -> io::Result<bool> {
-        self.revoked.lists(&self.fingerprint, now)
+        self.revoked.lists(&self.hashes, now)
     }
 
     /// Returns once the certificate is revoked, or with an error if the list is unreadable.
@@ -414,7 +411,7 @@ impl PeerIdentity {
 
     /// The SHA-256 of the certificate.
     pub(crate) fn fingerprint(&self) -> &str {
-        &self.fingerprint
+        &self.hashes.fingerprint
     }
 
     /// Checks the claims of a hello against the certificate.
@@ -485,7 +482,7 @@ fn parse_identity(
         chain.and_then(<[_]>::first).ok_or_else(|| invalid("the peer sent no certificate"))?;
     Ok(PeerIdentity {
         subject: NodeSubject::parse(first)?,
-        fingerprint: fingerprint(first),
+        hashes: CertificateHashes::of(first),
         revoked,
         // `accept` and `connect` fill in the address from their socket.
         address: None,
@@ -584,21 +581,21 @@ mod tests {
     fn the_last_list_of_revoked_certificates_holds_while_none_can_be_read() {
         let directory = tempfile::tempdir().unwrap();
         let revoked = Arc::new(RevocationList::new(directory.path()));
-        let is_revoked = |fingerprint: &str, now| {
+        let is_revoked = |certificate: &str, now| {
             let peer_identity = PeerIdentity {
                 subject: NodeSubject {
                     cluster: "blue".to_owned(),
                     datacenter: "eu".to_owned(),
                     roles: Vec::new(),
                 },
-                fingerprint: fingerprint.to_owned(),
+                hashes: CertificateHashes::of(certificate.as_bytes()),
                 revoked: Arc::clone(&revoked),
                 address: None,
             };
             peer_identity.is_revoked(now).map_err(|error| error.kind())
         };
         let (path, now) = (directory.path().join(REVOKED_FILE), Instant::now());
-        fs::write(&path, "stolen its/node.pem\n").unwrap();
+        fs::write(&path, format!("{} its/node.pem\n", fingerprint(b"stolen"))).unwrap();
         assert_eq!((is_revoked("stolen", now), is_revoked("good", now)), (Ok(true), Ok(false)));
 
         // Even root cannot read a directory as a file.

@@ -7,6 +7,7 @@
 use std::fmt::Debug;
 use std::sync::Arc;
 
+use hyperscale_certs::CertificateHashes;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{WebPkiServerVerifier, verify_server_name};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -16,8 +17,8 @@ use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, 
 
 /// The certificates that a node refuses although its CA has signed them.
 pub(crate) trait Revocations: Debug + Send + Sync {
-    /// Whether the certificate with this fingerprint is revoked.
-    fn contains(&self, fingerprint: &str) -> std::io::Result<bool>;
+    /// Whether the certificate is revoked.
+    fn contains(&self, certificate: &CertificateHashes) -> std::io::Result<bool>;
 }
 
 /// Accepts a certificate only if the standard verifier does, and if it is not revoked.
@@ -33,7 +34,7 @@ impl<Standard: ?Sized> NodeVerifier<Standard> {
     }
 
     fn check_revocation(&self, certificate: &CertificateDer<'_>) -> Result<(), Error> {
-        match self.revoked.contains(&hyperscale_certs::fingerprint(certificate)) {
+        match self.revoked.contains(&CertificateHashes::of(certificate)) {
             Ok(false) => Ok(()),
             Ok(true) => Err(CertificateError::Revoked.into()),
             Err(error) => Err(Error::General(format!("cannot read the revocation list: {error}"))),
