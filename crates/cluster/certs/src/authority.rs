@@ -232,7 +232,7 @@ mod tests {
         make_authority(ca, "test").unwrap();
         fs::write(ca.join(REVOKED_FILE), "# edited by hand").unwrap();
 
-        let list = revoke(ca, &ca.join("ca.pem")).unwrap();
+        let list = crate::revoke(ca, &ca.join("ca.pem")).unwrap();
 
         let text = fs::read_to_string(list).unwrap();
         assert_eq!(text.lines().next(), Some("# edited by hand"));

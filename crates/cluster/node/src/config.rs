@@ -174,6 +174,17 @@ impl NodeConfig {
         self.join.iter().chain(&self.peers).chain(&self.gates)
     }
 
+    /// The configured addresses at which `role` looks for managers.
+    pub(crate) fn manager_seeds(&self, role: Role) -> Vec<String> {
+        // In a process with a gate and a manager, `--join` leads the gate to other datacenters,
+        // whose managers would reject this process's worker.
+        let is_join_for_gate = self.has_role(Role::Gate) && self.has_role(Role::Manager);
+        if is_join_for_gate && role != Role::Gate {
+            return self.peers.clone();
+        }
+        self.join.iter().chain(&self.peers).cloned().collect()
+    }
+
     /// The handshake message with which `role` introduces itself to a node with the role `to`.
     /// The address and the process stamp change over time, so each link adds them later.
     pub(crate) fn hello(&self, identity: Identity, role: Role, to: Role) -> Hello {
@@ -191,5 +202,23 @@ impl NodeConfig {
             ports: self.targets.own_ports.iter().copied().filter(|&port| port > 0).collect(),
             process: None,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_worker_beside_a_gate_and_a_manager_does_not_dial_other_datacenters() {
+        let join = vec!["us:7700".to_owned()];
+        let peers = vec!["eu:7700".to_owned()];
+        let mut config = NodeConfig { join, peers, ..NodeConfig::local(1) };
+
+        assert_eq!(config.manager_seeds(Role::Gate), ["us:7700", "eu:7700"]);
+        assert_eq!(config.manager_seeds(Role::Worker), ["eu:7700"]);
+
+        config.roles.remove(&Role::Manager);
+        assert_eq!(config.manager_seeds(Role::Worker), ["us:7700", "eu:7700"]);
     }
 }

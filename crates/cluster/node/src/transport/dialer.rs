@@ -89,8 +89,7 @@ impl Dialer {
     /// It dials the seeds (configured addresses, host names, or address files), and the addresses
     /// in `advertised`, which the role learns from its managers.
     pub(crate) fn dial_managers(self, advertised: &mut AdvertisedNodes) {
-        let config = &self.net.config;
-        let configured: Vec<String> = config.join.iter().chain(&config.peers).cloned().collect();
+        let configured = self.net.config.manager_seeds(self.hello.role);
         let dialer = Rc::new(self);
 
         // A seed can stand for several managers, so each of its addresses gets a dial task.
