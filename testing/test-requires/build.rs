@@ -57,6 +57,7 @@ impl Machine {
             "python" => (self.has_python_module(name), "the Python module"),
             "npm" => (self.has_npm_package(name), "the npm package"),
             "namespace" => (self.has_namespace(name), "the right to create the namespace"),
+            "privilege" => (self.is_privileged(), "the Linux privileges of"),
             "system" => (env::consts::OS == name, "the system"),
             _ => return Err(io::Error::other(format!("needs.txt: unknown kind in `{need}`"))),
         };
@@ -107,6 +108,12 @@ impl Machine {
             unshare.arg("true");
         }
         self.has_program("unshare", Vec::new()) && stdout_of(&mut unshare).is_some()
+    }
+
+    /// The user's ID does not tell, because root lacks these privileges in most containers.
+    fn is_privileged(&mut self) -> bool {
+        self.has_program("unshare", Vec::new())
+            && stdout_of(Command::new("unshare").args(["--net", "--mount", "true"])).is_some()
     }
 
     /// Watches the file that was found, or else the places where it could appear.

@@ -42,6 +42,7 @@ mod language;
 mod large_data;
 mod libraries;
 mod locustfiles;
+mod machines;
 mod managers;
 mod many_vus;
 mod others;
