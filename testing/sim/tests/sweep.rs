@@ -122,6 +122,11 @@ fn a_drain_does_not_count_on_an_old_worker_that_may_refuse_the_load() {
 }
 
 #[test]
+fn the_delay_of_a_workflow_does_not_pass_while_an_earlier_one_is_prepared() {
+    assert_failover_holds(25_611);
+}
+
+#[test]
 fn faults_turn_no_clear_failure_into_a_pass() {
     let options = Options { kind: Kind::Twins, faults: true, ..Options::default() };
     let clear = AtomicUsize::new(0);
