@@ -125,7 +125,11 @@ impl RunningPart<'_> {
                 continue;
             }
 
-            if workflow.shards.is_empty() && planned.load.cores_max(&self.part.slice) > 0 {
+            let is_delayed = !planned.start_after.is_zero() && self.only_prepares();
+            if workflow.shards.is_empty()
+                && !is_delayed
+                && planned.load.cores_max(&self.part.slice) > 0
+            {
                 waiting.push(shard_id(self.id, index, ShardIndex(0)));
             }
             for (number, shard) in workflow.shards() {
@@ -139,6 +143,13 @@ impl RunningPart<'_> {
             }
         }
         waiting
+    }
+
+    /// Whether a workflow is placed, but none runs. Test time stops then, and with it `start_after`.
+    fn only_prepares(&self) -> bool {
+        let mut open = self.part.workflows.iter().filter(|workflow| workflow.ended.is_none());
+        open.clone().any(|workflow| !workflow.shards.is_empty())
+            && open.all(|workflow| workflow.started.is_none())
     }
 
     fn is_over(&self, workflow: &Workflow, load: &Load) -> bool {
