@@ -24,7 +24,7 @@ pub(crate) const EXIT_CODES: &str = "Exit codes:
   108  the test stopped itself
   110  a script marked the test as failed
   111  the job failed
-  112  the gate is unreachable or refused the request
+  112  the gate is unreachable or refused the request, or a join token was refused
   113  cannot read or write a file
   114  the target does not respond
   115  inconclusive: the test did not take place as written, or could not be compared
@@ -59,7 +59,7 @@ pub(crate) enum Exit {
     MarkedFailed = 110,
     /// The job failed.
     Failed = 111,
-    /// The gate is unreachable or refused the request.
+    /// The gate is unreachable or refused the request, or a worker cannot join with its token.
     Refused = 112,
     /// Cannot read or write a file or directory.
     Io = 113,
