@@ -147,7 +147,8 @@ fn one_of_two_workers_with_the_same_odd_name_can_be_revoked() {
     let cluster = Cluster::new();
     let request = JoinRequest { name: "../../vm\n".to_owned(), ..cluster.request() };
     cluster.admit(&request, NOW).unwrap();
-    cluster.admit(&request, NOW + DAY / 2).unwrap();
+    let public_key = WorkerKey::generate().unwrap().public_key();
+    cluster.admit(&JoinRequest { public_key, ..request.clone() }, NOW + DAY / 2).unwrap();
     let workers = || cluster.registry.workers(request.token.id()).unwrap();
 
     revoke(&cluster.path("ca"), &workers()[0].certificate).unwrap();
