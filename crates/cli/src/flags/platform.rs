@@ -240,6 +240,7 @@ mod tests {
             ("--on ssh --workers 2", "--workers"),
             ("--on ssh --dry-run", "--dry-run"),
             ("--on ssh --client-timeout 5m", "--client-timeout"),
+            ("--on ssh --worker-memory 512Mi", "--worker-memory"),
             ("--on ssh --namespace load", "--namespace"),
         ] {
             let error = parse(flags).refuse_flags_of_other_platform().unwrap_err();

@@ -146,4 +146,27 @@ mod tests {
         assert!(closed(255, dropped).is_transient());
         assert!(!closed(255, &refused).is_transient());
     }
+
+    #[test]
+    fn an_unknown_host_that_names_a_file_gets_a_hint() {
+        let describe = |name: &str| {
+            closed(255, &format!("ssh: Could not resolve hostname {name}: not known")).to_string()
+        };
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let path = file.path().to_str().unwrap();
+
+        assert!(describe(path).ends_with(&format!("--hosts @{path}")));
+        assert!(!describe("alpha").contains("--hosts"));
+    }
+
+    #[test]
+    fn a_binary_that_exits_without_a_message_is_named_as_the_cause() {
+        let failure = |exit_code| SessionFailure {
+            error: SessionError::Closed { last_output: String::new() },
+            ..closed(exit_code, "")
+        };
+
+        assert!(failure(0).to_string().contains("--binary"));
+        assert!(!failure(255).to_string().contains("--binary"));
+    }
 }

@@ -152,3 +152,25 @@ impl fmt::Display for TokenId {
 fn is_hex(text: &str, digits: usize) -> bool {
     text.len() == digits && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn advised_commands_have_their_required_flag() {
+        for error in [ParseTokenError::Prefix, ParseTokenError::Id] {
+            assert!(error.to_string().contains("--ca DATA_DIR/ca`"), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_token_in_place_of_a_path_is_refused_without_being_shown() {
+        let token = JoinToken::random("a".repeat(CA_DIGITS)).unwrap();
+
+        let message = JoinToken::read(Path::new(&token.reveal())).unwrap_err().to_string();
+
+        assert!(message.contains("with --join-token"), "{message}");
+        assert!(!message.contains(&token.secret));
+    }
+}

@@ -322,3 +322,20 @@ fn the_gap_of_fixed_iterations_in_the_only_datacenter_lasts_until_the_job_ends()
     assert_eq!((gap.from_ms, gap.starts), (0, 10));
     assert!((5_000..=15_000).contains(&gap.to_ms), "{gap:?}");
 }
+
+#[test]
+fn a_worker_that_is_lost_before_it_reports_a_request_makes_the_test_inconclusive() {
+    // The second loss is small enough for `max_missing`.
+    for lost_at in [0, 59] {
+        let (mut rig, part) = start(1);
+        let lost = attempt(part, 0, 1);
+        report_load(&mut rig, lost, 1, 0..lost_at);
+
+        finish(&mut rig, part, vec![loss(lost, lost_at..60)]);
+
+        let summary = &rig.gate.results[&part.job].summary;
+        assert_eq!(summary.verdict, Verdict::Inconclusive, "{:?}", summary.thresholds);
+        assert!(summary.inconclusive.as_ref().unwrap().contains("a worker was lost"));
+        assert!(summary.never_ran.is_empty(), "{:?}", summary.never_ran);
+    }
+}

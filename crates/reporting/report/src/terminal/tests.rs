@@ -203,7 +203,7 @@ fn the_sections_have_headings() {
 }
 
 #[test]
-fn the_warning_about_a_lost_worker_has_the_cause_and_a_command() {
+fn the_warning_about_a_lost_worker_has_advice_that_needs_no_gate() {
     let mut result = sample::result();
     let account = hyperscale_metrics::Account {
         planned: 200_000_000,
@@ -220,7 +220,7 @@ fn the_warning_about_a_lost_worker_has_the_cause_and_a_command() {
 
     let text = summary_text(&result);
 
-    assert!(text.contains("is missing: a worker was lost (`hyperscale watch JOB`"), "{text}");
+    assert!(text.contains("is missing: a worker was lost (check its machine"), "{text}");
 }
 
 #[test]
