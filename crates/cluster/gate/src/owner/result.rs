@@ -26,7 +26,7 @@ use crate::owner::account::Accounts;
 use crate::owner::clock::{Clock, length_of};
 use crate::owner::evidence::FinalMetrics;
 use crate::owner::iteration_counters::{collect_warnings, evaluation_failure};
-use crate::owner::thresholds::{FinalEvaluation, is_interrupted};
+use crate::owner::thresholds::{FinalEvaluation, cause_of_lost_metrics, is_interrupted};
 use crate::owner::{OwnedJob, PartProgress, millis};
 use crate::replicas::Replication;
 use crate::reply::{Reply, RequestId};
@@ -171,7 +171,7 @@ impl OwnedJob {
         } else if *status == EndStatus::Completed {
             // Even without thresholds, a job fails if it cannot have tested its target, for example
             // because it sent no request.
-            self.add_load_failures(&metrics.totals, &unjudged);
+            self.add_load_failures(&metrics.totals, &unjudged, &accounts.views);
             self.thresholds.extend(evaluation_failure(&self.plan, &metrics.totals));
         }
 
@@ -265,6 +265,11 @@ impl OwnedJob {
             && !summary.script_warnings.iter().any(|known| known == warning)
         {
             summary.script_warnings.push(warning.to_owned());
+        }
+
+        // A step without metrics may have run on a worker that was lost.
+        if run.accounts.views.iter().any(|account| cause_of_lost_metrics(account).is_some()) {
+            summary.never_ran.clear();
         }
 
         // Datacenters that each run the whole test also collect their own lists.

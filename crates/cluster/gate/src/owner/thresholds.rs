@@ -12,8 +12,8 @@ use hyperscale_metrics::{
 use hyperscale_model::{EndStatus, WorkflowIndex};
 use hyperscale_plan::{Aggregate, BuiltIn, Comparison, Load, Threshold};
 use hyperscale_results::{
-    Assessment, Evidence, ThresholdView, UnjudgedFailures, is_request_name_guard, max_missing,
-    threshold_label, workflows_without_requests,
+    AccountView, Assessment, Evidence, ThresholdView, UnjudgedFailures, is_request_name_guard,
+    max_missing, threshold_label, workflows_without_requests,
 };
 use hyperscale_wire::{WorkflowReport, WorkflowState};
 
@@ -405,10 +405,13 @@ impl OwnedJob {
     /// Fails a completed job that cannot have tested its target, whatever its thresholds say: no
     /// request was sent or answered, all requests failed and the thresholds do not cover them, or a
     /// workflow ran to its end without a request.
+    ///
+    /// If lost metrics may have had the absent requests, the job is inconclusive instead.
     pub(super) fn add_load_failures(
         &mut self,
         totals: &Stats<SparseHistogram>,
         unjudged: &UnjudgedFailures,
+        accounts: &[AccountView],
     ) {
         if self.plan.steps.is_empty() || self.plan.policies().fails_only_by_thresholds {
             return;
@@ -416,7 +419,12 @@ impl OwnedJob {
 
         let mut failures = Vec::new();
         let outcomes = totals.outcomes();
-        if totals.requests() == 0 {
+        let mut doubts = Vec::new();
+        if outcomes.ended() == 0
+            && let Some(cause) = accounts.iter().find_map(cause_of_lost_metrics)
+        {
+            doubts.push(inconclusive_rule("the target responds".to_owned(), cause));
+        } else if totals.requests() == 0 {
             // What the generator could not send is missing load, unless the test allows all of
             // that.
             let is_missing = totals.steps.iter().any(|(_, step)| step.unsent > 0);
@@ -442,10 +450,20 @@ impl OwnedJob {
             let idle = workflows_without_requests(&self.plan, totals);
             let idle = idle.filter(|&workflow| self.has_completed(workflow));
             let names = idle.filter_map(|workflow| Some(&self.plan.workflow(workflow)?.name));
-            failures.extend(names.map(|name| format!("workflow {name} sent no requests")));
+            for name in names {
+                let account = accounts.iter().find(|account| account.workflow == *name);
+                match account.and_then(cause_of_lost_metrics) {
+                    Some(cause) => {
+                        let rule = format!("workflow {name} sends requests");
+                        doubts.push(inconclusive_rule(rule, cause));
+                    }
+                    None => failures.push(format!("workflow {name} sent no requests")),
+                }
+            }
         }
 
         self.thresholds.extend(failures.into_iter().map(ThresholdView::of_load));
+        self.thresholds.extend(doubts);
     }
 
     /// Whether a workflow has run to its end wherever it has started.
@@ -453,4 +471,16 @@ impl OwnedJob {
         self.workflow_reports(usize::from(workflow.0))
             .all(|report| report.state == WorkflowState::Ended(EndStatus::Completed))
     }
+}
+
+/// The reason why a workflow may have sent requests that were never reported.
+pub(super) fn cause_of_lost_metrics(account: &AccountView) -> Option<LoadCause> {
+    account.causes.iter().map(|missing| missing.cause).find(|cause| cause.hides_requests())
+}
+
+/// A built-in rule that cannot be evaluated. It keeps a job from passing even if `max_missing`
+/// allows the loss.
+fn inconclusive_rule(rule: String, cause: LoadCause) -> ThresholdView {
+    let reason = cause.description().sentence.to_owned();
+    ThresholdView { not_judged: Some(reason), ..ThresholdView::of_load(rule) }
 }
