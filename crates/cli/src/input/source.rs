@@ -63,7 +63,8 @@ pub(crate) fn compile_text(text: &str, name: &str, directory: &Path) -> Result<C
 pub(crate) fn load_test(source: &str, args: &LoadArgs) -> Result<Test, Failure> {
     if args.locust != LocustfileArgs::default() && !is_locustfile(source) {
         let message = "--host and --spawn-rate are for locustfiles; other tests have \
-                       --set target=URL, and --stage 30s:20 for a ramp";
+                       --set target=URL, and --stage 30s:20 for a ramp; to name the machines \
+                       for --on ssh, use --hosts";
         return Err(Failure::invalid(message));
     }
 

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use hyperscale_k6::Dialect;
 use hyperscale_metrics::Values;
 use hyperscale_node::{SAMPLE_OUTPUTS, SAMPLED_REQUESTS, SAMPLES_LOST, SAMPLES_PENDING};
 use hyperscale_outputs::{SampleOutput, SampleWriter, WriterContext};
@@ -13,6 +14,7 @@ use hyperscale_results::{JobResult, pluralize};
 use hyperscale_yaml::Compiled;
 use tokio::time::{sleep, timeout};
 
+use crate::console::k6_log::K6Log;
 use crate::console::print::say;
 use crate::exit::{Exit, Failure};
 use crate::outputs::files::Out;
@@ -104,11 +106,12 @@ fn check_for_cluster(output: &SampleOutput, workers: WorkerLifetime) -> Result<(
         return Ok(());
     };
 
-    let kind = output.kind();
+    let dialect = if K6Log::started().is_some() { Dialect::K6 } else { Dialect::Own };
+    let kind = kind_as_written(output.kind(), dialect);
+    let backends = backend_kinds(dialect);
     let refuse = |reason: &str| {
         Err(Failure::invalid(format!(
-            "--out {kind}: each worker writes its own samples, and {reason}; use k6-influxdb, \
-             k6-prometheus, or k6-opentelemetry"
+            "--out {kind}: each worker writes its own samples, and {reason}; use {backends}"
         )))
     };
     if workers == WorkerLifetime::Ephemeral {
@@ -124,6 +127,22 @@ fn check_for_cluster(output: &SampleOutput, workers: WorkerLifetime) -> Result<(
         path.display()
     ));
     Ok(())
+}
+
+/// The name of a file output on the user's command line.
+fn kind_as_written(kind: &str, dialect: Dialect) -> &str {
+    match dialect {
+        Dialect::K6 => kind.trim_start_matches("k6-"),
+        Dialect::Own => kind,
+    }
+}
+
+/// The sample outputs that need no file, by the names that the user's command accepts.
+pub(crate) const fn backend_kinds(dialect: Dialect) -> &'static str {
+    match dialect {
+        Dialect::K6 => "influxdb, experimental-prometheus-rw, or opentelemetry",
+        Dialect::Own => "k6-influxdb, k6-prometheus, or k6-opentelemetry",
+    }
 }
 
 /// Rejects sample outputs for a job that has already been submitted.

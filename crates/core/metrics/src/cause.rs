@@ -193,9 +193,7 @@ impl LoadCause {
                 "see its `--deny-target` and `--allow-target`",
             ),
 
-            Self::WorkerLost => {
-                (Cluster, "a worker was lost", "`hyperscale watch JOB` shows the job's events")
-            }
+            Self::WorkerLost => (Cluster, "a worker was lost", "check its machine and the network"),
             Self::WorkerRestarted => (Cluster, "a worker restarted", "see the worker's log"),
             Self::WorkerDrained => (
                 Cluster,
@@ -230,11 +228,9 @@ impl LoadCause {
                 "a datacenter was left out",
                 "see `hyperscale cluster status`, or allow that with `best_effort`",
             ),
-            Self::MetricsLost => (
-                Cluster,
-                "metrics did not reach the gate",
-                "`hyperscale watch JOB` shows the job's events",
-            ),
+            Self::MetricsLost => {
+                (Cluster, "metrics did not reach the gate", "check the nodes and the network")
+            }
             Self::EarlierRelease => (
                 Cluster,
                 "a node of an earlier release did not report its load",

@@ -1,5 +1,6 @@
 //! Explains why a session has ended, and what the user can do about it.
 
+use std::path::Path;
 use std::time::Duration;
 use std::{fmt, io};
 
@@ -69,6 +70,13 @@ impl SessionFailure {
         self.messages.contains("_exchange_identification") && self.advice().is_none()
     }
 
+    /// Returns a host name that `ssh` could not resolve, if a local file has that name.
+    fn file_taken_for_host(&self) -> Option<&str> {
+        let (_, rest) = self.messages.split_once("Could not resolve hostname ")?;
+        let (name, _) = rest.split_once(':')?;
+        Path::new(name).is_file().then_some(name)
+    }
+
     fn advice(&self) -> Option<&'static str> {
         if let Some(&(_, advice)) = ADVICE.iter().find(|(phrase, _)| self.messages.contains(phrase))
         {
@@ -97,10 +105,21 @@ impl fmt::Display for SessionFailure {
                 if !self.messages.is_empty() =>
             {
                 f.write_str(&self.messages)?;
+                if let Some(file) = self.file_taken_for_host() {
+                    return write!(f, "; to read the hosts from that file, pass --hosts @{file}");
+                }
                 self.advice().map_or(Ok(()), |advice| write!(f, "; {advice}"))
             }
             SessionError::Closed { last_output } if !last_output.is_empty() => {
                 write!(f, "{} after this output: {last_output}", self.error)
+            }
+            // `ssh` has 255 for its own errors, so these codes come from a program on the host.
+            SessionError::Closed { .. } if let Some(code @ 0..CANNOT_EXECUTE) = self.exit_code => {
+                write!(
+                    f,
+                    "the binary or the login shell exited with code {code} before a worker \
+                     started; check that --binary, if you set it, is a Hyperscale executable"
+                )
             }
             SessionError::Timeout(_) if !self.messages.is_empty() => {
                 write!(f, "{} after this message: {}", self.error, self.messages)

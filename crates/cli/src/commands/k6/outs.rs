@@ -71,4 +71,13 @@ mod tests {
         assert_eq!(given.unwrap(), ["k6-prometheus=", "k6-web-dashboard=a=1,b=2"]);
         assert!(outs(json!({ "out": ["cloud"] })).unwrap_err().to_string().contains("`cloud`"));
     }
+
+    #[test]
+    fn the_outputs_that_a_cluster_advises_are_accepted() {
+        let advice = crate::outputs::samples::backend_kinds(Dialect::K6);
+
+        for advised in advice.replace(" or ", " ").split(", ") {
+            assert!(KINDS.iter().any(|(kind, _)| *kind == advised), "{advised}");
+        }
+    }
 }

@@ -80,7 +80,11 @@ impl Joiner<'_> {
             return Ok(match self.stored_identity()? {
                 Some(identity) => Progress::Joined(Box::new(identity)),
                 None => {
-                    Progress::Waiting("the file of --join-token-file is missing or empty".into())
+                    let path = self.args.join_token_file.clone().unwrap_or_default();
+                    Progress::Waiting(format!(
+                        "the token file {} is missing or empty",
+                        path.display()
+                    ))
                 }
             });
         };

@@ -17,7 +17,6 @@ use crate::exit::{Exit, Failure};
 use crate::flags::values::ValueError;
 
 const HEADING: &str = "Kubernetes";
-const DEFAULT_WORKER_MEMORY: &str = "512Mi";
 /// Where the images of releases are published, if this build knows it.
 const REPOSITORY: Option<&str> = option_env!("HYPERSCALE_IMAGE_REPOSITORY");
 
@@ -27,8 +26,9 @@ const CONTEXT_ADVICE: &str = "give each datacenter a context, as --context DATAC
 #[derive(Debug, clap::Args)]
 pub(super) struct KubernetesArgs {
     /// Memory of a worker, such as 2Gi
-    #[arg(long, help_heading = HEADING, value_name = "SIZE", default_value = DEFAULT_WORKER_MEMORY, requires = "on")]
-    worker_memory: Memory,
+    #[arg(long, help_heading = HEADING, value_name = "SIZE", default_value = "512Mi", requires = "on",
+          default_value_if("on", "ssh", None))]
+    worker_memory: Option<Memory>,
     /// Kubernetes namespace [default: the context's namespace]
     #[arg(long, help_heading = HEADING, value_name = "NAME", requires = "on", value_parser = namespace)]
     namespace: Option<String>,
@@ -66,7 +66,7 @@ impl KubernetesArgs {
     /// not count, because the variable may be set for all runs.
     pub(super) fn first_given_flag(&self) -> Option<&'static str> {
         let flags = [
-            ("--worker-memory", DEFAULT_WORKER_MEMORY.parse::<Memory>() != Ok(self.worker_memory)),
+            ("--worker-memory", self.worker_memory.is_some()),
             ("--namespace", self.namespace.is_some()),
             ("--context", !self.contexts.is_empty()),
             ("--pod-patch", self.pod_patch.is_some()),
@@ -83,6 +83,11 @@ impl KubernetesArgs {
         common: &CommonSettings<'_>,
         test: &mut Compiled,
     ) -> Result<Settings, Failure> {
+        // Only `--on ssh` removes the default.
+        let Some(memory) = self.worker_memory else {
+            return Err(Failure::new(Exit::Internal, "--worker-memory has no default"));
+        };
+
         let contexts = choose_contexts(&self.contexts, &mut test.plan.run)?;
         let (image, binaries) = match self.choose_image(common, test)? {
             Image::Complete(name) => (name, None),
@@ -96,7 +101,7 @@ impl KubernetesArgs {
             binaries,
             workers: common.workers,
             cpu: common.cpu,
-            memory: self.worker_memory,
+            memory,
             // Blobs are the test's files. The memory of the gate and the managers grows with them.
             data_bytes: test.blobs.iter().map(|(_, bytes)| bytes.len() as u64).sum(),
             patch: self.pod_patch.as_deref().map(Patch::read).transpose()?,

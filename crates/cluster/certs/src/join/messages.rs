@@ -63,7 +63,8 @@ pub enum Refusal {
     Unavailable,
 }
 
-const NEW_TOKEN: &str = "create a new token on the manager with `hyperscale cert token create`";
+const NEW_TOKEN: &str =
+    "create a new token on the manager with `hyperscale cert token create --ca DATA_DIR/ca`";
 
 /// The settings that a worker must share with its manager.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

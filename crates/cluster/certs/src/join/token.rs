@@ -38,14 +38,17 @@ pub struct TokenId(String);
 pub enum ParseTokenError {
     #[error(
         "the join token is malformed: it must begin with `{PREFIX}`; `hyperscale cert token \
-         create` prints a join token"
+         create --ca DATA_DIR/ca` prints a join token"
     )]
     Prefix,
     #[error("the join token is truncated: it has {0} of {TOKEN_LENGTH} characters; copy it again")]
     Truncated(usize),
     #[error("the join token is malformed: it has extra or invalid characters; copy it again")]
     Characters,
-    #[error("expected a join token, or its ID as `hyperscale cert token list` shows it")]
+    #[error(
+        "expected a join token, or its ID as `hyperscale cert token list --ca DATA_DIR/ca` \
+         shows it"
+    )]
     Id,
 }
 
@@ -61,8 +64,14 @@ impl JoinToken {
     ///
     /// # Errors
     ///
-    /// If the file is unreadable, or contains something else.
+    /// If the file is unreadable, or contains something else, or if the path is itself a token.
     pub fn read(path: &Path) -> Result<Option<Self>, CertError> {
+        // Other messages show the path, so even a part of a token must not get past this point.
+        if path.to_string_lossy().trim_start().starts_with(PREFIX) && !path.exists() {
+            let message = "expected a file, but got a join token; pass it with --join-token";
+            return Err(CertError::Invalid(message.to_owned()));
+        }
+
         let text = read_if_exists(path)?.filter(|text| !text.trim().is_empty());
         let token = text.as_deref().map(Self::from_str).transpose();
         token.map_err(|error| CertError::Invalid(format!("{}: {error}", path.display())))
