@@ -23,6 +23,7 @@ mod process;
 mod protocol;
 mod session;
 mod supervisor;
+mod suspension;
 mod tunnel;
 mod watchdog;
 
@@ -114,6 +115,7 @@ impl Ssh {
             reader,
             report,
         });
+        runtime.spawn(suspension::report_suspensions(report));
 
         let mut sessions = Vec::new();
         for (index, datacenter) in settings.datacenters.into_iter().enumerate() {
@@ -142,6 +144,7 @@ impl Platform for Ssh {
             let host = &session.name;
             let (cause, description) = match session.state() {
                 HostState::Running | HostState::Stopped => continue,
+                HostState::Connecting => (Cause::Connecting, host.clone()),
                 HostState::Starting => (Cause::Starting, host.clone()),
                 HostState::Copying => (Cause::Copying, host.clone()),
                 HostState::Lost(reason) => (Cause::Unreachable, format!("{host}: {reason}")),
@@ -227,5 +230,17 @@ fn wait_for_hosts(datacenter: &str, cause: Cause, mut descriptions: Vec<String>)
         count: u32::try_from(count).unwrap_or(u32::MAX),
         cause,
         detail: descriptions.join(if cause.is_startup_step() { ", " } else { "\n    " }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wait_for_logins_says_that_ssh_has_not_connected() {
+        let wait = wait_for_hosts("eu", Cause::Connecting, vec!["a".to_owned(), "b".to_owned()]);
+
+        assert_eq!(wait.to_string(), "2 workers in eu: SSH has not connected: a, b");
     }
 }

@@ -26,6 +26,8 @@ impl NodeKind {
 /// The reason why a node is not running.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Cause {
+    /// The login to its SSH host has not finished.
+    Connecting,
     /// The node is starting normally.
     Starting,
     /// The node is receiving the binary.
@@ -62,7 +64,8 @@ impl Cause {
     /// Maximum time to wait for this cause to go away. `None` means until the start timeout.
     pub(crate) const fn grace_period(self) -> Option<Duration> {
         match self {
-            Self::Starting
+            Self::Connecting
+            | Self::Starting
             | Self::Copying
             | Self::Joining
             | Self::Unreachable
@@ -82,7 +85,7 @@ impl Cause {
 
     /// Whether this is a step of every start.
     pub(crate) const fn is_startup_step(self) -> bool {
-        matches!(self, Self::Starting | Self::Copying | Self::Joining)
+        matches!(self, Self::Connecting | Self::Starting | Self::Copying | Self::Joining)
     }
 
     /// Whether a process that ran is gone.
@@ -92,6 +95,7 @@ impl Cause {
 
     const fn as_str(self) -> &'static str {
         match self {
+            Self::Connecting => "SSH has not connected",
             Self::Starting => "starting",
             Self::Copying => "receiving the binary",
             Self::Binary => "cannot install the binary",

@@ -13,7 +13,7 @@ use tracing_subscriber::fmt::writer::MakeWriterExt as _;
 use crate::exit::{Exit, Failure};
 use crate::flags::global::LogArgs;
 
-static HIDES_LINK_WARNINGS: AtomicBool = AtomicBool::new(false);
+static HIDES_LOSS_WARNINGS: AtomicBool = AtomicBool::new(false);
 
 /// Starts the log of this process. With `is_node`, it also shows when the node joins its cluster.
 pub(crate) fn start(args: &LogArgs, is_node: bool) -> Result<(), Failure> {
@@ -33,15 +33,21 @@ pub(crate) fn start(args: &LogArgs, is_node: bool) -> Result<(), Failure> {
     started.map_err(|error| Failure::internal("cannot start logging", error.as_ref()))
 }
 
-/// Shows the warnings about incoming links only in a verbose log. A manager warns whenever a worker
-/// leaves, and knows only the tunnel's address. `--on ssh` itself reports lost workers, by host.
-pub(crate) fn hide_link_warnings() {
+/// Shows the warnings about incoming links and lost attempts only in a verbose log. A manager warns
+/// whenever a worker leaves, with internal IDs. `--on ssh` itself reports lost workers, by host.
+pub(crate) fn hide_loss_warnings() {
     let is_verbose = LevelFilter::current() > LevelFilter::WARN;
-    HIDES_LINK_WARNINGS.store(!is_verbose, Ordering::Relaxed);
+    HIDES_LOSS_WARNINGS.store(!is_verbose, Ordering::Relaxed);
 }
 
 fn is_shown(event: &Metadata<'_>) -> bool {
-    let is_link_warning =
-        *event.level() == Level::WARN && event.target() == "hyperscale_node::transport::net";
-    !(is_link_warning && HIDES_LINK_WARNINGS.load(Ordering::Relaxed))
+    let has_field = |name: &str| event.fields().field(name).is_some();
+    let is_about_loss = match event.target() {
+        "hyperscale_node::transport::net" => true,
+        // The message is not available here, but only "attempt lost" has both fields.
+        "hyperscale_node::roles::manager::events" => has_field("attempt") && has_field("cause"),
+        _ => false,
+    };
+
+    !(is_about_loss && *event.level() == Level::WARN && HIDES_LOSS_WARNINGS.load(Ordering::Relaxed))
 }

@@ -32,7 +32,7 @@ impl ControlNodes {
         keys: &Keys,
         datacenters: &[String],
     ) -> Result<(Self, ControlPlane), Failure> {
-        logging::hide_link_warnings();
+        logging::hide_loss_warnings();
 
         // The gate shares the first node, and dials the other managers, so they start before it.
         let mut nodes = Vec::new();

@@ -70,6 +70,8 @@ impl RunContext {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum HostState {
+    /// `ssh` has not logged in yet.
+    Connecting,
     Starting,
     Copying,
     Running,
@@ -104,7 +106,7 @@ impl SessionHandle {
         manager: SocketAddr,
     ) -> Self {
         let (to_session, calls) = mpsc::channel(CALLS_MAX);
-        let state = watch::Sender::new(HostState::Starting);
+        let state = watch::Sender::new(HostState::Connecting);
         let handle = Self {
             name: worker.name.clone(),
             datacenter: worker.datacenter.clone(),
@@ -226,6 +228,9 @@ impl Session {
     ) -> Result<(), SessionError> {
         let system = shell.read_system().await?;
         drop(login);
+        if self.state() == HostState::Connecting {
+            self.set_state(HostState::Starting);
+        }
 
         let binaries = &self.context.binaries;
         let Some(binary) = binaries.for_system(&system) else {
@@ -359,13 +364,20 @@ async fn print_warnings(
     let report = context.report;
     let mut lines = Lines::new(stream, TEXT_BYTES_MAX);
     while let Some(line) = lines.next_line().await? {
-        // Every worker prints this when it is stopped, with advice for a user at its terminal.
-        if !line.starts_with("draining:") {
+        if is_redundant(&line) {
+            tracing::info!(%host, %line, "message from a worker");
+        } else {
             let text = format!("{host}: {line}");
             spawn_blocking(move || report(&text)).await?;
         }
     }
     Ok(())
+}
+
+/// Whether a worker's line tells the user nothing new. Every worker drains when it is stopped, and
+/// a refusal that affects the load is explained in the report.
+fn is_redundant(line: &str) -> bool {
+    line.starts_with("draining:") || line.contains("::worker::events: attempt refused ")
 }
 
 /// The last lines that `ssh` has written to its standard error.
@@ -403,5 +415,19 @@ impl LastMessages {
         // After a timeout, the lines so far are still the best explanation.
         drop(timeout(MESSAGES_TIMEOUT, self.reader.join_next()).await);
         self.lines.borrow().join("; ")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refused_attempt_is_hidden_but_other_warnings_are_not() {
+        let line =
+            |text: &str| format!("WARN hyperscale_node::roles::worker::events: {text} job=1");
+
+        assert!(is_redundant(&line("attempt refused")));
+        assert!(!is_redundant(&line("attempt forgotten")));
     }
 }
