@@ -36,6 +36,15 @@ impl Console {
         Ok(Self { file, http_debug: script.http_debug(), requests: 0 })
     }
 
+    /// Opens the file of `--console-output` again, for lines that are logged after the load.
+    pub(super) fn appending_to(path: &str) -> Result<Self, Failure> {
+        let file =
+            File::options().create(true).append(true).open(path).map_err(|error| {
+                Failure::caused(Exit::Io, &format!("cannot write {path}"), &error)
+            })?;
+        Ok(Self { file: Some(file), ..Self::default() })
+    }
+
     /// Logs a line to the file of `--console-output`. Without that file, or once a write to it has
     /// failed, lines go to the command's own log.
     pub(crate) fn line(&mut self, workflow: &str, text: &str) {

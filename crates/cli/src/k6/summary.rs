@@ -9,6 +9,7 @@ use hyperscale_k6::{
 };
 use hyperscale_results::{JobResult, plain};
 
+use super::console::Console;
 use crate::console::k6_log::{K6Log, Level};
 use crate::console::print::{print_bytes, say};
 use crate::exit::{Exit, Failure};
@@ -16,6 +17,8 @@ use crate::exit::{Exit, Failure};
 /// Gives `handleSummary()` access to this machine's network and terminal.
 struct LocalHost {
     is_insecure: bool,
+    /// The path of `--console-output`.
+    console_file: Option<String>,
 }
 
 impl ScriptIo for LocalHost {
@@ -24,6 +27,17 @@ impl ScriptIo for LocalHost {
     }
 
     fn log(&self, text: &str) {
+        if let Some(path) = &self.console_file {
+            match Console::appending_to(path) {
+                Ok(mut console) => {
+                    // The prefix keeps a text such as "error: none" from being read as a level.
+                    let prefix = if K6Log::started().is_some() { "info: " } else { "" };
+                    return console.line("handleSummary", &format!("{prefix}{text}"));
+                }
+                Err(failure) => log_failure(failure),
+            }
+        }
+
         match K6Log::started() {
             Some(log) => log.write(Level::Info, text, &[("source", "console")]),
             None => say(&plain(text)),
@@ -60,7 +74,10 @@ pub(crate) fn show(
         return Ok(None);
     }
 
-    let host = LocalHost { is_insecure: script.is_insecure() };
+    let host = LocalHost {
+        is_insecure: script.is_insecure(),
+        console_file: settings.text("consoleOutput").map(str::to_owned),
+    };
     match hyperscale_k6::handle_summary(script, result, Rc::new(host)) {
         Ok(Some(files)) => {
             for (path, bytes) in &files {
@@ -135,4 +152,21 @@ pub(crate) fn report_marked_failures(result: &JobResult) -> bool {
 
 fn write(path: &str, bytes: &[u8]) -> Result<(), Failure> {
     std::fs::write(path, bytes).map_err(|error| Failure::cannot_write(Path::new(path), &error))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_log_of_handle_summary_is_appended_to_the_console_file() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), "iteration\n").unwrap();
+        let console_file = Some(file.path().display().to_string());
+
+        LocalHost { is_insecure: false, console_file }.log("summary");
+
+        let text = std::fs::read_to_string(file.path()).unwrap();
+        assert!(text.starts_with("iteration\n") && text.ends_with("summary\n"), "{text}");
+    }
 }
