@@ -207,7 +207,11 @@ fn failure_reason(summary: &Summary) -> String {
     // `is_about_load` marks a failure that is listed as a threshold, with a whole sentence as its
     // expression. Besides problems with the load, this includes a regression against a baseline and
     // a script that has failed the test.
-    if let Some(failure) = summary.thresholds.iter().find(|threshold| threshold.is_about_load) {
+    if let Some(failure) = summary
+        .thresholds
+        .iter()
+        .find(|threshold| threshold.is_about_load && threshold.has_failed())
+    {
         return failure.expression.clone();
     }
 

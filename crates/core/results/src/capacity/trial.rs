@@ -100,7 +100,7 @@ pub(super) fn evaluate(result: &JobResult, state: &SearchState) -> (Trial, Vec<T
             backlog: Backlog::during(&result.series, &time),
             failed_threshold: first_not_passed(|view| view.value.is_some()),
             // Such a view is a failed pseudo-threshold that reports a problem with the load.
-            load_failure: views.iter().find(|view| view.is_about_load),
+            load_failure: views.iter().find(|view| view.is_about_load && view.has_failed()),
             is_confirmation: order.kind == TrialKind::Long,
         },
     };
