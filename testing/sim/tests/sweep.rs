@@ -127,6 +127,11 @@ fn the_delay_of_a_workflow_does_not_pass_while_an_earlier_one_is_prepared() {
 }
 
 #[test]
+fn a_queued_job_waits_for_a_capable_worker_that_reconnects() {
+    assert_failover_holds(27_814);
+}
+
+#[test]
 fn faults_turn_no_clear_failure_into_a_pass() {
     let options = Options { kind: Kind::Twins, faults: true, ..Options::default() };
     let clear = AtomicUsize::new(0);

@@ -164,6 +164,48 @@ fn a_new_leader_fails_a_refused_job_only_after_all_workers_had_time_to_find_it()
     assert!(matches!(status, Some(EndStatus::Failed { .. })), "{status:?}");
 }
 
+/// Starts a job just after the link of `WORKER`, which can run it, has broken. `IDLE` remains.
+fn start_without_capable_worker(advertised_by_idle: &str) -> Bench {
+    let mut plan = Plan { run: RunSettings::default(), ..two_phases() };
+    plan.needs.insert(Capabilities::PYTHON);
+    let mut bench = bench_with(&[WORKER], &plan);
+    bench.capabilities = Some(Capabilities::from_iter([advertised_by_idle]));
+    bench.connect_worker(IDLE);
+
+    bench.input(Input::Disconnected { node: WORKER });
+    bench.start();
+    bench
+}
+
+#[test]
+fn a_new_job_waits_for_a_capable_worker_that_reconnects_or_restarts() {
+    for advertised in [Capabilities::PYTHON, Capabilities::BROWSER] {
+        for incarnation in [Incarnation(1), Incarnation(2)] {
+            let mut bench = start_without_capable_worker(advertised);
+            bench.serve_for(6, &[], &[IDLE]);
+
+            bench.input(Input::WorkerConnected { worker: WORKER, incarnation });
+            bench.serve_for(1, &[], &[IDLE]);
+            bench.capabilities = Some(Capabilities::from_iter([Capabilities::PYTHON]));
+            bench.serve_for(2, &[WORKER], &[]);
+
+            assert_eq!(bench.busy_workers(), [WORKER], "{advertised}, {incarnation:?}");
+        }
+    }
+}
+
+#[test]
+fn a_new_job_fails_once_the_lease_of_its_only_capable_worker_has_ended() {
+    let mut bench = start_without_capable_worker(Capabilities::BROWSER);
+
+    bench.serve_for(8, &[], &[IDLE]);
+    assert_eq!(bench.part().ended, None);
+
+    bench.serve_for(5, &[], &[IDLE]);
+    let status = &bench.part().ended;
+    assert!(matches!(status, Some(EndStatus::Failed { .. })), "{status:?}");
+}
+
 fn setup_and_load() -> Plan {
     let mut plan = two_phases();
     plan.workflows[0].load = Load::Once { max_duration: 60 * SECOND };
