@@ -97,6 +97,23 @@ pub(crate) struct Claimant<'a> {
     pub(crate) waits_for_fit_worker: bool,
 }
 
+/// A worker that takes no load at the moment, but probably will again, as after a broken link.
+#[derive(Debug, Clone)]
+pub(crate) struct ExpectedWorker {
+    pub(crate) process: WorkerProcess,
+    /// `None` until its first report.
+    pub(crate) release: Option<WorkerRelease>,
+    /// `None` if it has advertised nothing.
+    pub(crate) capabilities: Option<Capabilities>,
+}
+
+impl ExpectedWorker {
+    fn may_support(&self, claimant: Claimant<'_>) -> bool {
+        self.release.is_none_or(|release| release >= claimant.release_min)
+            && self.capabilities.as_ref().is_none_or(|supported| supported.covers(claimant.needs))
+    }
+}
+
 /// The free and the allocated cores of a datacenter.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct CorePool {
@@ -105,7 +122,8 @@ pub(crate) struct CorePool {
     /// What each worker has advertised, including the workers that take no load at the moment.
     pub(crate) capabilities: BTreeMap<NodeId, Option<Capabilities>>,
     /// Set if the leader is so new that some workers may not have found it yet.
-    pub(crate) expects_workers: bool,
+    pub(crate) expects_unknown_workers: bool,
+    pub(crate) expected_workers: Vec<ExpectedWorker>,
     /// For each part, the workers that could not run it, with the number of their refusals.
     pub(crate) unfit_workers: BTreeMap<PartId, BTreeMap<WorkerProcess, usize>>,
     pub(crate) allocations: BTreeMap<AttemptId, HeldAllocation>,
@@ -216,14 +234,15 @@ impl CorePool {
     ///
     /// If no worker can run a new job, waiting would not help. The load is then offered anyway, so
     /// that the job fails at once with the worker's explanation, such as a missing
-    /// `--allow-python`. A new leader first waits for the workers of its predecessor.
+    /// `--allow-python`. The job first waits for any expected worker that may be able to run it.
     fn worker_filter(&self, claimant: Claimant<'_>) -> impl Fn(&Candidate) -> bool {
         // A worker that advertises nothing is chosen by its release alone.
         let is_capable = move |advertised: &Option<Capabilities>| {
             advertised.as_ref().is_none_or(|supported| supported.covers(claimant.needs))
         };
+        let expects_fit_worker = self.expects_fit_worker(claimant);
         let needs_capabilities = claimant.waits_for_fit_worker
-            || self.expects_workers
+            || expects_fit_worker
             || self.capabilities.values().any(is_capable);
         let is_supported = move |candidate: &Candidate| {
             candidate.release >= claimant.release_min
@@ -239,7 +258,7 @@ impl CorePool {
             0
         } else if claimant.waits_for_fit_worker {
             REFUSALS_UNTIL_UNFIT - 1
-        } else if self.expects_workers {
+        } else if expects_fit_worker {
             0
         } else {
             usize::MAX
@@ -248,6 +267,17 @@ impl CorePool {
         move |candidate| {
             is_supported(candidate) && self.refusals_by(candidate, claimant.part) <= refusals_max
         }
+    }
+
+    /// Whether a worker that is not a candidate now may soon take the load of a part.
+    fn expects_fit_worker(&self, claimant: Claimant<'_>) -> bool {
+        let unfit = self.unfit_workers.get(&claimant.part);
+
+        self.expects_unknown_workers
+            || self.expected_workers.iter().any(|worker| {
+                let has_refused = unfit.is_some_and(|unfit| unfit.contains_key(&worker.process));
+                worker.may_support(claimant) && !has_refused
+            })
     }
 
     fn refusals_by(&self, candidate: &Candidate, part: PartId) -> usize {

@@ -7,6 +7,7 @@ use hyperscale_migrate::WorkerRelease;
 use hyperscale_model::{AttemptId, Incarnation, NodeId, OwnHealth, Time, Version};
 use hyperscale_wire::{AttemptPhase, Message, ProcessIdentity, WorkerReport};
 
+use crate::core_pool::ExpectedWorker;
 use crate::placement::Candidate;
 use crate::state::{Attempt, Entry, State, cores_held_by};
 use crate::{Event, Leadership, Manager};
@@ -286,6 +287,26 @@ impl Manager {
             free: report.cores.saturating_sub(self.assigned_cores(worker)),
             release: WorkerRelease::of(report),
         })
+    }
+
+    /// The workers that cannot take new load now, but are not leaving, and were heard from within
+    /// the length of a lease.
+    pub(crate) fn expected_workers(&self, now: Time) -> Vec<ExpectedWorker> {
+        let mut expected = Vec::new();
+        for (&worker, view) in &self.workers {
+            let report = view.report.as_ref();
+            let is_leaving = report.is_some_and(|report| report.is_draining);
+            let is_recent = now < view.last_heard + self.config.execution_lease;
+
+            if is_recent && !is_leaving && self.as_candidate(now, worker, view).is_none() {
+                expected.push(ExpectedWorker {
+                    process: (worker, view.incarnation),
+                    release: report.map(WorkerRelease::of),
+                    capabilities: report.and_then(|report| report.capabilities.clone()),
+                });
+            }
+        }
+        expected
     }
 
     /// Whether a worker has no link, or has been silent for longer than its lease.

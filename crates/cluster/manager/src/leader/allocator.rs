@@ -52,14 +52,15 @@ impl Manager {
             .present_workers(now)
             .map(|worker| (worker.node, worker.report.capabilities.clone()))
             .collect();
-        let expects_workers = matches!(
+        let expects_unknown_workers = matches!(
             &self.leadership,
             Leadership::Leading(leading) if now < leading.expects_workers_until
         );
         let mut pool = CorePool {
             candidates: self.candidates(now),
             capabilities,
-            expects_workers,
+            expects_unknown_workers,
+            expected_workers: self.expected_workers(now),
             ..CorePool::default()
         };
 
