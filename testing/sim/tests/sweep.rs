@@ -132,6 +132,11 @@ fn a_queued_job_waits_for_a_capable_worker_that_reconnects() {
 }
 
 #[test]
+fn a_teardown_runs_although_it_starts_at_the_end_of_a_stop_without_gates() {
+    assert_failover_holds(27_750);
+}
+
+#[test]
 fn faults_turn_no_clear_failure_into_a_pass() {
     let options = Options { kind: Kind::Twins, faults: true, ..Options::default() };
     let clear = AtomicUsize::new(0);

@@ -271,6 +271,24 @@ fn a_teardown_that_waited_for_other_datacenters_until_its_part_ended_still_runs(
 }
 
 #[test]
+fn a_started_teardown_runs_again_after_a_stop_without_gates_but_not_after_its_own_failure() {
+    let stop = "datacenter eu stopped its load, because no gate could evaluate the `abort` \
+                thresholds for 1m";
+    for (message, runs_again) in [(stop, true), ("a load thread hung", false)] {
+        let mut run = Run::start(&plan_with_teardown(Datacenters::Choose(1)), DURING_LOAD);
+        let cause =
+            hyperscale_model::FailureCause::Test { message: message.to_owned(), abort: None };
+        let status = EndStatus::Failed { cause };
+        let mut report = run.report(0, [DONE; 3]);
+        report.workflows[2].state = WorkflowState::Ended(status.clone());
+
+        run.end(EU, report, status);
+
+        assert_eq!(run.cleanup_offer().is_some(), runs_again, "{message}");
+    }
+}
+
+#[test]
 fn only_a_graceful_cancel_cleans_up_after_a_silent_datacenter() {
     for mode in [StopMode::Graceful, StopMode::Now] {
         let mut run = Run::start(&plan_with_teardown(Datacenters::All), DURING_LOAD);
