@@ -7,7 +7,6 @@
 use std::time::Duration;
 
 use hyperscale_model::{Fence, PartId, Time};
-use hyperscale_plan::units::show_duration;
 use hyperscale_plan::{Load, Plan};
 use hyperscale_wire::{StopMode, StopReason};
 
@@ -63,13 +62,8 @@ impl Manager {
         supervision.reviewed_at = now;
 
         if supervision.unsupervised_for >= UNSUPERVISED_MAX {
-            let message = format!(
-                "datacenter {} stopped its load, because no gate could evaluate the `abort` \
-                 thresholds for {}; check the gates and their connection to this datacenter",
-                self.config.datacenter,
-                show_duration(UNSUPERVISED_MAX)
-            );
-            self.stop_part(now, id, StopReason::Test { message, abort: None }, StopMode::Graceful);
+            let reason = StopReason::unsupervised(&self.config.datacenter, UNSUPERVISED_MAX);
+            self.stop_part(now, id, reason, StopMode::Graceful);
         }
     }
 

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use hyperscale_model::{Abort, BlobHash, EndStatus, FailureCause, Fence, NodeId, PartId};
+use hyperscale_model::{
+    Abort, BlobHash, DatacenterId, EndStatus, FailureCause, Fence, NodeId, PartId,
+};
+use hyperscale_plan::units::show_duration;
 use hyperscale_plan::{Secrets, Slice, WorkPoolShare};
 use serde::{Deserialize, Serialize};
 
@@ -85,7 +88,33 @@ pub enum StopReason {
     Returned,
 }
 
+/// Identifies [`StopReason::unsupervised`], which has no variant of its own because older nodes
+/// could not read one. Gates look for this text in reports, so it must not change.
+const UNSUPERVISED: &str =
+    "stopped its load, because no gate could evaluate the `abort` thresholds";
+
 impl StopReason {
+    /// A leader's own stop of load whose metrics no gate has acknowledged for `duration`.
+    #[must_use]
+    pub fn unsupervised(datacenter: &DatacenterId, duration: Duration) -> Self {
+        let message = format!(
+            "datacenter {datacenter} {UNSUPERVISED} for {}; check the gates and their connection \
+             to this datacenter",
+            show_duration(duration)
+        );
+        Self::Test { message, abort: None }
+    }
+
+    /// Whether a final status results from [`Self::unsupervised`].
+    #[must_use]
+    pub fn is_unsupervised_end(status: &EndStatus) -> bool {
+        matches!(
+            status,
+            EndStatus::Failed { cause: FailureCause::Test { message, abort: None } }
+                if message.contains(UNSUPERVISED)
+        )
+    }
+
     /// The final status that this reason leads to.
     #[must_use]
     pub fn end_status(&self) -> EndStatus {

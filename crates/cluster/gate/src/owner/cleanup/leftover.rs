@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use hyperscale_model::{EndStatus, FailureCause, PartIndex, WorkflowIndex};
 use hyperscale_plan::{Load, Workflow};
-use hyperscale_wire::{InheritedProgress, PartReport, StopMode, WorkflowReport, WorkflowState};
+use hyperscale_wire::{
+    InheritedProgress, PartReport, StopMode, StopReason, WorkflowReport, WorkflowState,
+};
 
 use crate::owner::OwnedJob;
 use crate::state::{Cleanup, Job, PartEnd, Target};
@@ -105,13 +107,17 @@ impl Leftover<'_> {
         if matches!(status, EndStatus::Completed | EndStatus::Skipped { .. }) {
             return false;
         }
+        if workflow.is_cleanup() && StopReason::is_unsupervised_end(status) {
+            // Nobody asked for this stop, so even cleanup that it has interrupted runs again.
+            return true;
+        }
         if self.is_lost() {
             // A datacenter that returns after it was given up has to stop at once, as timed out.
             return started.is_none() || *status == EndStatus::TimedOut;
         }
 
         // A stop leaves limited time for cleanup. The part may have spent it waiting for another
-        // datacenter, for a worker, or for the gates, whose absence makes a leader stop by itself.
+        // datacenter or for a worker, or its leader may have stopped it without the gates.
         let was_stopped_by_leader =
             matches!(status, EndStatus::Failed { cause: FailureCause::Test { abort: None, .. } });
         let was_held_up = self.is_shared || self.lacks_workers || was_stopped_by_leader;
