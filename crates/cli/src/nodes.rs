@@ -125,6 +125,7 @@ mod tests {
             "lifecycle.max_duration",
             "lifecycle.steps",
             "lifecycle.tags",
+            "load.directed",
             "net.bandwidth",
             "net.no_proxy",
             "output.errors",

@@ -44,6 +44,7 @@ pub(crate) fn plan(target: &Target, (from, to): (f64, f64), seconds: f64) -> Pla
         vu_teardown: Vec::new(),
         finally: Vec::new(),
         ceiling: None,
+        is_directed: false,
     };
     let step = |index: usize| StepName {
         workflow: WorkflowIndex(target.steps[index].workflow as u16),

@@ -22,6 +22,7 @@ pub fn workflow(name: &str) -> Workflow {
         vu_teardown: Vec::new(),
         finally: Vec::new(),
         ceiling: None,
+        is_directed: false,
     }
 }
 

@@ -11,8 +11,8 @@ use axum::http::request::Parts;
 use axum::http::{StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use hyperscale_api::{
-    Accepted, Cancellation, JobView, Login, NodeRef, Problem, RequestErrorKind, Resize, Steering,
-    Submission,
+    Accepted, Cancellation, Directive, JobView, Login, NodeRef, Problem, RequestErrorKind, Resize,
+    Steering, Submission,
 };
 use hyperscale_gate::{Reply, Request as GateRequest};
 use hyperscale_history::HistoryRequest;
@@ -161,6 +161,21 @@ pub(crate) async fn steer(
     }
     let scale = scale.into_iter().collect();
     respond_with_job(&api, caller.client, GateRequest::Steer { job, pause, scale }).await
+}
+
+pub(crate) async fn direct(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    JobPath(job): JobPath,
+    request: Request,
+) -> HandlerResult {
+    check_owner(&api, &caller, job).await?;
+    let input = body::read::<Directive>(request, &api.shared.limits).await?;
+    let Some(directive) = input.filter(|directive| directive.sequence > 0) else {
+        let message = "a command needs a `sequence` of at least 1";
+        return Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "bad-body", message));
+    };
+    respond_with_job(&api, caller.client, GateRequest::Direct { job, directive }).await
 }
 
 /// Responds with the result of a finished job. `?notes` adds the notes written after its end, and

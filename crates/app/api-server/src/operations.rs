@@ -141,6 +141,24 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         handler: || post(handlers::steer),
     },
     Operation {
+        id: "direct_job",
+        method: "post",
+        path: "/api/v1/jobs/{job}/direct",
+        needs: Some(Access::Run),
+        is_limited: false,
+        class: PriorityClass::Control,
+        summary: "Set the number of VUs of a directed job, or end it normally. Unlike scaling, \
+                  these commands define the planned load.",
+        query: &[],
+        body: Some("Directive"),
+        response: Success {
+            status: 200,
+            content: Content::Json("JobView"),
+            text: "The job, after the gates have committed this command or a later one.",
+        },
+        handler: || post(handlers::direct),
+    },
+    Operation {
         id: "exchange_letters",
         method: "post",
         path: "/api/v1/jobs/{job}/letters",

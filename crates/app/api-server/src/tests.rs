@@ -701,6 +701,7 @@ async fn sec_02_each_operation_requires_its_role() {
         ("get_job", [false, true, true, true]),
         ("cancel_job", [false, false, true, true]),
         ("steer_job", [false, false, true, true]),
+        ("direct_job", [false, false, true, true]),
         ("exchange_letters", [false, false, true, true]),
         ("get_results", [false, true, true, true]),
         ("get_report", [false, true, true, true]),

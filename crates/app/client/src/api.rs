@@ -9,7 +9,7 @@ use std::time::Duration;
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
 use hyper::{Method, Request, Response, StatusCode};
-use hyperscale_api::{Note, Problem};
+use hyperscale_api::{Directive, JobView, Note, Problem};
 use hyperscale_model::JobId;
 use hyperscale_net::{Stream, control};
 use hyperscale_plan::Tls;
@@ -337,6 +337,11 @@ impl Api {
         body: &impl Serialize,
     ) -> Result<T, ApiError> {
         parse_json(&read_body(self.send_json(path, body).await?).await?)
+    }
+
+    /// Sends a command to a directed job. It is safe to send the same command again.
+    pub async fn direct(&self, job: JobId, directive: &Directive) -> Result<JobView, ApiError> {
+        self.post(&format!("/jobs/{job}/direct"), directive).await
     }
 
     async fn send_json(

@@ -71,6 +71,13 @@ pub(crate) fn decision(index: u64, entry: &Entry) -> Decision {
         Entry::ThresholdFailed { job, expression, .. } => {
             Decision { detail: expression.clone(), ..about_job("threshold_broken", job) }
         }
+        Entry::Directed { job, command } => {
+            let detail = if command.finishes { "finish" } else { "direct" }.to_owned();
+            Decision { by: Some(command.by.clone()), detail, ..about_job("job_steered", job) }
+        }
+        Entry::DirectorLost { job, .. } => {
+            Decision { detail: "silent director".to_owned(), ..about_job("limit_reached", job) }
+        }
         Entry::LimitReached { job, .. } => about_job("limit_reached", job),
         Entry::PartEnded { job, part, end, .. } => {
             let missing = if end.is_missing { ", never reported" } else { "" };

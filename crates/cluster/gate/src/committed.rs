@@ -13,7 +13,7 @@ use hyperscale_results::stopped_by;
 use hyperscale_wire::decode_value;
 
 use crate::io::{Event, Output};
-use crate::state::{Applied, Entry};
+use crate::state::{Applied, DirectionEnd, Entry};
 use crate::{Gate, ProposedEntry, audit};
 
 impl Gate {
@@ -37,9 +37,10 @@ impl Gate {
             Ok(proposed) => proposed,
             Err(error) => return self.halt(Some(index), &error),
         };
+        let is_routine = self.is_routine_command(&entry);
         let applied = self.state.apply(index, &entry);
         self.peers.note_applied(index);
-        if applied == Applied::Changed {
+        if applied == Applied::Changed && !is_routine {
             self.outputs.push(Output::Decided(audit::decision(index, &entry)));
         }
 
@@ -111,6 +112,12 @@ impl Gate {
                 self.add_job_event(now, *job, "timed_out", text);
                 self.fail_steers(*job);
             }
+            Entry::Directed { job, command } if command.finishes => {
+                self.on_direction_ended(now, *job, DirectionEnd::Finished);
+            }
+            Entry::DirectorLost { job, .. } => {
+                self.on_direction_ended(now, *job, DirectionEnd::Lost)
+            }
 
             // Entries that end a part or a job.
             Entry::PartMoved { job, part, to, returned, .. } => {
@@ -135,6 +142,7 @@ impl Gate {
             }
 
             Entry::Steered { job, base, steer } => self.on_steered(now, *job, *base, steer),
+            Entry::Directed { job, .. } => self.on_directed(now, *job),
             Entry::Marked(mark) => self.on_annotated(mark),
             Entry::StartAsked { .. }
             | Entry::JobStarted { .. }
@@ -181,6 +189,8 @@ impl Gate {
             | Entry::CleanupAssigned { .. }
             | Entry::JobStarted { .. }
             | Entry::Steered { .. }
+            | Entry::Directed { .. }
+            | Entry::DirectorLost { .. }
             | Entry::ThresholdFailed { .. }
             | Entry::LimitReached { .. }
             | Entry::PartEnded { .. }

@@ -42,6 +42,7 @@ mod committed;
 mod config;
 mod datacenters;
 mod detours;
+mod directing;
 mod export_progress;
 mod federation;
 mod history;
@@ -153,6 +154,8 @@ enum JobChange {
     Cancel,
     CancelWorkflow,
     Steer,
+    Direct,
+    LoseDirector,
     Annotate,
     FailThreshold,
     Limit,

@@ -11,7 +11,7 @@
 //! | Evaluate thresholds | `thresholds`, `clock` |
 //! | Serve watchers and outputs | `live_view`, `charts`, `export` |
 //! | Compare planned and actual load | `account`, `shortage`, `evidence`, `gaps` |
-//! | End the job | `cleanup`, `ending`, `result` |
+//! | End the job | `director`, `cleanup`, `ending`, `result` |
 
 mod account;
 mod best_effort;
@@ -21,6 +21,7 @@ mod clock;
 mod commands;
 mod datacenter_sync;
 mod decide;
+mod director;
 mod ending;
 mod evidence;
 mod export;
@@ -99,6 +100,8 @@ pub(crate) struct OwnedJob {
     job_time: Option<JobClock>,
     /// When this process took over the job.
     owned_since: Time,
+    /// Start of the wait for the next command of the job's director.
+    director_silent_since: Time,
     exporting: Exporting,
     /// Only set in the copy from which an interim result is computed: why its metrics end early.
     cut_short: Option<String>,
@@ -362,7 +365,7 @@ impl Gate {
     }
 
     /// The job time: the time since the job started, including waits and pauses.
-    fn elapsed(&self, now: Time, job: JobId) -> Duration {
+    pub(crate) fn elapsed(&self, now: Time, job: JobId) -> Duration {
         let started = self.state.jobs.get(&job).and_then(|job| job.started);
         let reported = self.owned_jobs.get(&job).and_then(|owned| owned.job_time);
         match (started, reported) {
@@ -442,6 +445,7 @@ impl Gate {
             self.review_reach(now, job);
             self.review_thresholds(now, job);
             self.review_deadline(now, job);
+            self.review_director(now, job);
             self.review_completion(now, job);
         }
         self.update_watchers(now, job);
@@ -458,7 +462,12 @@ impl Gate {
                     self.forget_replicas(job);
                 }
                 Some(state) if state.ended.is_some() => self.on_job_end_committed(now, job),
-                Some(_) => self.follow_parts(job),
+                Some(state) => {
+                    if !state.direction.is_unused() {
+                        self.on_directed(now, job);
+                    }
+                    self.follow_parts(job);
+                }
             }
         }
         self.drop_replicas();

@@ -32,6 +32,15 @@ impl Quota {
     pub const DEFAULT: Self =
         Self { vus: None, rate: None, duration: None, jobs: None, data: 2 << 30 };
 
+    /// Checks the VUs of all workflows of a job together.
+    pub(crate) fn check_vus(&self, vus: f64) -> Result<(), QuotaError> {
+        #[expect(clippy::cast_precision_loss, reason = "limits of VUs are small")]
+        if let Some(max) = self.vus.filter(|max| vus > *max as f64) {
+            return Err(QuotaError::Vus { vus, max });
+        }
+        Ok(())
+    }
+
     /// Checks a plan; `share` gives the scale factor of each workflow's load.
     pub(crate) fn check(
         &self,
@@ -49,14 +58,14 @@ impl Quota {
             .map(|workflow| workflow.graceful_stop.saturating_sub(FREE_GRACEFUL_STOP))
             .fold(plan.planned_duration(), Duration::saturating_add);
 
-        #[expect(clippy::cast_precision_loss, reason = "limits of VUs are small")]
-        if let Some(max) = self.vus.filter(|max| vus > *max as f64) {
-            return Err(QuotaError::Vus { vus, max });
-        }
+        self.check_vus(vus)?;
         if let Some(max) = self.rate.filter(|max| rate > *max) {
             return Err(QuotaError::Rate { rate, max });
         }
         if let Some(max) = self.duration.filter(|max| duration > *max) {
+            if plan.is_ended_by_director() {
+                return Err(QuotaError::NoEnd { max });
+            }
             return Err(QuotaError::Duration { duration, max });
         }
         Ok(())
@@ -113,6 +122,8 @@ pub(crate) enum QuotaError {
     Rate { rate: f64, max: f64 },
     #[error("the job runs for {duration:?}, but this gate allows {max:?} (--max-duration)")]
     Duration { duration: Duration, max: Duration },
+    #[error("the job has no end, but this gate allows {max:?} (--max-duration); set a duration")]
+    NoEnd { max: Duration },
     #[error(
         "this client submitted {submitted_mib} MiB of data within 10 minutes, but this gate \
          allows {max_mib} MiB (--max-data); try again later"

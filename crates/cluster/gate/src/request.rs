@@ -1,7 +1,7 @@
 //! Requests of clients.
 
 use bytes::Bytes;
-use hyperscale_api::Resize;
+use hyperscale_api::{Directive, Resize};
 use hyperscale_model::{Fence, JobId, NodeId};
 use hyperscale_plan::Secrets;
 use hyperscale_results::AnnotationContent;
@@ -39,6 +39,8 @@ pub enum Request {
         /// New amount of load, by workflow name.
         scale: Vec<(String, String)>,
     },
+    /// Set the VUs of a directed job, or end it.
+    Direct { job: JobId, directive: Directive },
     /// Get the status of a job.
     Get { job: JobId },
     /// List jobs.
@@ -85,6 +87,7 @@ impl Request {
         match self {
             Self::Cancel { job, .. }
             | Self::Steer { job, .. }
+            | Self::Direct { job, .. }
             | Self::Get { job }
             | Self::Results { job }
             | Self::Interim { job }

@@ -96,6 +96,9 @@ impl Gate {
             Request::Steer { job, pause, scale } => {
                 self.steer(now, id, client.as_str(), job, pause, &scale);
             }
+            Request::Direct { job, directive } => {
+                self.direct(now, id, client.as_str(), job, &directive);
+            }
 
             Request::Get { job } => self.reply_job(id, job),
             Request::List => {

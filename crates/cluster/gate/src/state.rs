@@ -7,7 +7,7 @@
 //! | Its parts are offered | [`Entry::JobAccepted`] | `parts` |
 //! | Starting | [`Entry::StartAsked`] | `is_starting` |
 //! | Running | [`Entry::JobStarted`] | `started` |
-//! | Stopping early | a cancel, a failed threshold, or the deadline | [`Job::stop`] |
+//! | Stopping early | a cancel, a failed threshold, the deadline, or its director | [`Job::stop`] |
 //! | Cleaning up after a lost part | [`Entry::CleanupAssigned`] | `parts` |
 //! | Waiting for the last metrics | the last [`Entry::PartEnded`] | `parts` |
 //! | Ended | [`Entry::JobEnded`] | `ended` |
@@ -18,6 +18,7 @@
 
 mod apply;
 mod cleanup;
+mod direction;
 mod steer;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,12 +27,13 @@ use hyperscale_model::{
     AttemptId, BlobHash, ClientId, DatacenterId, DeltaSeq, EndStatus, Fence, Incarnation, JobId,
     NodeId, PartIndex, Verdict, WallTime, WantedVoters, WorkflowIndex,
 };
-use hyperscale_plan::{Slice, Steering, WorkPoolShare};
+use hyperscale_plan::{ScaleLevel, Slice, Steering, WorkPoolShare};
 use hyperscale_results::Annotation;
 use hyperscale_wire::{Gap, InheritedProgress, RowsUsed, StopMode, StopReason};
 use serde::{Deserialize, Serialize};
 
 pub use self::cleanup::Cleanup;
+pub use self::direction::{Direction, DirectionEnd, DirectorCommand};
 pub use self::steer::Steer;
 
 /// An entry of the gates' ledger.
@@ -189,6 +191,11 @@ pub enum Entry {
     /// A new part runs the teardown, or other workflows that run once, in place of a part that has
     /// ended. Only proposed if all gates know this entry.
     CleanupAssigned { job: JobId, fence: Fence, to: DatacenterId, cleanup: Cleanup, at: WallTime },
+    /// The director of a job has sent a command. Only proposed if all gates know this entry.
+    Directed { job: JobId, command: DirectorCommand },
+    /// The director has been silent since its command `sequence`, so the job stops. Only proposed if
+    /// all gates know this entry.
+    DirectorLost { job: JobId, fence: Fence, sequence: u64, at: WallTime },
 }
 
 /// Maximum number of annotations in the replicated state.
@@ -377,6 +384,9 @@ pub struct Job {
     pub stopped_workflows: Vec<(WorkflowIndex, String)>,
     /// Load changes in order, each with its version, which is the index of its entry.
     pub steers: Vec<(u64, Steer)>,
+    /// What its director has commanded.
+    #[serde(default, skip_serializing_if = "Direction::is_unused")]
+    pub direction: Direction,
     /// Expression of the threshold that aborted the job.
     #[serde(rename = "broken")]
     pub failed_threshold: Option<String>,
@@ -478,7 +488,10 @@ impl Job {
     /// Whether the whole job must stop, for any reason.
     #[must_use]
     pub const fn is_stopping(&self) -> bool {
-        self.cancel.is_some() || self.failed_threshold.is_some() || self.is_over_limit
+        self.cancel.is_some()
+            || self.failed_threshold.is_some()
+            || self.is_over_limit
+            || self.direction.end.is_some()
     }
 
     /// Reason and mode of the job's stop. A client's request takes precedence over a threshold.
@@ -491,23 +504,31 @@ impl Job {
             let expression = expression.clone();
             return Some((StopReason::Threshold { expression }, StopMode::Graceful));
         }
+        if let Some(end) = self.direction.end {
+            return Some((end.stop_reason(), StopMode::Graceful));
+        }
         self.is_over_limit.then_some((StopReason::TimedOut, StopMode::Graceful))
     }
 
     /// Version of the latest load change; 0 if there is none.
     #[must_use]
     pub fn steering_version(&self) -> u64 {
-        self.steers.last().map_or(0, |(version, _)| *version)
+        self.steers.last().map_or(0, |(version, _)| *version).max(self.direction.version)
     }
 
     /// The combined effect of all load changes.
     #[must_use]
     pub fn steering(&self) -> Steering {
-        let mut steering = Steering::default();
-        for (version, steer) in &self.steers {
-            steering.version = *version;
+        let mut steering = Steering { version: self.steering_version(), ..Steering::default() };
+        for (_, steer) in &self.steers {
             steering.is_paused = steer.pause.unwrap_or(steering.is_paused);
             steering.amounts.extend(steer.amounts.iter().copied());
+        }
+
+        for (record, index) in self.direction.records.iter().zip((0..).map(WorkflowIndex)) {
+            if let Some(vus) = record.current_vus() {
+                steering.amounts.insert(index, ScaleLevel::Directed(vus));
+            }
         }
         steering
     }

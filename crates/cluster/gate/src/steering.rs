@@ -42,14 +42,12 @@ impl Gate {
         scale: &[(String, String)],
     ) -> Result<Vec<(WorkflowIndex, ScaleLevel)>, RequestError> {
         let state = self.steerable_job(job)?;
-        if let Some(message) = self.why_not_ready() {
-            return Err(RequestError { kind: RequestErrorKind::NotReady, message });
+        let plan = self.plan_to_change(state)?;
+        if !scale.is_empty() && (state.direction.has_taken_over() || plan.policies().needs_director)
+        {
+            let message = "a client directs this job's load; change the load there".to_owned();
+            return Err(RequestError { kind: RequestErrorKind::CannotSteer, message });
         }
-        let plan = self.blobs.get(state.plan).and_then(|bytes| Plan::from_bytes(bytes).ok());
-        let Some(plan) = plan else {
-            let message = "this gate has not received the test yet; try again".to_owned();
-            return Err(RequestError { kind: RequestErrorKind::NotReady, message });
-        };
 
         let mut amounts = Vec::new();
         for (name, text) in scale {
@@ -72,6 +70,19 @@ impl Gate {
             });
         }
         Ok(amounts)
+    }
+
+    /// The plan of a job, if this gate is ready to propose a change of its load.
+    pub(crate) fn plan_to_change(&self, state: &Job) -> Result<Plan, RequestError> {
+        if let Some(message) = self.why_not_ready() {
+            return Err(RequestError { kind: RequestErrorKind::NotReady, message });
+        }
+        let plan = self.blobs.get(state.plan).and_then(|bytes| Plan::from_bytes(bytes).ok());
+        let Some(plan) = plan else {
+            let message = "this gate has not received the test yet; try again".to_owned();
+            return Err(RequestError { kind: RequestErrorKind::NotReady, message });
+        };
+        Ok(plan)
     }
 
     /// Applies a committed load change, and responds to its client with the job's status.
@@ -111,7 +122,7 @@ impl Gate {
     }
 
     /// A job whose load can still be changed, or the reason that it cannot.
-    fn steerable_job(&self, job: JobId) -> Result<&Job, RequestError> {
+    pub(crate) fn steerable_job(&self, job: JobId) -> Result<&Job, RequestError> {
         let Some(job) = self.state.jobs.get(&job) else {
             let message = "job not found".to_owned();
             return Err(RequestError { kind: RequestErrorKind::NotFound, message });

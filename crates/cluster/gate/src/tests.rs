@@ -19,6 +19,7 @@ use hyperscale_wire::{
 
 use super::*;
 
+mod directing;
 mod gaps;
 mod iterations;
 mod rate_periods;

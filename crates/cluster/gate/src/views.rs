@@ -111,6 +111,9 @@ impl Gate {
         if let Some(expression) = &state.failed_threshold {
             return JobState::Stopping { why: format!("threshold `{expression}` failed") };
         }
+        if let Some(end) = state.direction.end {
+            return JobState::Stopping { why: end.in_words() };
+        }
         if state.is_over_limit {
             return JobState::Stopping { why: "the job exceeded its deadline".to_owned() };
         }

@@ -12,7 +12,7 @@ use hyperscale_wire::StopMode;
 use crate::config::GateConfig;
 use crate::reply::RequestId;
 use crate::request::Request;
-use crate::state::{Entry, IdempotencyKey, State, Steer};
+use crate::state::{DirectorCommand, Entry, IdempotencyKey, State, Steer};
 use crate::{Gate, JobChange, ProposalSubject};
 
 /// Placeholder job for an entry that is only a read barrier.
@@ -34,6 +34,8 @@ pub(crate) enum Awaited {
     Stop { job: JobId, workflow: Option<WorkflowIndex>, by: String, mode: StopMode, at: WallTime },
     /// The commit of a load change. `base` is the version on which it was last proposed.
     Steer { job: JobId, steer: Steer, base: Option<u64> },
+    /// The commit of a director's command, or of a later one.
+    Command { job: JobId, command: DirectorCommand },
     /// The commit of an annotation.
     Annotation(Annotation),
     /// The commit of a node's removal.
@@ -75,6 +77,10 @@ impl Awaited {
                 let entry = Entry::Steered { job: *job, base: version, steer: steer.clone() };
                 Some((ProposalSubject::Job(JobChange::Steer, *job, version), entry))
             }
+            Self::Command { job, command } => {
+                let subject = ProposalSubject::Job(JobChange::Direct, *job, command.sequence);
+                Some((subject, Entry::Directed { job: *job, command: command.clone() }))
+            }
             Self::Annotation(mark) => {
                 let subject =
                     ProposalSubject::Job(JobChange::Annotate, mark.job, mark.at.as_millis());
@@ -107,6 +113,7 @@ impl Awaited {
         match self {
             Self::Stop { .. }
             | Self::Steer { .. }
+            | Self::Command { .. }
             | Self::Annotation(_)
             | Self::Removal { .. }
             | Self::Resize(_)
@@ -167,6 +174,8 @@ impl WaitingClients {
 impl Gate {
     /// Proposes the entries that clients wait for, and fails the requests that have timed out.
     pub(crate) fn review_waiting(&mut self, now: Time) {
+        self.answer_directors();
+
         let waiting = self.waiting.waiting.iter_mut();
         let proposals: Vec<(ProposalSubject, Entry)> =
             waiting.filter_map(|waiting| waiting.awaited.proposal(&self.state)).collect();

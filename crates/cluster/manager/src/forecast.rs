@@ -194,7 +194,7 @@ impl SimulatedPart<'_> {
     fn core_request(&self, workflow: usize) -> CoreRequest<'_> {
         let planned = &self.plan.workflows[workflow];
         let cores = self.cores.get(workflow).copied().flatten().or(planned.cores);
-        CoreRequest { load: &planned.load, cores, slice: self.slice }
+        CoreRequest { workflow: planned, cores, slice: self.slice }
     }
 
     /// Frees the cores of workflows that have ended by `at`. Returns whether there were any.
@@ -242,7 +242,7 @@ impl SimulatedPart<'_> {
     /// Ends ready workflows that have no load in this datacenter.
     fn skip_empty_workflows(&mut self, at: Duration) {
         for workflow in 0..self.stages.len() {
-            let is_empty = !has_work(&self.plan.workflows[workflow].load, self.slice);
+            let is_empty = !has_work(&self.plan.workflows[workflow], self.slice);
             if is_empty && self.is_ready(workflow, at) {
                 self.stages[workflow] = Stage::Ended(self.elapsed + at);
             }

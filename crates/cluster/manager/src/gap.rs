@@ -14,7 +14,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use hyperscale_model::{AttemptNumber, NodeId, PartId, ShardId};
-use hyperscale_plan::{Load, LoadKind, Pauses, Plan, ScaleLevel};
+use hyperscale_plan::{Load, LoadKind, Pauses, Plan, ScaleLevel, VuRecord};
 use hyperscale_wire::{Gap, GapRange, LoadCause};
 
 use crate::scale_history::ScaleHistory;
@@ -39,6 +39,7 @@ pub(crate) fn gaps(id: PartId, part: &Part, plan: &Plan, elapsed: Duration) -> V
                 pauses: &part.pauses,
                 scaled_to: part.steering.amounts.get(&index).copied(),
                 scale_history: &scale_history,
+                directed_vus: part.directed_vus.get(&index),
                 inherited_at: workflow.resumes_at,
                 started,
                 end,
@@ -106,6 +107,8 @@ struct ShardTimeline<'a> {
     /// Set if the user has scaled the workflow.
     scaled_to: Option<ScaleLevel>,
     scale_history: &'a ScaleHistory,
+    /// Set if a director has taken the workflow over.
+    directed_vus: Option<&'a VuRecord>,
     /// Load time from which the workflow continues the load of a lost datacenter.
     inherited_at: Option<Duration>,
     /// Job time at which the workflow started.
@@ -290,8 +293,14 @@ impl ShardTimeline<'_> {
     #[expect(clippy::cast_precision_loss, reason = "VU-seconds are shown with one decimal")]
     fn to_gap(&self, interruption: &Interruption<'_>, begins_at: u64) -> Gap {
         let Range { start: from, end: to } = interruption.job_times;
-        let scale = self.mean_scale(from..to);
-        let missing = interruption.missing.amount as f64 * scale;
+        let directed = self.directed_load(from..to);
+        let scale = if directed.is_some() { 1.0 } else { self.mean_scale(from..to) };
+        let missing = directed.unwrap_or(interruption.missing.amount) as f64 * scale;
+        let wanted = match directed {
+            Some(amount) => (amount == 0).then_some((from, from)),
+            None => self.wanted_period(from..to),
+        };
+
         let is_in_vu_micros = self.load.kind() == LoadKind::Looping;
         let has_fixed_iterations = self.load.kind() == LoadKind::Iterations;
 
@@ -310,9 +319,20 @@ impl ShardTimeline<'_> {
                 until: interruption.missing.until,
                 scale,
                 vus: has_fixed_iterations.then(|| self.load.cores_max(&self.shard.slice)),
-                wanted: self.wanted_period(from..to),
+                wanted,
             }),
         }
+    }
+
+    /// The shard's load in a range of job time, if a director had taken over by its end.
+    fn directed_load(&self, job_times: Range<Duration>) -> Option<u64> {
+        let record = self.directed_vus?;
+        if job_times.end < record.start()? {
+            return None;
+        }
+
+        let load_times = self.load_time(job_times.start)..self.load_time(job_times.end);
+        Some(record.due_between(self.load, &self.shard.slice, load_times, |at| self.load_time(at)))
     }
 
     /// A range of job time without the periods at its ends in which the shard was scaled to

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BinaryHeap};
 
 use hyperscale_migrate::WorkerRelease;
 use hyperscale_model::{AttemptId, Fitness, Incarnation, NodeId};
-use hyperscale_plan::{Load, Slice};
+use hyperscale_plan::{Slice, Workflow};
 
 use crate::sizing::useful_cores;
 use crate::state::Placement;
@@ -43,7 +43,7 @@ impl Candidate {
 /// A workflow that wants cores.
 #[derive(Debug, Clone)]
 pub(crate) struct CoreRequest<'a> {
-    pub(crate) load: &'a Load,
+    pub(crate) workflow: &'a Workflow,
     /// Number of cores that the test requests.
     pub(crate) cores: Option<u32>,
     /// The part's share of its load.
@@ -52,13 +52,13 @@ pub(crate) struct CoreRequest<'a> {
 
 impl CoreRequest<'_> {
     pub(crate) fn useful_cores(&self) -> u32 {
-        useful_cores(self.load, self.slice)
+        useful_cores(self.workflow, self.slice)
     }
 }
 
 /// Whether a slice contains any of a load. A small load may leave some datacenters without work.
-pub(crate) fn has_work(load: &Load, slice: &Slice) -> bool {
-    load.cores_max(slice) > 0
+pub(crate) fn has_work(workflow: &Workflow, slice: &Slice) -> bool {
+    workflow.cores_max(slice) > 0
 }
 
 /// Divides the free cores among the requests. Returns the shards of each request, or `None` for a
@@ -99,7 +99,7 @@ fn divide_cores(requests: &[CoreRequest<'_>], free_cores: u32) -> Vec<u32> {
 
     // Each request needs at least one core, so the last ones wait if there are too few.
     proportional.truncate(usize::try_from(cores_left).unwrap_or(usize::MAX));
-    let vus_of = |index: usize| u64::from(requests[index].load.vus_max());
+    let vus_of = |index: usize| u64::from(requests[index].workflow.load.vus_max());
     let mut vus_left: u64 = proportional.iter().map(|&index| vus_of(index)).sum();
 
     for (position, &index) in proportional.iter().enumerate() {
@@ -215,7 +215,7 @@ pub(crate) fn share(
     mut allocations: Vec<Allocation>,
 ) -> Vec<Placement> {
     let cores_of_part: u32 = allocations.iter().map(|allocation| allocation.cores).sum();
-    let vus = u64::from(request.load.vus_max());
+    let vus = u64::from(request.workflow.load.vus_max());
     let fair_share = (u64::from(cores_of_part) * vus).div_ceil(vus_of_part.max(1));
     let fair_share = u32::try_from(fair_share).unwrap_or(u32::MAX);
     let wanted = request.cores.unwrap_or(fair_share).min(request.useful_cores()).max(1);
@@ -260,6 +260,7 @@ mod tests {
     use std::time::Duration;
 
     use hyperscale_model::{AttemptNumber, JobId, PartId, PartIndex, ShardIndex, WorkflowIndex};
+    use hyperscale_plan::Load;
     use proptest::prelude::*;
 
     use super::*;
@@ -275,8 +276,9 @@ mod tests {
         }
     }
 
-    fn vus(vus: u32) -> Load {
-        Load::ConstantVus { vus, duration: Duration::from_secs(1) }
+    fn vus(vus: u32) -> Workflow {
+        let load = Load::ConstantVus { vus, duration: Duration::from_secs(1) };
+        Workflow { load, ..hyperscale_testkit::workflow("a") }
     }
 
     proptest! {
@@ -287,10 +289,10 @@ mod tests {
         ) {
             let candidates: Vec<Candidate> =
                 free.iter().zip(0..).map(|(&free, worker)| candidate(worker, free)).collect();
-            let loads: Vec<Load> = requests.iter().map(|&(users, _)| vus(users)).collect();
+            let workflows: Vec<_> = requests.iter().map(|&(users, _)| vus(users)).collect();
             let whole = Slice::whole();
-            let requests: Vec<CoreRequest<'_>> = (loads.iter().zip(&requests))
-                .map(|(load, &(_, cores))| CoreRequest { load, cores, slice: &whole })
+            let requests: Vec<CoreRequest<'_>> = (workflows.iter().zip(&requests))
+                .map(|(workflow, &(_, cores))| CoreRequest { workflow, cores, slice: &whole })
                 .collect();
 
             let placed = place(&requests, &candidates);
@@ -307,7 +309,7 @@ mod tests {
                 prop_assert!(placed.iter().all(Option::is_some), "{placed:?}");
             }
             for (request, placed) in requests.iter().zip(&placed) {
-                let users = u64::from(request.load.vus_max());
+                let users = u64::from(request.workflow.load.vus_max());
                 if let Some(shards) = placed {
                     let sum: u64 = shards.iter().map(|shard| shard.slice.count(users)).sum();
                     prop_assert_eq!(sum, users);
@@ -328,8 +330,9 @@ mod tests {
             attempts,
         };
         let allocations = vec![allocation(1, 1, 2), allocation(2, 1, 1), allocation(3, 4, 1)];
-        let (load, whole) = (vus(30), Slice::whole());
-        let request = |cores| CoreRequest { load: &load, cores, slice: &whole };
+        let workflow = vus(30);
+        let whole = Slice::whole();
+        let request = |cores| CoreRequest { workflow: &workflow, cores, slice: &whole };
         let workers = |placed: Vec<Placement>| -> Vec<(u64, u64)> {
             placed.iter().map(|shard| (shard.worker.0, shard.slice.count(30))).collect()
         };

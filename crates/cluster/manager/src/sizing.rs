@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use hyperscale_plan::{CoreEstimate, Load, LoadKind, Plan, Slice, Workflow};
+use hyperscale_plan::{CoreEstimate, LoadKind, Plan, Slice, Workflow};
 use hyperscale_wire::Saturation;
 
 /// Estimates and portions of shared cores count in thousandths of a core.
@@ -44,8 +44,8 @@ pub(crate) struct InitialCores {
 }
 
 /// The most cores that a slice of a load can use. Any further core would have no VU.
-pub(crate) fn useful_cores(load: &Load, slice: &Slice) -> u32 {
-    u32::try_from(load.cores_max(slice)).unwrap_or(u32::MAX)
+pub(crate) fn useful_cores(workflow: &Workflow, slice: &Slice) -> u32 {
+    u32::try_from(workflow.cores_max(slice)).unwrap_or(u32::MAX)
 }
 
 /// Sizes a slice of a workflow in a datacenter that has `free` free cores.
@@ -61,7 +61,7 @@ pub(crate) fn cores_at_start(workflow: &Workflow, slice: &Slice, free: u32) -> I
         None => InitialCores { needed: least, wanted: most.min(free / 2).max(least) },
     };
 
-    let useful = useful_cores(&workflow.load, slice);
+    let useful = useful_cores(workflow, slice);
     InitialCores {
         needed: cores.needed.max(1).min(useful),
         wanted: cores.wanted.max(1).min(useful),
@@ -84,7 +84,8 @@ pub(crate) fn is_small(plan: &Plan, slice: &Slice) -> bool {
         || plan.run.workers.is_some()
         || plan.workflows.iter().any(|workflow| workflow.cores.is_some());
 
-    estimate <= SMALL_MAX && !has_explicit_size
+    // The plan of a job that needs a director says little about its peak.
+    estimate <= SMALL_MAX && !has_explicit_size && !plan.policies().needs_director
 }
 
 /// A running attempt whose cores are near their limit.

@@ -39,7 +39,8 @@ use hyperscale_model::{
 };
 use hyperscale_plan::expr::Value;
 use hyperscale_plan::{
-    Context, Load, LoadKind, LoadSteering, Pauses, Plan, Slice, Steering, TestClock, WorkflowTimes,
+    Context, Load, LoadKind, LoadSteering, Pauses, Plan, Slice, Steering, TestClock, VuRecord,
+    WorkflowTimes,
 };
 use hyperscale_wire::{AttemptEnd, LoadCause, RefuseAttempt, StopMode, StopReason, Tenant};
 use serde::{Deserialize, Serialize};
@@ -194,6 +195,9 @@ pub struct Part {
     /// Earlier levels of the workflows that were scaled.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub scale_histories: BTreeMap<WorkflowIndex, ScaleHistory>,
+    /// The VUs that the job's director has set for each workflow.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub directed_vus: BTreeMap<WorkflowIndex, VuRecord>,
     /// Pauses of the load.
     pub pauses: Pauses,
     /// Version of the pauses and the scale. Workers apply the highest one that they receive.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use hyperscale_model::Time;
+use hyperscale_model::{AttemptId, Time};
 use hyperscale_wire::StopMode;
 
 use crate::Worker;
@@ -44,6 +44,11 @@ impl Memory {
         self.used >= self.percent_of_limit(NEARLY_FULL_PERCENT)
     }
 
+    /// Whether the memory would be nearly full with `vus` more VUs.
+    pub(crate) const fn is_filled_by(self, vus: u64) -> bool {
+        Self { used: self.used.saturating_add(vus * VU_BYTES), ..self }.is_nearly_full()
+    }
+
     pub(crate) fn describe(self) -> String {
         let Self { used, limit } = self;
         format!("a worker uses {} MiB of its {} MiB of memory", used >> 20, limit >> 20)
@@ -79,8 +84,14 @@ impl Worker {
 
     /// Frees memory by killing the running attempt with the most VUs.
     fn kill_largest_attempt(&mut self, now: Time) {
-        let running = self.attempts.iter_mut().filter(|(_, attempt)| attempt.is_running());
-        let Some((&id, attempt)) = running.max_by_key(|(_, attempt)| attempt.vus) else { return };
+        let running = self.attempts.iter().filter(|(_, attempt)| attempt.is_running());
+        if let Some((&id, _)) = running.max_by_key(|(_, attempt)| attempt.vus) {
+            self.kill_for_memory(now, id);
+        }
+    }
+
+    pub(super) fn kill_for_memory(&mut self, now: Time, id: AttemptId) {
+        let Some(attempt) = self.attempts.get_mut(&id) else { return };
         attempt.was_killed_for_memory = true;
         self.next_memory_kill = now + FREED_WITHIN;
 

@@ -172,7 +172,9 @@ impl Worker {
 
         // An arrival rate allocates VUs on demand, and may need far fewer than its maximum.
         let has_arrivals = workflow.load.kind() == LoadKind::Arrivals;
-        attempt.vus = attempt.assignment.slice.count(u64::from(workflow.load.vus_max()));
+        let directed = attempt.assignment.steering.amount.and_then(|level| level.directed_vus());
+        let vus = directed.unwrap_or_else(|| workflow.load.vus_max());
+        attempt.vus = attempt.assignment.slice.count(vus.into());
         if !has_arrivals && let Some(message) = self.memory.refusal_for(attempt.vus) {
             return Err(RefuseAttempt::TooLarge { message });
         }

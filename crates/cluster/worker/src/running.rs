@@ -82,6 +82,15 @@ impl Worker {
         }
         attempt.assignment.steering = steering.clone();
 
+        // A large command could use up the memory before its next measurement.
+        if let Some(directed) = steering.amount.and_then(|level| level.directed_vus()) {
+            let vus = attempt.assignment.slice.count(directed.into());
+            let added = vus.saturating_sub(std::mem::replace(&mut attempt.vus, vus));
+            if added > 0 && attempt.is_known_to_engine() && self.memory.is_filled_by(added) {
+                return self.kill_for_memory(now, id);
+            }
+        }
+
         // Otherwise the preparation will include the setting, or it is too late.
         if attempt.is_known_to_engine() {
             self.outputs.push(Output::Engine(EngineCommand::Steer { attempt: id, steering }));

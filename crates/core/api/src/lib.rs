@@ -34,5 +34,5 @@ pub use letters::{Letter, Letters};
 pub use problem::{PROBLEM_KINDS, Problem};
 pub use refusal::{RequestError, RequestErrorKind};
 pub use requests::{
-    Accepted, Cancellation, Draft, Login, NodeRef, Note, Resize, Steering, Submission,
+    Accepted, Cancellation, Directive, Draft, Login, NodeRef, Note, Resize, Steering, Submission,
 };

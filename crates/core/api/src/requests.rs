@@ -64,6 +64,22 @@ pub struct Steering {
     pub scale: BTreeMap<String, String>,
 }
 
+/// Command of the client that directs a job's load.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct Directive {
+    /// Number of the command, from 1. A command has no effect unless its number is the highest so
+    /// far, so it is safe to retry.
+    pub sequence: u64,
+    /// Number of VUs by workflow name. Name all workflows, or none to keep the current load.
+    #[serde(default)]
+    pub vus: BTreeMap<String, u32>,
+    /// End the job normally. Running iterations may finish.
+    #[serde(default)]
+    pub finish: bool,
+}
+
 /// Sign-in request of the web page.
 #[derive(Clone, Serialize, Deserialize)]
 #[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]

@@ -46,6 +46,8 @@ impl Capabilities {
     pub const FAILURE_LOG: &str = "output.failures";
     /// At the planned end of a load, `graceful_stop` can exceed the worker's limit for stops.
     pub const LONG_GRACEFUL_STOP: &str = "workflow.graceful_stop=long";
+    /// A client sets the number of VUs while the job runs.
+    pub const DIRECTED: &str = "load.directed";
 
     /// Adds a capability, unless it is in the baseline.
     pub fn insert(&mut self, name: &str) {

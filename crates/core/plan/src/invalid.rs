@@ -35,6 +35,8 @@ pub enum InvalidPlan {
     NoCoreOrWorker,
     #[error("its {cores} cores are too few for {workers} workers")]
     TooFewCores { cores: u32, workers: u32 },
+    #[error("a client cannot direct its load: {0}")]
+    Undirectable(&'static str),
     #[error("workflow `{workflow}`: {problem}")]
     Ceiling { workflow: String, problem: &'static str },
     #[error("workflow `{workflow}` {problem}")]

@@ -138,6 +138,7 @@ impl Plan {
             vu_teardown: Vec::new(),
             finally: Vec::new(),
             ceiling: None,
+            is_directed: false,
         };
 
         Self {
@@ -254,6 +255,9 @@ pub struct Workflow {
     /// Percentage of the plan up to which its load may be scaled; 100 if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ceiling: Option<u32>,
+    /// A client may set any number of VUs while the job runs; see [`Plan::set_director`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_directed: bool,
     /// Action after a failed request.
     #[serde(default)]
     pub on_error: OnError,

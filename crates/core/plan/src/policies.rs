@@ -28,6 +28,9 @@ pub struct Policies {
     /// load after the stop is not missing.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub runs_until_stopped: bool,
+    /// The job fails if the client that directs its VUs falls silent.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub needs_director: bool,
     /// Set if the test asks for more users than its ramp can start. The stages of the plan have
     /// only those that do start.
     #[serde(skip_serializing_if = "Option::is_none")]

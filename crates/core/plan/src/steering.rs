@@ -10,6 +10,7 @@ use std::time::Duration;
 use hyperscale_model::WorkflowIndex;
 use serde::{Deserialize, Serialize};
 
+use crate::limits::VUS_MAX;
 use crate::{Load, LoadKind, Pauses, Slice, Workflow, units};
 
 /// Shares are counted in millionths.
@@ -26,6 +27,8 @@ pub enum ScaleLevel {
     Users(u32),
     /// Millionths of the planned VUs or iterations.
     Share(u32),
+    /// The number of VUs that the job's director has set. It replaces the planned number.
+    Directed(u32),
 }
 
 /// The reason that a load cannot be scaled to an amount.
@@ -107,6 +110,7 @@ impl ScaleLevel {
     pub fn scale_vus(self, planned: u32) -> u32 {
         match self {
             Self::Users(users) => planned.min(users),
+            Self::Directed(users) => users,
             Self::Share(share) => {
                 let part = u64::from(planned) * u64::from(share) / u64::from(MILLION);
                 u32::try_from(part).unwrap_or(planned)
@@ -120,7 +124,7 @@ impl ScaleLevel {
     #[must_use]
     pub fn scale_iterations(self, slice: &Slice, local: u64) -> u64 {
         match self {
-            Self::Users(_) => local,
+            Self::Users(_) | Self::Directed(_) => local,
             Self::Share(share) => {
                 let share = u128::from(share);
                 let whole = u128::from(MILLION);
@@ -141,7 +145,7 @@ impl ScaleLevel {
     ) -> impl Iterator<Item = f64> + use<> {
         let (share, whole) = match self {
             Self::Share(share) => (u128::from(share).max(1), u128::from(MILLION)),
-            Self::Users(_) => (1, 1),
+            Self::Users(_) | Self::Directed(_) => (1, 1),
         };
 
         // Each planned iteration advances a counter by `share`, and a scaled iteration starts at
@@ -154,11 +158,20 @@ impl ScaleLevel {
         places.take_while(move |place| *place < share).map(move |place| place as f64 / share as f64)
     }
 
+    /// The number of VUs, if a director has set it.
+    #[must_use]
+    pub const fn directed_vus(self) -> Option<u32> {
+        match self {
+            Self::Directed(vus) => Some(vus),
+            Self::Users(_) | Self::Share(_) => None,
+        }
+    }
+
     /// As a factor of the plan.
     #[must_use]
     pub fn share(self) -> f64 {
         match self {
-            Self::Users(_) => 1.0,
+            Self::Users(_) | Self::Directed(_) => 1.0,
             Self::Share(share) => f64::from(share) / f64::from(MILLION),
         }
     }
@@ -167,8 +180,8 @@ impl ScaleLevel {
 impl fmt::Display for ScaleLevel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Users(1) => write!(f, "1 user"),
-            Self::Users(users) => write!(f, "{users} users"),
+            Self::Users(1) | Self::Directed(1) => write!(f, "1 user"),
+            Self::Users(users) | Self::Directed(users) => write!(f, "{users} users"),
             Self::Share(_) => write!(f, "{} % of its plan", (self.share() * 1e6).round() / 1e4),
         }
     }
@@ -302,6 +315,7 @@ impl Workflow {
     #[must_use]
     pub fn vus_at_ceiling(&self) -> u32 {
         match (self.load.kind(), self.ceiling) {
+            _ if self.is_directed => VUS_MAX,
             (LoadKind::Looping, Some(ceiling)) => {
                 let vus = u64::from(self.load.vus_max()) * u64::from(ceiling) / 100;
                 u32::try_from(vus).unwrap_or(u32::MAX)
@@ -336,6 +350,7 @@ impl Load {
                 Self::ExternallyControlled { max_vus, duration, .. },
                 Some(ScaleLevel::Users(users)),
             ) => Some(if at < *duration { users.min(*max_vus) } else { 0 }),
+            (_, Some(ScaleLevel::Directed(_))) if at >= self.duration() => Some(0),
             (_, Some(amount)) => self.vus_at(at).map(|planned| amount.scale_vus(planned)),
             (_, None) => self.vus_at(at),
         }

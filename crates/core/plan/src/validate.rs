@@ -32,6 +32,7 @@ impl Plan {
         self.check_sizes()?;
         self.check_names()?;
         self.check_settings()?;
+        self.check_direction()?;
 
         let mut patterns = Patterns::default();
         for (workflow, index) in self.workflows.iter().zip(0..) {

@@ -124,7 +124,7 @@ pub use crate::totals::{Latency, MetricSummary, Totals};
 pub use crate::verdict::assessment::{Assessment, Doubt};
 pub use crate::verdict::evidence::{DatacenterLoad, Evidence};
 pub use crate::verdict::failures::UnjudgedFailures;
-pub use crate::verdict::load::{SentLoad, VuStalls};
+pub use crate::verdict::load::{DirectedLoad, SentLoad, VuStalls};
 pub use crate::verdict::{max_missing, verdict};
 pub use crate::views::{DatacenterFigures, GapView, RowsView, gap_view, rows_views};
 pub use crate::worker_statistics::{JobNames, WorkerFindings, WorkerStatistics};

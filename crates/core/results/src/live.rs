@@ -146,6 +146,7 @@ impl ScaleView {
     #[must_use]
     pub fn of(workflow: &Workflow, amount: Option<ScaleLevel>) -> Self {
         let load = &workflow.load;
+        let is_taken_over = matches!(amount, Some(ScaleLevel::Directed(_)));
         // Looping VUs are scaled by their number, and other loads in percent.
         let is_users =
             matches!(load, Load::ExternallyControlled { .. }) || load.kind() == LoadKind::Looping;
@@ -166,7 +167,7 @@ impl ScaleView {
             }
         };
 
-        let is_scalable = load.kind() != LoadKind::Iterations;
+        let is_scalable = load.kind() != LoadKind::Iterations && !is_taken_over;
         Self {
             workflow: workflow.name.clone(),
             amount: is_scalable.then_some(amount),

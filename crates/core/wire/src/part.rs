@@ -83,6 +83,9 @@ pub enum StopReason {
     /// Another datacenter can run it sooner. Applies only to a part that has never had cores, and
     /// ends it immediately as skipped.
     Returned,
+    /// The job's director has ended it normally. Only sent for directed jobs, which need
+    /// [`Revision::FAILOVER`](crate::Revision::FAILOVER).
+    Finished,
 }
 
 impl StopReason {
@@ -95,6 +98,7 @@ impl StopReason {
                 cause: FailureCause::Threshold { expression: expression.clone() },
             },
             Self::TimedOut => EndStatus::TimedOut,
+            Self::Finished => EndStatus::Completed,
             Self::Test { message, abort } => EndStatus::Failed {
                 cause: FailureCause::Test { message: message.clone(), abort: *abort },
             },

@@ -886,6 +886,23 @@ fn dat_02_vus_follow_the_newest_steering_version_and_ignore_older_ones() {
 }
 
 #[test]
+fn a_director_raises_a_load_from_no_vus_to_more_than_planned() {
+    let world = World::new();
+    let load = Load::ExternallyControlled { vus: 0, max_vus: 1, duration: SECOND };
+    let mut directed = plan(load, vec![world.get(0, "/delay/10")]);
+    directed.set_director(hyperscale_plan::Director::Required).unwrap();
+    let work = work(directed, 2);
+    let attempt = work.attempt;
+
+    let observed = world.run_with(work, |engine| {
+        let amount = Some(ScaleLevel::Directed(5));
+        assert!(engine.steer(attempt, LoadSteering { version: 1, amount, ..Default::default() }));
+    });
+
+    assert_eq!(world.assert_counts_match(&observed).connections, 5);
+}
+
+#[test]
 fn dat_02_a_takeover_leaves_out_what_may_have_been_sent() {
     let world = World::new();
     let load = Load::ConstantArrivalRate {

@@ -31,6 +31,7 @@ pub fn supported_capabilities(protocols: Registry) -> Capabilities {
         supported.insert_entry("function", function_entry(signature));
     }
     supported.insert(Capabilities::LONG_GRACEFUL_STOP);
+    supported.insert(Capabilities::DIRECTED);
     supported.insert(HEADER_REGEX);
     supported.insert(EXCLUDED_RESOURCES);
 

@@ -138,7 +138,7 @@ impl Engine {
 
         let mut numbers = policy.lanes_in_order(work);
         if let Some(workflow) = workflow {
-            numbers.truncate(policy.useful_cores(&work.slice, &workflow.load, numbers.len()));
+            numbers.truncate(policy.useful_cores(&work.slice, workflow, numbers.len()));
         }
 
         // The core depends only on the lane's number, so workflows that shared a core still do.

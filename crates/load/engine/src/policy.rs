@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use hyperscale_plan::{Load, LoadKind, Plan, Slice, Workflow};
+use hyperscale_plan::{LoadKind, Plan, Slice, Workflow};
 
 use crate::work::Work;
 
@@ -51,8 +51,9 @@ impl Policy {
     }
 
     /// The number of cores, out of `cores`, that would have VUs to run.
-    pub(crate) fn useful_cores(&self, slice: &Slice, load: &Load, cores: usize) -> usize {
-        let mut cores_max = load.cores_max(slice);
+    pub(crate) fn useful_cores(&self, slice: &Slice, workflow: &Workflow, cores: usize) -> usize {
+        let load = &workflow.load;
+        let mut cores_max = workflow.cores_max(slice);
         if let (Some(vus_min), LoadKind::Arrivals) = (self.arrival_vus_per_core_min, load.kind()) {
             cores_max = cores_max.min(slice.count(u64::from(load.vus_max())) / vus_min);
         }
@@ -69,7 +70,7 @@ impl Policy {
         done: u64,
     ) -> u64 {
         let Some(total) = workflow.load.iterations_of(&work.slice) else { return 0 };
-        let cores = self.useful_cores(&work.slice, &workflow.load, work.lane_count());
+        let cores = self.useful_cores(&work.slice, workflow, work.lane_count());
 
         // Rounding the running total, instead of each core's part, makes the parts add up exactly.
         let done = u128::from(done.min(total));

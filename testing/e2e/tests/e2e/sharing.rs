@@ -262,6 +262,56 @@ fn loads_are_raised_up_to_their_ceilings() {
 }
 
 #[test]
+fn a_director_raises_a_job_from_no_vus_and_ends_it_with_nothing_missing() {
+    let world = World::new();
+    let mut shared = SharedCluster::start(&world, &[]);
+    shared.add_worker(&["--cores=1"]);
+    let authorization = format!("Bearer {}", token("ann"));
+    let post = |path: &str, body: &Value| -> Value {
+        let headers = [("authorization", authorization.as_str())];
+        let (status, response) =
+            http(&shared.control.api, "POST", path, &headers, &body.to_string());
+        assert!(status < 300, "{response}");
+        serde_json::from_str(&response).unwrap()
+    };
+
+    let url = shared.target.url("/");
+    let test = format!(
+        "workflows:
+  late:
+    load: {{ vus: 1, max_vus: 2, duration: 10m }}
+    steps: [ {{ get: '{url}' }}, {{ pause: 200ms }} ]
+  early:
+    load: {{ vus: 1, duration: 10m }}
+    steps: [ {{ get: '{url}' }}, {{ pause: 200ms }} ]\n"
+    );
+    let mut submission: Value =
+        serde_json::from_str(&crate::jobs::submission(&test, "directed")).unwrap();
+    let plan = &mut submission["plan"];
+    plan["needs"] = json!(["load.directed"]);
+    plan["workflows"][0]["load"]["vus"] = json!(0);
+    for workflow in plan["workflows"].as_array_mut().unwrap() {
+        workflow["is_directed"] = json!(true);
+    }
+    let job = post("/api/v1/jobs", &submission)["job"].as_str().unwrap().to_owned();
+    let path = format!("/api/v1/jobs/{job}/direct");
+    until("the first request", WITHIN, || (shared.target.counted().requests > 0).then_some(()));
+
+    post(&path, &json!({ "sequence": 1, "vus": { "late": 5, "early": 0 } }));
+    let wanted = shared.target.counted().requests + 30;
+    until("more requests", WITHIN, || (shared.target.counted().requests >= wanted).then_some(()));
+    post(&path, &json!({ "sequence": 2, "finish": true }));
+
+    let (summary, _) = shared.result(&job);
+    assert_eq!(summary["status"], "completed");
+    for account in summary["account"].as_array().unwrap() {
+        assert_eq!(account["missing"], 0, "{account:#}");
+        assert!((0.001..300.0).contains(&account["planned"].as_f64().unwrap()), "{account:#}");
+    }
+    assert_eq!(requests(&summary), shared.target.counted().requests);
+}
+
+#[test]
 fn a_killed_worker_stays_listed_as_lost_and_a_drained_one_does_not() {
     let world = World::new();
     let mut shared = SharedCluster::start(&world, &[]);

@@ -185,6 +185,7 @@ pub(crate) fn plain_workflow(name: String, load: Load) -> Workflow {
         vu_teardown: Vec::new(),
         finally: Vec::new(),
         ceiling: None,
+        is_directed: false,
     }
 }
 

@@ -150,7 +150,11 @@ impl OwnedJob {
         for (workflow, index) in self.plan.workflows.iter().zip((0..).map(WorkflowIndex)) {
             let mut accounts = self.workflow_accounts(job, &ended, workflow, index);
             for (part, load) in ended.iter().zip(&mut accounts) {
-                self.scale_lost_load(job, part.index, index, load);
+                if job.direction.is_unused() {
+                    self.scale_lost_load(job, part.index, index, load);
+                } else {
+                    self.plan_by_commands(job, part.index, index, load);
+                }
             }
 
             let by_part = ended.iter().map(|part| part.index).zip(&mut accounts);
@@ -264,7 +268,7 @@ impl OwnedJob {
 
         let mut rest = self.cause_of_rest(part.index, index, part.end);
         // A slice can use no core if it is too small to get a single VU or iteration.
-        if rest == LoadCause::Unexplained && load.cores_max(slice) == 0 {
+        if rest == LoadCause::Unexplained && workflow.cores_max(slice) == 0 {
             rest = LoadCause::TooFewVus;
         } else if rest == LoadCause::Unexplained && inherited.is_some() && attempts.is_empty() {
             rest = LoadCause::DatacenterLost; // Its time was over before it had cores.

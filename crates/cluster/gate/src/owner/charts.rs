@@ -30,7 +30,7 @@ impl OwnedJob {
     }
 
     /// The planned load so far, including all load changes.
-    fn schedule<'a>(&'a self, state: &Job, datacenters: &'a [Share]) -> Schedule<'a> {
+    fn schedule<'a>(&'a self, state: &'a Job, datacenters: &'a [Share]) -> Schedule<'a> {
         let starts =
             (0..self.plan.workflows.len()).map(|index| self.workflow_start(index)).collect();
         let pauses = pauses(&self.reports().collect::<Vec<_>>());
@@ -44,6 +44,7 @@ impl OwnedJob {
             }
         }
         Schedule::new(&self.plan, starts, pauses, scalings, datacenters)
+            .with_directed_vus(&state.direction.records)
     }
 
     /// The factor by which an amount scales a workflow. Unlike a rate, VUs only scale to integers.

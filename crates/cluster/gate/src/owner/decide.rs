@@ -138,7 +138,9 @@ pub(super) fn decide(facts: &PartFacts) -> PartAction {
     let loss = facts.loss.filter(|(_, left)| left.is_zero()).map(|(loss, _)| loss);
     let is_overdue = facts.stopped_for.is_some_and(|since| since >= facts.stop_wait);
     if is_overdue || loss.is_some() || facts.waited >= facts.wait_max || facts.is_dispensable {
-        return PartAction::GiveUp(stop_status.unwrap_or(EndStatus::TimedOut), loss);
+        // A silent part has not completed, even if the job's director has ended the job normally.
+        let status = stop_status.filter(|status| *status != EndStatus::Completed);
+        return PartAction::GiveUp(status.unwrap_or(EndStatus::TimedOut), loss);
     }
 
     // Once the start is committed, the part may be running, and a move could double its load.

@@ -19,7 +19,7 @@ use hyperscale_metrics::{
 };
 use hyperscale_model::{AttemptId, PartIndex, WorkflowIndex};
 use hyperscale_plan::{Load, LoadKind, Slice};
-use hyperscale_results::{DatacenterLoad, SentLoad, StallEvidence, VuStalls};
+use hyperscale_results::{DatacenterLoad, DirectedLoad, SentLoad, StallEvidence, VuStalls};
 use hyperscale_wire::{Gap, InheritedProgress};
 
 use crate::owner::OwnedJob;
@@ -59,6 +59,7 @@ struct WorkflowRun<'a> {
     requests_per_unit: f64,
     /// The progress at which another datacenter took over, if one did.
     handed_over: Option<&'a InheritedProgress>,
+    directed: Option<DirectedLoad>,
 }
 
 impl OwnedJob {
@@ -132,6 +133,7 @@ impl OwnedJob {
                     load,
                     requests_per_unit: self.requests_per_unit(accounts, totals, workflow),
                     handed_over,
+                    directed: self.directed_load(job, *part, workflow),
                 };
                 let mut sent = self.sent_load(&run, clock);
                 if target.cleanup.is_some() {
@@ -214,6 +216,7 @@ impl OwnedJob {
             shortfalls: self.timed_shortfalls(run, clock),
             unreported: self.unreported_in_gaps(run, clock),
             stalls: self.vu_stalls(run, clock),
+            directed: run.directed.clone(),
         };
         self.add_untimed_shortfalls(&mut sent, run, clock);
 
@@ -289,6 +292,9 @@ impl OwnedJob {
         let (start, actual_end) = sent.running;
         let mut to =
             self.timed_load(run.workflow).map_or(actual_end, |load| start + load.duration());
+        if let Some(directed) = &run.directed {
+            to = start + directed.end;
+        }
         if let Some(InheritedProgress::Running { at, .. }) = run.handed_over {
             to = to.min(start + *at);
         }

@@ -11,6 +11,7 @@
 //! This module corrects the times, and adds the gaps that no leader can report. It never changes
 //! the sum of the amounts, which must agree with the account.
 
+mod directed;
 mod lost_datacenter;
 mod scaling;
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use hyperscale_model::{DatacenterId, JobId, Time, WorkflowIndex};
-use hyperscale_plan::{LoadKind, Steering};
+use hyperscale_plan::{LoadKind, Steering, VuRecord};
 use hyperscale_results::{
     DatacenterFigures, ErrorSummary, GeneratorSaturation, IdleView, Latency, LiveView,
     MetricSummary, ScaleView,
@@ -146,7 +146,11 @@ impl Gate {
                 .try_fold(0u64, |sum, iterations| sum.checked_add(iterations?)),
             workflows: owned.workflow_states(),
             vus: statistics.vus(elapsed),
-            vus_max: plan.workflows.iter().map(|workflow| workflow.load.vus_max()).sum(),
+            vus_max: if state.direction.has_taken_over() {
+                state.direction.records.iter().map(VuRecord::peak_vus).sum()
+            } else {
+                plan.workflows.iter().map(|workflow| workflow.load.vus_max()).sum()
+            },
             planned_rate: owned.planned_rate(&steering, elapsed),
             // The `sum` of no values would be -0.
             request_rate: current.requests.values().fold(0.0, |sum, rate| sum + rate),
@@ -253,6 +257,10 @@ impl OwnedJob {
 
     /// The job time at which the load will end if there are no further waits or pauses.
     fn expected_end(&self, clock: &Clock, elapsed: Duration) -> Option<Duration> {
+        if self.plan.is_ended_by_director() {
+            return None;
+        }
+
         // Where a workflow runs in several datacenters, the last one decides.
         let end_in_test_time = self.plan.expected_end(|index| {
             let reports = || self.workflow_reports(index);

@@ -96,6 +96,7 @@ impl Gate {
             next_checkpoint: now,
             job_time: None,
             owned_since: now,
+            director_silent_since: now,
             exporting,
             cut_short: None,
             ending: None,

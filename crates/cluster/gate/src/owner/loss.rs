@@ -27,7 +27,8 @@ const LEASE_MARGIN: Duration = Duration::from_millis(600);
 const WORKERS_EXPECTED_WITHIN: Duration = Duration::from_secs(3);
 
 /// Whether a test lets its load continue in another datacenter. A count of iterations and unique
-/// rows do not: it is not known how many of them the lost datacenter has used.
+/// rows do not: it is not known how many of them the lost datacenter has used. Like a load that
+/// was scaled, a directed load does not move either.
 pub(super) fn is_movable(plan: &Plan) -> bool {
     let is_timed = |(workflow, index): (&Workflow, WorkflowIndex)| {
         let is_once = matches!(workflow.load, Load::Once { .. });
@@ -36,6 +37,7 @@ pub(super) fn is_movable(plan: &Plan) -> bool {
             && !plan.vus_own_unique_rows(index)
     };
     matches!(plan.run.datacenters, Datacenters::Choose(_))
+        && !plan.is_directed()
         && plan.workflows.iter().zip((0..).map(WorkflowIndex)).all(is_timed)
 }
 

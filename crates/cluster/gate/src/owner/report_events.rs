@@ -38,7 +38,7 @@ pub(super) fn events_between(
         });
     for (index, workflow) in report.workflows.iter().enumerate() {
         // A part passes through the workflows of which it has no share, such as another's setup.
-        if plan.workflows.get(index).is_some_and(|planned| runs_elsewhere(&planned.load, slice)) {
+        if plan.workflows.get(index).is_some_and(|planned| runs_elsewhere(planned, slice)) {
             continue;
         }
 
@@ -84,8 +84,8 @@ pub(super) fn has_new_end(before: Option<&PartReport>, report: &PartReport) -> b
 }
 
 /// Whether a load has VUs, but none of them is in this slice.
-fn runs_elsewhere(load: &Load, slice: &Slice) -> bool {
-    load.vus_max() > 0 && load.cores_max(slice) == 0
+fn runs_elsewhere(workflow: &Workflow, slice: &Slice) -> bool {
+    workflow.load.vus_max() > 0 && workflow.cores_max(slice) == 0
 }
 
 /// The event for a workflow that has entered a state, if users care about that state.

@@ -13,7 +13,7 @@ use std::time::Duration;
 use hyperscale_api::RequestErrorKind;
 use hyperscale_metrics::{Histogram, SparseHistogram, Stats};
 use hyperscale_model::{EndStatus, JobId, NodeId, PartIndex, RELEASE, Verdict};
-use hyperscale_plan::{IdleCause, Secrets, Split, TimeBase};
+use hyperscale_plan::{IdleCause, Load, Plan, Secrets, Split, TimeBase};
 use hyperscale_results::{
     DatacenterFigures, DatacenterSkew, GapView, GeneratorSaturation, IdleView, JobNames, JobResult,
     RESULT_FORMAT, SeriesPoint, Summary, SummaryInput, UnjudgedFailures, job_time, max_missing,
@@ -30,7 +30,7 @@ use crate::owner::thresholds::{FinalEvaluation, is_interrupted};
 use crate::owner::{OwnedJob, PartProgress, millis};
 use crate::replicas::Replication;
 use crate::reply::{Reply, RequestId};
-use crate::state::{Job, LeftOut, PartEnd};
+use crate::state::{DirectionEnd, Job, LeftOut, PartEnd};
 
 /// How a job ends whose parts all have an end.
 #[derive(Clone, Copy)]
@@ -204,8 +204,14 @@ impl OwnedJob {
         let skew = if self.plan.run.best_effort.is_some() { None } else { run.skew.as_ref() };
         let max_missing = max_missing(&self.plan);
         match verdict(&self.thresholds, &run.accounts.views, skew, max_missing) {
+            (Verdict::Passed | Verdict::NotEvaluated | Verdict::Inconclusive, _)
+                if run.state.direction.end == Some(DirectionEnd::Lost) =>
+            {
+                (Verdict::Inconclusive, Some(DirectionEnd::Lost.in_words()))
+            }
             (Verdict::Passed | Verdict::NotEvaluated, _)
-                if let Some(reason) = unreached_peak(&self.plan, max_missing) =>
+                if !run.state.direction.has_taken_over()
+                    && let Some(reason) = unreached_peak(&self.plan, max_missing) =>
             {
                 (Verdict::Inconclusive, Some(reason))
             }
@@ -297,7 +303,7 @@ impl OwnedJob {
             idle: IdleView::all(&clock.test),
             summary: self.summary(run),
             client: Some(state.key.client.clone()),
-            plan: self.plan.without_credentials(),
+            plan: self.plan_of_result(state),
             started: state.started,
             series: SeriesPoint::all(self.statistics.series(), |point| {
                 metrics.with_overdue(point.stats.clone())
@@ -333,6 +339,19 @@ impl OwnedJob {
         self.add_workers(run, &mut result.summary);
         self.add_datacenters_after_warmup(run, &mut result.summary);
         result
+    }
+
+    /// The plan that a result stores. Reports must not describe a ramp that a director has replaced.
+    fn plan_of_result(&self, state: &Job) -> Plan {
+        let mut plan = self.plan.without_credentials();
+        for (workflow, record) in plan.workflows.iter_mut().zip(&state.direction.records) {
+            workflow.load = Load::ExternallyControlled {
+                vus: workflow.load.vus_at(Duration::ZERO).unwrap_or(0),
+                max_vus: record.peak_vus().max(workflow.load.vus_max()),
+                duration: workflow.load.duration(),
+            };
+        }
+        plan
     }
 
     /// Adds the statistics of each worker, and the warnings about those that differ.

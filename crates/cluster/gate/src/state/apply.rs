@@ -18,7 +18,8 @@ use hyperscale_wire::StopMode;
 
 use crate::ring::owner;
 use crate::state::{
-    ANNOTATIONS_MAX, Applied, Entry, Job, JobEnd, PartEnd, REMOVED_MAX, STEERS_MAX, State, Target,
+    ANNOTATIONS_MAX, Applied, Direction, DirectionEnd, Entry, Job, JobEnd, PartEnd, REMOVED_MAX,
+    STEERS_MAX, State, Target,
 };
 
 impl State {
@@ -71,6 +72,7 @@ impl State {
                         stopped_at: None,
                         stopped_workflows: Vec::new(),
                         steers: Vec::new(),
+                        direction: Direction::default(),
                         failed_threshold: None,
                         is_over_limit: false,
                         ended: None,
@@ -127,8 +129,22 @@ impl State {
                 require(job.steering_version() == *base && job.steers.len() < STEERS_MAX)?;
                 job.steers.push((fence.0, steer.clone()));
             }
+            Entry::Directed { job, command } => {
+                let job = self.running_job(*job)?;
+                require(command.sequence > job.direction.sequence && !job.is_stopping())?;
+                job.direction.apply(fence.0, command);
+                if command.finishes {
+                    job.stopped_at = Some(command.at);
+                }
+            }
 
             // The owner's steps toward the end of a job.
+            Entry::DirectorLost { job, fence, sequence, at } => {
+                let job = self.fenced_job(*job, *fence)?;
+                require(job.direction.sequence == *sequence && !job.is_stopping())?;
+                job.direction.end = Some(DirectionEnd::Lost);
+                job.stopped_at = Some(*at);
+            }
             Entry::ThresholdFailed { job, fence, expression, at } => {
                 let job = self.fenced_job(*job, *fence)?;
                 require(!job.is_stopping())?;

@@ -253,7 +253,7 @@ impl Manager {
             strain: saturation,
             kind: planned.load.kind(),
             cores: held.allocation.cores,
-            useful: useful_cores(&planned.load, slice),
+            useful: useful_cores(planned, slice),
             shares_cores,
             left: planned.load.duration().saturating_sub(load_time),
             graceful_stop: planned.graceful_stop,

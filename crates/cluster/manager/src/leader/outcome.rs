@@ -50,7 +50,7 @@ impl WorkflowView<'_> {
         }
 
         // A load that continues that of another datacenter can be over before it has cores.
-        let has_nothing_to_do = !has_work(&self.planned.load, &self.part.slice) || self.is_over();
+        let has_nothing_to_do = !has_work(self.planned, &self.part.slice) || self.is_over();
         has_nothing_to_do.then_some(EndStatus::Completed)
     }
 

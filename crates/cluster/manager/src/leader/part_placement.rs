@@ -48,9 +48,8 @@ impl Manager {
         let needed = saturating_sum(
             workflows.iter().map(|view| cores_at_start(view.planned, &part.slice, 0).needed),
         );
-        let useful = saturating_sum(
-            workflows.iter().map(|view| useful_cores(&view.planned.load, &part.slice)),
-        );
+        let useful =
+            saturating_sum(workflows.iter().map(|view| useful_cores(view.planned, &part.slice)));
         // Each requested worker needs at least one core.
         let requested = plan.run.cores.unwrap_or(needed.max(plan.run.workers.unwrap_or(0)));
         CoreDemand { cores: requested.min(useful), ..one_core }
@@ -243,7 +242,7 @@ fn place_on_cores_of_part(
 }
 
 fn core_request<'a>(view: &WorkflowView<'a>) -> CoreRequest<'a> {
-    CoreRequest { load: &view.planned.load, cores: view.planned.cores, slice: &view.part.slice }
+    CoreRequest { workflow: view.planned, cores: view.planned.cores, slice: &view.part.slice }
 }
 
 fn saturating_sum(cores: impl Iterator<Item = u32>) -> u32 {

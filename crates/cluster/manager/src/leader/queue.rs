@@ -79,9 +79,7 @@ impl Manager {
             let clock = part.clock(plan);
 
             let workflows: Vec<_> = WorkflowView::all(id, part, plan, elapsed)
-                .filter(|view| {
-                    view.awaits_cores(&clock) && has_work(&view.planned.load, &part.slice)
-                })
+                .filter(|view| view.awaits_cores(&clock) && has_work(view.planned, &part.slice))
                 .collect();
             if !workflows.is_empty() {
                 ready.push(ReadyPart { id, part, plan, workflows });

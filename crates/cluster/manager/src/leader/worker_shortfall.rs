@@ -59,9 +59,7 @@ pub(super) fn workers_wanted<'a>(
     workflows: impl Iterator<Item = &'a hyperscale_plan::Workflow>,
 ) -> u32 {
     let useful = workflows
-        .map(|workflow| {
-            useful_cores(&workflow.load, &part.slice).min(workflow.cores.unwrap_or(u32::MAX))
-        })
+        .map(|workflow| useful_cores(workflow, &part.slice).min(workflow.cores.unwrap_or(u32::MAX)))
         .fold(0, u32::saturating_add);
     plan.run.workers.unwrap_or(0).min(useful).min(plan.run.cores.unwrap_or(u32::MAX))
 }

@@ -113,7 +113,7 @@ impl<'a> WorkflowView<'a> {
             .plan
             .workflows
             .iter()
-            .any(|planned| planned.is_setup() && has_work(&planned.load, &self.part.slice));
+            .any(|planned| planned.is_setup() && has_work(planned, &self.part.slice));
         self.part.is_shared && !has_setup
     }
 
@@ -128,7 +128,7 @@ impl<'a> WorkflowView<'a> {
                 StopReason::Threshold { .. } => true,
                 StopReason::Test { abort, .. } => *abort == Some(Abort::Script),
                 StopReason::Cancelled { .. } => call.is_interrupted_on_cancel,
-                StopReason::TimedOut | StopReason::Returned => false,
+                StopReason::TimedOut | StopReason::Returned | StopReason::Finished => false,
             }
     }
 

@@ -370,6 +370,34 @@ fn a_shard_that_was_scaled_to_no_vus_misses_nothing() {
 }
 
 #[test]
+fn a_directed_load_starts_on_all_workers_and_their_loss_misses_the_directed_vus() {
+    let load = Load::ExternallyControlled { vus: 0, max_vus: 1, duration: 60 * SECOND };
+    let capabilities = Some(Capabilities::from_iter([Capabilities::DIRECTED]));
+    let mut bench = Bench { capabilities, ..Bench::new() };
+    bench.connect_gate();
+    bench.connect_worker(WORKER);
+    bench.connect_worker(OTHER);
+    let main = Workflow { load: load.clone(), ..workflow("a", After::default()) };
+    let run = RunSettings { workers: Some(2), ..RunSettings::default() };
+    let mut directed = Plan { run, ..plan(vec![main]) };
+    directed.set_director(hyperscale_plan::Director::Required).unwrap();
+    bench.offer(&directed);
+    bench.start();
+    for (attempt, worker) in bench.open() {
+        bench.accept(worker, attempt);
+    }
+    bench.wait(5 * SECOND);
+
+    let amounts = [(WorkflowIndex(0), hyperscale_plan::ScaleLevel::Directed(3))].into();
+    bench.steer(hyperscale_plan::Steering { version: 1, is_paused: false, amounts });
+    bench.wait(15 * SECOND);
+
+    let gaps = bench.gaps_of(load, 20 * SECOND);
+    let missing: Vec<f64> = gaps.iter().map(|gap| gap.vu_seconds.round()).collect();
+    assert_eq!(missing, [30.0, 15.0]);
+}
+
+#[test]
 fn shards_that_were_split_at_the_same_time_each_name_their_own_worker() {
     let mut bench = Bench::new();
     bench.run_load(rate());

@@ -163,3 +163,23 @@ fn a_plan_that_needs_an_unknown_capability_is_refused() {
     assert!(!refused.contains("Prepare"), "{refused}");
     assert!(accepted.contains("Prepare"), "{accepted}");
 }
+
+#[test]
+fn directed_vus_that_would_fill_the_memory_never_reach_the_engine() {
+    for (vus, fits) in [(1_000, true), (5_000_000, false)] {
+        let mut bench = Bench::new();
+        bench.run(2);
+        bench.memory(100);
+        let amount = Some(hyperscale_plan::ScaleLevel::Directed(vus));
+        let steering = hyperscale_plan::LoadSteering { amount, ..steering(1) };
+
+        let message = ManagerToWorker::SteerAttempt { attempt: attempt(1), fence: FENCE, steering };
+        let outputs = bench.receive(Message::ManagerToWorker(message));
+
+        let is_steer =
+            |output: &Output| matches!(output, Output::Engine(EngineCommand::Steer { .. }));
+        let is_kill = |output: &Output| matches!(output, Output::Event(Event::MemoryShort { .. }));
+        assert_eq!(outputs.iter().any(is_steer), fits);
+        assert_eq!(outputs.iter().any(is_kill), !fits);
+    }
+}

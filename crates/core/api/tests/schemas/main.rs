@@ -27,6 +27,7 @@ fn settings() -> SchemaSettings {
 fn request_schemas() -> Map<String, Value> {
     let mut generator = settings().for_deserialize().into_generator();
     generator.subschema_for::<api::Cancellation>();
+    generator.subschema_for::<api::Directive>();
     generator.subschema_for::<api::Draft>();
     generator.subschema_for::<api::Letters>();
     generator.subschema_for::<api::Login>();

@@ -21,7 +21,7 @@ impl ChartPlan {
         let workflows = || plan.workflows.iter().zip(starts.iter().copied());
 
         let end = workflows()
-            .filter(|(workflow, _)| has_timed_load(workflow))
+            .filter(|(workflow, _)| has_timed_load(workflow) && !plan.is_ended_by_director())
             .map(|(workflow, start)| start + workflow.load.duration())
             .max()
             .unwrap_or_default();
@@ -62,7 +62,10 @@ impl ChartPlan {
 
 impl PlannedLoad {
     fn of(workflow: &Workflow, start: Duration, unit: LoadUnit) -> Self {
-        let points = if has_timed_load(workflow) {
+        // Only the windows know the VUs that a director sets.
+        let is_unknown =
+            workflow.is_directed && matches!(workflow.load, Load::ExternallyControlled { .. });
+        let points = if has_timed_load(workflow) && !is_unknown {
             load_points(&workflow.load, start, unit)
         } else {
             Vec::new()

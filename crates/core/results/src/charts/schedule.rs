@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use hyperscale_metrics::{ChartCell, ChartPoint, ChartSource};
 use hyperscale_model::{Outcome, WorkflowIndex};
-use hyperscale_plan::{Pauses, Plan, Split};
+use hyperscale_plan::{Pauses, Plan, Split, VuRecord};
 
 use crate::charts::planned::{PlannedRequests, is_load};
 use crate::charts::{
@@ -24,6 +24,7 @@ pub struct Schedule<'a> {
     starts: Vec<Option<Duration>>,
     pauses: Pauses,
     scale_changes: Vec<ScaleChange>,
+    directed_vus: &'a [VuRecord],
     datacenters: &'a [Share],
 }
 
@@ -50,8 +51,15 @@ impl<'a> Schedule<'a> {
             starts,
             pauses,
             scale_changes,
+            directed_vus: &[],
             datacenters,
         }
+    }
+
+    /// Lets the VUs that a director has set for each workflow replace the planned ones.
+    #[must_use]
+    pub fn with_directed_vus(self, directed_vus: &'a [VuRecord]) -> Self {
+        Self { directed_vus, ..self }
     }
 
     /// The mean load of a workflow between two times, in VUs or iterations per second.
@@ -73,10 +81,14 @@ impl<'a> Schedule<'a> {
 
         // Converts job time to the time for which this workflow has run, without pauses.
         let time = |at: Duration| self.pauses.load_time(*start, at);
+        let directed = self.directed_vus.get(index).and_then(|record| record.vus_at(from));
         let mean = match (self.requests.unit, workflow.load.arrivals()) {
             // VUs are sampled at the start of the window. Before the workflow starts and during a
             // pause, its time does not advance, so `vus_at` would still report VUs.
             (LoadUnit::Users, _) if to <= *start || self.pauses.is_paused(from) => 0.0,
+            (LoadUnit::Users, _) if let Some(vus) = directed => {
+                return if time(from) < workflow.load.duration() { vus } else { 0.0 };
+            }
             (LoadUnit::Users, _) => workflow.load.vus_at(time(from)).map_or(0.0, f64::from),
             (_, Some(arrivals)) => {
                 // The area under the rate is the number of iterations planned up to a time.

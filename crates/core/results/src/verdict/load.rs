@@ -9,7 +9,7 @@
 use std::time::Duration;
 
 use hyperscale_metrics::{Account, LoadCause, Shortfall, vu_micros};
-use hyperscale_plan::{Load, LoadKind, Slice, Stage};
+use hyperscale_plan::{Load, LoadKind, Slice, Stage, VuPeriod};
 
 /// The peak is where the planned load is at least this share of its highest value.
 const PEAK_FROM: f64 = 0.9;
@@ -65,6 +65,47 @@ pub struct SentLoad {
     pub unreported: Vec<Shortfall>,
     /// Present if the workflow has a fixed number of iterations.
     pub stalls: Option<VuStalls>,
+    /// Present if a director has changed or ended the load.
+    pub directed: Option<DirectedLoad>,
+}
+
+/// The load that a director has set for one datacenter. Times count from the workflow's start.
+#[derive(Debug, Clone, PartialEq)]
+pub struct DirectedLoad {
+    /// The datacenter's fraction of the plan, which applies until the first period.
+    pub share: f64,
+    /// The datacenter's VUs from the first command on.
+    pub periods: Vec<VuPeriod>,
+    /// The end of the load.
+    pub end: Duration,
+}
+
+impl DirectedLoad {
+    /// The load of a workflow that started at `start`, in VU-microseconds per second.
+    fn segments(&self, load: &Load, start: Duration) -> Vec<Segment> {
+        let planned = if let Load::RampingVus { start_vus, stages, .. } = load {
+            stage_segments(start, *start_vus, stages)
+        } else {
+            let vus = load.vus_at(Duration::ZERO).unwrap_or(0);
+            stage_segments(start, vus, &[Stage { to: vus, over: load.duration() }])
+        };
+        let takeover = self.periods.first().map_or(self.end, |period| period.time.start);
+
+        let mut segments = Vec::new();
+        for segment in planned {
+            let time = segment.time.overlap(TimeRange::between(start, start + takeover));
+            let [start_level, end_level] =
+                [time.from, time.to].map(|at| segment.level_at(at) * self.share * 1e6);
+            segments.push(Segment { time, start_level, end_level });
+        }
+        for VuPeriod { time, vus } in &self.periods {
+            let time = TimeRange::between(start + time.start, start + time.end);
+            segments.push(Segment { time, start_level: vus * 1e6, end_level: vus * 1e6 });
+        }
+
+        segments.retain(|segment| segment.time.length() > 0.0);
+        segments
+    }
 }
 
 impl SentLoad {
@@ -195,6 +236,11 @@ impl<'a> Profile<'a> {
             sent,
         };
 
+        if let Some(directed) = &sent.directed {
+            profile.segments = directed.segments(load, start);
+            return profile;
+        }
+
         // So far, the segments have only the shape of the load. Scale them so that their area is
         // the amount that was planned for this datacenter.
         let area = profile.planned(TimeRange::WHOLE_TEST);
@@ -250,9 +296,8 @@ impl<'a> Profile<'a> {
 
     /// The segment that contains all of a range, if there is one.
     fn segment_containing(&self, range: TimeRange) -> Option<&Segment> {
-        self.segments
-            .iter()
-            .find(|segment| segment.time.from <= range.from && range.to <= segment.time.to)
+        let index = self.segments.partition_point(|segment| segment.time.to < range.to);
+        self.segments.get(index).filter(|segment| segment.time.from <= range.from)
     }
 
     /// The part of a shortfall that was due in a range: in proportion to the planned load, or
@@ -446,4 +491,31 @@ fn peak_ranges(profiles: &[&Profile<'_>], during: TimeRange) -> Vec<TimeRange> {
     let combined = combined_load(profiles, during);
     let level = PEAK_FROM * highest_level(&combined);
     combined.into_iter().filter_map(|segment| segment.time_above(level)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    #[test]
+    fn the_peak_of_a_directed_load_is_that_of_its_commands() {
+        let load = Load::ConstantVus { vus: 10, duration: 3_600 * SECOND };
+        let spike = 100 * SECOND..102 * SECOND;
+        let cause = LoadCause::WorkerLost;
+        let loss = Shortfall { from: spike.start, to: spike.end, cause, amount: 50_000_000 };
+        let directed = DirectedLoad {
+            share: 1.0,
+            end: spike.end,
+            periods: vec![VuPeriod { time: spike, vus: 50.0 }],
+        };
+        let sent =
+            SentLoad { shortfalls: vec![loss], directed: Some(directed), ..SentLoad::default() };
+
+        let profiles = [vec![Profile::new(&load, &sent)]];
+        let missing = missing_at_peak(&profiles, TimeRange::WHOLE_TEST, &|_| true);
+
+        assert_eq!(missing, Some(Missing { share: 0.5, cause }));
+    }
 }

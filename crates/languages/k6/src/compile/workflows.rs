@@ -187,6 +187,7 @@ impl Builder<'_> {
             finally: Vec::new(),
             // Its load cannot be scaled above 100% of the plan.
             ceiling: None,
+            is_directed: false,
         })
     }
 }

@@ -287,6 +287,7 @@ impl<'n> Compiler<'n> {
             // This is the most that the running load may be scaled to, in percent of its planned
             // size.
             ceiling: self.read(fields.get("ceiling"), Consts::ceiling),
+            is_directed: false,
             on_error: self.on_error(fields).unwrap_or_default(),
             vu_setup,
             vu_teardown,

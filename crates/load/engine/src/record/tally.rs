@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use hyperscale_metrics::{LoadCause, LoadCounts};
+use hyperscale_metrics::{LoadCause, LoadCounts, vu_micros};
 use hyperscale_plan::{Load, LoadKind, ScaleLevel, Slice};
 
 /// The load counts since the last window, and the state that is needed to continue them.
@@ -42,6 +42,13 @@ pub(crate) struct Share<'a> {
     pub(crate) load: &'a Load,
     pub(crate) slice: &'a Slice,
     pub(crate) amount: Option<ScaleLevel>,
+}
+
+impl Share<'_> {
+    /// The core's VUs, if a director has set their number.
+    fn directed_vus(self) -> Option<u64> {
+        Some(self.slice.count(self.amount?.directed_vus()?.into()))
+    }
 }
 
 /// The load time between two counts.
@@ -92,9 +99,21 @@ impl Tally {
     /// Counts looping VUs as missing up to the load time `to`.
     pub(crate) fn skip_until(&mut self, share: Share<'_>, to: Duration, cause: LoadCause) {
         if let Some(from) = self.position.filter(|from| *from < to) {
-            self.skip(cause, share.load.due_between(share.slice, from, to));
+            let due = share.load.due_between(share.slice, from, to);
+            let time = to.min(share.load.duration()).saturating_sub(from);
+            let wanted = share.directed_vus().map_or(due, |vus| vu_micros(vus, time));
+
+            self.replace_planned(Demand { due, wanted });
+            self.counts.count_missing(cause, wanted);
             self.position = Some(to);
         }
+    }
+
+    /// Counts the wanted load as planned, in place of the load that was due. The latter still gives
+    /// the attempt's position in its shard.
+    fn replace_planned(&mut self, Demand { due, wanted }: Demand) {
+        self.counts.due += due;
+        self.counts.surplus += wanted.cast_signed() - due.cast_signed();
     }
 
     /// Counts the interval up to the load time `to`, in which only the lease may have changed.
@@ -139,10 +158,14 @@ impl Tally {
     /// Divides the VU time of an interval among the causes of missing load. The remainder was sent.
     fn count_looping_vus(&mut self, share: Share<'_>, interval: Interval) {
         let Demand { due, wanted } = self.demand(share, interval);
-        self.counts.due += due;
-        // The surplus is the load that the user has added by scaling beyond the plan.
-        self.counts.surplus += wanted.saturating_sub(due).cast_signed();
-        self.counts.count_missing(LoadCause::ScaledDown, due.saturating_sub(wanted));
+        if share.directed_vus().is_some() {
+            self.replace_planned(Demand { due, wanted });
+        } else {
+            self.counts.due += due;
+            // The surplus is the load that the user has added by scaling beyond the plan.
+            self.counts.surplus += wanted.saturating_sub(due).cast_signed();
+            self.counts.count_missing(LoadCause::ScaledDown, due.saturating_sub(wanted));
+        }
 
         // Some VUs ran no iterations at all. After a stop, `wanted` covers only the VUs that still
         // finish one, so ended and starved VUs are not subtracted. If the core had no lease, no
@@ -178,6 +201,11 @@ impl Tally {
         let Share { load, slice, amount } = share;
         let Interval { from, to, .. } = interval;
         let due = load.due_between(slice, from, to);
+        if let Some(directed) = share.directed_vus() {
+            let running = self.finishing.map_or(directed, |finishing| finishing.min(directed));
+            return Demand { due, wanted: interval.vu_time(running) };
+        }
+
         let midpoint = from + (to - from) / 2;
         let wanted = match load.scaled_vus_at(midpoint, amount) {
             Some(vus) if amount.is_some() => interval.vu_time(slice.count(u64::from(vus))),
@@ -224,6 +252,17 @@ mod tests {
         change(&mut tally);
         tally.advance(Share { load: &load, slice: &slice, amount }, 9 * SECOND, lapsed * SECOND);
         tally.take()
+    }
+
+    #[test]
+    fn directed_vus_replace_the_planned_ones_and_leave_nothing_missing() {
+        for (vus, surplus) in [(0, -40_000_000), (6, -16_000_000), (25, 60_000_000)] {
+            let counts = counted(Some(ScaleLevel::Directed(vus)), |_| {}, 0);
+
+            assert_eq!((counts.due, counts.surplus), (40_000_000, surplus));
+            assert_eq!(counts.vu_time, u64::from(vus) * 4_000_000);
+            assert!(counts.missing.is_empty());
+        }
     }
 
     #[test]

@@ -254,8 +254,11 @@ impl OwnedJob {
         let pauses = self.pauses_of(evidence.job, lost.first_shard.part);
         let end = pauses.job_time(lost.started, lost.load.duration()).unwrap_or(evidence.now);
 
-        // The duration of a fixed number of iterations is only a limit.
-        let is_open = evidence.accounts.is_none() || lost.load.kind() == LoadKind::Iterations;
+        // The duration of a fixed number of iterations is only a limit, and a director can end
+        // a load early.
+        let is_open = evidence.accounts.is_none()
+            || lost.load.kind() == LoadKind::Iterations
+            || self.is_open_ended(evidence.job);
         if is_open { end.min(evidence.now) } else { end }
     }
 

@@ -83,6 +83,11 @@ impl OwnedJob {
         lost: &LostWorkflow<'_>,
         range: Range<Duration>,
     ) -> u64 {
+        if !job.direction.is_unused() {
+            let shard = lost.first_shard;
+            return self.directed_amount(job, shard.part, shard.workflow, range).unwrap_or(0);
+        }
+
         let Some(target) = job.target(lost.first_shard.part) else { return 0 };
         let periods = self.level_periods(job, lost, range).into_iter();
         periods

@@ -1,0 +1,120 @@
+//! The planned and missing load of a job whose director has sent commands.
+//!
+//! Attempts report the directed load themselves. For the times without an attempt, the account
+//! first has the amounts of the original plan, which this module replaces by those of the commands.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use hyperscale_metrics::{Account, LoadCause};
+use hyperscale_model::{PartIndex, WorkflowIndex};
+use hyperscale_plan::{LoadKind, VuRecord};
+use hyperscale_results::DirectedLoad;
+
+use crate::owner::OwnedJob;
+use crate::owner::account::LoadAccount;
+use crate::state::Job;
+
+impl OwnedJob {
+    /// Corrects the account of one workflow in a part that has ended.
+    pub(in crate::owner) fn plan_by_commands(
+        &self,
+        job: &Job,
+        part: PartIndex,
+        workflow: WorkflowIndex,
+        load: &mut LoadAccount,
+    ) {
+        // Only the leader knows which of the directed VUs belonged to a shard.
+        if job.direction.has_taken_over()
+            && let Some(end) = job.part_end(part)
+        {
+            let reported = end.gaps.iter().filter(|gap| gap.shard.workflow == workflow);
+            for ((gap, amount), reported) in load.gaps.iter_mut().zip(reported) {
+                load.account.remove_from_plan(gap.cause, *amount);
+                *amount = reported.amount();
+                load.account.add(&Account::unsent(*amount, gap.cause));
+                *gap = gap.clone().with_amount(LoadKind::Looping, *amount);
+            }
+        }
+
+        // A load that has run for its whole duration leaves no rest, unless that is a real loss.
+        let has_completed = load.rest == LoadCause::Unexplained;
+        if has_completed && !job.direction.is_finished() {
+            return;
+        }
+        let planned_rest = load.missing_outside_gaps(load.rest);
+        load.account.remove_from_plan(load.rest, planned_rest);
+
+        if has_completed {
+            if self.statistics.reported(part, workflow).next().is_some() {
+                return;
+            }
+            load.rest = LoadCause::NotPlaced; // The job was ended before this part had cores.
+        }
+        let directed = self.directed_amount(job, part, workflow, Duration::ZERO..Duration::MAX);
+        let unreported = directed.unwrap_or(0).saturating_sub(load.account.planned);
+        load.account.add(&Account::unsent(unreported, load.rest));
+    }
+
+    /// A part's load over time; `None` without commands, or if the workflow has started nowhere.
+    pub(in crate::owner) fn directed_load(
+        &self,
+        job: &Job,
+        part: PartIndex,
+        workflow: WorkflowIndex,
+    ) -> Option<DirectedLoad> {
+        if job.direction.is_unused() {
+            return None;
+        }
+        let index = usize::from(workflow.0);
+        let slice = &job.target(part)?.slice;
+        let started = self.workflow_start(index)?;
+        let pauses = self.pauses_of(job, part);
+
+        let mut end = self.plan.workflow(workflow)?.load.duration();
+        if self.is_open_ended(job) {
+            end = end.min(pauses.load_time(started, self.directed_until(job, index)));
+        }
+        let periods =
+            record_of(job, workflow).periods(slice, end, |at| pauses.load_time(started, at));
+        Some(DirectedLoad { share: slice.share(), periods, end })
+    }
+
+    /// A part's VU-microseconds in a range of load time.
+    pub(super) fn directed_amount(
+        &self,
+        job: &Job,
+        part: PartIndex,
+        workflow: WorkflowIndex,
+        range: Range<Duration>,
+    ) -> Option<u64> {
+        let load = &self.plan.workflow(workflow)?.load;
+        let slice = &job.target(part)?.slice;
+        let started = self.workflow_start(usize::from(workflow.0))?;
+        let pauses = self.pauses_of(job, part);
+
+        let end = range.end.min(self.directed_load(job, part, workflow)?.end);
+        let load_time = |at| pauses.load_time(started, at);
+        Some(record_of(job, workflow).due_between(load, slice, range.start..end, load_time))
+    }
+
+    /// Whether no load is planned after the job's stop.
+    pub(super) fn is_open_ended(&self, job: &Job) -> bool {
+        job.direction.is_finished() || self.plan.is_ended_by_director()
+    }
+
+    /// The last job time at which the load of an open-ended job is known to have been wanted.
+    fn directed_until(&self, job: &Job, workflow: usize) -> Duration {
+        let last_command = job.direction.job_time;
+        if job.direction.is_finished() {
+            return last_command;
+        }
+        let ends = self.workflow_reports(workflow).filter_map(|report| report.ended);
+        ends.fold(last_command.max(self.statistics.series().newest()), Duration::max)
+    }
+}
+
+/// The record of a workflow, which is empty if no command has set any VUs.
+fn record_of(job: &Job, workflow: WorkflowIndex) -> VuRecord {
+    job.direction.records.get(usize::from(workflow.0)).cloned().unwrap_or_default()
+}

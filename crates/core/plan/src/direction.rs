@@ -1,0 +1,122 @@
+//! Plans whose number of VUs a client, the *director*, sets while the job runs.
+//!
+//! Scaling deviates from a plan, whereas a director's commands replace it. From the first command
+//! on, only the duration of each load and its time for retiring VUs still apply.
+
+use std::time::Duration;
+
+use crate::limits::VUS_MAX;
+use crate::{Capabilities, InvalidPlan, LoadKind, Plan, Policies, Slice, Split, Workflow};
+
+/// A job that needs its director fails after this time without a command.
+pub const DIRECTOR_SILENCE_MAX: Duration = Duration::from_secs(60);
+
+/// How much a job depends on its director.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Director {
+    /// The job runs without a client, but one may take it over.
+    Optional,
+    /// The job fails after [`DIRECTOR_SILENCE_MAX`] without a command.
+    Required,
+}
+
+impl Plan {
+    /// Lets a client direct all workflows. Call this after stating the other policies.
+    ///
+    /// # Errors
+    ///
+    /// If the plan cannot be directed. It is unchanged then.
+    pub fn set_director(&mut self, director: Director) -> Result<(), InvalidPlan> {
+        self.check_directable()?;
+
+        for workflow in &mut self.workflows {
+            workflow.is_directed = true;
+        }
+        let needs_director = director == Director::Required;
+        self.stated_policies = Some(Policies { needs_director, ..self.policies() });
+        self.needs.insert(Capabilities::DIRECTED);
+        Ok(())
+    }
+
+    /// Whether a client may direct the job.
+    #[must_use]
+    pub fn is_directed(&self) -> bool {
+        self.workflows.iter().any(|workflow| workflow.is_directed)
+    }
+
+    /// Whether the director decides when the job ends, so that its duration is only a limit.
+    #[must_use]
+    pub fn is_ended_by_director(&self) -> bool {
+        self.is_directed() && self.policies().runs_until_stopped
+    }
+
+    pub(crate) fn check_direction(&self) -> Result<(), InvalidPlan> {
+        let has_capability = self.needs.contains(Capabilities::DIRECTED);
+        if !has_capability && !self.is_directed() && !self.policies().needs_director {
+            return Ok(());
+        }
+
+        // An older gate keeps the capability, but drops the fields that it does not know.
+        if !has_capability || !self.workflows.iter().all(|workflow| workflow.is_directed) {
+            return Err(InvalidPlan::Undirectable(
+                "it is only partly marked for that; check that all gates are upgraded",
+            ));
+        }
+        self.check_directable()
+    }
+
+    fn check_directable(&self) -> Result<(), InvalidPlan> {
+        let loops_from_start = |workflow: &Workflow| {
+            workflow.load.kind() == LoadKind::Looping
+                && workflow.after.workflows.is_empty()
+                && workflow.start_after.is_zero()
+        };
+
+        let problem = if !self.workflows.iter().all(loops_from_start) {
+            "all workflows must start with the job, and run VUs for a duration"
+        } else if !self.data.is_empty() {
+            "data rows cannot be divided among an unknown number of VUs"
+        } else if self.run.split == Split::Each {
+            "`split: each` would multiply the number of VUs"
+        } else {
+            return Ok(());
+        };
+        Err(InvalidPlan::Undirectable(problem))
+    }
+}
+
+impl Workflow {
+    /// The most cores that a slice can use. A directed load may get VUs for any core later.
+    #[must_use]
+    pub fn cores_max(&self, slice: &Slice) -> u64 {
+        if self.is_directed { slice.count(VUS_MAX.into()) } else { self.load.cores_max(slice) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Load;
+
+    #[test]
+    fn a_plan_that_an_older_gate_has_stripped_is_refused() {
+        let mut plan = Plan::lost("test", 2);
+        plan.set_director(Director::Required).unwrap();
+
+        let stripped = Plan { needs: plan.needs.clone(), ..Plan::lost("test", 2) };
+
+        assert_eq!(plan.check_direction(), Ok(()));
+        assert!(stripped.check_direction().unwrap_err().to_string().contains("upgraded"));
+    }
+
+    #[test]
+    fn a_number_of_iterations_cannot_be_directed() {
+        let mut plan = Plan::lost("test", 2);
+        plan.workflows[1].load = Load::Once { max_duration: Duration::from_secs(1) };
+
+        let outcome = plan.set_director(Director::Optional);
+
+        assert!(matches!(outcome, Err(InvalidPlan::Undirectable(_))));
+        assert!(!plan.is_directed());
+    }
+}
