@@ -3,6 +3,8 @@
 These must be equal: each user's requests byte for byte, the server that receives each and its source address, what the
 file sees of responses and events, Locust's statistics and failures, and the exit code. Hyperscale's
 own result must agree with the events.
+
+`--control` and `--commands` select other kinds of cases, which the modules with those names describe.
 """
 
 from __future__ import annotations
@@ -24,15 +26,15 @@ from typing import Any
 from ..campaign import Campaign, CaseResult
 from ..intended import IntendedDifferences
 from ..options import REPOSITORY, add_at_once, add_cases, add_hyperscale, add_program
-from ..processes import output_of, start_in
+from ..processes import CannotCompare, output_of, start_in
 from ..recording import RecordingServer, Request, closed_port
+from . import commands, control
 from .generator import Case, Generator
 from .target import respond
+from .tools import FIXTURES, LOCUST, Tool, master_flags
 
 # What differs between any two runs: IDs of users, boundaries of forms, and addresses of objects.
 RANDOM = re.compile(r"(?<=user-)\w{32}|(?<=--)[0-9a-f]{32}|(?<=boundary=)\w{32}|(?<= at 0x)[0-9a-f.]+")
-# Locust, with a faster start and exit.
-LOCUST = "import gc; gc.disable(); import locust.main; gc.freeze(); gc.enable(); locust.main.main()"
 LIMIT_SECONDS = 60
 MOST_LINES_SHOWN = 9
 
@@ -60,7 +62,7 @@ def describe_request(request: Request) -> str:
 def observe(command: list[str], case: Case, folder: Path, server: RecordingServer) -> Run:
     folder.mkdir()
     for module in ("probe.py", "customize.py"):
-        shutil.copy(Path(__file__).with_name("tests") / module, folder)
+        shutil.copy(FIXTURES / module, folder)
     for name, text in {**case.files, "notes.jsonl": ""}.items():
         (folder / name).write_text(text, encoding="utf-8")
 
@@ -132,10 +134,7 @@ def examine(options: argparse.Namespace, table: IntendedDifferences, seed: int, 
         case.variables.update(CLOSED=f"http://127.0.0.1:{closed}", HYPERSCALE_PYTHON=options.python)
         arguments = [*case.arguments, "--host", server.url, "--csv", "out"]
 
-        locust = [options.python, "-c", LOCUST]
-        # The closed port is taken on 127.0.0.1 only, and no other case has it.
-        for flag in ("--master-bind", "--master"):
-            locust += [f"{flag}-host=127.0.0.2", f"{flag}-port={closed}"]
+        locust = [options.python, "-c", LOCUST, *master_flags(closed)]
         locust += shlex.split(table.rewritten("arguments", shlex.join(arguments)))
         reference = observe(locust, case, folder / "locust", server)
 
@@ -154,14 +153,30 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_program(parser, "--python", REPOSITORY / "target/tools/locust/bin/python")
     add_cases(parser, "0..100")
     add_at_once(parser, 3)
-    parser.add_argument("--connections", action="store_true", help="Let the files customize their connections")
     parser.add_argument("--width", type=int, default=400, metavar="N", help="Characters to show of a differing line")
+    parser.add_argument("--self-check", action="store_true", help="Run Locust in place of Hyperscale")
+
+    kinds = parser.add_mutually_exclusive_group()
+    kinds.add_argument("--connections", action="store_true", help="Let the files customize their connections")
+    kinds.add_argument("--control", action="store_true", help="Generate shapes, several processes, and listeners")
+    kinds.add_argument(
+        "--commands", nargs="*", choices=commands.CASES, help="Check the web UI, --master, and --worker. Default: all"
+    )
 
 
 def run(options: argparse.Namespace) -> bool:
     table = IntendedDifferences("locust")
     campaign = Campaign()
-    campaign.run(options.cases, partial(examine, options, table), options.at_once)
+    tool = Tool(options.python, None if options.self_check else options.hyperscale)
+
+    if options.commands is not None:
+        campaign.run(options.commands or list(commands.CASES), partial(commands.examine, tool), options.at_once)
+    elif options.control:
+        campaign.run(options.cases, partial(control.examine, tool, options.width), options.at_once)
+    elif options.self_check:
+        raise CannotCompare("--self-check needs --control or --commands")
+    else:
+        campaign.run(options.cases, partial(examine, options, table), options.at_once)
 
     campaign.require(campaign.counts["requests"] > 0, "no case has sent a request")
     table.report()
