@@ -6,15 +6,19 @@ mod bad_targets;
 mod clusters;
 mod connections;
 mod headlines;
+mod own_verdicts;
+mod processes;
+mod prompts;
 mod verdicts;
 
 use hyperscale_test_requires::needs;
 use hyperscale_testkit::{Ended, Process, Recorder, WITHIN, World, adds_up, read_json, until};
 use serde_json::Value;
 
-/// Each process leaves a file with its ID.
+/// Each process leaves a file with its ID, also if it is forked after the import.
 const FIRST_LINE: &str = "import os, time, gevent; from locust import *; from locust.runners import *; \
-                          open(f'$PIDS/{os.getpid()}', 'w').close()";
+                          note_pid = lambda: open(f'$PIDS/{os.getpid()}', 'w').close(); \
+                          note_pid(); os.register_at_fork(after_in_child=note_pid)";
 
 /// Writes `locustfile.py`. `code` begins with a line break, so its own lines count from 2.
 fn write(world: &World, code: &str) {
