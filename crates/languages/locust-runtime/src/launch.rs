@@ -8,7 +8,9 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
 use hyperscale_engine::Run;
-use hyperscale_locust::{Launch, PRIVATE_SETTINGS, Place, Process, Spawn, take_offered};
+use hyperscale_locust::{
+    Launch, PRIVATE_SETTINGS, Place, Process, Spawn, offered_fork_server, take_offered,
+};
 use hyperscale_model::{BlobHash, JobId};
 use hyperscale_plan::LocustStep;
 use serde_json::Value;
@@ -97,12 +99,18 @@ fn spawn_python(
         if launch.shares_output { None } else { Some(io::pipe().map_err(LaunchError::Connect)?) };
     let (output_reader, output) = pipe.unzip();
 
-    // On the client's machine, the settings name the Python that has read the locustfile. On a
-    // cluster, `spawn` searches for one, and the test's files come in an archive.
-    let interpreter = private["interpreter"].as_str();
-    let archive = task.archive.map(|hash| uploaded_file(run, hash)).transpose()?;
-    let (process, [socket]) =
-        Process::spawn(Spawn { interpreter, settings, archive, output, ..Spawn::default() })?;
+    let (process, socket) = if launch.is_forked {
+        let server = offered_fork_server().ok_or(LaunchError::NoClientProcess)?;
+        Process::fork(&server, settings, output)?
+    } else {
+        // On the client's machine, the settings name the Python that has read the locustfile. On a
+        // cluster, `spawn` searches for one, and the test's files come in an archive.
+        let interpreter = private["interpreter"].as_str();
+        let archive = task.archive.map(|hash| uploaded_file(run, hash)).transpose()?;
+        let (process, [socket]) =
+            Process::spawn(Spawn { interpreter, settings, archive, output, ..Spawn::default() })?;
+        (process, socket)
+    };
 
     if let Some(reader) = output_reader {
         copy_to_log(Rc::clone(run), reader).map_err(LaunchError::Connect)?;

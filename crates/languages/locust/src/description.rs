@@ -60,6 +60,10 @@ pub struct Description {
     /// How long a user that is stopped has to finish its task.
     pub(crate) stop_seconds: f64,
     pub(crate) warmup_seconds: f64,
+    /// Whether the file has code that can fail the test, such as a listener that sets the exit code.
+    pub(crate) has_own_verdict: bool,
+    /// Whether the file may read from the terminal while its job runs.
+    pub(crate) may_prompt: bool,
     /// How cores get their processes.
     pub launch: Launch,
     /// The value of the secret [`crate::PRIVATE_SETTINGS`].

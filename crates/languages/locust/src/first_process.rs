@@ -16,7 +16,8 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use crate::description::{Description, RunSettings};
-use crate::launch::{Place, offer};
+use crate::fork_server::ForkServer;
+use crate::launch::{Place, offer, offer_fork_server};
 use crate::process::{ARCHIVE_FILE, Process, Spawn, SpawnError};
 
 /// How often, and at what interval, the client checks that the last output has been logged.
@@ -91,6 +92,10 @@ pub struct Locustfile {
     logger: Option<JoinHandle<()>>,
     /// Where the users run, once the test is described.
     place: Option<Place>,
+    /// Python starts the server only if the test has forked workers.
+    fork_server: Arc<ForkServer>,
+    has_own_verdict: bool,
+    may_prompt: bool,
 }
 
 impl From<io::Error> for LoadError {
@@ -110,20 +115,25 @@ impl Locustfile {
         let (output, logger) = log.map(start_logger).transpose()?.unzip();
         let settings = json!({
             "is_first": true,
+            "client": std::process::id(),
             "is_like_locust": log.is_none(),
             "arguments": arguments,
             "own_flags": own_flags,
             "variables": variables,
         });
 
-        let spawn = Spawn { settings, variables, output, ..Spawn::default() };
-        let (process, [link, control]) = Process::spawn(spawn).map_err(LoadError::Spawn)?;
+        let spawn = Spawn { settings, variables, output, has_input: true, ..Spawn::default() };
+        let (process, [link, control, fork_requests]) =
+            Process::spawn(spawn).map_err(LoadError::Spawn)?;
         let mut file = Self {
             process: Arc::new(process),
             link: Some(link),
             control: BufReader::new(control),
             logger,
             place: None,
+            fork_server: Arc::new(ForkServer::new(fork_requests)),
+            has_own_verdict: false,
+            may_prompt: false,
         };
         let options = file.read()?;
         Ok((file, options))
@@ -141,6 +151,8 @@ impl Locustfile {
             test.archive = Some(std::fs::read(self.process.file(ARCHIVE_FILE))?);
         }
         self.place = Some(test.launch.place);
+        self.has_own_verdict = test.has_own_verdict;
+        self.may_prompt = test.may_prompt;
         Ok(test)
     }
 
@@ -161,6 +173,18 @@ impl Locustfile {
         self.place == Some(Place::FirstProcess)
     }
 
+    /// Whether the file has code that can fail the test, such as a listener that sets the exit code.
+    #[must_use]
+    pub const fn has_own_verdict(&self) -> bool {
+        self.has_own_verdict
+    }
+
+    /// Whether the file may read from the terminal while its job runs.
+    #[must_use]
+    pub const fn may_prompt(&self) -> bool {
+        self.may_prompt
+    }
+
     /// Call this before the job is submitted. Returns the socket for the rest of the dialog.
     ///
     /// # Errors
@@ -170,6 +194,7 @@ impl Locustfile {
         if self.runs_users() {
             offer(self.link.take().map(|link| (Arc::clone(&self.process), link)));
         }
+        offer_fork_server(&self.fork_server);
         self.control.get_ref().try_clone()
     }
 

@@ -1,13 +1,14 @@
 //! What a core needs to get the Python process of a job.
 
 use std::os::unix::net::UnixStream;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use hyperscale_plan::Action;
 use hyperscale_yaml::Compiled;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::fork_server::ForkServer;
 use crate::process::Process;
 
 /// The secret with the options and variables of a locustfile, as JSON. Any of them may be
@@ -16,6 +17,8 @@ pub const PRIVATE_SETTINGS: &str = "locust.settings";
 
 /// A local worker runs one job at a time, so there is one offer at most.
 static OFFERED: Mutex<Option<(Arc<Process>, UnixStream)>> = Mutex::new(None);
+/// The fork server of the locustfile that has begun last. The offer ends with that locustfile.
+static FORK_SERVER: Mutex<Weak<ForkServer>> = Mutex::new(Weak::new());
 
 /// Where the users of a locustfile run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +39,9 @@ pub struct Launch {
     pub place: Place,
     /// Whether processes write to the worker's standard output, and not to the test's log.
     pub shares_output: bool,
+    /// Whether processes come from the client's [`ForkServer`], instead of importing the file.
+    #[serde(default)]
+    pub is_forked: bool,
     /// The settings for Python.
     pub settings: Value,
 }
@@ -51,6 +57,15 @@ pub fn sole_locust_requirement(test: &Compiled) -> Option<String> {
 
     // With a requirements file, the settings have a `lock` instead.
     launch.settings["locust"].as_str()?.strip_prefix("locust==").map(str::to_owned)
+}
+
+pub(crate) fn offer_fork_server(server: &Arc<ForkServer>) {
+    *FORK_SERVER.lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(server);
+}
+
+/// The server for [`Launch::is_forked`], if the client runs in this process.
+pub fn offered_fork_server() -> Option<Arc<ForkServer>> {
+    FORK_SERVER.lock().unwrap_or_else(PoisonError::into_inner).upgrade()
 }
 
 /// Leaves the first process for the local worker to take. `None` withdraws the offer.

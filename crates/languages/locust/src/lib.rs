@@ -12,18 +12,24 @@
 
 mod description;
 mod first_process;
+mod fork_server;
 mod interpreter;
 mod launch;
 mod load;
 mod plan;
 mod process;
+mod statistics_gap;
 
 pub use crate::description::{Description, EXIT_CODE_OF_FAILURES, Pace, RunSettings};
 pub use crate::first_process::{Invocation, LoadError, Locustfile, Options};
+pub use crate::fork_server::ForkServer;
 pub use crate::interpreter::{InterpreterError, check_interpreter, has_interpreter};
-pub use crate::launch::{Launch, PRIVATE_SETTINGS, Place, sole_locust_requirement, take_offered};
+pub use crate::launch::{
+    Launch, PRIVATE_SETTINGS, Place, offered_fork_server, sole_locust_requirement, take_offered,
+};
 pub use crate::plan::{NAME_TAG, PlanError, PlanOptions, compile};
 pub use crate::process::{Process, Spawn, SpawnError};
+pub use crate::statistics_gap::StatisticsGap;
 
 /// The file that `hyperscale new locustfile.py` writes.
 pub const TEMPLATE: &str = include_str!("../../../../examples/locust/locustfile.py");

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, PipeWriter, Write as _};
-use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::os::fd::{AsFd as _, AsRawFd as _, OwnedFd};
 use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt as _;
@@ -15,6 +15,7 @@ use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use crate::fork_server::{ForkServer, ForkedChild};
 use crate::interpreter::find_interpreter;
 
 macro_rules! modules {
@@ -26,9 +27,9 @@ macro_rules! modules {
 const PACKAGE: &str = "hyperscale_host";
 const MODULES: &[(&str, &str)] = modules!(
     "__init__" "boot" "client" "config_files" "coordinator" "description" "direct" "errors" "failures" "fast_path"
-    "first" "frames" "guard" "install" "link" "options" "package" "patches" "post" "python_clients"
-    "recording" "responses" "runners" "schedule" "shared_state" "statistics" "stream" "uploads"
-    "users" "worker" "worker_indexes"
+    "first" "fork_hazards" "fork_server" "frames" "guard" "install" "link" "options" "own_verdict"
+    "package" "patches" "post" "python_clients" "recording" "responses" "runners" "schedule"
+    "shared_state" "statistics" "stream" "terminal" "uploads" "users" "worker" "worker_indexes"
 );
 /// Python writes its stack here when it crashes, or is asked to.
 const STACK_FILE: &str = "stack.txt";
@@ -51,6 +52,8 @@ pub struct Spawn<'a> {
     pub variables: BTreeMap<String, String>,
     /// Receives standard output and error; they are those of this process if absent.
     pub output: Option<PipeWriter>,
+    /// Whether it shares the standard input of this process.
+    pub has_input: bool,
 }
 
 /// Why Python cannot be started.
@@ -70,16 +73,25 @@ pub enum SpawnError {
         /// The error of the operating system.
         cause: io::Error,
     },
+    /// The fork server has ended, or does not respond.
+    #[error("cannot fork the Python process that has imported the locustfile: {0}")]
+    Fork(io::Error),
 }
 
 /// A running Python. Dropping it kills its process group, and the group also kills itself when
 /// Hyperscale ends.
 #[derive(Debug)]
 pub struct Process {
-    child: Mutex<Child>,
+    child: Mutex<Handle>,
     /// The socket to the watchdog in `guard.py`, which kills the group when this socket closes.
     guard: UnixStream,
     directory: TempDir,
+}
+
+#[derive(Debug)]
+enum Handle {
+    Spawned(Child),
+    Forked(ForkedChild),
 }
 
 impl Process {
@@ -99,13 +111,14 @@ impl Process {
     /// Writes our Python code and its settings into a new directory, and runs that directory.
     fn start<const N: usize>(
         interpreter: &Path,
-        Spawn { mut settings, archive, variables, output, .. }: Spawn<'_>,
+        Spawn { mut settings, archive, variables, output, has_input, .. }: Spawn<'_>,
     ) -> io::Result<(Self, [UnixStream; N])> {
         let directory = write_package()?;
         if let Some(archive) = archive {
             std::fs::write(directory.path().join(ARCHIVE_FILE), archive)?;
         }
         let mut command = python_command(interpreter, directory.path(), output)?;
+        command.stdin(if has_input { Stdio::inherit() } else { Stdio::null() });
 
         // `inherited` is declared after the lock, so its descriptors close before the lock is
         // released.
@@ -122,11 +135,42 @@ impl Process {
         // Python finds its ends by their descriptor numbers. The first belongs to the watchdog.
         settings["sockets"] = inherited.iter().map(|socket| json!(socket.as_raw_fd())).collect();
         std::fs::write(directory.path().join("settings.json"), settings.to_string())?;
-        let child = Mutex::new(command.envs(variables).spawn()?);
+        let child = Mutex::new(Handle::Spawned(command.envs(variables).spawn()?));
         Ok((Self { child, guard, directory }, sockets))
     }
 
-    fn child(&self) -> MutexGuard<'_, Child> {
+    /// Gets a process from a fork server, with the socket for its frames. Without `output`, it
+    /// writes where the first process does.
+    ///
+    /// # Errors
+    ///
+    /// If the server has ended, or the directory or the sockets cannot be created.
+    pub fn fork(
+        server: &ForkServer,
+        mut settings: Value,
+        output: Option<PipeWriter>,
+    ) -> Result<(Self, UnixStream), SpawnError> {
+        let directory = private_directory().map_err(SpawnError::Fork)?;
+        settings["directory"] = json!(directory.path().to_string_lossy());
+
+        let (guard, childs_guard) = UnixStream::pair().map_err(SpawnError::Fork)?;
+        guard.set_nonblocking(true).map_err(SpawnError::Fork)?;
+        let (link, childs_link) = UnixStream::pair().map_err(SpawnError::Fork)?;
+        let mut descriptors = vec![childs_guard.as_fd(), childs_link.as_fd()];
+        descriptors.extend(output.as_ref().map(PipeWriter::as_fd));
+
+        let child = server.fork(&settings, &descriptors).map_err(SpawnError::Fork)?;
+        Ok((Self { child: Mutex::new(Handle::Forked(child)), guard, directory }, link))
+    }
+
+    fn pid(&self) -> Pid {
+        match &*self.child() {
+            Handle::Spawned(child) => Pid::from_child(child),
+            Handle::Forked(child) => child.pid,
+        }
+    }
+
+    fn child(&self) -> MutexGuard<'_, Handle> {
         self.child.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -144,21 +188,27 @@ impl Process {
 
     /// Its process ID.
     pub fn id(&self) -> u32 {
-        self.child().id()
+        self.pid().as_raw_nonzero().get().unsigned_abs()
     }
 
     /// The exit status, once the process has ended.
     pub fn status(&self) -> Option<ExitStatus> {
-        self.child().try_wait().ok().flatten()
+        match &mut *self.child() {
+            Handle::Spawned(child) => child.try_wait().ok().flatten(),
+            Handle::Forked(child) => child.status(),
+        }
     }
 
     pub(crate) fn wait(&self) -> io::Result<ExitStatus> {
-        self.child().wait()
+        match &mut *self.child() {
+            Handle::Spawned(child) => child.wait(),
+            Handle::Forked(child) => child.wait(),
+        }
     }
 
     /// Makes the process write its stack, for [`Self::take_stack_location`], even if it is blocked.
     pub fn ask_for_stack(&self) {
-        let _ended = kill_process(Pid::from_child(&self.child()), Signal::USR2);
+        let _ended = kill_process(self.pid(), Signal::USR2);
     }
 
     /// Reads and clears the stack that the process has written. Returns the innermost line of the
@@ -181,7 +231,7 @@ impl Process {
 
     /// Kills the process and all that it has started.
     pub fn kill(&self) {
-        let _ended = kill_process_group(Pid::from_child(&self.child()), Signal::KILL);
+        let _ended = kill_process_group(self.pid(), Signal::KILL);
     }
 
     /// Kills it, and removes its files. The last owner may be a thread that the program does not
@@ -209,7 +259,11 @@ fn python_command(
     output: Option<PipeWriter>,
 ) -> io::Result<Command> {
     let mut command = Command::new(interpreter);
-    command.arg(directory).process_group(0).stdin(Stdio::null());
+    command.arg(directory).process_group(0);
+    if cfg!(target_os = "macos") {
+        // Because of the guard's thread, macOS would abort a fork that uses a system framework.
+        command.env("OBJC_DISABLE_INITIALIZE_FORK_SAFETY", "YES");
+    }
     if let Some(output) = output {
         command.stdout(output.try_clone()?).stderr(output);
     }
@@ -231,11 +285,14 @@ fn socket_to_child(inherited: &mut Vec<OwnedFd>) -> io::Result<UnixStream> {
     Ok(ours)
 }
 
+fn private_directory() -> io::Result<TempDir> {
+    let private = std::fs::Permissions::from_mode(0o700);
+    tempfile::Builder::new().prefix("hyperscale-python-").permissions(private).tempdir()
+}
+
 /// Writes our Python modules and a `__main__.py` into a private temporary directory.
 fn write_package() -> io::Result<TempDir> {
-    let private = std::fs::Permissions::from_mode(0o700);
-    let directory =
-        tempfile::Builder::new().prefix("hyperscale-python-").permissions(private).tempdir()?;
+    let directory = private_directory()?;
     let package = directory.path().join(PACKAGE);
     std::fs::create_dir(&package)?;
     for (name, code) in MODULES {

@@ -29,6 +29,7 @@ def main() -> None:
         install.change_interpreter(settings)
         os.remove(path)  # It has secrets, and nobody may be left to clean up.
         os.environ.update(settings["variables"])
+        require_libev(settings["warnings"])
         check_locust(settings["warnings"])
     except (Refusal, Exception) as error:
         why = describe(error)
@@ -50,6 +51,13 @@ def main() -> None:
         from . import worker
 
         worker.main(settings)
+
+
+def require_libev(warnings: list[str]) -> None:
+    """`link.py` needs prepare and check watchers, which gevent's other event loop lacks."""
+    if "libuv" in os.environ.get("GEVENT_LOOP", ""):
+        del os.environ["GEVENT_LOOP"]
+        warnings.append("GEVENT_LOOP is ignored, because Hyperscale needs gevent's default event loop")
 
 
 def keep_ignored_signals() -> None:

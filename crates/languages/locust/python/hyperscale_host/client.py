@@ -39,7 +39,7 @@ pools = count(1)
 class Client:
     def __init__(self, link: Link) -> None:
         self.link = link
-        self.waiters: dict[int, Any] = {}
+        self.waiters = link.waiters
         self.trusts: dict[Any, int] = {}
         # Hosts whose TLS or HTTP only the library accepts, each with the value of `verify`.
         self.declined: set[tuple[str, Any]] = set()
@@ -71,7 +71,9 @@ class Client:
     def exchange(self, call: Call, adapter: Any, request: Any, timeout: Any, verify: Any, is_direct: bool) -> Any:
         """The response; None if the engine has sent nothing."""
         seat, link, parts = call.seat, self.link, direct.plain_parts(request.url) or direct.parts_of(request.url)
-        if not (seat and parts and link.is_open) or seat.is_gone or call.is_python or get_hub() is not link.hub:
+        if not link.accepts_requests or get_hub() is not link.hub:
+            return None
+        if not (seat and parts) or seat.is_gone or call.is_python:
             return None
         if reason := self.fast_path.reason_against_engine(adapter, request):
             self.report_reason(call, reason)

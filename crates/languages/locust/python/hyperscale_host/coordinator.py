@@ -12,7 +12,7 @@ from typing import Any
 import gevent
 from locust import runners
 
-from . import options, post, statistics
+from . import frames, options, post, statistics
 from .runners import Role
 from .schedule import Timeline
 from .worker_indexes import WorkerIndexes
@@ -32,6 +32,8 @@ class Server(post.Post):
         self.routes: dict[str, dict[str, Any]] = {}
         self.left: set[str] = set()
         self.homes: dict[str, str] = {}
+        # The processes that have dropped reports while the master was away.
+        self.with_gaps: set[str] = set()
         self.has_sent_own = False
         self.too_late: set[str] = set()
 
@@ -45,7 +47,7 @@ class Server(post.Post):
             self.routes[self.on_letter(b64decode(letter.pop("data")))] = letter
 
     def send_to_client(self, message: Any) -> None:
-        is_own = message.type not in ("ack", "heartbeat", post.BEGIN, post.END, post.LEAVE, post.STATISTICS)
+        is_own = message.type not in ("ack", "heartbeat") and not str(message.type).startswith("hyperscale:")
         self.has_sent_own |= is_own
         if message.node_id not in self.left:
             self.send(message)
@@ -59,6 +61,8 @@ class Server(post.Post):
             if message.type == "quit":
                 # Locust would end the test with its last worker, but another one may continue the load.
                 self.left.add(message.node_id)
+                if message.data:
+                    self.with_gaps.add(message.node_id)
             elif message.type == post.HOME:
                 # Locust would assign an index before it calls a handler.
                 self.homes[message.node_id] = message.data
@@ -67,9 +71,20 @@ class Server(post.Post):
 
 
 class Coordinator(Role):
-    def __init__(self, environment: Any, timeline: Timeline, server: Server, last_stop_from: float) -> None:
+    def __init__(
+        self,
+        environment: Any,
+        timeline: Timeline,
+        server: Server,
+        last_stop_from: float,
+        initial_options: dict[str, Any],
+    ) -> None:
         super().__init__(environment, timeline)
         self.server = server
+        self.initial_options = initial_options
+        self.have_quit: set[str] = set()
+        # The reason why the listeners have not seen the whole test.
+        self.statistics_gap: str | None = None
         # Before this time of the load, another process may continue for one that stops.
         self.last_stop_from = last_stop_from
         self.stopped: set[str] = set()
@@ -92,6 +107,8 @@ class Coordinator(Role):
         self.runner.register_message(post.STOPPED, self.on_stopped)
         self.runner.register_message(post.EXIT_CODE, self.on_exit_code)
         self.runner.register_message(post.STATISTICS, self.on_statistics_request)
+        self.runner.register_message(post.DOUBTFUL_EXIT_CODE, self.on_doubtful_exit_code)
+        self.runner.register_message(post.QUIT, self.on_quit)
         self.runner.check_stopped = lambda: None
         self.runner.greenlet.spawn(self.watch)
 
@@ -121,12 +138,21 @@ class Coordinator(Role):
     def admit(self, worker: str, lacks_messages: bool) -> None:
         if self.ending:
             self.runner.send_message(post.END, self.ending, worker)
-        self.runner.send_message(post.BEGIN, (options.at_start(self.environment), lacks_messages), worker)
+        passed = options.at_start(self.environment, self.initial_options)
+        self.runner.send_message(post.BEGIN, (passed, lacks_messages), worker)
 
     def end_test(self, kind: int, why: str) -> None:
         self.ending = kind, why
         for worker in self.shares:
             self.runner.send_message(post.END, self.ending, worker)
+
+    def on_quit(self, msg: Any, **_: Any) -> None:
+        """As in Locust, the test ends when its last worker quits."""
+        self.have_quit.add(msg.node_id)
+        if all(map(self.is_missing, self.shares.keys() - self.have_quit - self.server.left)):
+            self.end_test(frames.QUIT, msg.data)
+        else:
+            self.runner.send_message(post.QUIT, None, msg.node_id)
 
     def on_clock(self, msg: Any, **_: Any) -> None:
         now, self.ramps_left[msg.node_id], counts = msg.data
@@ -181,6 +207,9 @@ class Coordinator(Role):
     def on_exit_code(self, msg: Any, **_: Any) -> None:
         self.exit_code = msg.data
 
+    def on_doubtful_exit_code(self, msg: Any, **_: Any) -> None:
+        self.statistics_gap = f"a process that lacked the statistics of the others set the exit code {msg.data}"
+
     def fire_stop(self) -> None:
         try:
             super().stop()
@@ -194,8 +223,14 @@ class Coordinator(Role):
         until = monotonic() + MISSING_S
         while not self.server.inbox.empty() and monotonic() < until:
             gevent.sleep(0.01)
-        if self.is_running and (lost := len(self.shares.keys() - self.server.left)):
-            logger.warning("Locust's statistics lack the last requests of %d of %d processes", lost, len(self.shares))
+
+        lost = (self.shares.keys() - self.server.left) | self.server.with_gaps
+        if not self.has_begun:
+            self.statistics_gap = "the master did not see the start of the test"
+        elif self.is_running and lost:
+            self.statistics_gap = f"Locust's statistics lack requests of {len(lost)} of {len(self.shares)} processes"
+            logger.warning(self.statistics_gap)
+
         self.is_running = False
         self.stopper.start()
         self.stopper.join()

@@ -11,7 +11,7 @@ from typing import Any
 
 from locust import TaskSet, User
 
-from . import options, package, schedule, shared_state
+from . import options, own_verdict, package, schedule, shared_state
 from .errors import Refusal
 from .uploads import Uploads, shown
 
@@ -37,19 +37,23 @@ def add_defaults(parsed: Namespace, settings: dict[str, Any], has_shape: bool) -
         parsed.run_time = parsed.run_time or (ITERATIONS_MAX_S if "iterations" in pace else SECONDS)
 
 
-def limit_processes(settings: dict[str, Any]) -> None:
-    """Runs a file in one process if its exit code depends on data that several processes would each have a part of."""
+def limit_processes(settings: dict[str, Any], fork_hazard: str | None) -> None:
+    """Runs a file in one process if it would not work in several, unless the user has asked for them."""
     if not settings["may_use_one_process"] or settings["processes"] in (None, 1):
         return
 
     code = package.Code([])
-    if not code.sets_exit_code():
-        return
-    variable = shared_state.variable_behind_exit_code(code.modules.values())
     # A file that uses a master is written for several processes.
-    if variable and not code.use_of_master():
-        settings["processes"] = 1
+    if code.use_of_master():
+        return
+
+    reason = fork_hazard
+    if code.sets_exit_code() and (variable := shared_state.variable_behind_exit_code(code.modules.values())):
         reason = f"its exit code depends on `{variable}`, of which each process would have its own copy"
+    elif settings["has_terminal"] and code.may_prompt_after_import():
+        reason = "each process would repeat its prompts"
+    if reason:
+        settings["processes"] = 1
         settings["warnings"].append(f"the locustfile runs in one process, because {reason}; --cores overrides that")
 
 
@@ -71,6 +75,8 @@ def of_test(environment: Any, settings: dict[str, Any]) -> tuple[dict[str, Any],
     if pace == "once":
         take_turns(environment)
     code = package.Code(environment.parsed_locustfiles)
+    can_fail_test = own_verdict.can_fail_test(code.modules.values(), environment.events)
+    settings["has_own_verdict"] = can_fail_test or settings["has_plugin_check"]
     variables = {**code.variables(), **settings["variables"]}
     values = {**variables, **{name: value for name, value in options.of_file(parsed).items() if type(value) is str}}
     uploads = select_uploads(code, values, settings)
@@ -87,9 +93,12 @@ def of_test(environment: Any, settings: dict[str, Any]) -> tuple[dict[str, Any],
         "short_ramp": planned["short_ramp"],
         "stop_seconds": environment.stop_timeout,
         "warmup_seconds": planned["marks"][0][0] if parsed.reset_stats and planned["marks"] else 0,
+        "has_own_verdict": settings["has_own_verdict"],
+        "may_prompt": settings["has_terminal"] and code.may_prompt_after_import(),
         "launch": {
             "place": place,
             "shares_output": place == "machine" and settings["is_like_locust"],
+            "is_forked": settings["is_forked"],
             "settings": launch,
         },
         "private": json.dumps(private),
@@ -147,11 +156,15 @@ def launch_of(
     use, paths = code.use_of_master(), [str(it) for it in code.locustfiles]
     if use and not settings["has_coordinator"]:
         raise Refusal(f"the locustfile needs a master for {use}; add --watch, so that this command is one")
-    launch = {name: settings[name] for name in ("has_coordinator", "is_like_locust", "pace")}
+    launch = {name: settings[name] for name in ("has_coordinator", "has_own_verdict", "is_like_locust", "pace")}
+    # `run` starts workers without being asked to, and a rate would replace the users of a worker that has quit.
+    launch.update(workers_quit_alone=settings["is_like_locust"] and settings["pace"] == "users")
     launch.update(needs_coordinator=bool(use), marks=planned["marks"][:MARKS_MAX])
-    launch.update(reads_statistics=any(".stats" in text for text in code.modules.values()))
+    # A listener in a library, whose source is not among the modules, probably reads them too.
+    may_use_library = settings["has_plugin_check"] or not code.sets_exit_code()
+    launch.update(reads_statistics=may_use_library or any(".stats" in text for text in code.modules.values()))
     launch.update(reads_worker_index=any("worker_index" in text for text in code.modules.values()))
-    passes_exit_code = code.sets_exit_code() and settings["has_coordinator"] and not settings["is_like_locust"]
+    passes_exit_code = settings["has_own_verdict"] and settings["has_coordinator"] and not settings["is_like_locust"]
     launch.update(needs_all_statistics=passes_exit_code and launch["reads_statistics"])
     if settings["processes"] or not uploads:
         return launch, {"interpreter": sys.executable, "start_in": settings["start_in"], "locustfiles": paths}

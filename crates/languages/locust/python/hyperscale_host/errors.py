@@ -38,6 +38,11 @@ def raised_at(error: BaseException) -> str:
     return place(reversed(list(traceback.walk_tb(error.__traceback__))))
 
 
+def is_own_exit(error: BaseException) -> bool:
+    """Whether the test's code has called `sys.exit()`. Locust's main function ends with that call too."""
+    return isinstance(error, SystemExit) and bool(raised_at(error))
+
+
 def text_of(error: object, convert: Callable[[object], str]) -> str:
     try:
         return convert(error)

@@ -9,7 +9,9 @@ import atexit
 import faulthandler
 import os
 import signal
-from _thread import start_new_thread
+from _thread import allocate_lock, start_new_thread
+from collections.abc import Iterator
+from contextlib import contextmanager
 from os import _exit, killpg, read
 from select import POLLHUP, POLLIN, poll
 from shutil import rmtree
@@ -23,19 +25,50 @@ LEASE_MARGIN_S = 0.2
 # An extension that holds the interpreter's lock for this long also keeps the guard from working.
 LOCKED_MAX_S = 120
 
+# The thread holds this lock while it acts.
+action_lock = allocate_lock()
+# The descriptor of the file from which the engine reads the stack.
+stack = -1
+
 
 def start(socket: int, directory: str) -> None:
+    """A forked worker calls this again, because a fork does not copy the thread."""
+    global stack
     stack = os.open(os.path.join(directory, "stack.txt"), os.O_WRONLY | os.O_APPEND | os.O_CREAT)
     faulthandler.enable(stack, all_threads=False)
     faulthandler.register(signal.SIGUSR2, stack, all_threads=False)
-
-    def exit_with_stack(status: int) -> NoReturn:
-        faulthandler.dump_traceback(stack, all_threads=False)
-        _exit(status)
-
     os._exit = exit_with_stack
-    start_new_thread(watch, (socket, directory, stack))
+
+    start_new_thread(watch, (socket, directory))
+    atexit.unregister(end_if_orphaned)
     atexit.register(end_if_orphaned, socket, directory)
+
+
+@contextmanager
+def paused() -> Iterator[None]:
+    """Keeps the guard from acting while the process forks, or is in another group."""
+    pid = os.getpid()
+    with action_lock:
+        # A child would wait forever for the thread of its parent's timer.
+        faulthandler.cancel_dump_traceback_later()
+        try:
+            yield
+        finally:
+            if os.getpid() == pid:
+                restart_timer()
+
+
+def restart_timer() -> None:
+    faulthandler.dump_traceback_later(LOCKED_MAX_S, file=stack, exit=True)
+
+
+def exit_with_stack(status: int) -> NoReturn:
+    faulthandler.dump_traceback(stack, all_threads=False)
+    _exit(status)
+
+
+def exit_silently(status: int) -> NoReturn:
+    _exit(status)
 
 
 def end_if_orphaned(socket: int, directory: str) -> None:
@@ -47,13 +80,14 @@ def end_if_orphaned(socket: int, directory: str) -> None:
         killpg(0, signal.SIGKILL)
 
 
-def watch(socket: int, directory: str, stack: int) -> None:
+def watch(socket: int, directory: str) -> None:
     poller = poll()
     poller.register(socket, POLLIN)
     lease_ends, rearm_at = float("inf"), 0.0
     while True:
         if monotonic() >= rearm_at:
-            faulthandler.dump_traceback_later(LOCKED_MAX_S, file=stack, exit=True)
+            with action_lock:
+                restart_timer()
             rearm_at = monotonic() + LOCKED_MAX_S / 4
         if poller.poll(max(0.0, min(lease_ends, rearm_at) - monotonic()) * 1000):
             leases = read(socket, 4096 * SECONDS.size)
@@ -63,4 +97,5 @@ def watch(socket: int, directory: str, stack: int) -> None:
             lease_ends = monotonic() + SECONDS.unpack(leases[-SECONDS.size :])[0] + LEASE_MARGIN_S
         elif monotonic() >= lease_ends:
             break
-    killpg(0, signal.SIGKILL)
+    with action_lock:
+        killpg(0, signal.SIGKILL)

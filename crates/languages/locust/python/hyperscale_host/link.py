@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import os
+import threading
 from collections.abc import Callable
 from time import perf_counter
+from typing import Any
 
 import gevent
 
@@ -20,7 +22,7 @@ class Link:
     def __init__(self, socket: int) -> None:
         self.socket = socket
         self.hub = gevent.get_hub()
-        self.is_open = False
+        self.is_open = self.accepts_requests = False
         # Handlers run in the hub, so they must not wait.
         self.handlers: dict[int, Callable[[int, bytes], object]] = {}
         self.unsent: list[bytes] = []
@@ -28,24 +30,46 @@ class Link:
         self.needed = 0
         self.opened_at = self.asleep_at = perf_counter()
         self.idle = 0.0
+        self.watchers: list[tuple[Any, Callable[[], None]]] = []
+        # The greenlets that await a response, by the number of their request.
+        self.waiters: dict[int, Any] = {}
+
+    def open(self) -> None:
+        """Until this call, a forked process may replace the socket."""
         loop = self.hub.loop
         self.watchers = [
-            (loop.io(socket, 1), self.on_readable),
+            (loop.io(self.socket, 1), self.on_readable),
             (loop.prepare(ref=False, priority=loop.MINPRI), self.before_sleep),
             (loop.check(ref=False, priority=loop.MAXPRI), self.after_sleep),
         ]
 
-    def open(self) -> None:
-        self.is_open = True
+        self.is_open = self.accepts_requests = True
         self.opened_at = self.asleep_at = perf_counter()
         for watcher, callback in self.watchers:
             watcher.start(callback)
         os.register_at_fork(after_in_child=self.close)
 
     def close(self) -> None:
-        self.is_open = False
+        self.is_open = self.accepts_requests = False
         for watcher, _ in self.watchers:
             watcher.stop()
+
+    def interrupt_waiters(self) -> None:
+        """No response arrives after the load. Python would wait forever for the threads that still expect one."""
+        report_exception = threading.excepthook
+
+        def report_unless_interrupted(failure: threading.ExceptHookArgs) -> None:
+            if not isinstance(failure.exc_value, gevent.GreenletExit):
+                report_exception(failure)
+
+        def interrupt(number: int) -> None:
+            if waiter := self.waiters.get(number):
+                waiter.throw(gevent.GreenletExit())
+
+        threading.excepthook = report_unless_interrupted
+        self.accepts_requests = False
+        for number in self.waiters:
+            self.hub.loop.run_callback(interrupt, number)
 
     def send(self, kind: int, number: int = 0, payload: bytes = b"") -> None:
         if self.is_open:

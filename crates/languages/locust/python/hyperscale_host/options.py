@@ -12,6 +12,7 @@ from typing import Any
 import configargparse
 import locust.main
 from locust import argument_parser
+from locust.rpc import Message
 
 from .config_files import open_config
 from .errors import Refusal
@@ -25,6 +26,8 @@ UNSUPPORTED = {
 }
 # Only the first process writes results.
 OF_FIRST = "csv_prefix stats_history_enabled html_file json json_file print_stats master config".split()
+# The built-in options that Locust's master sends to its workers.
+PASSED_AT_START = ("expect_workers", "tags", "exclude_tags")
 
 
 def replace_parser(parse: Callable[[Any, Callable[[list[str]], Namespace]], Namespace]) -> None:
@@ -125,11 +128,36 @@ def of_worker(parser: Any, settings: dict[str, Any]) -> Namespace:
     return Namespace(**{**values, "worker": True})
 
 
-def at_start(environment: Any) -> dict[str, Any]:
+def change_to_worker(options: Namespace, is_like_locust: bool) -> None:
+    """Changes the options in a process that was forked from the master."""
+    for name in OF_FIRST:
+        if name in built_in() and name != "config":
+            setattr(options, name, built_in()[name].default)
+    options.worker = True
+    # With `hyperscale run`, the file may have been written for a single process, which knows the run time.
+    if is_like_locust:
+        options.run_time = None
+
+
+def at_start(environment: Any, before_listeners: dict[str, Any]) -> dict[str, Any]:
     """What the master's listeners may have changed for its workers."""
     options = environment.parsed_options
-    plain = {name: value for name, value in of_file(options).items() if is_plain_data(value)}
-    return {**plain, "host": environment.host, "expect_workers": options.expect_workers}
+    passed = {"host": environment.host, "stop_timeout": environment.stop_timeout}
+    candidates = {**of_file(options), **{name: getattr(options, name) for name in PASSED_AT_START}}
+    for name, value in candidates.items():
+        # A message turns a tuple into a list, so workers keep their own copy of such a value unless it is outdated.
+        is_replaced = value is not before_listeners.get(name)
+        if is_plain_data(value) or (is_replaced and fits_in_message(value)):
+            passed[name] = value
+    return passed
+
+
+def fits_in_message(value: Any) -> bool:
+    try:
+        Message.unserialize(Message("", value, "").serialize())
+    except Exception:  # The type of the error depends on the version of Locust and on optional packages.
+        return False
+    return True
 
 
 def is_plain_data(value: Any) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ast
 import os
 import re
 import sys
@@ -19,6 +20,7 @@ from .uploads import ARCHIVE_BYTES_MAX, Uploads
 QUOTED = re.compile(r"""(?=["']([^"'\n\0]{2,200})["'])""")
 OF_MACHINE = re.compile(r"PATH|HOME|USER|PWD|SHELL|TMPDIR|HOSTNAME|LANG|VIRTUAL_ENV|PYTHON.*|LD_.*|XDG_.*")
 OF_MASTER = re.compile(r"\b(MasterRunner|WorkerRunner|send_message|register_message|worker_index|Distributor)\b")
+PROMPT = re.compile(r"(?<![.\w])input\(|\bgetpass\(")
 
 
 class Code:
@@ -37,6 +39,14 @@ class Code:
 
     def sets_exit_code(self) -> bool:
         return any("process_exit_code" in text for text in self.modules.values())
+
+    def may_prompt_after_import(self) -> bool:
+        """Whether one of its functions calls `input` or `getpass`."""
+        for text in filter(PROMPT.search, self.modules.values()):
+            for node in ast.walk(ast.parse(text.lstrip("\ufeff"))):
+                if isinstance(node, (ast.FunctionDef, ast.Lambda)) and PROMPT.search(ast.unparse(node)):
+                    return True
+        return False
 
     def use_of_master(self) -> str | None:
         for path, text in sorted(self.modules.items()):

@@ -18,6 +18,10 @@ JOIN, BEGIN, CLOCK, END = (f"hyperscale:{name}" for name in ("join", "begin", "c
 # A process has stopped its users; the master has nothing more to say to it.
 STOPPED, LEAVE = "hyperscale:stopped", "hyperscale:leave"
 EXIT_CODE = "hyperscale:exit_code"
+# A process has set an exit code without having all statistics.
+DOUBTFUL_EXIT_CODE = "hyperscale:doubtful_exit_code"
+# A process has called `runner.quit()`. The master replies in kind if others continue, and otherwise ends the test.
+QUIT = "hyperscale:quit"
 # A process asks for the statistics of all processes, and the master replies.
 STATISTICS = "hyperscale:statistics"
 # Before it asks for its index, a process names the core on which its users began.

@@ -5,6 +5,7 @@ from __future__ import annotations
 import gc
 import logging
 import os
+from contextlib import suppress
 from typing import Any
 
 import gevent
@@ -123,6 +124,10 @@ class UserHost(Role):
     def end_test(self, kind: int, why: str) -> None:
         self.users.is_halted = True
         self.link.say(kind, why)
+        self.hold_calling_user()
+
+    def hold_calling_user(self) -> None:
+        """A task that has ended the test must not continue, unless it has a stop timeout."""
         if gevent.getcurrent() in self.runner.user_greenlets and not self.environment.stop_timeout:
             self.is_announced.wait()
             gevent.sleep(1)  # The stop of this user interrupts it.
@@ -131,6 +136,8 @@ class UserHost(Role):
         return self.users.created >= created and len(self.users.seats) <= users if self.follows_plan else None
 
     def stop(self) -> None:
+        # A listener of `test_stop` may wait for a thread pool.
+        self.link.interrupt_waiters()
         try:
             super().stop()
         finally:
@@ -155,6 +162,14 @@ class UserHost(Role):
     def stop_announced(self) -> None:
         for number, is_forced in self.stopping:
             self.users.stop(number, is_forced)
+
+
+def wait_despite_exits(greenlets: Any) -> None:
+    """Joins a greenlet or a group in the main greenlet, to which gevent passes each further call of `sys.exit()`."""
+    while True:
+        with suppress(SystemExit):
+            greenlets.join()
+            return
 
 
 def quieten(is_like_locust: bool, is_first: bool) -> None:

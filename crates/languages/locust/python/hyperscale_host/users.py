@@ -11,6 +11,7 @@ from typing import Any
 import gevent
 from gevent import GreenletExit, getcurrent
 from gevent.hub import Waiter
+from gevent.lock import Semaphore
 from locust import User
 from locust.runners import STATE_CLEANUP
 from locust.user.task import LOCUST_STATE_STOPPING, DefaultTaskSet, TaskSet
@@ -80,6 +81,7 @@ class Users:
         self.link, self.environment, self.on_created = link, environment, on_created
         self.seats: dict[int, Seat] = {}
         self.created = 0
+        self.constructor_lock = Semaphore()
         # Set once the file has ended the test. No further task starts.
         self.is_halted = False
         # Set if the process has missed messages of the master. Its users may then stop for lack of data.
@@ -97,6 +99,15 @@ class Users:
         greenlet.rawlink(lambda _: self.on_gone(seat, greenlet))
 
     def create(self, seat: Seat) -> None:
+        """Locust runs one constructor at a time, and files rely on that, for example to number their accounts."""
+        # A user that only waits for its turn is not stuck.
+        seat.is_in_task = False
+        with self.constructor_lock:
+            seat.is_in_task = True
+            seat.active_at = monotonic()
+            self.construct(seat)
+
+    def construct(self, seat: Seat) -> None:
         if self.is_halted:
             return
         try:
@@ -117,14 +128,16 @@ class Users:
     def on_gone(self, seat: Seat, greenlet: Any) -> None:
         if greenlet is not seat.greenlet:
             return
-        if greenlet.exception is not None and not hasattr(greenlet.exception, REPORTED):
+        # The main greenlet gets a `SystemExit` too, and decides what it means.
+        has_raised = greenlet.exception is not None and not isinstance(greenlet.exception, SystemExit)
+        if has_raised and not hasattr(greenlet.exception, REPORTED):
             self.link.say(frames.EXCEPTION, errors.describe(greenlet.exception), seat.number)
         settle(seat)
         for call in seat.spawned if self.environment.runner.state == STATE_CLEANUP else ():
             call.cut(b"cancelled")
         seat.is_gone = True
         del self.seats[seat.number]
-        has_failed = greenlet.exception is not None or self.lacks_messages
+        has_failed = has_raised or self.lacks_messages
         self.link.send(frames.GONE, seat.number, bytes([has_failed, bool(seat.has_sent)]))
 
     def on_error(self, user_instance: Any = None, exception: Any = None, **_: Any) -> None:
@@ -153,6 +166,18 @@ class Users:
         seat.greenlet.kill(block=False)
         if warning:
             self.link.hub.loop.run_callback(self.report_stuck, seat, waited, warning)
+
+    def stop_all(self) -> None:
+        """Stops the users of a process that leaves the test, and waits for their `on_stop`."""
+        greenlets = [seat.greenlet for seat in self.seats.values()]
+        if timeout := self.environment.stop_timeout:
+            for number in list(self.seats):
+                self.stop(number, is_forced=False)
+            gevent.joinall(greenlets, timeout)
+
+        for number in list(self.seats):
+            self.stop(number, is_forced=True)
+        gevent.joinall(greenlets)
 
     def report_stuck(self, seat: Seat, waited: float, warning: str) -> None:
         if not seat.has_cut_call:

@@ -18,9 +18,9 @@ from locust.rpc import Message, rpc
 
 from . import client, frames, options, post, statistics
 from .description import take_turns
-from .errors import Refusal, describe
+from .errors import Refusal, caller, describe, is_own_exit, raised_at
 from .link import Link
-from .runners import UserHost, quieten
+from .runners import UserHost, quieten, wait_despite_exits
 from .schedule import Timeline
 
 # Time for the coordinator to acknowledge the last statistics.
@@ -46,6 +46,9 @@ class Worker:
         # `process_exit_code` before the listeners of the stop.
         self.early_code: Any = None
         self.has_partial_statistics = bool(settings.get("reads_statistics"))
+        self.has_dropped_reports = self.has_said_goodbye = False
+        self.may_quit_alone = Event()
+        self.quitter: Any = None
         link.handlers.update({frames.JOIN: self.on_join, frames.LETTER_IN: self.on_letter, frames.END: self.on_end})
 
     def connect(self, _host: str, _port: int, own_id: str) -> Worker:
@@ -59,9 +62,23 @@ class Worker:
         return self
 
     def send(self, message: Any) -> None:
-        is_full = len(self.post.stream(self.id).unacknowledged) > BACKLOG_BYTES_MAX
-        if self.settings["has_coordinator"] and not (is_full and self.is_alone()):
+        if not self.settings["has_coordinator"]:
+            return
+
+        if message.type == "quit":
+            # Locust sends this before the file's listeners of `quitting` run, but `run` needs their exit code.
+            if self.settings["is_like_locust"]:
+                self.say_goodbye()
+        elif len(self.post.stream(self.id).unacknowledged) > BACKLOG_BYTES_MAX and self.is_alone():
+            self.has_dropped_reports = True
+        else:
             self.post.send(message)
+
+    def say_goodbye(self) -> None:
+        """Without this message, the coordinator considers its statistics incomplete."""
+        if self.settings["has_coordinator"] and not self.has_said_goodbye:
+            self.has_said_goodbye = True
+            self.post.send(Message("quit", self.has_dropped_reports, self.id))
 
     def is_alone(self) -> bool:
         return monotonic() - self.post.stream(self.id).heard_at > post.LOST_S
@@ -82,6 +99,10 @@ class Worker:
         host = self.host = UserHost(environment, timeline, self.link, follows_plan=self.settings["pace"] == "users")
         host.runner.register_message(post.BEGIN, lambda msg, **_: gevent.spawn(self.begin, host, *msg.data))
         host.runner.register_message(post.END, lambda msg, **_: host.end_test(*msg.data))
+        # Clients of earlier releases do not send this setting.
+        if self.settings.get("workers_quit_alone"):
+            host.runner.register_message(post.QUIT, lambda **_: self.may_quit_alone.set())
+            host.runner.quit = host.runner.stop = lambda **_: self.quit(host, caller())
         events.spawning_complete.add_listener(lambda **_: self.send_clock())
         self.send(Message(post.JOIN, self.shares, self.id))
         if not self.settings["has_coordinator"]:
@@ -92,6 +113,7 @@ class Worker:
             host.users.lacks_messages = lacks_messages
             vars(host.environment.parsed_options).update(changed)
             host.environment.host = changed.get("host", host.environment.host)
+            host.environment.stop_timeout = changed.get("stop_timeout", host.environment.stop_timeout)
             planned = sum({name: vus for name, _here, vus in self.shares}.values())
             host.timeline.share = sum(here for _name, here, _vus in self.shares) / max(1, planned)
             host.runner.worker_state = runners.STATE_RUNNING
@@ -136,6 +158,28 @@ class Worker:
             self.link.say(frames.WARNING, f"{what}, so it lacks any options or host that the master's listeners set")
         self.begin(self.host, {})
 
+    def quit(self, host: UserHost, place: str) -> None:
+        """Ends only the users of this process, as on a worker of Locust."""
+        if host.is_stopping:
+            return
+
+        host.users.is_halted = True
+        if self.quitter is None:
+            self.quitter = gevent.spawn(self.leave_test, host, place)
+        host.hold_calling_user()
+
+    def leave_test(self, host: UserHost, place: str) -> None:
+        # For the last process, the coordinator ends the job instead, and the engine then stops the users.
+        self.send(Message(post.QUIT, f"the locustfile ended the test{place}", self.id))
+        gevent.wait([self.may_quit_alone, host.is_announced], LINGER_S, count=1)
+        if host.is_stopping:
+            return
+
+        self.link.say(frames.WARNING, f"a worker process quit{place}, and the test continued without its users")
+        host.announce_stop()
+        host.users.stop_all()
+        host.stop()
+
     def on_end(self, *_: Any) -> None:
         if self.host:
             gevent.spawn(self.shut_down, self.host)
@@ -145,11 +189,15 @@ class Worker:
     def shut_down(self, host: UserHost) -> None:
         self.early_code = host.environment.process_exit_code
         try:
+            if self.quitter is not None and host.has_stopped:
+                self.quitter.join()  # The listeners of `test_stop` may still be running.
             # Clients of earlier releases do not send this setting.
             if self.settings.get("needs_all_statistics") and not self.is_alone():
                 self.fetch_statistics(host)
-            host.stop()
-            host.runner._send_stats()
+            try:
+                host.stop()
+            finally:  # A listener may call `sys.exit()`.
+                host.runner._send_stats()
             if self.settings["needs_coordinator"] and not self.is_alone():
                 may_leave = Event()
                 host.runner.register_message(post.LEAVE, lambda **_: may_leave.set())
@@ -176,9 +224,29 @@ class Worker:
         # A listener that has seen only a part of the statistics may have misjudged them.
         if self.settings["has_coordinator"] and (self.early_code or not self.has_partial_statistics):
             self.send(Message(post.EXIT_CODE, code if isinstance(code, int) else 1, self.id))
+        elif self.settings["has_coordinator"] and self.settings.get("has_own_verdict"):
+            self.send(Message(post.DOUBTFUL_EXIT_CODE, str(code), self.id))
         else:
             what = f"a worker process set `process_exit_code` to {code}, but only that of the master counts"
             self.link.say(frames.WARNING, f"{what}; with `run --cores 1`, one process is both")
+
+    def on_exit(self, error: BaseException) -> None:
+        """Runs when Locust's main function has ended, which it always does with an exception."""
+        host = self.host
+        if host and is_own_exit(error) and self.settings.get("workers_quit_alone"):
+            self.quit(host, raised_at(error))
+            wait_despite_exits(host.runner.greenlet)
+
+        if host and host.has_stopped:
+            own_code = error.code if isinstance(error, SystemExit) and is_own_exit(error) else None
+            self.pass_exit_code(own_code or host.environment.process_exit_code)
+            self.say_goodbye()
+            self.drain()
+        else:
+            self.link.say(frames.FAILED, f"the locustfile failed on a worker: {describe(error)}")
+        self.link.flush()
+        self.link.interrupt_waiters()
+        self.link.close()
 
     def drain(self) -> None:
         until = monotonic() + DRAIN_S
@@ -207,31 +275,40 @@ def restore_command_line(settings: dict[str, Any]) -> None:
     sys.argv = ["locust", *settings.get("command_line", as_worker)]
 
 
+def set_report_intervals() -> None:
+    """Call this before the import, so that the file can choose other intervals."""
+    # A lost worker takes its unreported statistics with it.
+    runners.WORKER_REPORT_INTERVAL = 1.0
+    runners.MASTER_HEARTBEAT_TIMEOUT = float("inf")
+    runners.WORKER_LOG_REPORT_INTERVAL = -1
+
+
+def start(settings: dict[str, Any], link: Link) -> Worker:
+    """Makes this process a worker. Call this before Locust creates its runner."""
+    worker = Worker(settings, link)
+    rpc.Client = worker.connect
+    quieten(settings["is_like_locust"], is_first=False)
+    link.open()
+    return worker
+
+
 def main(settings: dict[str, Any]) -> None:
+    """Runs a worker that imports the file itself."""
     link = Link(settings["sockets"][1])
-    worker, fire_init = Worker(settings, link), events.init.fire
+    client.install(link)
+    worker = start(settings, link)
+    fire_init = events.init.fire
 
     def init(**event: Any) -> None:
         fire_init(**event)
         worker.on_loaded(event["environment"])
 
-    events.init.fire, rpc.Client = init, worker.connect
-    # A lost worker takes its unreported statistics with it.
-    runners.WORKER_REPORT_INTERVAL, runners.MASTER_HEARTBEAT_TIMEOUT = 1.0, float("inf")
-    runners.WORKER_LOG_REPORT_INTERVAL = -1
-    quieten(settings["is_like_locust"], is_first=False)
-    client.install(link)
-    link.open()
+    events.init.fire = init
+    set_report_intervals()
     options.replace_parser(lambda parser, _: options.of_worker(parser, settings))
     restore_command_line(settings)
     try:
         enter_files(settings)
         locust.main.main()
     except (Refusal, Exception, SystemExit) as error:
-        if worker.host and worker.host.has_stopped:
-            worker.pass_exit_code(worker.host.environment.process_exit_code)
-            worker.drain()
-        else:
-            link.say(frames.FAILED, f"the locustfile failed on a worker: {describe(error)}")
-    link.flush()
-    link.close()
+        worker.on_exit(error)

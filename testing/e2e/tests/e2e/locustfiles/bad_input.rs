@@ -113,7 +113,8 @@ fn a_killed_client_takes_its_processes_with_it() {
     let mut client =
         start(&world, "locust --headless -f FILE -u 2 -r 2 --processes 2", &target.url);
     target.until_count("/", 2);
-    until_processes(&world, 3);
+    // These are the master, the fork server, and two workers.
+    until_processes(&world, 4);
     client.kill();
     until_processes(&world, 0);
     assert_no_files_left(&world);

@@ -1,0 +1,114 @@
+//! The connection to `fork_server.py`, which forks local workers after a single import of the file.
+//!
+//! A request is one byte with the descriptors for the new process. The first descriptor is its
+//! *status socket*, from which the server reads a line with the settings. The server responds there
+//! with the process ID, and later with the exit status, because only a parent can wait for that.
+
+use std::io::{self, IoSlice, Read as _, Write as _};
+use std::mem::MaybeUninit;
+use std::os::fd::{AsFd as _, BorrowedFd};
+use std::os::unix::net::UnixStream;
+use std::os::unix::process::ExitStatusExt as _;
+use std::process::ExitStatus;
+use std::time::Duration;
+
+use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg};
+use rustix::process::{Pid, Signal, kill_process_group};
+use serde_json::Value;
+
+/// The status socket, the guard's socket, the link, and the output.
+const DESCRIPTORS_MAX: usize = 4;
+/// A fork takes milliseconds. This limit keeps a frozen server from blocking a core forever.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// A copy of the first process from just after the import. It serves any number of cores and jobs.
+#[derive(Debug)]
+pub struct ForkServer {
+    requests: UnixStream,
+}
+
+impl ForkServer {
+    pub(crate) const fn new(requests: UnixStream) -> Self {
+        Self { requests }
+    }
+
+    /// Forks a process that leads a new process group, and has copies of the descriptors.
+    pub(crate) fn fork(
+        &self,
+        settings: &Value,
+        descriptors: &[BorrowedFd<'_>],
+    ) -> io::Result<ForkedChild> {
+        let (mut status_socket, servers_end) = UnixStream::pair()?;
+        status_socket.set_read_timeout(Some(REPLY_TIMEOUT))?;
+        status_socket.set_write_timeout(Some(REPLY_TIMEOUT))?;
+
+        // Our copy of the server's end stays open until the reply, because macOS may discard a
+        // socket that exists only within a message.
+        let mut all_descriptors = vec![servers_end.as_fd()];
+        all_descriptors.extend_from_slice(descriptors);
+        self.send_request(&all_descriptors)?;
+        status_socket.write_all(format!("{settings}\n").as_bytes())?;
+
+        let reply = read_reply(&status_socket)?;
+        let pid = Pid::from_raw(reply.max(0)).ok_or(io::ErrorKind::InvalidData)?;
+        status_socket.set_nonblocking(true)?;
+        Ok(ForkedChild { pid, status_socket, status: None })
+    }
+
+    /// Cores need no lock for this, because a single byte cannot be interleaved with others.
+    fn send_request(&self, descriptors: &[BorrowedFd<'_>]) -> io::Result<()> {
+        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(DESCRIPTORS_MAX))];
+        let mut ancillary = SendAncillaryBuffer::new(&mut space);
+        if !ancillary.push(SendAncillaryMessage::ScmRights(descriptors)) {
+            return Err(io::Error::other("the request has too many descriptors"));
+        }
+
+        sendmsg(&self.requests, &[IoSlice::new(&[0])], &mut ancillary, SendFlags::empty())?;
+        Ok(())
+    }
+}
+
+/// A child of the fork server.
+#[derive(Debug)]
+pub(crate) struct ForkedChild {
+    pub(crate) pid: Pid,
+    status_socket: UnixStream,
+    status: Option<ExitStatus>,
+}
+
+impl ForkedChild {
+    /// Returns the exit status, once the process has ended.
+    pub(crate) fn status(&mut self) -> Option<ExitStatus> {
+        if self.status.is_some() {
+            return self.status;
+        }
+
+        let raw_status = match read_reply(&self.status_socket) {
+            Ok(raw_status) => raw_status,
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => return None,
+            Err(error) => {
+                // Without the server, a crash of the process would go unnoticed.
+                tracing::debug!(%error, "Python's fork server has ended before its child");
+                let _ended = kill_process_group(self.pid, Signal::KILL);
+                Signal::KILL.as_raw()
+            }
+        };
+        self.status = Some(ExitStatus::from_raw(raw_status));
+        self.status
+    }
+
+    /// Waits for a process that has been killed.
+    pub(crate) fn wait(&mut self) -> io::Result<ExitStatus> {
+        self.status_socket.set_nonblocking(false)?;
+        let status = self.status();
+        self.status_socket.set_nonblocking(true)?;
+        status.ok_or_else(|| io::ErrorKind::TimedOut.into())
+    }
+}
+
+/// The server writes each number at once, so a read never gets only a part of it.
+fn read_reply(mut socket: &UnixStream) -> io::Result<i32> {
+    let mut bytes = [0; 4];
+    socket.read_exact(&mut bytes)?;
+    Ok(i32::from_le_bytes(bytes))
+}
