@@ -6,14 +6,14 @@
 
 mod attendant;
 
-pub(crate) use attendant::{Attendant, Relay};
+pub(crate) use attendant::{Attendant, MasterEnd, Relay};
 use hyperscale_loader::Test;
 use hyperscale_locust::{
     EXIT_CODE_OF_FAILURES, Invocation, LoadError, Locustfile, Pace, PlanOptions, RunSettings,
 };
-use hyperscale_plan::units;
+use hyperscale_plan::{OwnVerdict, Plan, Policies, units};
 
-use crate::console::print::{log_line, say};
+use crate::console::print::{ProgressStyle, log_line, say};
 use crate::exit::{Exit, Failure};
 use crate::flags::load::LoadArgs;
 use crate::flags::locust::LocustfileMode;
@@ -142,6 +142,36 @@ fn run_settings(args: &LoadArgs, pace: Pace, has_thresholds: bool) -> Result<Run
 /// Returns the pace for `--rate`. Without a rate, users wait between tasks, as in Locust.
 pub(crate) fn pace_of(rate: Option<&String>) -> Result<Pace, Failure> {
     rate.map_or(Ok(Pace::Users), |rate| units::rate(rate).map(Pace::Rate).map_err(Failure::invalid))
+}
+
+/// Keeps a job on a permanent cluster from passing without the verdict of its locustfile. Others
+/// can read the job's result, even if this command exits or is killed.
+pub(crate) fn require_own_verdict(
+    plan: &mut Plan,
+    file: Option<&Locustfile>,
+    mode: LocustfileMode,
+) {
+    if !file.is_some_and(Locustfile::has_own_verdict) {
+        return;
+    }
+
+    let own_verdict = if mode == LocustfileMode::Detached {
+        say("warning: the locustfile sets its own exit code, so it cannot pass without --watch");
+        OwnVerdict::Unavailable
+    } else {
+        OwnVerdict::Awaited
+    };
+    plan.stated_policies = Some(Policies { own_verdict: Some(own_verdict), ..plan.policies() });
+}
+
+/// Avoids the full-screen view if it would hide a prompt of the locustfile, and take the input.
+pub(crate) fn progress_style(wanted: ProgressStyle, file: Option<&Locustfile>) -> ProgressStyle {
+    match wanted {
+        ProgressStyle::Screen { .. } if file.is_some_and(Locustfile::may_prompt) => {
+            ProgressStyle::Lines
+        }
+        _ => wanted,
+    }
 }
 
 pub(crate) fn all_cores() -> u32 {

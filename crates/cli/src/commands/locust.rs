@@ -14,6 +14,7 @@ use crate::console::print::{ProgressStyle, print, say};
 use crate::console::style::disables_colors;
 use crate::exit::{Exit, Failure};
 use crate::flags::gate::GateArgs;
+use crate::flags::locust::LocustfileMode;
 use crate::flags::platform::PlatformArgs;
 use crate::flags::values;
 use crate::outputs::ending::ViewOptions;
@@ -195,6 +196,7 @@ async fn run(
     }
 
     let Test { mut compiled, locustfile, .. } = test;
+    locust::require_own_verdict(&mut compiled.plan, locustfile.as_ref(), LocustfileMode::Attended);
     compiled.plan.run.cores = cores;
     gate::request_workers(&mut compiled.plan.run, args.platform.workers, "--processes")?;
 

@@ -23,7 +23,7 @@ use crate::running::series::{JobSeries, STOP_TIMEOUT};
 use crate::running::suite::{self, NextTest, SuiteArgs, SuiteLocation};
 use crate::running::watching::{self, ClientCode};
 use crate::system::signals::Signals;
-use crate::{gate, k6};
+use crate::{gate, k6, locust};
 
 /// Flags of `submit`.
 #[derive(Debug, clap::Args)]
@@ -79,6 +79,7 @@ pub(crate) async fn submit(mut args: Box<SubmitArgs>) -> Result<Exit, Failure> {
     // The workers write raw samples, so those outputs are part of the job. `Persistent` means that
     // the workers and their files outlive the test.
     samples::attach_to_test(&outs, &mut compiled, samples::WorkerLifetime::Persistent)?;
+    locust::require_own_verdict(&mut compiled.plan, locustfile.as_ref(), args.load.usage);
     print_notes(&args, &compiled);
 
     let api = gate::api(&args.gate);
@@ -145,7 +146,8 @@ impl SuiteLocation for PermanentCluster<'_> {
             self.unfinished_job = None;
         }
 
-        let Test { compiled, script, locustfile } = test;
+        let Test { mut compiled, script, locustfile } = test;
+        locust::require_own_verdict(&mut compiled.plan, locustfile.as_ref(), self.args.load.usage);
         print_notes(self.args, &compiled);
         gate::announce_uploads(&compiled)?;
         let job = self.series.submit(compiled, suite::interrupt_before_start(signals)).await?;

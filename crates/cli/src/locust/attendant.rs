@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use hyperscale_api::Letters;
 use hyperscale_client::Api;
-use hyperscale_locust::{EXIT_CODE_OF_FAILURES, Locustfile};
+use hyperscale_locust::{EXIT_CODE_OF_FAILURES, Locustfile, StatisticsGap};
 use hyperscale_model::JobId;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
@@ -32,6 +32,13 @@ pub(crate) struct Attendant {
     file: Locustfile,
     control: std::os::unix::net::UnixStream,
     relay: Relay,
+}
+
+/// How the process of an [`Attendant`] has ended.
+pub(crate) struct MasterEnd {
+    /// Locust's exit code, or `None` if the coordinator was lost.
+    pub(crate) code: Option<u8>,
+    pub(crate) gap: Option<StatisticsGap>,
 }
 
 /// Connects a coordinator to its job.
@@ -62,9 +69,8 @@ impl Attendant {
         &self.relay
     }
 
-    /// Lets Locust run its last listeners and write its results. Returns its exit code, or `None`
-    /// if the coordinator was lost.
-    pub(crate) async fn finish(self) -> Result<Option<u8>, Failure> {
+    /// Lets Locust run its last listeners and write its results.
+    pub(crate) async fn finish(self) -> Result<MasterEnd, Failure> {
         let Self { file, control, relay } = self;
 
         // The relay ends by itself only if the coordinator has ended before the job.
@@ -90,14 +96,17 @@ impl Attendant {
             // otherwise empty.
             let place = file.process().take_stack_location();
             say(&format!("inconclusive: the locustfile's coordinator ended{place} ({status})"));
-            return Ok(None);
+            return Ok(MasterEnd { code: None, gap: None });
         }
 
         // A process that a signal has killed has no exit code, and counts as failed.
-        Ok(Some(status.code().and_then(|code| u8::try_from(code).ok()).unwrap_or(1)))
+        let code = status.code().and_then(|code| u8::try_from(code).ok()).unwrap_or(1);
+        let gap = StatisticsGap::of(file.process())
+            .map_err(|error| Failure::caused(Exit::Io, "cannot read Python's report", &error))?;
+        Ok(MasterEnd { code: Some(code), gap })
     }
 
-    /// Combines the job's exit code with the result of [`Self::finish`], for `run` and `submit`.
+    /// Combines the job's exit code with that of the locustfile, for `run` and `submit`.
     /// `EXIT_CODE_OF_FAILURES` only reports failed requests, which the job's verdict covers.
     pub(crate) fn exit(job_exit: Exit, locust_code: Option<u8>) -> Exit {
         match (job_exit, locust_code) {

@@ -54,7 +54,7 @@ pub(crate) async fn debug(
     let exit = report_end(&result, &printer);
 
     let Some(attendant) = attendant else { return Ok(exit) };
-    Ok(Attendant::exit(exit, attendant.finish().await?))
+    Ok(Attendant::exit(exit, attendant.finish().await?.code))
 }
 
 /// Prints how each data file was read, so that the user notices a wrong guess of its format.

@@ -5,12 +5,14 @@
 
 use hyperscale_k6::{Dialect, Script, ScriptFailures};
 use hyperscale_locust::EXIT_CODE_OF_FAILURES;
+use hyperscale_metrics::FlowMetric;
 use hyperscale_model::{Abort, Verdict};
 use hyperscale_results::{
     ClientVerdict, JobResult, Summary, ToolExit, is_implicit_threshold, max_missing,
 };
 
 use crate::exit::Exit;
+use crate::locust::MasterEnd;
 use crate::outputs::baseline::{HistoryLocation, amend};
 use crate::outputs::files::exit_of;
 
@@ -23,15 +25,16 @@ pub(crate) enum LocustCommand {
     Locust,
 }
 
-/// Applies the exit code of a locustfile's master, which is `None` if the master was lost. The
-/// master is the Python process on this machine that has imported the locustfile. `location` is the
-/// history that stores the run.
+/// Applies the exit code of a locustfile's master, which is the Python process on this machine that
+/// has imported the locustfile. `location` is the history that stores the run.
+///
+/// Returns the code that counts, or `None` if the locustfile's verdict is unknown.
 pub(crate) async fn conclude_locustfile(
     result: &mut JobResult,
-    master_code: Option<u8>,
+    master: MasterEnd,
     command: LocustCommand,
     location: HistoryLocation<'_>,
-) {
+) -> Option<u8> {
     let is_completed = result.summary.status == "completed";
     let is_cancelled = result.summary.status == "cancelled";
     // Ctrl-C and `runner.quit()` are normal ends in Locust.
@@ -40,17 +43,27 @@ pub(crate) async fn conclude_locustfile(
 
     // The relay cancels a job whose master is lost, so that cancellation needs a verdict too. A job
     // that has ended in any other way keeps its own cause.
-    if (is_normal_end || (is_cancelled && master_code.is_none()))
-        && let Some(verdict) = verdict_of_master(&result.summary, master_code)
-        && verdict.apply(&mut result.summary)
-    {
-        // `apply` has lowered the verdict, so the stored run needs the new verdict too.
+    let has_lost_master = is_cancelled && master.code.is_none();
+    if !is_normal_end && !has_lost_master {
+        return master.code;
+    }
+
+    let master_code = code_for_whole_test(&master, &result.summary);
+    let verdict = match (master_code, &master.gap) {
+        (None, Some(gap)) => ClientVerdict::MasterLost(format!(
+            "the locustfile sets its own exit code, but {}",
+            gap.reason
+        )),
+        _ => verdict_of_master(&result.summary, master_code).unwrap_or(ClientVerdict::Accepted),
+    };
+    if verdict.apply(&mut result.summary) {
+        // `apply` has changed the verdict, so the stored run needs the new verdict too.
         amend(result, Some(&verdict), location).await;
     }
 
     // The summary names Locust's exit code where the status and the verdict suggest another one: 0
     // for a completed run that has not passed, or anything but "interrupted" for a stopped run.
-    if command == LocustCommand::Locust && is_normal_end && master_code.is_some() {
+    if command == LocustCommand::Locust && is_normal_end && master.code.is_some() {
         let code = locust_exit_code(result, master_code);
         let needs_explanation = if is_completed {
             code == 0 && exit_of(&result.summary) != Exit::Passed
@@ -60,6 +73,26 @@ pub(crate) async fn conclude_locustfile(
         result.summary.tool_exit =
             needs_explanation.then(|| ToolExit { tool: "Locust".to_owned(), code });
     }
+    master_code
+}
+
+/// Corrects an exit code of 0 that is based on incomplete statistics. Hyperscale's own statistics
+/// show whether anything has failed, but not what the file's listeners would have decided.
+fn code_for_whole_test(master: &MasterEnd, summary: &Summary) -> Option<u8> {
+    let (Some(0), Some(gap)) = (master.code, &master.gap) else { return master.code };
+
+    if gap.has_own_verdict {
+        return None;
+    }
+    let has_failures = summary.totals.failed > 0 || has_failed_tasks(summary);
+    Some(if has_failures { gap.exit_code_on_error } else { 0 })
+}
+
+fn has_failed_tasks(summary: &Summary) -> bool {
+    summary.metrics.iter().any(|metric| {
+        metric.name == FlowMetric::IterationFailures.name()
+            && metric.values.get("count").is_some_and(|count| *count > 0.0)
+    })
 }
 
 fn verdict_of_master(summary: &Summary, code: Option<u8>) -> Option<ClientVerdict> {
@@ -77,19 +110,23 @@ fn verdict_of_master(summary: &Summary, code: Option<u8>) -> Option<ClientVerdic
 /// The exit code of `hyperscale locust`. It is Locust's, unless the user has asked for something
 /// that Locust lacks, or Hyperscale itself has lost load.
 pub(crate) fn locust_exit_code(result: &JobResult, master_code: Option<u8>) -> u8 {
-    // With this command, Python keeps `--exit-code-on-error`, and does not replace it with
-    // `EXIT_CODE_OF_FAILURES`.
-    match master_code {
-        None => return Exit::Inconclusive as u8,
-        Some(0) => {}
-        Some(code) => return code,
-    }
-
     let JobResult { plan, summary, .. } = result;
     // The compiler adds an implicit threshold, which the user has not asked for.
     let has_thresholds = !plan.thresholds.iter().all(is_implicit_threshold);
     // Like thresholds, a load with an arrival rate is something that Locust lacks.
     let has_rate = plan.workflows.iter().any(|workflow| workflow.load.peak_rate().is_some());
+
+    // With this command, Python keeps `--exit-code-on-error`, and does not replace it with
+    // `EXIT_CODE_OF_FAILURES`.
+    match master_code {
+        // Doubt about the locustfile's verdict does not excuse a failed threshold.
+        None if has_thresholds && summary.verdict == Verdict::Failed => {
+            return Exit::ThresholdFailed as u8;
+        }
+        None => return Exit::Inconclusive as u8,
+        Some(0) => {}
+        Some(code) => return code,
+    }
 
     // Stopping early is normal in Locust, but must not hide a failed or inconclusive verdict.
     let exit = match (exit_of(summary), summary.verdict) {
@@ -105,6 +142,12 @@ pub(crate) fn locust_exit_code(result: &JobResult, master_code: Option<u8>) -> u
         // Own losses are load or metrics lost by the generator or the cluster, not by the target.
         // `max_missing` is the fraction of the load that the test allows to be missing.
         Exit::Inconclusive if has_rate || summary.has_lost_own_load(max_missing(plan)) => exit,
+        // A test without any finished request has failed, which must not hide such a loss.
+        Exit::ThresholdFailed
+            if summary.totals.ended() == 0 && summary.has_lost_own_load(max_missing(plan)) =>
+        {
+            Exit::Inconclusive
+        }
         // The job has failed for a reason other than an abort by a step or script, such as a lost
         // node.
         _ if summary.cause_kind.as_ref().is_some_and(|kind| kind != "test") => Exit::Failed,

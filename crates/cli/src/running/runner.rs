@@ -18,7 +18,7 @@ use crate::exit::{Exit, Failure};
 use crate::flags::platform::{PlatformArgs, PlatformSettings};
 use crate::input::source;
 use crate::k6::Console;
-use crate::locust::Attendant;
+use crate::locust::{Attendant, progress_style};
 use crate::outputs::baseline::{Baseline, HistoryLocation};
 use crate::outputs::ending::ViewOptions;
 use crate::outputs::files::Out;
@@ -95,8 +95,8 @@ pub(crate) async fn run(
 /// What a run has produced. It is filled in along the way, so that it is available after an error.
 pub(crate) struct RunOutcome {
     pub(crate) result: Option<JobResult>,
-    /// The exit code of a locustfile's process, or `None` if that was lost. It is 0 for other
-    /// tests.
+    /// The exit code of a locustfile's process, or `None` if its verdict is unknown. It is 0 for
+    /// other tests.
     pub(crate) locust_code: Option<u8>,
     /// The caller sets this, to choose the rules for the exit code.
     pub(crate) command: LocustCommand,
@@ -126,6 +126,8 @@ pub(crate) async fn run_job(
     ended: &mut RunOutcome,
 ) -> Result<Exit, Failure> {
     let Test { compiled, mut script, locustfile } = test;
+    let display = progress_style(viewing.display, locustfile.as_ref());
+    let viewing = ViewOptions { display, ..viewing };
     let is_single_process = locustfile.as_ref().is_some_and(Locustfile::runs_users);
     // An attendant supervises the Python process that has imported the locustfile. That process
     // either runs all users itself, or coordinates the workers like Locust's master.
@@ -259,9 +261,9 @@ impl Run<'_> {
         // run is then updated. It is in this machine's history even after a run on a cluster.
         let history = HistoryLocation::Local;
         if let Some(attendant) = self.attendant {
-            self.ended.locust_code = attendant.finish().await?;
-            conclude_locustfile(&mut result, self.ended.locust_code, self.ended.command, history)
-                .await;
+            let master = attendant.finish().await?;
+            self.ended.locust_code =
+                conclude_locustfile(&mut result, master, self.ended.command, history).await;
         }
         if let Some(script) = &self.script {
             conclude_script(&mut result, script, history).await;

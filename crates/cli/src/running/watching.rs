@@ -12,7 +12,7 @@ use hyperscale_terminal::{Interrupt, RunContext};
 use crate::console::print::say;
 use crate::exit::{Exit, Failure};
 use crate::gate::api_failure;
-use crate::locust::Attendant;
+use crate::locust::{Attendant, progress_style};
 use crate::outputs::baseline::{Baseline, HistoryLocation};
 use crate::outputs::ending::ViewOptions;
 use crate::outputs::stream::Streaming;
@@ -21,6 +21,10 @@ use crate::running::exit_rules::{conclude_locustfile, conclude_script};
 use crate::running::follow;
 use crate::running::follow::FollowOutcome;
 use crate::running::runner::RunOutcome;
+
+/// How often, and at what interval, a watcher checks for the verdict of the job's own client.
+const VERDICT_POLLS_MAX: u32 = 10;
+const VERDICT_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Watches a job to its end, and shows its result. For `unknown_grace`, the gate may report the job
 /// as unknown, because a new job takes a moment to reach all gates.
@@ -40,7 +44,21 @@ pub(crate) async fn watch_job(
     };
     let ended = until_ended(api, job, unknown_grace, viewing, &outs, interrupt).await?;
     let Some(mut result) = ended else { return Ok(Exit::Interrupted) };
+    Box::pin(await_client_verdict(api, &mut result)).await?;
     show(api, &mut result, viewing, &outs, baseline, script).await
+}
+
+/// Gives the command that has submitted a locustfile time to run its last listeners.
+async fn await_client_verdict(api: &Api, result: &mut JobResult) -> Result<(), Failure> {
+    let job = result.summary.job;
+    for _ in 0..VERDICT_POLLS_MAX {
+        if !result.summary.awaits_client() {
+            break;
+        }
+        tokio::time::sleep(VERDICT_POLL_INTERVAL).await;
+        *result = api.results_of_ended(job).await.map_err(|error| api_failure(&error))?;
+    }
+    Ok(())
 }
 
 /// Like [`watch_job`], for a locustfile that was just submitted. Its coordinator runs on this
@@ -75,6 +93,8 @@ pub(crate) async fn watch_attended_job(
     ClientCode { script, locustfile }: ClientCode,
     ended: &mut RunOutcome,
 ) -> Result<Exit, Failure> {
+    let display = progress_style(viewing.display, locustfile.as_ref());
+    let viewing = ViewOptions { display, ..viewing };
     let attendant = locustfile.map(Attendant::begin).transpose()?;
     if let Some(attendant) = &attendant {
         attendant.relay().connect(api, job);
@@ -85,9 +105,9 @@ pub(crate) async fn watch_attended_job(
     let Some(result) = &mut ended.result else { return Ok(Exit::Interrupted) };
 
     if let Some(attendant) = attendant {
-        ended.locust_code = attendant.finish().await?;
-        conclude_locustfile(result, ended.locust_code, ended.command, HistoryLocation::Gate(api))
-            .await;
+        let master = attendant.finish().await?;
+        ended.locust_code =
+            conclude_locustfile(result, master, ended.command, HistoryLocation::Gate(api)).await;
     }
     show(api, result, viewing, &outs, baseline, script.as_ref()).await
 }

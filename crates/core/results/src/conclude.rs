@@ -41,6 +41,7 @@ impl JobResult {
         self.summary.ramp = Ramp::of(self, after_warmup);
         self.summary.findings = crate::findings::findings(self, after_warmup);
         conclude_trial(self);
+        self.summary.withhold_pass(self.plan.policies().own_verdict);
     }
 
     fn add_slowest_requests(&mut self, slowest: &[SlowRequest]) {
