@@ -100,7 +100,7 @@ pub use load::{Arrivals, Distribution, Load, LoadKind, Rounding, Stage};
 pub use net::{Dns, DnsFamily, DnsSelect, NetSettings, Proxy, ProxyKind, Tls, TlsVersion};
 pub use observe::{Observe, ObserveError, Scrape};
 pub use pauses::Pauses;
-pub use policies::{CoreSpread, Policies, ShortRamp, TimeBase};
+pub use policies::{CoreSpread, OwnVerdict, Policies, ShortRamp, TimeBase};
 pub use range_set::RangeSet;
 pub use recording::{RecordedStart, Recording};
 pub use rows::{RowLease, UniqueRows};

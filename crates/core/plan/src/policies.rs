@@ -35,6 +35,9 @@ pub struct Policies {
     /// only those that do start.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub short_ramp: Option<ShortRamp>,
+    /// Set if the test has code that runs in its client after the load, and can fail the test.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub own_verdict: Option<OwnVerdict>,
 
     /// The period by which counts are divided to give rates.
     pub time_base: TimeBase,
@@ -61,6 +64,16 @@ pub struct Policies {
     pub has_external_requests: bool,
     /// An iteration is one task of a user, and the plan says nothing about its requests or pauses.
     pub iterations_are_tasks: bool,
+}
+
+/// Whether a verdict from the test's own code can arrive. The test cannot pass without it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum OwnVerdict {
+    /// The client stays to the end of the job, and then reports the verdict.
+    Awaited,
+    /// The client exits after it has submitted the job.
+    Unavailable,
 }
 
 /// A ramp that ends before it has started all users.
