@@ -8,6 +8,7 @@ import os
 import re
 import shutil
 import sys
+import time
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
@@ -16,6 +17,12 @@ from .errors import Refusal
 
 # Tells the next interpreter that it is the right one.
 MARK = "HYPERSCALE_PYTHON_IS_CHOSEN"
+# Each core tries to install, and a manager asks a worker several times before it fails the job.
+# For this long, they all get the first failure, and do not wait for the installer's timeouts again.
+FAILURE_KEPT_S = 30
+# This is uv's default. With its own, pip waits 100 s for an index behind a firewall.
+PIP_RETRIES = "3"
+CAUSE_LENGTH_MAX = 600
 
 
 def change_interpreter(settings: dict[str, Any]) -> None:
@@ -62,22 +69,49 @@ def environment(lines: str, requirements: Path | None, directory: str) -> str:
     """The interpreter of a cached environment. Of several processes, one installs it."""
     key = (sys.version + lines).encode() + (with_includes(requirements, set()) if requirements else b"")
     home = cache(directory) / hashlib.sha256(key).hexdigest()[:24]
-    python, listed = str(home / "bin/python"), Path(directory, "wanted.txt")
+    python = home / "bin/python"
+    failure_file = home.with_suffix(".failed")
+
     with open(home.with_suffix(".lock"), "w") as turn:
         fcntl.flock(turn, fcntl.LOCK_EX)
-        if not ((home / "complete").exists() and os.path.exists(python)):
-            print(f"installing {requirements or 'the packages of the test'} into {home}", file=sys.stderr, flush=True)
-            listed.write_text(lines, encoding="utf-8")
-            wanted = ["-r", str(listed), *(["-r", str(requirements)] if requirements else [])]
-            if uv := find_uv():
-                run("create an environment", [uv, "venv", "--quiet", "--clear", "--python", sys.executable, str(home)])
-                installer = [uv, "pip", "install", "--compile-bytecode", "--python", python]
-            else:
-                run("create an environment without uv", [sys.executable, "-m", "venv", "--clear", str(home)])
-                installer = [python, "-m", "pip", "install"]
-            run("install the packages of the test", [*installer, "--quiet", *wanted])
-            (home / "complete").touch()
-    return python
+        if (home / "complete").exists() and python.exists():
+            return str(python)
+        if cause := recent_failure(failure_file):
+            raise Refusal(cause)
+
+        print(f"installing {requirements or 'the packages of the test'} into {home}", file=sys.stderr, flush=True)
+        listed = Path(directory, "wanted.txt")
+        listed.write_text(lines, encoding="utf-8")
+        try:
+            create_environment(home, [listed, requirements] if requirements else [listed])
+        except Refusal as error:
+            failure_file.write_text(f"{os.getppid()} {error}", encoding="utf-8")
+            raise
+        (home / "complete").touch()
+    return str(python)
+
+
+def recent_failure(path: Path) -> str | None:
+    """Returns why an install has just failed. A new worker or command may have other settings, so it tries again."""
+    if not path.exists() or abs(time.time() - path.stat().st_mtime) > FAILURE_KEPT_S:
+        return None
+    parent, _, cause = path.read_text("utf-8").partition(" ")
+    return cause if parent == str(os.getppid()) else None
+
+
+def create_environment(home: Path, requirements: list[Path]) -> None:
+    python = str(home / "bin/python")
+    if uv := find_uv():
+        run("create an environment", [uv, "venv", "--quiet", "--clear", "--python", sys.executable, str(home)])
+        installer = [uv, "pip", "install", "--compile-bytecode", "--python", python]
+    else:
+        run("create an environment without uv", [sys.executable, "-m", "venv", "--clear", str(home)])
+        retries = os.environ.get("PIP_RETRIES") or PIP_RETRIES
+        installer = [python, "-m", "pip", "install", "--disable-pip-version-check", "--retries", retries]
+
+    for path in requirements:
+        installer += ["-r", str(path)]
+    run("install the packages of the test", [*installer, "--quiet"])
 
 
 def with_includes(path: Path, seen: set[Path]) -> bytes:
@@ -109,4 +143,11 @@ def run(purpose: str, command: list[str]) -> None:
 
     done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace")
     if done.returncode != 0:
-        raise Refusal(f"cannot {purpose}: {' '.join(done.stdout.split())[-600:]}")
+        raise Refusal(f"cannot {purpose}: {summarize_output(done.stdout)}")
+
+
+def summarize_output(output: str) -> str:
+    """Drops pip's retry counts and object addresses, so that a job can list all workers under one cause."""
+    output = re.sub(r"WARNING: Retrying \(Retry\(.*?\)\) after |<[^<>]* at 0x[0-9a-f]+>[:,] ", "", output)
+    distinct_lines = dict.fromkeys(output.splitlines())
+    return " ".join(word for line in distinct_lines for word in line.split())[-CAUSE_LENGTH_MAX:]
