@@ -123,6 +123,8 @@ fn a_locustfile_runs_in_the_image_with_python_and_its_master_sees_all_requests()
     user.write(
         "test/locustfile.py",
         "from locust import *
+from zoneinfo import ZoneInfo
+ZONE = ZoneInfo('Europe/Berlin')
 class Shopper(HttpUser):
     tasks = [lambda self: self.client.get('/')]
 events.quitting.add_listener(lambda environment: print('counted', environment.stats.num_requests))",
