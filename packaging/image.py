@@ -41,6 +41,15 @@ LIBRARY_LICENSES = [
     Path("/usr/share/doc/libgcc-s1/copyright"),
     Path("/usr/share/common-licenses/LGPL-2.1"),
 ]
+PYTHON_NOTICES = "/usr/share/doc/python"
+PYTHON_NOTICES_INTRODUCTION = f"""\
+{PYTHON} contains these packages from conda-forge. The folder of each has its license texts,
+and the recipe that it was built with, which gives the address of its source code.
+The notices of packages from PyPI are in their .dist-info folders in site-packages.
+"""
+GPL_3 = Path("/usr/share/common-licenses/GPL-3")
+# SQLite is in the public domain, so its package has no license text.
+LICENSES_WITHOUT_TEXT = ("blessing", "Unlicense")
 NAME = re.compile(
     r"(?:(?P<host>localhost(?::\d+)?|[\w-]+(?:\.[\w-]+)+(?::\d+)?|[\w-]+:\d+)/)?"
     r"(?P<path>[a-z0-9]+(?:(?:[._/]|__|-+)[a-z0-9]+)*):(?P<tag>\w[\w.-]{0,127})",
@@ -181,7 +190,7 @@ def system_files() -> dict[str, Entry]:
 def python_files(prefix: Path) -> dict[str, Entry]:
     """A Python that works in any directory, as that of conda-forge does."""
     paths = [path for part in ("bin", "lib") for path in (prefix / part).rglob("*") if path.suffix != ".a"]
-    return {
+    return python_notices(prefix) | {
         f"{PYTHON}/{path.relative_to(prefix)}": (
             Entry(target=os.readlink(path)) if path.is_symlink() else Entry(path.read_bytes(), 0o755)
         )
@@ -190,11 +199,47 @@ def python_files(prefix: Path) -> dict[str, Entry]:
     }
 
 
+def python_notices(prefix: Path) -> dict[str, Entry]:
+    """The notices of all packages in a conda environment, with an index."""
+    files = {}
+    index = [PYTHON_NOTICES_INTRODUCTION]
+    for record in sorted(prefix.glob("conda-meta/*.json")):
+        package = json.loads(record.read_bytes())
+        index.append(f"{package['name']} {package['version']}: {package['license']}")
+        for name, path in package_notices(package, prefix).items():
+            files[f"{PYTHON_NOTICES}/{package['name']}/{name}"] = Entry(path.read_bytes())
+
+    return files | {f"{PYTHON_NOTICES}/README": Entry("\n".join(index).encode() + b"\n")}
+
+
+def package_notices(package: Json, prefix: Path) -> dict[str, Path]:
+    """The license texts and the recipe of a conda package. Most are only in the installer's cache."""
+    info = Path(package["extracted_package_dir"], "info")
+    licenses = files_below(info / "licenses")
+    for name in package["files"]:
+        if name.startswith("share/licenses/"):
+            licenses[name.removeprefix("share/")] = prefix / name
+    if not licenses and package["license"] not in LICENSES_WITHOUT_TEXT:
+        raise BadInput(f"the package {package['name']} has no license text in {info}")
+
+    # GCC's libraries include only their exception to the GPL.
+    if "GCC-exception" in package["license"]:
+        licenses["licenses/GPL-3"] = GPL_3
+    return licenses | files_below(info / "recipe")
+
+
+def files_below(folder: Path) -> dict[str, Path]:
+    """All files in a folder, by relative paths that begin with the folder's name."""
+    return {str(path.relative_to(folder.parent)): path for path in folder.rglob("*") if path.is_file()}
+
+
 def settings(shared: list[Path], has_python: bool) -> Json:
     environment = ["PATH=/usr/bin", f"HOME={HOME}", f"SSL_CERT_FILE={BUNDLE}"]
     if has_python:
         # The packages of tests are installed in /tmp, since nothing else needs to be writable.
         environment = [f"PATH=/usr/bin:{PYTHON}/bin", *environment[1:], "XDG_CACHE_HOME=/tmp/cache"]
+        # By default, conda's Python searches the folder in which it was installed.
+        environment.append(f"PYTHONTZPATH={TIME_ZONES}")
     if shared:
         directories = dict.fromkeys(str(path.parent) for path in shared)
         directories |= dict.fromkeys([f"{PYTHON}/lib"] if has_python else [])
