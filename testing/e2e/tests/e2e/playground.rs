@@ -3,6 +3,7 @@
 use std::ffi::OsStr;
 use std::net::UdpSocket;
 use std::path::Path;
+use std::process::Command;
 use std::sync::{Once, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use hyperscale_client::DEFAULT_GATE;
@@ -40,8 +41,15 @@ pub(crate) struct Playground {
 impl Playground {
     #[track_caller]
     pub(crate) fn start(world: &World, words: &[&str]) -> Self {
+        Self::start_with(world, world.command(), words)
+    }
+
+    /// Starts it from a `hyperscale` command that has no arguments yet.
+    #[track_caller]
+    pub(crate) fn start_with(world: &World, mut command: Command, words: &[&str]) -> Self {
         let _others_only = leave_the_default_port();
-        let process = world.start(["playground", "--dir", "playground"].iter().chain(words));
+        let process =
+            Process::start(command.args(["playground", "--dir", "playground"]).args(words));
         process.announced("ready: ");
         let apis = (read_state(world)["nodes"].as_array().unwrap().iter())
             .filter_map(|node| node["api"].as_str().map(str::to_owned))
