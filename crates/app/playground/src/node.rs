@@ -51,9 +51,10 @@ impl Node {
 
         let mut command = Command::new(binary);
         for (variable, _) in std::env::vars_os() {
-            // Only the command line configures a node.
-            if variable.to_string_lossy().starts_with("HYPERSCALE_") {
-                command.env_remove(variable);
+            // Only the command line configures a node, but it has no flag for the interpreter.
+            let name = variable.to_string_lossy();
+            if name.starts_with("HYPERSCALE_") && name != "HYPERSCALE_PYTHON" {
+                command.env_remove(&variable);
             }
         }
         // A node exits when its standard input closes, which happens when this process ends. It has
