@@ -4,34 +4,11 @@
 //! exceeding it kills the process. Otherwise, it is the memory of the machine, and only this
 //! process counts, with each [`CountedChild`].
 
-use std::collections::BTreeSet;
+mod children;
+
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
-static CHILDREN: Mutex<BTreeSet<u32>> = Mutex::new(BTreeSet::new());
-
-/// A process whose memory counts as that of this one, until this is dropped.
-#[derive(Debug)]
-pub struct CountedChild(u32);
-
-impl CountedChild {
-    /// Counts the process with this ID.
-    #[must_use]
-    pub fn new(id: u32) -> Self {
-        children().insert(id);
-        Self(id)
-    }
-}
-
-impl Drop for CountedChild {
-    fn drop(&mut self) {
-        children().remove(&self.0);
-    }
-}
-
-fn children() -> MutexGuard<'static, BTreeSet<u32>> {
-    CHILDREN.lock().unwrap_or_else(PoisonError::into_inner)
-}
+pub use self::children::CountedChild;
 
 /// Usage and limit, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -109,11 +86,7 @@ impl MemoryGauge {
             None => machine_memory()?,
         };
 
-        // A child that has ended has no memory left.
-        let of_child =
-            |id| private_bytes(&std::fs::read_to_string(format!("/proc/{id}/status")).ok()?);
-        let ids = children().clone();
-        let used = private_bytes(&status)? + ids.into_iter().filter_map(of_child).sum::<u64>();
+        let used = private_bytes(&status)? + children::used_bytes();
         Some(Memory { used, limit })
     }
 }
