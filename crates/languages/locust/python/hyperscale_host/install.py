@@ -13,6 +13,8 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
+from .dependencies import Imports, find_requirements, is_installed, report_skipped
+from .environments import guess_locustfiles, missing_modules, probe, python_of_command, pythons_of_project
 from .errors import Refusal
 
 # Tells the next interpreter that it is the right one.
@@ -27,42 +29,68 @@ CAUSE_LENGTH_MAX = 600
 
 def change_interpreter(settings: dict[str, Any]) -> None:
     """Restarts the process in another environment, unless this one will do."""
-    lock = settings.get("lock")
-    if os.environ.pop(MARK, None) or (find_spec("locust") and (not lock or is_installed(lock))):
+    if os.environ.pop(MARK, None):
         return
-    if not settings.get("is_first"):
-        python = None if lock else of_command()
-        python = python or environment(lock or settings["locust"], None, settings["directory"])
+
+    directory = settings["directory"]
+    if settings.get("is_first"):
+        python = python_for_client(settings["arguments"], directory)
     else:
-        paths = [word.rpartition("=")[2] for word in settings["arguments"] if word.endswith(".py")]
-        wanted = requirements_of(paths)
-        python = (None if wanted else of_command()) or environment("locust<3", wanted, settings["directory"])
-    os.execve(python, [python, settings["directory"]], {**os.environ, MARK: "1"})
+        python = python_for_worker(settings)
+    if python:
+        os.execve(python, [python, directory], {**os.environ, MARK: "1"})
 
 
-def requirements_of(locustfiles: list[str]) -> Path | None:
-    folders = [*(Path(path).absolute().parent for path in locustfiles), Path.cwd()]
-    return next((it / "requirements.txt" for it in folders if (it / "requirements.txt").is_file()), None)
+def python_for_worker(settings: dict[str, Any]) -> str | None:
+    """Returns None to keep this interpreter. A worker's folder is not the test's project, so its `.venv` is ignored."""
+    lock = settings.get("lock")
+    if find_spec("locust") and (not lock or is_installed(lock.splitlines())):
+        return None
+
+    installed = None if lock else python_of_command()
+    return installed or environment(lock or settings["locust"], None, settings["directory"])
 
 
-def of_command() -> str | None:
-    """The interpreter of a `locust` that pipx or uv has installed as a tool."""
-    command = shutil.which("locust")
-    found = re.match(rb"#!(/\S+/python[\d.]*)\s", Path(command).read_bytes()) if command else None
-    return os.fsdecode(found[1]) if found else None
+def python_for_client(arguments: list[str], directory: str) -> str | None:
+    """Returns None to keep this interpreter. Packages are installed only if no existing environment has them."""
+    locustfiles = guess_locustfiles(arguments)
+    if find_spec("locust"):
+        is_virtual_environment = sys.prefix != sys.base_prefix
+        return None if is_virtual_environment else python_with_missing_imports(locustfiles)
+
+    imports = Imports(locustfiles)
+    requirements = find_requirements(word.rpartition("=")[2] for word in arguments if word.endswith(".py"))
+    command = python_of_command()
+    incomplete = []
+    for python in filter(None, [*pythons_of_project(locustfiles), command]):
+        installation = probe(python, imports, requirements)
+        if installation is None:
+            continue
+        if installation.can_run(imports, requirements):
+            if requirements and not installation.has_requirements:
+                report_skipped(requirements, "on this machine")
+            return python
+        incomplete.append(installation)
+
+    if requirements:
+        return environment("locust<3", requirements.path, directory)
+    if incomplete:
+        # The missing imports may be optional. If they are not, Python names them.
+        return min(incomplete, key=lambda installation: len(installation.missing_modules)).python
+    return command or environment("locust<3", None, directory)
 
 
-def is_installed(lock: str) -> bool:
-    from importlib.metadata import version
+def python_with_missing_imports(locustfiles: list[Path]) -> str | None:
+    """Returns the project's interpreter if it has the modules that a system-wide Locust lacks."""
+    imports = Imports(locustfiles)
+    if not missing_modules(imports.external):
+        return None
 
-    try:
-        from packaging.requirements import Requirement
-
-        lines = [line.split(" --hash")[0].rstrip(" \\") for line in lock.splitlines() if line[:1].isalnum()]
-        needed = [it for it in map(Requirement, lines) if not it.marker or it.marker.evaluate()]
-        return all(not it.url and it.specifier.contains(version(it.name), prereleases=True) for it in needed)
-    except (ImportError, ValueError):  # One is missing, or only an installer can tell.
-        return False
+    for python in pythons_of_project(locustfiles):
+        installation = probe(python, imports, None)
+        if installation and not installation.missing_modules:
+            return python
+    return None
 
 
 def environment(lines: str, requirements: Path | None, directory: str) -> str:
