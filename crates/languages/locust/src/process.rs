@@ -26,7 +26,8 @@ macro_rules! modules {
 
 const PACKAGE: &str = "hyperscale_host";
 const MODULES: &[(&str, &str)] = modules!(
-    "__init__" "boot" "client" "config_files" "coordinator" "description" "direct" "errors" "failures" "fast_path"
+    "__init__" "boot" "client" "config_files" "coordinator" "dependencies" "description" "direct"
+    "environments" "errors" "failures" "fast_path"
     "first" "fork_hazards" "fork_server" "frames" "guard" "install" "link" "options" "own_verdict"
     "package" "patches" "post" "python_clients" "recording" "responses" "runners" "schedule"
     "shared_state" "statistics" "stream" "terminal" "uploads" "users" "worker" "worker_indexes"

@@ -5,6 +5,7 @@ mod bad_input;
 mod bad_targets;
 mod clusters;
 mod connections;
+mod environments;
 mod headlines;
 mod own_verdicts;
 mod processes;

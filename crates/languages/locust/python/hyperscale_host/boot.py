@@ -11,11 +11,10 @@ import sys
 from typing import Any
 
 from . import frames, guard, install
+from .environments import NEWEST, OLDEST
 from .errors import Refusal, describe
 
 DIRECTORY = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
-# Some private names of Locust are replaced, so `testing/differential/locust` checks both ends of this range.
-OLDEST, NEWEST = (2, 32), (2, 49)
 
 
 def main() -> None:

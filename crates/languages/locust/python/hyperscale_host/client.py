@@ -226,8 +226,8 @@ def install(link: Link) -> None:
 
     between = {"request": request_by_library, "_hyperscale_name": None, "_hyperscale_cookies": (None, None)}
     HttpSession.__bases__ = (type("Session", (Session,), between),)
-    HttpSession.request, HttpSession._send_request_safe_mode = request_named, send_counted
-    LocustHttpAdapter.send, LocustHttpAdapter.close, LocustHttpAdapter._hyperscale_pool = send, close, None
+    HttpSession.request, HttpSession._send_request_safe_mode = request_named, send_counted  # type: ignore[assignment]
+    LocustHttpAdapter.send, LocustHttpAdapter.close, LocustHttpAdapter._hyperscale_pool = send, close, None  # type: ignore[assignment, attr-defined]
     responses.install()
     recording.install(link)
     python_clients.install(link)

@@ -89,7 +89,7 @@ class FastPath:
         if type(adapter) is not LocustHttpAdapter:
             return CUSTOM_ADAPTER
 
-        reason: str | None = adapter._hyperscale_reason or self.process_reason or self.customization(adapter, request)
+        reason: str | None = adapter._hyperscale_reason or self.process_reason or self.customization(adapter, request)  # type: ignore[attr-defined]
         if reason:
             # Python's connections outlive their cause: they stay authenticated, or connected to the address
             # that a temporary patch chose. Later requests of this adapter must reuse them.
@@ -138,9 +138,9 @@ def track_adapters() -> None:
         if not (more or named):
             vars(adapter)[REASON] = None if pool_manager is None else CUSTOM_POOL
 
-    LocustHttpAdapter.__init__ = initialize_tracked
+    LocustHttpAdapter.__init__ = initialize_tracked  # type: ignore[assignment]
     LocustHttpAdapter.__setattr__ = set_adapter_attribute
-    LocustHttpAdapter.poolmanager = property(get_pool_manager, set_pool_manager)
+    LocustHttpAdapter.poolmanager = property(get_pool_manager, set_pool_manager)  # type: ignore[assignment]
     setattr(LocustHttpAdapter, REASON, CUSTOM_ADAPTER)
 
 

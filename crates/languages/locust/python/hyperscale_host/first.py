@@ -205,10 +205,10 @@ def main(settings: dict[str, Any]) -> None:
         # The file may create environments of its own.
         if sys._getframe(1).f_globals is vars(locust.main):
             first.fork_workers(parsed)
-        return create_environment(user_classes, parsed, *more, **named)
+        return create_environment(user_classes, parsed, *more, **named)  # type: ignore[no-untyped-call]
 
     def init(**event: Any) -> None:
-        fire_init(**event)
+        fire_init(**event)  # type: ignore[no-untyped-call]
         if first.worker:
             first.worker.on_loaded(event["environment"])
         elif log.unhandled_greenlet_exception:
@@ -216,14 +216,14 @@ def main(settings: dict[str, Any]) -> None:
         else:
             first.on_loaded(event["environment"])
 
-    locust.main.create_environment = fork_and_create_environment
+    locust.main.create_environment = fork_and_create_environment  # type: ignore[assignment]
     worker.set_report_intervals()
     settings["start_in"] = os.getcwd()
-    locust.events.init.fire, rpc.Server = init, lambda *_: first.server
+    locust.events.init.fire, rpc.Server = init, lambda *_: first.server  # type: ignore[assignment, misc]
     # The engine ends the test, the coordinator watches the workers, and the client has the keyboard.
     locust.main.gevent = SimpleNamespace(**{**vars(gevent), "spawn_later": lambda _, end: gevent.Greenlet(end)})
-    runners.MasterRunner.heartbeat_worker = lambda _: None
-    locust.main.input_listener = lambda _: lambda: None
+    runners.MasterRunner.heartbeat_worker = lambda _: None  # type: ignore[assignment, return-value]
+    locust.main.input_listener = lambda _: lambda: None  # type: ignore[assignment]
     quieten(settings["is_like_locust"], is_first=True)
     client.install(first.link)
     options.replace_parser(first.parse)

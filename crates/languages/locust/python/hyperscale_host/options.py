@@ -46,7 +46,7 @@ def replace_parser(parse: Callable[[Any, Callable[[list[str]], Namespace]], Name
 
     # Older versions of Locust parse durations after the options, when our defaults are already numbers.
     if parse_timespan := getattr(locust.main, "parse_timespan", None):
-        locust.main.parse_timespan = lambda time: parse_timespan(time) if isinstance(time, str) else time
+        locust.main.parse_timespan = lambda time: parse_timespan(time) if isinstance(time, str) else time  # type: ignore[attr-defined]
 
 
 @cache

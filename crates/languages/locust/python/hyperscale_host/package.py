@@ -14,6 +14,7 @@ from typing import Any
 import locust
 
 from . import install
+from .dependencies import requirements_for_workers
 from .errors import Refusal, is_own
 from .uploads import ARCHIVE_BYTES_MAX, Uploads
 
@@ -73,7 +74,7 @@ class Code:
 
 def packages(locustfiles: list[str], directory: str) -> dict[str, Any]:
     """Locks requirements.txt for all platforms, with the versions that are installed here if they fit."""
-    wanted, own = install.requirements_of(locustfiles), f"locust=={locust.__version__}"
+    wanted, own = requirements_for_workers(locustfiles), f"locust=={locust.__version__}"
     if wanted is None:
         return {"locust": own}
     given = wanted.read_text("utf-8-sig", "replace")

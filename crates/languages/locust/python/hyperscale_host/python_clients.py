@@ -38,7 +38,7 @@ def follow_fast_calls(link: Link) -> None:
                 call.hold(event, bool(named.get("stream")))
         return response
 
-    fasthttp.FastHttpSession.request = request_counted
+    fasthttp.FastHttpSession.request = request_counted  # type: ignore[assignment]
 
 
 def count_retries(owner: Any, name: str, change: int) -> None:

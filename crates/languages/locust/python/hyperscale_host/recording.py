@@ -257,6 +257,6 @@ def install(link: Link) -> None:
             call.has_fired = True
             call.release()
             count_event(link, event, call)
-        fire(**event)
+        fire(**event)  # type: ignore[no-untyped-call]
 
     events.request.fire = fire_counted

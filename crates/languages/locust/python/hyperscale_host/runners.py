@@ -174,7 +174,7 @@ def wait_despite_exits(greenlets: Any) -> None:
 
 def quieten(is_like_locust: bool, is_first: bool) -> None:
     """Leaves out what Hyperscale's own summary says, and what is not true of it."""
-    runners.CPU_WARNING_THRESHOLD = float("inf") if not is_like_locust else runners.CPU_WARNING_THRESHOLD
+    runners.CPU_WARNING_THRESHOLD = float("inf") if not is_like_locust else runners.CPU_WARNING_THRESHOLD  # type: ignore[assignment]
     seen: set[Any] = set()
 
     def is_new(record: logging.LogRecord) -> bool:

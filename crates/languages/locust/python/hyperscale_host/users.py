@@ -203,12 +203,12 @@ class Users:
             if seat and not seat.is_killed:
                 seat.is_in_task = False
                 await_grant(seat, 0)
-            run(tasks)
+            run(tasks)  # type: ignore[no-untyped-call]
 
         def execute_granted(tasks: Any) -> None:
             seat = getattr(tasks._user, "_hyperscale_seat", None)
             if seat is None or seat.greenlet is not getcurrent():
-                execute(tasks)
+                execute(tasks)  # type: ignore[no-untyped-call]
                 return
             if seat.is_killed:  # A bare `except` has swallowed the stop.
                 raise GreenletExit
@@ -218,7 +218,7 @@ class Users:
             is_nested = isinstance(tasks._task_queue[0], type)
             seat.has_grant, seat.is_in_task = is_nested, not is_nested
             try:
-                execute(tasks)
+                execute(tasks)  # type: ignore[no-untyped-call]
                 seat.note_progress(True)
             finally:
                 seat.has_grant = seat.is_in_task = False
@@ -230,8 +230,8 @@ class Users:
             else:
                 await_grant(seat, max(seconds, 0))
 
-        User._hyperscale_seat = None
-        DefaultTaskSet.run, TaskSet.execute_next_task, TaskSet._sleep = run_tasks, execute_granted, sleep
+        User._hyperscale_seat = None  # type: ignore[attr-defined]
+        DefaultTaskSet.run, TaskSet.execute_next_task, TaskSet._sleep = run_tasks, execute_granted, sleep  # type: ignore[misc]
 
 
 def settle(seat: Seat) -> None:

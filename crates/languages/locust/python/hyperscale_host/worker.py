@@ -279,14 +279,14 @@ def set_report_intervals() -> None:
     """Call this before the import, so that the file can choose other intervals."""
     # A lost worker takes its unreported statistics with it.
     runners.WORKER_REPORT_INTERVAL = 1.0
-    runners.MASTER_HEARTBEAT_TIMEOUT = float("inf")
+    runners.MASTER_HEARTBEAT_TIMEOUT = float("inf")  # type: ignore[assignment]
     runners.WORKER_LOG_REPORT_INTERVAL = -1
 
 
 def start(settings: dict[str, Any], link: Link) -> Worker:
     """Makes this process a worker. Call this before Locust creates its runner."""
     worker = Worker(settings, link)
-    rpc.Client = worker.connect
+    rpc.Client = worker.connect  # type: ignore[assignment, misc]
     quieten(settings["is_like_locust"], is_first=False)
     link.open()
     return worker
@@ -300,7 +300,7 @@ def main(settings: dict[str, Any]) -> None:
     fire_init = events.init.fire
 
     def init(**event: Any) -> None:
-        fire_init(**event)
+        fire_init(**event)  # type: ignore[no-untyped-call]
         worker.on_loaded(event["environment"])
 
     events.init.fire = init
