@@ -5,13 +5,18 @@
 //! users.
 
 mod attendant;
+mod cluster;
+mod relay;
 
-pub(crate) use attendant::{Attendant, MasterEnd, Relay};
+pub(crate) use attendant::{Attendant, MasterEnd, exit_code_of};
+pub(crate) use cluster::{live_control_on, try_submit};
 use hyperscale_loader::Test;
 use hyperscale_locust::{
-    EXIT_CODE_OF_FAILURES, Invocation, LoadError, Locustfile, Pace, PlanOptions, RunSettings,
+    EXIT_CODE_OF_FAILURES, FirstProcess, Invocation, LiveControl, LoadError, Locustfile, Pace,
+    PlanOptions, RunSettings,
 };
 use hyperscale_plan::{OwnVerdict, Plan, Policies, units};
+pub(crate) use relay::Relay;
 
 use crate::console::print::{ProgressStyle, log_line, say};
 use crate::exit::{Exit, Failure};
@@ -46,7 +51,7 @@ pub(crate) fn load_locustfile(
     refuse_unsupported_flags(args)?;
     let pace = choose_pace(args)?;
 
-    let (mut file, options) = Locustfile::open(&Invocation {
+    let (first, options) = FirstProcess::open(&Invocation {
         arguments: locust_arguments(source, args),
         variables: pairs(&args.script.env, "--env")?.into_iter().collect(),
         log: Some(log_line),
@@ -59,7 +64,8 @@ pub(crate) fn load_locustfile(
     let thresholds = args.added_thresholds();
     let has_thresholds =
         !thresholds.is_empty() || sets.iter().any(|set| set.starts_with("thresholds"));
-    let description = file.describe(&run_settings(args, pace, has_thresholds)?)?;
+    first.configure(&run_settings(args, pace, has_thresholds, sets)?)?;
+    let (file, description) = Locustfile::next_run(first)?;
     compile(file, description, pace, &thresholds, sets)
 }
 
@@ -120,7 +126,12 @@ fn locust_arguments(source: &str, args: &LoadArgs) -> Vec<String> {
 }
 
 /// Returns the settings that tell the Python process how the test will run.
-fn run_settings(args: &LoadArgs, pace: Pace, has_thresholds: bool) -> Result<RunSettings, Failure> {
+fn run_settings(
+    args: &LoadArgs,
+    pace: Pace,
+    has_thresholds: bool,
+    sets: &[String],
+) -> Result<RunSettings, Failure> {
     let duration =
         args.duration.as_deref().map(units::duration).transpose().map_err(Failure::invalid)?;
 
@@ -128,15 +139,28 @@ fn run_settings(args: &LoadArgs, pace: Pace, has_thresholds: bool) -> Result<Run
     let allows_failures =
         has_thresholds || matches!(args.usage, LocustfileMode::Debug | LocustfileMode::Search);
 
+    let is_detached = args.usage == LocustfileMode::Detached;
+    let live_control = if is_detached { LiveControl::Unavailable } else { args.live_control };
+
     Ok(RunSettings {
         processes: args.script.behavior.is_local.then(|| args.cores.unwrap_or_else(all_cores)),
         may_use_one_process: args.cores.is_none() && args.usage != LocustfileMode::Search,
         exit_code_of_failures: if allows_failures { 0 } else { EXIT_CODE_OF_FAILURES },
-        has_coordinator: args.usage != LocustfileMode::Detached,
+        has_coordinator: !is_detached,
         lists_files: args.usage == LocustfileMode::Plan,
         seconds: duration.map(|duration| duration.as_secs_f64()),
         pace,
+        live_control: live_control_despite(sets, live_control),
     })
+}
+
+/// Overrides of when and how much load runs apply to a plan, so the runner must not replace it.
+pub(crate) fn live_control_despite(sets: &[String], wanted: LiveControl) -> LiveControl {
+    let changes_load = |set: &String| {
+        let path = set.split_once('=').map_or("", |(path, _)| path);
+        path.split('.').any(|key| ["load", "after", "start_after", "split", "data"].contains(&key))
+    };
+    if sets.iter().any(changes_load) { LiveControl::Unavailable } else { wanted }
 }
 
 /// Returns the pace for `--rate`. Without a rate, users wait between tasks, as in Locust.
@@ -180,7 +204,7 @@ pub(crate) fn all_cores() -> u32 {
 
 /// Builds the plan from the Python process's description of the file, and prints its warnings.
 pub(crate) fn compile(
-    file: Locustfile,
+    mut file: Locustfile,
     description: hyperscale_locust::Description,
     pace: Pace,
     thresholds: &[String],
@@ -197,5 +221,6 @@ pub(crate) fn compile(
     let options =
         PlanOptions { pace, thresholds, sets: &sets, is_secret: hyperscale_k6::is_secret };
     let compiled = hyperscale_locust::compile(description, options).map_err(Failure::invalid)?;
+    file.set_plan(&compiled.plan);
     Ok(Test { compiled, script: None, locustfile: Some(file) })
 }

@@ -3,11 +3,17 @@
 //! A locustfile can define flags of its own, so all arguments go to a Python process that imports
 //! the file. That process hands back Hyperscale's flags, which are then parsed here.
 
+mod repeated_runs;
+mod worker_processes;
+
 use std::ffi::OsString;
+use std::sync::Arc;
 
 use clap::{CommandFactory as _, Parser as _};
 use hyperscale_loader::Test;
-use hyperscale_locust::{Invocation, LoadError, Locustfile, RunSettings};
+use hyperscale_locust::{
+    FirstProcess, Invocation, LiveControl, LoadError, Locustfile, Mode, Pace, RunSettings,
+};
 
 use crate::console::ignored_gate::IgnoredBy;
 use crate::console::print::{ProgressStyle, print, say};
@@ -32,8 +38,10 @@ use crate::{gate, locust};
     no_binary_name = true,
     mut_arg("gate", |gate| gate.help("Run on a cluster, through the gate at this address. By default, the test runs on this machine")),
     after_help = "Examples:
+  hyperscale locust -f locustfile.py    # serves Locust's web UI
   hyperscale locust -f locustfile.py --headless -u 100 -r 10 -t 5m -H http://127.0.0.1:8080
   hyperscale locust --headless -u 5000 -r 100 -t 10m --gate 10.0.0.5:7780 --csv results
+  hyperscale locust --worker --master-host 10.0.0.5
   hyperscale locust --help    # also lists the flags of Locust and of the locustfile"
 )]
 pub(crate) struct LocustArgs {
@@ -49,7 +57,7 @@ pub(crate) struct LocustArgs {
     /// Set a key from the YAML test format, such as run.datacenters=all; repeatable
     #[arg(long = "set", value_name = "PATH=VALUE")]
     sets: Vec<String>,
-    /// Open the web UI to watch the test. The UI stays available until you press Ctrl-C
+    /// Open Hyperscale's web UI to watch a headless test. The UI stays available until you press Ctrl-C
     #[arg(long, conflicts_with = "gate")]
     open: bool,
     #[command(flatten)]
@@ -58,8 +66,44 @@ pub(crate) struct LocustArgs {
     platform: PlatformArgs,
 }
 
+impl LocustArgs {
+    fn is_local(&self) -> bool {
+        self.gate.gate.is_empty() && self.platform.on.is_none()
+    }
+
+    /// `--on` takes precedence over a gate, which may come from `HYPERSCALE_GATE`.
+    fn uses_gate(&self) -> bool {
+        !self.gate.gate.is_empty() && self.platform.on.is_none()
+    }
+
+    /// Refuses the flags that would have no effect.
+    fn check_mode(&self, mode: Mode) -> Result<(), Failure> {
+        let needs_job =
+            !(self.thresholds.is_empty() && self.outs.is_empty() && self.sets.is_empty());
+        let problem = match mode {
+            Mode::Headless => return Ok(()),
+            Mode::Master | Mode::Worker if !self.is_local() => {
+                "--gate and --on replace --master and --worker; use one way to distribute the test"
+            }
+            _ if self.rate.is_some() || self.open => {
+                "--rate and --open need --headless, and do not work with --master or --worker"
+            }
+            Mode::Master if needs_job => {
+                "with --master, only the workers have Hyperscale's results; pass --threshold, \
+                 --out, and --set to them, or replace --master with --gate or --on"
+            }
+            Mode::WebUi | Mode::Master | Mode::Worker => return Ok(()),
+        };
+        Err(Failure::invalid(problem))
+    }
+}
+
 /// Runs the arguments after `hyperscale locust`, and returns the exit code that Locust would have.
 pub(crate) async fn locust(words: &[OsString]) -> Result<u8, Failure> {
+    load_and_run(words, LiveControl::ForKeyboard).await
+}
+
+async fn load_and_run(words: &[OsString], mut live_control: LiveControl) -> Result<u8, Failure> {
     let mut command = LocustArgs::command();
     let invocation = invocation(&command, words);
 
@@ -74,7 +118,7 @@ pub(crate) async fn locust(words: &[OsString]) -> Result<u8, Failure> {
 
     process::raise_descriptor_limit();
     // This starts the Python process, which imports the file and parses the arguments.
-    let (file, options) = match Locustfile::open(&invocation) {
+    let (first, options) = match FirstProcess::open(&invocation) {
         // Locust has printed its own message, such as its help, and has exited.
         Err(LoadError::Ended(code)) => return Ok(code),
         Err(error) if wants_full_help => {
@@ -87,7 +131,27 @@ pub(crate) async fn locust(words: &[OsString]) -> Result<u8, Failure> {
     let args = LocustArgs::try_parse_from(options.hyperscale_flags)
         .map_err(|error| Failure::new(Exit::Invalid, error.to_string()))?;
     args.platform.check_location(&args.gate)?;
-    Box::pin(compile_and_run(file, &args, options.processes)).await
+    args.check_mode(options.mode)?;
+
+    let cores = cores_for(options.processes, args.is_local());
+    if let (Mode::Worker, Some(count @ 2..)) = (options.mode, cores) {
+        drop(first);
+        return worker_processes::run(words, count).await;
+    }
+
+    if args.uses_gate() && live_control != LiveControl::Unavailable {
+        live_control = locust::live_control_on(&gate::api(&args.gate)).await;
+    }
+    let settings = run_settings(&args, cores, live_control)?;
+    first.configure(&settings)?;
+    if options.mode != Mode::Headless {
+        return Box::pin(repeated_runs::serve(first, &args, cores, options.mode)).await;
+    }
+
+    match Box::pin(run_headless(first, &args, cores, settings.pace)).await? {
+        Some(code) => Ok(code),
+        None => Box::pin(load_and_run(words, LiveControl::Unavailable)).await,
+    }
 }
 
 /// Returns the arguments for Locust, with the flags that it must hand back to Hyperscale.
@@ -102,21 +166,18 @@ fn invocation(command: &clap::Command, words: &[OsString]) -> Invocation {
     }
 }
 
-/// Turns the imported locustfile into a test, runs it, and returns the exit code.
-async fn compile_and_run(
-    mut file: Locustfile,
+fn run_settings(
     args: &LocustArgs,
-    processes: Option<i32>,
-) -> Result<u8, Failure> {
-    let is_local = args.gate.gate.is_empty() && args.platform.on.is_none();
-    let cores = cores_for(processes, is_local);
+    cores: Option<u32>,
+    live_control: LiveControl,
+) -> Result<RunSettings, Failure> {
     // With `--rate`, tasks start at that rate. Otherwise, users wait between tasks, as in Locust.
     let pace = locust::pace_of(args.rate.as_ref())?;
 
     // The run time and the exit code of failures are left to Locust's own flags.
-    let order = RunSettings {
+    Ok(RunSettings {
         // `None` tells the Python process that the test runs on a cluster.
-        processes: if is_local { cores } else { None },
+        processes: if args.is_local() { cores } else { None },
         // The process that has imported the file stays to the end, like Locust's master.
         has_coordinator: true,
         // The number of processes is not reduced for a file that needs a single one.
@@ -126,11 +187,21 @@ async fn compile_and_run(
         seconds: None,
         exit_code_of_failures: 0,
         pace,
-    };
+        live_control: locust::live_control_despite(&args.sets, live_control),
+    })
+}
+
+/// Runs the only job, and returns the exit code, or `None` if the gate has refused live control.
+async fn run_headless(
+    first: Arc<FirstProcess>,
+    args: &LocustArgs,
+    cores: Option<u32>,
+    pace: Pace,
+) -> Result<Option<u8>, Failure> {
     // This runs the file's `init` listeners, and reads its user classes and their load. `Ended`
     // means that the Python process has exited instead.
-    let description = match file.describe(&order) {
-        Err(LoadError::Ended(code)) => return Ok(code),
+    let (file, description) = match Locustfile::next_run(first) {
+        Err(LoadError::Ended(code)) => return Ok(Some(code)),
         described => described?,
     };
     let test = locust::compile(file, description, pace, &args.thresholds, &args.sets)?;
@@ -138,8 +209,12 @@ async fn compile_and_run(
     // `command` selects Locust's rules for the exit code. `run` fills in the other fields.
     let mut ended = RunOutcome { command: LocustCommand::Locust, ..RunOutcome::default() };
     let exit = run(args, test, cores, &mut ended).await?;
+    Ok(exit.map(|exit| exit_code(exit, &ended)))
+}
 
-    Ok(match &ended.result {
+/// Returns the exit code of the command, and corrects Locust's log if that has announced another.
+fn exit_code(exit: Exit, ended: &RunOutcome) -> u8 {
+    let code = match &ended.result {
         Some(result) if exit == files::exit_of(&result.summary) => {
             // A nonzero code from Locust takes precedence. Otherwise, the result can still fail the
             // command, for example by a threshold or by lost load.
@@ -147,7 +222,12 @@ async fn compile_and_run(
         }
         // The job has no result, or something failed afterwards, such as writing an output.
         _ => exit.code_in_locust(),
-    })
+    };
+
+    if let Some(logged) = ended.locust_code.filter(|logged| *logged != code) {
+        say(&format!("exiting with {code} because of this result, and not with Locust's {logged}"));
+    }
+    code
 }
 
 /// Converts Locust's `--processes`, where -1 means all cores, to a number of cores. `None` leaves
@@ -162,13 +242,14 @@ fn cores_for(processes: Option<i32>, is_local: bool) -> Option<u32> {
 }
 
 /// Runs the test on new nodes, or on the cluster of `--gate`. `ended` receives the job's result and
-/// the exit code of Locust's process.
+/// the exit code of Locust's process. Returns `None` if the gate has refused live control of a
+/// headless test.
 async fn run(
     args: &LocustArgs,
     mut test: Test,
     cores: Option<u32>,
     ended: &mut RunOutcome,
-) -> Result<Exit, Failure> {
+) -> Result<Option<Exit>, Failure> {
     // This returns all outputs of the test. If one of them logs failed requests, it also changes
     // the plan to record those. With an empty test path, files are relative to the working
     // directory.
@@ -178,8 +259,7 @@ async fn run(
     let is_colorless = disables_colors(std::env::var_os("NO_COLOR").as_deref());
     let view = ViewOptions { display: ProgressStyle::Quiet, is_stdout_taken: true, is_colorless };
 
-    // `--on` takes precedence over a gate, which may come from `HYPERSCALE_GATE`.
-    if args.platform.on.is_some() || args.gate.gate.is_empty() {
+    if !args.uses_gate() {
         IgnoredBy::Platform.warn_of_variable();
 
         // Like Locust, this command starts even if the target does not respond.
@@ -187,12 +267,13 @@ async fn run(
         let location =
             RunLocation::of(&args.platform, cores, is_forced, &mut test.compiled).await?;
         // There is no location after `--dry-run`, which only prints the Kubernetes objects.
-        let Some(location) = location else { return Ok(Exit::Passed) };
+        let Some(location) = location else { return Ok(Some(Exit::Passed)) };
         // Output files of an earlier run must not be mistaken for new ones.
         files::clear(&outs)?;
         // `None` means no baseline to compare the result with.
         return Box::pin(runner::run_job(location, None, test, view, &outs, args.open, ended))
-            .await;
+            .await
+            .map(Some);
     }
 
     let Test { mut compiled, locustfile, .. } = test;
@@ -206,9 +287,14 @@ async fn run(
     files::clear(&outs)?;
 
     let api = gate::api(&args.gate);
-    let job = gate::submit(&api, compiled).await?;
+    let job = if locustfile.as_ref().is_some_and(Locustfile::outlives_job) {
+        Some(gate::submit(&api, compiled).await?)
+    } else {
+        locust::try_submit(&api, compiled).await?
+    };
+    let Some(job) = job else { return Ok(None) };
     say(&format!("submitted as {job}; what users print is in the logs of the workers"));
     // Locust's coordinating process stays on this machine until the job ends, so Ctrl-C stops the
     // job. `None` again means no baseline.
-    watching::watch_locust_job(&api, job, view, outs, None, locustfile, ended).await
+    watching::watch_locust_job(&api, job, view, outs, None, locustfile, ended).await.map(Some)
 }

@@ -3,6 +3,7 @@
 use hyperscale_client::PROPAGATION_TIMEOUT;
 use hyperscale_k6::Script;
 use hyperscale_loader::Test;
+use hyperscale_locust::{LiveControl, is_locustfile};
 use hyperscale_model::JobId;
 use hyperscale_plan::RunSettings;
 use hyperscale_results::JobResult;
@@ -57,12 +58,17 @@ pub(crate) async fn submit(mut args: Box<SubmitArgs>) -> Result<Exit, Failure> {
     refuse_comparison(&args.load, &args.outputs)?;
     let Some(source) = suite::single_source(&args.sources) else {
         args.load.usage = LocustfileMode::Attended;
+        args.load.live_control = LiveControl::Unavailable;
         return run_suite(&args).await;
     };
 
     // Only with `--watch` does Locust's coordinating process stay until the test ends.
     // Without that flag, a locustfile that needs a master is refused.
     args.load.usage = if args.watch { LocustfileMode::Attended } else { LocustfileMode::Detached };
+    let api = gate::api(&args.gate);
+    if args.watch && is_locustfile(source) && args.load.live_control != LiveControl::Unavailable {
+        args.load.live_control = locust::live_control_on(&api).await;
+    }
     let Test { mut compiled, script, locustfile } = source::load_test(source, &args.load)?;
     request_resources(&args, &mut compiled.plan.run)?;
     // This returns all outputs of the test. If one of them logs failed requests, it also changes
@@ -82,8 +88,11 @@ pub(crate) async fn submit(mut args: Box<SubmitArgs>) -> Result<Exit, Failure> {
     locust::require_own_verdict(&mut compiled.plan, locustfile.as_ref(), args.load.usage);
     print_notes(&args, &compiled);
 
-    let api = gate::api(&args.gate);
-    let job = gate::submit(&api, compiled).await?;
+    let Some(job) = locust::try_submit(&api, compiled).await? else {
+        drop(locustfile);
+        args.load.live_control = LiveControl::Unavailable;
+        return Box::pin(submit(args)).await;
+    };
     if !args.watch {
         warn_of_unwatched_outputs(&outs, baseline.as_ref());
         // This prints the command that fetches any saved values and failed requests later.

@@ -91,6 +91,8 @@ pub(crate) struct LoadArgs {
     pub(crate) locust: LocustfileArgs,
     #[arg(skip)]
     pub(crate) usage: LocustfileMode,
+    #[arg(skip)]
+    pub(crate) live_control: hyperscale_locust::LiveControl,
 }
 
 impl LoadArgs {

@@ -6,6 +6,7 @@
 use std::task::Poll;
 
 use hyperscale_system::is_signal_ignored;
+use rustix::process;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::console::print::say;
@@ -62,5 +63,36 @@ impl Signals {
             if has_arrived { Poll::Ready(()) } else { Poll::Pending }
         })
         .await;
+    }
+}
+
+/// Listens for the signals that ask to stop, in order to pass them on to a child process.
+pub(crate) struct ForwardedSignals {
+    interrupts: Signals,
+    terminations: Signals,
+}
+
+impl ForwardedSignals {
+    pub(crate) fn new() -> Result<Self, Failure> {
+        Ok(Self {
+            interrupts: Signals::of(&[SignalKind::interrupt()])?,
+            terminations: Signals::of(&[SignalKind::terminate(), SignalKind::hangup()])?,
+        })
+    }
+
+    /// Waits for a signal, and returns the one for the child.
+    pub(crate) async fn next(&mut self) -> process::Signal {
+        tokio::select! {
+            () = self.interrupts.next() => process::Signal::INT,
+            () = self.terminations.next() => process::Signal::TERM,
+        }
+    }
+
+    /// Takes a pending signal without waiting.
+    pub(crate) fn take(&mut self) -> Option<process::Signal> {
+        if self.interrupts.has_arrived() {
+            return Some(process::Signal::INT);
+        }
+        self.terminations.has_arrived().then_some(process::Signal::TERM)
     }
 }

@@ -10,6 +10,7 @@ use hyperscale_engine::{DeclaredWait, Stop};
 use hyperscale_locust::{Place, Process};
 use hyperscale_model::Abort;
 use hyperscale_net::clock;
+use hyperscale_plan::{Load, Slice, Workflow};
 use serde_json::{Value, json};
 use tokio::sync::Notify;
 
@@ -18,6 +19,9 @@ use crate::frames::{FromPython, Request, Sample, ToPython, UserExit};
 use crate::pulse::{ClockReading, PingTracker};
 use crate::requests::{Requests, count_sample};
 use crate::user::{TaskEnd, User};
+
+/// The search for a core's first VU covers this many VUs. It matters only for local processes.
+const FIRST_VU_MAX: u64 = 1_024;
 
 /// The phases of a process, in their order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -109,15 +113,8 @@ impl PythonHost {
         self.classes.borrow_mut().push(Rc::clone(class));
         self.joined.update(|joined| joined + 1);
 
-        // The frame lists each class with the VUs that join here and its VUs in the whole test. The
-        // coordinator adds these up to know when all processes have started.
-        let mut vu_counts = Vec::new();
-        for workflow in &class.run.plan().workflows {
-            let Some(task) = workflow.locust() else { continue };
-            let total = u64::from(workflow.load.vus_max());
-            let joining = if task.class == class.name { class.run.slice.count(total) } else { 0 };
-            vu_counts.push(json!([task.class, joining, total]));
-        }
+        let workflows = class.run.plan().workflows.iter();
+        let vu_counts = workflows.filter_map(|workflow| share_of(workflow, class)).collect();
         self.send(ToPython::Join, 0, Value::Array(vu_counts).to_string().as_bytes());
     }
 
@@ -254,4 +251,26 @@ impl PythonHost {
             action(&class);
         }
     }
+}
+
+/// Describes the part of a workflow that joins a process with `class`, as a `Share` in `worker.py`.
+fn share_of(workflow: &Workflow, class: &UserClass) -> Option<Value> {
+    let name = &workflow.locust()?.class;
+    let slice = (*name == class.name).then_some(&class.run.slice);
+
+    let awaits_users = matches!(workflow.load, Load::ExternallyControlled { vus: 0, .. });
+    let vus_max = u64::from(workflow.load.vus_max());
+    let users = if awaits_users { 0 } else { vus_max };
+    // The coordinator adds up the slots to know when all processes have started. In a directed job,
+    // a process without planned users has slots too.
+    let slots = if workflow.is_directed { workflow.cores_max(&Slice::whole()) } else { vus_max };
+
+    Some(json!({
+        "name": name,
+        "users": slice.map_or(0, |slice| slice.count(users)),
+        "all_users": users,
+        "slots": slice.map_or(0, |slice| slice.count(slots)),
+        "all_slots": slots,
+        "first_vu": slice.and_then(|slice| (0..FIRST_VU_MAX).find(|vu| slice.count(vu + 1) > 0)),
+    }))
 }

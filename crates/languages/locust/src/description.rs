@@ -28,6 +28,31 @@ pub struct RunSettings {
     pub seconds: Option<f64>,
     /// When tasks start.
     pub pace: Pace,
+    /// When Locust's runner may change the load of the running job.
+    pub live_control: LiveControl,
+}
+
+/// When a job takes commands from Locust's runner.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum LiveControl {
+    /// The job has no client, or its cluster takes no commands. Even a shape is planned in advance.
+    Unavailable,
+    /// Only if the file or the web UI needs it. Other jobs can then still move between datacenters.
+    #[default]
+    IfNeeded,
+    /// Also if the user could press one of Locust's keys.
+    ForKeyboard,
+}
+
+/// What decides the number of users.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum LoadSource {
+    Plan,
+    /// The plan, until the runner sends its first command.
+    PlanThenRunner,
+    Runner,
 }
 
 /// When tasks start.
@@ -51,6 +76,9 @@ pub struct Description {
     pub(crate) has_end: bool,
     /// Set if its ramp cannot start all users in time.
     pub short_ramp: Option<ShortRamp>,
+    pub(crate) load_source: LoadSource,
+    /// The number of processes on this machine; `None` on a cluster.
+    pub(crate) processes: Option<u32>,
     pub(crate) name: String,
     pub(crate) classes: Vec<UserClass>,
     /// The value of `--users`, if it is given.

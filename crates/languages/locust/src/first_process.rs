@@ -1,13 +1,13 @@
 //! The first Python process, which imports the locustfile on the client.
 //!
 //! The client talks to it in lines of JSON. The process sends the options that Locust has parsed,
-//! gets the settings of the run, and responds with a description of the test.
+//! gets the settings of the run, and responds with a description of each run that it wants.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::os::unix::net::UnixStream;
 use std::process::ExitStatus;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -15,10 +15,10 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
-use crate::description::{Description, RunSettings};
+use crate::description::RunSettings;
 use crate::fork_server::ForkServer;
-use crate::launch::{Place, offer, offer_fork_server};
-use crate::process::{ARCHIVE_FILE, Process, Spawn, SpawnError};
+use crate::process::{Process, Spawn, SpawnError};
+use crate::terminal_modes::TerminalModes;
 
 /// How often, and at what interval, the client checks that the last output has been logged.
 const LOGGER_POLLS_MAX: u32 = 100;
@@ -46,6 +46,22 @@ pub struct Options {
     pub hyperscale_flags: Vec<String>,
     /// The value of `--processes`; -1 for all cores.
     pub processes: Option<i32>,
+    /// What starts the test.
+    pub mode: Mode,
+}
+
+/// The ways to run Locust.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Mode {
+    /// One job starts at once, and the process ends with it.
+    Headless,
+    /// Each start in Locust's web UI is a job.
+    WebUi,
+    /// `--master`, which has no job.
+    Master,
+    /// `--worker`. Each test that its master starts is a job.
+    Worker,
 }
 
 /// Why a locustfile gives no test. Python sends the first three variants, with its own messages.
@@ -82,20 +98,18 @@ pub enum LoadError {
 
 /// The process that has imported a locustfile.
 #[derive(Debug)]
-pub struct Locustfile {
-    process: Arc<Process>,
-    /// The socket for the engine, until it is handed to the local worker.
-    link: Option<UnixStream>,
+pub struct FirstProcess {
+    pub(crate) process: Arc<Process>,
+    /// Carries the sockets of each job to the process.
+    pub(crate) job_sockets: UnixStream,
+    /// Python starts the server only if the test has forked workers.
+    pub(crate) fork_server: Arc<ForkServer>,
+    pub(crate) mode: Mode,
     /// The socket for the lines of JSON.
-    control: BufReader<UnixStream>,
+    control: Mutex<BufReader<UnixStream>>,
     /// The thread that forwards what the process prints.
     logger: Option<JoinHandle<()>>,
-    /// Where the users run, once the test is described.
-    place: Option<Place>,
-    /// Python starts the server only if the test has forked workers.
-    fork_server: Arc<ForkServer>,
-    has_own_verdict: bool,
-    may_prompt: bool,
+    _terminal_modes: Option<TerminalModes>,
 }
 
 impl From<io::Error> for LoadError {
@@ -104,13 +118,13 @@ impl From<io::Error> for LoadError {
     }
 }
 
-impl Locustfile {
+impl FirstProcess {
     /// Starts Locust, which imports the file and reads its options.
     ///
     /// # Errors
     ///
     /// If Python or Locust is missing, or the file or an option is invalid.
-    pub fn open(invocation: &Invocation) -> Result<(Self, Options), LoadError> {
+    pub fn open(invocation: &Invocation) -> Result<(Arc<Self>, Options), LoadError> {
         let Invocation { arguments, own_flags, variables, log } = invocation.clone();
         let (output, logger) = log.map(start_logger).transpose()?.unzip();
         let settings = json!({
@@ -122,80 +136,47 @@ impl Locustfile {
             "variables": variables,
         });
 
+        let terminal_modes = TerminalModes::save();
         let spawn = Spawn { settings, variables, output, has_input: true, ..Spawn::default() };
-        let (process, [link, control, fork_requests]) =
+        let (process, [job_sockets, control, fork_requests]) =
             Process::spawn(spawn).map_err(LoadError::Spawn)?;
-        let mut file = Self {
+        let mut first = Self {
             process: Arc::new(process),
-            link: Some(link),
-            control: BufReader::new(control),
-            logger,
-            place: None,
+            job_sockets,
             fork_server: Arc::new(ForkServer::new(fork_requests)),
-            has_own_verdict: false,
-            may_prompt: false,
+            mode: Mode::Headless,
+            control: Mutex::new(BufReader::new(control)),
+            logger,
+            _terminal_modes: terminal_modes,
         };
-        let options = file.read()?;
-        Ok((file, options))
+
+        let options: Options = first.read()?;
+        first.mode = options.mode;
+        Ok((Arc::new(first), options))
     }
 
-    /// Fires the event `init`, and reads the classes and their load.
+    /// Lets Locust create its runner, and fire the event `init`.
     ///
     /// # Errors
     ///
-    /// If the file fails, or cannot run with these settings.
-    pub fn describe(&mut self, order: &RunSettings) -> Result<Description, LoadError> {
-        self.control.get_mut().write_all(format!("{}\n", json!(order)).as_bytes())?;
-        let mut test: Description = self.read()?;
-        if test.launch.place == Place::Cluster {
-            test.archive = Some(std::fs::read(self.process.file(ARCHIVE_FILE))?);
-        }
-        self.place = Some(test.launch.place);
-        self.has_own_verdict = test.has_own_verdict;
-        self.may_prompt = test.may_prompt;
-        Ok(test)
+    /// If the process has ended.
+    pub fn configure(&self, settings: &RunSettings) -> Result<(), LoadError> {
+        Ok(self.control().get_mut().write_all(format!("{}\n", json!(settings)).as_bytes())?)
+    }
+
+    fn control(&self) -> MutexGuard<'_, BufReader<UnixStream>> {
+        self.control.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Reads the next line, which is a serialized `Result<T, LoadError>`.
-    fn read<T: DeserializeOwned>(&mut self) -> Result<T, LoadError> {
+    pub(crate) fn read<T: DeserializeOwned>(&self) -> Result<T, LoadError> {
         let mut line = String::new();
-        if self.control.read_line(&mut line)? > 0 {
+        if self.control().read_line(&mut line)? > 0 {
             return serde_json::from_str(&line).map_err(io::Error::from)?;
         }
 
         let status = self.process.wait()?;
         Err(LoadError::Crashed { location: self.process.take_stack_location(), status })
-    }
-
-    /// Whether it runs the users itself.
-    #[must_use]
-    pub fn runs_users(&self) -> bool {
-        self.place == Some(Place::FirstProcess)
-    }
-
-    /// Whether the file has code that can fail the test, such as a listener that sets the exit code.
-    #[must_use]
-    pub const fn has_own_verdict(&self) -> bool {
-        self.has_own_verdict
-    }
-
-    /// Whether the file may read from the terminal while its job runs.
-    #[must_use]
-    pub const fn may_prompt(&self) -> bool {
-        self.may_prompt
-    }
-
-    /// Call this before the job is submitted. Returns the socket for the rest of the dialog.
-    ///
-    /// # Errors
-    ///
-    /// If there is no descriptor left.
-    pub fn begin(&mut self) -> io::Result<UnixStream> {
-        if self.runs_users() {
-            offer(self.link.take().map(|link| (Arc::clone(&self.process), link)));
-        }
-        offer_fork_server(&self.fork_server);
-        self.control.get_ref().try_clone()
     }
 
     /// Returns the process, for example to read its exit status.
@@ -205,13 +186,9 @@ impl Locustfile {
     }
 }
 
-impl Drop for Locustfile {
+impl Drop for FirstProcess {
     fn drop(&mut self) {
         self.process.end();
-        if self.link.is_none() {
-            // The worker may never have taken the process.
-            offer(None);
-        }
 
         // The last lines of the process belong before ours. The wait is limited, because a daemon
         // that the file has started may keep the pipe open.

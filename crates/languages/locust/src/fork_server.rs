@@ -46,7 +46,7 @@ impl ForkServer {
         // socket that exists only within a message.
         let mut all_descriptors = vec![servers_end.as_fd()];
         all_descriptors.extend_from_slice(descriptors);
-        self.send_request(&all_descriptors)?;
+        send_descriptors(&self.requests, &all_descriptors)?;
         status_socket.write_all(format!("{settings}\n").as_bytes())?;
 
         let reply = read_reply(&status_socket)?;
@@ -54,18 +54,21 @@ impl ForkServer {
         status_socket.set_nonblocking(true)?;
         Ok(ForkedChild { pid, status_socket, status: None })
     }
+}
 
-    /// Cores need no lock for this, because a single byte cannot be interleaved with others.
-    fn send_request(&self, descriptors: &[BorrowedFd<'_>]) -> io::Result<()> {
-        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(DESCRIPTORS_MAX))];
-        let mut ancillary = SendAncillaryBuffer::new(&mut space);
-        if !ancillary.push(SendAncillaryMessage::ScmRights(descriptors)) {
-            return Err(io::Error::other("the request has too many descriptors"));
-        }
-
-        sendmsg(&self.requests, &[IoSlice::new(&[0])], &mut ancillary, SendFlags::empty())?;
-        Ok(())
+/// Sends one byte with descriptors. This needs no lock, because a byte cannot be interleaved.
+pub(crate) fn send_descriptors(
+    socket: &UnixStream,
+    descriptors: &[BorrowedFd<'_>],
+) -> io::Result<()> {
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(DESCRIPTORS_MAX))];
+    let mut ancillary = SendAncillaryBuffer::new(&mut space);
+    if !ancillary.push(SendAncillaryMessage::ScmRights(descriptors)) {
+        return Err(io::Error::other("the request has too many descriptors"));
     }
+
+    sendmsg(socket, &[IoSlice::new(&[0])], &mut ancillary, SendFlags::empty())?;
+    Ok(())
 }
 
 /// A child of the fork server.

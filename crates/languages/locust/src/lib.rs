@@ -1,11 +1,11 @@
 //! Locustfiles: from a file to a plan, and the Python processes that run it.
 //!
 //! The real `locust` package reads the flags, imports the file, and runs its users. The modules in
-//! `python/` connect it to the engine. The [first process](Locustfile) describes the test, and then
+//! `python/` connect it to the engine. The [`FirstProcess`] describes the test, and then
 //! either runs all users or coordinates those on workers. `docs/internals/python.md` has the
 //! design.
 //!
-//! [`Locustfile::open`] starts that process, and [`Locustfile::describe`] asks it for a
+//! [`FirstProcess::open`] starts that process. For each run, [`Locustfile::next_run`] gets a
 //! [`Description`] of the user classes and their load. [`compile`] turns the description into a
 //! plan. On workers, `hyperscale-locust-runtime` reads the plan's [`Launch`] settings to get a
 //! [`Process`].
@@ -16,17 +16,20 @@ mod fork_server;
 mod interpreter;
 mod launch;
 mod load;
+mod locustfile;
 mod plan;
 mod process;
 mod statistics_gap;
+mod terminal_modes;
 
-pub use crate::description::{Description, EXIT_CODE_OF_FAILURES, Pace, RunSettings};
-pub use crate::first_process::{Invocation, LoadError, Locustfile, Options};
+pub use crate::description::{Description, EXIT_CODE_OF_FAILURES, LiveControl, Pace, RunSettings};
+pub use crate::first_process::{FirstProcess, Invocation, LoadError, Mode, Options};
 pub use crate::fork_server::ForkServer;
 pub use crate::interpreter::{InterpreterError, check_interpreter, has_interpreter};
 pub use crate::launch::{
     Launch, PRIVATE_SETTINGS, Place, offered_fork_server, sole_locust_requirement, take_offered,
 };
+pub use crate::locustfile::{Direction, Locustfile};
 pub use crate::plan::{NAME_TAG, PlanError, PlanOptions, compile};
 pub use crate::process::{Process, Spawn, SpawnError};
 pub use crate::statistics_gap::StatisticsGap;

@@ -3,7 +3,7 @@
 use hyperscale_plan::limits::STAGES_MAX;
 use serde_json::{Value, json};
 
-use crate::description::{Description, Pace, UserClass, UserCount};
+use crate::description::{Description, LoadSource, Pace, UserClass, UserCount};
 
 /// Writes a duration as a test file has it.
 pub(crate) fn duration_text(seconds: f64) -> String {
@@ -16,12 +16,16 @@ pub(crate) struct ClassLoad<'a> {
     pub(crate) load: Value,
 }
 
-/// Returns the classes that have any load.
+/// Returns the classes that have any load, or may get some from the runner.
 pub(crate) fn class_loads(test: &Description, pace: Pace) -> Vec<ClassLoad<'_>> {
     let mut loads = Vec::new();
     for (index, class) in test.classes.iter().enumerate() {
         let load = match pace {
-            Pace::Users if class.peak_users() == 0 => continue,
+            Pace::Users if test.load_source == LoadSource::Runner => awaiting_users(test, class),
+            Pace::Users if class.peak_users() == 0 && test.load_source == LoadSource::Plan => {
+                continue;
+            }
+            Pace::Users if class.peak_users() == 0 => awaiting_users(test, class),
             Pace::Users => ramp(&class.changes, test.seconds),
             Pace::Once => {
                 json!({ "executor": "per-vu-iterations", "vus": 1, "iterations": class.tasks })
@@ -35,6 +39,16 @@ pub(crate) fn class_loads(test: &Description, pace: Pace) -> Vec<ClassLoad<'_>> 
         loads.push(ClassLoad { class, load });
     }
     loads
+}
+
+/// A load without users until the runner asks for some. `max_vus` only sizes the job.
+fn awaiting_users(test: &Description, class: &UserClass) -> Value {
+    json!({
+        "executor": "externally-controlled",
+        "vus": 0,
+        "max_vus": class.peak_users().max(1),
+        "duration": duration_text(test.seconds),
+    })
 }
 
 /// Divides `total` iterations in proportion to the peak users, and returns the part of one class.
@@ -79,7 +93,7 @@ fn arrival_rate(test: &Description, class: &UserClass, total_rate: f64) -> Value
 /// Returns the load that follows the `changes` in the number of users until `end_seconds`.
 ///
 /// Locust adds users in steps, so the graph of users over time is a staircase. Each line between
-/// two of its corners becomes a stage. If those are too many for a plan, slopes replace some steps.
+/// two of its corners becomes a stage. If those are too many for a plan, slopes replace later steps.
 fn ramp(changes: &[UserCount], end_seconds: f64) -> Value {
     let at_start = changes.iter().take_while(|change| change.seconds <= 0.0).last();
     let start_users = at_start.map_or(0, |change| change.users);
@@ -106,7 +120,9 @@ fn stages(corners: &[UserCount]) -> Vec<Value> {
     let mut kept = corners.to_vec();
     let mut tolerance = 1.0;
     while kept.len() > STAGES_MAX {
-        kept = simplify(corners, tolerance);
+        // A shape without an end has thousands of steps, but only its first ones usually run.
+        let (early, late) = corners.split_at(STAGES_MAX / 2);
+        kept = [early, &simplify(late, tolerance)].concat();
         tolerance *= 2.0;
     }
 
@@ -152,6 +168,17 @@ fn slope(from: UserCount, to: UserCount, offset: f64) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_endless_staircase_keeps_its_first_steps() {
+        let step = |number| UserCount { seconds: f64::from(number * 30), users: 2 + number * 10 };
+        let changes: Vec<_> = (0..20_000).map(step).collect();
+
+        let load = ramp(&changes, 600_000.0);
+
+        assert_eq!(load["stages"][0], json!({ "to": 2, "over": "30000ms" }));
+        assert_eq!(load["stages"][1], json!({ "to": 12, "over": "0ms" }));
+    }
 
     #[test]
     fn a_long_ramp_fits_into_a_plan_and_keeps_its_spike() {

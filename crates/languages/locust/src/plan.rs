@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use hyperscale_model::BlobHash;
 use hyperscale_plan::{
-    Action, Capabilities, CoreSpread, InvalidPlan, Load, LocustStep, Plan, Policies, Step, TimeBase,
+    Action, Capabilities, CoreSpread, Director, InvalidPlan, Load, LocustStep, Plan, Policies,
+    Step, TimeBase,
 };
 use hyperscale_protocol::Registry;
 use hyperscale_yaml::{CompileOptions, Compiled, Diagnostics, no_scripts};
 use serde_json::{Map, Value, json};
 
-use crate::description::{Description, Pace};
+use crate::description::{Description, LoadSource, Pace};
 use crate::launch::PRIVATE_SETTINGS;
 use crate::load::{ClassLoad, class_loads, duration_text};
 
@@ -80,6 +81,7 @@ pub fn compile(mut test: Description, options: PlanOptions<'_>) -> Result<Compil
     let archive = test.archive.take().map(|bytes| attach_blob(&mut compiled, bytes));
     replace_placeholders(&mut compiled.plan, &file.classes, launch, archive)?;
     apply_locust_rules(&mut compiled.plan, &test);
+    allow_commands(&mut compiled.plan, &test).map_err(PlanError::Plan)?;
     compiled.files = test.files;
 
     let masked = test.values.into_iter().filter(|(name, value)| (options.is_secret)(name, value));
@@ -186,6 +188,18 @@ fn apply_locust_rules(plan: &mut Plan, test: &Description) {
     plan.run.warmup = plan.run.warmup.max(Duration::from_secs_f64(test.warmup_seconds));
     plan.net.connect_timeout = CONNECT_TIMEOUT;
     plan.net.tls_timeout = CONNECT_TIMEOUT;
+}
+
+/// Lets Locust's runner set the number of users, if the test needs that.
+fn allow_commands(plan: &mut Plan, test: &Description) -> Result<(), InvalidPlan> {
+    let director = match test.load_source {
+        LoadSource::Plan => return Ok(()),
+        LoadSource::PlanThenRunner => Director::Optional,
+        LoadSource::Runner => Director::Required,
+    };
+
+    plan.run.cores = test.processes.or(plan.run.cores);
+    plan.set_director(director)
 }
 
 /// Returns the rules that spread and count users as Locust does.

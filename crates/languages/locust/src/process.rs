@@ -27,9 +27,9 @@ macro_rules! modules {
 const PACKAGE: &str = "hyperscale_host";
 const MODULES: &[(&str, &str)] = modules!(
     "__init__" "boot" "client" "config_files" "coordinator" "dependencies" "description" "direct"
-    "environments" "errors" "failures" "fast_path"
-    "first" "fork_hazards" "fork_server" "frames" "guard" "install" "link" "options" "own_verdict"
-    "package" "patches" "post" "python_clients" "recording" "responses" "runners" "schedule"
+    "director" "environments" "errors" "failures" "fast_path" "first" "fork_hazards" "fork_server"
+    "frames" "guard" "install" "job" "keyboard" "link" "options" "own_verdict" "package" "patches"
+    "planned_shape" "post" "python_clients" "recording" "responses" "runners" "schedule"
     "shared_state" "statistics" "stream" "terminal" "uploads" "users" "worker" "worker_indexes"
 );
 /// Python writes its stack here when it crashes, or is asked to.
@@ -209,7 +209,7 @@ impl Process {
 
     /// Makes the process write its stack, for [`Self::take_stack_location`], even if it is blocked.
     pub fn ask_for_stack(&self) {
-        let _ended = kill_process(self.pid(), Signal::USR2);
+        self.signal(Signal::USR2);
     }
 
     /// Reads and clears the stack that the process has written. Returns the innermost line of the
@@ -228,6 +228,11 @@ impl Process {
         let stack = std::fs::read(&path)?;
         std::fs::write(&path, "")?;
         Ok(stack)
+    }
+
+    /// Sends a signal to the process, unless it has ended.
+    pub fn signal(&self, signal: Signal) {
+        let _ended = kill_process(self.pid(), signal);
     }
 
     /// Kills the process and all that it has started.

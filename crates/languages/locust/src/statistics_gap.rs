@@ -6,7 +6,7 @@ use serde::Deserialize;
 
 use crate::process::Process;
 
-/// `first.py` writes this file just before it exits.
+/// `first.py` writes this file after a run.
 const FILE: &str = "statistics-gap.json";
 
 /// Requests are missing from Locust's statistics, for example those of a lost worker.
@@ -21,7 +21,7 @@ pub struct StatisticsGap {
 }
 
 impl StatisticsGap {
-    /// Reads the report of a master that has exited. There is none if its statistics were complete.
+    /// Reads the report of a master after its run. There is none if its statistics were complete.
     ///
     /// # Errors
     ///

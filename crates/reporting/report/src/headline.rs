@@ -10,8 +10,8 @@ mod tests;
 use hyperscale_metrics::{FlowMetric, LoadCause};
 use hyperscale_model::{Outcome, Verdict};
 use hyperscale_results::{
-    AccountView, MetricSummary, Summary, Totals, count, plain, pluralize, required_request_name,
-    share,
+    AccountView, MetricSummary, Summary, ToolExit, Totals, count, plain, pluralize,
+    required_request_name, share,
 };
 
 use crate::failures::SCRIPT_ERRORS;
@@ -22,6 +22,12 @@ const MANY_FROM: u64 = 20;
 /// The verdict in a line.
 #[must_use]
 pub fn headline(summary: &Summary) -> String {
+    if let Some(ToolExit { tool, code: 0 }) = &summary.tool_exit
+        && is_cancelled_before_load(summary)
+    {
+        return format!("CANCELLED: the load never started; the exit code is 0, as in {tool}");
+    }
+
     // The verdict decides if the job completed, lost its Locust master, or takes its exit code from
     // another tool's rules. Otherwise, the line gives the cause of the early end.
     let is_decided = summary.is_decided_by_verdict();
@@ -49,6 +55,12 @@ pub fn headline(summary: &Summary) -> String {
         line += &format!(" ({})", plain(cause));
     }
     line
+}
+
+fn is_cancelled_before_load(summary: &Summary) -> bool {
+    summary.status == "cancelled"
+        && summary.totals.requests == 0
+        && summary.account.iter().all(|account| account.missing >= account.planned)
 }
 
 fn success_caveats(summary: &Summary) -> Vec<String> {

@@ -52,6 +52,7 @@ pub(super) fn settings_from_flags(kind: TestKind, args: &LoadArgs) -> Result<Val
         observe: _,
         locust: _,
         usage: _,
+        live_control: _,
         script,
     } = args;
     refuse_script_flags(kind, script)?;

@@ -40,7 +40,7 @@ class Client:
     def __init__(self, link: Link) -> None:
         self.link = link
         self.waiters = link.waiters
-        self.trusts: dict[Any, int] = {}
+        self.trusts = link.trusts
         # Hosts whose TLS or HTTP only the library accepts, each with the value of `verify`.
         self.declined: set[tuple[str, Any]] = set()
         self.fast_path = FastPath()

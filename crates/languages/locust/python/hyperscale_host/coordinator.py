@@ -11,6 +11,7 @@ from typing import Any
 
 import gevent
 from locust import runners
+from locust.env import Environment
 
 from . import frames, options, post, statistics
 from .runners import Role
@@ -20,15 +21,20 @@ from .worker_indexes import WorkerIndexes
 # If some load has no worker, the others begin this long after the last one has come.
 GATHER_S = 60
 MISSING_S = 10
+LOCUST_MESSAGES = ("ack", "heartbeat", "update_user_class")
 logger = logging.getLogger("hyperscale")
 
 
 class Server(post.Post):
     """Exchanges batches of letters with the client, which relays them through the gate."""
 
-    def __init__(self, tell_client: Callable[[Any], None]) -> None:
+    def __init__(self) -> None:
         super().__init__(self.write_batch)
+        self.prepare_job(lambda _: None)
+
+    def prepare_job(self, tell_client: Callable[[Any], None]) -> None:
         self.tell_client = tell_client
+        self.streams.clear()
         self.routes: dict[str, dict[str, Any]] = {}
         self.left: set[str] = set()
         self.homes: dict[str, str] = {}
@@ -47,7 +53,7 @@ class Server(post.Post):
             self.routes[self.on_letter(b64decode(letter.pop("data")))] = letter
 
     def send_to_client(self, message: Any) -> None:
-        is_own = message.type not in ("ack", "heartbeat") and not str(message.type).startswith("hyperscale:")
+        is_own = message.type not in LOCUST_MESSAGES and not str(message.type).startswith("hyperscale:")
         self.has_sent_own |= is_own
         if message.node_id not in self.left:
             self.send(message)
@@ -71,9 +77,11 @@ class Server(post.Post):
 
 
 class Coordinator(Role):
+    runner: runners.MasterRunner
+
     def __init__(
         self,
-        environment: Any,
+        environment: Environment,
         timeline: Timeline,
         server: Server,
         last_stop_from: float,
@@ -82,6 +90,13 @@ class Coordinator(Role):
         super().__init__(environment, timeline)
         self.server = server
         self.initial_options = initial_options
+        # Set by the director if the users of a worker that has quit can move to the others.
+        self.move_users: Callable[[], None] | None = None
+        # The changes to user classes in the web UI, which the processes of a new job lack.
+        self.class_updates: list[dict[str, Any]] = []
+        self.follows_plan = timeline.has_plan
+        # What each process of a directed job has last reported in `Worker.report_users`.
+        self.states: dict[str, dict[str, Any]] = {}
         self.have_quit: set[str] = set()
         # The reason why the listeners have not seen the whole test.
         self.statistics_gap: str | None = None
@@ -89,8 +104,8 @@ class Coordinator(Role):
         self.last_stop_from = last_stop_from
         self.stopped: set[str] = set()
         self.awaiting_statistics: set[str] = set()
-        self.stopper = gevent.Greenlet(self.fire_stop)
-        # For each process: the name of each class, its VUs there, and its VUs in all.
+        self.dismissal = gevent.Greenlet(self.dismiss_workers)
+        # For each process: the name of each class, its slots there, and its slots in all.
         self.shares: dict[str, list[tuple[str, int, int]]] = {}
         self.ramps_left: dict[str, int] = {}
         self.joined_at = float("inf")
@@ -100,17 +115,101 @@ class Coordinator(Role):
         self.ending: tuple[int, str] | None = None
         self.counts: dict[str, int] = {}
         self.indexes = WorkerIndexes(server.homes, self.has_vacated_index)
-        self.runner.get_worker_index = lambda client_id: self.indexes.index_of(client_id)
         self.runner.worker_indexes = self.indexes.by_process
-        self.runner.register_message(post.JOIN, self.on_join)
-        self.runner.register_message(post.CLOCK, self.on_clock)
-        self.runner.register_message(post.STOPPED, self.on_stopped)
-        self.runner.register_message(post.EXIT_CODE, self.on_exit_code)
-        self.runner.register_message(post.STATISTICS, self.on_statistics_request)
-        self.runner.register_message(post.DOUBTFUL_EXIT_CODE, self.on_doubtful_exit_code)
-        self.runner.register_message(post.QUIT, self.on_quit)
-        self.runner.check_stopped = lambda: None
+        vars(self.runner).update(get_worker_index=lambda client_id: self.indexes.index_of(client_id))
+        vars(self.runner).update(check_stopped=lambda: None)
+
+        handlers = {
+            post.JOIN: self.on_join,
+            post.CLOCK: self.on_clock,
+            post.USERS: self.on_users,
+            post.STOPPED: self.on_stopped,
+            post.EXIT_CODE: self.on_exit_code,
+            post.STATISTICS: self.on_statistics_request,
+            post.DOUBTFUL_EXIT_CODE: self.on_doubtful_exit_code,
+            post.QUIT: self.on_quit,
+        }
+        for kind, handler in handlers.items():
+            # This replaces the handler of an earlier job.
+            self.runner.custom_messages.pop(kind, None)
+            self.runner.register_message(kind, handler)
         self.runner.greenlet.spawn(self.watch)
+
+    def tell(self, kind: str, data: Any, worker: str) -> None:
+        self.runner.send_message(kind, data, worker)
+
+    def active_workers(self) -> list[str]:
+        present = self.shares.keys() - self.have_quit - self.server.left
+        return [worker for worker in present if not self.is_missing(worker)]
+
+    def active_states(self, key: str) -> list[int]:
+        return [self.states.get(worker, {}).get(key, 0) for worker in self.active_workers()]
+
+    def broadcast(self, kind: str, data: object = None) -> None:
+        for worker in self.shares.keys() - self.have_quit:
+            self.tell(kind, data, worker)
+
+    def on_users(self, msg: Any, **_: Any) -> None:
+        self.states[msg.node_id] = msg.data
+
+    def user_counts(self) -> dict[str, int]:
+        return dict(self.runner.reported_user_classes_count)
+
+    def has_users(self, count: int) -> bool:
+        running = sum(self.active_states("users"))
+        return running <= count <= running + sum(self.active_states("dropouts"))
+
+    def vus_for(self, users: dict[str, int]) -> dict[str, int]:
+        """The engine deals VUs to the local processes in turn, also to those that have quit and run no users."""
+        if not (self.have_quit and self.move_users):
+            return users
+
+        vus = dict(users)
+        for name, count in users.items():
+            first_vus = [self.states[worker]["first_vus"] for worker in self.active_workers() if worker in self.states]
+            turns = sorted({first[name] for first in first_vus if name in first})
+            if count and turns:
+                rounds, turn = divmod(count - 1, len(turns))
+                vus[name] = rounds * (len(turns) + len(self.have_quit)) + turns[turn] + 1
+        return vus
+
+    def begin_ramp(self, users: int, spawn_rate: float) -> None:
+        self.runner.state = runners.STATE_SPAWNING
+        self.runner.spawn_rate = spawn_rate
+        self.runner.spawning_completed = False
+        line = "Sending spawn jobs of %d users at %.2f spawn rate to %d ready workers"
+        runners.logger.info(line, users, spawn_rate, len(self.active_workers()))
+
+    def complete_ramp(self, users: int) -> None:
+        # Each process follows a plan by itself.
+        if not self.follows_plan:
+            self.broadcast(post.RAMP_COMPLETE, users)
+        self.runner.spawning_completed = True
+        super().complete_ramp(users)
+
+    def abandon_plan(self) -> None:
+        super().abandon_plan()
+        self.follows_plan = False
+        self.broadcast(post.ABANDON_PLAN)
+
+    def pause(self, remove_users: Callable[[], None]) -> None:
+        def pause_workers() -> None:
+            self.broadcast(post.PAUSE)
+            self.wait_until(lambda: not any(self.active_states("is_active")))
+            remove_users()
+
+        super().pause(pause_workers)
+
+    def is_idle(self) -> bool:
+        return all(self.active_states("is_paused"))
+
+    def resume(self) -> None:
+        super().resume()
+        self.wait_until(lambda: all(self.active_states("is_active")))
+
+    def expect_end(self) -> None:
+        super().expect_end()
+        self.last_stop_from = 0
 
     def on_join(self, msg: Any, **_: Any) -> None:
         is_new, self.joined_at = msg.node_id not in self.shares, monotonic()
@@ -129,7 +228,7 @@ class Coordinator(Role):
 
     def begin(self) -> None:
         if not self.has_begun:
-            self.environment.parsed_options.expect_workers = self.indexes.count
+            options.of_environment(self.environment).expect_workers = self.indexes.count
             super().begin()
             self.is_running = True
             for worker in self.shares:
@@ -137,14 +236,19 @@ class Coordinator(Role):
 
     def admit(self, worker: str, lacks_messages: bool) -> None:
         if self.ending:
-            self.runner.send_message(post.END, self.ending, worker)
+            self.tell(post.END, self.ending, worker)
+        if self.timeline.has_plan and not self.follows_plan:
+            self.tell(post.ABANDON_PLAN, None, worker)
+        for update in self.class_updates:
+            self.tell("update_user_class", update, worker)
         passed = options.at_start(self.environment, self.initial_options)
-        self.runner.send_message(post.BEGIN, (passed, lacks_messages), worker)
+        self.tell(post.BEGIN, (passed, lacks_messages), worker)
 
     def end_test(self, kind: int, why: str) -> None:
+        self.expect_end()
         self.ending = kind, why
         for worker in self.shares:
-            self.runner.send_message(post.END, self.ending, worker)
+            self.tell(post.END, self.ending, worker)
 
     def on_quit(self, msg: Any, **_: Any) -> None:
         """As in Locust, the test ends when its last worker quits."""
@@ -152,13 +256,16 @@ class Coordinator(Role):
         if all(map(self.is_missing, self.shares.keys() - self.have_quit - self.server.left)):
             self.end_test(frames.QUIT, msg.data)
         else:
-            self.runner.send_message(post.QUIT, None, msg.node_id)
+            self.tell(post.QUIT, None, msg.node_id)
+            runners.logger.info("Worker %r (index %d) quit.", msg.node_id, self.indexes.index_of(msg.node_id))
+            if self.move_users:
+                self.move_users()
 
     def on_clock(self, msg: Any, **_: Any) -> None:
         now, self.ramps_left[msg.node_id], counts = msg.data
         if msg.node_id in self.runner.clients:
             self.runner.clients[msg.node_id].user_classes_count = counts
-        self.timeline.now = max(self.timeline.now, now)
+        self.timeline.advance_to(now)
         gevent.spawn(self.follow)
 
     def is_reached(self, created: int, users: int) -> bool:
@@ -173,8 +280,7 @@ class Coordinator(Role):
         return self.is_running and (worker in self.server.left or self.is_missing(worker))
 
     def watch(self) -> None:
-        while True:
-            gevent.sleep(1)
+        while not self.is_over.wait(1):
             if monotonic() - self.joined_at > GATHER_S:
                 gevent.spawn(self.begin)
             if self.runner.user_count:
@@ -187,22 +293,22 @@ class Coordinator(Role):
         """The listeners of the stop run after the last user, while their messages still reach the processes."""
         self.stopped.add(msg.node_id)
         others = self.shares.keys() - self.stopped - self.server.left
-        if self.stopper.dead or not (self.ending or msg.data >= self.last_stop_from):
-            self.runner.send_message(post.LEAVE, None, msg.node_id)
+        if self.dismissal.dead or not (self.ending or msg.data >= self.last_stop_from):
+            self.tell(post.LEAVE, None, msg.node_id)
         elif all(map(self.is_missing, others)):
-            self.stopper.start()
+            self.dismissal.start()
 
     def on_statistics_request(self, msg: Any, **_: Any) -> None:
         """Each process asks after its last report, so the statistics are complete when all have asked."""
         if not (self.ending or msg.data >= self.last_stop_from):
-            self.runner.send_message(post.STATISTICS, None, msg.node_id)
+            self.tell(post.STATISTICS, None, msg.node_id)
             return
 
         self.awaiting_statistics.add(msg.node_id)
         if all(map(self.is_missing, self.shares.keys() - self.awaiting_statistics - self.server.left)):
             serialized = statistics.serialize(self.environment.stats)
             for worker in self.awaiting_statistics:
-                self.runner.send_message(post.STATISTICS, serialized, worker)
+                self.tell(post.STATISTICS, serialized, worker)
 
     def on_exit_code(self, msg: Any, **_: Any) -> None:
         self.exit_code = msg.data
@@ -210,15 +316,17 @@ class Coordinator(Role):
     def on_doubtful_exit_code(self, msg: Any, **_: Any) -> None:
         self.statistics_gap = f"a process that lacked the statistics of the others set the exit code {msg.data}"
 
-    def fire_stop(self) -> None:
+    def dismiss_workers(self) -> None:
+        self.is_closing = True
         try:
-            super().stop()
+            self.fire_stop()
         finally:
             self.runner.final_user_classes_count = self.counts
             for worker in self.stopped:
-                self.runner.send_message(post.LEAVE, None, worker)
+                self.tell(post.LEAVE, None, worker)
 
     def stop(self) -> None:
+        self.is_closing = True
         # The last reports have arrived, but a slow listener may not have seen them yet.
         until = monotonic() + MISSING_S
         while not self.server.inbox.empty() and monotonic() < until:
@@ -232,5 +340,6 @@ class Coordinator(Role):
             logger.warning(self.statistics_gap)
 
         self.is_running = False
-        self.stopper.start()
-        self.stopper.join()
+        self.dismissal.start()
+        self.dismissal.join()
+        self.is_over.set()

@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 import json
+import os
 import sys
 from argparse import Namespace
 from itertools import cycle
+from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
 from locust import TaskSet, User
+from locust.env import Environment
 
-from . import options, own_verdict, package, schedule, shared_state
+from . import options, own_verdict, package, planned_shape, schedule, shared_state
 from .errors import Refusal
 from .uploads import Uploads, shown
 
@@ -37,7 +40,7 @@ def add_defaults(parsed: Namespace, settings: dict[str, Any], has_shape: bool) -
         parsed.run_time = parsed.run_time or (ITERATIONS_MAX_S if "iterations" in pace else SECONDS)
 
 
-def limit_processes(settings: dict[str, Any], fork_hazard: str | None) -> None:
+def limit_processes(settings: dict[str, Any], fork_hazard: str | None, has_shape: bool) -> None:
     """Runs a file in one process if it would not work in several, unless the user has asked for them."""
     if not settings["may_use_one_process"] or settings["processes"] in (None, 1):
         return
@@ -50,6 +53,10 @@ def limit_processes(settings: dict[str, Any], fork_hazard: str | None) -> None:
     reason = fork_hazard
     if code.sets_exit_code() and (variable := shared_state.variable_behind_exit_code(code.modules.values())):
         reason = f"its exit code depends on `{variable}`, of which each process would have its own copy"
+    elif code.starts_users():
+        reason = "it changes the number of users, which a worker process cannot do"
+    elif has_shape and (variable := shared_state.variable_behind_shape(code.modules.values())):
+        reason = f"its shape depends on `{variable}`, of which each process would have its own copy"
     elif settings["has_terminal"] and code.may_prompt_after_import():
         reason = "each process would repeat its prompts"
     if reason:
@@ -57,36 +64,88 @@ def limit_processes(settings: dict[str, Any], fork_hazard: str | None) -> None:
         settings["warnings"].append(f"the locustfile runs in one process, because {reason}; --cores overrides that")
 
 
-def of_test(environment: Any, settings: dict[str, Any]) -> tuple[dict[str, Any], schedule.Timeline]:
-    parsed, pace, warnings = environment.parsed_options, settings["pace"], settings["warnings"]
+def check_classes(environment: Environment) -> None:
     for kind in environment.user_classes:
         if kind.run is not User.run:
             raise Refusal(f"`{kind.__name__}` is a pytest function or replaces `User.run`; write it with `@task`")
-    parsed.num_users, parsed.spawn_rate = 1 if parsed.num_users is None else parsed.num_users, parsed.spawn_rate or 1
-    shape = schedule.Shape(environment) if environment.shape_class and pace == "users" else None
-    if shape:
-        planned = schedule.of_shape(shape, settings["directory"])
-    else:
-        order = [parsed.num_users, parsed.spawn_rate if pace == "users" else max(parsed.num_users, 1), None]
-        seconds = parsed.run_time or schedule.ENDLESS_S
-        planned = schedule.simulate(environment, lambda *_: (order, float("inf")), seconds)
+
+
+def choose_load_source(environment: Environment, settings: dict[str, Any], code: package.Code) -> str:
+    """Returns a `LoadSource` of `description.rs`."""
+    if settings["pace"] != "users" or settings["live_control"] == "unavailable":
+        return "plan"
+    if settings["mode"] != "headless" or environment.shape_class or code.may_change_mix_at_start():
+        return "runner"
+
+    # On this machine, commands cost nothing, and a library may call the runner too.
+    has_keyboard = settings["live_control"] == "for_keyboard" and os.isatty(0)
+    may_be_controlled = settings["processes"] or has_keyboard or settings["users"] == 0
+    return "plan_then_runner" if code.starts_users() or (settings["is_like_locust"] and may_be_controlled) else "plan"
+
+
+def plan_load(environment: Environment, settings: dict[str, Any], code: package.Code) -> dict[str, Any]:
+    """If the runner decides on the users, the result only sizes the job and limits its duration."""
+    parsed = options.of_environment(environment)
+    shape = environment.shape_class if settings["pace"] == "users" else None
+
+    # `hyperscale plan` shows what the shape will probably do.
+    if shape and (settings["load_source"] == "plan" or settings["lists_files"]):
+        try:
+            if variable := shared_state.variable_behind_shape(code.modules.values()):
+                planned_shape.refuse(f"depends on `{variable}`, which changes during the test")
+            planned = planned_shape.plan(environment, shape, settings["directory"])
+        except Refusal:
+            if settings["load_source"] == "plan":
+                raise
+            settings["warnings"].append("the shape cannot be evaluated before the test, so its load is not shown")
+        else:
+            settings["load_source"] = "plan"
+            return planned
+
+    users = 1 if parsed.num_users is None else parsed.num_users
+    is_fixed = settings["mode"] == "headless" and not shape
+    has_ramp = is_fixed and settings["pace"] == "users"
+    order = schedule.Order(users, (parsed.spawn_rate or 1) if has_ramp else max(users, 1))
+    seconds = parsed.run_time if is_fixed and parsed.run_time else schedule.ENDLESS_S
+
+    planned = schedule.simulate(environment, lambda *_: (order, float("inf")), seconds)
+    return {**planned, "order": order if has_ramp else None}
+
+
+def of_test(environment: Environment, settings: dict[str, Any]) -> tuple[dict[str, Any], schedule.Timeline]:
+    parsed = options.of_environment(environment)
+    pace = settings["pace"]
+    warnings = settings["warnings"]
+    code = package.Code(environment.parsed_locustfiles or [])
+    settings["starts_users"] = code.starts_users()
+    settings["load_source"] = choose_load_source(environment, settings, code)
+    planned = plan_load(environment, settings, code)
+    timeline = schedule.Timeline({} if settings["load_source"] == "runner" else planned)
+
+    classes = environment.user_classes
+    if settings["mode"] == "worker" or parsed.class_picker:
+        available: dict[str, Any] = environment.available_user_classes or {}
+        classes = list({**available, **environment.user_classes_by_name}.values())
+    if parsed.reset_stats and not timeline.has_plan and (environment.shape_class or settings["mode"] != "headless"):
+        warnings.append("--reset-stats resets only Locust's statistics; add --set run.warmup=30s for Hyperscale's")
     if environment.stop_timeout > GRACEFUL_STOP_S:
         warnings.append(f"workers cut --stop-timeout to their `stop_limit`, by default {GRACEFUL_STOP_S} s")
     if pace == "once":
         take_turns(environment)
-    code = package.Code(environment.parsed_locustfiles)
     can_fail_test = own_verdict.can_fail_test(code.modules.values(), environment.events)
     settings["has_own_verdict"] = can_fail_test or settings["has_plugin_check"]
     variables = {**code.variables(), **settings["variables"]}
     values = {**variables, **{name: value for name, value in options.of_file(parsed).items() if type(value) is str}}
-    uploads = select_uploads(code, values, settings)
-    launch, private = launch_of(code, uploads, settings, planned) if parsed.master else ({}, {})
+    uploads = select_uploads(code, values, settings, own_outputs(parsed))
+    launch, private = launch_of(code, uploads, settings, timeline) if parsed.master else ({}, {})
     private.update(variables=variables, options=settings["options"], command_line=settings["command_line"])
     place = "first_process" if not parsed.master else "machine" if settings["processes"] else "cluster"
     path = code.locustfiles[0]
     test = {
         "name": path.parent.name or path.stem if path.stem == "locustfile" else path.stem,
-        "classes": [of_class(kind, planned) for kind in environment.user_classes],
+        "classes": [of_class(kind, planned) for kind in classes],
+        "load_source": settings["load_source"],
+        "processes": settings["processes"],
         "users": settings["users"],
         "seconds": planned["seconds"],
         "has_end": planned["seconds"] < schedule.ENDLESS_S,
@@ -106,7 +165,7 @@ def of_test(environment: Any, settings: dict[str, Any]) -> tuple[dict[str, Any],
         "files": {shown(path): size for path, size in uploads.sizes.items()} if uploads else {},
         "warnings": warnings,
     }
-    return test, schedule.Timeline(environment, planned, shape)
+    return test, timeline
 
 
 def of_class(kind: Any, planned: dict[str, Any]) -> dict[str, Any]:
@@ -115,7 +174,7 @@ def of_class(kind: Any, planned: dict[str, Any]) -> dict[str, Any]:
         "weight": kind.weight,
         "fixed_count": int(kind.fixed_count),
         "tasks": max(1, count_tasks(kind, set())),
-        "changes": planned["changes"][kind.__name__],
+        "changes": planned["changes"].get(kind.__name__, []),
     }
 
 
@@ -133,13 +192,25 @@ def take_turns(environment: Any) -> None:
     TaskSet.wait_time = lambda _: 0
 
 
-def select_uploads(code: package.Code, values: dict[str, str], settings: dict[str, Any]) -> Uploads | None:
+def own_outputs(parsed: Namespace) -> set[Path]:
+    """The files that Locust writes on this machine, which workers do not need."""
+    names = [parsed.html_file, parsed.logfile]
+    if parsed.csv_prefix:
+        names += [f"{parsed.csv_prefix}_{table}.csv" for table in ("stats", "stats_history", "failures", "exceptions")]
+    if json_file := getattr(parsed, "json_file", None):
+        names.append(f"{json_file}.json")
+    return {Path(os.path.abspath(name)) for name in names if name}
+
+
+def select_uploads(
+    code: package.Code, values: dict[str, str], settings: dict[str, Any], outputs: set[Path]
+) -> Uploads | None:
     is_local = bool(settings["processes"])
     if is_local and not settings["lists_files"]:
         return None
 
     try:
-        uploads = Uploads(code.locustfiles, code.modules, {*code.words, *values.values()})
+        uploads = Uploads(code.locustfiles, code.modules, {*code.words, *values.values()}, outputs)
     except (Refusal, OSError) as error:
         if not is_local:
             raise
@@ -150,7 +221,7 @@ def select_uploads(code: package.Code, values: dict[str, str], settings: dict[st
 
 
 def launch_of(
-    code: package.Code, uploads: Uploads | None, settings: dict[str, Any], planned: dict[str, Any]
+    code: package.Code, uploads: Uploads | None, settings: dict[str, Any], timeline: schedule.Timeline
 ) -> tuple[Any, Any]:
     """The settings of the other processes: those that are stored with the plan, and the private ones."""
     use, paths = code.use_of_master(), [str(it) for it in code.locustfiles]
@@ -159,7 +230,8 @@ def launch_of(
     launch = {name: settings[name] for name in ("has_coordinator", "has_own_verdict", "is_like_locust", "pace")}
     # `run` starts workers without being asked to, and a rate would replace the users of a worker that has quit.
     launch.update(workers_quit_alone=settings["is_like_locust"] and settings["pace"] == "users")
-    launch.update(needs_coordinator=bool(use), marks=planned["marks"][:MARKS_MAX])
+    launch.update(needs_coordinator=bool(use), marks=timeline.marks[::-1][:MARKS_MAX])
+    launch.update(is_directed=settings["load_source"] != "plan")
     # A listener in a library, whose source is not among the modules, probably reads them too.
     may_use_library = settings["has_plugin_check"] or not code.sets_exit_code()
     launch.update(reads_statistics=may_use_library or any(".stats" in text for text in code.modules.values()))

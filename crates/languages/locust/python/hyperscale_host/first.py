@@ -1,44 +1,59 @@
-"""The process beside the client. It runs Locust's main function, and describes the test when that
-would start it. Then it runs all users itself, or coordinates those on workers."""
+"""The process beside the client. It runs Locust's main function, and asks for a job when that would start a test.
+It then runs all users itself, or coordinates those on workers."""
 
 from __future__ import annotations
 
 import json
+import logging
 import os
 import sys
 from argparse import Namespace
 from collections.abc import Callable
+from functools import partial
+from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
 import gevent
 import locust.main
+import locust.web
 from gevent.socket import socket
 from locust import LoadTestShape, log, runners
+from locust.env import Environment
 from locust.rpc import rpc
 
-from . import client, description, fork_hazards, fork_server, frames, options, own_verdict, terminal, worker
+from . import client, description, fork_hazards, fork_server, frames, keyboard, options, own_verdict, terminal, worker
 from .coordinator import Coordinator, Server
+from .director import Director, HeadlessDirector, Run, WorkerDirector
 from .errors import Refusal, describe, is_own_exit, raised_at
+from .job import Job
 from .link import Link
-from .runners import Role, UserHost, quieten, wait_despite_exits
+from .runners import Role, StandaloneWorker, UserHost, quieten, wait_despite_exits
 from .schedule import Timeline
+from .users import Users
 
 # A process knows the time of the load only from its last ping.
 CLOCK_MARGIN_S = 0.5
+# A master hears that time once a second.
+CLOCK_LAG_S = 1.2
+DIRECTORS = {"headless": HeadlessDirector, "web_ui": Director, "worker": WorkerDirector}
+logger = logging.getLogger("locust.main")
 
 
 class FirstProcess:
     def __init__(self, settings: dict[str, Any]) -> None:
         self.settings = settings
-        self.link = Link(settings["sockets"][1])
+        self.link = Link()
+        self.job_sockets = socket(fileno=settings["sockets"][1])
         self.control = socket(fileno=settings["sockets"][2])
         self.lines = self.control.makefile("rb")
-        self.server = Server(self.tell)
+        self.server = Server()
         self.class_names = options.track_user_classes()
-        self.role: Role | None = None
-        self.stopper = gevent.Greenlet(self.end_load)
-        self.client_reader: Any = None
+        self.is_loaded = False
+        # `--master` has no director, because it has no job.
+        self.director: Director | None = None
+        self.users: Users | None = None
+        self.class_updates: list[dict[str, Any]] = []
         self.terminal = terminal.attach(settings["client"])
         settings["has_terminal"] = self.terminal is not None
         self.descriptors_before_import = fork_hazards.open_descriptors()
@@ -54,24 +69,41 @@ class FirstProcess:
         settings = self.settings
         words, own = options.split(parser, settings["arguments"], settings["own_flags"])
         parsed = parse(words)
-        options.check(parsed, words, settings["is_like_locust"])
+        mode = settings["mode"] = options.choose_mode(parsed, settings["is_like_locust"])
         if not settings["is_like_locust"]:
             options.check_user_classes(parsed.user_classes, self.class_names)
-        self.tell({"Ok": {"own": own, "processes": parsed.processes}})
+        self.tell({"Ok": {"own": own, "processes": parsed.processes, "mode": mode}})
         settings.update(json.loads(self.lines.readline()))
         # Our own flags can hold the gate's token, which must not reach other machines.
         settings["command_line"] = settings["arguments"] if settings["processes"] else words
         has_shape = bool(LoadTestShape.__subclasses__())
         description.add_defaults(parsed, settings, has_shape)
         settings["has_plugin_check"] = own_verdict.has_plugin_check(parser, parsed)
-        self.choose_processes(parsed, has_shape)
+        if mode != "headless" and settings["live_control"] == "unavailable":
+            raise Refusal("add --headless: the cluster has nodes of an older release, or --set has changed the load")
+
+        settings["is_forked"] = False
+        if mode == "master" or (parsed.processes or 0) < -1:
+            # Locust itself refuses --processes here, except for -1.
+            parsed.processes = 1 if parsed.processes == -1 else parsed.processes
+            return parsed
+        if mode != "worker":
+            self.choose_processes(parsed, has_shape)
+        if parsed.master:
+            self.replace_network()
 
         # Locust must not fork by itself.
         self.processes_option = parsed.processes
-        parsed.processes, parsed.headless, parsed.autostart, parsed.autoquit = None, True, False, -1
+        parsed.processes = None
         needs_options = parsed.master and not settings["is_forked"]
         settings["options"] = options.pack(parsed, bool(settings["processes"])) if needs_options else {}
         return parsed
+
+    def replace_network(self) -> None:
+        """The messages of this master go through the cluster, and the coordinator watches its workers."""
+        vars(rpc).update(Server=lambda *_: self.server)
+        runners.MasterRunner.heartbeat_worker = lambda _: None  # type: ignore[assignment, return-value]
+        worker.set_report_intervals()
 
     def choose_processes(self, parsed: Namespace, has_shape: bool) -> None:
         """Decides whether this process is a master, and whether its workers are forked from it."""
@@ -85,7 +117,7 @@ class FirstProcess:
         if settings["pace"] == "once" or (parsed.num_users == 1 and not has_shape):
             settings["processes"] = 1
         hazard = fork_hazards.find_hazard(self.descriptors_before_import) if settings["processes"] > 1 else None
-        description.limit_processes(settings, hazard)
+        description.limit_processes(settings, hazard, has_shape)
 
         parsed.master = settings["processes"] > 1
         settings["is_forked"] = parsed.master and not hazard
@@ -105,95 +137,196 @@ class FirstProcess:
             parsed.expect_workers = self.settings["processes"]
             return
 
-        # The fork server has closed this descriptor, and its number may be in use again.
+        # The fork server has closed these descriptors, and their numbers may be in use again.
+        self.job_sockets.detach()
         self.control.detach()
         options.change_to_worker(parsed, self.settings["is_like_locust"])
-        self.link.socket = worker_settings["sockets"][1]
         self.worker = worker.start(worker_settings, self.link)
 
-    def on_loaded(self, environment: Any) -> None:
-        """Takes over after the listeners of `init`, before Locust starts any user."""
-        test, timeline = description.of_test(environment, self.settings)
-        runner, parsed = environment.runner, environment.parsed_options
-        parsed.expect_workers = 0 if parsed.master else 1
-        self.tell({"Ok": test})
-        if parsed.master:
-            last_stop_from = 0 if self.settings["processes"] else test["seconds"] - CLOCK_MARGIN_S
-            self.role = Coordinator(environment, timeline, self.server, last_stop_from, self.initial_options)
-        else:
-            self.role = self.host_users(environment, timeline)
-        # Locust's main function calls one of these once, and then waits for the runner's greenlets.
-        refuse = runner.start
-        runner.start_shape, runner.shape_greenlet = lambda: None, runner.greenlet
-        if not environment.shape_class:
-            runner.start = lambda *_: setattr(runner, "start", refuse)
-        self.client_reader = gevent.spawn(self.serve_client, self.role)
+    def before_init(self, environment: Environment) -> None:
+        """Listeners of `init` may call the runner, or keep its methods for later."""
+        if kind := DIRECTORS.get(self.settings["mode"]):
+            self.director = kind(environment, partial(self.open_run, environment), self.settings["is_like_locust"])
+            replace_timers(self.director)
 
-    def host_users(self, environment: Any, timeline: Timeline) -> UserHost:
-        host = UserHost(environment, timeline, self.link, follows_plan=self.settings["pace"] == "users")
+    def on_loaded(self, environment: Environment) -> None:
+        """Runs after the listeners of `init`, before Locust starts any user."""
+        if director := self.director:
+            description.check_classes(environment)
+            parsed = options.of_environment(environment)
+            if parsed.master:
+                # Workers start with their job, so Locust must not wait for them.
+                parsed.expect_workers = 0
+            if parsed.master and environment.web_ui:
+                self.stand_in_for_workers(environment)
+            if isinstance(director, HeadlessDirector):
+                director.run = self.open_run(environment)
+            director.is_loaded.set()
+        self.is_loaded = True
+
+    def stand_in_for_workers(self, environment: Environment) -> None:
+        """The web UI needs a worker to start a test, and sends changes of user classes only to present workers."""
+        count_connected = vars(runners.MasterRunner)["worker_count"].fget
+        expected = self.settings["processes"] or 1
+        worker_count = property(lambda runner: count_connected(runner) if runner.clients else expected)
+        runners.MasterRunner.worker_count = worker_count  # type: ignore[assignment]
+
+        update_class = environment.update_user_class
+
+        def update_and_remember(update: dict[str, Any]) -> None:
+            update_class(update)  # type: ignore[no-untyped-call]
+            self.class_updates.append(update)
+
+        vars(environment).update(update_user_class=update_and_remember)
+
+    def open_run(self, environment: Environment) -> Run:
+        """Asks the client for a job."""
+        test, timeline = description.of_test(environment, self.settings)
+        self.tell({"Ok": test})
+        self.settings["warnings"].clear()
+        job = Job(self.job_sockets)
+
+        role: Role
+        if isinstance(environment.runner, runners.MasterRunner):
+            role = self.coordinate(environment, timeline, job, test["seconds"])
+        else:
+            role = self.host_users(environment, timeline, job)
+
+        run = Run(
+            job,
+            role,
+            takes_commands=test["load_source"] != "plan",
+            follows_plan=timeline.has_plan,
+            may_restart=self.settings["starts_users"],
+            classes={kind["name"] for kind in test["classes"]},
+        )
+        gevent.spawn(self.attend, run, test["seconds"])
+        return run
+
+    def coordinate(self, environment: Environment, timeline: Timeline, job: Job, seconds: float) -> Coordinator:
+        is_local = bool(self.settings["processes"])
+        last_stop_from = 0 if is_local else seconds - CLOCK_MARGIN_S
+        self.server.prepare_job(job.send)
+
+        coordinator = Coordinator(environment, timeline, self.server, last_stop_from, self.initial_options)
+        coordinator.class_updates = self.class_updates
+        if self.director and is_local and self.settings["load_source"] != "plan":
+            coordinator.move_users = self.director.move_users
+        return coordinator
+
+    def host_users(self, environment: Environment, timeline: Timeline, job: Job) -> UserHost:
+        self.users = self.users or Users(self.link, environment)
+        kind = StandaloneWorker if self.settings["mode"] == "worker" else UserHost
+        host = kind(self.users, timeline, follows_plan=self.settings["pace"] == "users")
+
+        # Each class joins, but a greenlet starts only once.
         starter = gevent.Greenlet(host.begin)
         self.link.handlers[frames.JOIN] = lambda *_: starter.start()
-        self.link.handlers[frames.END] = lambda *_: self.stopper.start()
-        self.link.open()
+        self.link.handlers[frames.END] = lambda *_: host.stopper.start()
+        host.stopper.rawlink(lambda _: self.link.send(frames.ENDED))
+        self.link.open(job.link_socket)
         return host
 
-    def end_load(self) -> None:
-        try:
-            if self.role:
-                self.role.stop()
-        finally:
-            self.link.send(frames.ENDED)
+    def attend(self, run: Run, seconds: float) -> None:
+        """Handles the client's messages until the job has ended, and then concludes the run."""
+        assert self.director
+        role = run.role
+        for message in run.job.messages():
+            if "refused" in message:
+                self.director.fail(f"the number of users cannot change: {message['refused']}")
+            else:
+                self.server.on_batch(message)
 
-    def serve_client(self, role: Role) -> None:
-        # The client stops writing when the job has ended, perhaps within a line.
-        while (line := self.lines.readline()).endswith(b"\n"):
-            self.server.on_batch(json.loads(line))
+        # After a stop, the runner may already be waiting for its next job.
+        if not run.is_finished:
+            self.director.end_decisions()
+        role.is_closing = True
         self.link.close()
-        self.stopper.start()
-        self.stopper.join()
-        role.shut_down()
+        role.stopper.start()
+        role.stopper.join()
+
+        if self.settings["mode"] == "headless":
+            if not role.is_ended_early and role.timeline.now > max(0, seconds - CLOCK_LAG_S):
+                logger.info("--run-time limit reached, shutting down")
+            role.shut_down()
+        else:
+            if isinstance(role, Coordinator):
+                self.report_statistics_gap(role)
+                role.runner.clients.clear()
+            run.job.close(exit_code_of(role.environment.process_exit_code))
+        run.job.has_ended.set()
+
+    def listen_to_keys(self, actions: dict[str, Callable[[], object]]) -> None:
+        """With other commands, the keys belong to Hyperscale's live view."""
+        if self.settings.get("load_source") == "plan":
+            actions = dict.fromkeys("wWsS", partial(logger.warning, "The key has no effect, because the load is fixed"))
+        if self.settings["is_like_locust"]:
+            keyboard.listen(self.terminal, actions)
 
     def on_exit(self, error: BaseException) -> None:
-        if self.role:
-            self.end_job(self.role, error)
+        if self.is_loaded:
+            if self.director and self.director.run:
+                self.end_job(self.director.run, error)
         elif isinstance(error, SystemExit) and (self.settings["is_like_locust"] or not raised_at(error)):
             if isinstance(error.code, str):
                 print(error.code, file=sys.stderr)
             sys.stdout.flush()
-            self.tell({"Err": {"ended": error.code % 256 if isinstance(error.code, int) else int(bool(error.code))}})
+            self.tell({"Err": {"ended": exit_code_of(error.code)}})
         elif isinstance(error, Refusal):
             self.tell({"Err": {"refused": str(error)}})
         else:
             self.tell({"Err": {"code": f"the locustfile cannot be loaded: {describe(error)}"}})
 
-    def end_job(self, role: Role, error: BaseException) -> None:
+    def end_job(self, run: Run, error: BaseException) -> None:
         """Ends the job if the process exits before it. In Locust, `sys.exit()` is a normal end."""
+        role = run.role
         why = f"the locustfile ended its process: {describe(error)}"
-        if not (self.settings["is_like_locust"] and is_own_exit(error)):
+        if role.is_over.is_set() and self.settings["mode"] != "headless":
+            wait_despite_exits(gevent.spawn(run.job.has_ended.wait))
+        elif not (self.settings["is_like_locust"] and is_own_exit(error)):
             self.link.say(frames.FAILED, why)
         else:
-            if not role.has_stopped:
+            if role.is_paused or not role.has_stopped:
                 role.end_test(frames.QUIT, why)
             if isinstance(role, Coordinator):
-                wait_despite_exits(self.client_reader)
+                wait_despite_exits(gevent.spawn(run.job.has_ended.wait))
             self.link.send(frames.ENDED)
         self.link.flush()
         self.link.interrupt_waiters()
 
     def report_statistics_gap(self, coordinator: Coordinator) -> None:
-        """Writes the file that `statistics_gap.rs` reads. The client has stopped reading its socket by now."""
+        """Writes the file that `statistics_gap.rs` reads."""
+        path = Path(self.settings["directory"], "statistics-gap.json")
         if not coordinator.statistics_gap:
+            path.unlink(missing_ok=True)
             return
 
         environment = coordinator.environment
         counts_failures = environment.process_exit_code is None
+        code_on_error = options.of_environment(environment).exit_code_on_error
         gap = {
             "reason": coordinator.statistics_gap,
             "has_own_verdict": self.settings["has_own_verdict"],
-            "exit_code_on_error": environment.parsed_options.exit_code_on_error % 256 if counts_failures else 0,
+            "exit_code_on_error": exit_code_of(code_on_error) if counts_failures else 0,
         }
-        with open(os.path.join(self.settings["directory"], "statistics-gap.json"), "w", encoding="utf-8") as file:
-            json.dump(gap, file)
+        path.write_text(json.dumps(gap), encoding="utf-8")
+
+
+def exit_code_of(argument: object) -> int:
+    """The exit code of a process that calls `sys.exit()` with this argument."""
+    return argument % 256 if isinstance(argument, int) else int(bool(argument))
+
+
+def replace_timers(director: Director) -> None:
+    """Lets the director handle the automatic start of Locust's main function, and the limits on the run time."""
+
+    def spawn(function: Callable[..., object], *arguments: object) -> gevent.Greenlet:
+        is_start = function == director.start
+        return gevent.spawn(director.start_automatically if is_start else function, *arguments)
+
+    with_timer = {**vars(gevent), "spawn_later": director.limit_run_time}
+    locust.web.gevent = SimpleNamespace(**with_timer)
+    locust.main.gevent = SimpleNamespace(**{**with_timer, "spawn": spawn})
 
 
 def main(settings: dict[str, Any]) -> None:
@@ -208,6 +341,11 @@ def main(settings: dict[str, Any]) -> None:
         return create_environment(user_classes, parsed, *more, **named)  # type: ignore[no-untyped-call]
 
     def init(**event: Any) -> None:
+        if first.is_loaded:  # The file fires the event for an environment of its own.
+            fire_init(**event)  # type: ignore[no-untyped-call]
+            return
+        if not first.worker:
+            first.before_init(event["environment"])
         fire_init(**event)  # type: ignore[no-untyped-call]
         if first.worker:
             first.worker.on_loaded(event["environment"])
@@ -217,13 +355,9 @@ def main(settings: dict[str, Any]) -> None:
             first.on_loaded(event["environment"])
 
     locust.main.create_environment = fork_and_create_environment  # type: ignore[assignment]
-    worker.set_report_intervals()
     settings["start_in"] = os.getcwd()
-    locust.events.init.fire, rpc.Server = init, lambda *_: first.server  # type: ignore[assignment, misc]
-    # The engine ends the test, the coordinator watches the workers, and the client has the keyboard.
-    locust.main.gevent = SimpleNamespace(**{**vars(gevent), "spawn_later": lambda _, end: gevent.Greenlet(end)})
-    runners.MasterRunner.heartbeat_worker = lambda _: None  # type: ignore[assignment, return-value]
-    locust.main.input_listener = lambda _: lambda: None  # type: ignore[assignment]
+    locust.events.init.fire = init
+    vars(locust.main).update(input_listener=lambda actions: partial(first.listen_to_keys, actions))
     quieten(settings["is_like_locust"], is_first=True)
     client.install(first.link)
     options.replace_parser(first.parse)
@@ -236,10 +370,11 @@ def main(settings: dict[str, Any]) -> None:
             return
 
         first.on_exit(error)
-        if isinstance(first.role, Coordinator) and isinstance(error, SystemExit):
-            first.report_statistics_gap(first.role)
+        role = first.director and first.director.run and first.director.run.role
+        if isinstance(role, Coordinator) and isinstance(error, SystemExit):
+            first.report_statistics_gap(role)
             # A code that the file has set takes precedence over the one for failed requests.
             if not error.code or error.code == settings["exit_code_of_failures"]:
-                sys.exit(first.role.exit_code or error.code)
-        if first.role:
+                sys.exit(role.exit_code or error.code)
+        if first.is_loaded:
             raise

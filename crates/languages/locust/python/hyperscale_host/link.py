@@ -19,8 +19,8 @@ pack_header, unpack_header, HEADER_BYTES = frames.HEADER.pack, frames.HEADER.unp
 
 
 class Link:
-    def __init__(self, socket: int) -> None:
-        self.socket = socket
+    def __init__(self) -> None:
+        self.socket = -1
         self.hub = gevent.get_hub()
         self.is_open = self.accepts_requests = False
         # Handlers run in the hub, so they must not wait.
@@ -33,9 +33,13 @@ class Link:
         self.watchers: list[tuple[Any, Callable[[], None]]] = []
         # The greenlets that await a response, by the number of their request.
         self.waiters: dict[int, Any] = {}
+        # The numbers under which the engine knows the values of `verify`.
+        self.trusts: dict[Any, int] = {}
+        os.register_at_fork(after_in_child=self.close)
 
-    def open(self) -> None:
-        """Until this call, a forked process may replace the socket."""
+    def open(self, socket: int) -> None:
+        """Each job has its own socket."""
+        self.socket = socket
         loop = self.hub.loop
         self.watchers = [
             (loop.io(self.socket, 1), self.on_readable),
@@ -43,14 +47,17 @@ class Link:
             (loop.check(ref=False, priority=loop.MAXPRI), self.after_sleep),
         ]
 
+        self.partial.clear()
+        self.trusts.clear()
+        self.idle = 0.0
         self.is_open = self.accepts_requests = True
         self.opened_at = self.asleep_at = perf_counter()
         for watcher, callback in self.watchers:
             watcher.start(callback)
-        os.register_at_fork(after_in_child=self.close)
 
     def close(self) -> None:
         self.is_open = self.accepts_requests = False
+        self.unsent.clear()
         for watcher, _ in self.watchers:
             watcher.stop()
 

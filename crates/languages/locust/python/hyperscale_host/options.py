@@ -12,20 +12,15 @@ from typing import Any
 import configargparse
 import locust.main
 from locust import argument_parser
+from locust.env import Environment
 from locust.rpc import Message
 
 from .config_files import open_config
 from .errors import Refusal
 
-CLUSTER = "use --processes, --gate, or --on kubernetes"
-PAGE = "Locust's web interface does not run; --open shows the test in the browser"
-# By the start of their names in the parsed options.
-UNSUPPORTED = {
-    **dict.fromkeys(["master", "worker", "expect_workers", "enable_rebalancing"], CLUSTER),
-    **dict.fromkeys(["web_", "tls_", "class_picker", "build_path", "headful", "autostart", "autoquit"], PAGE),
-}
 # Only the first process writes results.
 OF_FIRST = "csv_prefix stats_history_enabled html_file json json_file print_stats master config".split()
+OF_FIRST += ["autostart", "autoquit"]
 # The built-in options that Locust's master sends to its workers.
 PASSED_AT_START = ("expect_workers", "tags", "exclude_tags")
 
@@ -69,17 +64,26 @@ def split(parser: Any, words: list[str], own_flags: dict[str, bool]) -> tuple[li
     return theirs, ours
 
 
-def check(options: Namespace, words: list[str], is_like_locust: bool) -> None:
-    given = {word.partition("=")[0] for word in words}
-    for name, action in built_in().items():
-        advice = next((advice for start, advice in UNSUPPORTED.items() if name.startswith(start)), None)
-        # In a configuration file, the others do nothing in a headless test of Locust either.
-        is_set = name in ("master", "worker", "headful") and getattr(options, name)
-        if advice and (is_set or given & set(action.option_strings)):
-            raise Refusal(f"{action.option_strings[0]} is not supported: {advice}")
-    only_lists = options.list_commands or options.show_task_ratio or options.show_task_ratio_json
-    if is_like_locust and not (options.headless or only_lists):
-        raise Refusal(f"add --headless: {PAGE}")
+def choose_mode(options: Namespace, is_like_locust: bool) -> str:
+    """Returns a `Mode` of `first_process.rs`."""
+    if not is_like_locust:
+        for name in ("master", "worker", "headful"):
+            if getattr(options, name):
+                raise Refusal(f"--{name} works only with `hyperscale locust`")
+        options.headless = True
+        options.autostart = False
+        options.autoquit = -1
+
+    if options.master:
+        return "master"
+    if options.worker:
+        return "worker"
+    return "headless" if options.headless and not options.headful else "web_ui"
+
+
+def of_environment(environment: Environment) -> Namespace:
+    assert isinstance(environment.parsed_options, Namespace)
+    return environment.parsed_options
 
 
 def track_user_classes() -> list[str]:

@@ -21,6 +21,8 @@ from .uploads import ARCHIVE_BYTES_MAX, Uploads
 QUOTED = re.compile(r"""(?=["']([^"'\n\0]{2,200})["'])""")
 OF_MACHINE = re.compile(r"PATH|HOME|USER|PWD|SHELL|TMPDIR|HOSTNAME|LANG|VIRTUAL_ENV|PYTHON.*|LD_.*|XDG_.*")
 OF_MASTER = re.compile(r"\b(MasterRunner|WorkerRunner|send_message|register_message|worker_index|Distributor)\b")
+RUNNER_START = re.compile(r"(?i)runner\.start\b|\.(start_shape|spawn_users|stop_users)\b")
+CHANGE_OF_MIX = re.compile(r"\.(weight|fixed_count|user_classes)\s*=[^=]|\.user_classes\.(append|clear|pop|remove)")
 PROMPT = re.compile(r"(?<![.\w])input\(|\bgetpass\(")
 
 
@@ -37,6 +39,12 @@ class Code:
     def variables(self) -> dict[str, str]:
         """Those that it names, except for those that describe this machine."""
         return {name: it for name, it in os.environ.items() if name in self.words and not OF_MACHINE.fullmatch(name)}
+
+    def starts_users(self) -> bool:
+        return any(map(RUNNER_START.search, self.modules.values()))
+
+    def may_change_mix_at_start(self) -> bool:
+        return any("test_start" in text and CHANGE_OF_MIX.search(text) for text in self.modules.values())
 
     def sets_exit_code(self) -> bool:
         return any("process_exit_code" in text for text in self.modules.values())

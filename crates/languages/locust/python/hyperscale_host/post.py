@@ -26,6 +26,9 @@ QUIT = "hyperscale:quit"
 STATISTICS = "hyperscale:statistics"
 # Before it asks for its index, a process names the core on which its users began.
 HOME = "hyperscale:home"
+# In a directed job: the state of a process's users; the plan is void; the runner has stopped, but may start again.
+USERS, ABANDON_PLAN, PAUSE = "hyperscale:users", "hyperscale:abandon_plan", "hyperscale:pause"
+RAMP_COMPLETE = "hyperscale:ramp_complete"
 # The other end is lost after this time without a letter.
 LOST_S = 30
 

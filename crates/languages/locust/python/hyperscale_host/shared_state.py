@@ -1,4 +1,4 @@
-"""Finds out whether a locustfile computes its exit code from data that its users collect in a global variable."""
+"""Finds out whether an exit code or a shape depends on data that users collect in a global variable."""
 
 from __future__ import annotations
 
@@ -21,6 +21,25 @@ def variable_behind_exit_code(sources: Iterable[str]) -> str | None:
                 read |= global_names(nodes)
             else:
                 changed |= global_names(nodes).intersection(map(changed_name, nodes))
+    return min(read & changed, default=None)
+
+
+def variable_behind_shape(sources: Iterable[str]) -> str | None:
+    """Returns a global name that a shape reads, and that a method or a listener changes during the test."""
+    read: set[str] = set()
+    changed: set[str] = set()
+    for source in sources:
+        for definition in ast.parse(source.lstrip("\ufeff")).body:
+            functions = [node for node in ast.walk(definition) if isinstance(node, ast.FunctionDef)]
+            is_class = isinstance(definition, ast.ClassDef)
+            is_shape = is_class and any(function.name == "tick" for function in functions)
+
+            for function in functions:
+                nodes = list(ast.walk(function))
+                if is_shape:
+                    read |= global_names(nodes) | {getattr(definition, "name", "")}
+                elif is_class or any(".init" not in ast.unparse(hook) for hook in function.decorator_list):
+                    changed |= global_names(nodes).intersection(map(changed_name, nodes))
     return min(read & changed, default=None)
 
 

@@ -57,9 +57,12 @@ SYSTEM_FOLDERS = "/bin/", "/dev/", "/proc/", "/sys/", "/usr/"
 
 
 class Uploads:
-    def __init__(self, locustfiles: list[Path], modules: Iterable[Path], strings: set[str]) -> None:
+    def __init__(
+        self, locustfiles: list[Path], modules: Iterable[Path], strings: set[str], outputs: Iterable[Path] = ()
+    ) -> None:
         """`strings` are the quoted words of the code, and the values of its options and variables."""
         self.strings = strings
+        self.outputs = set(outputs)
         self.folders = {path.parent for path in locustfiles}
         self.sizes: dict[Path, int] = {}
         self.total_bytes = 0
@@ -87,7 +90,7 @@ class Uploads:
         for here, below, names in os.walk(folder, followlinks=True):
             below[:] = [name for name in below if self.is_searched(Path(here, name))]
             for path in (Path(here, name) for name in names):
-                if path in self.sizes or not os.path.isfile(path):
+                if path in self.sizes or path in self.outputs or not os.path.isfile(path):
                     continue
 
                 is_hidden = has_hidden_part(path.relative_to(folder))

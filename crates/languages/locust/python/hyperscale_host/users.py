@@ -31,7 +31,7 @@ class Seat:
 
     __slots__ = (
         "number kind user greenlet waiter has_grant is_in_task is_killed is_gone has_cut_call "
-        "has_sent calls spawned active_at"
+        "is_dismissed has_sent calls spawned active_at"
     ).split()
 
     def __init__(self, number: int, kind: str) -> None:
@@ -39,7 +39,7 @@ class Seat:
         self.user: Any = None
         self.greenlet: Any = None
         self.waiter: Any = None
-        self.has_grant = self.is_killed = self.is_gone = False
+        self.has_grant = self.is_killed = self.is_gone = self.is_dismissed = False
         # Its client has fired an event for the call that the stop has interrupted.
         self.has_cut_call = False
         # Whether its latest task has sent a request; None before the first one.
@@ -77,10 +77,13 @@ class Seat:
 
 
 class Users:
-    def __init__(self, link: Link, environment: Any, on_created: Callable[[], None]) -> None:
-        self.link, self.environment, self.on_created = link, environment, on_created
+    def __init__(self, link: Link, environment: Any) -> None:
+        self.link, self.environment = link, environment
+        self.on_created: Callable[[], None] = lambda: None
         self.seats: dict[int, Seat] = {}
         self.created = 0
+        # The users that have ended without being told to. The engine does not replace them.
+        self.dropouts = 0
         self.constructor_lock = Semaphore()
         # Set once the file has ended the test. No further task starts.
         self.is_halted = False
@@ -89,6 +92,12 @@ class Users:
         link.handlers.update({frames.START: self.on_start, frames.GRANT: self.on_grant})
         environment.events.user_error.add_listener(self.on_error)
         self.patch_tasks()
+
+    def prepare_job(self, on_created: Callable[[], None]) -> None:
+        self.on_created = on_created
+        self.seats.clear()
+        self.created = self.dropouts = 0
+        self.is_halted = False
 
     def on_start(self, number: int, name: bytes) -> None:
         seat = self.seats[number] = Seat(number, name.decode())
@@ -136,7 +145,10 @@ class Users:
         for call in seat.spawned if self.environment.runner.state == STATE_CLEANUP else ():
             call.cut(b"cancelled")
         seat.is_gone = True
+        if self.seats.get(seat.number) is not seat:  # It belongs to an earlier job.
+            return
         del self.seats[seat.number]
+        self.dropouts += not seat.is_dismissed
         has_failed = has_raised or self.lacks_messages
         self.link.send(frames.GONE, seat.number, bytes([has_failed, bool(seat.has_sent)]))
 
@@ -157,6 +169,7 @@ class Users:
         seat = self.seats.get(number)
         if seat is None or seat.is_killed:
             return
+        seat.is_dismissed = True
         if not is_forced and seat.user and not seat.waiter and seat.user._state == "running":
             seat.user._state = LOCUST_STATE_STOPPING
             return

@@ -8,7 +8,7 @@ import sys
 import zipfile
 from functools import partial
 from time import monotonic
-from typing import Any
+from typing import Any, NamedTuple
 
 import gevent
 import locust.main
@@ -22,6 +22,7 @@ from .errors import Refusal, caller, describe, is_own_exit, raised_at
 from .link import Link
 from .runners import UserHost, quieten, wait_despite_exits
 from .schedule import Timeline
+from .users import Users
 
 # Time for the coordinator to acknowledge the last statistics.
 DRAIN_S = 10
@@ -31,10 +32,27 @@ LINGER_S = 5
 REPLACEMENT_WAIT_S = 3
 # Reports beyond this size are dropped while the coordinator is away.
 BACKLOG_BYTES_MAX = 32 << 20
+USERS_POLL_S = 0.05
+# Reports are frequent, because a lost worker takes its unreported statistics with it.
+INTERVALS = {"WORKER_REPORT_INTERVAL": 1.0, "MASTER_HEARTBEAT_TIMEOUT": float("inf"), "WORKER_LOG_REPORT_INTERVAL": -1}
+DEFAULT_INTERVALS = {name: getattr(runners, name) for name in INTERVALS}
+
+
+class Share(NamedTuple):
+    """The part of a class that has joined this process. `host.rs` explains the fields."""
+
+    name: str
+    users: int
+    all_users: int
+    slots: int
+    all_slots: int
+    first_vu: int | None
 
 
 class Worker:
     """Also the `rpc.Client` of its runner."""
+
+    runner: runners.WorkerRunner
 
     def __init__(self, settings: dict[str, Any], link: Link) -> None:
         self.settings, self.link = settings, link
@@ -42,7 +60,7 @@ class Worker:
         self.recv = self.post.recv
         self.id = ""
         self.host: UserHost | None = None
-        self.shares: list[Any] = []
+        self.shares: list[Share] = []
         # `process_exit_code` before the listeners of the stop.
         self.early_code: Any = None
         self.has_partial_statistics = bool(settings.get("reads_statistics"))
@@ -88,37 +106,86 @@ class Worker:
             self.post.on_letter(letter)
 
     def on_join(self, _: int, shares: bytes) -> None:
-        self.shares += json.loads(shares)
+        self.shares += [Share(**share) for share in json.loads(shares)]
         if self.host:
-            self.send(Message(post.JOIN, self.shares, self.id))
+            self.send_shares()
+
+    def send_shares(self) -> None:
+        self.send(Message(post.JOIN, [(share.name, share.slots, share.all_slots) for share in self.shares], self.id))
 
     def on_loaded(self, environment: Any) -> None:
-        timeline = Timeline(environment, self.settings)
+        timeline = Timeline(self.settings)
         if self.settings["pace"] == "once":
             take_turns(environment)
-        host = self.host = UserHost(environment, timeline, self.link, follows_plan=self.settings["pace"] == "users")
-        host.runner.register_message(post.BEGIN, lambda msg, **_: gevent.spawn(self.begin, host, *msg.data))
-        host.runner.register_message(post.END, lambda msg, **_: host.end_test(*msg.data))
+        users = Users(self.link, environment)
+        host = self.host = UserHost(users, timeline, follows_plan=self.settings["pace"] == "users")
+        self.runner = environment.runner
+        vars(self.runner).update(quit=host.quit, stop=host.quit)
+        for name in ("start", "spawn_users", "stop_users"):
+            setattr(self.runner, name, partial(refuse_control, host))
+
+        self.runner.register_message(post.BEGIN, lambda msg, **_: gevent.spawn(self.begin, host, *msg.data))
+        self.runner.register_message(post.END, lambda msg, **_: host.end_test(*msg.data))
         # Clients of earlier releases do not send this setting.
         if self.settings.get("workers_quit_alone"):
-            host.runner.register_message(post.QUIT, lambda **_: self.may_quit_alone.set())
-            host.runner.quit = host.runner.stop = lambda **_: self.quit(host, caller())
+            self.runner.register_message(post.QUIT, lambda **_: self.may_quit_alone.set())
+            for name in ("quit", "stop"):
+                setattr(self.runner, name, lambda **_: self.quit(host, caller()))
         events.spawning_complete.add_listener(lambda **_: self.send_clock())
-        self.send(Message(post.JOIN, self.shares, self.id))
+        if self.settings.get("is_directed"):
+            self.follow_director(host)
+        self.send_shares()
         if not self.settings["has_coordinator"]:
             gevent.spawn(self.begin, host, {})
 
+    def follow_director(self, host: UserHost) -> None:
+        self.runner.register_message(post.ABANDON_PLAN, lambda **_: host.abandon_plan())
+        self.runner.register_message(post.PAUSE, lambda **_: gevent.spawn(self.pause, host))
+        self.runner.register_message(post.RAMP_COMPLETE, lambda msg, **_: self.complete_ramp(host, msg.data))
+        gevent.spawn(self.report_users, host)
+
+    def complete_ramp(self, host: UserHost, users: int) -> None:
+        if not host.is_stopping:
+            self.runner.target_user_count = self.runner.user_count
+            gevent.spawn(host.complete_ramp, users)
+
+    def pause(self, host: UserHost) -> None:
+        host.pause(lambda: None)
+        self.runner.worker_state = runners.STATE_INIT
+        self.runner._send_stats()
+
+    def report_users(self, host: UserHost) -> None:
+        """The director waits for each of its commands to take effect, so changes are reported at once."""
+        reported = None
+        while not host.is_closing:
+            state = {
+                "is_sending": host.is_sending(),
+                "is_active": self.runner.state in (runners.STATE_SPAWNING, runners.STATE_RUNNING),
+                "is_paused": host.is_paused,
+                "users": self.runner.user_count,
+                "dropouts": host.users.dropouts,
+                "first_vus": {share.name: share.first_vu for share in self.shares if share.first_vu is not None},
+            }
+            if state != reported:
+                reported = state
+                self.send_clock()
+                self.send(Message(post.USERS, state, self.id))
+            gevent.sleep(USERS_POLL_S)
+
     def begin(self, host: UserHost, changed: dict[str, Any], lacks_messages: bool = False) -> None:
-        if not host.has_begun:
+        if host.is_paused or not host.has_begun:
             host.users.lacks_messages = lacks_messages
             vars(host.environment.parsed_options).update(changed)
             host.environment.host = changed.get("host", host.environment.host)
             host.environment.stop_timeout = changed.get("stop_timeout", host.environment.stop_timeout)
-            planned = sum({name: vus for name, _here, vus in self.shares}.values())
-            host.timeline.share = sum(here for _name, here, _vus in self.shares) / max(1, planned)
-            host.runner.worker_state = runners.STATE_RUNNING
-            self.check_index(host.runner.worker_index, changed.get("expect_workers"))
-            host.begin()
+            planned = sum({share.name: share.all_users for share in self.shares}.values())
+            host.timeline.share = sum(share.users for share in self.shares) / max(1, planned)
+            self.runner.worker_state = runners.STATE_RUNNING
+            self.check_index(self.runner.worker_index, changed.get("expect_workers"))
+            if host.is_paused:
+                host.resume()
+            else:
+                host.begin()
 
     def check_index(self, index: int, expected: int | None) -> None:
         if self.settings.get("reads_worker_index") and expected and index >= expected:
@@ -127,7 +194,7 @@ class Worker:
 
     def send_clock(self) -> None:
         if (host := self.host) and host.has_begun:
-            state = host.timeline.now, len(host.timeline.marks), host.runner.user_classes_count
+            state = host.timeline.now, len(host.timeline.marks), self.runner.user_classes_count
             self.send(Message(post.CLOCK, state, self.id))
 
     def watch_coordinator(self) -> None:
@@ -156,7 +223,7 @@ class Worker:
         if not self.host.has_begun:
             what = "a process began without the master, which did not respond in time"
             self.link.say(frames.WARNING, f"{what}, so it lacks any options or host that the master's listeners set")
-        self.begin(self.host, {})
+            self.begin(self.host, {})
 
     def quit(self, host: UserHost, place: str) -> None:
         """Ends only the users of this process, as on a worker of Locust."""
@@ -175,10 +242,11 @@ class Worker:
         if host.is_stopping:
             return
 
-        self.link.say(frames.WARNING, f"a worker process quit{place}, and the test continued without its users")
+        self.link.say(frames.WARNING, f"a worker process quit{place}, and the test continued without it")
         host.announce_stop()
         host.users.stop_all()
         host.stop()
+        self.send_clock()
 
     def on_end(self, *_: Any) -> None:
         if self.host:
@@ -197,10 +265,10 @@ class Worker:
             try:
                 host.stop()
             finally:  # A listener may call `sys.exit()`.
-                host.runner._send_stats()
+                self.runner._send_stats()
             if self.settings["needs_coordinator"] and not self.is_alone():
                 may_leave = Event()
-                host.runner.register_message(post.LEAVE, lambda **_: may_leave.set())
+                self.runner.register_message(post.LEAVE, lambda **_: may_leave.set())
                 self.send(Message(post.STOPPED, host.timeline.now, self.id))
                 may_leave.wait(LINGER_S)
         finally:
@@ -209,8 +277,8 @@ class Worker:
     def fetch_statistics(self, host: UserHost) -> None:
         """Lets the listeners of the stop decide on the exit code with the statistics of the whole test."""
         reply = AsyncResult()
-        host.runner.register_message(post.STATISTICS, lambda msg, **_: reply.set(msg.data))
-        host.runner._send_stats()
+        self.runner.register_message(post.STATISTICS, lambda msg, **_: reply.set(msg.data))
+        self.runner._send_stats()
         self.send(Message(post.STATISTICS, host.timeline.now, self.id))
 
         if serialized := reply.wait(LINGER_S):
@@ -235,7 +303,7 @@ class Worker:
         host = self.host
         if host and is_own_exit(error) and self.settings.get("workers_quit_alone"):
             self.quit(host, raised_at(error))
-            wait_despite_exits(host.runner.greenlet)
+            wait_despite_exits(self.runner.greenlet)
 
         if host and host.has_stopped:
             own_code = error.code if isinstance(error, SystemExit) and is_own_exit(error) else None
@@ -252,6 +320,11 @@ class Worker:
         until = monotonic() + DRAIN_S
         while self.post.stream(self.id).unacknowledged and monotonic() < until and not self.is_alone():
             gevent.sleep(0.005)
+
+
+def refuse_control(host: UserHost, *_: object, **__: object) -> None:
+    what = f"the locustfile changes the number of users{caller()}, in a worker process"
+    host.end_test(frames.FAILED, f"{what}; do that on the master, or use a single process")
 
 
 def enter_files(settings: dict[str, Any]) -> None:
@@ -276,11 +349,10 @@ def restore_command_line(settings: dict[str, Any]) -> None:
 
 
 def set_report_intervals() -> None:
-    """Call this before the import, so that the file can choose other intervals."""
-    # A lost worker takes its unreported statistics with it.
-    runners.WORKER_REPORT_INTERVAL = 1.0
-    runners.MASTER_HEARTBEAT_TIMEOUT = float("inf")  # type: ignore[assignment]
-    runners.WORKER_LOG_REPORT_INTERVAL = -1
+    """Keeps the intervals that the file has chosen."""
+    for name, seconds in INTERVALS.items():
+        if getattr(runners, name) == DEFAULT_INTERVALS[name]:
+            setattr(runners, name, seconds)
 
 
 def start(settings: dict[str, Any], link: Link) -> Worker:
@@ -288,13 +360,13 @@ def start(settings: dict[str, Any], link: Link) -> Worker:
     worker = Worker(settings, link)
     rpc.Client = worker.connect  # type: ignore[assignment, misc]
     quieten(settings["is_like_locust"], is_first=False)
-    link.open()
+    link.open(settings["sockets"][1])
     return worker
 
 
 def main(settings: dict[str, Any]) -> None:
     """Runs a worker that imports the file itself."""
-    link = Link(settings["sockets"][1])
+    link = Link()
     client.install(link)
     worker = start(settings, link)
     fire_init = events.init.fire

@@ -32,6 +32,16 @@ fn with_missing(policies: Policies, missing: &[(LoadCause, u64)]) -> JobResult {
 }
 
 #[test]
+fn a_test_that_is_cancelled_before_its_load_is_not_done() {
+    let mut summary = with_missing(Policies::default(), &[(LoadCause::Cancelled, 1_000)]).summary;
+    summary.status = "cancelled".to_owned();
+    summary.totals = Totals::default();
+    summary.tool_exit = Some(ToolExit { tool: "Locust".to_owned(), code: 0 });
+
+    assert!(headline(&summary).starts_with("CANCELLED: the load never started"));
+}
+
+#[test]
 fn the_share_of_failures_says_what_it_counts_if_a_group_was_retried() {
     let mut summary = passed().summary;
     summary.totals = Totals { requests: 8, failed: 1, superseded: Some(4), ..Totals::default() };

@@ -30,9 +30,9 @@ fn a_file_that_cannot_be_loaded() {
 fn flags_that_are_not_supported() {
     let (world, code) = (World::new(), task("pass"));
     for (flags, words) in [
-        ("-u 1", "add --headless"),
-        ("--headless --web-port 1", "--web-port is not supported"),
-        ("--headless --master", "--master is not supported"),
+        ("--rate 1/s", "need --headless"),
+        ("--worker --gate 127.0.0.1:1", "replace --master and --worker"),
+        ("--master --threshold failed<1%", "only the workers have"),
         ("--headless --uzers 1", "--uzers"),
     ] {
         refuses(&world, (&code, &format!("locust -f FILE {flags}")), 2, &[words]);
@@ -78,31 +78,31 @@ fn a_task_that_blocks_its_process() {
 
 #[needs("locust")]
 #[test]
-fn load_that_depends_on_the_running_test() {
-    let (world, line) = (World::new(), "run FILE --cores 1");
-    let shape = |users: &str| {
-        let tick =
-            format!("def tick(self): return ({users}, 1) if self.get_run_time() < 60 else None");
-        format!("{}class Shape(LoadTestShape):\n    {tick}", task("Shape.seen = 2; time.sleep(1)"))
-    };
-    refuses(
-        &world,
-        (&shape("self.runner.stats.num_requests"), line),
-        104,
-        &["`runner.stats` at locustfile.py:7"],
-    );
-    refuses(
-        &world,
-        (&shape("getattr(self, 'seen', 1)"), line),
-        107,
-        &["locustfile.py:7 wants another load"],
-    );
-    refuses(
-        &world,
-        (&task("self.environment.runner.start(99, 9)"), line),
-        107,
-        &["number of users at locustfile.py:5"],
-    );
+fn a_shape_that_cannot_be_planned_needs_its_client() {
+    let world = World::new();
+    let user = task("Shape.seen = 2");
+    let idle_user = task("pass");
+
+    for (user, statement, words) in [
+        (&idle_user, "self.runner.stats", "`runner.stats` at locustfile.py:7"),
+        (&idle_user, "self.runner.environment.stats.total", "reads statistics"),
+        (&idle_user, "os.system('touch effect')", "runs a program"),
+        (&idle_user, "open('effect', 'w')", "changes a file"),
+        (&user, "return getattr(self, 'seen', 1), 1", "depends on `Shape`"),
+    ] {
+        let code = format!("{user}class Shape(LoadTestShape):\n    def tick(self): {statement}");
+        refuses(&world, (&code, "submit FILE --gate 127.0.0.1:1"), 104, &[words, "--watch"]);
+    }
+
+    assert!(!world.path("effect").exists());
+}
+
+#[needs("locust")]
+#[test]
+fn a_file_cannot_change_the_users_of_a_rate() {
+    let code = task("self.environment.runner.start(99, 9)");
+    let line = "run FILE --cores 1 --rate 1/s";
+    refuses(&World::new(), (&code, line), 107, &["number of users at locustfile.py:5"]);
 }
 
 #[needs("locust")]

@@ -118,8 +118,8 @@ class Shopper(HttpUser):
     @task
     def buy(self) -> None:
         runner = self.environment.runner
-        self.client.get(f'/{runner.worker_index}')
         self.purchases += 1
+        self.client.get(f'/{runner.worker_index}/{self.purchases}/')
         if self.purchases == [2, 12][runner.worker_index]:
             ";
         write(&world, &format!("{code}{ending}"));
@@ -127,7 +127,8 @@ class Shopper(HttpUser):
         let (ended, _) = run(&world, TWO_PROCESSES, &target.url);
 
         ended.expect(0);
-        assert_eq!([target.count("/0"), target.count("/1")], [2, 12], "{ended}");
+        assert_eq!([target.count("/0/"), target.count("/1/12/")], [2, 1], "{ended}");
+        assert_eq!(target.count("/1/1/"), 2, "the first worker's user moves: {ended}");
     }
 }
 

@@ -1,0 +1,59 @@
+//! `--worker --processes N`. The master controls each worker separately, so each needs its own job.
+
+use std::ffi::OsString;
+use std::io;
+use std::os::unix::process::CommandExt as _;
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use rustix::process::{Pid, Signal, kill_process};
+use tokio::time::timeout;
+
+use crate::exit::{Exit, Failure};
+use crate::locust::exit_code_of;
+use crate::system::signals::ForwardedSignals;
+
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Runs `count` copies of the command with one process each, and returns their highest exit code.
+pub(super) async fn run(words: &[OsString], count: u32) -> Result<u8, Failure> {
+    let mut signals = ForwardedSignals::new()?;
+    let mut workers = Vec::new();
+
+    supervise(&mut workers, words, count, &mut signals).await.map_err(|error| {
+        signal_all(&workers, Signal::TERM);
+        Failure::caused(Exit::Io, "cannot run the worker processes", &error)
+    })
+}
+
+async fn supervise(
+    workers: &mut Vec<Child>,
+    words: &[OsString],
+    count: u32,
+    signals: &mut ForwardedSignals,
+) -> io::Result<u8> {
+    let mut command = Command::new(std::env::current_exe()?);
+    command.arg("locust").args(words).arg("--processes=0").stdin(Stdio::null());
+    // In our group, a worker would get Ctrl-C twice, and then skip its graceful stop.
+    command.process_group(0);
+    for _ in 0..count {
+        workers.push(command.spawn()?);
+    }
+
+    let mut highest_code = 0;
+    while let Some(worker) = workers.last_mut() {
+        if let Some(status) = worker.try_wait()? {
+            highest_code = highest_code.max(exit_code_of(status));
+            workers.pop();
+        } else if let Ok(signal) = timeout(EXIT_POLL_INTERVAL, signals.next()).await {
+            signal_all(workers, signal);
+        }
+    }
+    Ok(highest_code)
+}
+
+fn signal_all(workers: &[Child], signal: Signal) {
+    for worker in workers {
+        let _ended = kill_process(Pid::from_child(worker), signal);
+    }
+}
