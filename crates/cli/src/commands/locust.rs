@@ -57,7 +57,7 @@ pub(crate) struct LocustArgs {
     /// Set a key from the YAML test format, such as run.datacenters=all; repeatable
     #[arg(long = "set", value_name = "PATH=VALUE")]
     sets: Vec<String>,
-    /// Open Hyperscale's web UI to watch a headless test. The UI stays available until you press Ctrl-C
+    /// Open the web UI to watch the test. The UI stays available until you press Ctrl-C
     #[arg(long, conflicts_with = "gate")]
     open: bool,
     #[command(flatten)]
