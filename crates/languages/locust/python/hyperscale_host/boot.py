@@ -11,11 +11,10 @@ import sys
 from typing import Any
 
 from . import frames, guard, install
+from .environments import NEWEST, OLDEST
 from .errors import Refusal, describe
 
 DIRECTORY = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
-# Some private names of Locust are replaced, so `testing/differential/locust` checks both ends of this range.
-OLDEST, NEWEST = (2, 32), (2, 49)
 
 
 def main() -> None:
@@ -29,6 +28,7 @@ def main() -> None:
         install.change_interpreter(settings)
         os.remove(path)  # It has secrets, and nobody may be left to clean up.
         os.environ.update(settings["variables"])
+        require_libev(settings["warnings"])
         check_locust(settings["warnings"])
     except (Refusal, Exception) as error:
         why = describe(error)
@@ -50,6 +50,13 @@ def main() -> None:
         from . import worker
 
         worker.main(settings)
+
+
+def require_libev(warnings: list[str]) -> None:
+    """`link.py` needs prepare and check watchers, which gevent's other event loop lacks."""
+    if "libuv" in os.environ.get("GEVENT_LOOP", ""):
+        del os.environ["GEVENT_LOOP"]
+        warnings.append("GEVENT_LOOP is ignored, because Hyperscale needs gevent's default event loop")
 
 
 def keep_ignored_signals() -> None:

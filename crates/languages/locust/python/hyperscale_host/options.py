@@ -12,19 +12,17 @@ from typing import Any
 import configargparse
 import locust.main
 from locust import argument_parser
+from locust.env import Environment
+from locust.rpc import Message
 
 from .config_files import open_config
 from .errors import Refusal
 
-CLUSTER = "use --processes, --gate, or --on kubernetes"
-PAGE = "Locust's web interface does not run; --open shows the test in the browser"
-# By the start of their names in the parsed options.
-UNSUPPORTED = {
-    **dict.fromkeys(["master", "worker", "expect_workers", "enable_rebalancing"], CLUSTER),
-    **dict.fromkeys(["web_", "tls_", "class_picker", "build_path", "headful", "autostart", "autoquit"], PAGE),
-}
 # Only the first process writes results.
 OF_FIRST = "csv_prefix stats_history_enabled html_file json json_file print_stats master config".split()
+OF_FIRST += ["autostart", "autoquit"]
+# The built-in options that Locust's master sends to its workers.
+PASSED_AT_START = ("expect_workers", "tags", "exclude_tags")
 
 
 def replace_parser(parse: Callable[[Any, Callable[[list[str]], Namespace]], Namespace]) -> None:
@@ -43,7 +41,7 @@ def replace_parser(parse: Callable[[Any, Callable[[list[str]], Namespace]], Name
 
     # Older versions of Locust parse durations after the options, when our defaults are already numbers.
     if parse_timespan := getattr(locust.main, "parse_timespan", None):
-        locust.main.parse_timespan = lambda time: parse_timespan(time) if isinstance(time, str) else time
+        locust.main.parse_timespan = lambda time: parse_timespan(time) if isinstance(time, str) else time  # type: ignore[attr-defined]
 
 
 @cache
@@ -66,17 +64,26 @@ def split(parser: Any, words: list[str], own_flags: dict[str, bool]) -> tuple[li
     return theirs, ours
 
 
-def check(options: Namespace, words: list[str], is_like_locust: bool) -> None:
-    given = {word.partition("=")[0] for word in words}
-    for name, action in built_in().items():
-        advice = next((advice for start, advice in UNSUPPORTED.items() if name.startswith(start)), None)
-        # In a configuration file, the others do nothing in a headless test of Locust either.
-        is_set = name in ("master", "worker", "headful") and getattr(options, name)
-        if advice and (is_set or given & set(action.option_strings)):
-            raise Refusal(f"{action.option_strings[0]} is not supported: {advice}")
-    only_lists = options.list_commands or options.show_task_ratio or options.show_task_ratio_json
-    if is_like_locust and not (options.headless or only_lists):
-        raise Refusal(f"add --headless: {PAGE}")
+def choose_mode(options: Namespace, is_like_locust: bool) -> str:
+    """Returns a `Mode` of `first_process.rs`."""
+    if not is_like_locust:
+        for name in ("master", "worker", "headful"):
+            if getattr(options, name):
+                raise Refusal(f"--{name} works only with `hyperscale locust`")
+        options.headless = True
+        options.autostart = False
+        options.autoquit = -1
+
+    if options.master:
+        return "master"
+    if options.worker:
+        return "worker"
+    return "headless" if options.headless and not options.headful else "web_ui"
+
+
+def of_environment(environment: Environment) -> Namespace:
+    assert isinstance(environment.parsed_options, Namespace)
+    return environment.parsed_options
 
 
 def track_user_classes() -> list[str]:
@@ -125,11 +132,36 @@ def of_worker(parser: Any, settings: dict[str, Any]) -> Namespace:
     return Namespace(**{**values, "worker": True})
 
 
-def at_start(environment: Any) -> dict[str, Any]:
+def change_to_worker(options: Namespace, is_like_locust: bool) -> None:
+    """Changes the options in a process that was forked from the master."""
+    for name in OF_FIRST:
+        if name in built_in() and name != "config":
+            setattr(options, name, built_in()[name].default)
+    options.worker = True
+    # With `hyperscale run`, the file may have been written for a single process, which knows the run time.
+    if is_like_locust:
+        options.run_time = None
+
+
+def at_start(environment: Any, before_listeners: dict[str, Any]) -> dict[str, Any]:
     """What the master's listeners may have changed for its workers."""
     options = environment.parsed_options
-    plain = {name: value for name, value in of_file(options).items() if is_plain_data(value)}
-    return {**plain, "host": environment.host, "expect_workers": options.expect_workers}
+    passed = {"host": environment.host, "stop_timeout": environment.stop_timeout}
+    candidates = {**of_file(options), **{name: getattr(options, name) for name in PASSED_AT_START}}
+    for name, value in candidates.items():
+        # A message turns a tuple into a list, so workers keep their own copy of such a value unless it is outdated.
+        is_replaced = value is not before_listeners.get(name)
+        if is_plain_data(value) or (is_replaced and fits_in_message(value)):
+            passed[name] = value
+    return passed
+
+
+def fits_in_message(value: Any) -> bool:
+    try:
+        Message.unserialize(Message("", value, "").serialize())
+    except Exception:  # The type of the error depends on the version of Locust and on optional packages.
+        return False
+    return True
 
 
 def is_plain_data(value: Any) -> bool:

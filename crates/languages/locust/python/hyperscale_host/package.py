@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ast
 import os
 import re
 import sys
@@ -13,12 +14,16 @@ from typing import Any
 import locust
 
 from . import install
+from .dependencies import requirements_for_workers
 from .errors import Refusal, is_own
 from .uploads import ARCHIVE_BYTES_MAX, Uploads
 
 QUOTED = re.compile(r"""(?=["']([^"'\n\0]{2,200})["'])""")
 OF_MACHINE = re.compile(r"PATH|HOME|USER|PWD|SHELL|TMPDIR|HOSTNAME|LANG|VIRTUAL_ENV|PYTHON.*|LD_.*|XDG_.*")
 OF_MASTER = re.compile(r"\b(MasterRunner|WorkerRunner|send_message|register_message|worker_index|Distributor)\b")
+RUNNER_START = re.compile(r"(?i)runner\.start\b|\.(start_shape|spawn_users|stop_users)\b")
+CHANGE_OF_MIX = re.compile(r"\.(weight|fixed_count|user_classes)\s*=[^=]|\.user_classes\.(append|clear|pop|remove)")
+PROMPT = re.compile(r"(?<![.\w])input\(|\bgetpass\(")
 
 
 class Code:
@@ -35,8 +40,22 @@ class Code:
         """Those that it names, except for those that describe this machine."""
         return {name: it for name, it in os.environ.items() if name in self.words and not OF_MACHINE.fullmatch(name)}
 
+    def starts_users(self) -> bool:
+        return any(map(RUNNER_START.search, self.modules.values()))
+
+    def may_change_mix_at_start(self) -> bool:
+        return any("test_start" in text and CHANGE_OF_MIX.search(text) for text in self.modules.values())
+
     def sets_exit_code(self) -> bool:
         return any("process_exit_code" in text for text in self.modules.values())
+
+    def may_prompt_after_import(self) -> bool:
+        """Whether one of its functions calls `input` or `getpass`."""
+        for text in filter(PROMPT.search, self.modules.values()):
+            for node in ast.walk(ast.parse(text.lstrip("\ufeff"))):
+                if isinstance(node, (ast.FunctionDef, ast.Lambda)) and PROMPT.search(ast.unparse(node)):
+                    return True
+        return False
 
     def use_of_master(self) -> str | None:
         for path, text in sorted(self.modules.items()):
@@ -63,7 +82,7 @@ class Code:
 
 def packages(locustfiles: list[str], directory: str) -> dict[str, Any]:
     """Locks requirements.txt for all platforms, with the versions that are installed here if they fit."""
-    wanted, own = install.requirements_of(locustfiles), f"locust=={locust.__version__}"
+    wanted, own = requirements_for_workers(locustfiles), f"locust=={locust.__version__}"
     if wanted is None:
         return {"locust": own}
     given = wanted.read_text("utf-8-sig", "replace")

@@ -11,6 +11,7 @@ from typing import Any
 import gevent
 from gevent import GreenletExit, getcurrent
 from gevent.hub import Waiter
+from gevent.lock import Semaphore
 from locust import User
 from locust.runners import STATE_CLEANUP
 from locust.user.task import LOCUST_STATE_STOPPING, DefaultTaskSet, TaskSet
@@ -30,7 +31,7 @@ class Seat:
 
     __slots__ = (
         "number kind user greenlet waiter has_grant is_in_task is_killed is_gone has_cut_call "
-        "has_sent calls spawned active_at"
+        "is_dismissed has_sent calls spawned active_at"
     ).split()
 
     def __init__(self, number: int, kind: str) -> None:
@@ -38,7 +39,7 @@ class Seat:
         self.user: Any = None
         self.greenlet: Any = None
         self.waiter: Any = None
-        self.has_grant = self.is_killed = self.is_gone = False
+        self.has_grant = self.is_killed = self.is_gone = self.is_dismissed = False
         # Its client has fired an event for the call that the stop has interrupted.
         self.has_cut_call = False
         # Whether its latest task has sent a request; None before the first one.
@@ -76,10 +77,14 @@ class Seat:
 
 
 class Users:
-    def __init__(self, link: Link, environment: Any, on_created: Callable[[], None]) -> None:
-        self.link, self.environment, self.on_created = link, environment, on_created
+    def __init__(self, link: Link, environment: Any) -> None:
+        self.link, self.environment = link, environment
+        self.on_created: Callable[[], None] = lambda: None
         self.seats: dict[int, Seat] = {}
         self.created = 0
+        # The users that have ended without being told to. The engine does not replace them.
+        self.dropouts = 0
+        self.constructor_lock = Semaphore()
         # Set once the file has ended the test. No further task starts.
         self.is_halted = False
         # Set if the process has missed messages of the master. Its users may then stop for lack of data.
@@ -87,6 +92,12 @@ class Users:
         link.handlers.update({frames.START: self.on_start, frames.GRANT: self.on_grant})
         environment.events.user_error.add_listener(self.on_error)
         self.patch_tasks()
+
+    def prepare_job(self, on_created: Callable[[], None]) -> None:
+        self.on_created = on_created
+        self.seats.clear()
+        self.created = self.dropouts = 0
+        self.is_halted = False
 
     def on_start(self, number: int, name: bytes) -> None:
         seat = self.seats[number] = Seat(number, name.decode())
@@ -97,6 +108,15 @@ class Users:
         greenlet.rawlink(lambda _: self.on_gone(seat, greenlet))
 
     def create(self, seat: Seat) -> None:
+        """Locust runs one constructor at a time, and files rely on that, for example to number their accounts."""
+        # A user that only waits for its turn is not stuck.
+        seat.is_in_task = False
+        with self.constructor_lock:
+            seat.is_in_task = True
+            seat.active_at = monotonic()
+            self.construct(seat)
+
+    def construct(self, seat: Seat) -> None:
         if self.is_halted:
             return
         try:
@@ -117,14 +137,19 @@ class Users:
     def on_gone(self, seat: Seat, greenlet: Any) -> None:
         if greenlet is not seat.greenlet:
             return
-        if greenlet.exception is not None and not hasattr(greenlet.exception, REPORTED):
+        # The main greenlet gets a `SystemExit` too, and decides what it means.
+        has_raised = greenlet.exception is not None and not isinstance(greenlet.exception, SystemExit)
+        if has_raised and not hasattr(greenlet.exception, REPORTED):
             self.link.say(frames.EXCEPTION, errors.describe(greenlet.exception), seat.number)
         settle(seat)
         for call in seat.spawned if self.environment.runner.state == STATE_CLEANUP else ():
             call.cut(b"cancelled")
         seat.is_gone = True
+        if self.seats.get(seat.number) is not seat:  # It belongs to an earlier job.
+            return
         del self.seats[seat.number]
-        has_failed = greenlet.exception is not None or self.lacks_messages
+        self.dropouts += not seat.is_dismissed
+        has_failed = has_raised or self.lacks_messages
         self.link.send(frames.GONE, seat.number, bytes([has_failed, bool(seat.has_sent)]))
 
     def on_error(self, user_instance: Any = None, exception: Any = None, **_: Any) -> None:
@@ -144,6 +169,7 @@ class Users:
         seat = self.seats.get(number)
         if seat is None or seat.is_killed:
             return
+        seat.is_dismissed = True
         if not is_forced and seat.user and not seat.waiter and seat.user._state == "running":
             seat.user._state = LOCUST_STATE_STOPPING
             return
@@ -153,6 +179,18 @@ class Users:
         seat.greenlet.kill(block=False)
         if warning:
             self.link.hub.loop.run_callback(self.report_stuck, seat, waited, warning)
+
+    def stop_all(self) -> None:
+        """Stops the users of a process that leaves the test, and waits for their `on_stop`."""
+        greenlets = [seat.greenlet for seat in self.seats.values()]
+        if timeout := self.environment.stop_timeout:
+            for number in list(self.seats):
+                self.stop(number, is_forced=False)
+            gevent.joinall(greenlets, timeout)
+
+        for number in list(self.seats):
+            self.stop(number, is_forced=True)
+        gevent.joinall(greenlets)
 
     def report_stuck(self, seat: Seat, waited: float, warning: str) -> None:
         if not seat.has_cut_call:
@@ -178,12 +216,12 @@ class Users:
             if seat and not seat.is_killed:
                 seat.is_in_task = False
                 await_grant(seat, 0)
-            run(tasks)
+            run(tasks)  # type: ignore[no-untyped-call]
 
         def execute_granted(tasks: Any) -> None:
             seat = getattr(tasks._user, "_hyperscale_seat", None)
             if seat is None or seat.greenlet is not getcurrent():
-                execute(tasks)
+                execute(tasks)  # type: ignore[no-untyped-call]
                 return
             if seat.is_killed:  # A bare `except` has swallowed the stop.
                 raise GreenletExit
@@ -193,7 +231,7 @@ class Users:
             is_nested = isinstance(tasks._task_queue[0], type)
             seat.has_grant, seat.is_in_task = is_nested, not is_nested
             try:
-                execute(tasks)
+                execute(tasks)  # type: ignore[no-untyped-call]
                 seat.note_progress(True)
             finally:
                 seat.has_grant = seat.is_in_task = False
@@ -205,8 +243,8 @@ class Users:
             else:
                 await_grant(seat, max(seconds, 0))
 
-        User._hyperscale_seat = None
-        DefaultTaskSet.run, TaskSet.execute_next_task, TaskSet._sleep = run_tasks, execute_granted, sleep
+        User._hyperscale_seat = None  # type: ignore[attr-defined]
+        DefaultTaskSet.run, TaskSet.execute_next_task, TaskSet._sleep = run_tasks, execute_granted, sleep  # type: ignore[misc]
 
 
 def settle(seat: Seat) -> None:
