@@ -17,7 +17,7 @@ fn directed_plan(director: Director) -> Plan {
 }
 
 impl Rig {
-    fn run_directed(&mut self, director: Director) -> PartId {
+    pub(super) fn run_directed(&mut self, director: Director) -> PartId {
         self.version += 1;
         let version = hyperscale_model::Version(self.version);
         let status = DatacenterStatus {
@@ -33,7 +33,7 @@ impl Rig {
         part
     }
 
-    fn set_vus(&mut self, job: JobId, sequence: u64, vus: u32) -> Reply {
+    pub(super) fn set_vus(&mut self, job: JobId, sequence: u64, vus: u32) -> Reply {
         let directive = Directive { sequence, vus: [("a".to_owned(), vus)].into(), finish: false };
         self.ask(Request::Direct { job, directive }).unwrap()
     }

@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use hyperscale_metrics::{LoadCause, LoadCounts, WorkerLabel};
 use hyperscale_model::{ShardIndex, WorkflowIndex};
+use hyperscale_plan::Director;
 use hyperscale_results::GapView;
 use hyperscale_wire::{GapRange, PartResult, RefusePart};
 
@@ -338,4 +339,44 @@ fn a_worker_that_is_lost_before_it_reports_a_request_makes_the_test_inconclusive
         assert!(summary.inconclusive.as_ref().unwrap().contains("a worker was lost"));
         assert!(summary.never_ran.is_empty(), "{:?}", summary.never_ran);
     }
+}
+
+#[test]
+fn a_lost_datacenter_misses_the_directed_vus_instead_of_the_planned_ones() {
+    // The plan has two VUs for 600 s. The metrics end at 5 s, and the command comes at 10 s.
+    for (vus, missing) in [(0, 10.0), (1, 600.0), (10, 5_910.0)] {
+        let mut rig = Rig::new();
+        let part = rig.run_directed(Director::Optional);
+        rig.wait(seconds(5));
+        report_load(&mut rig, attempt(part, 0, 1), 2, 0..5);
+        rig.wait(seconds(10).saturating_sub(rig.gate.elapsed(rig.now, part.job)));
+        rig.set_vus(part.job, 1, vus);
+
+        let fence = rig.gate.owned_jobs[&part.job].fence();
+        rig.message(ManagerToGate::PartRefused { part, fence, why: RefusePart::Unknown }.into());
+        rig.wait(seconds(10));
+
+        let summary = &rig.gate.results[&part.job].summary;
+        let account = &summary.account[0];
+        let gaps: Vec<_> = summary.gaps.iter().map(|gap| (gap.cause, gap.vu_seconds)).collect();
+        assert_eq!((account.planned, account.missing), (10.0 + missing, missing));
+        assert_eq!(gaps, [(LoadCause::DatacenterLost, missing)]);
+    }
+}
+
+#[test]
+fn a_later_command_does_not_shorten_the_gap_of_a_drain() {
+    let mut rig = Rig::new();
+    rig.ends = seconds(600);
+    let part = rig.run_directed(Director::Optional);
+    let drained = attempt(part, 0, 1);
+    report_load(&mut rig, drained, 2, 0..5);
+    let mut gap = Gap { cause: LoadCause::WorkerDrained, vu_seconds: 2.0, ..loss(drained, 7..8) };
+    gap.range = gap.range.map(|range| GapRange { begins_at: 0, until: 16 * MICROS, ..range });
+
+    rig.wait(seconds(10));
+    rig.set_vus(part.job, 1, 3);
+    let gaps = finish(&mut rig, part, vec![gap]);
+
+    assert_eq!((gaps[0].from_ms, gaps[0].to_ms, gaps[0].vu_seconds), (5_000, 8_000, 6.0));
 }

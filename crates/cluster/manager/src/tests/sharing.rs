@@ -1,7 +1,7 @@
 //! Jobs of several clients in one datacenter, and the health of its workers.
 
 use hyperscale_model::{ClientId, Role};
-use hyperscale_plan::{Distribution, Priority};
+use hyperscale_plan::{Capabilities, Director, Distribution, Priority};
 use hyperscale_wire::{Orders, Tenant};
 
 use super::*;
@@ -356,4 +356,22 @@ fn an_overloaded_leader_keeps_no_record_of_the_offers_that_it_sheds() {
     assert!(bench.manager.state().parts.is_empty(), "the offer was shed");
     let Leadership::Leading(leading) = &bench.manager.leadership else { panic!("not leading") };
     assert_eq!(leading.offered, BTreeSet::new());
+}
+
+#[test]
+fn an_optional_director_gets_cores_without_vus_only_on_request() {
+    for (cores, expected) in [(None, 3), (Some(5), 5)] {
+        let capabilities = Some(Capabilities::from_iter([Capabilities::DIRECTED]));
+        let mut bench = Bench { capabilities, ..Bench::new() };
+        bench.manager.config.sizing = crate::sizing::Sizing::All;
+        bench.connect_gate();
+        (0..4).for_each(|number| bench.connect_worker(NodeId(WORKER.0 + number)));
+        let mut directed = asking(cores, None);
+        directed.workflows[0].load = Load::ConstantVus { vus: 3, duration: 60 * SECOND };
+        directed.set_director(Director::Optional).unwrap();
+
+        bench.submit(1, ANN, &directed);
+
+        assert_eq!(bench.cores_of(1).iter().sum::<u32>(), expected);
+    }
 }
