@@ -25,11 +25,15 @@ impl OwnedJob {
         load: &mut LoadAccount,
     ) {
         // Only the leader knows which of the directed VUs belonged to a shard.
-        if job.direction.has_taken_over()
+        if let Some(takeover) = record_of(job, workflow).start()
             && let Some(end) = job.part_end(part)
         {
             let reported = end.gaps.iter().filter(|gap| gap.shard.workflow == workflow);
             for ((gap, amount), reported) in load.gaps.iter_mut().zip(reported) {
+                // The amount of an earlier gap is exact, whereas the leader's is an estimate.
+                if reported.to < takeover {
+                    continue;
+                }
                 load.account.remove_from_plan(gap.cause, *amount);
                 *amount = reported.amount();
                 load.account.add(&Account::unsent(*amount, gap.cause));
