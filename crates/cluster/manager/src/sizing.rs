@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use hyperscale_plan::{CoreEstimate, LoadKind, Plan, Slice, Workflow};
+use hyperscale_plan::{CoreEstimate, Load, LoadKind, Plan, ScaleLevel, Slice, Workflow};
 use hyperscale_wire::Saturation;
 
 /// Estimates and portions of shared cores count in thousandths of a core.
@@ -46,6 +46,30 @@ pub(crate) struct InitialCores {
 /// The most cores that a slice of a load can use. Any further core would have no VU.
 pub(crate) fn useful_cores(workflow: &Workflow, slice: &Slice) -> u32 {
     u32::try_from(workflow.cores_max(slice)).unwrap_or(u32::MAX)
+}
+
+/// The most cores on which a slice has VUs, unless a director sends another command.
+pub(crate) fn cores_with_vus(load: &Load, slice: &Slice, level: Option<ScaleLevel>) -> u32 {
+    let cores = match level.and_then(ScaleLevel::directed_vus) {
+        Some(vus) => slice.count(vus.into()),
+        None => load.cores_max(slice),
+    };
+    u32::try_from(cores).unwrap_or(u32::MAX)
+}
+
+/// Limits the initial cores of a directed job that may never get a command, so that it keeps no
+/// idle cores from other jobs. `None` for other jobs, and if the test sets its cores.
+pub(crate) fn limit_before_commands(plan: &Plan, slice: &Slice) -> Option<u32> {
+    if !plan.is_directed() || plan.policies().needs_director || plan.run.cores.is_some() {
+        return None;
+    }
+
+    let loads = plan.workflows.iter().map(|workflow| &workflow.load);
+    let planned = loads
+        .filter(|load| !matches!(load, Load::ExternallyControlled { vus: 0, .. }))
+        .map(|load| cores_with_vus(load, slice, None))
+        .reduce(u32::saturating_add)?;
+    Some(planned.max(plan.run.workers.unwrap_or(1)))
 }
 
 /// Sizes a slice of a workflow in a datacenter that has `free` free cores.
@@ -142,6 +166,17 @@ fn is_cheap_to_move(attempt: &SaturatedAttempt) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_cores_with_vus_follow_the_plan_and_then_the_last_command() {
+        let load = Load::ConstantVus { vus: 2, duration: Duration::from_secs(60) };
+        let half = &Slice::whole().split_evenly(2)[0];
+        let levels = [None, Some(ScaleLevel::Directed(10)), Some(ScaleLevel::Directed(0))];
+
+        let cores = levels.map(|level| cores_with_vus(&load, half, level));
+
+        assert_eq!(cores, [1, 5, 0]);
+    }
 
     #[test]
     fn a_load_moves_only_if_that_is_cheap_and_helps() {

@@ -19,7 +19,7 @@ use hyperscale_wire::{Lack, Usage};
 use super::allocator::{Allocator, CoreDemand};
 use crate::core_pool::{Claimant, CorePool, HeldAllocation};
 use crate::placement::total_cores;
-use crate::sizing::{SaturatedAttempt, Sizing, cores_after_move, useful_cores};
+use crate::sizing::{SaturatedAttempt, Sizing, cores_after_move, cores_with_vus};
 use crate::state::{Part, Shard};
 use crate::{Event, Leadership, Manager};
 
@@ -244,6 +244,13 @@ impl Manager {
             return None;
         }
 
+        // A move restarts the VUs, so cores that only a later command could use do not justify it.
+        let level = part.steering.amounts.get(&id.shard.workflow).copied();
+        let useful = cores_with_vus(&planned.load, slice, level);
+        if useful == 0 {
+            return None;
+        }
+
         let started = part.workflow(id.shard.workflow)?.started?;
         let load_time = part.pauses.load_time(started, self.elapsed(now, id.shard.part_id())?);
         let shares_cores = held.holders.iter().filter(|holder| !holder.is_idle).count() > 1;
@@ -253,7 +260,7 @@ impl Manager {
             strain: saturation,
             kind: planned.load.kind(),
             cores: held.allocation.cores,
-            useful: useful_cores(planned, slice),
+            useful,
             shares_cores,
             left: planned.load.duration().saturating_sub(load_time),
             graceful_stop: planned.graceful_stop,

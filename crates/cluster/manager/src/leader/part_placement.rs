@@ -19,7 +19,9 @@ use super::workflow_view::WorkflowView;
 use crate::Manager;
 use crate::core_pool::{Claimant, CorePool};
 use crate::placement::{Candidate, CoreRequest, place, share, total_cores};
-use crate::sizing::{Sizing, cores_at_start, is_small, portion, useful_cores};
+use crate::sizing::{
+    Sizing, cores_at_start, is_small, limit_before_commands, portion, useful_cores,
+};
 use crate::state::{Entry, Part, Placement};
 
 /// A part with those of its workflows that lack only cores.
@@ -52,7 +54,8 @@ impl Manager {
             saturating_sum(workflows.iter().map(|view| useful_cores(view.planned, &part.slice)));
         // Each requested worker needs at least one core.
         let requested = plan.run.cores.unwrap_or(needed.max(plan.run.workers.unwrap_or(0)));
-        CoreDemand { cores: requested.min(useful), ..one_core }
+        let limit = limit_before_commands(plan, &part.slice).unwrap_or(u32::MAX);
+        CoreDemand { cores: requested.min(useful).min(limit), ..one_core }
     }
 
     /// Takes cores from the pool for the ready workflows of a part, or tells what it lacks.
@@ -138,6 +141,7 @@ impl Manager {
             (None, Sizing::All) => needed.max(free / (parts_behind + 1)).min(useful),
             (None, Sizing::Need) => estimated.max(plan.run.workers.unwrap_or(0)).min(useful),
         };
+        let wanted = wanted.min(limit_before_commands(plan, &part.slice).unwrap_or(u32::MAX));
         let selected = pool.select_cores(claimant, wanted.min(allowed));
         let workers_required = self.workers_required(now, pool, ready)?.min(useful);
         check_worker_count(pool, claimant, &selected, workers_required)?;
