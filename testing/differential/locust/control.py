@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from ..campaign import CaseResult
+from ..intended import IntendedDifferences
 from ..recording import Connection, RecordingServer, Request, Response
 from .control_cases import AWAITS_INTERRUPT, ControlGenerator
 from .tools import FIXTURES, LIMIT_SECONDS, Tool, wait_for_output
@@ -43,11 +44,11 @@ class Target:
         return Response(500 if "/fail" in request.target else 200, body=str(self.tenants).encode())
 
 
-def examine(tool: Tool, width: int, seed: int, folder: Path) -> CaseResult:
-    reference = observe(Tool(tool.python), seed, folder / "locust")
+def examine(tool: Tool, table: IntendedDifferences, width: int, seed: int, folder: Path) -> CaseResult:
+    reference = observe(Tool(tool.python), table, seed, folder / "locust")
     if not reference.is_complete:
         return CaseResult(["Locust itself did not complete the case"])
-    ours = observe(tool, seed, folder / "hyperscale")
+    ours = observe(tool, table, seed, folder / "hyperscale")
 
     lines = difflib.unified_diff(reference.observations, ours.observations, "locust", "hyperscale", n=0, lineterm="")
     problems = [line[:width] for line in lines if not line.startswith("@@")][:MOST_LINES_SHOWN]
@@ -63,7 +64,7 @@ def examine(tool: Tool, width: int, seed: int, folder: Path) -> CaseResult:
     return CaseResult(problems, Counter(set(ours.features)) + Counter(requests=ours.request_count))
 
 
-def observe(tool: Tool, seed: int, folder: Path) -> ControlRun:
+def observe(tool: Tool, table: IntendedDifferences, seed: int, folder: Path) -> ControlRun:
     folder.mkdir()
     shutil.copy(FIXTURES / "steps.py", folder)
     (folder / "folder.txt").write_text(str(folder))
@@ -71,6 +72,8 @@ def observe(tool: Tool, seed: int, folder: Path) -> ControlRun:
 
     with RecordingServer(Target().respond) as server:
         case = ControlGenerator(seed).generate(server.url)
+        if not tool.hyperscale:
+            case.source = table.rewritten("locustfile", case.source)
         (folder / "locustfile.py").write_text(case.source)
         with tool.running(folder, *case.arguments) as process:
             if AWAITS_INTERRUPT in case.source:

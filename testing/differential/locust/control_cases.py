@@ -223,9 +223,6 @@ class ControlGenerator:
         user_counts = self.random.sample(range(1, 8), count)
         if count > 1 and self.has("zero users", 0.4):
             user_counts[self.random.randrange(count)] = 0
-        # Hyperscale does not start a process that never gets a user (`idle-process` in intended.toml).
-        peak = max(user_counts)
-        user_counts[user_counts.index(peak)] = max(peak, self.processes)
 
         # On a worker, the next dispatch would kill a constructor that is still waiting for its response.
         can_ramp = not (self.processes and "constructor" in self.case.features)

@@ -134,8 +134,7 @@ def examine(options: argparse.Namespace, table: IntendedDifferences, seed: int, 
         case.variables.update(CLOSED=f"http://127.0.0.1:{closed}", HYPERSCALE_PYTHON=options.python)
         arguments = [*case.arguments, "--host", server.url, "--csv", "out"]
 
-        locust = [options.python, "-c", LOCUST, *master_flags(closed)]
-        locust += shlex.split(table.rewritten("arguments", shlex.join(arguments)))
+        locust = [options.python, "-c", LOCUST, *master_flags(closed), *arguments]
         reference = observe(locust, case, folder / "locust", server)
 
         hyperscale = [options.hyperscale, "locust", "--out=json=result.json", *arguments]
@@ -172,7 +171,7 @@ def run(options: argparse.Namespace) -> bool:
     if options.commands is not None:
         campaign.run(options.commands or list(commands.CASES), partial(commands.examine, tool), options.at_once)
     elif options.control:
-        campaign.run(options.cases, partial(control.examine, tool, options.width), options.at_once)
+        campaign.run(options.cases, partial(control.examine, tool, table, options.width), options.at_once)
     elif options.self_check:
         raise CannotCompare("--self-check needs --control or --commands")
     else:
