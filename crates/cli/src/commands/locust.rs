@@ -107,22 +107,25 @@ async fn load_and_run(words: &[OsString], mut live_control: LiveControl) -> Resu
     let mut command = LocustArgs::command();
     let invocation = invocation(&command, words);
 
-    // `-h` lists only Hyperscale's flags. With `--help`, Locust goes on to list its own.
+    // `-h` lists only Hyperscale's flags. With `--help`, they follow those of Locust.
     let wants_full_help = words.iter().any(|word| word == "--help");
-    if wants_full_help || words.iter().any(|word| word == "-h") {
-        print(&command.render_help().to_string())?;
-        if !wants_full_help {
-            return Ok(0);
-        }
+    let own_help = command.render_help();
+    if !wants_full_help && words.iter().any(|word| word == "-h") {
+        print(&own_help.to_string())?;
+        return Ok(0);
     }
 
     process::raise_descriptor_limit();
     // This starts the Python process, which imports the file and parses the arguments.
     let (first, options) = match FirstProcess::open(&invocation) {
-        // Locust has printed its own message, such as its help, and has exited.
+        Err(LoadError::Ended(code)) if wants_full_help => {
+            print(&format!("\n{own_help}"))?;
+            return Ok(code);
+        }
+        // Locust has printed its own message, such as its version, and has exited.
         Err(LoadError::Ended(code)) => return Ok(code),
         Err(error) if wants_full_help => {
-            print(&format!("Locust's flags are not shown: {error}"))?;
+            print(&format!("{own_help}\nLocust's flags are not shown: {error}"))?;
             return Ok(0);
         }
         opened => opened?,

@@ -22,6 +22,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::console::print::say;
+use crate::system::signals::until_interrupted;
 
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -105,6 +106,7 @@ impl JobConnection {
         tokio::select! {
             () = self.read_lines(reader, &decisions) => {}
             () = self.send_commands(latest_decision) => {}
+            () = self.report_interrupt() => {}
             () = self.poll_messages(), if self.is_coordinator => {}
         }
 
@@ -172,6 +174,13 @@ impl JobConnection {
                 }
             }
         }
+    }
+
+    /// Lets the runner stop deciding, while the command cancels the job.
+    async fn report_interrupt(&self) {
+        until_interrupted().await;
+        self.write(&json!({ "interrupted": true })).await;
+        pending::<()>().await;
     }
 
     async fn poll_messages(&self) {

@@ -87,12 +87,4 @@ impl ForwardedSignals {
             () = self.terminations.next() => process::Signal::TERM,
         }
     }
-
-    /// Takes a pending signal without waiting.
-    pub(crate) fn take(&mut self) -> Option<process::Signal> {
-        if self.interrupts.has_arrived() {
-            return Some(process::Signal::INT);
-        }
-        self.terminations.has_arrived().then_some(process::Signal::TERM)
-    }
 }

@@ -27,5 +27,6 @@ impl Drop for TerminalModes {
 }
 
 fn is_in_foreground() -> bool {
-    tcgetpgrp(stdin()) == Ok(getpgrp())
+    // In a container, a group may have no ID. `tcgetpgrp` then fails, but `getpgrp` cannot.
+    tcgetpgrp(stdin()).is_ok_and(|foreground| foreground == getpgrp())
 }

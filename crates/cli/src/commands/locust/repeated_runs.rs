@@ -28,7 +28,6 @@ pub(super) async fn serve(
     cores: Option<u32>,
     mode: Mode,
 ) -> Result<u8, Failure> {
-    // A signal during a job stops that job first, and is passed on to Locust afterwards.
     let mut signals = ForwardedSignals::new()?;
     let mut is_quitting = false;
     let mut last_run = None;
@@ -49,10 +48,12 @@ pub(super) async fn serve(
         match next_run.map_err(|error| Failure::internal("cannot wait for Locust", &error))? {
             Ok(_) if is_quitting => {}
             Ok((file, description)) => {
-                let ended = Box::pin(run_once(file, description, args, cores)).await;
-                // Otherwise, the master would keep counting on a worker that has lost its job.
-                if mode == Mode::Worker && !ended.is_completed() {
-                    first.process().signal(signals.take().unwrap_or(Signal::TERM));
+                let running = Box::pin(run_once(file, description, args, cores));
+                let (ended, signal) = stop_on_signal(running, &first, &mut signals).await;
+
+                // A master must not keep counting on a worker that has lost its job.
+                if signal.is_some() || (mode == Mode::Worker && !ended.is_completed()) {
+                    first.process().signal(signal.unwrap_or(Signal::TERM));
                     is_quitting = true;
                 }
                 last_run = Some(ended);
@@ -71,6 +72,28 @@ pub(super) async fn serve(
     match last_run {
         Some(run) => Ok(run.conclude(locust_code, args, mode).await),
         None => Ok(locust_code),
+    }
+}
+
+/// Holds back a signal until the run has ended, so that Locust quits with complete statistics.
+async fn stop_on_signal(
+    mut running: impl Future<Output = EndedRun> + Unpin,
+    first: &FirstProcess,
+    signals: &mut ForwardedSignals,
+) -> (EndedRun, Option<Signal>) {
+    let signal = tokio::select! {
+        ended = &mut running => return (ended, None),
+        signal = signals.next() => signal,
+    };
+
+    // A job that is not submitted yet would miss the signal. On SIGHUP, the runner stops it.
+    first.process().signal(Signal::HUP);
+    loop {
+        tokio::select! {
+            ended = &mut running => return (ended, Some(signal)),
+            // The job handles further signals itself, by stopping at once.
+            _ = signals.next() => {}
+        }
     }
 }
 

@@ -338,6 +338,8 @@ class Coordinator(Role):
         elif self.is_running and lost:
             self.statistics_gap = f"Locust's statistics lack requests of {len(lost)} of {len(self.shares)} processes"
             logger.warning(self.statistics_gap)
+        else:
+            runners.logger.info("The last worker quit, stopping test.")
 
         self.is_running = False
         self.dismissal.start()

@@ -97,11 +97,9 @@ class Director:
     def stop(self, **_: object) -> None:
         self.end_decisions()
         run = self.run
-        if run is None or run.job.has_ended.is_set():
-            # A job may be about to open.
-            with self.start_lock:
-                run = self.run
         if run is None or run.role.is_closing:
+            if self.start_lock.locked():
+                gevent.spawn(self.finish_opening_run)
             return
 
         self.finish(run)
@@ -120,6 +118,7 @@ class Director:
 
     def stop_and_quit(self) -> None:
         self.stop()
+        self.start_lock.wait()
         # The runner's greenlets must stay for the last statistics, also if the run was stopping already.
         if self.run:
             self.run.role.is_over.wait(PROGRESS_WAIT_S + self.environment.stop_timeout)
@@ -133,11 +132,15 @@ class Director:
         """Replaces Locust's timer, because the time for preparing a job must not count."""
 
         def wait_and_stop() -> None:
-            while not (self.run and self.run.role.is_sending()):
-                gevent.sleep(Role.POLL_S)
-            run = self.run
+            # The start that belongs to this timer runs first, and asks for its job.
+            gevent.sleep(Role.POLL_S)
+            with self.start_lock:
+                run = self.run
+            if run:
+                run.role.wait_until(run.role.is_sending)
+
             gevent.sleep(seconds)
-            if self.run is run:
+            if run is None or self.run is run:
                 stop()
 
         return gevent.spawn(wait_and_stop)
@@ -280,6 +283,11 @@ class Director:
         run.role.expect_end()
         run.job.send("finish")
 
+    def finish_opening_run(self) -> None:
+        with self.start_lock:
+            if self.run and not self.run.role.is_closing:
+                self.finish(self.run)
+
     def end_ramp(self) -> None:
         kill_unless_current(self.runner.spawning_greenlet)
 
@@ -369,6 +377,13 @@ class WorkerDirector(Director):
     def replace_methods(self) -> None:
         for name in ("start_worker", "spawn_users", "stop_users", "stop", "quit"):
             setattr(self.runner, name, getattr(self, name))
+
+    def stop(self, **_: object) -> None:
+        """Locust exits right after this call if the master quits, so a job that is opening must end first."""
+        if self.run is None or self.run.role.is_over.is_set():
+            self.end_decisions()
+            self.start_lock.wait()
+        super().stop()
 
     def start_worker(self, user_classes_count: dict[str, int], **_: object) -> None:
         runner = self.runner

@@ -6,6 +6,7 @@ from __future__ import annotations
 import json
 import logging
 import os
+import signal
 import sys
 from argparse import Namespace
 from collections.abc import Callable
@@ -161,7 +162,13 @@ class FirstProcess:
                 self.stand_in_for_workers(environment)
             if isinstance(director, HeadlessDirector):
                 director.run = self.open_run(environment)
+            else:
+                # See `stop_on_signal` in `repeated_runs.rs`.
+                gevent.signal_handler(signal.SIGHUP, director.stop)
             director.is_loaded.set()
+
+        # The listeners of `quitting` run in reverse, so this one is the first.
+        environment.events.quitting.add_listener(finish_despite_signals)
         self.is_loaded = True
 
     def stand_in_for_workers(self, environment: Environment) -> None:
@@ -218,6 +225,8 @@ class FirstProcess:
         self.users = self.users or Users(self.link, environment)
         kind = StandaloneWorker if self.settings["mode"] == "worker" else UserHost
         host = kind(self.users, timeline, follows_plan=self.settings["pace"] == "users")
+        # A headless test must not pass without users. In the web UI, the user can add the host and start again.
+        self.users.allows_stop_test = self.settings["mode"] == "web_ui"
 
         # Each class joins, but a greenlet starts only once.
         starter = gevent.Greenlet(host.begin)
@@ -234,6 +243,10 @@ class FirstProcess:
         for message in run.job.messages():
             if "refused" in message:
                 self.director.fail(f"the number of users cannot change: {message['refused']}")
+            elif "interrupted" in message:
+                logger.info("Exiting due to CTRL+C interruption")
+                role.is_ended_early = True
+                self.director.end_ramp()
             else:
                 self.server.on_batch(message)
 
@@ -310,6 +323,12 @@ class FirstProcess:
             "exit_code_on_error": exit_code_of(code_on_error) if counts_failures else 0,
         }
         path.write_text(json.dumps(gap), encoding="utf-8")
+
+
+def finish_despite_signals(**_: object) -> None:
+    """A signal must not interrupt or repeat the listeners of `quitting`. The client kills on the second one."""
+    for number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, lambda *_: None)
 
 
 def exit_code_of(argument: object) -> int:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+import logging
 import traceback
 from collections import defaultdict
 from collections.abc import Callable
@@ -13,7 +15,7 @@ from gevent import GreenletExit, getcurrent
 from gevent.hub import Waiter
 from gevent.lock import Semaphore
 from locust import User
-from locust.runners import STATE_CLEANUP
+from locust.runners import STATE_CLEANUP, logger
 from locust.user.task import LOCUST_STATE_STOPPING, DefaultTaskSet, TaskSet
 
 from . import errors, frames
@@ -87,6 +89,8 @@ class Users:
         self.constructor_lock = Semaphore()
         # Set once the file has ended the test. No further task starts.
         self.is_halted = False
+        # Whether `StopTest` in a constructor is a normal end, as in Locust.
+        self.allows_stop_test = False
         # Set if the process has missed messages of the master. Its users may then stop for lack of data.
         self.lacks_messages = False
         link.handlers.update({frames.START: self.on_start, frames.GRANT: self.on_grant})
@@ -119,6 +123,10 @@ class Users:
     def construct(self, seat: Seat) -> None:
         if self.is_halted:
             return
+        if logger.isEnabledFor(logging.DEBUG):
+            running = json.dumps(self.environment.runner.user_classes_count)
+            logger.debug("Spawning additional %s (%s already running)...", json.dumps({seat.kind: 1}), running)
+
         try:
             kind = self.environment.user_classes_by_name[seat.kind]
             user = object.__new__(kind)
@@ -126,7 +134,12 @@ class Users:
             user.__init__(self.environment)
         except Exception as error:
             self.is_halted = True
-            self.link.say(frames.FAILED, f"cannot create a user of {seat.kind}: {errors.describe(error)}")
+            is_stop = self.allows_stop_test and type(error).__name__ == "StopTest"
+            if is_stop:
+                logger.error("%s", error)
+                logger.warning("Stopping Locust...")
+            ending = frames.QUIT if is_stop else frames.FAILED
+            self.link.say(ending, f"cannot create a user of {seat.kind}: {errors.describe(error)}")
             return
         user.start(self.environment.runner.user_greenlets)
         seat.user = user
