@@ -21,6 +21,7 @@ from .worker_indexes import WorkerIndexes
 # If some load has no worker, the others begin this long after the last one has come.
 GATHER_S = 60
 MISSING_S = 10
+DELIVERY_WAIT_S = 1
 LOCUST_MESSAGES = ("ack", "heartbeat", "update_user_class")
 logger = logging.getLogger("hyperscale")
 
@@ -149,6 +150,14 @@ class Coordinator(Role):
         for worker in self.shares.keys() - self.have_quit:
             self.tell(kind, data, worker)
 
+    def await_delivery(self) -> None:
+        streams = map(self.server.stream, self.active_workers())
+        ends = {stream: stream.acknowledged + len(stream.unacknowledged) for stream in streams}
+
+        deadline = monotonic() + DELIVERY_WAIT_S
+        while monotonic() < deadline and any(stream.acknowledged < end for stream, end in ends.items()):
+            gevent.sleep(self.POLL_S)
+
     def on_users(self, msg: Any, **_: Any) -> None:
         self.states[msg.node_id] = msg.data
 
@@ -159,7 +168,7 @@ class Coordinator(Role):
         running = sum(self.active_states("users"))
         return running <= count <= running + sum(self.active_states("dropouts"))
 
-    def vus_for(self, users: dict[str, int]) -> dict[str, int]:
+    def prepare_step(self, before: dict[str, int], users: dict[str, int]) -> dict[str, int]:
         """The engine deals VUs to the local processes in turn, also to those that have quit and run no users."""
         if not (self.have_quit and self.move_users):
             return users

@@ -256,8 +256,9 @@ class Director:
             if count and name not in run.classes:
                 raise Refusal(f"the class `{name}` was added after the test had started; add it in `init`")
 
+        vus = run.role.prepare_step(self.users, users)
         self.users = dict(users)
-        run.job.send({"users": run.role.vus_for(self.users)})
+        run.job.send({"users": vus})
 
     def await_users(self, role: Role) -> None:
         wanted = sum(self.users.values())
@@ -281,7 +282,8 @@ class Director:
     def finish(self, run: Run) -> None:
         run.is_finished = True
         run.role.expect_end()
-        run.job.send("finish")
+        # The workers must see the end of the last ramp before their stop.
+        gevent.spawn(run.role.await_delivery).link(lambda _: run.job.send("finish"))
 
     def finish_opening_run(self) -> None:
         with self.start_lock:

@@ -68,14 +68,18 @@ class Role:
     def user_counts(self) -> dict[str, int]:
         return self.runner.user_classes_count
 
-    def vus_for(self, users: dict[str, int]) -> dict[str, int]:
-        return users
+    def prepare_step(self, before: dict[str, int], users: dict[str, int]) -> dict[str, int]:
+        """Returns the VUs by class that the job needs for these users."""
+        raise NotImplementedError
 
     def hold_calling_user(self) -> None:
         """A task that has ended the test must not continue, unless it has a stop timeout."""
         if gevent.getcurrent() in self.runner.user_greenlets and not self.environment.stop_timeout:
             self.is_announced.wait()
             gevent.sleep(1)  # The stop of this user interrupts it.
+
+    def await_delivery(self) -> None:
+        """Waits briefly until the workers have the messages that were sent so far, if there are workers."""
 
     def is_sending(self) -> bool:
         return self.timeline.now > 0 and not self.is_closing
@@ -218,6 +222,20 @@ class UserHost(Role):
         users.prepare_job(self.follow)
         self.stopping: list[tuple[int, bool]] = []
         self.link.handlers.update({frames.PING: self.on_ping, frames.STOP: self.on_stop})
+
+        steps = [(at, name, count) for name, changes in timeline.changes.items() for at, count in changes]
+        for _at, name, count in sorted(steps) if follows_plan else ():
+            users.order.expect(name, count)
+
+    def prepare_step(self, before: dict[str, int], users: dict[str, int]) -> dict[str, int]:
+        self.users.order.counts = dict(before)
+        for name, count in sorted(users.items()):
+            self.users.order.expect(name, count)
+        return users
+
+    def abandon_plan(self) -> None:
+        super().abandon_plan()
+        self.users.order.expected.clear()
 
     def begin(self) -> None:
         super().begin()

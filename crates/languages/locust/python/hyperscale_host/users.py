@@ -5,13 +5,14 @@ from __future__ import annotations
 import json
 import logging
 import traceback
-from collections import defaultdict
+from collections import defaultdict, deque
 from collections.abc import Callable
 from time import monotonic
 from typing import Any
 
 import gevent
 from gevent import GreenletExit, getcurrent
+from gevent.event import Event
 from gevent.hub import Waiter
 from gevent.lock import Semaphore
 from locust import User
@@ -23,6 +24,8 @@ from .link import Link
 
 # A wait is overdue after this time, if it has also taken twice as long as any other of its class.
 STUCK_S = 1.0
+# A constructor waits this long for the users that Locust would have created before it.
+TURN_WAIT_S = 0.5
 REPORTED = "_hyperscale_is_reported"
 # For each class, the longest time that a task has needed to reach a successful event or its end.
 longest_waits: defaultdict[str, float] = defaultdict(float)
@@ -78,6 +81,35 @@ class Seat:
         return greenlet is not self.greenlet and self.is_in_task and not self.is_killed
 
 
+class CreationOrder:
+    """Locust creates the users of a step by the names of their classes, but the engine starts all classes at once."""
+
+    def __init__(self, classes: list[type[User]]) -> None:
+        self.has_constructors = any(map(has_own_constructor, classes))
+        self.counts: dict[str, int] = {}
+        # The class of each user that is expected next.
+        self.expected: deque[str] = deque()
+        self.next_class = Event()
+
+    def expect(self, name: str, count: int) -> None:
+        """Notes the new number of users of a class."""
+        if self.has_constructors:
+            self.expected.extend([name] * (count - self.counts.get(name, 0)))
+            self.counts[name] = count
+
+    def await_turn(self, name: str) -> None:
+        while self.expected and self.expected[0] != name:
+            if not self.next_class.wait(TURN_WAIT_S):
+                self.expected.clear()
+        if not self.expected:
+            return
+
+        self.expected.popleft()
+        if not self.expected or self.expected[0] != name:
+            self.next_class.set()
+            self.next_class = Event()
+
+
 class Users:
     def __init__(self, link: Link, environment: Any) -> None:
         self.link, self.environment = link, environment
@@ -86,6 +118,7 @@ class Users:
         self.created = 0
         # The users that have ended without being told to. The engine does not replace them.
         self.dropouts = 0
+        self.order = CreationOrder([])
         self.constructor_lock = Semaphore()
         # Set once the file has ended the test. No further task starts.
         self.is_halted = False
@@ -100,6 +133,7 @@ class Users:
     def prepare_job(self, on_created: Callable[[], None]) -> None:
         self.on_created = on_created
         self.seats.clear()
+        self.order = CreationOrder(self.environment.user_classes)
         self.created = self.dropouts = 0
         self.is_halted = False
 
@@ -115,6 +149,7 @@ class Users:
         """Locust runs one constructor at a time, and files rely on that, for example to number their accounts."""
         # A user that only waits for its turn is not stuck.
         seat.is_in_task = False
+        self.order.await_turn(seat.kind)
         with self.constructor_lock:
             seat.is_in_task = True
             seat.active_at = monotonic()
@@ -258,6 +293,10 @@ class Users:
 
         User._hyperscale_seat = None  # type: ignore[attr-defined]
         DefaultTaskSet.run, TaskSet.execute_next_task, TaskSet._sleep = run_tasks, execute_granted, sleep  # type: ignore[misc]
+
+
+def has_own_constructor(kind: type[User]) -> bool:
+    return not getattr(kind.__init__, "__module__", "").startswith("locust.")
 
 
 def settle(seat: Seat) -> None:
