@@ -115,6 +115,13 @@ async fn load_and_run(words: &[OsString], mut live_control: LiveControl) -> Resu
         return Ok(0);
     }
 
+    // This saves an import. Options from a file or a variable are known only after one.
+    if let Some(count @ 2..) = cores_for(worker_processes::on_command_line(&invocation), true)
+        && !wants_full_help
+    {
+        return worker_processes::run(words, count).await;
+    }
+
     process::raise_descriptor_limit();
     // This starts the Python process, which imports the file and parses the arguments.
     let (first, options) = match FirstProcess::open(&invocation) {

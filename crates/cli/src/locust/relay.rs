@@ -38,6 +38,8 @@ pub(super) enum FromRunner {
     Users(BTreeMap<String, u32>),
     /// The test has reached its normal end.
     Finish,
+    /// The command has got a signal, perhaps before it has submitted the job.
+    Cancel,
     /// The last line of a process that outlives the job.
     ExitCode(u8),
 }
@@ -111,13 +113,15 @@ impl JobConnection {
         }
 
         // The engine itself notices the end of a process that runs users.
+        if self.is_coordinator {
+            self.cancel().await;
+        }
+    }
+
+    async fn cancel(&self) {
         let path = format!("/jobs/{}/cancel", self.job);
-        if self.is_coordinator
-            && let Err(error) = self.api.post::<Value>(&path, &json!({})).await
-        {
-            say(&format!(
-                "warning: cannot cancel the job, which has lost its coordinator: {error}"
-            ));
+        if let Err(error) = self.api.post::<Value>(&path, &json!({})).await {
+            say(&format!("warning: cannot cancel the job, although Locust has stopped: {error}"));
         }
     }
 
@@ -134,6 +138,7 @@ impl JobConnection {
                     decisions.send_modify(|decision| decision.vus = self.by_workflow(&users));
                 }
                 FromRunner::Finish => decisions.send_modify(|decision| decision.finish = true),
+                FromRunner::Cancel => self.cancel().await,
                 FromRunner::ExitCode(_) => return,
             }
         }

@@ -115,6 +115,8 @@ pub(crate) fn locust_exit_code(result: &JobResult, master_code: Option<u8>) -> u
     let has_thresholds = !plan.thresholds.iter().all(is_implicit_threshold);
     // Like thresholds, a load with an arrival rate is something that Locust lacks.
     let has_rate = plan.workflows.iter().any(|workflow| workflow.load.peak_rate().is_some());
+    // Only Locust's runner knows when a shape would have ended.
+    let may_have_own_end = !plan.policies().runs_until_stopped || plan.policies().needs_director;
 
     // With this command, Python keeps `--exit-code-on-error`, and does not replace it with
     // `EXIT_CODE_OF_FAILURES`.
@@ -138,7 +140,7 @@ pub(crate) fn locust_exit_code(result: &JobResult, master_code: Option<u8>) -> u
     let exit = match exit {
         Exit::ThresholdFailed | Exit::Inconclusive if has_thresholds => exit,
         // The thresholds were meant for the whole test, unless only Ctrl-C can end it.
-        Exit::Interrupted if has_thresholds && !plan.policies().runs_until_stopped => exit,
+        Exit::Interrupted if has_thresholds && may_have_own_end => exit,
         // Own losses are load or metrics lost by the generator or the cluster, not by the target.
         // `max_missing` is the fraction of the load that the test allows to be missing.
         Exit::Inconclusive if has_rate || summary.has_lost_own_load(max_missing(plan)) => exit,

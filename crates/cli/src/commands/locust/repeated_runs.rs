@@ -86,7 +86,7 @@ async fn stop_on_signal(
         signal = signals.next() => signal,
     };
 
-    // A job that is not submitted yet would miss the signal. On SIGHUP, the runner stops it.
+    // A job that is not submitted yet would miss the signal. On SIGHUP, the runner cancels it.
     first.process().signal(Signal::HUP);
     loop {
         tokio::select! {

@@ -6,6 +6,7 @@ use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use hyperscale_locust::Invocation;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::timeout;
 
@@ -14,6 +15,18 @@ use crate::locust::exit_code_of;
 use crate::system::signals::ForwardedSignals;
 
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Returns the last value of `--processes`, if the command line also has `--worker`.
+pub(super) fn on_command_line(Invocation { arguments, .. }: &Invocation) -> Option<i32> {
+    if !arguments.iter().any(|argument| argument == "--worker") {
+        return None;
+    }
+
+    let flags = arguments.iter().take_while(|argument| *argument != "--");
+    let words: Vec<_> = flags.flat_map(|argument| argument.splitn(2, '=')).collect();
+    let flag = words.iter().rposition(|word| *word == "--processes")?;
+    words.get(flag + 1)?.parse().ok()
+}
 
 /// Runs `count` copies of the command with one process each, and returns their highest exit code.
 pub(super) async fn run(words: &[OsString], count: u32) -> Result<u8, Failure> {
@@ -33,7 +46,7 @@ async fn supervise(
     signals: &mut ForwardedSignals,
 ) -> io::Result<u8> {
     let mut command = Command::new(std::env::current_exe()?);
-    command.arg("locust").args(words).arg("--processes=0").stdin(Stdio::null());
+    command.arg("locust").args(with_one_process(words)).stdin(Stdio::null());
     // In our group, a worker would get Ctrl-C twice, and then skip its graceful stop.
     command.process_group(0);
     for _ in 0..count {
@@ -50,6 +63,14 @@ async fn supervise(
         }
     }
     Ok(highest_code)
+}
+
+/// The last flag wins, also over configuration files. Words after `--` are names of user classes.
+fn with_one_process(words: &[OsString]) -> Vec<OsString> {
+    let end_of_flags = words.iter().position(|word| word == "--").unwrap_or(words.len());
+    let mut words = words.to_vec();
+    words.insert(end_of_flags, "--processes=0".into());
+    words
 }
 
 fn signal_all(workers: &[Child], signal: Signal) {

@@ -116,6 +116,12 @@ class Director:
         elif self.run:
             self.run.role.hold_calling_user()
 
+    def cancel(self) -> None:
+        with self.start_lock:
+            if self.run and not self.run.role.is_closing:
+                self.run.role.expect_end()
+                self.run.job.send("cancel")
+
     def stop_and_quit(self) -> None:
         self.stop()
         self.start_lock.wait()

@@ -164,7 +164,7 @@ class FirstProcess:
                 director.run = self.open_run(environment)
             else:
                 # See `stop_on_signal` in `repeated_runs.rs`.
-                gevent.signal_handler(signal.SIGHUP, director.stop)
+                gevent.signal_handler(signal.SIGHUP, director.cancel)
             director.is_loaded.set()
 
         # The listeners of `quitting` run in reverse, so this one is the first.

@@ -63,3 +63,19 @@ fn a_shape_that_raises_an_exception_fails_the_test() {
     ended.expect(107);
     assert!(ended.stdout.contains("KeyError"), "{ended}");
 }
+
+#[needs("locust")]
+#[test]
+fn an_interrupted_shape_does_not_pass_its_thresholds() {
+    let world = World::new().with_missing_load();
+    let target = Recorder::start();
+    write(&world, &REACTIVE_SHAPE.replace("< 3", "< 99"));
+    let line = "locust --headless -f FILE --threshold failed<99% --out json=out.json";
+    let client = start(&world, line, &target.url);
+    target.until_count("/", 3);
+
+    client.signal(rustix::process::Signal::INT);
+    let (ended, _) = finish(&world, client);
+
+    ended.expect(105);
+}
