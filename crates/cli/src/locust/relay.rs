@@ -22,6 +22,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::console::print::say;
+use crate::system::signals::until_interrupted;
 
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -37,6 +38,8 @@ pub(super) enum FromRunner {
     Users(BTreeMap<String, u32>),
     /// The test has reached its normal end.
     Finish,
+    /// The command has got a signal, perhaps before it has submitted the job.
+    Cancel,
     /// The last line of a process that outlives the job.
     ExitCode(u8),
 }
@@ -105,17 +108,20 @@ impl JobConnection {
         tokio::select! {
             () = self.read_lines(reader, &decisions) => {}
             () = self.send_commands(latest_decision) => {}
+            () = self.report_interrupt() => {}
             () = self.poll_messages(), if self.is_coordinator => {}
         }
 
         // The engine itself notices the end of a process that runs users.
+        if self.is_coordinator {
+            self.cancel().await;
+        }
+    }
+
+    async fn cancel(&self) {
         let path = format!("/jobs/{}/cancel", self.job);
-        if self.is_coordinator
-            && let Err(error) = self.api.post::<Value>(&path, &json!({})).await
-        {
-            say(&format!(
-                "warning: cannot cancel the job, which has lost its coordinator: {error}"
-            ));
+        if let Err(error) = self.api.post::<Value>(&path, &json!({})).await {
+            say(&format!("warning: cannot cancel the job, although Locust has stopped: {error}"));
         }
     }
 
@@ -132,6 +138,7 @@ impl JobConnection {
                     decisions.send_modify(|decision| decision.vus = self.by_workflow(&users));
                 }
                 FromRunner::Finish => decisions.send_modify(|decision| decision.finish = true),
+                FromRunner::Cancel => self.cancel().await,
                 FromRunner::ExitCode(_) => return,
             }
         }
@@ -172,6 +179,13 @@ impl JobConnection {
                 }
             }
         }
+    }
+
+    /// Lets the runner stop deciding, while the command cancels the job.
+    async fn report_interrupt(&self) {
+        until_interrupted().await;
+        self.write(&json!({ "interrupted": true })).await;
+        pending::<()>().await;
     }
 
     async fn poll_messages(&self) {
