@@ -171,7 +171,8 @@ mod tests {
 
     #[test]
     fn an_endless_staircase_keeps_its_first_steps() {
-        let step = |number: u32| UserCount { seconds: f64::from(number * 30), users: 2 + number * 10 };
+        let step =
+            |number: u32| UserCount { seconds: f64::from(number * 30), users: 2 + number * 10 };
         let changes: Vec<_> = (0..20_000).map(step).collect();
 
         let load = ramp(&changes, 600_000.0);

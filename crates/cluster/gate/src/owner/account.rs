@@ -180,14 +180,16 @@ impl OwnedJob {
         sent: &[DatacenterLoad],
     ) -> Vec<AccountView> {
         let mut views = Vec::new();
-        for (index, workflow) in self.plan.workflows.iter().enumerate() {
+        for (index, workflow) in (0..).map(WorkflowIndex).zip(&self.plan.workflows) {
             let datacenters = sent.iter().filter(|datacenter| !datacenter.is_left_out);
-            let loads = datacenters.filter_map(|datacenter| datacenter.workflows.get(index));
+            let loads =
+                datacenters.filter_map(|datacenter| datacenter.workflows.get(usize::from(index.0)));
 
             let mut total = self.left_out_account(job, workflow);
             loads.clone().for_each(|load| total.add(&load.account));
             let mut view = AccountView::new(&self.plan, workflow, &total);
             view.add_stall_times(loads);
+            view.shape = self.directed_shape(job, index).or(view.shape);
             views.push(view);
         }
         views

@@ -13,7 +13,7 @@ use std::time::Duration;
 use hyperscale_api::RequestErrorKind;
 use hyperscale_metrics::{Histogram, SparseHistogram, Stats};
 use hyperscale_model::{EndStatus, JobId, NodeId, PartIndex, RELEASE, Verdict};
-use hyperscale_plan::{IdleCause, Load, Plan, Secrets, Split, TimeBase};
+use hyperscale_plan::{Capabilities, IdleCause, Load, Plan, Secrets, Split, TimeBase};
 use hyperscale_results::{
     DatacenterFigures, DatacenterSkew, GapView, GeneratorSaturation, IdleView, JobNames, JobResult,
     RESULT_FORMAT, SeriesPoint, Summary, SummaryInput, UnjudgedFailures, job_time, max_missing,
@@ -349,6 +349,15 @@ impl OwnedJob {
     /// The plan that a result stores. Reports must not describe a ramp that a director has replaced.
     fn plan_of_result(&self, state: &Job) -> Plan {
         let mut plan = self.plan.without_credentials();
+
+        // Without a command, the run is the same test as one that could not have received any.
+        if state.direction.is_unused() && !plan.policies().needs_director {
+            plan.needs.remove(Capabilities::DIRECTED);
+            for workflow in &mut plan.workflows {
+                workflow.is_directed = false;
+            }
+        }
+
         for (workflow, record) in plan.workflows.iter_mut().zip(&state.direction.records) {
             workflow.load = Load::ExternallyControlled {
                 vus: workflow.load.vus_at(Duration::ZERO).unwrap_or(0),

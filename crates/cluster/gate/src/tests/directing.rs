@@ -131,4 +131,17 @@ fn a_finished_job_that_never_reported_misses_exactly_the_directed_load() {
     assert_eq!(rig.stop_reason(part.job), Some(StopReason::Finished));
     let summary = rig.directed_summary(part.job);
     assert_eq!((summary.account[0].planned, summary.account[0].missing), (46.0, 46.0));
+    let shape = summary.account[0].shape.unwrap();
+    assert_eq!((shape.peak, shape.duration_ms), (10.0, Some(7_000)));
+}
+
+#[test]
+fn the_result_of_a_job_without_commands_has_an_ordinary_plan() {
+    let mut rig = Rig::new();
+    let part = rig.run_directed(Director::Optional);
+
+    rig.end(part, 2, Vec::new());
+
+    let plan = &rig.gate.results[&part.job].plan;
+    assert!(!plan.is_directed() && plan.needs.is_empty(), "{plan:?}");
 }

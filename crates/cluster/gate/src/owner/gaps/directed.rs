@@ -9,7 +9,7 @@ use std::time::Duration;
 use hyperscale_metrics::{Account, LoadCause};
 use hyperscale_model::{PartIndex, WorkflowIndex};
 use hyperscale_plan::{LoadKind, VuRecord};
-use hyperscale_results::DirectedLoad;
+use hyperscale_results::{DirectedLoad, LoadShape, millis};
 
 use crate::owner::OwnedJob;
 use crate::owner::account::LoadAccount;
@@ -82,6 +82,23 @@ impl OwnedJob {
         let periods =
             record_of(job, workflow).periods(slice, end, |at| pauses.load_time(started, at));
         Some(DirectedLoad { share: slice.share(), periods, end })
+    }
+
+    /// The peak and the duration that the commands gave a workflow, which baselines compare.
+    pub(in crate::owner) fn directed_shape(
+        &self,
+        job: &Job,
+        workflow: WorkflowIndex,
+    ) -> Option<LoadShape> {
+        let directed = self.directed_load(job, job.current_parts().next()?, workflow)?;
+        let takeover = directed.periods.first()?.time.start;
+        let vus_at_takeover = self.plan.workflow(workflow)?.load.vus_at(takeover).unwrap_or(0);
+
+        Some(LoadShape {
+            peak: record_of(job, workflow).peak_vus().max(vus_at_takeover).into(),
+            is_rate: false,
+            duration_ms: Some(millis(directed.end)),
+        })
     }
 
     /// A part's VU-microseconds in a range of load time.
