@@ -150,7 +150,10 @@ class Coordinator(Role):
         for worker in self.shares.keys() - self.have_quit:
             self.tell(kind, data, worker)
 
-    def await_delivery(self) -> None:
+    def complete_ramp_on_workers(self, users: int) -> None:
+        self.broadcast(post.RAMP_COMPLETE, users)
+
+        # The master's listeners may stop the test, and that command could overtake this message.
         streams = map(self.server.stream, self.active_workers())
         ends = {stream: stream.acknowledged + len(stream.unacknowledged) for stream in streams}
 
@@ -190,9 +193,6 @@ class Coordinator(Role):
         runners.logger.info(line, users, spawn_rate, len(self.active_workers()))
 
     def complete_ramp(self, users: int) -> None:
-        # Each process follows a plan by itself.
-        if not self.follows_plan:
-            self.broadcast(post.RAMP_COMPLETE, users)
         self.runner.spawning_completed = True
         super().complete_ramp(users)
 

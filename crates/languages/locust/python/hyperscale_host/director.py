@@ -236,6 +236,8 @@ class Director:
     def complete_ramp(self, run: Run) -> None:
         self.await_users(run.role)
         if not run.role.is_closing:
+            run.role.complete_ramp_on_workers(sum(self.users.values()))
+        if not run.role.is_closing:
             self.runner.target_user_classes_count = dict(self.users)
             # A listener may start the next ramp, or stop the test.
             self.runner.spawning_greenlet = None
@@ -288,8 +290,7 @@ class Director:
     def finish(self, run: Run) -> None:
         run.is_finished = True
         run.role.expect_end()
-        # The workers must see the end of the last ramp before their stop.
-        gevent.spawn(run.role.await_delivery).link(lambda _: run.job.send("finish"))
+        run.job.send("finish")
 
     def finish_opening_run(self) -> None:
         with self.start_lock:

@@ -78,8 +78,8 @@ class Role:
             self.is_announced.wait()
             gevent.sleep(1)  # The stop of this user interrupts it.
 
-    def await_delivery(self) -> None:
-        """Waits briefly until the workers have the messages that were sent so far, if there are workers."""
+    def complete_ramp_on_workers(self, users: int) -> None:
+        """Fires `spawning_complete` in the other processes, if any. They follow a planned ramp by themselves."""
 
     def is_sending(self) -> bool:
         return self.timeline.now > 0 and not self.is_closing
