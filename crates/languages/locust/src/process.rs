@@ -266,10 +266,9 @@ fn python_command(
 ) -> io::Result<Command> {
     let mut command = Command::new(interpreter);
     command.arg(directory).process_group(0);
-    if cfg!(target_os = "macos") {
-        // Because of the guard's thread, macOS would abort a fork that uses a system framework.
-        command.env("OBJC_DISABLE_INITIALIZE_FORK_SAFETY", "YES");
-    }
+    // Because of the guard's thread, macOS would abort a fork that uses a system framework.
+    // Other systems ignore this variable.
+    command.env("OBJC_DISABLE_INITIALIZE_FORK_SAFETY", "YES");
     if let Some(output) = output {
         command.stdout(output.try_clone()?).stderr(output);
     }

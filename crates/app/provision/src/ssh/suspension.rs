@@ -27,7 +27,7 @@ pub(super) async fn report_suspensions(report: fn(&str)) -> Infallible {
 }
 
 fn suspension_warning(previous: SystemTime, now: SystemTime) -> Option<String> {
-    // A clock that was set back is no sign of a suspension.
+    // A clock that was set back does not indicate a suspension.
     let pause = now.duration_since(previous).ok().filter(|pause| *pause >= SUSPENSION_MIN)?;
     Some(format!(
         "warning: this command was suspended for {} s; with --on ssh, that can lose workers and \

@@ -92,7 +92,8 @@ fn an_older_datacenter_gets_no_directed_job() {
         secrets: Secrets::default(),
     });
 
-    refused(reply.unwrap(), RequestErrorKind::CannotSteer, "a node in datacenter eu");
+    // A gate that has just started lets the client retry, because more datacenters may connect.
+    refused(reply.unwrap(), RequestErrorKind::NotReady, "the test uses `load.directed`");
 }
 
 #[test]

@@ -108,7 +108,7 @@ impl Leftover<'_> {
             return false;
         }
         if workflow.is_cleanup() && StopReason::is_unsupervised_end(status) {
-            // Nobody asked for this stop, so even cleanup that it has interrupted runs again.
+            // No client asked for this stop, so even cleanup that it has interrupted runs again.
             return true;
         }
         if self.is_lost() {
