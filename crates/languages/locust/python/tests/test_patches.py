@@ -78,6 +78,16 @@ class WithProbesTest(WithoutProbesTest):
     uses_probes = True
 
 
+class ImportedClassTest(unittest.TestCase):
+    def test_the_version_class_that_locust_imports_is_not_a_patch(self) -> None:
+        for origin, expected in (("packaging.version", []), ("tracing.version", ["locust.clients.Version"])):
+            attributes = {"Version": type("Version", (), {"__module__": origin})}
+
+            snapshot = patches.Snapshot("locust.clients", attributes, attributes.copy())
+
+            self.assertEqual(snapshot.foreign_names(), expected)
+
+
 def set_patch(kind: type, name: str) -> None:
     setattr(kind, name, lambda self: None)
 

@@ -79,3 +79,103 @@ fn an_interrupted_shape_does_not_pass_its_thresholds() {
 
     ended.expect(105);
 }
+
+/// Ramps to two users in one second, and then holds them while the Python condition is true.
+fn shape_while(condition: &str) -> String {
+    format!(
+        "
+log = open('effects', 'ab', buffering=0)
+
+class Shopper(HttpUser):
+    wait_time = constant(0.1)
+    @task
+    def buy(self) -> None:
+        self.client.get('/')
+        self.environment.has_bought = True
+
+class Shape(LoadTestShape):
+    def tick(self) -> tuple[int, int] | None:
+        return (2, 1) if {condition} else None
+"
+    )
+}
+
+#[needs("locust")]
+#[test]
+fn an_interrupted_shape_gives_its_verdict_only_if_it_is_endless() {
+    for (condition, code) in [("True", 0), ("self.get_run_time() < 3600", 105)] {
+        let world = World::new().with_missing_load();
+        let target = Recorder::start();
+        write(&world, &shape_while(condition));
+        let line = "locust --headless -f FILE --threshold failed<99% --out json=out.json";
+        let client = start(&world, line, &target.url);
+        target.until_count("/", 3);
+
+        client.signal(rustix::process::Signal::INT);
+        let (ended, _) = finish(&world, client);
+
+        ended.expect(code);
+    }
+}
+
+#[needs("locust")]
+#[test]
+fn reset_stats_makes_the_first_ramp_of_a_shape_the_warmup() {
+    let world = World::new().with_missing_load();
+    let target = Recorder::start();
+    write(&world, &shape_while("self.get_run_time() < 3"));
+
+    let (ended, summary) = run(&world, "locust --headless -f FILE --reset-stats", &target.url);
+
+    ended.expect(0);
+    assert_eq!(summary["after_warmup"]["warmup_ms"], 1_000, "{ended}");
+}
+
+#[needs("locust")]
+#[test]
+fn a_forecast_cannot_write_to_an_open_file() {
+    let world = World::new().with_missing_load();
+    let target = Recorder::start();
+    write(&world, &shape_while("self.get_run_time() < 1 or not log.write(b'end')"));
+
+    let (ended, _) = run(&world, "locust --headless -f FILE --reset-stats", &target.url);
+
+    assert!(ended.stderr.contains("add --set run.warmup"), "{ended}");
+    assert_eq!(std::fs::read_to_string(world.path("effects")).unwrap(), "end");
+}
+
+#[needs("locust")]
+#[test]
+fn a_planned_shape_that_departs_from_its_plan_fails_the_test() {
+    let world = World::new().with_missing_load();
+    let target = Recorder::start();
+    let has_bought = "hasattr(self.runner.environment, 'has_bought')";
+    write(&world, &shape_while(&format!("self.get_run_time() < 20 and not {has_bought}")));
+
+    let line = "run FILE --cores 1 --set workflows.Shopper.start_after=0s";
+    let (ended, _) = run(&world, line, &target.url);
+
+    ended.expect(107);
+    assert!(ended.stdout.contains("another load than planned"), "{ended}");
+}
+
+#[needs("locust")]
+#[test]
+fn the_keys_need_enough_users_for_all_workers() {
+    let world = World::new();
+    let target = Recorder::start();
+    let checks = "
+from locust.env import Environment
+from hyperscale_host.description import fills_all_workers
+class Admin(Shopper):
+    fixed_count = 1
+for classes, workers, expected in [([Shopper], 4, True), ([Shopper], 5, False), ([Shopper, Admin], None, False)]:
+    settings = {'users': 4, 'requested_spread': workers}
+    assert fills_all_workers(Environment(user_classes=classes), settings) == expected
+";
+    write(&world, &(task("pass") + checks));
+
+    let ended = start(&world, "plan FILE", &target.url).end(WITHIN);
+
+    ended.expect(0);
+}
