@@ -151,6 +151,7 @@ fn run_settings(
         seconds: duration.map(|duration| duration.as_secs_f64()),
         pace,
         live_control: live_control_despite(sets, live_control),
+        requested_spread: None,
     })
 }
 

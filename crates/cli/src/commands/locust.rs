@@ -198,6 +198,7 @@ fn run_settings(
         exit_code_of_failures: 0,
         pace,
         live_control: locust::live_control_despite(&args.sets, live_control),
+        requested_spread: cores.max(args.platform.workers),
     })
 }
 
@@ -228,7 +229,7 @@ fn exit_code(exit: Exit, ended: &RunOutcome) -> u8 {
         Some(result) if exit == files::exit_of(&result.summary) => {
             // A nonzero code from Locust takes precedence. Otherwise, the result can still fail the
             // command, for example by a threshold or by lost load.
-            locust_exit_code(result, ended.locust_code)
+            locust_exit_code(result, ended.locust_code, ended.has_endless_shape)
         }
         // The job has no result, or something failed afterwards, such as writing an output.
         _ => exit.code_in_locust(),

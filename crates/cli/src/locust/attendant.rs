@@ -34,6 +34,8 @@ pub(crate) struct MasterEnd {
     /// Locust's exit code, or `None` if the coordinator was lost.
     pub(crate) code: Option<u8>,
     pub(crate) gap: Option<StatisticsGap>,
+    /// See [`Locustfile::has_endless_shape`].
+    pub(crate) has_endless_shape: bool,
 }
 
 impl Attendant {
@@ -69,7 +71,7 @@ impl Attendant {
             // otherwise empty.
             let place = file.process().take_stack_location();
             say(&format!("inconclusive: the locustfile's coordinator ended{place} ({status})"));
-            return Ok(MasterEnd { code: None, gap: None });
+            return Ok(MasterEnd { code: None, gap: None, has_endless_shape: false });
         }
 
         let reported =
@@ -80,7 +82,7 @@ impl Attendant {
         };
         let gap = StatisticsGap::of(file.process())
             .map_err(|error| Failure::caused(Exit::Io, "cannot read Python's report", &error))?;
-        Ok(MasterEnd { code: Some(code), gap })
+        Ok(MasterEnd { code: Some(code), gap, has_endless_shape: file.has_endless_shape() })
     }
 
     /// Combines the job's exit code with that of the locustfile, for `run` and `submit`.

@@ -26,9 +26,9 @@ pub(crate) async fn live_control_on(api: &Api) -> LiveControl {
         return LiveControl::Unavailable;
     }
 
-    // The keyboard is not worth losing the failover to another datacenter.
+    // Optional live control is not worth losing the failover to another datacenter.
     let datacenters: BTreeSet<_> = nodes.iter().flat_map(|node| &node.datacenter).collect();
-    if datacenters.len() > 1 { LiveControl::IfNeeded } else { LiveControl::ForKeyboard }
+    if datacenters.len() > 1 { LiveControl::LastResort } else { LiveControl::ForKeyboard }
 }
 
 /// Submits a test. Returns `None` if the gate might accept it with [`LiveControl::Unavailable`].

@@ -64,7 +64,7 @@ pub(crate) async fn conclude_locustfile(
     // The summary names Locust's exit code where the status and the verdict suggest another one: 0
     // for a completed run that has not passed, or anything but "interrupted" for a stopped run.
     if command == LocustCommand::Locust && is_normal_end && master.code.is_some() {
-        let code = locust_exit_code(result, master_code);
+        let code = locust_exit_code(result, master_code, master.has_endless_shape);
         let needs_explanation = if is_completed {
             code == 0 && exit_of(&result.summary) != Exit::Passed
         } else {
@@ -109,14 +109,19 @@ fn verdict_of_master(summary: &Summary, code: Option<u8>) -> Option<ClientVerdic
 
 /// The exit code of `hyperscale locust`. It is Locust's, unless the user has asked for something
 /// that Locust lacks, or Hyperscale itself has lost load.
-pub(crate) fn locust_exit_code(result: &JobResult, master_code: Option<u8>) -> u8 {
+pub(crate) fn locust_exit_code(
+    result: &JobResult,
+    master_code: Option<u8>,
+    has_endless_shape: bool,
+) -> u8 {
     let JobResult { plan, summary, .. } = result;
     // The compiler adds an implicit threshold, which the user has not asked for.
     let has_thresholds = !plan.thresholds.iter().all(is_implicit_threshold);
     // Like thresholds, a load with an arrival rate is something that Locust lacks.
     let has_rate = plan.workflows.iter().any(|workflow| workflow.load.peak_rate().is_some());
     // Only Locust's runner knows when a shape would have ended.
-    let may_have_own_end = !plan.policies().runs_until_stopped || plan.policies().needs_director;
+    let may_have_own_end = !plan.policies().runs_until_stopped
+        || (plan.policies().needs_director && !has_endless_shape);
 
     // With this command, Python keeps `--exit-code-on-error`, and does not replace it with
     // `EXIT_CODE_OF_FAILURES`.

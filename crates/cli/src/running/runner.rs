@@ -98,13 +98,20 @@ pub(crate) struct RunOutcome {
     /// The exit code of a locustfile's process, or `None` if its verdict is unknown. It is 0 for
     /// other tests.
     pub(crate) locust_code: Option<u8>,
+    /// See [`Locustfile::has_endless_shape`].
+    pub(crate) has_endless_shape: bool,
     /// The caller sets this, to choose the rules for the exit code.
     pub(crate) command: LocustCommand,
 }
 
 impl Default for RunOutcome {
     fn default() -> Self {
-        Self { result: None, locust_code: Some(0), command: LocustCommand::Own }
+        Self {
+            result: None,
+            locust_code: Some(0),
+            has_endless_shape: false,
+            command: LocustCommand::Own,
+        }
     }
 }
 
@@ -262,6 +269,7 @@ impl Run<'_> {
         let history = HistoryLocation::Local;
         if let Some(attendant) = self.attendant {
             let master = attendant.finish().await?;
+            self.ended.has_endless_shape = master.has_endless_shape;
             self.ended.locust_code =
                 conclude_locustfile(&mut result, master, self.ended.command, history).await;
         }

@@ -30,6 +30,8 @@ pub struct RunSettings {
     pub pace: Pace,
     /// When Locust's runner may change the load of the running job.
     pub live_control: LiveControl,
+    /// The number of workers or processes that `hyperscale locust` asks for, whichever is larger.
+    pub requested_spread: Option<u32>,
 }
 
 /// When a job takes commands from Locust's runner.
@@ -38,7 +40,9 @@ pub struct RunSettings {
 pub enum LiveControl {
     /// The job has no client, or its cluster takes no commands. Even a shape is planned in advance.
     Unavailable,
-    /// Only if the file or the web UI needs it. Other jobs can then still move between datacenters.
+    /// Only if the load cannot be planned, because only a planned load moves between datacenters.
+    LastResort,
+    /// For a shape, the web UI, or a file that calls the runner.
     #[default]
     IfNeeded,
     /// Also if the user could press one of Locust's keys.

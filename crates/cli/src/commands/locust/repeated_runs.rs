@@ -134,7 +134,7 @@ impl EndedRun {
             let api = gate::api(&args.gate);
             let history =
                 if args.uses_gate() { HistoryLocation::Gate(&api) } else { HistoryLocation::Local };
-            let master = MasterEnd { code: Some(locust_code), gap: None };
+            let master = MasterEnd { code: Some(locust_code), gap: None, has_endless_shape: false };
             conclude_locustfile(result, master, LocustCommand::Locust, history).await;
         }
         locust_code

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import logging
 import os
 import sys
 from argparse import Namespace
@@ -11,7 +12,7 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
-from locust import TaskSet, User
+from locust import LoadTestShape, TaskSet, User
 from locust.env import Environment
 
 from . import options, own_verdict, package, planned_shape, schedule, shared_state
@@ -79,8 +80,61 @@ def choose_load_source(environment: Environment, settings: dict[str, Any], code:
 
     # On this machine, commands cost nothing, and a library may call the runner too.
     has_keyboard = settings["live_control"] == "for_keyboard" and os.isatty(0)
-    may_be_controlled = settings["processes"] or has_keyboard or settings["users"] == 0
+    may_be_controlled = (
+        settings["processes"] or settings["users"] == 0 or (has_keyboard and fills_all_workers(environment, settings))
+    )
     return "plan_then_runner" if code.starts_users() or (settings["is_like_locust"] and may_be_controlled) else "plan"
+
+
+def fills_all_workers(environment: Environment, settings: dict[str, Any]) -> bool:
+    """A directed job prepares each class everywhere. With few users, it would need idle workers, or crowd one."""
+    users = settings["users"] or 1
+    dispatcher = schedule.new_dispatcher(environment)
+    dispatcher.new_dispatch(users, users)
+    counts = schedule.next_step_at_once(dispatcher).values()
+
+    needed: int = max(settings["requested_spread"] or 1, 2 if len(counts) > 1 else 1)
+    return min(counts, default=0) >= needed
+
+
+def simulated_runner(
+    environment: Environment, shape: LoadTestShape, code: package.Code
+) -> planned_shape.SimulatedRunner:
+    if variable := shared_state.variable_behind_shape(code.modules.values()):
+        planned_shape.refuse(f"depends on `{variable}`, which changes during the test")
+    return planned_shape.SimulatedRunner(environment, shape)
+
+
+def warmup_seconds(
+    environment: Environment, settings: dict[str, Any], code: package.Code, planned: dict[str, Any]
+) -> float:
+    """With --reset-stats, the first ramp is the warm-up. The job must know its length before it starts."""
+    warning = "--reset-stats resets only Locust's statistics; add --set run.warmup=30s for Hyperscale's"
+    if settings["mode"] != "headless":
+        settings["warnings"].append(warning)
+        return 0
+
+    if environment.shape_class and settings["load_source"] == "runner":
+        try:
+            runner = simulated_runner(environment, environment.shape_class, code)
+            planned = planned_shape.forecast_first_ramp(runner, settings["directory"])
+        except Refusal:
+            settings["warnings"].append(f"the shape cannot be evaluated before the test, so {warning}")
+            return 0
+    return float(planned["marks"][0][0]) if planned["marks"] else 0
+
+
+def report_endless_shape(environment: Environment, shape: LoadTestShape, directory: str) -> None:
+    """Writes the file that `locustfile.rs` looks for, if a stopped shape would never have ended by itself."""
+    try:
+        runner = simulated_runner(environment, shape, package.Code(environment.parsed_locustfiles or []))
+        remainder = planned_shape.forecast_remainder(runner, directory)
+    except Refusal:
+        logging.getLogger("locust.main").warning("The shape cannot be evaluated in advance, so it counts as unfinished")
+        return
+
+    if remainder["seconds"] >= schedule.ENDLESS_S:
+        Path(directory, "endless-shape").touch()
 
 
 def plan_load(environment: Environment, settings: dict[str, Any], code: package.Code) -> dict[str, Any]:
@@ -88,16 +142,20 @@ def plan_load(environment: Environment, settings: dict[str, Any], code: package.
     parsed = options.of_environment(environment)
     shape = environment.shape_class if settings["pace"] == "users" else None
 
+    needs_plan = settings["load_source"] == "plan"
+    needs_runner = settings["mode"] != "headless" or code.starts_users() or code.may_change_mix_at_start()
+    prefers_plan = settings["live_control"] == "last_resort" and not (needs_plan or needs_runner)
+
     # `hyperscale plan` shows what the shape will probably do.
-    if shape and (settings["load_source"] == "plan" or settings["lists_files"]):
+    if shape and (needs_plan or prefers_plan or settings["lists_files"]):
         try:
-            if variable := shared_state.variable_behind_shape(code.modules.values()):
-                planned_shape.refuse(f"depends on `{variable}`, which changes during the test")
-            planned = planned_shape.plan(environment, shape, settings["directory"])
+            runner = simulated_runner(environment, shape, code)
+            planned = planned_shape.plan(runner, settings["directory"], is_forecast=prefers_plan)
         except Refusal:
-            if settings["load_source"] == "plan":
+            if needs_plan:
                 raise
-            settings["warnings"].append("the shape cannot be evaluated before the test, so its load is not shown")
+            effect = "cannot move to another datacenter" if prefers_plan else "is not shown"
+            settings["warnings"].append(f"the shape cannot be evaluated before the test, so its load {effect}")
         else:
             settings["load_source"] = "plan"
             return planned
@@ -126,8 +184,6 @@ def of_test(environment: Environment, settings: dict[str, Any]) -> tuple[dict[st
     if settings["mode"] == "worker" or parsed.class_picker:
         available: dict[str, Any] = environment.available_user_classes or {}
         classes = list({**available, **environment.user_classes_by_name}.values())
-    if parsed.reset_stats and not timeline.has_plan and (environment.shape_class or settings["mode"] != "headless"):
-        warnings.append("--reset-stats resets only Locust's statistics; add --set run.warmup=30s for Hyperscale's")
     if environment.stop_timeout > GRACEFUL_STOP_S:
         warnings.append(f"workers cut --stop-timeout to their `stop_limit`, by default {GRACEFUL_STOP_S} s")
     if pace == "once":
@@ -151,7 +207,7 @@ def of_test(environment: Environment, settings: dict[str, Any]) -> tuple[dict[st
         "has_end": planned["seconds"] < schedule.ENDLESS_S,
         "short_ramp": planned["short_ramp"],
         "stop_seconds": environment.stop_timeout,
-        "warmup_seconds": planned["marks"][0][0] if parsed.reset_stats and planned["marks"] else 0,
+        "warmup_seconds": warmup_seconds(environment, settings, code, planned) if parsed.reset_stats else 0,
         "has_own_verdict": settings["has_own_verdict"],
         "may_prompt": settings["has_terminal"] and code.may_prompt_after_import(),
         "launch": {

@@ -316,6 +316,9 @@ class HeadlessDirector(Director):
         if self.run and not self.run.takes_commands:
             # The plan has replaced the shape. Locust's main function waits for this greenlet.
             self.runner.shape_greenlet = gevent.spawn(self.run.job.has_ended.wait)
+            timeline = self.run.role.timeline
+            if timeline.check_shape:
+                self.runner.spawning_greenlet = self.spawn(timeline.check_shape, timeline)
         else:
             super().start_shape()
 

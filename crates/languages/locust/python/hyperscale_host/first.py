@@ -75,6 +75,8 @@ class FirstProcess:
             options.check_user_classes(parsed.user_classes, self.class_names)
         self.tell({"Ok": {"own": own, "processes": parsed.processes, "mode": mode}})
         settings.update(json.loads(self.lines.readline()))
+        # This covers both `--threshold` and `--set thresholds=...` of `hyperscale locust`.
+        settings["may_have_thresholds"] = any("threshold" in word for word in own)
         # Our own flags can hold the gate's token, which must not reach other machines.
         settings["command_line"] = settings["arguments"] if settings["processes"] else words
         has_shape = bool(LoadTestShape.__subclasses__())
@@ -261,6 +263,9 @@ class FirstProcess:
         if self.settings["mode"] == "headless":
             if not role.is_ended_early and role.timeline.now > max(0, seconds - CLOCK_LAG_S):
                 logger.info("--run-time limit reached, shutting down")
+            shape = role.environment.shape_class
+            if shape and run.takes_commands and not run.is_finished and self.settings["may_have_thresholds"]:
+                description.report_endless_shape(role.environment, shape, self.settings["directory"])
             role.shut_down()
         else:
             if isinstance(role, Coordinator):

@@ -45,7 +45,10 @@ def next_step_at_once(dispatcher: dispatch.UsersDispatcher) -> dict[str, int]:
 
 
 def simulate(
-    environment: Environment, tick: Callable[[float, int], tuple[Order | None, float]], end: float
+    environment: Environment,
+    tick: Callable[[float, int], tuple[Order | None, float]],
+    end: float,
+    ramps_max: int | None = None,
 ) -> dict[str, Any]:
     """Returns each class's changes of users, and a mark for each completed ramp.
 
@@ -60,7 +63,7 @@ def simulate(
     next_tick = 0.0
     next_step = float("inf")
 
-    while (now := min(next_tick, next_step)) < end:
+    while (now := min(next_tick, next_step)) < end and len(marks) != ramps_max:
         if order is None or next_tick <= next_step:
             before = order
             order, next_tick = tick(now, sum(counts.values()))
@@ -105,6 +108,8 @@ class Timeline:
         self.has_plan = bool(self.changes)
         # The first ramp, if the plan has no other one.
         self.order: Order | None = planned.get("order")
+        # Runs for as long as a planned shape, and raises `Refusal` if that departs from the plan.
+        self.check_shape: Callable[[Timeline], None] | None = planned.get("check_shape")
         # Latest first.
         self.marks: list[tuple[float, int, int]] = planned.get("marks", [])[::-1]
         # The part of all users that this runner has.
