@@ -179,3 +179,22 @@ for classes, workers, expected in [([Shopper], 4, True), ([Shopper], 5, False), 
 
     ended.expect(0);
 }
+
+#[needs("locust")]
+#[test]
+fn a_shape_that_misses_its_peak_or_its_end_is_inconclusive() {
+    let too_slow = shape_while("self.get_run_time() < 2").replace("(2, 1)", "(50, 1)");
+    let quits =
+        shape_while("self.get_run_time() < 3600").replace("has_bought = True", "runner.quit()");
+
+    for code in [too_slow, quits] {
+        let world = World::new();
+        let target = Recorder::start();
+        write(&world, &code);
+
+        let line = "locust --headless -f FILE --threshold failed<99%";
+        let (ended, _) = run(&world, line, &target.url);
+
+        ended.expect(115);
+    }
+}
