@@ -7,7 +7,7 @@ use std::os::unix::net::UnixStream;
 use std::process::ExitStatus;
 use std::time::Duration;
 
-use hyperscale_locust::{EXIT_CODE_OF_FAILURES, Locustfile, StatisticsGap};
+use hyperscale_locust::{EXIT_CODE_OF_FAILURES, Locustfile, ShapeEnd, StatisticsGap};
 use hyperscale_system::memory::CountedChild;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::time::timeout;
@@ -34,8 +34,7 @@ pub(crate) struct MasterEnd {
     /// Locust's exit code, or `None` if the coordinator was lost.
     pub(crate) code: Option<u8>,
     pub(crate) gap: Option<StatisticsGap>,
-    /// See [`Locustfile::has_endless_shape`].
-    pub(crate) has_endless_shape: bool,
+    pub(crate) shape: ShapeEnd,
 }
 
 impl Attendant {
@@ -71,7 +70,7 @@ impl Attendant {
             // otherwise empty.
             let place = file.process().take_stack_location();
             say(&format!("inconclusive: the locustfile's coordinator ended{place} ({status})"));
-            return Ok(MasterEnd { code: None, gap: None, has_endless_shape: false });
+            return Ok(MasterEnd { code: None, gap: None, shape: ShapeEnd::default() });
         }
 
         let reported =
@@ -82,7 +81,9 @@ impl Attendant {
         };
         let gap = StatisticsGap::of(file.process())
             .map_err(|error| Failure::caused(Exit::Io, "cannot read Python's report", &error))?;
-        Ok(MasterEnd { code: Some(code), gap, has_endless_shape: file.has_endless_shape() })
+        let shape = ShapeEnd::of(file.process())
+            .map_err(|error| Failure::caused(Exit::Io, "cannot read the shape's end", &error))?;
+        Ok(MasterEnd { code: Some(code), gap, shape })
     }
 
     /// Combines the job's exit code with that of the locustfile, for `run` and `submit`.

@@ -4,7 +4,7 @@
 //! code. The history keeps Hyperscale's own verdict, without the exit code of the other tool.
 
 use hyperscale_k6::{Dialect, Script, ScriptFailures};
-use hyperscale_locust::EXIT_CODE_OF_FAILURES;
+use hyperscale_locust::{EXIT_CODE_OF_FAILURES, ShapeEnd};
 use hyperscale_metrics::FlowMetric;
 use hyperscale_model::{Abort, Verdict};
 use hyperscale_results::{
@@ -54,7 +54,9 @@ pub(crate) async fn conclude_locustfile(
             "the locustfile sets its own exit code, but {}",
             gap.reason
         )),
-        _ => verdict_of_master(&result.summary, master_code).unwrap_or(ClientVerdict::Accepted),
+        _ => verdict_of_master(&result.summary, master_code)
+            .or_else(|| unmet_shape(master.shape, result).map(ClientVerdict::MasterLost))
+            .unwrap_or(ClientVerdict::Accepted),
     };
     if verdict.apply(&mut result.summary) {
         // `apply` has changed the verdict, so the stored run needs the new verdict too.
@@ -64,7 +66,7 @@ pub(crate) async fn conclude_locustfile(
     // The summary names Locust's exit code where the status and the verdict suggest another one: 0
     // for a completed run that has not passed, or anything but "interrupted" for a stopped run.
     if command == LocustCommand::Locust && is_normal_end && master.code.is_some() {
-        let code = locust_exit_code(result, master_code, master.has_endless_shape);
+        let code = locust_exit_code(result, master_code, master.shape.is_endless);
         let needs_explanation = if is_completed {
             code == 0 && exit_of(&result.summary) != Exit::Passed
         } else {
@@ -74,6 +76,16 @@ pub(crate) async fn conclude_locustfile(
             needs_explanation.then(|| ToolExit { tool: "Locust".to_owned(), code });
     }
     master_code
+}
+
+/// Returns the reason why a test cannot pass, if too much of its shape's load has never started.
+fn unmet_shape(shape: ShapeEnd, result: &JobResult) -> Option<String> {
+    let allowed = max_missing(&result.plan);
+
+    if result.summary.abort == Some(Abort::Script) && shape.remaining_fraction > allowed {
+        return Some("the test was stopped before the end of its shape".to_owned());
+    }
+    shape.short_ramp.filter(|ramp| ramp.missing_fraction() > allowed).map(|ramp| ramp.to_string())
 }
 
 /// Corrects an exit code of 0 that is based on incomplete statistics. Hyperscale's own statistics

@@ -98,7 +98,7 @@ pub(crate) struct RunOutcome {
     /// The exit code of a locustfile's process, or `None` if its verdict is unknown. It is 0 for
     /// other tests.
     pub(crate) locust_code: Option<u8>,
-    /// See [`Locustfile::has_endless_shape`].
+    /// Whether the job was stopped during a Locust shape that has no end.
     pub(crate) has_endless_shape: bool,
     /// The caller sets this, to choose the rules for the exit code.
     pub(crate) command: LocustCommand,
@@ -269,7 +269,7 @@ impl Run<'_> {
         let history = HistoryLocation::Local;
         if let Some(attendant) = self.attendant {
             let master = attendant.finish().await?;
-            self.ended.has_endless_shape = master.has_endless_shape;
+            self.ended.has_endless_shape = master.shape.is_endless;
             self.ended.locust_code =
                 conclude_locustfile(&mut result, master, self.ended.command, history).await;
         }

@@ -106,7 +106,7 @@ pub(crate) async fn watch_attended_job(
 
     if let Some(attendant) = attendant {
         let master = attendant.finish().await?;
-        ended.has_endless_shape = master.has_endless_shape;
+        ended.has_endless_shape = master.shape.is_endless;
         ended.locust_code =
             conclude_locustfile(result, master, ended.command, HistoryLocation::Gate(api)).await;
     }

@@ -19,6 +19,7 @@ mod load;
 mod locustfile;
 mod plan;
 mod process;
+mod shape_end;
 mod statistics_gap;
 mod terminal_modes;
 
@@ -32,6 +33,7 @@ pub use crate::launch::{
 pub use crate::locustfile::{Direction, Locustfile};
 pub use crate::plan::{NAME_TAG, PlanError, PlanOptions, compile};
 pub use crate::process::{Process, Spawn, SpawnError};
+pub use crate::shape_end::ShapeEnd;
 pub use crate::statistics_gap::StatisticsGap;
 
 /// The file that `hyperscale new locustfile.py` writes.

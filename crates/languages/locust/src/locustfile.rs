@@ -110,13 +110,6 @@ impl Locustfile {
         self.may_prompt
     }
 
-    /// Whether the job was stopped during a shape that would never have ended by itself. Python
-    /// finds that out before it exits, and only if the test has thresholds.
-    #[must_use]
-    pub fn has_endless_shape(&self) -> bool {
-        self.process().file("endless-shape").exists()
-    }
-
     /// Call this before the job is submitted. Returns the socket for the job's lines of JSON.
     ///
     /// # Errors

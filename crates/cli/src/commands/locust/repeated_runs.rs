@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use hyperscale_locust::{Description, FirstProcess, LoadError, Locustfile, Mode, Pace};
+use hyperscale_locust::{Description, FirstProcess, LoadError, Locustfile, Mode, Pace, ShapeEnd};
 use rustix::process::Signal;
 use tokio::task::spawn_blocking;
 
@@ -134,7 +134,8 @@ impl EndedRun {
             let api = gate::api(&args.gate);
             let history =
                 if args.uses_gate() { HistoryLocation::Gate(&api) } else { HistoryLocation::Local };
-            let master = MasterEnd { code: Some(locust_code), gap: None, has_endless_shape: false };
+            let master =
+                MasterEnd { code: Some(locust_code), gap: None, shape: ShapeEnd::default() };
             conclude_locustfile(result, master, LocustCommand::Locust, history).await;
         }
         locust_code

@@ -124,17 +124,19 @@ def warmup_seconds(
     return float(planned["marks"][0][0]) if planned["marks"] else 0
 
 
-def report_endless_shape(environment: Environment, shape: LoadTestShape, directory: str) -> None:
-    """Writes the file that `locustfile.rs` looks for, if a stopped shape would never have ended by itself."""
+def describe_stopped_shape(environment: Environment, shape: LoadTestShape, directory: str) -> dict[str, Any]:
+    """Returns a `ShapeEnd` of `shape_end.rs`, for a shape that has not reached its own end."""
+    elapsed = shape.get_run_time()
     try:
         runner = simulated_runner(environment, shape, package.Code(environment.parsed_locustfiles or []))
-        remainder = planned_shape.forecast_remainder(runner, directory)
+        remaining = planned_shape.forecast_remainder(runner, directory)["seconds"]
     except Refusal:
-        logging.getLogger("locust.main").warning("The shape cannot be evaluated in advance, so it counts as unfinished")
-        return
+        logging.getLogger("locust.main").warning("The shape cannot be evaluated in advance, so its end is unknown")
+        return {}
 
-    if remainder["seconds"] >= schedule.ENDLESS_S:
-        Path(directory, "endless-shape").touch()
+    if remaining >= schedule.ENDLESS_S:
+        return {"is_endless": True}
+    return {"remaining_fraction": remaining / (elapsed + remaining)}
 
 
 def plan_load(environment: Environment, settings: dict[str, Any], code: package.Code) -> dict[str, Any]:

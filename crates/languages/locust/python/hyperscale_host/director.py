@@ -44,6 +44,9 @@ class Run:
     may_restart: bool
     classes: set[str]
     is_finished: bool = False
+    # The highest target of a ramp, and the most users that any step has set.
+    requested_users: int = 0
+    reached_users: int = 0
 
 
 class Director:
@@ -226,6 +229,8 @@ class Director:
         run = self.ready_run()
         self.runner.target_user_count = user_count
         run.role.begin_ramp(user_count, spawn_rate)
+        possible_users = schedule.possible_users(user_count, user_classes or self.environment.user_classes)
+        run.requested_users = max(run.requested_users, possible_users)
 
         self.dispatcher = self.dispatcher or schedule.new_dispatcher(self.environment)
         self.dispatcher.new_dispatch(user_count, spawn_rate, user_classes)
@@ -266,6 +271,7 @@ class Director:
 
         vus = run.role.prepare_step(self.users, users)
         self.users = dict(users)
+        run.reached_users = max(run.reached_users, sum(users.values()))
         run.job.send({"users": vus})
 
     def await_users(self, role: Role) -> None:

@@ -263,9 +263,7 @@ class FirstProcess:
         if self.settings["mode"] == "headless":
             if not role.is_ended_early and role.timeline.now > max(0, seconds - CLOCK_LAG_S):
                 logger.info("--run-time limit reached, shutting down")
-            shape = role.environment.shape_class
-            if shape and run.takes_commands and not run.is_finished and self.settings["may_have_thresholds"]:
-                description.report_endless_shape(role.environment, shape, self.settings["directory"])
+            self.report_shape_end(run)
             role.shut_down()
         else:
             if isinstance(role, Coordinator):
@@ -311,6 +309,20 @@ class FirstProcess:
             self.link.send(frames.ENDED)
         self.link.flush()
         self.link.interrupt_waiters()
+
+    def report_shape_end(self, run: Run) -> None:
+        """Writes the file that `shape_end.rs` reads."""
+        environment = run.role.environment
+        if not (environment.shape_class and run.takes_commands):
+            return
+
+        directory = self.settings["directory"]
+        end: dict[str, Any] = {}
+        if run.is_finished and run.reached_users < run.requested_users:
+            end = {"short_ramp": {"requested": run.requested_users, "reached": run.reached_users}}
+        elif not run.is_finished and self.settings["may_have_thresholds"]:
+            end = description.describe_stopped_shape(environment, environment.shape_class, directory)
+        Path(directory, "shape-end.json").write_text(json.dumps(end), encoding="utf-8")
 
     def report_statistics_gap(self, coordinator: Coordinator) -> None:
         """Writes the file that `statistics_gap.rs` reads."""
