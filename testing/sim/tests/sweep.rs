@@ -137,6 +137,11 @@ fn a_teardown_runs_although_it_starts_at_the_end_of_a_stop_without_gates() {
 }
 
 #[test]
+fn a_spread_that_was_planned_just_before_a_drain_does_not_interrupt_the_load() {
+    assert_failover_holds(31_648);
+}
+
+#[test]
 fn faults_turn_no_clear_failure_into_a_pass() {
     let options = Options { kind: Kind::Twins, faults: true, ..Options::default() };
     let clear = AtomicUsize::new(0);

@@ -137,3 +137,30 @@ fn iterations_that_started_before_a_pause_arrived_are_not_handed_over() {
 
     assert_eq!(bench.worker.attempts[&attempt].hands_over_at, Some(Duration::from_secs(5)));
 }
+
+#[test]
+fn a_draining_worker_moves_load_only_if_the_leader_knew_of_the_drain() {
+    let mut bench = Bench::new();
+    let attempt = bench.run(2);
+    let move_order = |sent_at| {
+        Message::ManagerToWorker(ManagerToWorker::LeaseGranted {
+            hand_over: Vec::new(),
+            sent_at,
+            fence: FENCE,
+            lease: LEASE,
+            stop: Vec::new(),
+            forget: Vec::new(),
+            steer: Vec::new(),
+            orders: hyperscale_wire::Orders { move_on: vec![attempt], ..Default::default() },
+        })
+    };
+    bench.at(1_010);
+    bench.input(Input::Drain);
+
+    let outdated = bench.receive(move_order(Time::from_secs(1)));
+    bench.at(3_000);
+    let repeated = bench.receive(move_order(Time::from_secs(3)));
+
+    assert_eq!(stops(&outdated), []);
+    assert_eq!(stops(&repeated), [(attempt, StopMode::Graceful)]);
+}
