@@ -24,7 +24,7 @@ const LAST_REPORT_WAIT: Duration = Duration::from_secs(2);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Drain {
     /// Running attempts may continue until `stop_at`.
-    Waiting { stop_at: Time, leave_by: Time },
+    Waiting { began_at: Time, stop_at: Time, leave_by: Time },
     /// All attempts are being handed over or stopped.
     Stopping { leave_by: Time },
     /// [`Output::Drained`] was emitted.
@@ -40,7 +40,7 @@ impl Worker {
 
         let leave_by = now + self.config.drain_limit;
         let stop_at = now + self.config.drain_limit * 3 / 4;
-        self.drain = Some(Drain::Waiting { stop_at, leave_by });
+        self.drain = Some(Drain::Waiting { began_at: now, stop_at, leave_by });
         self.drop_all_standbys();
 
         // Inform all managers immediately, so that no later leader considers the worker lost.
@@ -59,6 +59,11 @@ impl Worker {
         }
     }
 
+    /// Whether the worker waits for handovers in a drain that began at `time` or later.
+    pub(super) fn began_drain_since(&self, time: Time) -> bool {
+        matches!(self.drain, Some(Drain::Waiting { began_at, .. }) if began_at >= time)
+    }
+
     /// The time by which the worker leaves, while it is draining.
     pub(super) const fn leave_deadline(&self) -> Option<Time> {
         match self.drain {
@@ -69,7 +74,7 @@ impl Worker {
 
     /// Moves the drain to its next state when its time is up, or when no attempt is left.
     pub(super) fn advance_drain(&mut self, now: Time) {
-        if let Some(Drain::Waiting { stop_at, leave_by }) = self.drain
+        if let Some(Drain::Waiting { stop_at, leave_by, .. }) = self.drain
             && now >= stop_at
         {
             self.drain = Some(Drain::Stopping { leave_by });

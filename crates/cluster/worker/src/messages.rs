@@ -63,7 +63,7 @@ impl Worker {
                 forget,
                 steer,
                 hand_over,
-                orders,
+                mut orders,
             } => {
                 // The lease counts from the request, so that a delayed grant cannot extend it.
                 self.extend_lease(now, sent_at + lease);
@@ -85,6 +85,11 @@ impl Worker {
                     for attempt in hand_over {
                         self.hand_over(now, attempt);
                     }
+                }
+                // A move that was ordered without knowledge of the drain would end the load before
+                // its standby is prepared. The next grant repeats the moves that still apply.
+                if self.began_drain_since(sent_at) {
+                    orders.move_on.clear();
                 }
                 // Orders apply to any worker: they move load to other cores, discard stalled
                 // attempts, and set the backpressure on metrics.

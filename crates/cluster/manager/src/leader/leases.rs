@@ -90,6 +90,9 @@ impl Manager {
         if is_first {
             self.dismiss_replaced_worker(&report.name);
         }
+        if report.is_draining {
+            self.cancel_spreads(worker);
+        }
 
         let Leadership::Leading(leading) = &mut self.leadership else { return };
         if is_first {

@@ -12,7 +12,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use hyperscale_model::{AttemptId, PartId, Time};
+use hyperscale_model::{AttemptId, NodeId, PartId, Time};
 use hyperscale_plan::CoreEstimate;
 use hyperscale_wire::{Lack, Usage};
 
@@ -107,6 +107,21 @@ impl Manager {
                 Move::Release => Event::CoresReleased { attempt },
                 Move::Spread { cores, .. } => Event::LoadSpreads { attempt, cores },
             });
+        }
+    }
+
+    /// Cancels the spreads of a draining worker's attempts.
+    ///
+    /// A spread would end its attempt before the standby is prepared, and place the successor on
+    /// other cores than the standby's. The load can spread from its next worker instead.
+    pub(super) fn cancel_spreads(&mut self, worker: NodeId) {
+        let Leadership::Leading(leading) = &mut self.leadership else { return };
+        for id in self.by_worker.on(worker) {
+            if let Some(live) = leading.live_attempts.get_mut(&id)
+                && matches!(live.moving, Some(Move::Spread { .. }))
+            {
+                live.moving = None;
+            }
         }
     }
 
