@@ -66,6 +66,7 @@ pub(super) struct SessionFailure {
 
 impl SessionFailure {
     /// Whether a server has dropped the connection before the login, as a busy one does at random.
+    /// Only the text shows this, because `ssh` exits with 255 for all of its own errors.
     pub(super) fn is_transient(&self) -> bool {
         self.messages.contains("_exchange_identification") && self.advice().is_none()
     }
@@ -83,6 +84,7 @@ impl SessionFailure {
             return Some(advice);
         }
 
+        // The shell uses these exit codes for any command, and names the command only in its message.
         let names_binary = self.messages.contains("/hyperscale-");
         match self.exit_code? {
             CANNOT_EXECUTE if names_binary => Some(
