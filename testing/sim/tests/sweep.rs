@@ -142,6 +142,11 @@ fn a_spread_that_was_planned_just_before_a_drain_does_not_interrupt_the_load() {
 }
 
 #[test]
+fn a_spread_does_not_take_the_cores_of_the_standby_of_another_shard() {
+    assert_failover_holds(32_544);
+}
+
+#[test]
 fn faults_turn_no_clear_failure_into_a_pass() {
     let options = Options { kind: Kind::Twins, faults: true, ..Options::default() };
     let clear = AtomicUsize::new(0);
