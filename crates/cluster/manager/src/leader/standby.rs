@@ -132,7 +132,7 @@ impl Manager {
         withheld: &mut BTreeSet<(NodeId, AttemptId)>,
     ) {
         let available = standby.filter(|standby| {
-            let cores = (standby.placement.worker, standby.allocation);
+            let cores = standby.cores_id();
             if withheld.contains(&cores) {
                 return true;
             }
@@ -285,6 +285,34 @@ impl Manager {
         self.placement_on(pool, id, self.standby_of(id)?)
     }
 
+    /// The pool without the cores that the standbys of other attempts hold, unless they share them
+    /// with the standby of `id`. Returns `None` if there are no such cores.
+    pub(super) fn pool_without_other_standbys(
+        &self,
+        now: Time,
+        pool: &CorePool,
+        id: AttemptId,
+    ) -> Option<CorePool> {
+        let Leadership::Leading(leading) = &self.leadership else { return None };
+        let mut seen: BTreeSet<_> =
+            self.standby_of(id).map(Standby::cores_id).into_iter().collect();
+        let mut remaining = None;
+
+        for (&other, live) in &leading.live_attempts {
+            if let Some(Replacement { standby: Some(standby), .. }) = &live.replacement
+                && self.will_need_successor(now, other)
+                && self.state.attempt(successor_of(other)).is_none()
+                && let Some(placement) = self.placement_on(pool, other, standby)
+                && placement.shared_allocation.is_none()
+                && seen.insert(standby.cores_id())
+            {
+                let remaining = remaining.get_or_insert_with(|| pool.clone());
+                remaining.withhold(placement.worker, placement.cores);
+            }
+        }
+        remaining
+    }
+
     fn placement_on(&self, pool: &CorePool, id: AttemptId, standby: &Standby) -> Option<Placement> {
         let planned = &standby.placement;
         if let Some(allocation) = planned.shared_allocation {
@@ -349,6 +377,11 @@ impl Manager {
 impl Standby {
     const fn new(placement: Placement, allocation: AttemptId) -> Self {
         Self { placement, allocation, requested_at: None, is_prepared: false }
+    }
+
+    /// A value that is equal for standbys that share their cores.
+    const fn cores_id(&self) -> (NodeId, AttemptId) {
+        (self.placement.worker, self.allocation)
     }
 }
 

@@ -54,8 +54,7 @@ impl Manager {
         let earliest = interrupted.load_time_in(self.config.start_margin);
         let continues_at = takes_over_at.unwrap_or(earliest).max(shard.load_sent());
         let pool = allocator.core_pool(self, now);
-        let Some(mut placements) =
-            interrupted.find_cores(pool, self.move_of(last_id), continues_at)
+        let Some(mut placements) = interrupted.find_cores_beside_standbys(now, pool, continues_at)
         else {
             let lack = pool.shortage_for(claimant);
             allocator.unserved.push(CoreDemand {
@@ -120,6 +119,28 @@ impl<'a> InterruptedShard<'a> {
     fn load_time_in(&self, delay: Duration) -> Duration {
         let started = self.view.workflow.started.unwrap_or(self.view.elapsed);
         self.view.part.pauses.load_time(started, self.view.elapsed + delay)
+    }
+
+    /// Like [`Self::find_cores`], but avoids the cores of other shards' standbys. Their handover may
+    /// have been ordered already, so their load would stop until another worker has prepared it.
+    fn find_cores_beside_standbys(
+        &self,
+        now: Time,
+        pool: &CorePool,
+        continues_at: Duration,
+    ) -> Option<Vec<Placement>> {
+        let planned_move = self.manager.move_of(self.last_id);
+        let anywhere = self.find_cores(pool, planned_move, continues_at)?;
+        let remaining = self.manager.pool_without_other_standbys(now, pool, self.last_id);
+        let beside = remaining.and_then(|pool| self.find_cores(&pool, planned_move, continues_at));
+
+        // A spread can be repeated later. Other load may keep its cores until it ends, so it does
+        // not accept fewer of them for the sake of a standby.
+        let is_spread = matches!(planned_move, Some(Move::Spread { .. }));
+        match beside {
+            Some(beside) if is_spread || new_cores(&beside) >= new_cores(&anywhere) => Some(beside),
+            _ => Some(anywhere),
+        }
     }
 
     /// One or more placements for the rest of the shard's load; `None` if it must wait.
@@ -282,6 +303,12 @@ impl<'a> InterruptedShard<'a> {
             attempt.worker == worker && attempt.gap_cause() != Some(LoadCause::Moved)
         })
     }
+}
+
+/// The number of free cores that placements take.
+fn new_cores(placements: &[Placement]) -> u32 {
+    let unshared = placements.iter().filter(|placement| placement.shared_allocation.is_none());
+    unshared.map(|placement| placement.cores).sum()
 }
 
 /// The index that the ledger will give to the next new shard of a workflow. Shards from earlier
