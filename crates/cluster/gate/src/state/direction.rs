@@ -86,7 +86,7 @@ impl Direction {
 impl DirectionEnd {
     pub(crate) fn in_words(self) -> String {
         match self {
-            Self::Finished => "the client that directs the load has ended the test".to_owned(),
+            Self::Finished => "the test has ended its load".to_owned(),
             Self::Lost => format!(
                 "the client that directs the load was silent for {} s; keep it connected until \
                  the test ends",

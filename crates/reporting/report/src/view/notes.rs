@@ -87,7 +87,12 @@ fn time_texts(result: &JobResult) -> Vec<String> {
         // This is the highest number of active VUs from job time 0 on, so in the whole run.
         let users = pluralize(peak_vus(result, 0).into(), "user");
         let time = length(summary.duration_ms);
-        texts.push(format!("{users} ran for {time}, until the test was stopped"));
+        texts.push(if result.plan.is_directed() {
+            // The number of users may have changed, and the test may have ended by itself.
+            format!("up to {users} ran for {time}")
+        } else {
+            format!("{users} ran for {time}, until the test was stopped")
+        });
     }
 
     if summary.waited_ms >= IDLE_SHOWN_MS {

@@ -33,6 +33,7 @@ fn a_shape_reacts_to_statistics_and_has_its_side_effects_once() {
         assert_eq!(summary["status"], "completed", "{ended}");
         assert_eq!(target.count("/"), 3, "{ended}");
         assert_eq!(std::fs::read_to_string(world.path("effects")).unwrap(), "end\n");
+        assert!(ended.stdout.contains("up to 3 users ran for"), "{ended}");
     }
 }
 
