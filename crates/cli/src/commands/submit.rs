@@ -67,7 +67,13 @@ pub(crate) async fn submit(mut args: Box<SubmitArgs>) -> Result<Exit, Failure> {
     args.load.usage = if args.watch { LocustfileMode::Attended } else { LocustfileMode::Detached };
     let api = gate::api(&args.gate);
     if args.watch && is_locustfile(source) && args.load.live_control != LiveControl::Unavailable {
-        args.load.live_control = locust::live_control_on(&api).await;
+        // Ctrl-C only stops the watching, so the job should not depend on this client.
+        args.load.live_control = match locust::live_control_on(&api).await {
+            LiveControl::Unavailable => LiveControl::Unavailable,
+            LiveControl::LastResort | LiveControl::IfNeeded | LiveControl::ForKeyboard => {
+                LiveControl::LastResort
+            }
+        };
     }
     let Test { mut compiled, script, locustfile } = source::load_test(source, &args.load)?;
     request_resources(&args, &mut compiled.plan.run)?;

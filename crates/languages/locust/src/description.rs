@@ -40,7 +40,8 @@ pub struct RunSettings {
 pub enum LiveControl {
     /// The job has no client, or its cluster takes no commands. Even a shape is planned in advance.
     Unavailable,
-    /// Only if the load cannot be planned, because only a planned load moves between datacenters.
+    /// Only if the load cannot be planned, because only a planned load moves between datacenters
+    /// and continues without its client.
     LastResort,
     /// For a shape, the web UI, or a file that calls the runner.
     #[default]

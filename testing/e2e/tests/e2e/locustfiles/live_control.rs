@@ -54,6 +54,24 @@ fn a_watched_shape_controls_a_cluster() {
 
 #[needs("locust")]
 #[test]
+fn a_watched_shape_that_can_be_planned_does_not_depend_on_its_client() {
+    let world = World::new().with_python().with_missing_load();
+    let target = Recorder::start();
+    let cluster = SmallCluster::start(&world, 1);
+    let by_time =
+        REACTIVE_SHAPE.replace("self.runner.stats.num_requests", "int(self.get_run_time())");
+    write(&world, &by_time.replace("os.system('echo end >> effects')", "pass"));
+
+    let line = format!("submit FILE --watch --gate {}", cluster.control.api);
+    let (ended, _) = run(&world, &line, &target.url);
+
+    ended.expect(0);
+    assert_eq!(target.count("/"), 3, "{ended}");
+    assert!(!ended.stdout.contains("users ran for"), "only a live shape has this note: {ended}");
+}
+
+#[needs("locust")]
+#[test]
 fn a_shape_that_raises_an_exception_fails_the_test() {
     let world = World::new();
     let target = Recorder::start();
