@@ -67,6 +67,11 @@ fn the_gap_of_an_attempt_that_hands_over_while_its_ledger_is_lost_begins_at_its_
 }
 
 #[test]
+fn the_gap_of_a_ledger_that_is_lost_during_a_handover_begins_when_the_replacement_stops() {
+    assert_failover_holds(34_969);
+}
+
+#[test]
 fn a_cancel_ends_in_time_if_no_datacenter_can_run_the_teardown() {
     assert_failover_holds(10_113);
 }
