@@ -58,6 +58,15 @@ impl Statistics {
         self.last_active.values().copied().max()
     }
 
+    /// Among `first` and the later attempts of its shard, the one whose notice has the latest time.
+    pub(crate) fn last_active_attempt(&self, first: AttemptId) -> Option<AttemptId> {
+        self.last_active
+            .range(first..)
+            .take_while(|(attempt, _)| attempt.shard == first.shard)
+            .max_by_key(|(_, at)| **at)
+            .map(|(attempt, _)| *attempt)
+    }
+
     pub(crate) fn last_active(&self, attempt: AttemptId) -> Option<Duration> {
         self.last_active.get(&attempt).copied()
     }

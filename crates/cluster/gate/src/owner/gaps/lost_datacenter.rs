@@ -161,13 +161,16 @@ impl OwnedJob {
         // For each attempt, this has what follows it; `None` if its shard needs no other attempt.
         let mut after_attempts = BTreeMap::new();
         for run in self.runs_of(lost) {
+            // In a handover, the replacement starts before the leader reports a gap.
+            let latest = self.last_known_attempt(run.attempt);
+            let was_replaced = latest != run.attempt;
             let shard = SilentShard {
-                attempt: run.attempt,
-                worker: run.worker.cloned(),
+                attempt: latest,
+                worker: run.worker.filter(|_| !was_replaced).cloned(),
                 since: run.until,
                 weight: run.position.max(1),
             };
-            after_attempts.insert(run.attempt, (!run.has_ended).then_some(shard));
+            after_attempts.insert(run.attempt, (was_replaced || !run.has_ended).then_some(shard));
         }
 
         for gap in reported.iter().filter(|gap| lost.includes(gap.shard)) {
@@ -198,11 +201,11 @@ impl OwnedJob {
         latest.into_values().flatten().collect()
     }
 
-    /// The attempt after `closed` if its worker has said until when it ran, and otherwise `closed`.
-    /// An attempt that starts just before the loss sends load for a whole lease, without metrics.
-    fn last_known_attempt(&self, closed: AttemptId) -> AttemptId {
-        let next = AttemptId { number: AttemptNumber(closed.number.0.saturating_add(1)), ..closed };
-        if self.statistics.last_active(next).is_some() { next } else { closed }
+    /// The attempt that sent a shard's load last: `reported`, or a later one that is known only from
+    /// its worker's notice. An attempt that starts just before the loss sends load for a whole
+    /// lease, without metrics.
+    fn last_known_attempt(&self, reported: AttemptId) -> AttemptId {
+        self.statistics.last_active_attempt(reported).unwrap_or(reported)
     }
 
     /// Finds the end of an outage, and removes the gaps with which the next datacenter begins,
