@@ -36,15 +36,18 @@ pub enum UnreachableCause {
 
     /// The user has named no gate, so there may be no cluster at all.
     #[error(
-        "no gate listens there; `hyperscale serve` starts one, and `hyperscale run` needs none"
+        "connection refused, so no gate listens there; \
+         `hyperscale serve` starts one, and `hyperscale run` needs none"
     )]
     NoDefaultGate,
     #[error(
-        "nothing listens there; check that the gate is running, or name another one with --gate"
+        "connection refused, so nothing listens there; \
+         check that the gate is running, or name another one with --gate"
     )]
     NotListening,
     #[error(
-        "nothing listens there; check that the gate is running, and note that its API listens only \
+        "connection refused, so nothing listens there; \
+         check that the gate is running, and note that its API listens only \
          on 127.0.0.1 unless you start it with --api 0.0.0.0:{port} and a --token"
     )]
     NotListeningRemotely { port: u16 },
