@@ -22,8 +22,9 @@ class Differences(TestCase):
         table = IntendedDifferences("locust")
 
         self.assertEqual(table.rewritten("observation", r"one\r\n two"), "one two")
-        self.assertIn("--processes=1", table.rewritten("arguments", "-a --expected=1 --processes=2 -b"))
-        self.assertIn("--processes=2", table.rewritten("arguments", "-a --expected=3 --processes=2 -b"))
+        ready = 'print("The test is ready for Ctrl-C.", flush=True)'
+        self.assertEqual(table.rewritten("locustfile", ready), "runner.quit()")
+        self.assertEqual(table.rewritten("observation", ready), ready)
 
     def test_a_header_is_ignored_only_where_its_row_matches(self):
         table = IntendedDifferences("imports curl")

@@ -137,6 +137,5 @@ fn compress(binary: &Binary) -> io::Result<Vec<u8>> {
 }
 
 // The scripts run only on Linux, and macOS may lack `sha256sum`.
-#[cfg(test)]
-#[cfg(target_os = "linux")]
+#[cfg(all(test, target_os = "linux"))]
 mod tests;

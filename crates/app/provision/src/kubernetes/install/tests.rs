@@ -1,3 +1,8 @@
+#![expect(
+    clippy::unwrap_used,
+    reason = "Clippy does not recognize tests under `cfg(all(test, …))`"
+)]
+
 use std::fs::{self, File};
 use std::os::unix::fs::symlink;
 use std::path::Path;
