@@ -23,6 +23,10 @@ pub struct LoadCounts {
     pub surplus: i64,
     /// Time in which looping VUs ran.
     pub vu_time: u64,
+    /// Time for which looping VUs were still wanted, but had already left after a stop. Only the
+    /// gate knows whether that load is missing, because the whole job may have been stopped.
+    #[serde(skip_serializing_if = "crate::stats::is_zero")]
+    pub stopped_vu_time: u64,
     /// Load that was due and not sent.
     pub missing: Vec<(LoadCause, u64)>,
     /// Ended iterations that reached a limit of Hyperscale.

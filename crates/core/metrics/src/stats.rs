@@ -108,7 +108,7 @@ pub struct StepStats<H> {
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde requires it")]
-const fn is_zero(count: &u64) -> bool {
+pub(crate) const fn is_zero(count: &u64) -> bool {
     *count == 0
 }
 

@@ -380,3 +380,30 @@ fn a_later_command_does_not_shorten_the_gap_of_a_drain() {
 
     assert_eq!((gaps[0].from_ms, gaps[0].to_ms, gaps[0].vu_seconds), (5_000, 8_000, 6.0));
 }
+
+#[test]
+fn the_gap_of_a_directed_drain_includes_the_wait_for_the_slowest_vu() {
+    let mut rig = Rig::new();
+    rig.ends = seconds(600);
+    let part = rig.run_directed(Director::Optional);
+    rig.set_vus(part.job, 1, 2);
+    let drained = attempt(part, 0, 1);
+    report_load(&mut rig, drained, 2, 0..5);
+
+    // One VU leaves at 5 s, and the other at 7 s. Both continue elsewhere at 8 s.
+    let load = LoadCounts {
+        due: 4 * MICROS,
+        surplus: -2_000_000,
+        vu_time: 2 * MICROS,
+        stopped_vu_time: 2 * MICROS,
+        ..Default::default()
+    };
+    let stats = WindowStats { load: Some(load), ..Default::default() };
+    let delta = Delta { attempt: drained, seq: DeltaSeq(6), window: 5, span: 2, stats };
+    rig.message(Message::Delta(delta.into()));
+    let mut gap = Gap { cause: LoadCause::WorkerDrained, vu_seconds: 2.0, ..loss(drained, 7..8) };
+    gap.range = gap.range.map(|range| GapRange { begins_at: 0, until: 16 * MICROS, ..range });
+    let gaps = finish(&mut rig, part, vec![gap]);
+
+    assert_eq!((gaps[0].from_ms, gaps[0].to_ms, gaps[0].vu_seconds), (6_000, 8_000, 4.0));
+}

@@ -317,4 +317,16 @@ mod tests {
 
         assert_eq!((counts.due, counts.vu_time, counts.missing), (12_000_000, 12_000_000, vec![]));
     }
+
+    #[test]
+    fn the_time_of_vus_that_have_left_after_a_stop_is_reported_separately() {
+        for (level, stopped_vus) in
+            [(None, 7), (Some(ScaleLevel::Directed(25)), 22), (Some(ScaleLevel::Directed(1)), 0)]
+        {
+            let counts = counted(level, |tally| tally.finishing = Some(3), 0);
+
+            assert_eq!(counts.stopped_vu_time, stopped_vus * 4_000_000);
+            assert_eq!(counts.missing, []);
+        }
+    }
 }
