@@ -107,6 +107,12 @@ impl AttemptTotals {
         self.counts.begins_at + self.counts.due
     }
 
+    /// The sum of [`LoadCounts::stopped_vu_time`].
+    #[must_use]
+    pub const fn stopped_vu_time(&self) -> u64 {
+        self.counts.stopped_vu_time
+    }
+
     /// Load that became due but has no reported outcome, such as iterations that were still
     /// running at the attempt's last report.
     fn unresolved_load(&self, measure: LoadMeasure) -> u64 {

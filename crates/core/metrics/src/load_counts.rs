@@ -87,6 +87,7 @@ impl LoadCounts {
         self.due += other.due;
         self.surplus += other.surplus;
         self.vu_time += other.vu_time;
+        self.stopped_vu_time += other.stopped_vu_time;
 
         for &(cause, amount) in &other.missing {
             self.count_missing(cause, amount);

@@ -157,7 +157,12 @@ impl Tally {
 
     /// Divides the VU time of an interval among the causes of missing load. The remainder was sent.
     fn count_looping_vus(&mut self, share: Share<'_>, interval: Interval) {
-        let Demand { due, wanted } = self.demand(share, interval);
+        let Demand { due, wanted } = Self::demand(share, interval, self.finishing);
+        if self.finishing.is_some() {
+            let without_stop = Self::demand(share, interval, None);
+            self.counts.stopped_vu_time += without_stop.wanted.saturating_sub(wanted);
+        }
+
         if share.directed_vus().is_some() {
             self.replace_planned(Demand { due, wanted });
         } else {
@@ -197,12 +202,13 @@ impl Tally {
         self.counts.vu_time += remaining;
     }
 
-    fn demand(&self, share: Share<'_>, interval: Interval) -> Demand {
+    /// After a stop, the demand is limited to the `finishing` VUs.
+    fn demand(share: Share<'_>, interval: Interval, finishing: Option<u64>) -> Demand {
         let Share { load, slice, amount } = share;
         let Interval { from, to, .. } = interval;
         let due = load.due_between(slice, from, to);
         if let Some(directed) = share.directed_vus() {
-            let running = self.finishing.map_or(directed, |finishing| finishing.min(directed));
+            let running = finishing.map_or(directed, |finishing| finishing.min(directed));
             return Demand { due, wanted: interval.vu_time(running) };
         }
 
@@ -212,7 +218,7 @@ impl Tally {
             Some(_) | None => due,
         };
 
-        if let Some(vus) = self.finishing {
+        if let Some(vus) = finishing {
             let finishing = due.min(wanted).min(interval.vu_time(vus));
             return Demand { due: finishing, wanted: finishing };
         }

@@ -10,7 +10,9 @@ use hyperscale_metrics::{Account, LoadCause};
 use hyperscale_model::{PartIndex, WorkflowIndex};
 use hyperscale_plan::{LoadKind, VuRecord};
 use hyperscale_results::{DirectedLoad, LoadShape, millis};
+use hyperscale_wire::Gap;
 
+use super::preceding_attempt;
 use crate::owner::OwnedJob;
 use crate::owner::account::LoadAccount;
 use crate::state::Job;
@@ -35,7 +37,7 @@ impl OwnedJob {
                     continue;
                 }
                 load.account.remove_from_plan(gap.cause, *amount);
-                *amount = reported.amount();
+                *amount = reported.amount() + self.stopped_vu_time_before(reported);
                 load.account.add(&Account::unsent(*amount, gap.cause));
                 *gap = gap.clone().with_amount(LoadKind::Looping, *amount);
             }
@@ -58,6 +60,14 @@ impl OwnedJob {
         let directed = self.directed_amount(job, part, workflow, Duration::ZERO..Duration::MAX);
         let unreported = directed.unwrap_or(0).saturating_sub(load.account.planned);
         load.account.add(&Account::unsent(unreported, load.rest));
+    }
+
+    /// The load that is missing before a leader's gap. The VUs of a drained worker stop one by one,
+    /// but that gap begins only when the slowest has finished its iteration.
+    fn stopped_vu_time_before(&self, gap: &Gap) -> u64 {
+        let mut attempts = self.statistics.reported(gap.shard.part, gap.shard.workflow);
+        let closed = attempts.find(|(attempt, _)| Some(*attempt) == preceding_attempt(gap));
+        closed.map_or(0, |(_, totals)| totals.stopped_vu_time())
     }
 
     /// A part's load over time; `None` without commands, or if the workflow has started nowhere.
