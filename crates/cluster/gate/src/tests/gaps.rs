@@ -341,27 +341,92 @@ fn a_worker_that_is_lost_before_it_reports_a_request_makes_the_test_inconclusive
     }
 }
 
+/// Starts a directed job that plans two VUs for 600 s. Its metrics end at 5 s.
+fn start_directed() -> (Rig, PartId) {
+    let mut rig = Rig::new();
+    let part = rig.run_directed(Director::Optional);
+    rig.wait(seconds(5));
+    report_load(&mut rig, attempt(part, 0, 1), 2, 0..5);
+    (rig, part)
+}
+
+fn set_vus_at(rig: &mut Rig, part: PartId, second: u64, vus: u32) {
+    rig.wait(seconds(second).saturating_sub(rig.gate.elapsed(rig.now, part.job)));
+    rig.set_vus(part.job, second, vus);
+}
+
+/// Reports that the datacenter has applied all load changes so far.
+fn confirm_changes(rig: &mut Rig, part: PartId) {
+    let mut report = rig.report(part, 1, 2, WorkflowState::Running);
+    report.seq = hyperscale_model::ProgressSeq(3);
+    report.steering_version = rig.gate.state.jobs[&part.job].steering_version();
+    rig.message(ManagerToGate::PartReport(report.into()).into());
+}
+
+fn lose_datacenter(rig: &mut Rig, part: PartId) -> hyperscale_results::Summary {
+    let fence = rig.gate.owned_jobs[&part.job].fence();
+    rig.message(ManagerToGate::PartRefused { part, fence, why: RefusePart::Unknown }.into());
+    rig.wait(seconds(10));
+    rig.gate.results[&part.job].summary.clone()
+}
+
+fn amounts(gaps: &[GapView]) -> Vec<(LoadCause, f64)> {
+    gaps.iter().map(|gap| (gap.cause, gap.vu_seconds)).collect()
+}
+
 #[test]
 fn a_lost_datacenter_misses_the_directed_vus_instead_of_the_planned_ones() {
-    // The plan has two VUs for 600 s. The metrics end at 5 s, and the command comes at 10 s.
     for (vus, missing) in [(0, 10.0), (1, 600.0), (10, 5_910.0)] {
-        let mut rig = Rig::new();
-        let part = rig.run_directed(Director::Optional);
-        rig.wait(seconds(5));
-        report_load(&mut rig, attempt(part, 0, 1), 2, 0..5);
-        rig.wait(seconds(10).saturating_sub(rig.gate.elapsed(rig.now, part.job)));
-        rig.set_vus(part.job, 1, vus);
+        let (mut rig, part) = start_directed();
+        set_vus_at(&mut rig, part, 10, vus);
+        confirm_changes(&mut rig, part);
 
-        let fence = rig.gate.owned_jobs[&part.job].fence();
-        rig.message(ManagerToGate::PartRefused { part, fence, why: RefusePart::Unknown }.into());
-        rig.wait(seconds(10));
+        let summary = lose_datacenter(&mut rig, part);
 
-        let summary = &rig.gate.results[&part.job].summary;
         let account = &summary.account[0];
-        let gaps: Vec<_> = summary.gaps.iter().map(|gap| (gap.cause, gap.vu_seconds)).collect();
         assert_eq!((account.planned, account.missing), (10.0 + missing, missing));
-        assert_eq!(gaps, [(LoadCause::DatacenterLost, missing)]);
+        assert_eq!(amounts(&summary.gaps), [(LoadCause::DatacenterLost, missing)]);
     }
+}
+
+#[test]
+fn a_lost_datacenter_that_has_confirmed_no_command_may_still_follow_the_plan() {
+    let (mut rig, part) = start_directed();
+    set_vus_at(&mut rig, part, 10, 0);
+
+    let summary = lose_datacenter(&mut rig, part);
+
+    assert_eq!(amounts(&summary.gaps), [(LoadCause::DatacenterLost, 1_190.0)]);
+}
+
+#[test]
+fn an_unconfirmed_command_can_only_raise_the_load_of_a_lost_datacenter() {
+    for (unconfirmed, missing) in [(0, 600.0), (3, 1_760.0)] {
+        let (mut rig, part) = start_directed();
+        set_vus_at(&mut rig, part, 10, 1);
+        confirm_changes(&mut rig, part);
+        set_vus_at(&mut rig, part, 20, unconfirmed);
+
+        let summary = lose_datacenter(&mut rig, part);
+
+        assert_eq!(amounts(&summary.gaps), [(LoadCause::DatacenterLost, missing)]);
+    }
+}
+
+#[test]
+fn scaling_applies_to_a_lost_datacenter_until_the_first_command() {
+    let mut rig = Rig::new();
+    let part = rig.run_directed(Director::Optional);
+    rig.steer(part.job, None, &[("a", "0")]);
+    confirm_changes(&mut rig, part);
+    rig.wait(seconds(5));
+    report_load(&mut rig, attempt(part, 0, 1), 2, 0..5);
+    set_vus_at(&mut rig, part, 10, 1);
+
+    let summary = lose_datacenter(&mut rig, part);
+
+    assert_eq!(amounts(&summary.gaps), [(LoadCause::DatacenterLost, 590.0)]);
+    assert_eq!(periods(&summary.gaps), [("w0", 10_000..600_000)]);
 }
 
 #[test]

@@ -398,6 +398,24 @@ fn a_directed_load_starts_on_all_workers_and_their_loss_misses_the_directed_vus(
 }
 
 #[test]
+fn scaling_applies_to_a_gap_until_the_first_command() {
+    use hyperscale_plan::{ScaleLevel, Steering};
+    let load = Load::ConstantVus { vus: 4, duration: 60 * SECOND };
+    let mut bench = Bench::new();
+    bench.run_load(load.clone());
+
+    for (version, level) in [(1, ScaleLevel::Users(1)), (2, ScaleLevel::Directed(3))] {
+        let amounts = [(WorkflowIndex(0), level)].into();
+        bench.steer(Steering { version, is_paused: false, amounts });
+        bench.wait(10 * SECOND);
+    }
+
+    let gaps = bench.gaps_of(load, 20 * SECOND);
+    let missing: Vec<f64> = gaps.iter().map(|gap| gap.vu_seconds.round()).collect();
+    assert_eq!(missing, [40.0]);
+}
+
+#[test]
 fn shards_that_were_split_at_the_same_time_each_name_their_own_worker() {
     let mut bench = Bench::new();
     bench.run_load(rate());
