@@ -325,14 +325,21 @@ impl ShardTimeline<'_> {
     }
 
     /// The shard's load in a range of job time, if a director had taken over by its end.
+    #[expect(clippy::cast_precision_loss, reason = "the scaled load is an estimate")]
     fn directed_load(&self, job_times: Range<Duration>) -> Option<u64> {
         let record = self.directed_vus?;
-        if job_times.end < record.start()? {
+        let takeover = record.start()?.max(job_times.start);
+        if job_times.end < takeover {
             return None;
         }
 
-        let load_times = self.load_time(job_times.start)..self.load_time(job_times.end);
-        Some(record.due_between(self.load, &self.shard.slice, load_times, |at| self.load_time(at)))
+        let due_between = |from, to| {
+            let load_times = self.load_time(from)..self.load_time(to);
+            record.due_between(self.load, &self.shard.slice, load_times, |at| self.load_time(at))
+        };
+        let planned = due_between(job_times.start, takeover);
+        let scaled = round_count(planned as f64 * self.mean_scale(job_times.start..takeover));
+        Some(scaled + due_between(takeover, job_times.end))
     }
 
     /// A range of job time without the periods at its ends in which the shard was scaled to

@@ -7,6 +7,11 @@ use hyperscale_plan::{DIRECTOR_SILENCE_MAX, VuRecord};
 use hyperscale_wire::StopReason;
 use serde::{Deserialize, Serialize};
 
+/// The number of versions whose times are kept.
+const VERSIONS_MAX: usize = 256;
+/// The newest versions are all kept, because a datacenter has usually confirmed one of them.
+const RECENT_VERSIONS: usize = 64;
+
 /// A validated command of a director.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DirectorCommand {
@@ -37,6 +42,16 @@ pub struct Direction {
     pub records: Vec<VuRecord>,
     /// Set if the job stops because of its director.
     pub end: Option<DirectionEnd>,
+    /// The times of the versions, oldest first. Old versions are thinned out.
+    #[serde(default)]
+    version_times: Vec<VersionTime>,
+}
+
+/// The job time of an entry that changed the VUs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+struct VersionTime {
+    version: u64,
+    at: Duration,
 }
 
 /// How a director has stopped its job.
@@ -62,6 +77,12 @@ impl Direction {
         self.end == Some(DirectionEnd::Finished)
     }
 
+    /// The job time up to which a steering version includes the commands; `None` if it includes
+    /// none. The time can be too early for an old version, but never too late.
+    pub(crate) fn included_until(&self, version: u64) -> Option<Duration> {
+        self.version_times.iter().rfind(|known| known.version <= version).map(|known| known.at)
+    }
+
     /// Applies the command in the entry with this index.
     pub(super) fn apply(&mut self, index: u64, command: &DirectorCommand) {
         self.sequence = command.sequence;
@@ -79,6 +100,23 @@ impl Direction {
                 record.push(self.job_time, vus, &[]);
                 self.version = index;
             }
+        }
+        if self.version == index {
+            self.record_version_time();
+        }
+    }
+
+    fn record_version_time(&mut self) {
+        let times = &mut self.version_times;
+        times.push(VersionTime { version: self.version, at: self.job_time });
+        if times.len() <= VERSIONS_MAX {
+            return;
+        }
+
+        // Removing the version with the closest neighbors keeps the others evenly spaced.
+        let distance = |&index: &usize| times[index + 1].at.saturating_sub(times[index - 1].at);
+        if let Some(index) = (1..VERSIONS_MAX - RECENT_VERSIONS).min_by_key(distance) {
+            times.remove(index);
         }
     }
 }
@@ -99,6 +137,36 @@ impl DirectionEnd {
         match self {
             Self::Finished => StopReason::Finished,
             Self::Lost => StopReason::Test { message: self.in_words(), abort: None },
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_hour_of_commands_keeps_the_time_of_each_version_to_within_a_minute() {
+        let mut direction = Direction::default();
+
+        for second in 1..=3_600_u32 {
+            let command = DirectorCommand {
+                sequence: second.into(),
+                by: String::new(),
+                at: WallTime(0),
+                job_time: Duration::from_secs(second.into()),
+                vus: vec![second],
+                finishes: false,
+            };
+            direction.apply(second.into(), &command);
+        }
+
+        assert_eq!(direction.version_times.len(), VERSIONS_MAX);
+        assert_eq!(direction.included_until(0), None);
+        assert_eq!(direction.included_until(3_599), Some(Duration::from_secs(3_599)));
+        for version in 1..=3_600 {
+            let second = direction.included_until(version).unwrap().as_secs();
+            assert!((second..second + 60).contains(&version), "{version}: {second}");
         }
     }
 }

@@ -12,6 +12,7 @@ use hyperscale_plan::{LoadKind, VuRecord};
 use hyperscale_results::{DirectedLoad, LoadShape, millis};
 use hyperscale_wire::Gap;
 
+use super::lost_datacenter::LostWorkflow;
 use super::preceding_attempt;
 use crate::owner::OwnedJob;
 use crate::owner::account::LoadAccount;
@@ -51,6 +52,11 @@ impl OwnedJob {
         let planned_rest = load.missing_outside_gaps(load.rest);
         load.account.remove_from_plan(load.rest, planned_rest);
 
+        if job.is_given_up(part)
+            && let Some(lost) = self.lost_workflow(part, workflow)
+        {
+            return self.plan_lost_load(job, &lost, load);
+        }
         if has_completed {
             if self.statistics.reported(part, workflow).next().is_some() {
                 return;
@@ -60,6 +66,28 @@ impl OwnedJob {
         let directed = self.directed_amount(job, part, workflow, Duration::ZERO..Duration::MAX);
         let unreported = directed.unwrap_or(0).saturating_sub(load.account.planned);
         load.account.add(&Account::unsent(unreported, load.rest));
+    }
+
+    /// Adds the unreported load of a lost datacenter to an account that has only its reported load.
+    fn plan_lost_load(&self, job: &Job, lost: &LostWorkflow<'_>, load: &mut LoadAccount) {
+        let shard = lost.first_shard;
+        let Some(directed) = self.directed_load(job, shard.part, shard.workflow) else { return };
+        let planned =
+            |range| self.directed_amount(job, shard.part, shard.workflow, range).unwrap_or(0);
+        let from = self.reported_until(job, lost, load).min(directed.end);
+
+        // The metrics of some shards may end before those of the last one.
+        let earlier = planned(Duration::ZERO..from).saturating_sub(load.account.planned);
+        let wanted = self.wanted_load(job, lost, from..directed.end);
+        load.account.add(&Account::unsent(earlier + wanted, lost.cause));
+
+        // Unlike a command, scaling leaves the omitted load in the plan.
+        let takeover = directed.periods.first().map_or(directed.end, |period| period.time.start);
+        if from < takeover {
+            let scaled = self.wanted_load(job, lost, from..takeover);
+            let omitted = planned(from..takeover).saturating_sub(scaled);
+            load.account.add(&Account::unsent(omitted, LoadCause::ScaledDown));
+        }
     }
 
     /// The load that is missing before a leader's gap. The VUs of a drained worker stop one by one,
@@ -112,7 +140,7 @@ impl OwnedJob {
     }
 
     /// A part's VU-microseconds in a range of load time.
-    pub(super) fn directed_amount(
+    fn directed_amount(
         &self,
         job: &Job,
         part: PartIndex,

@@ -1,4 +1,4 @@
-//! The effect of scaling on the load that a lost datacenter has missed.
+//! The effect of scaling and directing on the load that a lost datacenter has missed.
 //!
 //! Its leader cannot report that, so it is estimated from the load changes in the gates' ledger.
 //! A change that the datacenter has not confirmed can only raise the estimate: an unreachable
@@ -7,7 +7,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use hyperscale_metrics::{Account, LoadCause};
+use hyperscale_metrics::{Account, LoadCause, vu_micros};
 use hyperscale_model::{PartIndex, WorkflowIndex};
 use hyperscale_plan::{Load, LoadKind, ScaleLevel, Slice};
 
@@ -36,7 +36,10 @@ struct LevelPeriod {
 
 impl LevelPeriod {
     const fn is_idle(&self) -> bool {
-        matches!(self.level, Some(ScaleLevel::Users(0) | ScaleLevel::Share(0)))
+        matches!(
+            self.level,
+            Some(ScaleLevel::Users(0) | ScaleLevel::Share(0) | ScaleLevel::Directed(0))
+        )
     }
 }
 
@@ -56,11 +59,8 @@ impl OwnedJob {
         let Some(lost) = self.lost_workflow(part, workflow) else { return };
         let Some(target) = job.target(part) else { return };
 
-        let metrics_ends = self.runs_of(&lost).map(|run| run.until);
-        let gap_ends = load.gaps.iter().map(|(gap, _)| gap.to);
-        let since = metrics_ends.chain(gap_ends).max().unwrap_or(lost.started);
         let end = lost.load.duration();
-        let from = self.pauses_of(job, part).load_time(lost.started, since).min(end);
+        let from = self.reported_until(job, &lost, load).min(end);
 
         let planned = lost.load.due_between(&target.slice, from, end);
         let wanted = self.wanted_load(job, &lost, from..end);
@@ -76,20 +76,32 @@ impl OwnedJob {
         load.account.add(&Account::unsent(missing.saturating_sub(unreported), lost.cause));
     }
 
-    /// The datacenter's load in a range of load time, after scaling.
+    /// The load time at which the datacenter's last metrics or reported gaps end.
+    pub(super) fn reported_until(
+        &self,
+        job: &Job,
+        lost: &LostWorkflow<'_>,
+        load: &LoadAccount,
+    ) -> Duration {
+        let metrics_ends = self.runs_of(lost).map(|run| run.until);
+        let gap_ends = load.gaps.iter().map(|(gap, _)| gap.to);
+        let since = metrics_ends.chain(gap_ends).max().unwrap_or(lost.started);
+        self.pauses_of(job, lost.first_shard.part).load_time(lost.started, since)
+    }
+
+    /// The datacenter's load in a range of load time, after scaling and commands.
     pub(super) fn wanted_load(
         &self,
         job: &Job,
         lost: &LostWorkflow<'_>,
         range: Range<Duration>,
     ) -> u64 {
-        if !job.direction.is_unused() {
-            let shard = lost.first_shard;
-            return self.directed_amount(job, shard.part, shard.workflow, range).unwrap_or(0);
-        }
+        let shard = lost.first_shard;
+        let Some(target) = job.target(shard.part) else { return 0 };
+        let directed = self.directed_load(job, shard.part, shard.workflow);
+        let end = directed.map_or(range.end, |directed| directed.end.min(range.end));
 
-        let Some(target) = job.target(lost.first_shard.part) else { return 0 };
-        let periods = self.level_periods(job, lost, range).into_iter();
+        let periods = self.level_periods(job, lost, range.start.min(end)..end).into_iter();
         periods
             .map(|period| scaled_load(lost.load, &target.slice, period.level, period.range))
             .sum()
@@ -162,6 +174,32 @@ impl OwnedJob {
                 is_confirmed: progress.is_some_and(|progress| progress.is_steered(*version)),
             });
         }
+
+        // A job cannot be scaled after its first command, so the changes stay in order.
+        changes.extend(self.directed_changes(job, lost));
+        changes
+    }
+
+    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a number of VUs")]
+    fn directed_changes(&self, job: &Job, lost: &LostWorkflow<'_>) -> Vec<LevelChange> {
+        let shard = lost.first_shard;
+        let Some(record) = job.direction.records.get(usize::from(shard.workflow.0)) else {
+            return Vec::new();
+        };
+        let pauses = self.pauses_of(job, shard.part);
+        let report = self.report(usize::from(shard.part.0));
+        let confirmed_until =
+            report.and_then(|report| job.direction.included_until(report.steering_version));
+
+        // The periods stay in job time, which also orders the commands within a pause.
+        let mut changes = Vec::new();
+        for period in record.periods(&Slice::whole(), Duration::MAX, |job_time| job_time) {
+            changes.push(LevelChange {
+                at: pauses.load_time(lost.started, period.time.start),
+                level: ScaleLevel::Directed(period.vus.ceil() as u32),
+                is_confirmed: confirmed_until.is_some_and(|until| period.time.start <= until),
+            });
+        }
         changes
     }
 }
@@ -173,6 +211,11 @@ fn scaled_load(
     level: Option<ScaleLevel>,
     period: Range<Duration>,
 ) -> u64 {
+    if let Some(ScaleLevel::Directed(vus)) = level {
+        let time = period.end.min(load.duration()).saturating_sub(period.start);
+        return vu_micros(slice.count(vus.into()), time);
+    }
+
     let planned = load.due_between(slice, period.start, period.end);
     let Some(level) = level else { return planned };
     if load.kind() != LoadKind::Looping {
