@@ -1,7 +1,7 @@
 //! Jobs of several clients in one datacenter, and the health of its workers.
 
 use hyperscale_model::{ClientId, Role};
-use hyperscale_plan::{Capabilities, Director, Distribution, Priority};
+use hyperscale_plan::{Capabilities, CoreSpread, Director, Distribution, Policies, Priority};
 use hyperscale_wire::{Orders, Tenant};
 
 use super::*;
@@ -373,5 +373,31 @@ fn an_optional_director_gets_cores_without_vus_only_on_request() {
         bench.submit(1, ANN, &directed);
 
         assert_eq!(bench.cores_of(1).iter().sum::<u32>(), expected);
+    }
+}
+
+#[test]
+fn the_first_vus_of_directed_workflows_run_on_different_workers() {
+    for max_vus in [1, 60] {
+        let capabilities = Some(Capabilities::from_iter([Capabilities::DIRECTED]));
+        let mut bench = Bench { capabilities, ..Bench::new() };
+        bench.connect_gate();
+        (0..3).for_each(|number| bench.connect_worker(NodeId(WORKER.0 + number)));
+        let load = Load::ExternallyControlled { vus: 0, max_vus, duration: 60 * SECOND };
+        let workflows = ["a", "b", "c"]
+            .map(|name| Workflow { load: load.clone(), ..workflow(name, After::default()) });
+        let policies =
+            Policies { core_spread: CoreSpread::SameMixOnEachCore, ..Policies::default() };
+        let mut directed = Plan { stated_policies: Some(policies), ..plan(workflows.into()) };
+        directed.run.cores = Some(6);
+        directed.set_director(Director::Required).unwrap();
+
+        bench.submit(1, ANN, &directed);
+
+        let placed = &bench.manager.state().parts[&job(1)].workflows;
+        let shards = placed.iter().flat_map(|workflow| &workflow.shards);
+        let with_first_vu = shards.filter(|shard| shard.slice.contains(0));
+        let workers: BTreeSet<_> = with_first_vu.map(|shard| shard.attempts[0].worker).collect();
+        assert_eq!(workers.len(), 3, "with a peak of {max_vus}");
     }
 }
