@@ -5,6 +5,8 @@
 
 use std::time::Duration;
 
+use hyperscale_model::WorkflowIndex;
+
 use crate::limits::VUS_MAX;
 use crate::{Capabilities, InvalidPlan, LoadKind, Plan, Policies, Slice, Split, Workflow};
 
@@ -48,6 +50,25 @@ impl Plan {
     #[must_use]
     pub fn is_ended_by_director(&self) -> bool {
         self.is_directed() && self.policies().runs_until_stopped
+    }
+
+    /// The position of the core that gets a workflow's first VU, if `cores` take the VUs of a slice
+    /// in turn. It balances the cores at the planned peaks, and spreads the first VUs too.
+    #[must_use]
+    pub fn first_core(&self, index: WorkflowIndex, slice: &Slice, cores: u32) -> u32 {
+        let cores = u64::from(cores.max(1));
+        let remainder = |workflow: &Workflow| slice.count(workflow.load.vus_max().into()) % cores;
+        let earlier = self.workflows.iter().take(index.0.into()).map(remainder);
+
+        let turns: u64 = if self.workflow(index).map(remainder) == Some(0) {
+            // A peak that divides evenly is balanced wherever it begins, so such workflows take one
+            // turn each, after all others.
+            let others: u64 = self.workflows.iter().map(remainder).sum();
+            others + earlier.filter(|vus| *vus == 0).count() as u64
+        } else {
+            earlier.sum()
+        };
+        u32::try_from(turns % cores).unwrap_or(0)
     }
 
     pub(crate) fn check_direction(&self) -> Result<(), InvalidPlan> {

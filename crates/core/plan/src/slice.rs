@@ -59,6 +59,12 @@ impl Slice {
     /// divided as evenly as whole numbers allow.
     #[must_use]
     pub fn split(&self, weights: &[u32]) -> Vec<Self> {
+        self.split_from(weights, 0)
+    }
+
+    /// Like [`Self::split`], but skips the first `turns` of the round-robin.
+    #[must_use]
+    pub fn split_from(&self, weights: &[u32], turns: u32) -> Vec<Self> {
         // The sum of the weights is the block size, so reducing them keeps the cuts small.
         let divisor = weights.iter().copied().fold(0, gcd).max(1);
         let weights: Vec<i64> = weights.iter().map(|w| i64::from(w / divisor)).collect();
@@ -67,7 +73,13 @@ impl Slice {
 
         assign_offsets(&weights, total)
             .into_iter()
-            .map(|keep| {
+            .map(|mut keep| {
+                for offset in &mut keep {
+                    let skipped = turns % of;
+                    *offset = offset.checked_sub(skipped).unwrap_or_else(|| of - skipped + *offset);
+                }
+                keep.sort_unstable();
+
                 let mut cuts = self.cuts.clone();
                 // A cut that keeps every number would change nothing.
                 if of != 1 || keep.is_empty() {
@@ -189,6 +201,26 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    #[test]
+    fn a_split_from_a_later_turn_continues_the_round_robin() {
+        let weights = [4, 0, 2, 6];
+        let from_start = Slice::whole().split(&weights);
+
+        for turns in 0..15 {
+            let continued = Slice::whole().split_from(&weights, turns);
+
+            for (later, original) in continued.iter().zip(&from_start) {
+                assert!(later.is_valid());
+                for number in 0..15 {
+                    assert_eq!(
+                        later.contains(number),
+                        original.contains(number + u64::from(turns))
+                    );
+                }
+            }
+        }
+    }
 
     /// With one pass over all parts for each offset, this would take hours.
     #[test]

@@ -41,7 +41,9 @@ impl Policy {
     /// The lanes of an attempt, in the order in which they get VUs.
     pub(crate) fn lanes_in_order(&self, work: &Work) -> Vec<usize> {
         let mut lanes: Vec<usize> = (0..work.lane_count()).collect();
-        if self.assigns_vus_round_robin {
+        if self.assigns_vus_round_robin && work.plan.is_directed() {
+            lanes.rotate_left(first_directed_lane(work));
+        } else if self.assigns_vus_round_robin {
             let earlier = work.plan.workflows.iter().take(work.workflow().0.into());
             let earlier_vus: u64 =
                 earlier.map(|workflow| work.slice.count(workflow.load.vus_max().into())).sum();
@@ -88,6 +90,19 @@ impl Policy {
         }
         0
     }
+}
+
+/// The lane that gets the first VU of a directed attempt. The workers take the job's VUs in turn,
+/// so each earlier round has used one lane here. This is exact if they have equally many cores.
+#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a number of cores")]
+fn first_directed_lane(work: &Work) -> usize {
+    let lanes = u32::try_from(work.lane_count()).unwrap_or(u32::MAX).max(1);
+    let job_cores = ((f64::from(lanes) / work.slice.share()).round() as u32).max(1);
+
+    let first_core = work.plan.first_core(work.workflow(), &Slice::whole(), job_cores);
+    let turn = u64::from(first_core).saturating_add(work.slice.global(0).unwrap_or(0));
+    let position = turn % u64::from(job_cores);
+    usize::try_from(position * u64::from(lanes) / u64::from(job_cores)).unwrap_or(0)
 }
 
 /// The optional phases that the VUs of a program have. The engine skips the others.

@@ -98,6 +98,12 @@ impl Manager {
             pool.reserve_shards(claimant, view.index, 0, shards);
         }
 
+        if ready.plan.is_directed() {
+            for (view, shards) in ready.workflows.iter().zip(&mut placed) {
+                stagger_slices(view, shards);
+            }
+        }
+
         if placed.iter().all(Vec::is_empty) { Err(shortage) } else { Ok(placed) }
     }
 
@@ -243,6 +249,21 @@ fn place_on_cores_of_part(
         pool.fill_in_portion(view.part_id, shard);
     }
     shards
+}
+
+/// Lets directed workflows begin on different workers. Each of them has shards on all workers, so
+/// equal slices would put all of their first VUs on one worker. Each shard keeps its share.
+fn stagger_slices(view: &WorkflowView<'_>, shards: &mut [Placement]) {
+    // The workers must take their turns in the same order for all workflows.
+    let mut by_worker: Vec<&mut Placement> = shards.iter_mut().collect();
+    by_worker.sort_by_key(|shard| shard.worker);
+
+    let cores: Vec<u32> = by_worker.iter().map(|shard| shard.cores).collect();
+    let first_core = view.plan.first_core(view.index, &view.part.slice, cores.iter().sum());
+    let slices = view.part.slice.split_from(&cores, first_core);
+    for (shard, slice) in by_worker.into_iter().zip(slices) {
+        shard.slice = slice;
+    }
 }
 
 fn core_request<'a>(view: &WorkflowView<'a>) -> CoreRequest<'a> {

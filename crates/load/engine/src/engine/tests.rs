@@ -520,3 +520,27 @@ fn without_a_lease_nothing_starts_and_the_load_time_keeps_running() {
     assert_eq!(observed.iterations(), [50, 50, 0, 0, 0, 50, 50]);
     assert_eq!(observed.missing_for(LoadCause::NoLeader), 150);
 }
+
+#[test]
+fn the_first_vus_of_directed_workflows_run_on_different_cores() {
+    let policy = crate::policy::Policy { assigns_vus_round_robin: true, ..Default::default() };
+    for max_vus in [1, 40] {
+        let case = Case::new(Load::ExternallyControlled { vus: 0, max_vus, duration: HOUR }, 1);
+        let workflow = Workflow { is_directed: true, ..case.workflow.clone() };
+        let plan = Arc::new(hyperscale_testkit::plan(vec![workflow; 4]));
+
+        // The job has two workers with two cores each.
+        let mut workers_and_lanes = Vec::new();
+        for index in (0..4).map(WorkflowIndex) {
+            let first_core = plan.first_core(index, &Slice::whole(), 4);
+            let mut slices = Slice::whole().split_from(&[2, 2], first_core);
+            let worker = slices.iter().position(|slice| slice.contains(0)).unwrap();
+            let mut work =
+                Work { plan: Arc::clone(&plan), slice: slices.remove(worker), ..case.work() };
+            work.attempt.shard.workflow = index;
+            workers_and_lanes.push((worker, policy.lanes_in_order(&work)[0]));
+        }
+
+        assert_eq!(workers_and_lanes, [(0, 0), (1, 0), (0, 1), (1, 1)]);
+    }
+}
