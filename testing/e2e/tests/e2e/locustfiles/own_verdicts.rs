@@ -1,6 +1,6 @@
 //! A locustfile that sets its own exit code passes only if its listeners have seen the whole test.
 
-use hyperscale_testkit::SmallCluster;
+use hyperscale_testkit::{SmallCluster, get_json};
 
 use super::*;
 
@@ -14,6 +14,15 @@ def decide(environment, **_) -> None:
 
 fn submit(world: &World, cluster: &SmallCluster<'_>, flags: &str, host: &str) -> Process {
     start(world, &format!("submit FILE -u 1 {flags} --gate {}", cluster.control.api), host)
+}
+
+/// The verdict of the cluster's only job, in the list of jobs and in the job's status.
+fn job_verdicts(cluster: &SmallCluster<'_>) -> [Value; 2] {
+    let api = &cluster.control.api;
+    let jobs = get_json(api, "/api/v1/jobs").unwrap();
+    let job = jobs[0]["job"].as_str().unwrap();
+    let status = get_json(api, &format!("/api/v1/jobs/{job}")).unwrap();
+    [jobs[0]["verdict"].clone(), status["verdict"].clone()]
 }
 
 #[needs("locust")]
@@ -67,6 +76,24 @@ fn a_killed_client_leaves_no_pass_behind() {
 
     watched.expect(115);
     assert!(summary["inconclusive"].to_string().contains("has not reported"), "{watched}");
+    assert_eq!(job_verdicts(&cluster), ["inconclusive"; 2]);
+}
+
+#[needs("locust")]
+#[test]
+fn the_status_of_a_job_has_the_verdict_of_its_listeners() {
+    for (limit_ms, code, verdict) in [("60_000", 0, "passed"), ("-1", 110, "broken")] {
+        let world = World::new().with_python();
+        let target = Recorder::start();
+        let cluster = SmallCluster::start(&world, 1);
+        write(&world, &(task(SHOPPING) + &LISTENER.replace("60_000", limit_ms)));
+
+        let flags = "-n 2 --watch --threshold failed<1%";
+        let ended = submit(&world, &cluster, flags, &target.url).end(WITHIN);
+
+        ended.expect(code);
+        until(verdict, WITHIN, || (job_verdicts(&cluster) == [verdict; 2]).then_some(()));
+    }
 }
 
 #[needs("locust")]
