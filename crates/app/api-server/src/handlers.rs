@@ -16,9 +16,9 @@ use hyperscale_api::{
 };
 use hyperscale_gate::{Reply, Request as GateRequest};
 use hyperscale_history::HistoryRequest;
-use hyperscale_model::{ClientId, JobId, NodeId};
+use hyperscale_model::{ClientId, EndStatus, JobId, JobState, NodeId, Verdict};
 use hyperscale_node::Component;
-use hyperscale_results::{Annotation, ClientVerdict, JobResult, notes_as_events};
+use hyperscale_results::{Annotation, ClientVerdict, JobResult, RunOutcome, notes_as_events};
 use hyperscale_wire::StopMode;
 
 use crate::connections::Peer;
@@ -95,9 +95,34 @@ pub(crate) async fn list(
     Extension(Caller { client, .. }): Extension<Caller>,
 ) -> HandlerResult {
     match api.ask(client, GateRequest::List).await? {
-        Reply::Jobs(jobs) => Ok(Json(jobs).into_response()),
+        Reply::Jobs(mut jobs) => {
+            for view in &mut jobs {
+                apply_late_verdict(&api, view).await;
+            }
+            Ok(Json(jobs).into_response())
+        }
         _ => Err(unexpected_reply()),
     }
+}
+
+/// Replaces an inconclusive verdict if the job's client has decided it since the job ended.
+///
+/// A job that awaits its client's verdict ends as inconclusive in the ledger. The client's note
+/// changes only the history.
+async fn apply_late_verdict(api: &Api, view: &mut JobView) {
+    let is_completed = view.state == JobState::Ended(EndStatus::Completed);
+    if !is_completed || view.verdict != Some(Verdict::Inconclusive) {
+        return;
+    }
+
+    let job = view.job;
+    view.verdict = Some(match api.read_history(move |history| history.outcome(job)).await {
+        Ok(Some(RunOutcome::Passed)) => Verdict::Passed,
+        Ok(Some(RunOutcome::Failed)) => Verdict::Failed,
+        Ok(Some(RunOutcome::Finished)) => Verdict::NotEvaluated,
+        // `read_history` logs its errors. They must not keep users from finding a job to cancel.
+        Ok(Some(RunOutcome::Inconclusive | RunOutcome::Stopped) | None) | Err(_) => return,
+    });
 }
 
 /// Rejects clients that may not stop or steer a job, before their body is read.
@@ -119,7 +144,10 @@ pub(crate) async fn check_owner(api: &Api, caller: &Caller, job: JobId) -> Resul
 /// Sends a request about a job, and responds with the job's resulting state.
 async fn respond_with_job(api: &Api, client: ClientId, request: GateRequest) -> HandlerResult {
     match api.ask(client, request).await? {
-        Reply::Job(view) => Ok(Json(view).into_response()),
+        Reply::Job(mut view) => {
+            apply_late_verdict(api, &mut view).await;
+            Ok(Json(view).into_response())
+        }
         _ => Err(unexpected_reply()),
     }
 }

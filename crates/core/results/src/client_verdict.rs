@@ -204,8 +204,7 @@ impl Summary {
     }
 
     /// The verdict that the run would have if it did not await its client.
-    #[must_use]
-    pub fn verdict_without_wait(&self) -> Verdict {
+    fn verdict_without_wait(&self) -> Verdict {
         if self.awaits_client() && self.verdict == Verdict::Inconclusive {
             return self.verdict_of_success();
         }

@@ -32,6 +32,16 @@ const COLUMNS: &str = "job, name, outcome, cause, client, started, ended, durati
                        failed, p95, is_partial, is_limited, test";
 
 impl History {
+    /// The outcome of a run, including the verdicts in its notes.
+    ///
+    /// # Errors
+    ///
+    /// If the history cannot be read.
+    pub fn outcome(&self, job: JobId) -> Result<Option<RunOutcome>> {
+        let query = "SELECT outcome FROM runs WHERE job = ?1";
+        Ok(self.db().query_row(query, [job.to_string()], |row| outcome_at(row, 0)).optional()?)
+    }
+
     /// A page of runs.
     ///
     /// # Errors

@@ -227,8 +227,7 @@ impl Gate {
             Err(error) => return self.log_malformed("result", &error),
         };
 
-        // A client's note changes only the result, so a wait for it would never end in the ledger.
-        let verdict = result.summary.verdict_without_wait();
+        let verdict = result.summary.verdict;
         // Gates before 0.2.0 cannot read an inconclusive verdict, so a separate flag carries it.
         let is_inconclusive = verdict == Verdict::Inconclusive;
         let verdict = if is_inconclusive { Verdict::NotEvaluated } else { verdict };
