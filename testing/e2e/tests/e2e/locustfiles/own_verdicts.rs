@@ -155,3 +155,29 @@ fn a_starved_test_without_requests_does_not_exit_with_zero() {
 
     ended.expect(115);
 }
+
+#[needs("locust")]
+#[test]
+fn a_test_is_not_said_to_go_on_without_the_client_that_runs_its_shape() {
+    // The shape blocks its process for longer than the workers' shortened timeout.
+    let shape = "
+import sys
+sys.modules['hyperscale_host.post'].LOST_S = 2
+
+class Shape(LoadTestShape):
+    def tick(self) -> tuple[int, int] | None:
+        if not self.runner.stats.num_requests:
+            return 2, 10
+        gevent.monkey.get_original('time', 'sleep')(5)
+        return None
+";
+    let world = World::new().with_missing_load();
+    let target = Recorder::start();
+    write(&world, &(task(SHOPPING) + shape));
+
+    let (ended, summary) = run(&world, "run FILE --cores 2", &target.url);
+
+    let warnings = summary["script_warnings"].to_string();
+    assert!(warnings.contains("so it could not change the number of users"), "{ended}");
+    assert!(!warnings.contains("went on"), "{ended}");
+}
