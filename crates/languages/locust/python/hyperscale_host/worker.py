@@ -208,7 +208,12 @@ class Worker:
         if self.settings["needs_coordinator"]:
             self.link.say(frames.FAILED, lost)
             return
-        self.link.say(frames.WARNING, f"{lost}, so the test went on without it")
+
+        if self.settings.get("is_directed"):
+            # Only the gate knows whether the job survives this silence.
+            self.link.say(frames.WARNING, f"{lost}, so it could not change the number of users")
+        else:
+            self.link.say(frames.WARNING, f"{lost}, so the test went on without it")
         self.begin_alone()
 
     def begin_unless_answered(self) -> None:
