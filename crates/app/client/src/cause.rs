@@ -144,6 +144,10 @@ mod tests {
         let mistakes = [
             ("gate", "as in gate:7780"),
             ("[::1]", "as in [::1]:7780"),
+            ("", "no valid host"),
+            ("http://", "no valid host"),
+            (":7780", "no valid host"),
+            ("no address", "no valid host"),
             ("https://gate:77800", "a port up to 65535"),
             ("gate:7780/api/v1", "remove `/api/v1`"),
             ("tcp://gate:7780", "unknown scheme `tcp`"),

@@ -223,3 +223,29 @@ pub fn short_percent(share: f64) -> String {
     let digits = if share < 0.01 { 1e3 } else { 10.0 };
     format!("{} %", (share * 100.0 * digits).round() / digits)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_change_that_rounds_to_zero_has_no_sign() {
+        for (after, suffix) in [(0.999, " (0 %)"), (1.001, " (0 %)"), (0.99, " (-1 %)")] {
+            let change = Change {
+                name: "p95".to_owned(),
+                unit: Unit::SECONDS,
+                before: 1.0,
+                after,
+                noise: 0.05,
+                is_real: false,
+                is_worse: false,
+                is_uncertain: false,
+                is_suspect: false,
+            };
+
+            let sentence = change.in_words();
+
+            assert!(sentence.ends_with(suffix), "{sentence}");
+        }
+    }
+}
