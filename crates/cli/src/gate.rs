@@ -20,7 +20,11 @@ pub(crate) fn api(args: &GateArgs) -> Api {
     let gates = if args.gate.is_empty() { &default[..] } else { &args.gate };
     let addresses: Vec<String> = gates
         .iter()
-        .map(|gate| gate.trim_start_matches("http://").trim_end_matches('/').to_owned())
+        .map(|gate| match gate.as_str() {
+            // The error about the missing host quotes the address.
+            "http://" | "https://" => gate.clone(),
+            _ => gate.trim_start_matches("http://").trim_end_matches('/').to_owned(),
+        })
         .collect();
 
     let mut api = Api::new(addresses.clone(), args.api_token.clone())

@@ -21,6 +21,8 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages say it")]
 pub enum UnreachableCause {
+    #[error("the address has no valid host; expected HOST:PORT, as in 127.0.0.1:7780")]
+    InvalidHost,
     #[error("the address has no port; add the port of the gate's --api, as in {host}:7780")]
     MissingPort { host: String },
     #[error("expected HOST:PORT, with a port up to 65535")]
@@ -95,6 +97,10 @@ impl UnreachableCause {
 
 /// Parses `HOST:PORT`, or `https://HOST` with an optional port.
 pub(crate) fn parse_address(address: &str) -> Result<Origin, UnreachableCause> {
+    if address.ends_with("://") {
+        return Err(UnreachableCause::InvalidHost);
+    }
+
     let is_tls = address.starts_with("https://");
     let address = address.strip_prefix("https://").unwrap_or(address);
     if let Some((scheme, _)) = address.split_once("://") {
@@ -102,6 +108,10 @@ pub(crate) fn parse_address(address: &str) -> Result<Origin, UnreachableCause> {
     }
     if let Some((_, path)) = address.split_once('/') {
         return Err(UnreachableCause::Path(path.to_owned()));
+    }
+    let lacks_host = address.rsplit_once(':').map_or(address, |(host, _)| host).is_empty();
+    if lacks_host || address.contains(char::is_whitespace) {
+        return Err(UnreachableCause::InvalidHost);
     }
 
     // The last colon of `[::1]` is part of the host.
