@@ -134,7 +134,9 @@ impl Change {
         if self.unit == Unit::SHARE || self.before <= 0.0 {
             return String::new();
         }
-        format!(" ({:+.0} %)", 100.0 * (self.after / self.before - 1.0))
+
+        let percent = 100.0 * (self.after / self.before - 1.0);
+        if percent.abs() <= 0.5 { " (0 %)".to_owned() } else { format!(" ({percent:+.0} %)") }
     }
 
     /// Whether the metric got worse by more than its tolerance and chance allow.
