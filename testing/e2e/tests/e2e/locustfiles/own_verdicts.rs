@@ -1,6 +1,6 @@
 //! A locustfile that sets its own exit code passes only if its listeners have seen the whole test.
 
-use hyperscale_testkit::SmallCluster;
+use hyperscale_testkit::{SmallCluster, get_json};
 
 use super::*;
 
@@ -14,6 +14,15 @@ def decide(environment, **_) -> None:
 
 fn submit(world: &World, cluster: &SmallCluster<'_>, flags: &str, host: &str) -> Process {
     start(world, &format!("submit FILE -u 1 {flags} --gate {}", cluster.control.api), host)
+}
+
+/// The verdict of the cluster's only job, in the list of jobs and in the job's status.
+fn job_verdicts(cluster: &SmallCluster<'_>) -> [Value; 2] {
+    let api = &cluster.control.api;
+    let jobs = get_json(api, "/api/v1/jobs").unwrap();
+    let job = jobs[0]["job"].as_str().unwrap();
+    let status = get_json(api, &format!("/api/v1/jobs/{job}")).unwrap();
+    [jobs[0]["verdict"].clone(), status["verdict"].clone()]
 }
 
 #[needs("locust")]
@@ -67,6 +76,24 @@ fn a_killed_client_leaves_no_pass_behind() {
 
     watched.expect(115);
     assert!(summary["inconclusive"].to_string().contains("has not reported"), "{watched}");
+    assert_eq!(job_verdicts(&cluster), ["inconclusive"; 2]);
+}
+
+#[needs("locust")]
+#[test]
+fn the_status_of_a_job_has_the_verdict_of_its_listeners() {
+    for (limit_ms, code, verdict) in [("60_000", 0, "passed"), ("-1", 110, "broken")] {
+        let world = World::new().with_python();
+        let target = Recorder::start();
+        let cluster = SmallCluster::start(&world, 1);
+        write(&world, &(task(SHOPPING) + &LISTENER.replace("60_000", limit_ms)));
+
+        let flags = "-n 2 --watch --threshold failed<1%";
+        let ended = submit(&world, &cluster, flags, &target.url).end(WITHIN);
+
+        ended.expect(code);
+        until(verdict, WITHIN, || (job_verdicts(&cluster) == [verdict; 2]).then_some(()));
+    }
 }
 
 #[needs("locust")]
@@ -127,4 +154,30 @@ fn a_starved_test_without_requests_does_not_exit_with_zero() {
     let (ended, _) = run(&world, "locust --headless -f FILE -t 3", &target.url);
 
     ended.expect(115);
+}
+
+#[needs("locust")]
+#[test]
+fn a_test_is_not_said_to_go_on_without_the_client_that_runs_its_shape() {
+    // The shape blocks its process for longer than the workers' shortened timeout.
+    let shape = "
+import sys
+sys.modules['hyperscale_host.post'].LOST_S = 2
+
+class Shape(LoadTestShape):
+    def tick(self) -> tuple[int, int] | None:
+        if not self.runner.stats.num_requests:
+            return 2, 10
+        gevent.monkey.get_original('time', 'sleep')(5)
+        return None
+";
+    let world = World::new().with_missing_load();
+    let target = Recorder::start();
+    write(&world, &(task(SHOPPING) + shape));
+
+    let (ended, summary) = run(&world, "run FILE --cores 2", &target.url);
+
+    let warnings = summary["script_warnings"].to_string();
+    assert!(warnings.contains("so it could not change the number of users"), "{ended}");
+    assert!(!warnings.contains("went on"), "{ended}");
 }
