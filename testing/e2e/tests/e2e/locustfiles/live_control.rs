@@ -217,3 +217,76 @@ fn a_shape_that_misses_its_peak_or_its_end_is_inconclusive() {
         ended.expect(115);
     }
 }
+
+#[needs("locust")]
+#[test]
+fn a_live_shape_has_the_analysis_of_a_ramp() {
+    let world = World::new().with_missing_load();
+    let target = Recorder::start();
+    let code = "
+class Shopper(HttpUser):
+    wait_time = constant(0.1)
+    tasks = [lambda self: self.client.get('/')]
+
+class Shape(LoadTestShape):
+    steps = [5, 5, 10, 10, 15, 15, 15, 15]
+    def tick(self) -> tuple[int, int] | None:
+        return (self.steps.pop(0), 100) if self.steps else None
+";
+    write(&world, code);
+
+    let (ended, summary) = run(&world, "run FILE --cores 1 --threshold failed<1%", &target.url);
+
+    ended.expect(0);
+    assert_eq!(summary["ramp"]["unit"], "vus", "{ended}");
+    assert!(ended.stdout.contains("up to 15 users ran for"), "{ended}");
+}
+
+#[needs("locust")]
+#[test]
+fn the_web_ui_starts_a_job_on_a_gate_that_limits_the_duration() {
+    let world = World::new().with_python().with_missing_load();
+    let target = Recorder::start();
+    let control = world.control_with("127.0.0.1:0", "127.0.0.1:0", &["--max-duration", "10m"]);
+    let _worker = world.worker(&control);
+    control.until_free(1);
+    write(&world, REACTIVE_SHAPE);
+
+    // Part of such a long stop timeout counts toward the limit.
+    let web_ui = "--web-host 127.0.0.1 --web-port 0 --autostart --autoquit 1";
+    let line = format!("locust -f FILE {web_ui} --stop-timeout 40 --gate {}", control.api);
+    let (ended, summary) = run(&world, &line, &target.url);
+
+    ended.expect(0);
+    assert_eq!(summary["status"], "completed", "{ended}");
+    assert_eq!(target.count("/"), 3, "{ended}");
+    assert!(ended.stderr.contains("this run times out after"), "{ended}");
+}
+
+/// The iteration limit of locust-plugins ends the test when a user sees that it is the last one.
+#[needs("locust")]
+#[test]
+fn users_that_end_together_do_not_count_each_other() {
+    let world = World::new().with_missing_load();
+    let target = Recorder::start();
+    let code = "
+from locust.exception import StopUser
+
+class Shopper(User):
+    @task
+    def leave(self) -> None:
+        print(self.environment.runner.user_count, end=' ')
+        raise StopUser()
+
+    def on_start(self) -> None:
+        all_started.wait()
+
+all_started = gevent.event.Event()
+events.spawning_complete.add_listener(lambda **_: all_started.set())
+";
+    write(&world, code);
+
+    let (ended, _) = run(&world, "locust --headless -f FILE -u 5 -r 5 -t 3", &target.url);
+
+    assert!(ended.stdout.contains("5 4 3 2 1"), "{ended}");
+}
