@@ -338,7 +338,14 @@ impl OwnedJob {
         let by_due =
             SeriesPoint::all(self.statistics.series(), |point| metrics.with_overdue(point.due()));
         result.add_errors(self.statistics.errors.table());
+
+        // The analysis reads the load from the plan, but a director's steps are too many to list in
+        // reports.
+        let analyzed_plan = self.with_directed_stages(result.plan.clone(), state);
+        let stored_plan = std::mem::replace(&mut result.plan, analyzed_plan);
         result.add_analysis(&by_due, &self.statistics.slowest, &self.statistics.scraped);
+        result.plan = stored_plan;
+
         let window = self.statistics.series().window();
         result.add_errors_after_warmup(self.statistics.errors.table(), &by_due, window);
         self.add_workers(run, &mut result.summary);
