@@ -212,6 +212,9 @@ class Users:
         seat = self.seats.get(number)
         if seat and seat.waiter and not self.is_halted:
             seat.waiter.switch(None)
+            # gevent would remove an ended user only after this batch of grants, whose tasks may read `user_count`.
+            if not seat.greenlet:
+                self.environment.runner.user_greenlets.discard(seat.greenlet)
 
     def stop(self, number: int, is_forced: bool) -> None:
         seat = self.seats.get(number)
