@@ -9,7 +9,7 @@ mod cluster;
 mod relay;
 
 pub(crate) use attendant::{Attendant, MasterEnd, exit_code_of};
-pub(crate) use cluster::{live_control_on, try_submit};
+pub(crate) use cluster::{fit_deadline_to_gate, live_control_on, try_submit};
 use hyperscale_loader::Test;
 use hyperscale_locust::{
     EXIT_CODE_OF_FAILURES, FirstProcess, Invocation, LiveControl, LoadError, Locustfile, Pace,

@@ -299,6 +299,7 @@ async fn run(
 
     let api = gate::api(&args.gate);
     let job = if locustfile.as_ref().is_some_and(Locustfile::outlives_job) {
+        locust::fit_deadline_to_gate(&api, &mut compiled.plan).await;
         Some(gate::submit(&api, compiled).await?)
     } else {
         locust::try_submit(&api, compiled).await?

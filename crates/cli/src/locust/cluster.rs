@@ -1,11 +1,15 @@
 //! Finds out whether a permanent cluster lets Locust's runner control a job.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
-use hyperscale_api::NodeView;
+use hyperscale_api::{ClusterView, NodeView};
 use hyperscale_client::{Api, ApiError, SubmitError};
 use hyperscale_locust::LiveControl;
 use hyperscale_model::JobId;
+use hyperscale_node::Quota;
+use hyperscale_plan::Plan;
+use hyperscale_results::{length, millis};
 use hyperscale_yaml::Compiled;
 
 use crate::console::print::say;
@@ -29,6 +33,24 @@ pub(crate) async fn live_control_on(api: &Api) -> LiveControl {
     // Optional live control is not worth losing the failover to another datacenter.
     let datacenters: BTreeSet<_> = nodes.iter().flat_map(|node| &node.datacenter).collect();
     if datacenters.len() > 1 { LiveControl::LastResort } else { LiveControl::ForKeyboard }
+}
+
+/// Makes the gate's `--max-duration` the deadline of a job whose end is unknown. Shortening the load
+/// instead would let a run pass although the limit has cut it off.
+///
+/// If the gate does not respond, or the job cannot fit, the submission reports the error.
+pub(crate) async fn fit_deadline_to_gate(api: &Api, plan: &mut Plan) {
+    let Ok(cluster) = api.get::<ClusterView>("/cluster").await else { return };
+    let Some(limit) = cluster.max_duration_ms.map(Duration::from_millis) else { return };
+
+    let deadline = limit.saturating_sub(Quota::counted_stop_time(plan));
+    if !deadline.is_zero() && deadline < plan.planned_duration() {
+        plan.run.deadline = deadline;
+        say(&format!(
+            "this run times out after {}, because of the gate's --max-duration; stop it before then",
+            length(millis(deadline))
+        ));
+    }
 }
 
 /// Submits a test. Returns `None` if the gate might accept it with [`LiveControl::Unavailable`].

@@ -9,6 +9,7 @@ use hyperscale_api::{
     ClusterView, DatacenterView, GateView, LedDatacenterView, OwnerView, QuorumView,
 };
 use hyperscale_model::{JobId, NodeId, Time};
+use hyperscale_results::millis;
 use hyperscale_wire::{PeerStatus, SOFTWARE};
 
 use crate::Gate;
@@ -33,6 +34,7 @@ impl Gate {
                 .filter(|view| !view.name.is_empty())
                 .map(|view| (view.node, view.name))
                 .collect(),
+            max_duration_ms: self.config.quota.duration.map(millis),
         }
     }
 

@@ -32,6 +32,15 @@ impl Quota {
     pub const DEFAULT: Self =
         Self { vus: None, rate: None, duration: None, jobs: None, data: 2 << 30 };
 
+    /// The part of a plan's graceful stops that counts toward the limit on its duration.
+    #[must_use]
+    pub fn counted_stop_time(plan: &Plan) -> Duration {
+        plan.workflows
+            .iter()
+            .map(|workflow| workflow.graceful_stop.saturating_sub(FREE_GRACEFUL_STOP))
+            .fold(Duration::ZERO, Duration::saturating_add)
+    }
+
     /// Checks the VUs of all workflows of a job together.
     pub(crate) fn check_vus(&self, vus: f64) -> Result<(), QuotaError> {
         #[expect(clippy::cast_precision_loss, reason = "limits of VUs are small")]
@@ -52,11 +61,7 @@ impl Quota {
             loads().map(|(index, load)| f64::from(load.vus_max()) * share(index).max(0.0)).sum();
         let rate: f64 =
             loads().map(|(index, load)| load.peak_rate().unwrap_or(0.0) * share(index)).sum();
-        let duration = plan
-            .workflows
-            .iter()
-            .map(|workflow| workflow.graceful_stop.saturating_sub(FREE_GRACEFUL_STOP))
-            .fold(plan.planned_duration(), Duration::saturating_add);
+        let duration = plan.planned_duration().saturating_add(Self::counted_stop_time(plan));
 
         self.check_vus(vus)?;
         if let Some(max) = self.rate.filter(|max| rate > *max) {

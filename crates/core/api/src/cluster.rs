@@ -26,6 +26,9 @@ pub struct ClusterView {
     #[serde(default)]
     #[cfg_attr(feature = "schemas", schemars(with = "hyperscale_model::opaque::Object"))]
     pub names: BTreeMap<NodeId, String>,
+    /// The responding gate's `--max-duration`, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_duration_ms: Option<u64>,
 }
 
 impl ClusterView {

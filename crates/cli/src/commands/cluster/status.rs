@@ -207,6 +207,7 @@ mod tests {
         };
         ClusterView {
             gate: NodeId(1),
+            max_duration_ms: None,
             gates: vec![gate(1, true), gate(2, why.is_none())],
             quorum: QuorumView {
                 voters: 3,
