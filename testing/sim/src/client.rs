@@ -1,4 +1,4 @@
-//! The simulated client: it submits, watches, and cancels jobs, and retries lost requests.
+//! The simulated client: it submits, watches, directs, and cancels jobs, and retries lost requests.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use hyperscale_model::{JobId, SplitMix, Time};
 use hyperscale_plan::Secrets;
 
 use crate::random::pick;
-use crate::scenario::jobs::Test;
+use crate::scenario::jobs::{Command, Test};
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -20,6 +20,8 @@ pub(crate) enum Purpose {
     Cancel(usize),
     /// Sends the job's next steering change.
     Steer,
+    /// Sends the director's command with this number.
+    Direct(u64),
     Results,
 }
 
@@ -46,6 +48,8 @@ pub(crate) struct Submission {
     cancels: Vec<usize>,
     /// Number of acknowledged steering changes.
     steered: usize,
+    /// The number of the director's last command that was confirmed or refused.
+    directed: u64,
     waiting: Vec<PendingRequest>,
     next_try: Time,
     /// Index of the gate to use, until a request to it fails.
@@ -64,6 +68,7 @@ pub(crate) enum Observation {
     Accepted(JobId),
     Cancelled { job: JobId, workflow: Option<String> },
     Steered { job: JobId, pause: Option<bool>, scaled: usize },
+    Directed { job: JobId, sequence: u64 },
     Final(JobId),
     Nothing,
 }
@@ -107,6 +112,7 @@ impl Client {
                 last_event: 0,
                 cancels: (0..cancels).collect(),
                 steered: 0,
+                directed: 0,
                 waiting: Vec::new(),
                 gate: 0,
             }
@@ -138,8 +144,9 @@ impl Client {
                 for time in 0..times {
                     self.last_request += 1;
                     let id = RequestId(self.last_request);
-                    // Duplicates and steering requests may go to another gate.
-                    let is_usual = time == 0 && purpose != Purpose::Steer;
+                    // Duplicates, steering requests, and commands may go to another gate.
+                    let is_usual =
+                        time == 0 && !matches!(purpose, Purpose::Steer | Purpose::Direct(_));
                     let gate = if is_usual { submission.gate } else { random_gate };
                     submission.waiting.push(PendingRequest { id, purpose, gate, sent_at: now });
                     actions.requests.push(GateRequest { gate, id, request: request.clone() });
@@ -214,6 +221,17 @@ impl Submission {
                 Observation::Nothing
             }
 
+            (Purpose::Direct(sequence), Reply::Job(view)) => {
+                self.directed = self.directed.max(sequence);
+                Observation::Directed { job: view.job, sequence }
+            }
+            (Purpose::Direct(sequence), Reply::Error(error))
+                if error.kind != RequestErrorKind::NotReady =>
+            {
+                self.directed = self.directed.max(sequence);
+                Observation::Nothing
+            }
+
             (Purpose::Watch, Reply::JobUpdate { events, is_over, .. }) => {
                 if let Some(last) = events.last() {
                     self.last_event = last.id;
@@ -276,6 +294,17 @@ impl Submission {
         {
             let request = Request::Steer { job, pause: steer.pause, scale: steer.scale.clone() };
             due.push((Purpose::Steer, request));
+        }
+
+        // A new command does not wait for earlier ones, so they can arrive out of order.
+        let mut commands = self.test.commands.iter();
+        if let Some(Command { directive, .. }) =
+            commands.rfind(|command| now >= self.test.submit_at + command.after)
+            && directive.sequence > self.directed
+            && !is_waiting(Purpose::Direct(directive.sequence))
+        {
+            let request = Request::Direct { job, directive: directive.clone() };
+            due.push((Purpose::Direct(directive.sequence), request));
         }
 
         if let Some(cancel) = &self.test.cancel

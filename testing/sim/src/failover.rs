@@ -4,6 +4,7 @@
 //! fault waits for a moment in the life of a job, and the cluster is otherwise healthy, so the
 //! bounds on recovery apply almost all the time. A run ends as soon as its results are stored.
 
+pub(crate) mod director;
 mod draw;
 mod harm;
 
@@ -16,6 +17,7 @@ use self::harm::Harm;
 use crate::Options;
 use crate::host::Host;
 use crate::invariant::violation;
+use crate::scenario::Scenario;
 use crate::world::{Failure, RunRecord, World};
 
 /// Interval at which faults look for their moment. It is shorter than any phase.
@@ -54,6 +56,15 @@ struct DueFault {
 /// Simulates one seed.
 pub(crate) fn run(seed: u64, options: &Options) -> RunRecord {
     let (scenario, faults) = draw::draw_case(seed);
+    run_case(scenario, faults, seed, options)
+}
+
+fn run_case(
+    scenario: Scenario,
+    faults: Vec<AimedFault>,
+    seed: u64,
+    options: &Options,
+) -> RunRecord {
     let is_kept = |bit: u32| options.faults && options.skip >> bit & 1 == 0;
     let kept = faults.into_iter().zip(0..).filter(|(_, bit)| is_kept(*bit));
     let mut waiting: Vec<AimedFault> = kept.map(|(fault, _)| fault).collect();

@@ -27,6 +27,7 @@ pub(crate) struct Fleet {
     /// Probability that a worker has an earlier release.
     outdated: f64,
     preparation_max_ms: u64,
+    runs_directed_loads: bool,
 }
 
 /// What one worker can do.
@@ -45,7 +46,13 @@ impl Fleet {
             capable: one_of(random, &[0.6, 0.8, 1.0]),
             outdated: one_of(random, &[0.0, 0.0, 0.5]),
             preparation_max_ms: one_of(random, &[0, 2_000, 6_000]),
+            runs_directed_loads: false,
         }
+    }
+
+    /// Upgrades all workers, because gates refuse a directed job while old ones are present.
+    pub(crate) const fn with_directed_loads(self) -> Self {
+        Self { outdated: 0.0, runs_directed_loads: true, ..self }
     }
 
     /// The profile of a worker. It depends only on its ID, so workers that join later have one too.
@@ -56,7 +63,8 @@ impl Fleet {
             if is_outdated { one_of(&mut random, &EARLIER_REVISIONS) } else { Revision::CURRENT };
 
         let known = OPTIONAL.into_iter().chain((!is_outdated).then_some(RECENT));
-        let capabilities = known.filter(|_| random.chance(self.capable)).collect();
+        let directed = self.runs_directed_loads.then_some(Capabilities::DIRECTED);
+        let capabilities = known.filter(|_| random.chance(self.capable)).chain(directed).collect();
         let preparation_ms =
             between(&mut random, self.preparation_max_ms / 3, self.preparation_max_ms);
 

@@ -105,6 +105,13 @@ invariants! {
     /// Gaps begin and end with the real interruptions.
     GapTimes = "GAP-2",
 
+    /// No more VUs run than the director has set.
+    LoadAsDirected = "DIR-1",
+    /// The planned load of a directed job is that of its commands.
+    AccountAsDirected = "DIR-2",
+    /// A job stops if its director ends it, or is needed and silent for too long.
+    DirectedJobEnds = "DIR-3",
+
     /// No shared iteration runs twice.
     IterationsOnce = "WRK-1",
     /// A free VU neither waits nor ends while work is left for it.

@@ -75,6 +75,8 @@ pub enum Kind {
     Twins,
     /// A small cluster of unequal workers, with faults that are aimed at the phases of a short job.
     Failover,
+    /// A small cluster with a job whose VUs a client sets while it runs.
+    Director,
 }
 
 impl Kind {
@@ -87,6 +89,7 @@ impl Kind {
             Self::Reference => "reference",
             Self::Twins => "twins",
             Self::Failover => "failover",
+            Self::Director => "director",
         }
     }
 }
@@ -215,6 +218,7 @@ pub fn run(seed: u64, options: &Options) -> Outcome {
     let simulate = || match options.kind {
         Kind::Twins => twins::run(seed, options),
         Kind::Failover => (failover::run(seed, options), None),
+        Kind::Director => (failover::director::run(seed, options), None),
         Kind::Local | Kind::Cluster | Kind::Reference => (World::new(seed, options).run(), None),
     };
 

@@ -1,4 +1,4 @@
-//! `hyperscale-sim --seeds FROM..TO [--minutes M] [--world local|cluster|reference|twins|failover]
+//! `hyperscale-sim --seeds FROM..TO [--minutes M] [--world NAME]
 //! [--falls] [--no-faults] [--mutation NAME] [--trace] [--shrink] [--calm SECOND] [--without KINDS]
 //! [--skip BITS]`, or `hyperscale-sim --mutations --seeds FROM..TO`, which tries each mutation.
 
@@ -16,7 +16,7 @@ use hyperscale_sim::{
     Kind, Mutation, Options, Outcome, UnknownMutation, fault_names, on_every_core, run, shrink,
 };
 
-const USAGE: &str = "usage: hyperscale-sim --seeds FROM..TO [--minutes M] [--world local|cluster|reference|twins|failover] \
+const USAGE: &str = "usage: hyperscale-sim --seeds FROM..TO [--minutes M] [--world local|cluster|reference|twins|failover|director] \
                      [--falls] [--no-faults] [--mutation NAME] [--trace] [--shrink] [--calm SECOND] \
                      [--without KINDS] [--skip BITS]
        hyperscale-sim --mutations --seeds FROM..TO";
@@ -109,7 +109,8 @@ fn parse_arguments(mut words: impl Iterator<Item = String>) -> Result<Arguments,
 }
 
 fn parse_world(name: String) -> Result<Kind, ArgumentError> {
-    let kinds = [Kind::Local, Kind::Cluster, Kind::Reference, Kind::Twins, Kind::Failover];
+    let kinds =
+        [Kind::Local, Kind::Cluster, Kind::Reference, Kind::Twins, Kind::Failover, Kind::Director];
     kinds.into_iter().find(|kind| kind.as_str() == name).ok_or(ArgumentError::UnknownWorld { name })
 }
 

@@ -174,6 +174,12 @@ mutations! {
     ShortenGaps = "shorten-gaps",
     /// Gaps end two seconds late.
     StretchGaps = "stretch-gaps",
+    /// A datacenter keeps one VU running when the director asks for none.
+    KeepLastVu = "keep-last-vu",
+    /// The directed load of a gap counts twice.
+    DoubleDirectedGaps = "double-directed-gaps",
+    /// A gate waits forever for a silent director.
+    AwaitDirector = "await-director",
 }
 
 impl Mutation {
@@ -255,6 +261,8 @@ impl Mutation {
             | Self::BlameNeighbor
             | Self::ShortenGaps
             | Self::StretchGaps => Kind::Failover,
+
+            Self::KeepLastVu | Self::DoubleDirectedGaps | Self::AwaitDirector => Kind::Director,
         }
     }
 

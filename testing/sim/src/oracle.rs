@@ -31,6 +31,7 @@ mod cleanup;
 mod committed;
 mod deadlines;
 pub(crate) mod departed;
+mod direction;
 mod drains;
 mod fault_log;
 mod final_state;
@@ -63,6 +64,7 @@ use self::activity::{RunSpan, UnsupervisedLoad};
 use self::committed::CommittedFacts;
 use self::deadlines::DeadlineChecker;
 use self::departed::DepartedNodes;
+use self::direction::DirectionTruth;
 use self::fault_log::FaultLog;
 use self::ledgers::Leader;
 use self::lost_ledgers::LostLedgers;
@@ -119,6 +121,7 @@ struct AttemptTruth {
     /// Iterations that the engine ran without an interruption.
     iterations: u64,
     interrupted_iterations: u64,
+    vu_seconds: f64,
     /// The deltas that the worker sent, by sequence number.
     reported: BTreeMap<u64, ReportedDelta>,
     /// The last metrics window in which the attempt sent load.
@@ -154,7 +157,7 @@ impl AttemptTruth {
 struct JobTruth {
     plan: Option<Rc<Plan>>,
     started: Option<Time>,
-    /// The time at which the cancellation was committed.
+    /// The time at which the cancellation, or a stop because of the director, was committed.
     cancelled_at: Option<Time>,
     /// The time at which each cleanup part was committed.
     cleanups_assigned_at: Vec<Time>,
@@ -166,6 +169,7 @@ struct JobTruth {
     acknowledged_stops: Vec<Option<String>>,
     result: Option<Box<JobResult>>,
     shown: Option<LastView>,
+    direction: DirectionTruth,
     /// The unique rows that were sent, by source.
     rows: BTreeMap<DataIndex, BTreeSet<u64>>,
     /// The drawn iterations that have begun, with their part if each has the whole load.

@@ -75,8 +75,10 @@ impl Scenario {
         let (gates, datacenters) = match kind {
             // One gate, one manager, and up to eight workers.
             Kind::Local => (1, vec![Datacenter::draw(&mut random, 1, 8)]),
-            // Twin runs and failover worlds do not get here; they build their own scenarios.
-            Kind::Cluster | Kind::Twins | Kind::Failover => draw_cluster(&mut random),
+            // Of these worlds, only the first gets here; the others build their own scenarios.
+            Kind::Cluster | Kind::Twins | Kind::Failover | Kind::Director => {
+                draw_cluster(&mut random)
+            }
             // Each seed gets the same three gates and two datacenters, with two cores per worker.
             Kind::Reference => {
                 let datacenter = Datacenter { managers: 3, workers: vec![2; 4] };

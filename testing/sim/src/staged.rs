@@ -50,6 +50,7 @@ pub(crate) fn test(number: usize, submit_at: u64, load: Load) -> Test {
         submit_at: at(submit_at),
         cancel: None,
         steers: Vec::new(),
+        commands: Vec::new(),
         secret: false,
         blobs: Vec::new(),
     }

@@ -28,6 +28,9 @@ const fn expected_invariant(mutation: Mutation) -> Option<&'static str> {
         Mutation::RunWithoutGates => "LIV-6",
         Mutation::BlameNeighbor => "GAP-1",
         Mutation::ShortenGaps | Mutation::StretchGaps => "GAP-2",
+        Mutation::KeepLastVu => "DIR-1",
+        Mutation::DoubleDirectedGaps => "DIR-2",
+        Mutation::AwaitDirector => "DIR-3",
         _ => return None,
     })
 }
@@ -89,6 +92,9 @@ const fn hint(mutation: Mutation) -> Option<u64> {
         Mutation::RunWithoutGates => 38,
         Mutation::DrainAtOnce => 79,
         Mutation::ForgetSetupData => 269,
+        Mutation::KeepLastVu => 1000,
+        Mutation::DoubleDirectedGaps => 1001,
+        Mutation::AwaitDirector => 1002,
         Mutation::IgnoreScope => 67_202,
         Mutation::IgnorePeak => 676_690,
         Mutation::IgnoreLostRequests => 1_078_128,

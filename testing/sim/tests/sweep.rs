@@ -45,6 +45,12 @@ fn jobs_continue_on_the_surviving_workers() {
     assert_no_violation(0..12, &options);
 }
 
+#[test]
+fn directed_jobs_follow_their_commands_under_faults() {
+    let options = Options { kind: Kind::Director, faults: true, ..Options::default() };
+    assert_no_violation(0..8, &options);
+}
+
 /// Replays one seed of the failover world.
 fn assert_failover_holds(seed: u64) {
     let options = Options { kind: Kind::Failover, faults: true, ..Options::default() };

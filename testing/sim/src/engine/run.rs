@@ -229,8 +229,19 @@ impl Run {
 
     /// Advances the load time to `to`, and counts the load in between as missing.
     pub(super) fn skip_load(&mut self, to: Duration, cause: LoadCause) {
+        let time = to.saturating_sub(self.load_done);
         let due = self.advance_load(to);
-        self.counts.count_missing(cause, due);
+        let wanted = self.directed_load(time).unwrap_or(due);
+
+        self.counts.surplus += wanted.cast_signed() - due.cast_signed();
+        self.counts.count_missing(cause, wanted);
+    }
+
+    /// The VU-microseconds that replace the planned load of a period, if a director has set the VUs.
+    pub(super) fn directed_load(&self, time: Duration) -> Option<u64> {
+        let vus = self.steering.amount?.directed_vus()?;
+        let micros = u64::try_from(time.as_micros()).ok()?;
+        Some(self.preparation.assignment.slice.count(vus.into()) * micros)
     }
 
     /// Records the time for which VUs with a fixed number of iterations could not run.

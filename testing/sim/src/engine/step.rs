@@ -286,6 +286,13 @@ impl Run {
             }
             LoadKind::Looping => {
                 let Range { start: from, end: to } = demand.load_time;
+                let active = if demand.is_active { to - from } else { Duration::ZERO };
+                if let Some(directed) = self.directed_load(active) {
+                    self.counts.vu_time += directed;
+                    self.counts.surplus += directed.cast_signed() - due.cast_signed();
+                    return;
+                }
+
                 let micros = u64::try_from(to.saturating_sub(from).as_micros()).unwrap_or(0);
                 // Only a load that is scaled up can have more VU time than was planned.
                 let time = match self.steering.amount {

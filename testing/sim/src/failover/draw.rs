@@ -96,7 +96,7 @@ fn draw_test(random: &mut SplitMix, number: usize, cluster: &Scenario) -> Test {
     draw_placement(random, &mut plan, cluster);
 
     let submit_at = Time::from_millis(FIRST_SUBMISSION_MS);
-    Test { plan, blobs, submit_at, cancel, steers, secret: false }
+    Test { plan, blobs, submit_at, cancel, steers, commands: Vec::new(), secret: false }
 }
 
 /// Constant VUs or a constant rate, for a number of seconds in the given range.
@@ -158,7 +158,7 @@ fn draw_node_harm(random: &mut SplitMix) -> Harm {
 }
 
 /// Chooses the moment of a fault. The first load is the likeliest victim.
-fn aim_fault(random: &mut SplitMix, plan: &Plan, harm: Harm) -> AimedFault {
+pub(super) fn aim_fault(random: &mut SplitMix, plan: &Plan, harm: Harm) -> AimedFault {
     let workflow = if random.chance(0.4) { 0 } else { pick(random, plan.workflows.len()) };
     let moment = one_of(random, &[Moment::Placed, Moment::Started, Moment::Started, Moment::Ended]);
 

@@ -7,7 +7,8 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hyperscale_gate::{Event, Gate, GateConfig, Input, Output, Reply};
+use hyperscale_gate::state::Entry;
+use hyperscale_gate::{Event, Gate, GateConfig, Input, Output, Reply, read_entry};
 use hyperscale_ledger::{Input as LedgerInput, Ledger, Output as LedgerOutput};
 use hyperscale_model::{ClientId, Role, Time};
 
@@ -182,6 +183,9 @@ impl Host {
             Output::ChangeElectorate(change) => {
                 ledger.handle(now, LedgerInput::Change(change));
             }
+            Output::Propose { entry, .. }
+                if self.has(Mutation::AwaitDirector)
+                    && matches!(read_entry(&entry), Ok(Entry::DirectorLost { .. })) => {}
             Output::Propose { proposal, mut entry } => {
                 if self.has(Mutation::ForgetLeftOut) {
                     // The entry loses its list of the datacenters that the job runs without.

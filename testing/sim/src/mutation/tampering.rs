@@ -12,7 +12,7 @@ use hyperscale_metrics::{LoadCause, WindowStats};
 use hyperscale_model::{
     AttemptId, DeltaSeq, EndStatus, Fence, JobId, NodeId, ProgressSeq, SlowWork, Time, Verdict,
 };
-use hyperscale_plan::Supply;
+use hyperscale_plan::{ScaleLevel, Supply};
 use hyperscale_results::{JobResult, max_missing, verdict};
 use hyperscale_wire::{
     Assignment, AttemptPhase, BetweenPeers, DatacenterStatus, GateToGate, GateToManager,
@@ -124,6 +124,13 @@ impl Tampering {
                     }
                 }
             }
+            (Mutation::KeepLastVu, GateToManager::SteerPart { steering, .. }) => {
+                for level in steering.amounts.values_mut() {
+                    if *level == ScaleLevel::Directed(0) {
+                        *level = ScaleLevel::Directed(1);
+                    }
+                }
+            }
             (Mutation::KeepStocks, GateToManager::SupplyPart { orders, .. }) => {
                 // The datacenter never passes spare rows or iterations on to another one.
                 orders.iter_mut().for_each(|order| order.transfer_request = None);
@@ -163,6 +170,9 @@ impl Tampering {
                 for gap in &mut result.report.gaps {
                     gap.to = gap.to.saturating_sub(GAP_ERROR).max(gap.from);
                 }
+            }
+            (Mutation::DoubleDirectedGaps, ManagerToGate::PartEnded(result)) => {
+                result.report.gaps.iter_mut().for_each(|gap| gap.vu_seconds *= 2.0);
             }
             (Mutation::StretchGaps, ManagerToGate::PartEnded(result)) => {
                 result.report.gaps.iter_mut().for_each(|gap| gap.to += GAP_ERROR);

@@ -27,9 +27,11 @@ pub(crate) struct IterationCounts {
 /// Checks the account of each workflow.
 ///
 /// `parts` is the number of datacenters that the job asked for, including those that were left out.
+/// If the job `is_directed`, DIR-2 checks the planned amount instead.
 pub(crate) fn check_account(
     result: &JobResult,
     parts: usize,
+    is_directed: bool,
     ran: impl Fn(WorkflowIndex) -> IterationCounts,
 ) -> CheckResult {
     let JobResult { summary, plan, .. } = result;
@@ -43,7 +45,8 @@ pub(crate) fn check_account(
 
     let copies = if plan.run.split == Split::Each { parts } else { 1 };
     for ((account, workflow), index) in summary.account.iter().zip(&plan.workflows).zip(0..) {
-        let planned = expected_amount(account, workflow, copies);
+        let planned =
+            if is_directed { account.planned } else { expected_amount(account, workflow, copies) };
         let check = AccountCheck { result, account, workflow, planned };
         check.check_sums()?;
         if workflow.load.kind() != LoadKind::Looping {

@@ -1,8 +1,12 @@
 //! The times of all faults, for checks whose bounds are tighter than the general excuse of delays.
 
 use std::ops::Range;
+use std::time::Duration;
 
 use hyperscale_model::Time;
+
+/// Time after a disturbance for nodes to reconnect, and to elect leaders.
+const RECOVERY: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Default)]
 pub(crate) struct FaultLog {
@@ -19,6 +23,17 @@ impl FaultLog {
 
     pub(crate) fn on_worker_exit(&mut self, now: Time) {
         self.exits.push(now);
+    }
+
+    /// The time by which a change has spread that is made `at`, and `takes` this long undisturbed.
+    pub(super) fn delivered_by(&self, at: Time, takes: Duration) -> Time {
+        let mut arrival = at + takes;
+        for period in &self.disturbances {
+            if period.start <= arrival {
+                arrival = arrival.max(period.end + RECOVERY + takes);
+            }
+        }
+        arrival
     }
 
     /// The end of the last fault that began by the time `at`.

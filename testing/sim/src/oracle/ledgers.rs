@@ -86,6 +86,7 @@ impl Oracle {
             truth.started.get_or_insert(now);
         }
         truth.cleanups_assigned_at.resize(job.cleanup_parts().count(), now);
+        truth.direction.on_job(now, id, job)?;
 
         // The loss of a ledger is a valid cause at any later time.
         // A part is missing if the gates ended it without a final report from its datacenter.
@@ -142,6 +143,7 @@ impl Oracle {
         };
         facts
             .on_manager(now, manager.state(), hosts, |job| self.jobs.get(&job)?.plan.as_deref())?;
+        self.record_part_clocks(now, host, manager.state());
         self.check_placement_failures(now, hosts, host.dc_index, manager.state())
     }
 

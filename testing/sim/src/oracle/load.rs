@@ -45,7 +45,8 @@ impl Oracle {
             return Err(violation!(Unnumbered, "{} has no plan", sent.attempt));
         };
         self.record_draws(&plan, sent)?;
-        let Some(Workflow { load, .. }) = plan.workflow(sent.attempt.shard.workflow) else {
+        let Some(workflow @ Workflow { load, .. }) = plan.workflow(sent.attempt.shard.workflow)
+        else {
             return Err(violation!(Unnumbered, "{} has no load", sent.attempt));
         };
 
@@ -61,6 +62,9 @@ impl Oracle {
             return Ok(()); // Interrupted iterations and cleanup are not scheduled load.
         }
 
+        if workflow.is_directed {
+            self.check_directed_load(period.start, sent, workflow)?;
+        }
         self.check_steering(excused_until, period.start, sent, load)?;
         self.check_no_overlap(period.start, sent, load.kind())?;
 
@@ -242,6 +246,7 @@ impl Oracle {
 }
 
 impl AttemptTruth {
+    #[expect(clippy::cast_precision_loss, reason = "VUs are few")]
     fn record_load(&mut self, sent: &SentLoad, until: Time) {
         self.requests += sent.requests;
         self.iterations += sent.iterations;
@@ -256,6 +261,7 @@ impl AttemptTruth {
         if sent.vus > 0 {
             self.active = Some((until, sent.vus));
             let Range { start, end } = sent.load_time;
+            self.vu_seconds += sent.vus as f64 * end.saturating_sub(start).as_secs_f64();
             let (_, last) = self.load.get_or_insert((start, end));
             *last = end.max(*last);
         }

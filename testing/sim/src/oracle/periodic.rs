@@ -40,6 +40,7 @@ impl Oracle {
         check_supply(world, &self.gates)?;
         check_response_times(now, hosts)?;
         self.check_retention(now, excused_until.all)?;
+        self.check_silent_directors(now, excused_until.control)?;
         self.check_cancellations(now, excused_until.gates)?;
         (0..self.committed.len()).try_for_each(|dc_index| self.check_datacenter(world, dc_index))
     }
@@ -110,10 +111,11 @@ impl Oracle {
         Ok(())
     }
 
-    /// Checks that cancelled jobs end in time. Only faults of the gates excuse a delay.
+    /// Checks that jobs end in time after a cancellation, or a stop because of their director.
+    /// Only faults of the gates excuse a delay.
     fn check_cancellations(&mut self, now: Time, excused_until: Time) -> CheckResult {
         for (id, job) in &self.gates.jobs {
-            if job.cancel.is_none() || job.ended.is_some() {
+            if (job.cancel.is_none() && job.direction.end.is_none()) || job.ended.is_some() {
                 continue;
             }
             let Some(truth) = self.jobs.get_mut(id) else { continue };
@@ -124,7 +126,7 @@ impl Oracle {
             if now > since.max(moved_at).max(excused_until) + CANCELLED_WITHIN {
                 return Err(violation!(
                     CancellationEnds,
-                    "{id} was cancelled at {since} and has not ended"
+                    "{id} was stopped at {since} and has not ended"
                 ));
             }
         }

@@ -113,6 +113,9 @@ impl Oracle {
                     ));
                 }
             }
+            Observation::Directed { job, sequence } => {
+                self.jobs.entry(*job).or_default().direction.check_confirmed(*job, *sequence)?;
+            }
             Observation::Nothing => {}
         }
         Ok(())

@@ -1,6 +1,6 @@
 //! Checks of a finished job's result against the load that the engines really sent.
 
-use hyperscale_gate::state::Job;
+use hyperscale_gate::state::{Direction, Job};
 use hyperscale_model::{DeltaSeq, JobId, WorkflowIndex};
 use hyperscale_plan::{Datacenters, Plan};
 use hyperscale_results::{JobResult, RowsView};
@@ -19,7 +19,11 @@ impl Oracle {
 
         self.check_rows(id, result)?;
         let parts = requested_datacenters(job, &result.plan);
-        check_account(result, parts, |workflow| self.iterations_run(id, workflow))?;
+        let is_directed = job.direction != Direction::default();
+        if is_directed {
+            self.check_directed_result(id, job, result)?;
+        }
+        check_account(result, parts, is_directed, |workflow| self.iterations_run(id, workflow))?;
         check_breakdowns(id, result)?;
         self.check_request_total(world, id, job, result)?;
         self.check_cleanup(world.now, id, job)?;

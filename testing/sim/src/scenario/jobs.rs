@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use hyperscale_api::Directive;
 use hyperscale_model::{SplitMix, Time, WorkflowIndex};
 use hyperscale_plan::expr::{Expr, Var};
 use hyperscale_plan::{
@@ -37,6 +38,8 @@ pub(crate) struct Test {
     pub(crate) cancel: Option<Cancel>,
     /// The client's steering requests, in order.
     pub(crate) steers: Vec<SteerRequest>,
+    /// The commands of the job's director, in order.
+    pub(crate) commands: Vec<Command>,
     /// The test needs a secret, which the client sends with it.
     pub(crate) secret: bool,
 }
@@ -50,6 +53,14 @@ pub(crate) struct SteerRequest {
     pub(crate) pause: Option<bool>,
     /// Names of workflows, with their new amounts.
     pub(crate) scale: Vec<(String, String)>,
+}
+
+/// A request of the client to set the VUs of a directed job, or to end it.
+#[derive(Debug, Clone)]
+pub(crate) struct Command {
+    /// Time since the submission.
+    pub(crate) after: Duration,
+    pub(crate) directive: Directive,
 }
 
 /// A request of the client to stop a job or some of its workflows.
@@ -120,7 +131,7 @@ impl Test {
         let steers = draw_steers(random, &plan);
         let blobs = draw_data(&mut random.fork(), &mut plan);
         draw_clean_ups(submit_at, &mut plan);
-        Self { plan, blobs, submit_at, cancel, steers, secret }
+        Self { plan, blobs, submit_at, cancel, steers, commands: Vec::new(), secret }
     }
 
     /// Makes the test start early, take all available cores, and run for long in one datacenter.

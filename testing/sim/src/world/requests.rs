@@ -43,6 +43,9 @@ impl World {
 
         let ClientActions { requests, abandoned } = self.client.tick(self.now);
         for GateRequest { gate, id, request } in requests {
+            if let Request::Direct { job, directive } = &request {
+                self.oracle.on_command_sent(self.now, *job, directive);
+            }
             self.ask_gate(gate, Stimulus::Request { id, request });
         }
         // The client abandons a request when its response has timed out.
