@@ -226,6 +226,9 @@ impl Run {
                 self.counts.without_lease += now - sent_until;
                 self.record_stall(LoadCause::NoLeader, now - sent_until);
             }
+        } else {
+            // The modeled VUs all leave at the start of a stop.
+            self.counts.stopped_vu_time += self.directed_load(to.saturating_sub(from)).unwrap_or(0);
         }
 
         Demand {

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use hyperscale_api::Directive;
 use hyperscale_gate::state::{DirectionEnd, Job};
-use hyperscale_model::{JobId, PartIndex, Time};
+use hyperscale_model::{JobId, PartIndex, Time, WorkflowIndex};
 use hyperscale_plan::{DIRECTOR_SILENCE_MAX, Workflow};
 
 use self::account::PartClock;
@@ -34,6 +34,8 @@ pub(super) struct DirectionTruth {
     committed: Vec<CommittedCommand>,
     /// The time of the job's acceptance, or of the last commit of a command.
     silent_since: Option<Time>,
+    /// The times at which single workflows were cancelled.
+    cancelled_at: BTreeMap<WorkflowIndex, Time>,
     clocks: BTreeMap<PartIndex, PartClock>,
 }
 
@@ -59,6 +61,10 @@ impl DirectionTruth {
 
     /// Records and checks the job's state after an entry of the gates.
     pub(super) fn on_job(&mut self, now: Time, id: JobId, job: &Job) -> CheckResult {
+        for (workflow, _) in &job.stopped_workflows {
+            self.cancelled_at.entry(*workflow).or_insert(now);
+        }
+
         let silent_since = *self.silent_since.get_or_insert(now);
         let is_given_up = job.direction.end == Some(DirectionEnd::Lost);
         if is_given_up && now + DELIVERY_TIME < silent_since + DIRECTOR_SILENCE_MAX {

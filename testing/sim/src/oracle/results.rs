@@ -1,7 +1,7 @@
 //! Checks of a finished job's result against the load that the engines really sent.
 
 use hyperscale_gate::state::{Direction, Job};
-use hyperscale_model::{DeltaSeq, JobId, WorkflowIndex};
+use hyperscale_model::{DeltaSeq, EndStatus, JobId, WorkflowIndex};
 use hyperscale_plan::{Datacenters, Plan};
 use hyperscale_results::{JobResult, RowsView};
 
@@ -19,7 +19,11 @@ impl Oracle {
 
         self.check_rows(id, result)?;
         let parts = requested_datacenters(job, &result.plan);
-        let is_directed = job.direction != Direction::default();
+        // Even without commands, an open-ended job plans no load after its stop.
+        let has_completed = job.stopped_workflows.is_empty()
+            && job.ended.as_ref().is_some_and(|end| end.status == EndStatus::Completed);
+        let is_directed = job.direction != Direction::default()
+            || (result.plan.is_ended_by_director() && !has_completed);
         if is_directed {
             self.check_directed_result(id, job, result)?;
         }

@@ -10,7 +10,7 @@ use hyperscale_model::{JobId, PartIndex, Time, Verdict, WorkflowIndex};
 use hyperscale_plan::{Load, Pauses, Slice};
 use hyperscale_results::{JobResult, max_missing};
 
-use super::{Level, NEVER};
+use super::{DELIVERY_TIME, Level, NEVER};
 use crate::host::Host;
 use crate::invariant::{CheckResult, violation};
 use crate::oracle::Oracle;
@@ -18,6 +18,9 @@ use crate::oracle::Oracle;
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(50);
 /// Amounts may differ by the peak load of this time, which is two steps of the modeled engine.
 const TOLERANCE: Duration = Duration::from_millis(500);
+
+/// Time for a datacenter to confirm a command in its next report.
+const REPORT_TIME: Duration = Duration::from_secs(2);
 
 /// Relates the world's time to the load time of a part.
 #[derive(Debug)]
@@ -125,8 +128,15 @@ impl Oracle {
             Demand { load: &workflow.load, levels, wanted_until: NEVER, over_at: NEVER };
         if plan.is_ended_by_director() {
             let last = truth.direction.committed.last();
-            demand.wanted_until = last.map_or(Time::ZERO, |command| command.sent_at);
+            let cancelled_at = truth.direction.cancelled_at.get(&index).copied().unwrap_or(NEVER);
+            demand.wanted_until =
+                last.map_or(Time::ZERO, |command| command.sent_at).min(cancelled_at);
             demand.over_at = truth.ended_at?;
+        }
+        if let Some(last) = truth.direction.committed.last()
+            && last.directive.finish
+        {
+            demand.over_at = self.faults.delivered_by(last.committed_at, DELIVERY_TIME);
         }
         Some(demand)
     }
@@ -143,18 +153,19 @@ impl Oracle {
 
         for part in job.current_parts() {
             let (target, end) = &job.parts[usize::from(part.0)];
+            let is_lost = end.as_ref().is_some_and(|end| end.is_missing);
+            let lost_at = if is_lost { self.last_activity(id, part) } else { NEVER };
             let by_clock_of = |part: &PartIndex| {
                 let PartClock { job_zero, starts, pauses, .. } = clocks.get(part)?;
                 let started = starts[usize::from(index.0)]?;
                 let load_time = |at: Time| pauses.load_time(started, at.since(*job_zero));
-                Some(demand.bounds(&target.slice, load_time))
+                Some(demand.bounds(&target.slice, lost_at, load_time))
             };
 
             // A part that never started should have run together with the others.
             let bounds = by_clock_of(&part).or_else(|| clocks.keys().find_map(by_clock_of));
             // A lost datacenter has not recorded the later pauses.
-            let lacks_pauses =
-                !job.steers.is_empty() && end.as_ref().is_some_and(|end| end.is_missing);
+            let lacks_pauses = !job.steers.is_empty() && is_lost;
             match bounds {
                 Some(Bounds { least, most }) if !lacks_pauses => {
                     total.least += least;
@@ -168,6 +179,11 @@ impl Oracle {
         }
         total
     }
+
+    fn last_activity(&self, job: JobId, part: PartIndex) -> Time {
+        let attempts = self.attempts_of(job).filter(|(id, _)| id.shard.part == part);
+        attempts.filter_map(|(_, truth)| Some(truth.span?.stopped_at)).max().unwrap_or_default()
+    }
 }
 
 impl Demand<'_> {
@@ -176,7 +192,7 @@ impl Demand<'_> {
     }
 
     /// Adds up the fewest and the most VUs that a slice may have had at each load time.
-    fn bounds(&self, slice: &Slice, load_time: impl Fn(Time) -> Duration) -> Bounds {
+    fn bounds(&self, slice: &Slice, lost_at: Time, load_time: impl Fn(Time) -> Duration) -> Bounds {
         // The rest of a load is planned even if its last pause never ends.
         let load_time = |at| if at == NEVER { Duration::MAX } else { load_time(at) };
         let end = self.load.duration().min(load_time(self.over_at));
@@ -192,7 +208,15 @@ impl Demand<'_> {
             });
             let vus = possible.filter_map(|level| level.vus.or_else(|| self.load.vus_at(at)));
 
-            bounds.most += amount(vus.clone().max());
+            // For all that the gates know, a lost datacenter keeps any level that it may have had.
+            let unconfirmed = self.levels.iter().filter(|Level { period, .. }| {
+                load_time(period.start) <= at
+                    && period.end != NEVER
+                    && period.end + REPORT_TIME > lost_at
+            });
+            let kept = unconfirmed.filter_map(|level| level.vus.or_else(|| self.load.vus_at(at)));
+
+            bounds.most += amount(vus.clone().chain(kept).max());
             if at < load_time(self.wanted_until) {
                 bounds.least += amount(vus.min());
             }
