@@ -51,6 +51,22 @@ fn directed_jobs_follow_their_commands_under_faults() {
     assert_no_violation(0..8, &options);
 }
 
+/// Replays one seed of the director world.
+fn assert_direction_holds(seed: u64) {
+    let options = Options { kind: Kind::Director, faults: true, ..Options::default() };
+    assert_no_violation(seed..seed + 1, &options);
+}
+
+#[test]
+fn a_lost_worker_misses_no_load_after_the_director_has_finished() {
+    assert_direction_holds(70);
+}
+
+#[test]
+fn a_lost_worker_misses_no_load_after_a_finish_that_is_the_only_command() {
+    assert_direction_holds(145);
+}
+
 /// Replays one seed of the failover world.
 fn assert_failover_holds(seed: u64) {
     let options = Options { kind: Kind::Failover, faults: true, ..Options::default() };
