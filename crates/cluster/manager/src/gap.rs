@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use hyperscale_model::{AttemptNumber, NodeId, PartId, ShardId};
 use hyperscale_plan::{Load, LoadKind, Pauses, Plan, ScaleLevel, VuRecord};
-use hyperscale_wire::{Gap, GapRange, LoadCause};
+use hyperscale_wire::{Gap, GapRange, LoadCause, StopReason};
 
 use crate::scale_history::ScaleHistory;
 use crate::state::{Attempt, CloseReason, Part, Shard, State, shard_id};
@@ -54,7 +54,8 @@ pub(crate) fn gaps(id: PartId, part: &Part, plan: &Plan, elapsed: Duration) -> V
 /// Marks the time after a stop as unwanted, so that users see the gap end with the stop.
 ///
 /// The amount stays as it is. A worker that is cut off does not hear of the stop, and the verdict
-/// derives the requests that it may have sent from that amount.
+/// derives the requests that it may have sent from that amount. The exception is a job that its
+/// director ends, which plans no load after the stop. There, the verdict uses the worker's last rate.
 pub(crate) fn trim_to_stop(mut gap: Gap, part: &Part, plan: &Plan, stop_limit: Duration) -> Gap {
     let index = gap.shard.workflow;
     let is_cleanup = plan.workflow(index).is_some_and(hyperscale_plan::Workflow::is_cleanup);
@@ -69,8 +70,31 @@ pub(crate) fn trim_to_stop(mut gap: Gap, part: &Part, plan: &Plan, stop_limit: D
     {
         let (from, to) = range.wanted.unwrap_or((gap.from, gap.to));
         range.wanted = Some((from, to.min(stopped_at).max(from)));
+
+        let is_finished = matches!(part.stop, Some((StopReason::Finished, _)));
+        if (is_finished || plan.is_ended_by_director())
+            && let Some(fraction) = fraction_due_before(stopped_at, &gap, part, plan)
+        {
+            gap.vu_seconds *= fraction;
+        }
     }
     gap
+}
+
+/// The fraction of a gap's directed load that was due before the job time `until`.
+#[expect(clippy::cast_precision_loss, reason = "amounts stay below 2^53")]
+fn fraction_due_before(until: Duration, gap: &Gap, part: &Part, plan: &Plan) -> Option<f64> {
+    let index = gap.shard.workflow;
+    let load = &plan.workflow(index)?.load;
+    let workflow = part.workflow(index)?;
+    let started = workflow.started?;
+    let slice = &workflow.shards.get(usize::from(gap.shard.shard.0))?.slice;
+    let record = part.directed_vus.get(&index).cloned().unwrap_or_default();
+
+    let load_time = |at| part.pauses.load_time(started, at);
+    let due_until =
+        |to| record.due_between(load, slice, load_time(gap.from)..load_time(to), load_time);
+    Some(due_until(until.max(gap.from)) as f64 / due_until(gap.to).max(1) as f64)
 }
 
 /// For each worker that lost load, the longest time until another worker resumed it; `None` while

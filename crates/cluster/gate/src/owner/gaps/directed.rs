@@ -28,17 +28,21 @@ impl OwnedJob {
         load: &mut LoadAccount,
     ) {
         // Only the leader knows which of the directed VUs belonged to a shard.
-        if let Some(takeover) = record_of(job, workflow).start()
-            && let Some(end) = job.part_end(part)
-        {
+        if let Some(end) = job.part_end(part) {
+            let takeover = record_of(job, workflow).start().unwrap_or(Duration::MAX);
             let reported = end.gaps.iter().filter(|gap| gap.shard.workflow == workflow);
             for ((gap, amount), reported) in load.gaps.iter_mut().zip(reported) {
+                let outlasts_load = self.outlasts_load(job, reported);
                 // The amount of an earlier gap is exact, whereas the leader's is an estimate.
-                if reported.to < takeover {
+                if reported.to < takeover && !outlasts_load {
                     continue;
                 }
                 load.account.remove_from_plan(gap.cause, *amount);
-                *amount = reported.amount() + self.stopped_vu_time_before(reported);
+                *amount = reported.amount();
+                // The VUs that a lost worker had stopped by then have left because of the job's end.
+                if !(outlasts_load && gap.cause.hides_requests()) {
+                    *amount += self.stopped_vu_time_before(reported);
+                }
                 load.account.add(&Account::unsent(*amount, gap.cause));
                 *gap = gap.clone().with_amount(LoadKind::Looping, *amount);
             }
@@ -66,6 +70,12 @@ impl OwnedJob {
         let directed = self.directed_amount(job, part, workflow, Duration::ZERO..Duration::MAX);
         let unreported = directed.unwrap_or(0).saturating_sub(load.account.planned);
         load.account.add(&Account::unsent(unreported, load.rest));
+    }
+
+    /// Whether an open-ended job wanted no more load at the end of a leader's gap.
+    fn outlasts_load(&self, job: &Job, gap: &Gap) -> bool {
+        let wanted = gap.range.and_then(|range| range.wanted);
+        self.is_open_ended(job) && wanted.is_some_and(|(_, until)| until < gap.to)
     }
 
     /// Adds the unreported load of a lost datacenter to an account that has only its reported load.
