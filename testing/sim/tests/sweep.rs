@@ -59,7 +59,7 @@ fn assert_direction_holds(seed: u64) {
 
 #[test]
 fn a_lost_worker_misses_no_load_after_the_director_has_finished() {
-    assert_direction_holds(70);
+    assert_direction_holds(117);
 }
 
 #[test]

@@ -23,7 +23,7 @@ impl Oracle {
         let has_completed = job.stopped_workflows.is_empty()
             && job.ended.as_ref().is_some_and(|end| end.status == EndStatus::Completed);
         let is_directed = job.direction != Direction::default()
-            || (result.plan.is_ended_by_director() && !has_completed);
+            || (self.plan_of(id).is_some_and(Plan::is_ended_by_director) && !has_completed);
         if is_directed {
             self.check_directed_result(id, job, result)?;
         }
