@@ -67,6 +67,11 @@ fn a_lost_worker_misses_no_load_after_a_finish_that_is_the_only_command() {
     assert_direction_holds(145);
 }
 
+#[test]
+fn the_gap_of_a_drain_excludes_the_time_in_which_directed_vus_still_ran() {
+    assert_direction_holds(200);
+}
+
 /// Replays one seed of the failover world.
 fn assert_failover_holds(seed: u64) {
     let options = Options { kind: Kind::Failover, faults: true, ..Options::default() };

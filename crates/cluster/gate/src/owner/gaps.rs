@@ -154,7 +154,7 @@ impl OwnedJob {
         let estimates = self.gaps(evidence.job);
         for gap in &mut gaps {
             gap.to = self.late_resumption(gap, reported).unwrap_or(gap.to);
-            gap.from = self.start_of_drain(gap, &estimates).unwrap_or(gap.from);
+            gap.from = self.start_of_drain(evidence.job, gap, &estimates).unwrap_or(gap.from);
         }
         self.add_lost_datacenters(evidence, &mut gaps);
 
@@ -216,7 +216,7 @@ impl OwnedJob {
 
     /// The mean time at which the looping VUs of a drained worker stopped. They stop one by one,
     /// but the leader's gap in `estimates` begins only when the slowest has finished its iteration.
-    fn start_of_drain(&self, gap: &Gap, estimates: &[Gap]) -> Option<Duration> {
+    fn start_of_drain(&self, job: &Job, gap: &Gap, estimates: &[Gap]) -> Option<Duration> {
         let attempt = preceding_attempt(gap).filter(|_| gap.cause == LoadCause::WorkerDrained)?;
         let estimate = estimates.iter().find(|other| preceding_attempt(other) == Some(attempt))?;
         let report = self.report(usize::from(gap.shard.part.0))?;
@@ -230,6 +230,9 @@ impl OwnedJob {
         let load = &self.plan.workflow(gap.shard.workflow)?.load;
         if !matches!(load, Load::ConstantVus { .. }) {
             vus = vus.max(f64::from(load.vus_max()));
+        }
+        if let Some(record) = job.direction.records.get(usize::from(gap.shard.workflow.0)) {
+            vus = vus.max(f64::from(record.peak_vus()));
         }
 
         let length = Duration::try_from_secs_f64(gap.vu_seconds / vus).ok()?;
