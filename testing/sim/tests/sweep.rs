@@ -45,6 +45,33 @@ fn jobs_continue_on_the_surviving_workers() {
     assert_no_violation(0..12, &options);
 }
 
+#[test]
+fn directed_jobs_follow_their_commands_under_faults() {
+    let options = Options { kind: Kind::Director, faults: true, ..Options::default() };
+    assert_no_violation(0..8, &options);
+}
+
+/// Replays one seed of the director world.
+fn assert_direction_holds(seed: u64) {
+    let options = Options { kind: Kind::Director, faults: true, ..Options::default() };
+    assert_no_violation(seed..seed + 1, &options);
+}
+
+#[test]
+fn a_lost_worker_misses_no_load_after_the_director_has_finished() {
+    assert_direction_holds(117);
+}
+
+#[test]
+fn a_lost_worker_misses_no_load_after_a_finish_that_is_the_only_command() {
+    assert_direction_holds(145);
+}
+
+#[test]
+fn the_gap_of_a_drain_excludes_the_time_in_which_directed_vus_still_ran() {
+    assert_direction_holds(200);
+}
+
 /// Replays one seed of the failover world.
 fn assert_failover_holds(seed: u64) {
     let options = Options { kind: Kind::Failover, faults: true, ..Options::default() };
