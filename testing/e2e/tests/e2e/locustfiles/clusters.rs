@@ -85,7 +85,9 @@ fn the_account_of_a_killed_worker_agrees_with_the_target() {
         (sum(|it| it["done"].as_f64().unwrap()), sum(|it| missing(it, "worker_lost")));
     let received = target.count("/") as f64;
     assert_eq!([0, 1].map(|at| &summary["account"][at]["planned"]), [150, 300], "{ended}");
-    assert_eq!(summary["totals"]["requests"], done, "{ended}");
+    // In each class, the victim's last report can fall between a response and the end of its task.
+    let requests = summary["totals"]["requests"].as_f64().unwrap();
+    assert!((done..=received.min(done + 2.0)).contains(&requests), "{received}: {ended}");
     // What the victim has sent since its last report counts as missing.
     assert!(
         lost > 0.0 && done <= received && received <= done + lost.min(20.0),
