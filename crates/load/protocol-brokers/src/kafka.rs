@@ -11,7 +11,7 @@ mod api;
 #[cfg(feature = "kafka")]
 mod batches;
 #[cfg(feature = "kafka")]
-mod client;
+pub(crate) mod client;
 #[cfg(feature = "kafka")]
 mod cluster;
 #[cfg(feature = "kafka")]

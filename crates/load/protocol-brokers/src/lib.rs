@@ -21,6 +21,8 @@ mod broker;
 mod kafka;
 mod mqtt;
 mod nats;
+#[cfg(test)]
+mod tests;
 
 use hyperscale_protocol::Registered;
 

@@ -1,0 +1,91 @@
+//! Runs steps against mock brokers, to test sessions and recovery.
+
+#[cfg(feature = "kafka")]
+mod kafka;
+mod mqtt;
+mod nats;
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use hyperscale_net::{Failure, VuNetwork};
+use hyperscale_plan::Secrets;
+use hyperscale_protocol::{
+    Answer, BackgroundTask, Files, Keep, KeptResponse, Protocol as _, Shared, Trace, VuContext,
+};
+use serde_json::Value;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use crate::broker::client::Broker;
+use crate::broker::{BrokerProtocol, Session};
+
+const WITHIN: Duration = Duration::from_secs(20);
+
+struct TestVu<B: Broker>(Session<B>);
+
+impl<B: Broker> TestVu<B> {
+    fn new() -> Self {
+        let core = BrokerProtocol::<B>::core(&Shared::standalone("test", None));
+        Self(BrokerProtocol::<B>::session(&Rc::new(core)))
+    }
+
+    /// Runs a step, and returns the number of its automatic retries.
+    async fn run(&mut self, keys: &Value) -> Result<u32, Failure> {
+        let call = BrokerProtocol::<B>::prepare(keys, &Files::new()).unwrap();
+        let vu = VuContext {
+            network: &VuNetwork::default(),
+            secrets: &Secrets::default(),
+            http_client: &(),
+            cookies: None,
+            token: None,
+        };
+        let trace = Trace::default();
+        let mut kept = KeptResponse::default();
+        let mut answer = Answer::new(&trace, Keep::Nothing, &mut kept, None);
+
+        let step = Box::pin(BrokerProtocol::<B>::call(&mut self.0, &call, vu, &mut answer));
+        timeout(WITHIN, step).await.expect("the step hangs")?;
+        Ok(trace.resent.get())
+    }
+}
+
+/// Listens on loopback. Dropping it also closes its connections.
+struct MockBroker {
+    address: String,
+    _task: BackgroundTask,
+}
+
+impl MockBroker {
+    async fn start<F>(serve: impl Fn(TcpStream) -> F + 'static) -> Self
+    where
+        F: Future<Output = std::io::Result<()>> + 'static,
+    {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let task = BackgroundTask::new(async move {
+            let mut connections = JoinSet::new();
+            while let Ok((stream, _)) = listener.accept().await {
+                connections.spawn_local(serve(stream));
+            }
+        });
+        Self { address, _task: task }
+    }
+
+    async fn silent() -> Self {
+        Self::start(|mut stream| async move {
+            tokio::io::copy(&mut stream, &mut tokio::io::sink()).await.map(drop)
+        })
+        .await
+    }
+}
+
+async fn until(condition: impl Fn() -> bool) {
+    let polling = async {
+        while !condition() {
+            sleep(Duration::from_millis(5)).await;
+        }
+    };
+    timeout(WITHIN, polling).await.expect("the condition stays false");
+}
