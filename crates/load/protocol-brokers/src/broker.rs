@@ -14,16 +14,19 @@ pub(crate) mod metrics;
 mod peer;
 mod received;
 mod senders;
+pub(crate) mod servers;
 pub(crate) mod stamp;
 pub(crate) mod state;
 pub(crate) mod step;
 pub(crate) mod tunnel;
 mod unconfirmed;
 
+use std::collections::BTreeSet;
 use std::future::poll_fn;
 use std::marker::PhantomData;
 use std::rc::Rc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use hyperscale_model::Outcome;
 use hyperscale_net::Failure;
@@ -32,8 +35,8 @@ use hyperscale_protocol::server_url::ServerUrl;
 use hyperscale_protocol::spec::Spec;
 use hyperscale_protocol::wire::closed;
 use hyperscale_protocol::{
-    Answer, CountedAs, Event, EventKind, Files, Keys, PrepareError, Protocol, Shared, VuContext,
-    listened_connections,
+    Answer, CountedAs, Event, EventKind, Files, Keys, PrepareError, Protocol, Shared, Trace,
+    VuContext, listened_connections,
 };
 use serde_json::{Value, json};
 use url::Url;
@@ -43,6 +46,13 @@ use crate::broker::core_state::CoreState;
 use crate::broker::delivery::Delivery;
 use crate::broker::peer::{Peer, PreparedStep};
 use crate::broker::step::{Server, Step, StepError};
+
+/// The number of users for which a VU keeps connections without subscriptions to one address.
+const IDENTITIES_MAX: usize = 8;
+/// Limits all connections of a VU. It is higher, because closing a subscriber loses messages.
+const PEERS_MAX: usize = 256;
+/// A step waits this long for the graceful end of a connection that it displaces.
+const EVICTION_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Implements [`Protocol`] for a [`Broker`].
 pub(crate) struct BrokerProtocol<B>(PhantomData<B>);
@@ -111,7 +121,7 @@ impl<B: Broker> Protocol for BrokerProtocol<B> {
     }
 
     fn session(core: &Rc<CoreState>) -> Session<B> {
-        Session { core: Rc::clone(core), peers: Vec::new() }
+        Session { core: Rc::clone(core), peers: Vec::new(), step_count: 0 }
     }
 
     async fn call(
@@ -126,14 +136,21 @@ impl<B: Broker> Protocol for BrokerProtocol<B> {
             }
             Call::Step(call) => call,
         };
-        let peer_index = session.find_or_add_peer(&call.server);
-        let peer = &mut session.peers[peer_index];
 
         // `keep_message` sets the headers and the body that checks read, which are empty until a
         // message arrives. The effect records whether the call has changed data on the server, and
         // so whether a retry is safe. `Refused` also means "not sent yet".
         answer.keep_message("", b"");
         answer.trace.effect.set(Some(Effect::Refused));
+
+        let peer_index = match session.peers.iter().position(|peer| peer.server == call.server) {
+            Some(index) => index,
+            None if call.step.only_closes() => return Ok(Outcome::Ok),
+            None => Box::pin(session.add_peer(&call.server, answer.trace)).await,
+        };
+        session.step_count += 1;
+        let peer = &mut session.peers[peer_index];
+        peer.last_step = session.step_count;
 
         // A step that only closes must not connect first. A failed step still closes.
         let mut result = Ok(());
@@ -170,6 +187,7 @@ impl<B: Broker> Protocol for BrokerProtocol<B> {
 pub(crate) struct Session<B: Broker> {
     core: Rc<CoreState>,
     peers: Vec<Peer<B>>,
+    step_count: u64,
 }
 
 /// A message for a listening script, with the indexes of the peer and the inbox that it came from.
@@ -180,12 +198,56 @@ struct IncomingMessage {
 }
 
 impl<B: Broker> Session<B> {
-    /// Returns an index into `peers`.
-    fn find_or_add_peer(&mut self, server: &Server<B::Login>) -> usize {
-        self.peers.iter().position(|peer| peer.server == *server).unwrap_or_else(|| {
-            self.peers.push(Peer::new(server, &self.core));
-            self.peers.len() - 1
-        })
+    /// Makes room for a new peer, and returns its index in `peers`.
+    async fn add_peer(&mut self, server: &Server<B::Login>, trace: &Trace) -> usize {
+        while let Some(index) = self.displaced_peer(server) {
+            let mut peer = self.peers.swap_remove(index);
+            peer.report_outstanding_results();
+            let result = tokio::time::timeout(EVICTION_TIMEOUT, peer.close()).await;
+            if !matches!(result, Ok(Ok(()))) {
+                tracing::debug!("a broker missed the end of a displaced connection");
+            }
+            peer.count_traffic(trace);
+        }
+
+        self.peers.push(Peer::new(server, &self.core));
+        self.peers.len() - 1
+    }
+
+    /// Finds a peer that must be closed before the VU connects to `server`.
+    fn displaced_peer(&self, server: &Server<B::Login>) -> Option<usize> {
+        // Scripts close their own connections.
+        if server.socket.is_some() {
+            return None;
+        }
+
+        let mut identities = BTreeSet::from([(&server.url.user, &server.url.password)]);
+        let mut publishers = Vec::new();
+        for (index, peer) in self.peers.iter().enumerate() {
+            let Server { url, login, .. } = &peer.server;
+            if url.origin != server.url.origin {
+                continue;
+            }
+            if B::takes_over(&server.login, login) {
+                return Some(index);
+            }
+            if !peer.has_subscriptions() {
+                identities.insert((&url.user, &url.password));
+                publishers.push(index);
+            }
+        }
+
+        let importance = |index: &usize| {
+            let peer = &self.peers[*index];
+            (peer.has_subscriptions(), peer.last_step)
+        };
+        if identities.len() > IDENTITIES_MAX {
+            publishers.into_iter().min_by_key(importance)
+        } else if self.peers.len() >= PEERS_MAX {
+            (0..self.peers.len()).min_by_key(importance)
+        } else {
+            None
+        }
     }
 
     /// Waits until one of a script's connections has a message or ends. Either becomes an event in

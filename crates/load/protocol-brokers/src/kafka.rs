@@ -30,6 +30,8 @@ mod options;
 mod partitioner;
 #[cfg(feature = "kafka")]
 pub(crate) mod producer;
+#[cfg(feature = "kafka")]
+mod retry;
 pub(crate) mod spec;
 
 hyperscale_protocol::optional!("kafka", crate::broker::BrokerProtocol<client::Kafka>, spec::SPEC);

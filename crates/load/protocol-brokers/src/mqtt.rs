@@ -59,6 +59,11 @@ impl Broker for Mqtt {
         options::read(keys, step)
     }
 
+    fn takes_over(new: &Login, open: &Login) -> bool {
+        // For an empty ID, the broker assigns a unique one.
+        new.client_id == open.client_id && new.client_id.as_ref().is_some_and(|id| !id.is_empty())
+    }
+
     fn is_shared(topic: &str, _options: &Options) -> bool {
         filter::is_shared(topic)
     }

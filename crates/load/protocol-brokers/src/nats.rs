@@ -8,18 +8,20 @@ mod error;
 mod jetstream;
 mod login;
 mod options;
+mod pulls;
 mod reader;
 mod spec;
 
+use std::cell::Cell;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use hyperscale_net::Failure;
+use hyperscale_net::{Failure, Origin, clock};
 use hyperscale_protocol::contract::Effect;
 use hyperscale_protocol::server_url::{Scheme, ServerUrl};
 use hyperscale_protocol::spec::Spec;
 use hyperscale_protocol::wire::{protocol_violation, refused};
-use hyperscale_protocol::{Keys, PrepareError, Shared, Trace, VuContext};
+use hyperscale_protocol::{BackgroundTask, Keys, PrepareError, Shared, Trace, VuContext};
 use watermelon_proto::headers::HeaderMap;
 use watermelon_proto::proto::{ClientOp, FramedEncoder};
 use watermelon_proto::{MessageBase, Subject};
@@ -27,12 +29,14 @@ use watermelon_proto::{MessageBase, Subject};
 use crate::broker::client::Broker;
 use crate::broker::delivery::Delivery;
 use crate::broker::link::{Link, Transport};
+use crate::broker::servers::read_addresses;
 use crate::broker::stamp::{STAMP_HEADER, Stamper};
 use crate::broker::state::SharedState;
 use crate::broker::step::{Message, Server, Step};
 use crate::nats::jetstream::{ConsumerOptions, Reply};
 use crate::nats::login::LoggedIn;
 use crate::nats::options::{Confirmation, Options, parse_header};
+use crate::nats::pulls::Pulls;
 use crate::nats::reader::{Awaited, InFlight, REPLY_SUBSCRIPTION_ID, subscription_id};
 
 pub(crate) struct Nats {
@@ -56,26 +60,30 @@ struct PullConsumer {
     full_name: String,
     /// Whether it belongs to this VU alone, and not to a group.
     is_temporary: bool,
-    /// The subject to which the server sends the messages.
-    deliver_to: Subject,
+    pulls: Rc<Pulls>,
     /// The number of messages to pull ahead of the steps, or `None` if it pulls only once.
     prefetch: Option<u32>,
-    /// The number of messages that steps have received since the last pull.
-    consumed: u32,
+    /// The task that replaces expired pulls.
+    renewal: Option<BackgroundTask>,
 }
 
 impl Broker for Nats {
     const SPEC: Spec = spec::SPEC;
     const SCHEMES: &[Scheme] = &[("nats", 4222, false), ("tls", 4222, true)];
-    type Login = ();
+    /// The servers in addition to the one in the URL.
+    type Login = Vec<Origin>;
     type Options = Options;
 
     fn read_keys(
         keys: &Keys<'_>,
-        _url: &ServerUrl,
+        url: &ServerUrl,
         step: &mut Step,
-    ) -> Result<((), Options), PrepareError> {
-        Ok(((), Options::read(keys, step)?))
+    ) -> Result<(Self::Login, Options), PrepareError> {
+        Ok((read_addresses(keys, "servers", url)?, Options::read(keys, step)?))
+    }
+
+    fn other_servers(login: &Self::Login) -> &[Origin] {
+        login
     }
 
     fn is_shared(_topic: &str, options: &Options) -> bool {
@@ -88,17 +96,18 @@ impl Broker for Nats {
 
     async fn open(
         shared: &Shared,
-        server: &Server<()>,
+        server: &Server<Self::Login>,
         state: &SharedState,
         vu: VuContext<'_>,
         trace: &Trace,
     ) -> Result<Self, Failure> {
-        let LoggedIn { wire, payload_bytes_max } =
-            login::connect(shared, &server.url, vu, trace).await?;
+        let pool = Rc::clone(&state.borrow().servers);
+        let LoggedIn { wire, node, payload_bytes_max } =
+            Box::pin(login::connect(shared, &server.url, &pool, vu, trace)).await?;
 
         // The first `None` means no WebSocket tunnel, and the second no heartbeat, because the
         // server sends the pings. `Link` runs the reader in a background task.
-        let in_flight = Rc::<InFlight>::default();
+        let in_flight = Rc::new(InFlight { node: Some(node), ..InFlight::default() });
         let for_reader = Rc::clone(&in_flight);
         let transport = Transport::new(
             wire,
@@ -183,12 +192,11 @@ impl Broker for Nats {
     fn acknowledge(&mut self, inbox: usize, delivery: &Delivery) -> Result<(), Failure> {
         // Only JetStream has acknowledgments.
         let Some(subject) = &delivery.ack_subject else { return Ok(()) };
-        let Some(consumer) = self.consumers.iter_mut().find(|consumer| consumer.inbox == inbox)
-        else {
+        let Some(consumer) = self.consumers.iter().find(|consumer| consumer.inbox == inbox) else {
             return Ok(());
         };
 
-        let pull = consumer.count_message()?;
+        let pull = consumer.count_message();
         self.write(&control_message(subject, None, "")?)?;
         if let Some(pull) = &pull {
             self.write(pull)?;
@@ -196,8 +204,13 @@ impl Broker for Nats {
         Ok(())
     }
 
+    async fn prepare_move(&mut self) -> Result<(), Failure> {
+        self.send_and_confirm(None).await
+    }
+
     async fn close(&mut self) -> Result<(), Failure> {
         for consumer in std::mem::take(&mut self.consumers) {
+            drop(consumer.renewal);
             let id = subscription_id(consumer.inbox);
             self.send_and_confirm(Some(&ClientOp::Unsubscribe { id, max_messages: None })).await?;
 
@@ -316,10 +329,29 @@ impl Nats {
 
         // A step that closes the connection pulls once, and only as many messages as it receives.
         let prefetch = if options.pulls_once { None } else { Some(options.prefetch) };
-        let consumer =
-            PullConsumer { inbox, full_name, is_temporary, deliver_to, prefetch, consumed: 0 };
-        self.write(&consumer.pull_request(options.prefetch)?)?;
-        self.consumers.push(consumer);
+        let expires = reply.is_from_cluster() && !options.pulls_once;
+        let pulls = Rc::new(Pulls {
+            subject: format!("$JS.API.CONSUMER.MSG.NEXT.{full_name}")
+                .parse()
+                .map_err(protocol_violation)?,
+            deliver_to,
+            consumed: Cell::new(0),
+            expires_at: Cell::new(expires.then(clock::now)),
+        });
+        self.write(&pulls.request(options.prefetch))?;
+
+        let state = Rc::clone(&self.link.state);
+        state.borrow_mut().inboxes[inbox].failed_pulls = expires.then_some(0);
+        let renewal = expires
+            .then(|| BackgroundTask::new(Rc::clone(&pulls).renew(state, inbox, options.prefetch)));
+        self.consumers.push(PullConsumer {
+            inbox,
+            full_name,
+            is_temporary,
+            pulls,
+            prefetch,
+            renewal,
+        });
 
         // No request may follow that would flush the pull, so the background task has to send it.
         self.link.state.borrow_mut().wake_readers();
@@ -339,21 +371,12 @@ impl Nats {
 }
 
 impl PullConsumer {
-    fn pull_request(&self, count: u32) -> Result<ClientOp, Failure> {
-        let subject = format!("$JS.API.CONSUMER.MSG.NEXT.{}", self.full_name);
-        control_message(&subject, Some(self.deliver_to.clone()), format!("{{\"batch\":{count}}}"))
-    }
-
     /// Counts a consumed message. Once half of the prefetched messages are consumed, this returns
     /// the request that replaces them.
-    fn count_message(&mut self) -> Result<Option<ClientOp>, Failure> {
-        self.consumed += 1;
-        if self.prefetch.is_none_or(|prefetch| 2 * self.consumed < prefetch) {
-            return Ok(None);
-        }
-
-        let count = std::mem::take(&mut self.consumed);
-        self.pull_request(count).map(Some)
+    fn count_message(&self) -> Option<ClientOp> {
+        let consumed = self.pulls.consumed.get() + 1;
+        self.pulls.consumed.set(consumed);
+        (2 * consumed >= self.prefetch?).then(|| self.pulls.request(consumed))
     }
 }
 

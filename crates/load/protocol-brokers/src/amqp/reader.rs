@@ -96,8 +96,8 @@ impl Reader {
 
     /// Attributes a close to the step that caused it, if there is one.
     fn on_close(&self, close: &BrokerClose<'_>, state: &mut ConnectionState) {
-        state.was_ended_by_refusal = close.refuses_request();
-        if !state.was_ended_by_refusal {
+        state.is_end_expected = close.refuses_request();
+        if !state.is_end_expected {
             return;
         }
 

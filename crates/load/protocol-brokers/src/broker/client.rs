@@ -1,6 +1,6 @@
 //! The trait that each kind of broker implements.
 
-use hyperscale_net::Failure;
+use hyperscale_net::{Failure, Origin};
 use hyperscale_protocol::server_url::{Scheme, ServerUrl};
 use hyperscale_protocol::spec::Spec;
 use hyperscale_protocol::{Keys, PrepareError, Shared, Trace, VuContext};
@@ -26,6 +26,16 @@ pub(crate) trait Broker: Sized + 'static {
         url: &ServerUrl,
         step: &mut Step,
     ) -> Result<(Self::Login, Self::Options), PrepareError>;
+
+    /// The servers that the step names in addition to the one in its URL.
+    fn other_servers(_login: &Self::Login) -> &[Origin] {
+        &[]
+    }
+
+    /// Whether the broker ends an open connection when it accepts the new login.
+    fn takes_over(_new: &Self::Login, _open: &Self::Login) -> bool {
+        false
+    }
 
     /// Whether several consumers divide the messages of this subscription.
     fn is_shared(topic: &str, options: &Self::Options) -> bool;
@@ -95,6 +105,11 @@ pub(crate) trait Broker: Sized + 'static {
 
     /// Acknowledges a message that a step has received from an inbox.
     fn acknowledge(&mut self, _inbox: usize, _delivery: &Delivery) -> Result<(), Failure> {
+        Ok(())
+    }
+
+    /// Waits until the server has processed all that was sent, before the VU moves to another.
+    async fn prepare_move(&mut self) -> Result<(), Failure> {
         Ok(())
     }
 

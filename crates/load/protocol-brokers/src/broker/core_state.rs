@@ -5,10 +5,15 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use hyperscale_net::Origin;
 use hyperscale_protocol::Shared;
 
 use crate::broker::counter::DeliveryCounter;
 use crate::broker::ledger::Ledger;
+use crate::broker::servers::ServerPool;
+
+/// The number of clusters whose addresses a core remembers.
+const POOLS_MAX: usize = 256;
 
 pub(super) type SharedCounter = Rc<RefCell<DeliveryCounter>>;
 
@@ -17,6 +22,7 @@ pub(crate) struct CoreState {
     pub(super) ledger: Arc<Ledger>,
     /// The counters of consumer groups. A key is a topic, a line break, and a subscription name.
     group_counters: RefCell<BTreeMap<String, SharedCounter>>,
+    pools: RefCell<Vec<Rc<ServerPool>>>,
 }
 
 impl CoreState {
@@ -25,7 +31,24 @@ impl CoreState {
             shared: shared.clone(),
             ledger: Ledger::for_run(shared.run),
             group_counters: RefCell::default(),
+            pools: RefCell::default(),
         }
+    }
+
+    /// Returns the pool of the steps that name these servers.
+    pub(super) fn server_pool(&self, first: &Origin, others: &[Origin]) -> Rc<ServerPool> {
+        let mut pools = self.pools.borrow_mut();
+        let known = pools.iter().find(|pool| pool.given.split_first() == Some((first, others)));
+        if let Some(pool) = known {
+            return Rc::clone(pool);
+        }
+
+        if pools.len() == POOLS_MAX {
+            pools.remove(0);
+        }
+        let pool = Rc::new(ServerPool::new(first, others));
+        pools.push(Rc::clone(&pool));
+        pool
     }
 
     /// Returns a new counter for a consumer that gets its own copy of each message.

@@ -129,8 +129,8 @@ fn end_connection(
     state: &mut ConnectionState,
     failure: Failure,
 ) {
-    // A refusal is already counted for the step that caused it.
-    if !state.was_ended_by_refusal {
+    // A step that has given up the connection, as after a timeout, has already failed for it.
+    if !state.is_end_expected && !state.has_ended {
         state.pending_failure.get_or_insert(failure);
     }
     state.has_ended = true;
@@ -184,5 +184,22 @@ impl Drop for CancelGuard<'_> {
         if let Some(state) = self.state {
             state.borrow_mut().has_ended = true;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use hyperscale_protocol::wire::closed;
+
+    use super::*;
+
+    #[test]
+    fn a_connection_that_has_timed_out_fails_no_second_step() {
+        let state = SharedState::default();
+        drop(CancelGuard { state: Some(&state) });
+
+        end_connection(&mut None, &mut state.borrow_mut(), closed());
+
+        assert!(state.borrow_mut().reset().is_none());
     }
 }

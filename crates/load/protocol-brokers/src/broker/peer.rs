@@ -56,6 +56,8 @@ pub(super) struct Peer<B: Broker> {
     is_reply_outstanding: bool,
     /// Reports the loss of the connection if no step notices it.
     watch: Option<Watch>,
+    /// The number of the VU's latest step that has used this peer.
+    pub(super) last_step: u64,
 }
 
 impl<B: Broker> Drop for Peer<B> {
@@ -66,21 +68,27 @@ impl<B: Broker> Drop for Peer<B> {
 
 impl<B: Broker> Peer<B> {
     pub(super) fn new(server: &Server<B::Login>, core: &CoreState) -> Self {
+        let servers = core.server_pool(&server.url.origin, B::other_servers(&server.login));
         Self {
             server: server.clone(),
             client: None,
-            state: ConnectionState::new_shared(&core.shared),
+            state: ConnectionState::new_shared(&core.shared, servers),
             stamper: Stamper::new(&core.ledger),
             unconfirmed: None,
             subscriptions: Vec::new(),
             is_restored: true,
             is_reply_outstanding: false,
             watch: None,
+            last_step: 0,
         }
     }
 
-    /// Does what a step asks for, except for closing. If an earlier step's message breaks the
-    /// connection, this step gets a second attempt on a new connection.
+    pub(super) fn has_subscriptions(&self) -> bool {
+        !self.subscriptions.is_empty()
+    }
+
+    /// Does what a step asks for, except for closing. If an earlier step's message or an announced
+    /// shutdown ends the connection, this step gets a second attempt on a new connection.
     pub(super) async fn run_step(
         &mut self,
         call: &Rc<PreparedStep<B>>,
@@ -103,7 +111,7 @@ impl<B: Broker> Peer<B> {
             let Err(failure) = self.attempt_step(received, call, core, vu, answer).await else {
                 break;
             };
-            if !may_repeat || !self.is_caused_by_earlier_step(&failure, answer.trace) {
+            if !may_repeat || !self.is_harmless_disconnect(&failure, answer.trace) {
                 return Err(failure);
             }
             may_repeat = false;
@@ -119,11 +127,11 @@ impl<B: Broker> Peer<B> {
         Ok(())
     }
 
-    /// Whether the broker closed the connection to refuse an earlier message, before the current
-    /// step had published anything.
-    fn is_caused_by_earlier_step(&self, failure: &Failure, trace: &Trace) -> bool {
+    /// Whether the broker closed the connection as expected, before the current step had published
+    /// anything.
+    fn is_harmless_disconnect(&self, failure: &Failure, trace: &Trace) -> bool {
         failure.outcome == Outcome::Reset
-            && self.state.borrow().was_ended_by_refusal
+            && self.state.borrow().is_end_expected
             && trace.effect.get() == Some(Effect::Refused)
     }
 
@@ -187,6 +195,10 @@ impl<B: Broker> Peer<B> {
         vu: VuContext<'_>,
         trace: &Trace,
     ) -> Result<(), Failure> {
+        if self.state.borrow().should_move {
+            Box::pin(self.move_to_other_server(shared, vu, trace)).await?;
+        }
+
         if self.state.borrow().has_ended {
             self.client = None;
             self.watch = None;
@@ -218,6 +230,34 @@ impl<B: Broker> Peer<B> {
             self.is_restored = true;
         }
         Ok(())
+    }
+
+    /// Leaves a server that is shutting down. If no other server responds, the VU stays connected.
+    async fn move_to_other_server(
+        &mut self,
+        shared: &Shared,
+        vu: VuContext<'_>,
+        trace: &Trace,
+    ) -> Result<(), Failure> {
+        self.state.borrow_mut().should_move = false;
+        if self.state.borrow().has_ended {
+            return Ok(());
+        }
+        self.client.as_mut().ok_or_else(closed)?.prepare_move().await?;
+
+        let start = clock::now();
+        match Box::pin(B::open(shared, &self.server, &self.state, vu, trace)).await {
+            Ok(client) => self.client = Some(client),
+            Err(failure) => {
+                trace.count_resend_after(failure.outcome, None);
+                return Ok(());
+            }
+        }
+        trace.logged_in(start);
+
+        // The new reader task has not run yet, so this clears only the old connection's state.
+        self.is_restored = false;
+        self.state.borrow_mut().reset().map_or(Ok(()), Err)
     }
 
     fn find_or_add_inbox(
@@ -420,16 +460,17 @@ impl<B: Broker> Peer<B> {
 
         match loss {
             Some(failure) => Err(failure),
-            // The refusal has been counted for the step that caused it.
-            None if self.state.borrow().was_ended_by_refusal => Ok(()),
+            // A refusal has been counted for its own step, and an announced shutdown is no failure.
+            None if self.state.borrow().is_end_expected => Ok(()),
             None => result,
         }
     }
 
-    /// Adds the bytes that were transferred since the previous step to the current one.
+    /// Adds the bytes and the background retries since the previous step to the current one.
     pub(super) fn count_traffic(&self, trace: &Trace) {
         let traffic = std::mem::take(&mut self.state.borrow_mut().traffic);
         trace.sent(traffic.bytes_sent);
+        trace.resent.update(|count| count + traffic.retries);
         if traffic.bytes_received > 0 {
             trace.received(traffic.bytes_received);
         }

@@ -18,6 +18,7 @@ use hyperscale_protocol::wire::{closed, protocol_violation};
 use crate::broker::delivery::{Delivery, EXPIRED_DELIVERY_TAG};
 use crate::broker::metrics::METRICS;
 use crate::broker::senders::Senders;
+use crate::broker::servers::ServerPool;
 use crate::broker::stamp::Stamp;
 
 /// Reading pauses while more than this is queued for the steps of a VU.
@@ -45,9 +46,12 @@ pub(crate) struct ConnectionState {
     pub(crate) pending_failure: Option<Failure>,
     /// Whether the next step must reconnect.
     pub(crate) has_ended: bool,
-    /// Whether the broker ends the connection to refuse a request. The refusal counts for the step
-    /// that made the request, so the end must not fail another step.
-    pub(crate) was_ended_by_refusal: bool,
+    /// Whether the end of the connection must not fail a step. Either the broker has announced its
+    /// shutdown, or it disconnects to refuse a request, which counts for that request's step.
+    pub(crate) is_end_expected: bool,
+    /// Whether the next step should move to another server, because this one is shutting down.
+    pub(crate) should_move: bool,
+    pub(crate) servers: Rc<ServerPool>,
 
     pub(crate) senders: Senders,
     /// The ID of the test run, which the stamp headers of its messages contain.
@@ -66,6 +70,8 @@ pub(crate) struct ConnectionState {
 pub(crate) struct Traffic {
     pub(crate) bytes_sent: usize,
     pub(crate) bytes_received: usize,
+    /// The number of requests that background tasks have repeated.
+    pub(crate) retries: u32,
 }
 
 /// A subscription, with the messages that no step has taken yet.
@@ -91,12 +97,20 @@ pub(crate) struct Inbox {
     pub(crate) reads_whole_stream: bool,
     /// Names a temporary JetStream consumer, so that a new connection finds it again.
     pub(crate) random_id: u64,
+    /// For a JetStream consumer whose pulls expire, how many in a row have found no leader.
+    pub(crate) failed_pulls: Option<u8>,
     queue: VecDeque<Delivery>,
 }
 
+impl Inbox {
+    pub(crate) fn message_count(&self) -> usize {
+        self.queue.len()
+    }
+}
+
 impl ConnectionState {
-    pub(super) fn new_shared(shared: &Shared) -> SharedState {
-        let mut state = Self { run: shared.run, ..Self::default() };
+    pub(super) fn new_shared(shared: &Shared, servers: Rc<ServerPool>) -> SharedState {
+        let mut state = Self { run: shared.run, servers, ..Self::default() };
         state.senders.late = shared.late.clone();
         Rc::new(RefCell::new(state))
     }
@@ -219,7 +233,8 @@ impl ConnectionState {
         }
 
         self.has_ended = false;
-        self.was_ended_by_refusal = false;
+        self.is_end_expected = false;
+        self.should_move = false;
         self.send_buffer = BytesMut::new();
         self.reply = None;
         self.refusal = None;

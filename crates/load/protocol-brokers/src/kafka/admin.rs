@@ -6,11 +6,13 @@ use hyperscale_protocol::wire::protocol_violation;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest, MetadataResponse};
+use kafka_protocol::protocol::StrBytes;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::kafka::api::{BROKER_TIMEOUT_MS, check_error, kafka_string, topic_name};
 use crate::kafka::cluster::{Cluster, MissingTopic};
+use crate::kafka::retry::{Backoff, into_temporary, is_temporary};
 
 /// A topic operation of a script.
 #[derive(Deserialize)]
@@ -24,6 +26,20 @@ pub(super) enum Admin {
 impl Admin {
     /// Performs the operation. Only `List` returns a value for the script.
     pub(super) async fn run(
+        &self,
+        cluster: &mut Cluster,
+        trace: &Trace,
+    ) -> Result<Option<Value>, Failure> {
+        let mut backoff = Backoff::default();
+        loop {
+            match self.attempt(cluster, trace).await {
+                Err(failure) if is_temporary(&failure) => backoff.wait(failure, trace).await?,
+                result => return result,
+            }
+        }
+    }
+
+    async fn attempt(
         &self,
         cluster: &mut Cluster,
         trace: &Trace,
@@ -81,7 +97,7 @@ pub(super) async fn create_topic(
 
     for result in &response.topics {
         if result.error_code != ResponseError::TopicAlreadyExists.code() {
-            check_error(result.error_code, result.error_message.as_ref())?;
+            check_admin_error(result.error_code, result.error_message.as_ref())?;
         }
     }
     Ok(())
@@ -97,7 +113,18 @@ async fn delete_topic(
         .with_topic_names(vec![topic_name(topic)])
         .with_timeout_ms(BROKER_TIMEOUT_MS);
     let response = cluster.request(controller, &request, trace).await?;
-    response.responses.iter().try_for_each(|result| check_error(result.error_code, None))
+    response.responses.iter().try_for_each(|result| check_admin_error(result.error_code, None))
+}
+
+/// Marks the errors after which the operation has not begun, and can be repeated.
+fn check_admin_error(code: i16, details: Option<&StrBytes>) -> Result<(), Failure> {
+    let result = check_error(code, details);
+    match ResponseError::try_from_code(code) {
+        Some(ResponseError::NotController | ResponseError::ThrottlingQuotaExceeded) => {
+            result.map_err(into_temporary)
+        }
+        _ => result,
+    }
 }
 
 /// Returns a list with the name and the number of partitions of each topic.

@@ -97,20 +97,3 @@ pub(super) fn precedes_append(code: i16) -> bool {
         )
     )
 }
-
-/// Whether an error only means that the client must look up the partition's leader again.
-pub(super) fn is_leader_outdated(code: i16) -> bool {
-    use ResponseError as E;
-    matches!(
-        E::try_from_code(code),
-        Some(
-            E::NotLeaderOrFollower
-                | E::FencedLeaderEpoch
-                | E::UnknownLeaderEpoch
-                | E::LeaderNotAvailable
-                | E::ReplicaNotAvailable
-                | E::OffsetNotAvailable
-                | E::KafkaStorageError
-        )
-    )
-}

@@ -56,6 +56,10 @@ impl Broker for Kafka {
         Ok((read_login(keys, url)?, Options::read(keys, step)?))
     }
 
+    fn other_servers(login: &Login) -> &[Origin] {
+        &login.brokers
+    }
+
     fn is_shared(_topic: &str, options: &Options) -> bool {
         options.topic.group.is_some()
     }
@@ -76,7 +80,8 @@ impl Broker for Kafka {
         trace: &Trace,
     ) -> Result<Self, Failure> {
         // A request without topics checks the login, and discovers the other brokers.
-        let mut cluster = Cluster::new(shared, Rc::new(server.clone()));
+        let pool = Rc::clone(&state.borrow().servers);
+        let mut cluster = Cluster::with_pool(shared, Rc::new(server.clone()), pool);
         cluster.metadata(Some(&[]), MissingTopic::Report, trace).await?;
 
         Ok(Self {

@@ -7,9 +7,9 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use hyperscale_model::Outcome;
-use hyperscale_net::{Failure, Origin, clock};
+use hyperscale_net::{Failure, FailureKind, Origin, clock};
 use hyperscale_protocol::contract::Effect;
-use hyperscale_protocol::wire::{closed, protocol_violation, refused};
+use hyperscale_protocol::wire::{protocol_violation, refused};
 use hyperscale_protocol::{Shared, Trace};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -18,11 +18,13 @@ use kafka_protocol::messages::{
     ApiKey, MetadataRequest, MetadataResponse, ProduceRequest, ProduceResponse,
 };
 
+use crate::broker::servers::ServerPool;
 use crate::broker::step::Server;
 use crate::kafka::api::{
     Acks, BROKER_TIMEOUT_MS, Request, check_error, kafka_string, precedes_append, topic_name,
 };
 use crate::kafka::connection::{Connection, Login};
+use crate::kafka::retry::{Backoff, allows_resend, is_retriable};
 
 /// How often the metadata is requested while a leader is being elected.
 const ELECTION_POLLS_MAX: u32 = 50;
@@ -56,6 +58,7 @@ pub(super) struct Cluster {
     idle_connections: Vec<Box<Connection>>,
     /// The brokers to ask for metadata, in order of preference.
     brokers: Vec<Origin>,
+    pool: Rc<ServerPool>,
     /// By topic.
     cached_leaders: BTreeMap<String, CachedLeaders>,
     /// A background task has no step whose timeout applies, so its requests need their own.
@@ -67,15 +70,36 @@ struct CachedLeaders {
     expires_at: Instant,
 }
 
+struct ProduceError {
+    failure: Failure,
+    /// The partitions whose batches may be sent again. It is empty after a permanent error.
+    resendable: Vec<i32>,
+}
+
+impl From<Failure> for ProduceError {
+    fn from(failure: Failure) -> Self {
+        Self { failure, resendable: Vec::new() }
+    }
+}
+
 impl Cluster {
     pub(super) fn new(shared: &Shared, server: Rc<Server<Login>>) -> Self {
-        let brokers =
-            [&server.url.origin].into_iter().chain(&server.login.brokers).cloned().collect();
+        let pool = Rc::new(ServerPool::new(&server.url.origin, &server.login.brokers));
+        Self::with_pool(shared, server, pool)
+    }
+
+    /// Starts with the brokers that other clients of the pool have discovered.
+    pub(super) fn with_pool(
+        shared: &Shared,
+        server: Rc<Server<Login>>,
+        pool: Rc<ServerPool>,
+    ) -> Self {
         Self {
             shared: shared.clone(),
             server,
             idle_connections: Vec::new(),
-            brokers,
+            brokers: pool.candidates(),
+            pool,
             cached_leaders: BTreeMap::new(),
             is_in_background: false,
         }
@@ -87,7 +111,7 @@ impl Cluster {
         Self {
             brokers: self.brokers.clone(),
             is_in_background: true,
-            ..Self::new(&self.shared, Rc::clone(&self.server))
+            ..Self::with_pool(&self.shared, Rc::clone(&self.server), Rc::clone(&self.pool))
         }
     }
 
@@ -133,8 +157,11 @@ impl Cluster {
         request: &R,
         trace: &Trace,
     ) -> Result<R::Response, Failure> {
-        let mut failure = None;
-        for broker in &self.brokers.clone() {
+        let mut candidates = self.brokers.clone();
+        loop {
+            let index = Box::pin(self.find_live_broker(&candidates, trace)).await?;
+            let broker = &candidates.remove(index);
+
             // The broker is demoted in advance: if it is silent until the step times out, the next
             // step begins with another.
             self.demote(broker);
@@ -144,10 +171,40 @@ impl Cluster {
                     self.brokers.rotate_right(1);
                     return Ok(response);
                 }
-                Err(latest) => failure = Some(latest.or_earlier(failure)),
+                // The other brokers would refuse the same login.
+                Err(failure) if candidates.is_empty() || failure.outcome == Outcome::Rejected => {
+                    return Err(failure);
+                }
+                Err(failure) => trace.count_resend_after(failure.outcome, None),
             }
         }
-        Err(failure.unwrap_or_else(closed))
+    }
+
+    /// Returns the index of a candidate to which there is an idle connection, possibly a new one.
+    async fn find_live_broker(
+        &mut self,
+        candidates: &[Origin],
+        trace: &Trace,
+    ) -> Result<usize, Failure> {
+        self.drop_closed_connections();
+        if self.idle_connections.iter().any(|idle| Some(&idle.broker) == candidates.first()) {
+            return Ok(0);
+        }
+
+        let search = self.pool.connect_to_any(candidates, trace, |broker| {
+            Connection::open(&self.shared, broker, &self.server, trace)
+        });
+        let limit = if self.is_in_background { REQUEST_TIMEOUT } else { Duration::MAX };
+        let (index, connection) =
+            tokio::time::timeout(limit, search).await.map_err(|_elapsed| {
+                Failure::new(Outcome::Timeout, format!("no broker has responded within {limit:?}"))
+            })??;
+
+        // An older connection is preferred, because it may still carry messages without `acks`.
+        if self.idle_connections.iter().all(|idle| idle.broker != connection.broker) {
+            self.idle_connections.push(Box::new(connection));
+        }
+        Ok(index)
     }
 
     /// Appends batches to partitions of one leader, and records in `trace.effect` whether the
@@ -160,31 +217,82 @@ impl Cluster {
         acks: Acks,
         trace: &Trace,
     ) -> Result<(), Failure> {
-        let topic =
-            TopicProduceData::default().with_name(topic_name(topic)).with_partition_data(batches);
-        let request = ProduceRequest::default()
-            .with_acks(acks as i16)
-            .with_timeout_ms(BROKER_TIMEOUT_MS)
-            .with_topic_data(vec![topic]);
+        let request = produce_request(topic, batches, acks);
+        match self.send_batches(leader, &request, trace).await {
+            Ok(()) => Ok(()),
+            Err(error) => Box::pin(self.resend_batches(topic, &request, acks, error, trace)).await,
+        }
+    }
 
-        let mut connection = self.take_connection(leader, trace).await?;
+    /// Sends the batches that met a temporary error to the current leaders of their partitions.
+    async fn resend_batches(
+        &mut self,
+        topic: &str,
+        original: &ProduceRequest,
+        acks: Acks,
+        error: ProduceError,
+        trace: &Trace,
+    ) -> Result<(), Failure> {
+        let batches: Vec<_> =
+            batches_of(original).filter(|batch| error.resendable.contains(&batch.index)).collect();
+        if batches.is_empty() {
+            return Err(error.failure);
+        }
+        let mut backoff = Backoff::default();
+        backoff.wait(error.failure, trace).await?;
+        self.forget_leaders();
+
+        for batch in batches {
+            let request = produce_request(topic, vec![batch.clone()], acks);
+            loop {
+                let leader = self.leader(topic, batch.index, trace).await?;
+                match self.send_batches(&leader, &request, trace).await {
+                    Ok(()) => break,
+                    Err(again) if again.resendable.is_empty() => return Err(again.failure),
+                    Err(again) => backoff.wait(again.failure, trace).await?,
+                }
+                self.forget_leaders();
+            }
+        }
+        Ok(())
+    }
+
+    async fn send_batches(
+        &mut self,
+        leader: &Origin,
+        request: &ProduceRequest,
+        trace: &Trace,
+    ) -> Result<(), ProduceError> {
+        let mut connection = match self.take_connection(leader, trace).await {
+            Ok(connection) => connection,
+            // Nothing was sent, and another broker may have taken over.
+            Err(failure)
+                if failure.kind == FailureKind::Refused || failure.outcome == Outcome::Reset =>
+            {
+                self.demote(leader);
+                let resendable = batches_of(request).map(|batch| batch.index).collect();
+                return Err(ProduceError { failure, resendable });
+            }
+            Err(failure) => return Err(failure.into()),
+        };
+
         // The effect decides whether a retry is safe. It stays `Unknown` after a timeout, and also
         // after success: the step sets `Done` once all its requests have succeeded.
         let earlier_effect = trace.effect.replace(Some(Effect::Unknown));
-        if acks == Acks::None {
+        if request.acks == Acks::None as i16 {
             // The broker sends no response. The step's duration therefore says nothing about the
             // broker.
             trace.is_one_way.set(true);
-            connection.send(&request, trace).await?;
+            connection.send(request, trace).await?;
             self.idle_connections.push(connection);
             return Ok(());
         }
 
-        let response = connection.request(&request, trace).await?;
+        let response = connection.request(request, trace).await?;
         self.idle_connections.push(connection);
 
         if partition_error_codes(&response).next().is_none() {
-            return Err(protocol_violation("the broker says nothing about the messages"));
+            return Err(protocol_violation("the broker says nothing about the messages").into());
         }
         // `precedes_append` is true for errors that a broker returns only before it stores a batch.
         if partition_error_codes(&response).all(precedes_append) {
@@ -192,7 +300,9 @@ impl Cluster {
             trace.effect.set(earlier_effect);
         }
         // The code 0 means success. `None` adds no details to the error message.
-        partition_error_codes(&response).try_for_each(|code| check_error(code, None))
+        partition_error_codes(&response).try_for_each(|code| check_error(code, None)).map_err(
+            |failure| ProduceError { failure, resendable: resendable_partitions(&response) },
+        )
     }
 
     /// Requests the brokers and the given topics. `None` asks for all topics.
@@ -253,11 +363,16 @@ impl Cluster {
             }
             clock::sleep_until(clock::now() + ELECTION_POLL_INTERVAL).await;
         }
+        self.cached_leaders.remove(topic);
         Err(refused(format!("the topic `{topic}` is missing, or has no leader")))
     }
 
     pub(super) fn forget_leaders(&mut self) {
-        self.cached_leaders.clear();
+        // The entries stay, to show that their topics have existed.
+        let now = clock::now();
+        for cached in self.cached_leaders.values_mut() {
+            cached.expires_at = now;
+        }
     }
 
     /// Asks this broker for metadata only after all others.
@@ -284,14 +399,19 @@ impl Cluster {
         broker: &Origin,
         trace: &Trace,
     ) -> Result<Box<Connection>, Failure> {
-        if let Some(index) = self.idle_connections.iter().position(|idle| idle.broker == *broker) {
-            let connection = self.idle_connections.swap_remove(index);
-            if !connection.is_known_closed() {
-                return Ok(connection);
-            }
-        }
+        let index = self.idle_connections.iter().position(|idle| idle.broker == *broker);
+        let idle = index.map(|index| self.idle_connections.swap_remove(index));
+        let mut connection = match idle.filter(|idle| !idle.is_known_closed()) {
+            Some(connection) => connection,
+            None => Box::new(
+                Box::pin(Connection::open(&self.shared, broker, &self.server, trace)).await?,
+            ),
+        };
 
-        Box::pin(Connection::open(&self.shared, broker, &self.server, trace)).await.map(Box::new)
+        if connection.is_login_due() {
+            Box::pin(connection.log_in(&self.server, trace)).await?;
+        }
+        Ok(connection)
     }
 
     /// Adds new brokers, and drops those that have left, unless the user has named them.
@@ -301,11 +421,13 @@ impl Cluster {
             .iter()
             .map(|broker| self.origin(&broker.host, broker.port))
             .collect::<Result<_, _>>()?;
+        // A broker that is starting may know no others yet.
+        if live.is_empty() {
+            return Ok(());
+        }
 
-        let Server { url, login, .. } = &*self.server;
-        self.brokers.retain(|broker| {
-            *broker == url.origin || login.brokers.contains(broker) || live.contains(broker)
-        });
+        self.pool.set_advertised(live.clone());
+        self.brokers.retain(|broker| self.pool.is_given(broker) || live.contains(broker));
         for broker in live {
             if !self.brokers.contains(&broker) {
                 self.brokers.push(broker);
@@ -326,12 +448,14 @@ impl Cluster {
             .topics
             .pop()
             .ok_or_else(|| protocol_violation("the broker says nothing about the topic"))?;
-        match ResponseError::try_from_code(topic.error_code) {
-            // These errors end once the topic is created and has elected its leaders.
-            Some(ResponseError::LeaderNotAvailable) => {}
-            Some(ResponseError::UnknownTopicOrPartition)
-                if missing_topic == MissingTopic::Create => {}
-            _ => check_error(topic.error_code, Some(&kafka_string(name)))?,
+
+        // A broker that has just restarted may not know a topic yet. If the client has never seen
+        // the topic either, its name is probably wrong.
+        let is_missing = topic.error_code == ResponseError::UnknownTopicOrPartition.code()
+            && missing_topic == MissingTopic::Report
+            && !self.cached_leaders.contains_key(name);
+        if is_missing || !is_retriable(topic.error_code) {
+            check_error(topic.error_code, Some(&kafka_string(name)))?;
         }
 
         topic.partitions.sort_by_key(|partition| partition.partition_index);
@@ -357,6 +481,29 @@ pub(super) fn find_leader(leaders: &Leaders, partition: i32) -> Result<Option<&O
     match usize::try_from(partition).ok().and_then(|index| leaders.get(index)) {
         Some(leader) => Ok(leader.as_ref()),
         None => Err(refused(format!("the topic has no partition {partition}"))),
+    }
+}
+
+fn produce_request(topic: &str, batches: Vec<PartitionProduceData>, acks: Acks) -> ProduceRequest {
+    let topic =
+        TopicProduceData::default().with_name(topic_name(topic)).with_partition_data(batches);
+    ProduceRequest::default()
+        .with_acks(acks as i16)
+        .with_timeout_ms(BROKER_TIMEOUT_MS)
+        .with_topic_data(vec![topic])
+}
+
+fn batches_of(request: &ProduceRequest) -> impl Iterator<Item = &PartitionProduceData> {
+    request.topic_data.iter().flat_map(|topic| &topic.partition_data)
+}
+
+fn resendable_partitions(response: &ProduceResponse) -> Vec<i32> {
+    let partitions = response.responses.iter().flat_map(|topic| &topic.partition_responses);
+    let failed = partitions.filter(|partition| partition.error_code != 0);
+    if failed.clone().all(|partition| allows_resend(partition.error_code)) {
+        failed.map(|partition| partition.index).collect()
+    } else {
+        Vec::new()
     }
 }
 

@@ -4,9 +4,10 @@
 //! its request.
 
 use std::collections::HashMap;
+use std::time::{Duration, Instant};
 
 use bytes::{BufMut as _, Bytes, BytesMut};
-use hyperscale_net::{Failure, Origin};
+use hyperscale_net::{Failure, Origin, clock};
 use hyperscale_protocol::wire::{Wire, protocol_violation, refused, wrong_protocol};
 use hyperscale_protocol::{KEPT_BYTES_MAX, Shared, Trace};
 use kafka_protocol::messages::{
@@ -25,6 +26,9 @@ pub(super) const MECHANISMS: [(&str, &str); 3] =
     [("plain", "PLAIN"), ("scram-sha-256", "SCRAM-SHA-256"), ("scram-sha-512", "SCRAM-SHA-512")];
 /// Kafka itself allows 16,384.
 const SCRAM_ITERATIONS_MAX: u32 = 100_000;
+/// A login is renewed within this range of its lifetime, as in the Java client. The spread keeps
+/// all connections from renewing at once.
+const RENEWAL_PERCENT: std::ops::Range<u32> = 85..95;
 /// The width of the length prefix.
 const LENGTH_BYTES: usize = 4;
 
@@ -43,10 +47,12 @@ pub(super) struct Connection {
     /// The newest version that the broker knows, by API key.
     versions: HashMap<i16, i16>,
     last_correlation_id: i32,
+    /// When the connection must log in, for the first time or again.
+    login_due_at: Option<Instant>,
 }
 
 impl Connection {
-    /// Connects, asks for the broker's API versions, and logs in if the URL has a user.
+    /// Connects, and asks for the broker's API versions. If the URL has a user, a login is due.
     pub(super) async fn open(
         shared: &Shared,
         broker: &Origin,
@@ -59,18 +65,20 @@ impl Connection {
             // Every broker supports version 0 of the first request.
             versions: [(ApiKey::ApiVersions as i16, 0)].into(),
             last_correlation_id: 0,
+            login_due_at: server.url.user.is_some().then(clock::now),
         };
 
         let supported = connection.request(&ApiVersionsRequest::default(), trace).await?;
         check_error(supported.error_code, None)?;
         connection.versions =
             supported.api_keys.iter().map(|api| (api.api_key, api.max_version)).collect();
-
-        if let Some(user) = &server.url.user {
-            let password = server.url.password.as_deref().unwrap_or_default();
-            connection.log_in(user, password, &server.login.mechanism, trace).await?;
-        }
         Ok(connection)
+    }
+
+    /// Whether [`Self::log_in`] must precede the next request. A broker closes a connection that
+    /// sends anything else after its login has expired (KIP-368).
+    pub(super) fn is_login_due(&self) -> bool {
+        self.login_due_at.is_some_and(|due_at| due_at <= clock::now())
     }
 
     pub(super) fn is_known_closed(&self) -> bool {
@@ -148,13 +156,15 @@ impl Connection {
     }
 
     /// Announces the SASL mechanism, and exchanges its messages with the broker until it is done.
-    async fn log_in(
+    pub(super) async fn log_in(
         &mut self,
-        user: &str,
-        password: &str,
-        mechanism: &str,
+        server: &Server<Login>,
         trace: &Trace,
     ) -> Result<(), Failure> {
+        let user = server.url.user.as_deref().unwrap_or_default();
+        let password = server.url.password.as_deref().unwrap_or_default();
+        let mechanism = server.login.mechanism.as_str();
+
         let handshake = SaslHandshakeRequest::default().with_mechanism(kafka_string(mechanism));
         // This response has only an error code, without a message to add to the failure.
         check_error(self.request(&handshake, trace).await?.error_code, None)?;
@@ -180,6 +190,7 @@ impl Connection {
                 if mechanism.starts_with("SCRAM") {
                     check_scram(&reply.auth_bytes)?;
                 }
+                self.login_due_at = renewal_time(reply.session_lifetime_ms);
                 challenge = Some(reply.auth_bytes);
             }
             if is_finished {
@@ -187,6 +198,13 @@ impl Connection {
             }
         }
     }
+}
+
+/// Returns when to renew a login that begins now. A lifetime of 0 means that it never expires.
+fn renewal_time(lifetime_ms: i64) -> Option<Instant> {
+    let lifetime_ms = u64::try_from(lifetime_ms).ok().filter(|lifetime| *lifetime > 0)?;
+    let delay = Duration::from_millis(lifetime_ms) / 100 * fastrand::u32(RENEWAL_PERCENT);
+    clock::now().checked_add(delay)
 }
 
 /// Validates a challenge for the library, which panics on a truncated attribute, and runs any

@@ -1,19 +1,20 @@
 //! A subscription: a task that fetches the partitions of a topic into an inbox, even between the
 //! steps of its VU.
 //!
-//! The task works in rounds. A round looks up the leaders, joins the consumer group if there is
-//! one, and then fetches until leaders or group members change, or something fails. Functions
-//! return `None` when such a change requires a new round.
+//! The task works in rounds. A round looks up the leaders, joins the consumer group if
+//! necessary, and then fetches until leaders or group members change, or something fails. Functions
+//! return `None` when such a change requires a new round. A temporary error also starts a new
+//! round, and fails a step only if it persists.
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
 use std::pin::pin;
 use std::rc::Rc;
 use std::task::Poll;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::future::{select, select_all};
-use hyperscale_net::{Failure, Origin, clock};
+use hyperscale_net::{Failure, FailureKind, Origin, clock};
 use hyperscale_protocol::Trace;
 
 use crate::broker::delivery::Delivery;
@@ -22,10 +23,15 @@ use crate::kafka::cluster::{Cluster, Leaders, MissingTopic, find_leader};
 use crate::kafka::fetch::Fetcher;
 use crate::kafka::group::{GroupState, Member, Membership, Offsets};
 use crate::kafka::options::TopicOptions;
+use crate::kafka::retry::{Backoff, into_final, is_temporary};
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 const PAUSE_AFTER_CHANGE: Duration = Duration::from_millis(50);
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(1);
+/// This is `retry.backoff.ms` of the Java client.
+const PAUSE_BEFORE_RETRY: Duration = Duration::from_millis(100);
+/// Temporary errors fail steps once the consumer has not worked for this long.
+const RETRY_PERIOD: Duration = Duration::from_secs(30);
 
 pub(super) struct Consumer {
     options: TopicOptions,
@@ -35,9 +41,27 @@ pub(super) struct Consumer {
     consumed: RefCell<Offsets>,
     /// The identity in the group, which is kept between rounds.
     member: RefCell<Option<Member>>,
+    /// It is kept between rounds, because joining again would pause the whole group.
+    assignment: RefCell<Option<Assignment>>,
+    outage: RefCell<Option<Outage>>,
     /// Whether any round has determined its start offsets.
     is_ready: Cell<bool>,
     subscribed_at_ms: i64,
+}
+
+#[derive(Clone)]
+struct Assignment {
+    partitions: Vec<i32>,
+    /// The number of partitions that the topic had. A change requires a rebalance.
+    topic_size: usize,
+}
+
+/// A series of failed rounds.
+struct Outage {
+    since: Instant,
+    /// The message of the latest failure that was left for a step.
+    reported: Option<String>,
+    has_failed_a_step: bool,
 }
 
 /// The partitions that are fetched from one broker.
@@ -58,6 +82,8 @@ impl Consumer {
             options,
             consumed: RefCell::default(),
             member: RefCell::default(),
+            assignment: RefCell::default(),
+            outage: RefCell::default(),
             is_ready: Cell::new(false),
             subscribed_at_ms: clock::wall_millis().cast_signed(),
         }
@@ -68,12 +94,38 @@ impl Consumer {
         loop {
             let pause = match Box::pin(self.run_round(&mut cluster)).await {
                 Ok(()) => PAUSE_AFTER_CHANGE,
-                Err(failure) => {
-                    self.fetcher.report_failure(failure);
-                    PAUSE_AFTER_FAILURE
-                }
+                Err(failure) => self.on_failure(failure),
             };
+            self.fetcher.report_retries();
             clock::sleep_until(clock::now() + pause).await;
+        }
+    }
+
+    /// Counts a retry or fails a step, and returns the pause before the next round.
+    fn on_failure(&self, failure: Failure) -> Duration {
+        let now = clock::now();
+        let mut outage = self.outage.borrow_mut();
+        let outage =
+            outage.get_or_insert(Outage { since: now, reported: None, has_failed_a_step: false });
+        if is_temporary(&failure) && now < outage.since + RETRY_PERIOD {
+            self.trace().count_resend();
+            return PAUSE_BEFORE_RETRY;
+        }
+
+        let is_pending = self.fetcher.state.borrow().pending_failure.is_some();
+        outage.has_failed_a_step |= outage.reported.is_some() && !is_pending;
+        outage.reported = Some(failure.message.clone());
+        self.fetcher.report_failure(into_final(failure));
+        PAUSE_AFTER_FAILURE
+    }
+
+    /// Keeps an outage that has already failed a step from failing another after the recovery.
+    fn end_outage(&self) {
+        if let Some(Outage { reported: Some(message), has_failed_a_step: true, .. }) =
+            self.outage.take()
+        {
+            let state = &mut *self.fetcher.state.borrow_mut();
+            state.pending_failure.take_if(|failure| failure.message == message);
         }
     }
 
@@ -100,11 +152,35 @@ impl Consumer {
     }
 
     pub(super) async fn leave_group(&self, cluster: &mut Cluster) -> Result<(), Failure> {
-        self.commit(cluster).await?;
-        match self.member.take() {
-            Some(member) => member.leave(cluster, self.trace()).await,
-            None => Ok(()),
+        let mut backoff = Backoff::default();
+        let mut result = self.commit_and_leave(cluster).await;
+        while let Err(failure) = result {
+            if !is_temporary(&failure) && failure.kind != FailureKind::Refused {
+                return Err(failure);
+            }
+            backoff.wait(failure, self.trace()).await?;
+            self.fetcher.report_retries();
+
+            result = self.refresh_coordinator(cluster).await.map(drop);
+            if result.is_ok() {
+                result = self.commit_and_leave(cluster).await;
+            }
         }
+        Ok(())
+    }
+
+    async fn commit_and_leave(&self, cluster: &mut Cluster) -> Result<(), Failure> {
+        let Some(member) = self.member.borrow().clone() else { return Ok(()) };
+        self.commit(cluster).await?;
+        member.leave(cluster, self.trace()).await
+    }
+
+    /// Returns the updated member, or `None` if the consumer has not joined a group.
+    async fn refresh_coordinator(&self, cluster: &mut Cluster) -> Result<Option<Member>, Failure> {
+        let Some(member) = self.member.borrow().clone() else { return Ok(None) };
+        let member = member.with_current_coordinator(cluster, self.trace()).await?;
+        self.member.replace(Some(member.clone()));
+        Ok(Some(member))
     }
 
     /// Returns `Ok` when leaders or group members have changed.
@@ -114,7 +190,10 @@ impl Consumer {
 
         let mut member = None;
         let partitions = if let Some(group) = &self.options.group {
-            let Some(membership) = self.join_group(cluster, group).await? else { return Ok(()) };
+            let Some(membership) = self.ensure_membership(cluster, group, leaders.len()).await?
+            else {
+                return Ok(());
+            };
             member = Some(membership.member);
             membership.partitions
         } else if let Some(partition) = self.options.partition {
@@ -122,16 +201,41 @@ impl Consumer {
         } else {
             (0..).take(leaders.len()).collect()
         };
-        let Some(targets) = self.prepare_fetches(cluster, &leaders, partitions).await? else {
-            return Ok(());
-        };
+        let targets = self.prepare_fetches(cluster, &leaders, partitions).await?;
 
         // The start offsets are committed too, so that a later owner of a partition skips nothing.
-        self.consumed.replace(self.fetcher.next_offsets.borrow().clone());
+        for (partition, offset) in self.fetcher.next_offsets.borrow().iter() {
+            self.consumed.borrow_mut().entry(*partition).or_insert(*offset);
+        }
         self.is_ready.set(true);
         self.fetcher.state.borrow_mut().wake_step();
 
         self.fetch_until_change(cluster, &targets, &leaders, member.as_ref()).await
+    }
+
+    /// Keeps the previous assignment if the coordinator confirms it, and joins the group otherwise.
+    async fn ensure_membership(
+        &self,
+        cluster: &mut Cluster,
+        group: &str,
+        topic_size: usize,
+    ) -> Result<Option<Membership>, Failure> {
+        let previous = self.assignment.borrow().clone();
+        if let Some(member) = self.refresh_coordinator(cluster).await?
+            && let Some(previous) = previous
+            && previous.topic_size == topic_size
+            && member.heartbeat(cluster, self.trace()).await? == GroupState::Stable
+        {
+            return Ok(Some(Membership { member, partitions: previous.partitions }));
+        }
+
+        self.assignment.replace(None);
+        let joined = self.join_group(cluster, group).await?;
+        if let Some(Membership { partitions, .. }) = &joined {
+            self.assignment
+                .replace(Some(Assignment { partitions: partitions.clone(), topic_size }));
+        }
+        Ok(joined)
     }
 
     /// Joins or rejoins the group, and continues its partitions at their committed offsets.
@@ -142,7 +246,7 @@ impl Consumer {
     ) -> Result<Option<Membership>, Failure> {
         // Unconsumed messages go to the next owner of their partition.
         self.fetcher.state.borrow_mut().discard_messages(self.inbox());
-        self.commit(cluster).await?;
+        self.commit_or_postpone(cluster).await?;
 
         // `join` also updates `self.member`, even if another attempt is needed.
         let joined = Member::join(&self.member, cluster, group, self.topic(), self.trace()).await?;
@@ -173,7 +277,7 @@ impl Consumer {
         cluster: &mut Cluster,
         leaders: &'a Leaders,
         partitions: Vec<i32>,
-    ) -> Result<Option<Vec<FetchTarget<'a>>>, Failure> {
+    ) -> Result<Vec<FetchTarget<'a>>, Failure> {
         // A partition that appears in a later round may have got messages since the subscription,
         // so it starts at that time. In a group, the committed offsets decide instead.
         let catches_up = self.is_ready.get() && self.options.group.is_none();
@@ -186,13 +290,10 @@ impl Consumer {
             let Some(leader) = find_leader(leaders, partition)? else { continue };
 
             // `reset_offset` asks the leader for the start offset: the earliest one with
-            // `from: earliest`, or else the one at `since_ms` or the end. It returns false if the
-            // leader has changed.
+            // `from: earliest`, or else the one at `since_ms` or the end.
             let has_offset = self.fetcher.next_offsets.borrow().contains_key(&partition);
-            if !has_offset
-                && !self.fetcher.reset_offset(cluster, leader, partition, since_ms).await?
-            {
-                return Ok(None);
+            if !has_offset {
+                self.fetcher.reset_offset(cluster, leader, partition, since_ms).await?;
             }
 
             match targets.iter_mut().find(|target| target.leader == leader) {
@@ -200,7 +301,7 @@ impl Consumer {
                 None => targets.push(FetchTarget { leader, partitions: vec![partition] }),
             }
         }
-        Ok(Some(targets))
+        Ok(targets)
     }
 
     /// Fetches from all leaders concurrently, while it watches the group and the leaders. The first
@@ -252,13 +353,18 @@ impl Consumer {
     ) -> Result<(), Failure> {
         loop {
             if let Some(member) = member
-                && (self.commit(cluster).await? == GroupState::MustRejoin
+                && (self.commit_or_postpone(cluster).await? == GroupState::MustRejoin
                     || member.heartbeat(cluster, self.trace()).await? == GroupState::MustRejoin)
             {
+                self.assignment.replace(None);
                 return Ok(());
             }
 
             clock::sleep_until(clock::now() + HEARTBEAT_INTERVAL).await;
+            // The fetches have run for a whole interval without an error.
+            self.end_outage();
+            self.fetcher.report_retries();
+
             if cluster.leaders(self.topic(), MissingTopic::Report, self.trace()).await? != *leaders
             {
                 return Ok(());
@@ -270,14 +376,18 @@ impl Consumer {
     async fn commit(&self, cluster: &mut Cluster) -> Result<GroupState, Failure> {
         let Some(member) = self.member.borrow().clone() else { return Ok(GroupState::Stable) };
         let offsets = self.consumed.borrow().clone();
+        member.commit(cluster, self.topic(), &offsets, self.trace()).await
+    }
 
-        let result = member.commit(cluster, self.topic(), &offsets, self.trace()).await;
-        if result.is_err() {
-            // Each round commits before it joins. If the coordinator is gone, keeping the member
-            // would prevent the consumer from finding the next one.
-            self.member.replace(None);
+    /// After a temporary error, this leaves the offsets to the next periodic commit.
+    async fn commit_or_postpone(&self, cluster: &mut Cluster) -> Result<GroupState, Failure> {
+        match self.commit(cluster).await {
+            Err(failure) if is_temporary(&failure) => {
+                self.trace().count_resend();
+                Ok(GroupState::Stable)
+            }
+            result => result,
         }
-        result
     }
 
     fn topic(&self) -> &str {

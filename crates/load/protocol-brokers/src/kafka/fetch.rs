@@ -17,10 +17,11 @@ use kafka_protocol::records::Record;
 
 use crate::broker::delivery::{Delivery, PERMANENT_ASSIGNMENT};
 use crate::broker::state::SharedState;
-use crate::kafka::api::{check_error, is_leader_outdated, topic_name};
+use crate::kafka::api::topic_name;
 use crate::kafka::batches;
 use crate::kafka::cluster::Cluster;
 use crate::kafka::group::Offsets;
+use crate::kafka::retry::check_read_error;
 
 /// The times of `ListOffsets` that stand for the end and the start of a partition.
 const LATEST: i64 = -1;
@@ -73,20 +74,18 @@ impl Fetcher {
     }
 
     /// Sets the next offset of a partition to its start or its end. With `since_ms`, the first
-    /// message since that time replaces the end. Returns false if the leader has changed.
+    /// message since that time replaces the end.
     pub(super) async fn reset_offset(
         &self,
         cluster: &mut Cluster,
         leader: &Origin,
         partition: i32,
         since_ms: Option<i64>,
-    ) -> Result<bool, Failure> {
+    ) -> Result<(), Failure> {
         // The end is looked up before `since_ms`, so that a message that is published between the
         // two requests is not skipped.
         let time = if self.is_from_start { EARLIEST } else { LATEST };
-        let Some(mut offset) = self.offset_at(cluster, leader, partition, time).await? else {
-            return Ok(false);
-        };
+        let mut offset = self.offset_at(cluster, leader, partition, time).await?;
 
         // The consumer passes the time of its subscription for a partition that it finds later, so
         // that it gets the messages that were published in between.
@@ -94,27 +93,25 @@ impl Fetcher {
             && !self.is_from_start
         {
             match self.offset_at(cluster, leader, partition, since_ms).await? {
-                None => return Ok(false),
                 // There is no message since that time.
-                Some(..0) => {}
-                Some(first) => offset = offset.min(first),
+                ..0 => {}
+                first => offset = offset.min(first),
             }
         }
 
         self.next_offsets.borrow_mut().insert(partition, offset);
-        Ok(true)
+        Ok(())
     }
 
-    /// Looks up the offset for a time in milliseconds, [`EARLIEST`], or [`LATEST`]. Returns `None`
-    /// if the leader has changed. The offset is negative if there is no message at or after that
-    /// time.
+    /// Looks up the offset for a time in milliseconds, [`EARLIEST`], or [`LATEST`]. The offset is
+    /// negative if there is no message at or after that time.
     async fn offset_at(
         &self,
         cluster: &mut Cluster,
         leader: &Origin,
         partition: i32,
         time: i64,
-    ) -> Result<Option<i64>, Failure> {
+    ) -> Result<i64, Failure> {
         let partition =
             ListOffsetsPartition::default().with_partition_index(partition).with_timestamp(time);
         let topic = ListOffsetsTopic::default()
@@ -130,16 +127,12 @@ impl Fetcher {
             .iter()
             .find_map(|topic| topic.partitions.first())
             .ok_or_else(|| protocol_violation("the broker names no offset"))?;
-        if is_leader_outdated(result.error_code) {
-            return Ok(None);
-        }
-        // `None` is the broker's error message, which this response does not have.
-        check_error(result.error_code, None)?;
-        Ok(Some(result.offset))
+        check_read_error(result.error_code)?;
+        Ok(result.offset)
     }
 
-    /// Keeps fetching from one broker. Returns `Ok` when it no longer leads all of the partitions.
-    /// The consumer then looks up the leaders again. `partitions` must not be empty.
+    /// Keeps fetching from one broker until an error occurs, such as a change of leader.
+    /// `partitions` must not be empty.
     pub(super) async fn fetch(
         &self,
         mut cluster: Cluster,
@@ -154,27 +147,29 @@ impl Fetcher {
             partitions.rotate_left(1);
             let request = self.fetch_request(&partitions);
             let response = cluster.request(leader, &request, &self.trace).await?;
-            check_error(response.error_code, None)?;
+            check_read_error(response.error_code)?;
 
             for data in response.responses.into_iter().flat_map(|topic| topic.partitions) {
-                if is_leader_outdated(data.error_code) {
-                    return Ok(());
-                }
-
                 if data.error_code == ResponseError::OffsetOutOfRange.code() {
                     // One step fails, and the partition continues at its end, or at its start with
-                    // `from: earliest`. If the leader has changed meanwhile, the next fetch reports
-                    // that.
+                    // `from: earliest`.
                     self.report_failure(refused(
                         "OffsetOutOfRange: the broker no longer has the next message",
                     ));
                     self.reset_offset(&mut cluster, leader, data.partition_index, None).await?;
                 } else {
-                    check_error(data.error_code, None)?;
+                    check_read_error(data.error_code)?;
                     self.deliver_records(data)?;
                 }
             }
         }
+    }
+
+    /// Hands the retries so far to the next step.
+    pub(super) fn report_retries(&self) {
+        self.state.borrow_mut().traffic.retries += self.trace.resent.take();
+        // The outcomes belong to no step, and must not pile up.
+        self.trace.take_resent_failures();
     }
 
     /// Hands the traffic so far to the next step, and is pending while the inboxes are full.

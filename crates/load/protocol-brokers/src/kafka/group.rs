@@ -30,6 +30,7 @@ use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 use crate::kafka::api::{check_error, kafka_string, topic_name};
 use crate::kafka::cluster::{Cluster, MissingTopic};
 use crate::kafka::decode::decode;
+use crate::kafka::retry::{into_temporary, is_retriable};
 
 /// The coordinator removes a member that sends no heartbeat, or does not rejoin, within this time.
 const SESSION_TIMEOUT_MS: i32 = 10_000;
@@ -72,30 +73,37 @@ impl Member {
         topic: &str,
         trace: &Trace,
     ) -> Result<Option<Membership>, Failure> {
-        // Any broker can name the coordinator. `origin` only builds its address.
-        let request = FindCoordinatorRequest::default().with_key(kafka_string(group));
-        let found = cluster.request_any(&request, trace).await?;
-        if group_state(found.error_code)? == GroupState::MustRejoin {
-            return Ok(None);
-        }
-        let coordinator = cluster.origin(&found.host, found.port)?;
+        let coordinator = find_coordinator(cluster, kafka_string(group), trace).await?;
 
         let group = GroupId(kafka_string(group));
         let member_id = identity.borrow().as_ref().map(|member| member.id.clone());
         let request = join_request(&group, member_id.unwrap_or_default(), topic)?;
         let joined = cluster.request(&coordinator, &request, trace).await?;
 
+        // An error leaves the identity as it is. With a new ID, the group would wait for the old
+        // member until its session expires.
+        let state = group_state(joined.error_code)?;
         let member =
             Self { group, coordinator, id: joined.member_id, generation: joined.generation_id };
         let is_id_valid = joined.error_code != ResponseError::UnknownMemberId.code();
         // The consumer also uses `identity` to commit offsets, and to leave the group.
         identity.replace(is_id_valid.then(|| member.clone()));
-        if group_state(joined.error_code)? == GroupState::MustRejoin {
+        if state == GroupState::MustRejoin {
             return Ok(None);
         }
 
         let assignments = assign_partitions(cluster, &joined.members, trace).await?;
         member.sync_group(cluster, assignments, trace).await
+    }
+
+    /// Looks up the coordinator again. The membership stays valid if another broker takes over.
+    pub(super) async fn with_current_coordinator(
+        self,
+        cluster: &mut Cluster,
+        trace: &Trace,
+    ) -> Result<Self, Failure> {
+        let coordinator = find_coordinator(cluster, self.group.0.clone(), trace).await?;
+        Ok(Self { coordinator, ..self })
     }
 
     /// Submits the assignments, which only the group leader has, and receives this member's own.
@@ -204,7 +212,24 @@ impl Member {
     }
 }
 
-/// Interprets an error code. Rebalances and changes of the coordinator are not failures.
+/// Asks any broker for the coordinator of a group.
+async fn find_coordinator(
+    cluster: &mut Cluster,
+    group: StrBytes,
+    trace: &Trace,
+) -> Result<Origin, Failure> {
+    let request = FindCoordinatorRequest::default().with_key(group);
+    let found = cluster.request_any(&request, trace).await?;
+    check_group_error(found.error_code)?;
+    cluster.origin(&found.host, found.port)
+}
+
+fn check_group_error(code: i16) -> Result<(), Failure> {
+    let result = check_error(code, None);
+    if is_retriable(code) { result.map_err(into_temporary) } else { result }
+}
+
+/// Interprets an error code. A rebalance is not a failure.
 fn group_state(code: i16) -> Result<GroupState, Failure> {
     use ResponseError as E;
     match E::try_from_code(code) {
@@ -212,12 +237,9 @@ fn group_state(code: i16) -> Result<GroupState, Failure> {
             E::RebalanceInProgress
             | E::IllegalGeneration
             | E::UnknownMemberId
-            | E::MemberIdRequired
-            | E::NotCoordinator
-            | E::CoordinatorNotAvailable
-            | E::CoordinatorLoadInProgress,
+            | E::MemberIdRequired,
         ) => Ok(GroupState::MustRejoin),
-        _ => check_error(code, None).map(|()| GroupState::Stable),
+        _ => check_group_error(code).map(|()| GroupState::Stable),
     }
 }
 

@@ -3,12 +3,12 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use hyperscale_net::Origin;
 use hyperscale_protocol::server_url::ServerUrl;
-use hyperscale_protocol::{KEPT_BYTES_MAX, Keys, PrepareError, host_and_port};
+use hyperscale_protocol::{KEPT_BYTES_MAX, Keys, PrepareError};
 use kafka_protocol::records::Compression;
 use serde::Deserialize;
 
+use crate::broker::servers::read_addresses;
 use crate::broker::step::{Message, Step};
 use crate::kafka::admin::Admin;
 use crate::kafka::api::Acks;
@@ -148,12 +148,7 @@ impl From<KafkaKeyError> for PrepareError {
 }
 
 pub(super) fn read_login(keys: &Keys<'_>, url: &ServerUrl) -> Result<Login, PrepareError> {
-    let mut brokers = Vec::new();
-    for address in keys.0["brokers"].as_array().into_iter().flatten() {
-        let (host, port) = host_and_port(address.as_str().unwrap_or_default())?;
-        brokers.push(Origin { is_tls: url.origin.is_tls, host, port });
-    }
-
+    let brokers = read_addresses(keys, "brokers", url)?;
     Ok(Login { brokers, mechanism: read_choice(keys, "sasl", &MECHANISMS)?.to_owned() })
 }
 

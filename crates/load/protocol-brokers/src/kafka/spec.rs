@@ -12,8 +12,9 @@ pub(crate) static SECTION: Section = Section {
     anchor: "kafka",
     doc: "The `kafka` step produces and consumes Kafka messages. Each VU is a separate producer \
           and consumer. For an introduction, see [Kafka](../../protocols/kafka.md).\n\n\
-          A step sends its messages immediately, and sends them again only if the step has \
-          `retry`. The message key selects the partition in the same way as in Kafka's Java \
+          A step sends its messages immediately, and \
+          [retries temporary errors](../../protocols/kafka.md#test-a-failover). \
+          The message key selects the partition in the same way as in Kafka's Java \
           client. Messages without a key rotate among the partitions that have a leader.\n\n\
           A member of a consumer group commits the offsets of its received messages once per \
           second. If a broker is silent for 30 seconds, one step fails, and the consumer looks \

@@ -32,7 +32,7 @@ static SECTION: Section = Section {
             Template,
             "random",
             "Connect with this client ID. A VU's steps share a connection if they have the same \
-             URL, version, and client ID"
+             URL, credentials, version, and client ID"
         ),
     ],
 };

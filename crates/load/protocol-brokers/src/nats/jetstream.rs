@@ -28,6 +28,7 @@ pub(super) struct Reply {
     stream: String,
     duplicate: bool,
     config: Value,
+    cluster: Option<Box<Value>>,
 }
 
 #[derive(Deserialize)]
@@ -64,6 +65,10 @@ impl Reply {
             ))),
             _ => Ok(()),
         }
+    }
+
+    pub(super) fn is_from_cluster(&self) -> bool {
+        self.cluster.as_ref().is_some_and(|cluster| cluster.get("name").is_some())
     }
 
     pub(super) fn is_consumer_missing(&self) -> bool {

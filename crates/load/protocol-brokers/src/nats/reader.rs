@@ -10,17 +10,21 @@ use hyperscale_model::Outcome;
 use hyperscale_net::Failure;
 use hyperscale_protocol::KEPT_BYTES_MAX;
 use hyperscale_protocol::wire::{protocol_violation, refused, too_large, wrong_protocol};
+use serde_json::Value;
 use watermelon_proto::proto::{ServerOp, decode_frame};
 use watermelon_proto::{MessageBase, ServerMessage, SubscriptionId};
 
 use crate::broker::delivery::{Delivery, PERMANENT_ASSIGNMENT};
 use crate::broker::state::ConnectionState;
+use crate::nats::login::Node;
 
 /// The subscription that receives the replies to requests.
 pub(super) const REPLY_SUBSCRIPTION_ID: u64 = 0;
 /// Each subscription of a step has an inbox for its messages. Their IDs count up from here.
 const FIRST_INBOX_ID: u64 = REPLY_SUBSCRIPTION_ID + 1;
 const LINE_BYTES_MAX: usize = 128 << 10;
+/// Pulls are a second apart, so this allows for the election of a leader.
+const FAILED_PULLS_MAX: u8 = 15;
 const ACK_SUBJECT_PREFIX: &str = "$JS.ACK.";
 const PULL_SUBJECT_PREFIX: &str = "$JS.API.CONSUMER.MSG.NEXT.";
 /// The beginnings of the errors that refuse one operation. Other errors are about the connection.
@@ -45,6 +49,8 @@ pub(super) enum Awaited {
 /// What the client has sent. The server handles it in order.
 #[derive(Debug, Default)]
 pub(super) struct InFlight {
+    /// The server to which it was sent.
+    pub(super) node: Option<Node>,
     pub(super) awaited: Cell<Awaited>,
     /// Whether messages that no step waits for were sent since the last request.
     pub(super) has_unconfirmed_messages: Cell<bool>,
@@ -69,8 +75,8 @@ pub(super) fn read(
             on_error(String::from_utf8_lossy(text).trim().trim_matches('\''), in_flight, state)?;
             continue;
         }
-        // The client uses only the server's first `INFO`, which the login has read.
-        if frame.starts_with(b"INFO ") {
+        if let Some(info) = frame.strip_prefix(b"INFO ") {
+            on_info(info, in_flight, state)?;
             continue;
         }
 
@@ -83,6 +89,21 @@ pub(super) fn read(
             ServerOp::Pong => on_pong(in_flight, state),
             _ => {}
         }
+    }
+    Ok(())
+}
+
+/// Handles news about the cluster. In lame duck mode, a server soon closes its connections.
+#[cold]
+fn on_info(info: &[u8], in_flight: &InFlight, state: &mut ConnectionState) -> Result<(), Failure> {
+    let Some(node) = &in_flight.node else { return Ok(()) };
+    let info: Value = serde_json::from_slice(info).map_err(protocol_violation)?;
+    state.servers.set_advertised(node.advertised_servers(&info));
+
+    if info["ldm"] == true {
+        state.servers.avoid(&node.address);
+        state.should_move = true;
+        state.is_end_expected = true;
     }
     Ok(())
 }
@@ -158,17 +179,23 @@ fn on_message(
         return Ok(());
     }
 
+    let inbox = usize::try_from(id - FIRST_INBOX_ID).unwrap_or(usize::MAX);
+    let failed_pulls = state.inboxes.get_mut(inbox).and_then(|inbox| inbox.failed_pulls.as_mut());
+
     // JetStream sends a status to the consumer's private subject when a pull request has ended.
-    // The error ends the connection. The next connection restores the subscription, and pulls
-    // again.
+    // Unless the pull is renewed, the error ends the connection. The next connection restores the
+    // subscription, and pulls again.
     if let Some(error) = error
         && subject.starts_with("_INBOX.")
     {
-        return Err(error);
+        let is_renewed = failed_pulls.is_some_and(|count| may_renew_pull(&header_text, count));
+        return if is_renewed { Ok(()) } else { Err(error) };
+    }
+    if let Some(count) = failed_pulls {
+        *count = 0;
     }
 
     // A consumer outside of a group gets all messages, so gaps between them count as losses.
-    let inbox = usize::try_from(id - FIRST_INBOX_ID).unwrap_or(usize::MAX);
     if state.inboxes.get(inbox).is_some_and(|inbox| !inbox.is_shared) {
         delivery.assignment = Some(PERMANENT_ASSIGNMENT);
     }
@@ -177,6 +204,19 @@ fn on_message(
         .filter(|subject| subject.starts_with(ACK_SUBJECT_PREFIX))
         .map(|subject| subject.to_string());
     state.deliver(inbox, delivery)
+}
+
+/// Whether a pull has only expired, or has met a change of leader that may still end in time.
+fn may_renew_pull(headers: &str, failed_pulls: &mut u8) -> bool {
+    let status = headers.trim_start_matches("NATS/1.0 ");
+    if status.starts_with("408") {
+        *failed_pulls = 0;
+        return true;
+    }
+
+    *failed_pulls = failed_pulls.saturating_add(1);
+    let without_leader = ["503", "409 Leadership Change", "409 Server Shutdown"];
+    *failed_pulls <= FAILED_PULLS_MAX && without_leader.iter().any(|text| status.starts_with(text))
 }
 
 fn on_pong(in_flight: &InFlight, state: &mut ConnectionState) {
@@ -224,7 +264,7 @@ fn on_error(text: &str, in_flight: &InFlight, state: &mut ConnectionState) -> Re
     }
 
     // The refusal has counted for one step, so the disconnect must not fail another.
-    state.was_ended_by_refusal |= server_disconnects;
+    state.is_end_expected |= server_disconnects;
     Ok(())
 }
 

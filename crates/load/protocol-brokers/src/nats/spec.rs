@@ -1,6 +1,6 @@
 //! The keys and metrics of `nats` steps.
 
-use hyperscale_protocol::spec::Kind::{Bool, Choice, Count, Duration, Template};
+use hyperscale_protocol::spec::Kind::{Bool, Choice, Count, Duration, List, Template};
 use hyperscale_protocol::spec::{Section, Spec, key, sub};
 
 use crate::broker::metrics::METRICS;
@@ -27,6 +27,12 @@ static SECTION: Section = Section {
          write `tls://`",
         "Publish to this subject",
         "Receive messages from this subject",
+        key(
+            "servers",
+            List(&Template),
+            "",
+            "Try these servers, written as `host:port`, if the server in the URL is down"
+        ),
         key("group", Template, "", "Join this queue group, whose members share the messages"),
         key(
             "stream",
