@@ -11,7 +11,7 @@ mod api;
 #[cfg(feature = "kafka")]
 mod batches;
 #[cfg(feature = "kafka")]
-mod client;
+pub(crate) mod client;
 #[cfg(feature = "kafka")]
 mod cluster;
 #[cfg(feature = "kafka")]
@@ -30,6 +30,8 @@ mod options;
 mod partitioner;
 #[cfg(feature = "kafka")]
 pub(crate) mod producer;
+#[cfg(feature = "kafka")]
+mod retry;
 pub(crate) mod spec;
 
 hyperscale_protocol::optional!("kafka", crate::broker::BrokerProtocol<client::Kafka>, spec::SPEC);
