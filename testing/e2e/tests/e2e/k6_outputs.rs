@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::receivers::{influxdb, prometheus, query};
 
-mod otlp;
+pub(crate) mod otlp;
 
 const SCRIPT: &str = r#"
 import http from 'k6/http';

@@ -8,6 +8,8 @@ use hyperscale_testkit::{
 };
 use serde_json::Value;
 
+mod distance;
+
 /// Labels and tags collide with names that outputs use themselves, and step names differ only in
 /// characters that metric paths cannot contain.
 const TEST: &str = r#"

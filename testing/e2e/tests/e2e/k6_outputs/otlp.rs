@@ -12,13 +12,13 @@ use super::is_exact;
 /// The header `x-team` and the message.
 type Export = (String, Vec<u8>);
 
-pub(super) enum Collector {
+pub(crate) enum Collector {
     Http(Receiver),
     Grpc { address: String, last: Arc<Mutex<Option<Export>>>, _runtime: tokio::runtime::Runtime },
 }
 
 impl Collector {
-    pub(super) fn start(protocol: &str) -> Self {
+    pub(crate) fn start(protocol: &str) -> Self {
         if protocol == "http" {
             return Self::Http(Receiver::start());
         }
@@ -37,7 +37,7 @@ impl Collector {
         Self::Grpc { address, last, _runtime: runtime }
     }
 
-    pub(super) fn address(&self) -> &str {
+    pub(crate) fn address(&self) -> &str {
         match self {
             Self::Http(receiver) => &receiver.address,
             Self::Grpc { address, .. } => address,
@@ -45,7 +45,7 @@ impl Collector {
     }
 
     /// The data points by instrument and attributes, with those of their fields that must be equal.
-    pub(super) fn last(&self) -> Option<BTreeMap<String, Vec<Vec<u8>>>> {
+    pub(crate) fn last(&self) -> Option<BTreeMap<String, Vec<Vec<u8>>>> {
         let (team, message) = match self {
             Self::Grpc { last, .. } => last.lock().unwrap().clone()?,
             Self::Http(receiver) => {
