@@ -6,6 +6,7 @@ pub(crate) mod endpoint;
 pub(crate) mod failure;
 mod grpc;
 pub(crate) mod http;
+mod idle;
 pub(crate) mod response;
 pub(crate) mod stats;
 pub(crate) mod transport;

@@ -1,6 +1,7 @@
 //! The pipeline of live outputs: `windows` produces one `batch` per second, and the `sender` of
 //! each output encodes it with a `format`. The formats share `names` and `rows`.
 
+mod backlog;
 pub(crate) mod batch;
 pub(crate) mod counts;
 pub(crate) mod custom;

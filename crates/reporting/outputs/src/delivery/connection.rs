@@ -2,30 +2,59 @@
 
 use std::io;
 use std::path::Path;
+use std::rc::Rc;
 use std::time::Duration;
 
 use hyperscale_net::Dialer;
+use hyperscale_net::control::ReusableConnection;
 use tokio::fs::File;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::delivery::failure::Failure;
+use crate::delivery::idle::IdleSlot;
 use crate::delivery::stats::DeliveryStats;
 #[cfg(any(feature = "kafka", feature = "sql"))]
 use crate::delivery::transport::LocalClient;
 use crate::delivery::transport::Transport;
 use crate::delivery::{grpc, udp};
 
-const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time limit for a request, for each [`BYTES_PER_TIMEOUT`] of its size.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+const BYTES_PER_TIMEOUT: usize = 1 << 20;
 /// Bounds of the exponential backoff.
 const BACKOFF_MIN: Duration = Duration::from_millis(250);
 const BACKOFF_MAX: Duration = Duration::from_secs(5);
 
+/// What a backend does if it gets a message twice.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Duplicates {
+    /// The values have keys or are totals, so the second copy replaces the first.
+    Replace,
+    CountTwice,
+}
+
+impl Duplicates {
+    /// How long a connection may be idle and still be reused.
+    const fn idle_max(self) -> Duration {
+        match self {
+            // Firewalls forget idle connections without telling either side.
+            Self::Replace => Duration::from_secs(50),
+            // Many servers close after five seconds, and a message that crosses that close is lost.
+            Self::CountTwice => Duration::from_secs(3),
+        }
+    }
+}
+
 /// A transport, and whatever it keeps open between messages.
 pub(crate) struct Connection {
     transport: Transport,
-    dialer: Dialer,
+    dialer: Rc<Dialer>,
+    duplicates: Duplicates,
+    http: IdleSlot<ReusableConnection>,
+    grpc: IdleSlot<grpc::Channel>,
+    udp: Option<udp::AgentSocket>,
     tcp: Option<TcpStream>,
     file: Option<File>,
     #[cfg(any(feature = "kafka", feature = "sql"))]
@@ -33,10 +62,14 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    pub(crate) const fn new(transport: Transport, dialer: Dialer) -> Self {
+    pub(crate) fn new(transport: Transport, dialer: Rc<Dialer>, duplicates: Duplicates) -> Self {
         Self {
             transport,
             dialer,
+            duplicates,
+            http: IdleSlot::new(duplicates.idle_max()),
+            grpc: IdleSlot::new(duplicates.idle_max()),
+            udp: None,
             tcp: None,
             file: None,
             #[cfg(any(feature = "kafka", feature = "sql"))]
@@ -44,18 +77,15 @@ impl Connection {
         }
     }
 
-    /// Returns whether the backend accepted the message, and records the error if it did not.
-    ///
-    /// Retries have no time limit. The caller cancels them some time after the test has ended.
-    pub(crate) async fn deliver(&mut self, message: &[u8], stats: &DeliveryStats) -> bool {
-        let result = self.send_with_retries(message, stats, None).await;
-        if let Err(failure) = &result {
-            stats.record_error(&failure.to_string());
-        }
-        result.is_ok()
+    /// Returns another connection to the same backend, if that backend uses HTTP.
+    pub(crate) fn parallel_connection(&self) -> Option<Self> {
+        let Transport::Http(endpoint) = &self.transport else { return None };
+        let transport = Transport::Http(endpoint.clone());
+        Some(Self::new(transport, Rc::clone(&self.dialer), self.duplicates))
     }
 
-    /// Retries until the backend accepts or rejects a message.
+    /// Retries until the backend accepts or rejects a message. Retries have no time limit. The
+    /// caller cancels them some time after the test has ended.
     ///
     /// `refusals_max` is for optional messages, which a backend may refuse every time with a
     /// retryable status such as 500. That number of such responses without `retry-after` counts as
@@ -71,18 +101,32 @@ impl Connection {
 
         loop {
             let started = Instant::now();
-            let failure = match timeout(ATTEMPT_TIMEOUT, self.send_once(message)).await {
-                Ok(Ok(())) => return Ok(()),
-                Ok(Err(failure)) => failure,
-                Err(_elapsed) => Failure::transient("the receiver does not respond"),
-            };
+            let Err(failure) = self.send_once(message).await else { return Ok(()) };
 
             // `Busy` is a response with a retryable status, and `wait` is its `retry-after`.
             // `Transient` is another temporary error, such as a broken connection. `record_error`
             // logs the reason and marks the output as failing.
             let mut retry_after = Duration::ZERO;
             match &failure {
-                Failure::Permanent(_) => return Err(failure),
+                Failure::Permanent(_) | Failure::TooLarge(_) => return Err(failure),
+                Failure::Transient(reason) if self.http.is_reused || self.grpc.is_reused => {
+                    if self.duplicates == Duplicates::CountTwice {
+                        return Err(Failure::Permanent(format!(
+                            "{reason}; the backend may have stored these metrics, so sending them \
+                             again could count them twice"
+                        )));
+                    }
+
+                    // A healthy server may close an idle connection, so only the failure of a new
+                    // connection marks the output as failing.
+                    let why = reason.as_str();
+                    tracing::debug!(
+                        output = stats.output_name,
+                        why,
+                        "resending on a new connection"
+                    );
+                    continue;
+                }
                 Failure::Busy { wait: None, .. } if refusals_max.is_some() => {
                     refusals += 1;
                     if Some(refusals) == refusals_max {
@@ -113,20 +157,32 @@ impl Connection {
     }
 
     async fn send_once(&mut self, message: &[u8]) -> Result<(), Failure> {
+        let dialer = &*self.dialer;
+        let bytes = message.len();
+
         match &mut self.transport {
-            Transport::Http(endpoint) => endpoint.send(&self.dialer, message).await,
-            Transport::Grpc { url, headers } => {
-                grpc::call(&self.dialer, url, headers, message).await
+            Transport::Http(endpoint) => {
+                with_timeout(bytes, endpoint.send(dialer, &mut self.http, message)).await?
             }
-            Transport::Udp(address) => udp::send(address, message).await,
+            Transport::Grpc { url, headers } => {
+                with_timeout(bytes, grpc::call(dialer, &mut self.grpc, url, headers, message))
+                    .await?
+            }
+            Transport::Udp(address) => {
+                with_timeout(bytes, udp::send(&mut self.udp, address, message)).await?
+            }
             Transport::Tcp(address) => {
-                write_to_stream(&mut self.tcp, address, message).await.map_err(Failure::transient)
+                let write = write_to_stream(&mut self.tcp, address, message);
+                with_timeout(bytes, write).await?.map_err(Failure::transient)
             }
             Transport::File(path) => {
-                append_to_file(&mut self.file, path, message).await.map_err(Failure::transient)
+                let write = append_to_file(&mut self.file, path, message);
+                with_timeout(bytes, write).await?.map_err(Failure::transient)
             }
-            Transport::Stdout => write_to_stdout(message).await.map_err(Failure::transient),
-            Transport::Custom(client) => client.send(message, &self.dialer).await,
+            Transport::Stdout => {
+                with_timeout(bytes, write_to_stdout(message)).await?.map_err(Failure::transient)
+            }
+            Transport::Custom(client) => with_timeout(bytes, client.send(message, dialer)).await?,
             #[cfg(any(feature = "kafka", feature = "sql"))]
             Transport::Local(create_client) => {
                 // The client is put back only on success, so an error or a timeout drops it.
@@ -139,11 +195,35 @@ impl Connection {
     }
 }
 
+/// Limits the time of a request that sends this number of bytes.
+pub(crate) fn with_timeout<T>(
+    bytes: usize,
+    request: impl Future<Output = T>,
+) -> impl Future<Output = Result<T, Failure>> {
+    let factor = u32::try_from(bytes / BYTES_PER_TIMEOUT).unwrap_or(u32::MAX).max(1);
+    // Boxed: otherwise the returned future would have room for the request twice.
+    let limited = timeout(REQUEST_TIMEOUT * factor, Box::pin(request));
+    async move { limited.await.map_err(|_elapsed| Failure::transient("the receiver does not respond")) }
+}
+
+/// Whether a server that never responds, such as Graphite, has closed its connection.
+fn has_closed(stream: &TcpStream) -> bool {
+    match stream.try_read(&mut [0]) {
+        Ok(length) => length == 0,
+        Err(error) => error.kind() != io::ErrorKind::WouldBlock,
+    }
+}
+
 async fn write_to_stream(
     cached: &mut Option<TcpStream>,
     address: &str,
     message: &[u8],
 ) -> io::Result<()> {
+    // The first write to a closed connection would succeed, and its data would be lost.
+    if cached.as_ref().is_some_and(has_closed) {
+        *cached = None;
+    }
+
     let stream = match cached {
         Some(stream) => stream,
         None => cached.insert(TcpStream::connect(address).await?),

@@ -18,6 +18,9 @@ pub(crate) enum Failure {
     /// The backend will never accept this message.
     #[error("{0}")]
     Permanent(String),
+    /// The backend has stored nothing of this message, but may accept it in smaller parts.
+    #[error("{0}")]
+    TooLarge(String),
 }
 
 impl Failure {

@@ -8,6 +8,7 @@ use url::Url;
 
 use crate::delivery::endpoint::{origin, percent_decode};
 use crate::delivery::failure::Failure;
+use crate::delivery::idle::IdleSlot;
 use crate::delivery::response::{ResponseRules, detail_suffix};
 
 /// Each message is preceded by a compression flag of one byte and a length of four bytes.
@@ -19,11 +20,15 @@ const STATUS_OK: &str = "0";
 /// gRPC status codes that OTLP defines as retryable.
 const RETRYABLE_STATUSES: [&str; 7] = ["1", "4", "8", "10", "11", "14", "15"];
 
-/// Sends one message on a new HTTP/2 connection. The caller retries a transient or busy failure,
-/// but not a permanent one. `headers` already include gRPC's content type, and the path of `url`
-/// names the method.
+/// An HTTP/2 connection, which closes when its last handle is dropped.
+pub(super) type Channel = SendRequest<Bytes>;
+
+/// Sends one message, on the connection in `slot` if there is one. The caller retries a transient
+/// or busy failure, but not a permanent one. `headers` already include gRPC's content type, and the
+/// path of `url` names the method.
 pub(super) async fn call(
     dialer: &Dialer,
+    slot: &mut IdleSlot<Channel>,
     url: &Url,
     headers: &HeaderMap,
     message: &[u8],
@@ -33,32 +38,37 @@ pub(super) async fn call(
     let length = u32::try_from(message.len()).map_err(Failure::permanent)?;
     let body = Bytes::from([&[UNCOMPRESSED][..], &length.to_be_bytes(), message].concat());
 
-    // `h2` is the ALPN protocol to offer if the URL uses TLS.
-    let (stream, _) = dialer.dial(&origin(url), &[b"h2"]).await?;
-    let (sender, connection) = h2::client::handshake(stream).await.map_err(Failure::transient)?;
-
-    // The connection does its I/O only while it is polled. If it fails, the exchange reports the
-    // error, so this future never completes.
-    let drive_connection = async {
-        drop(connection.await);
-        std::future::pending().await
+    let idle = slot.take();
+    slot.is_reused = idle.is_some();
+    let channel = match idle {
+        Some(channel) => channel,
+        None => connect(dialer, url).await?,
     };
-    let response = tokio::select! {
-        response = exchange(sender, request, body) => response,
-        never = drive_connection => never,
-    };
-    let response = response.map_err(Failure::transient)?;
+    let response = exchange(channel.clone(), request, body).await.map_err(Failure::transient)?;
 
     let reply = response.body().get(PREFIX_BYTES..).unwrap_or_default();
     // This fails on an HTTP error, and on a successful reply that reports rejected data.
     ResponseRules::OtlpProtobuf.classify(response.status(), response.headers(), reply)?;
-    check_grpc_status(response.headers())
+    check_grpc_status(response.headers())?;
+
+    slot.put(channel);
+    Ok(())
+}
+
+async fn connect(dialer: &Dialer, url: &Url) -> Result<Channel, Failure> {
+    // `h2` is the ALPN protocol to offer if the URL uses TLS.
+    let (stream, _) = dialer.dial(&origin(url), &[b"h2"]).await?;
+    let (channel, connection) = h2::client::handshake(stream).await.map_err(Failure::transient)?;
+
+    // The task also responds to pings between calls. If it fails, the next call reports the error.
+    tokio::spawn(connection);
+    Ok(channel)
 }
 
 /// Sends the request and reads its response. The trailers are merged into the headers, because the
 /// gRPC status can be in either.
 async fn exchange(
-    sender: SendRequest<Bytes>,
+    sender: Channel,
     request: Request<()>,
     body: Bytes,
 ) -> Result<Response<Vec<u8>>, h2::Error> {

@@ -1,10 +1,13 @@
-//! Sends each message as the body of an HTTP/1.1 request, on a new connection.
+//! Sends each message as the body of an HTTP/1.1 request.
+
+use std::sync::Arc;
 
 use base64::Engine as _;
-use hyper::body::Bytes;
+use hyper::body::{Bytes, Incoming};
 use hyper::header::{AUTHORIZATION, HOST, HeaderMap, HeaderName, HeaderValue, USER_AGENT};
-use hyper::{Method, Request};
-use hyperscale_net::{Dialer, control};
+use hyper::{Method, Request, Response};
+use hyperscale_net::Dialer;
+use hyperscale_net::control::{self, ReusableConnection};
 use url::{Position, Url};
 
 use crate::delivery::aws::Signer;
@@ -12,6 +15,7 @@ use crate::delivery::endpoint::{
     AUTHORIZATION_VARIABLE, EndpointError, origin, percent_decode, take_headers,
 };
 use crate::delivery::failure::Failure;
+use crate::delivery::idle::IdleSlot;
 use crate::delivery::response::ResponseRules;
 
 /// Elasticsearch responds with a few hundred bytes per row.
@@ -21,12 +25,13 @@ const RESPONSE_BYTES_MAX: usize = 8 << 20;
 type FormatHeaders = [(&'static str, &'static str)];
 
 /// The parts of a request that are the same for all messages.
+#[derive(Clone)]
 pub(crate) struct HttpEndpoint {
     pub(crate) method: Method,
     pub(crate) url: Url,
     pub(crate) headers: HeaderMap,
     pub(crate) rules: ResponseRules,
-    pub(crate) signer: Option<Box<Signer>>,
+    pub(crate) signer: Option<Arc<Signer>>,
 }
 
 impl HttpEndpoint {
@@ -79,13 +84,42 @@ impl HttpEndpoint {
         Ok(())
     }
 
-    pub(super) async fn send(&self, dialer: &Dialer, message: &[u8]) -> Result<(), Failure> {
+    /// Sends a message on the connection in `slot`, or on a new connection if that has closed.
+    pub(super) async fn send(
+        &self,
+        dialer: &Dialer,
+        slot: &mut IdleSlot<ReusableConnection>,
+        message: &[u8],
+    ) -> Result<(), Failure> {
+        // The connection's task needs a turn to notice that the server has closed it.
+        tokio::task::yield_now().await;
+
+        if let Some(mut connection) = slot.take()
+            && connection.is_ready().await
+        {
+            let request = self.request(message)?;
+            slot.is_reused = true;
+            match connection.send(request).await {
+                Ok(response) => return self.read_response(response, connection, slot).await,
+                // The connection closed before any of the request was written.
+                Err(error) if error.is_canceled() => slot.is_reused = false,
+                Err(error) => return Err(Failure::transient(error)),
+            }
+        }
+
+        let request = self.request(message)?;
+        let (stream, _) = dialer.dial(&origin(&self.url), &[b"http/1.1"]).await?;
+        let mut connection = ReusableConnection::open(stream).await.map_err(Failure::transient)?;
+        let response = connection.send(request).await.map_err(Failure::transient)?;
+        self.read_response(response, connection, slot).await
+    }
+
+    fn request(&self, message: &[u8]) -> Result<Request<Bytes>, Failure> {
         let mut headers = self.headers.clone();
         if let Some(signer) = &self.signer {
             signer.sign(&self.method, &self.url, &mut headers, message)?;
         }
 
-        let (stream, _) = dialer.dial(&origin(&self.url), &[b"http/1.1"]).await?;
         let mut request = Request::builder()
             .method(&self.method)
             .uri(&self.url[Position::BeforePath..Position::AfterQuery])
@@ -93,12 +127,26 @@ impl HttpEndpoint {
             .body(Bytes::copy_from_slice(message))
             .map_err(Failure::permanent)?;
         request.headers_mut().extend(headers);
+        Ok(request)
+    }
 
-        let response = control::send(stream, request).await.map_err(Failure::transient)?;
+    async fn read_response(
+        &self,
+        response: Response<Incoming>,
+        connection: ReusableConnection,
+        slot: &mut IdleSlot<ReusableConnection>,
+    ) -> Result<(), Failure> {
         let (head, body) = response.into_parts();
+        let body = control::read(body, RESPONSE_BYTES_MAX).await;
+
+        // After an error status, the server may not have read the whole request. A new connection
+        // also lets a load balancer choose another server.
+        if head.status.is_success() && body.is_ok() {
+            slot.put(connection);
+        }
+
         // If the body cannot be read, the status alone decides.
-        let body = control::read(body, RESPONSE_BYTES_MAX).await.unwrap_or_default();
-        self.rules.classify(head.status, &head.headers, &body)
+        self.rules.classify(head.status, &head.headers, &body.unwrap_or_default())
     }
 }
 

@@ -48,6 +48,8 @@ impl ResponseRules {
         let reason = format!("the receiver answered {status}{detail}");
         if self.is_retryable(status, body) {
             Err(Failure::Busy { reason, wait: retry_after(headers) })
+        } else if status == StatusCode::PAYLOAD_TOO_LARGE {
+            Err(Failure::TooLarge(reason))
         } else {
             Err(Failure::Permanent(reason))
         }

@@ -60,6 +60,7 @@ pub(crate) trait Client: Send {
 /// Like [`Client`], for the clients of the protocol crates, which are not `Send`.
 #[cfg(any(feature = "kafka", feature = "sql"))]
 pub(crate) trait LocalClient {
-    /// Sends JSON lines. After an error or a timeout, the client is replaced by a new one.
+    /// Sends JSON lines. That can take many round trips, so the client sets a timeout for each of
+    /// its requests. After an error, the client is replaced by a new one.
     fn send<'a>(&'a mut self, lines: &'a [u8]) -> SendFuture<'a>;
 }

@@ -3,6 +3,7 @@
 use hyperscale_protocol_brokers::{KafkaAddress, KafkaAddressError, KafkaProducer};
 use serde::Deserialize;
 
+use crate::delivery::connection::with_timeout;
 use crate::delivery::endpoint::{EndpointError, split_login, with_default_port};
 use crate::delivery::failure::Failure;
 use crate::delivery::transport::{LocalClient, SendFuture, Transport};
@@ -90,7 +91,8 @@ impl LocalClient for KafkaProducer {
         Box::pin(async {
             for request in split_into_requests(lines)? {
                 // This calls the producer's inherent method.
-                Self::send(self, request.key, &request.messages).await?;
+                let produce = Self::send(self, request.key, &request.messages);
+                with_timeout(request.bytes, produce).await??;
             }
             Ok(())
         })

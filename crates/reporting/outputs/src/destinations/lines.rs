@@ -62,6 +62,10 @@ impl Format for Lines {
         self.dialect != Dialect::Graphite
     }
 
+    fn can_join(&self) -> bool {
+        self.dialect == Dialect::Graphite
+    }
+
     fn encode(&mut self, batch: &Batch) -> Vec<Vec<u8>> {
         // The backend would count twice what another gate has sent before a failover.
         if batch.already_sent != AlreadySent::No && self.accumulates() {

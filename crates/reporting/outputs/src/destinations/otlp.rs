@@ -6,9 +6,10 @@
 use std::collections::BTreeMap;
 
 use hyperscale_metrics::otlp::{self, Kind, Message, PointValue, Temporality};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::delivery::endpoint::{EndpointError, parse_http_url, take_parameter};
+use crate::delivery::failure::Failure;
 use crate::delivery::http::HttpEndpoint;
 use crate::delivery::response::ResponseRules;
 use crate::delivery::transport::Transport;
@@ -93,6 +94,51 @@ impl Format for Otlp {
 
         vec![json!(self.request(&batch.run, start_ms, end_ms)).to_string().into_bytes()]
     }
+
+    fn can_join(&self) -> bool {
+        true
+    }
+
+    /// All requests have the same resource and scope, so only their metrics need to be merged.
+    fn join(&self, messages: &[&[u8]]) -> Result<Vec<u8>, Failure> {
+        let mut request = Value::Null;
+        let mut merged = Vec::new();
+        for message in messages {
+            request = serde_json::from_slice(message).map_err(Failure::permanent)?;
+            if let Value::Array(metrics) = metrics_of(&mut request).take() {
+                for metric in metrics {
+                    merge_metric(&mut merged, metric);
+                }
+            }
+        }
+
+        *metrics_of(&mut request) = Value::Array(merged);
+        Ok(request.to_string().into_bytes())
+    }
+}
+
+fn metrics_of(request: &mut Value) -> &mut Value {
+    &mut request["resourceMetrics"][0]["scopeMetrics"][0]["metrics"]
+}
+
+/// Appends the points of a metric to those of the same instrument, or else adds the metric.
+fn merge_metric(metrics: &mut Vec<Value>, mut metric: Value) {
+    let known = metrics
+        .iter_mut()
+        .find(|known| known["name"] == metric["name"] && known["unit"] == metric["unit"]);
+
+    if let Some(earlier) = known.and_then(points_of)
+        && let Some(later) = points_of(&mut metric)
+    {
+        earlier.append(later);
+        return;
+    }
+    metrics.push(metric);
+}
+
+/// The points are in a field that is named after the metric's kind, such as `sum`.
+fn points_of(metric: &mut Value) -> Option<&mut Vec<Value>> {
+    metric.as_object_mut()?.values_mut().find_map(|data| data.get_mut("dataPoints")?.as_array_mut())
 }
 
 impl Otlp {

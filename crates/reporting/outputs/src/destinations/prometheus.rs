@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use crate::delivery::endpoint::{EndpointError, parse_http_url};
+use crate::delivery::failure::Failure;
 use crate::delivery::http::HttpEndpoint;
 use crate::delivery::transport::Transport;
 use crate::destinations::prometheus::remote_write::{
@@ -94,6 +95,26 @@ impl Format for Prometheus {
         // The last message counts as the extension, which some backends do not get.
         let no_histograms = Vec::new();
         vec![encode_request(&stale_markers), no_histograms]
+    }
+
+    fn can_join(&self) -> bool {
+        true
+    }
+
+    /// Concatenating Protocol Buffers messages appends their lists of series. A series may occur
+    /// several times in a request, as long as its samples are in order.
+    fn join(&self, messages: &[&[u8]]) -> Result<Vec<u8>, Failure> {
+        let mut decoder = snap::raw::Decoder::new();
+        let mut request = Vec::new();
+        for message in messages {
+            request.extend(decoder.decompress_vec(message).map_err(Failure::permanent)?);
+        }
+        snap::raw::Encoder::new().compress_vec(&request).map_err(Failure::permanent)
+    }
+
+    fn uncompressed_bytes(&self, message: &[u8]) -> usize {
+        // `join` reports an invalid message.
+        snap::raw::decompress_len(message).unwrap_or(message.len())
     }
 
     fn extension_warning(&self) -> Option<&'static str> {

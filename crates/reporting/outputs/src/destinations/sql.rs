@@ -2,10 +2,13 @@
 
 mod dialects;
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use hyperscale_protocol_sql::{SqlAddress, SqlClient, SqlError};
 use serde_json::Value;
 use url::Url;
 
+use crate::delivery::connection::with_timeout;
 use crate::delivery::failure::Failure;
 use crate::delivery::transport::{LocalClient, SendFuture, Transport};
 use crate::destinations::json::JsonLines;
@@ -54,7 +57,7 @@ fn open(
     let address = SqlAddress::new(&url, &|name| std::env::var(name).ok())
         .map_err(|error| SqlUrlError::RejectedByClient(error.into()))?;
     let create = move || -> Box<dyn LocalClient> {
-        Box::new(Database { address: address.clone(), dialect, client: None })
+        Box::new(Database { address: address.clone(), dialect, session: None })
     };
     Ok(OutputParts { format: Box::new(JsonLines), transport: Transport::Local(Box::new(create)) })
 }
@@ -62,80 +65,113 @@ fn open(
 struct Database {
     address: SqlAddress,
     dialect: &'static Dialect,
-    client: Option<SqlClient>,
+    session: Option<Session>,
 }
 
 impl LocalClient for Database {
     /// Stores a message of JSON lines. Rows with the same key replace each other, so a retry or
-    /// late data causes no duplicates. After an error, the caller drops this client with its
-    /// connection, which ends any open transaction.
+    /// late data causes no duplicates. The statements therefore need no transaction, which would
+    /// cost two more round trips.
     fn send<'a>(&'a mut self, lines: &'a [u8]) -> SendFuture<'a> {
         Box::pin(async {
-            // Each line is one row as JSON. The details are the rows for the optional tables below.
-            // They are stored by key, so the later row wins if a message has a second twice.
-            let details = Details::from_rows(&rows::parse(lines)?);
-            let lines = String::from_utf8_lossy(lines);
-            let json_array = format!("[{}]", lines.trim_end().replace('\n', ","));
-
-            let client = match &mut self.client {
-                Some(client) => client,
-                None => self.client.insert(SqlClient::connect(&self.address).await?),
+            let session = match &mut self.session {
+                Some(session) => session,
+                None => self.session.insert(Session::open(&self.address, self.dialect).await?),
             };
-            // `create` and `insert` are the statements for the tables of steps and of load.
-            let Dialect { create, insert, tags, checks, metrics } = self.dialect;
-            store_or_create(client, create, insert, &json_array).await?;
-
-            // These tables come last and in separate transactions, so that a user who may not
-            // create them still gets the steps and the load.
-            let optional_tables =
-                [(tags, details.tags), (checks, details.checks), (metrics, details.metrics)];
-            for (table, rows) in optional_tables {
-                if !rows.is_empty() {
-                    let json_array = rows.into_values().collect::<Value>().to_string();
-                    store_or_create(client, &[table.create], &[table.insert], &json_array).await?;
-                }
-            }
-            Ok(())
+            session.store_lines(self.dialect, lines).await
         })
     }
 }
 
-/// Inserts the rows. Only if a table is missing does it create the tables and try again, so a user
-/// with existing tables needs no permission to create any.
-async fn store_or_create(
-    client: &mut SqlClient,
-    create: &[&str],
-    insert: &[&str],
-    rows: &str,
-) -> Result<(), Failure> {
-    match store(client, insert, rows).await? {
-        Err(error) if MISSING_TABLE_STATES.contains(&&*error.state) => {}
-        stored => return stored.map_err(classify_error),
-    }
-
-    for statement in std::iter::once(&"ROLLBACK").chain(create) {
-        client.execute(statement, None).await?.map_err(classify_error)?;
-    }
-    store(client, insert, rows).await?.map_err(classify_error)
+/// A connection, and what it has learned that saves round trips.
+struct Session {
+    client: SqlClient,
+    /// The `CREATE` statements of the tables that are known to exist.
+    existing_tables: BTreeSet<&'static str>,
+    /// Whether a table was missing and the user could create it.
+    has_created_table: bool,
+    /// The tags of the previous message. Most messages repeat them.
+    stored_tags: BTreeMap<String, Value>,
 }
 
-/// Runs the inserts in one transaction. The outer error is a failed connection. The inner error is
-/// a rejected statement, after which the transaction is still open.
-async fn store(
-    client: &mut SqlClient,
-    inserts: &[&str],
-    rows: &str,
-) -> Result<Result<(), SqlError>, Failure> {
-    let mut statements = vec![("BEGIN", None)];
-    statements.extend(inserts.iter().map(|insert| (*insert, Some(rows))));
-    statements.push(("COMMIT", None));
-
-    for (statement, parameter) in statements {
-        if let Err(error) = client.execute(statement, parameter).await? {
-            return Ok(Err(error));
+impl Session {
+    async fn open(address: &SqlAddress, dialect: &Dialect) -> Result<Self, Failure> {
+        let mut session = Self {
+            client: with_timeout(0, SqlClient::connect(address)).await??,
+            existing_tables: BTreeSet::new(),
+            has_created_table: false,
+            stored_tags: BTreeMap::new(),
+        };
+        if let Some(statement) = dialect.enable_autocommit {
+            session.execute(statement, None).await?.map_err(classify_error)?;
         }
+        Ok(session)
     }
-    Ok(Ok(()))
+
+    async fn store_lines(&mut self, dialect: &Dialect, lines: &[u8]) -> Result<(), Failure> {
+        // Each line is one row as JSON. The details are the rows for the optional tables below.
+        // They are stored by key, so the later row wins if a message has a second twice.
+        let details = Details::from_rows(&rows::parse(lines)?);
+        let lines = String::from_utf8_lossy(lines);
+        let json_array = format!("[{}]", lines.trim_end().replace('\n', ","));
+
+        for (create, insert) in dialect.create.into_iter().zip(dialect.insert) {
+            self.store_rows(create, insert, &json_array).await?;
+        }
+
+        let mut new_tags = details.tags.clone();
+        new_tags.retain(|key, _| !self.stored_tags.contains_key(key));
+
+        // These tables come last, so that a user who may not create them still gets the steps and
+        // the load.
+        for (table, rows) in [
+            (&dialect.tags, new_tags),
+            (&dialect.checks, details.checks),
+            (&dialect.metrics, details.metrics),
+        ] {
+            if !rows.is_empty() {
+                let json_array = rows.into_values().collect::<Value>().to_string();
+                self.store_rows(table.create, table.insert, &json_array).await?;
+            }
+        }
+
+        self.stored_tags = details.tags;
+        Ok(())
+    }
+
+    /// Inserts the rows. It creates tables only after it has found a table missing, so a user with
+    /// existing tables needs no permission to create any.
+    async fn store_rows(
+        &mut self,
+        create: &'static str,
+        insert: &str,
+        rows: &str,
+    ) -> Result<(), Failure> {
+        // An error ends the session, so the table exists by the time of the next call.
+        let is_first_use = self.existing_tables.insert(create);
+        let is_probably_missing = is_first_use && self.has_created_table;
+
+        if !is_probably_missing {
+            match self.execute(insert, Some(rows)).await? {
+                Err(error) if MISSING_TABLE_STATES.contains(&&*error.state) => {}
+                stored => return stored.map_err(classify_error),
+            }
+        }
+
+        self.execute(create, None).await?.map_err(classify_error)?;
+        self.has_created_table = true;
+        self.execute(insert, Some(rows)).await?.map_err(classify_error)
+    }
+
+    /// The outer error is a failed connection, and the inner error is a rejected statement.
+    async fn execute(
+        &mut self,
+        statement: &str,
+        rows: Option<&str>,
+    ) -> Result<Result<(), SqlError>, Failure> {
+        let bytes = rows.map_or(0, str::len);
+        Ok(with_timeout(bytes, self.client.execute(statement, rows)).await??)
+    }
 }
 
 /// Errors in the SQLSTATE classes for data (22), constraints (23), and syntax or access (42) are

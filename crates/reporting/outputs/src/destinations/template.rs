@@ -65,6 +65,7 @@ fn open_http(path: &str) -> Result<OutputParts, TemplateError> {
         includes_metrics: names.iter().all(|name| COMMON_PLACEHOLDERS.contains(&root_field(name))),
         // The JSON APIs of AWS take only one document in a request.
         needs_request_per_row: content_type.starts_with("application/x-amz-json-"),
+        takes_many_rows: content_type.contains("ndjson") && !names.contains(&"rows"),
         body,
         escaping,
     };
@@ -99,12 +100,23 @@ struct RowTemplate {
     /// Whether custom metrics are sent, which requires that they have all fields of the body.
     includes_metrics: bool,
     needs_request_per_row: bool,
+    /// Whether the backend is known to take several copies of the body in a request. A test with
+    /// one step can also use an API that takes only one document.
+    takes_many_rows: bool,
 }
 
 impl Format for RowTemplate {
     /// A user who asks for increases has a backend that adds them up.
     fn accumulates(&self) -> bool {
         ["new_requests", "new_failed"].iter().any(|name| self.body.contains(name))
+    }
+
+    fn can_join(&self) -> bool {
+        self.takes_many_rows && !self.needs_request_per_row
+    }
+
+    fn needs_parallel_requests(&self) -> bool {
+        self.needs_request_per_row
     }
 
     /// Returns the request bodies for one second. Late data makes the same second appear again, and
@@ -142,6 +154,7 @@ impl Format for RowTemplate {
             }
         }
 
+        self.takes_many_rows |= bodies.len() > 1;
         if self.needs_request_per_row { bodies } else { vec![bodies.concat()] }
     }
 }

@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use crate::delivery::failure::Failure;
 use crate::live::batch::{AlreadySent, Batch};
 
 /// Encodes metrics as messages: request bodies, datagrams, or parts of a file. Empty messages are
@@ -26,8 +27,23 @@ pub(crate) trait Format: Send {
         false
     }
 
-    /// Whether the concatenation of several messages is a valid message.
+    /// Whether [`Self::join`] can merge a backlog of messages.
     fn can_join(&self) -> bool {
+        false
+    }
+
+    /// Merges messages, which are in the order in which they were encoded.
+    fn join(&self, messages: &[&[u8]]) -> Result<Vec<u8>, Failure> {
+        Ok(messages.concat())
+    }
+
+    /// The size of a message that counts toward the backend's limit.
+    fn uncompressed_bytes(&self, message: &[u8]) -> usize {
+        message.len()
+    }
+
+    /// Whether each second has many requests that cannot be merged, and may arrive in any order.
+    fn needs_parallel_requests(&self) -> bool {
         false
     }
 }

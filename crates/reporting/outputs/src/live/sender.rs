@@ -4,6 +4,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::task::Poll;
 use std::time::Duration;
 
 use hyperscale_net::{Dialer, Targets};
@@ -11,9 +12,11 @@ use hyperscale_plan::{NetSettings, Secrets};
 use serde_json::Value;
 use tokio::sync::{mpsc, watch};
 
-use crate::delivery::connection::Connection;
+use crate::delivery::connection::{Connection, Duplicates};
+use crate::delivery::failure::Failure;
 use crate::delivery::stats::DeliveryStats;
 use crate::delivery::transport::Transport;
+use crate::live::backlog::{Backlog, Message, mark_done};
 use crate::live::batch::Batch;
 use crate::live::format::{Format, messages_to_send};
 
@@ -21,6 +24,10 @@ use crate::live::format::{Format, messages_to_send};
 const EXTENSION_REFUSALS_MAX: u32 = 3;
 /// Maximum number of batches that are taken from the queue at once when catching up.
 const CATCH_UP_BATCHES_MAX: usize = 60;
+/// Maximum size of a merged message. By default, nginx refuses a body of more than 1 MiB.
+const MERGED_BYTES_MAX: usize = 1_000_000;
+/// Maximum number of connections for a format that needs parallel requests.
+const PARALLEL_REQUESTS_MAX: usize = 64;
 
 /// Tells the senders that the test has ended.
 pub(crate) struct TestEnd {
@@ -45,6 +52,10 @@ enum Extension {
 pub(crate) struct Sender {
     format: Box<dyn Format>,
     connection: Connection,
+    /// These replace `connection` if the format needs parallel requests. Each opens on first use.
+    parallel_connections: Vec<Connection>,
+    /// This limit shrinks when the backend refuses a message as too large.
+    merged_bytes_max: usize,
     /// Number of batches to wait for while the test runs.
     batches_per_send: usize,
     extension: Extension,
@@ -72,8 +83,27 @@ impl Sender {
             &Secrets::default(),
             &Rc::new(Targets::default()),
         );
-        let connection = Connection::new(transport, dialer);
-        Self { format, connection, batches_per_send, extension, stats }
+        let duplicates =
+            if format.accumulates() { Duplicates::CountTwice } else { Duplicates::Replace };
+        let connection = Connection::new(transport, Rc::new(dialer), duplicates);
+
+        let mut parallel_connections = Vec::new();
+        if format.needs_parallel_requests() {
+            let connections = std::iter::from_fn(|| connection.parallel_connection());
+            parallel_connections.extend(connections.take(PARALLEL_REQUESTS_MAX));
+        }
+
+        // A client that collects batches writes whole files, and would rewrite them for each part.
+        let merged_bytes_max = if batches_per_send > 1 { usize::MAX } else { MERGED_BYTES_MAX };
+        Self {
+            format,
+            connection,
+            parallel_connections,
+            merged_bytes_max,
+            batches_per_send,
+            extension,
+            stats,
+        }
     }
 
     /// Sends batches until the queue closes, and then the messages for the end of the test. Gives
@@ -88,19 +118,21 @@ impl Sender {
 
         while let Some(batches) = self.next_batches(&mut queue).await {
             let count = batches.len() as u64;
-            let messages = self.encode_batches(batches);
-            let is_delivered = tokio::select! {
-                is_delivered = self.deliver(&messages) => is_delivered,
-                () = &mut deadline => {
-                    self.stats.dropped.fetch_add(count + queue.len() as u64, Relaxed);
-                    // This reason is used only if no more specific error was recorded.
-                    self.stats.record_fallback_error("the backend is too slow");
-                    return;
-                }
+            let backlog = self.encode_batches(batches);
+            let is_out_of_time = tokio::select! {
+                () = self.deliver(&backlog) => false,
+                () = &mut deadline => true,
             };
 
-            let counter = if is_delivered { &self.stats.sent } else { &self.stats.dropped };
-            counter.fetch_add(count, Relaxed);
+            let incomplete = backlog.incomplete_batches();
+            self.stats.sent.fetch_add(count - incomplete, Relaxed);
+            self.stats.dropped.fetch_add(incomplete, Relaxed);
+            if is_out_of_time {
+                self.stats.dropped.fetch_add(queue.len() as u64, Relaxed);
+                // This reason is used only if no more specific error was recorded.
+                self.stats.record_fallback_error("the backend is too slow");
+                return;
+            }
         }
 
         // Some formats end with a message, such as a webhook or Prometheus's stale markers.
@@ -108,13 +140,13 @@ impl Sender {
         let summary = end.borrow().as_ref().and_then(|end| end.summary.clone());
         let Some(summary) = summary else { return };
         let messages = self.format.encode_end(&summary);
-        if !messages.is_empty() {
-            let is_delivered = tokio::select! {
-                is_delivered = self.deliver(&messages) => is_delivered,
-                () = &mut deadline => false,
-            };
-            self.stats.has_lost_end.store(!is_delivered, Relaxed);
+        let mut backlog = Backlog::default();
+        backlog.add_batch(&*self.format, messages);
+        tokio::select! {
+            () = self.deliver(&backlog) => {}
+            () = &mut deadline => {}
         }
+        self.stats.has_lost_end.store(backlog.incomplete_batches() > 0, Relaxed);
     }
 
     /// Waits for the batches to send together. Returns `None` once the queue is closed and empty.
@@ -122,7 +154,7 @@ impl Sender {
         &self,
         queue: &mut mpsc::Receiver<Arc<Batch>>,
     ) -> Option<Vec<Arc<Batch>>> {
-        // A backend that has fallen behind gets the queued batches in one message.
+        // A backend that has fallen behind gets the queued batches in fewer messages.
         let limit = if self.format.can_join() { CATCH_UP_BATCHES_MAX } else { 1 };
 
         let mut batches = Vec::new();
@@ -135,39 +167,117 @@ impl Sender {
         if batches.is_empty() { None } else { Some(batches) }
     }
 
-    fn encode_batches(&mut self, batches: Vec<Arc<Batch>>) -> Vec<Vec<u8>> {
-        let mut messages = Vec::new();
+    fn encode_batches(&mut self, batches: Vec<Arc<Batch>>) -> Backlog {
+        let mut backlog = Backlog::default();
         for batch in batches {
-            messages.extend(messages_to_send(&mut *self.format, &batch));
+            let messages = messages_to_send(&mut *self.format, &batch);
+            backlog.add_batch(&*self.format, messages);
         }
-        if self.format.can_join() { vec![messages.concat()] } else { messages }
+
+        if matches!(self.extension, Extension::Unsupported) {
+            backlog.extended.clear();
+        }
+        backlog
     }
 
-    /// Returns whether the backend accepted all messages that it supports. A rejected message does
-    /// not block the others.
-    async fn deliver(&mut self, messages: &[Vec<u8>]) -> bool {
-        let mut all_accepted = true;
-
-        for (index, message) in messages.iter().enumerate() {
-            if message.is_empty() {
-                continue;
-            }
-
-            let is_last = index + 1 == messages.len();
-            match self.extension {
-                Extension::Unsupported if is_last => {}
-                Extension::Untried { warning } if is_last => {
-                    // A backend that rejects ordinary messages reveals nothing about the extension.
-                    if all_accepted {
-                        self.extension = self.probe_extension(message, warning).await;
-                    }
-                }
-                _ => all_accepted &= self.connection.deliver(message, &self.stats).await,
-            }
+    /// Sends the messages, and marks those that the backend accepts. A rejected message does not
+    /// block the others.
+    async fn deliver(&mut self, backlog: &Backlog) {
+        if self.parallel_connections.is_empty() {
+            self.send_in_order(&backlog.ordinary).await;
+        } else {
+            self.send_in_parallel(&backlog.ordinary).await;
         }
 
-        self.stats.is_failing.store(!all_accepted, Relaxed);
-        all_accepted
+        // A backend that rejects ordinary messages reveals nothing about the extension.
+        let mut extended = backlog.extended.as_slice();
+        if let Extension::Untried { warning } = self.extension
+            && !extended.is_empty()
+            && backlog.ordinary.iter().all(|message| !message.is_missing.get())
+        {
+            let (first, rest) = extended.split_at(1);
+            self.extension = self.probe_extension(&first[0].bytes, warning).await;
+            mark_done(first);
+            extended = rest;
+        }
+        match self.extension {
+            Extension::Supported => self.send_in_order(extended).await,
+            Extension::Untried { .. } | Extension::Unsupported => mark_done(extended),
+        }
+
+        self.stats.is_failing.store(backlog.incomplete_batches() > 0, Relaxed);
+    }
+
+    /// Sends the messages in as few requests as the format and the backend allow.
+    async fn send_in_order(&mut self, mut messages: &[Message]) {
+        while !messages.is_empty() {
+            let (group, rest) = messages.split_at(self.mergeable_count(messages));
+
+            match self.send_merged(group).await {
+                Ok(()) => mark_done(group),
+                Err(Failure::TooLarge(why)) if group.len() > 1 => {
+                    tracing::debug!(output = self.stats.output_name, why, "splitting a request");
+                    let bytes: usize = group.iter().map(|message| self.size_of(message)).sum();
+                    self.merged_bytes_max = bytes / 2;
+                    continue;
+                }
+                Err(failure) => self.stats.record_error(&failure.to_string()),
+            }
+            messages = rest;
+        }
+    }
+
+    fn size_of(&self, message: &Message) -> usize {
+        self.format.uncompressed_bytes(&message.bytes)
+    }
+
+    /// Returns how many of the first messages fit into one request. That is at least one.
+    fn mergeable_count(&self, messages: &[Message]) -> usize {
+        if !self.format.can_join() {
+            return 1;
+        }
+
+        let mut bytes = 0;
+        for (index, message) in messages.iter().enumerate() {
+            bytes += self.size_of(message);
+            if bytes > self.merged_bytes_max {
+                return index.max(1);
+            }
+        }
+        messages.len()
+    }
+
+    async fn send_merged(&mut self, group: &[Message]) -> Result<(), Failure> {
+        if let [message] = group {
+            return self.connection.send_with_retries(&message.bytes, &self.stats, None).await;
+        }
+
+        let parts: Vec<_> = group.iter().map(|message| message.bytes.as_slice()).collect();
+        let merged = self.format.join(&parts)?;
+        self.connection.send_with_retries(&merged, &self.stats, None).await
+    }
+
+    /// Sends the messages of one second, with one request at a time on each connection.
+    async fn send_in_parallel(&mut self, messages: &[Message]) {
+        let stats = &*self.stats;
+
+        for round in messages.chunks(self.parallel_connections.len()) {
+            let mut requests = Vec::new();
+            for (connection, message) in self.parallel_connections.iter_mut().zip(round) {
+                requests.push(Box::pin(async move {
+                    match connection.send_with_retries(&message.bytes, stats, None).await {
+                        Ok(()) => message.is_missing.set(false),
+                        Err(failure) => stats.record_error(&failure.to_string()),
+                    }
+                }));
+            }
+
+            let all_done = std::future::poll_fn(|context| {
+                requests.retain_mut(|request| request.as_mut().poll(context).is_pending());
+                if requests.is_empty() { Poll::Ready(()) } else { Poll::Pending }
+            });
+            all_done.await;
+        }
     }
 
     async fn probe_extension(&mut self, message: &[u8], warning: &str) -> Extension {

@@ -15,6 +15,16 @@ pub(super) trait Encoder: Send {
         false
     }
 
+    /// Whether a full message can still take samples that are already waiting in the queue.
+    fn has_room_for_backlog(&self) -> bool {
+        false
+    }
+
+    /// Splits a message that the backend found too large, if the format allows that.
+    fn split_message(&mut self, _message: &[u8]) -> Option<[Vec<u8>; 2]> {
+        None
+    }
+
     /// Returns the messages with all that was added since the last call.
     fn take(&mut self, now_ns: u64) -> Vec<Vec<u8>>;
 

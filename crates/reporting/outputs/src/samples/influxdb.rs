@@ -21,6 +21,8 @@ pub(super) const KIND: &str = "k6-influxdb";
 const DEFAULT_ADDRESS: &str = "http://localhost:8086";
 /// These tags have many values, each of which would otherwise create a series.
 const DEFAULT_TAGS_AS_FIELDS: &str = "vu,iter,url";
+/// Size up to which a backlog is merged. By default, InfluxDB accepts bodies of up to 25 MB.
+const BACKLOG_BYTES_MAX: usize = 8 << 20;
 
 /// Parameters of the argument, with their variables.
 const PARAMETERS: [(&str, &str); 7] = [
@@ -202,11 +204,13 @@ fn read_tags_as_fields(
 pub(super) struct Influxdb {
     settings: Settings,
     text: String,
+    /// This limit shrinks when the backend refuses a message as too large.
+    bytes_max: usize,
 }
 
 impl Influxdb {
     pub(super) const fn new(settings: Settings) -> Self {
-        Self { settings, text: String::new() }
+        Self { settings, text: String::new(), bytes_max: BACKLOG_BYTES_MAX }
     }
 
     /// Returns the part of a line between its measurement and the sample's value.
@@ -243,12 +247,49 @@ impl Encoder for Influxdb {
     }
 
     fn is_full(&self) -> bool {
-        self.text.len() >= MESSAGE_BYTES
+        self.text.len() >= MESSAGE_BYTES.min(self.bytes_max)
+    }
+
+    fn has_room_for_backlog(&self) -> bool {
+        self.text.len() < self.bytes_max
+    }
+
+    fn split_message(&mut self, message: &[u8]) -> Option<[Vec<u8>; 2]> {
+        let middle = message.len() / 2;
+        let inner_ends = point_ends(message).into_iter().filter(|end| *end < message.len());
+        let (first, second) = message.split_at(inner_ends.min_by_key(|end| end.abs_diff(middle))?);
+
+        self.bytes_max = self.bytes_max.min(middle);
+        Some([first.to_vec(), second.to_vec()])
     }
 
     fn take(&mut self, _: u64) -> Vec<Vec<u8>> {
         vec![std::mem::take(&mut self.text).into_bytes()]
     }
+}
+
+/// Returns the offset after each point. A line break within a string field does not end a point.
+fn point_ends(message: &[u8]) -> Vec<usize> {
+    let mut ends = Vec::new();
+    // Quotes have no special meaning in the tags, which end at the first unescaped space.
+    let mut is_past_tags = false;
+    let mut is_in_string = false;
+    let mut is_escaped = false;
+
+    for (offset, byte) in message.iter().enumerate() {
+        match byte {
+            _ if is_escaped => is_escaped = false,
+            b'\\' => is_escaped = true,
+            b' ' => is_past_tags = true,
+            b'"' if is_past_tags => is_in_string = !is_in_string,
+            b'\n' if !is_in_string => {
+                ends.push(offset + 1);
+                is_past_tags = false;
+            }
+            _ => {}
+        }
+    }
+    ends
 }
 
 /// Converts the value of a tag to the type of its field. If that fails, it stays a string.
@@ -267,4 +308,22 @@ fn field_value(kind: FieldKind, text: &str) -> String {
 
 fn quoted(text: &str) -> String {
     format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_message_is_split_only_between_points() {
+        let settings =
+            Settings { create_database_url: String::new(), unit_ns: 1, fields: BTreeMap::new() };
+        let mut encoder = Influxdb::new(settings);
+        let points = ["a,tag=x\\ \" url=\"a\\\"\nb\",value=1 1\n", "b value=2 2\n"];
+
+        let parts = encoder.split_message(points.concat().as_bytes());
+
+        assert_eq!(parts, Some(points.map(|point| point.as_bytes().to_vec())));
+        assert_eq!(encoder.split_message(points[0].as_bytes()), None);
+    }
 }

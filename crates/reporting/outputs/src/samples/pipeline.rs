@@ -1,6 +1,7 @@
 //! The thread of one sample output, which moves samples from a queue through an encoder to a file
 //! or a backend.
 
+use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
@@ -12,7 +13,8 @@ use hyperscale_plan::NetSettings;
 use tokio::sync::{mpsc, watch};
 use tokio::time::MissedTickBehavior;
 
-use crate::delivery::connection::Connection;
+use crate::delivery::connection::{Connection, Duplicates};
+use crate::delivery::failure::Failure;
 use crate::delivery::stats::DeliveryStats;
 use crate::delivery::transport::Transport;
 use crate::samples::backend::Backend;
@@ -145,7 +147,8 @@ impl PreparedBackend {
 
         let connection = |transport| {
             let dialer = Dialer::new(output_name.to_owned(), &settings, &secrets, &targets);
-            Connection::new(transport, dialer)
+            // All of these formats send totals, or points that their timestamps identify.
+            Connection::new(transport, Rc::new(dialer), Duplicates::Replace)
         };
         Connections {
             samples: connection(self.samples),
@@ -209,10 +212,18 @@ impl Sender<'_> {
                     // A backend that is slower than the interval must leave time for the queue.
                     ticks.reset();
                 }
-                queued = queue.recv() => match queued {
-                    Some(queued) => self.add_batch(queued).await,
-                    None => break,
-                },
+                queued = queue.recv() => {
+                    let Some(queued) = queued else { break };
+                    self.add_batch(queued);
+
+                    let takes_backlog = !queue.is_empty() && self.encoder.has_room_for_backlog();
+                    if self.encoder.is_full() && !takes_backlog {
+                        self.flush().await;
+                        ticks.reset();
+                    }
+                    // File writes never yield, so timers would never fire.
+                    tokio::task::yield_now().await;
+                }
             }
         }
 
@@ -220,17 +231,11 @@ impl Sender<'_> {
         self.send_end().await;
     }
 
-    async fn add_batch(&mut self, QueuedBatch { batch, bytes }: QueuedBatch) {
+    fn add_batch(&mut self, QueuedBatch { batch, bytes }: QueuedBatch) {
         let over_limit = self.encoder.add(&batch);
         self.buffered_samples += batch.values.len() as u64 - over_limit;
         self.counters.over_series_limit.fetch_add(over_limit, SeqCst);
         self.counters.queued_bytes.fetch_sub(bytes, Relaxed);
-
-        if self.encoder.is_full() {
-            self.flush().await;
-        }
-        // File writes never yield, so timers would never fire.
-        tokio::task::yield_now().await;
     }
 
     async fn flush(&mut self) {
@@ -258,11 +263,30 @@ impl Sender<'_> {
         let stats = &self.counters.delivery;
 
         let mut all_arrived = true;
-        for message in messages.iter().filter(|message| !message.is_empty()) {
-            all_arrived &= match &mut self.sink {
-                Sink::File(file) => file.write(message, stats),
-                Sink::Backend(connections) => connections.samples.deliver(message, stats).await,
+        let mut unsent: VecDeque<_> =
+            messages.into_iter().filter(|message| !message.is_empty()).collect();
+        while let Some(message) = unsent.pop_front() {
+            let connection = match &mut self.sink {
+                Sink::Backend(connections) => &mut connections.samples,
+                Sink::File(file) => {
+                    all_arrived &= file.write(&message, stats);
+                    continue;
+                }
             };
+            let Err(failure) = connection.send_with_retries(&message, stats, None).await else {
+                continue;
+            };
+
+            if matches!(failure, Failure::TooLarge(_))
+                && let Some([first, second]) = self.encoder.split_message(&message)
+            {
+                tracing::debug!(output = stats.output_name, "splitting a request");
+                unsent.push_front(second);
+                unsent.push_front(first);
+            } else {
+                stats.record_error(&failure.to_string());
+                all_arrived = false;
+            }
         }
         all_arrived
     }

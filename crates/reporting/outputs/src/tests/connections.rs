@@ -49,13 +49,14 @@ fn backend_that_drops_its_second_response() -> MockServer {
 }
 
 #[test]
-fn prometheus_gets_a_backlog_in_two_requests_on_one_connection() {
+fn prometheus_gets_a_backlog_in_three_requests_on_one_connection() {
     let backend = MockServer::http(|_| Response::ok());
 
     let stats = send_backlog("prometheus", &backend.url(), 30);
 
+    // The requests have the samples, a trial of native histograms, and the other histograms.
     let requests = backend.requests();
-    assert_eq!((stats.sent.load(Relaxed), requests.len(), backend.connection_count()), (30, 2, 1));
+    assert_eq!((stats.sent.load(Relaxed), requests.len(), backend.connection_count()), (30, 3, 1));
     let samples = snap::raw::Decoder::new().decompress_vec(&requests[0].body).unwrap();
     assert_eq!(String::from_utf8_lossy(&samples).matches("hyperscale_requests_total").count(), 30);
 }

@@ -2,6 +2,8 @@
 
 /// The SQL statements for one database system.
 pub(super) struct Dialect {
+    /// Makes each statement commit, if the server can have another default.
+    pub(super) enable_autocommit: Option<&'static str>,
     /// Creates the step and load tables unless they exist.
     pub(super) create: [&'static str; 2],
     /// Upserts rows into those tables. Each statement picks its kind of rows from the array.
@@ -18,6 +20,7 @@ pub(super) struct Table {
 }
 
 pub(super) static POSTGRES_SQL: Dialect = Dialect {
+    enable_autocommit: None,
     create: [
         "CREATE TABLE IF NOT EXISTS hyperscale_steps (
            at timestamptz, run text, test text, step text, datacenter text,
@@ -94,6 +97,7 @@ pub(super) static POSTGRES_SQL: Dialect = Dialect {
 };
 
 pub(super) static MYSQL_SQL: Dialect = Dialect {
+    enable_autocommit: Some("SET autocommit = 1"),
     create: [
         "CREATE TABLE IF NOT EXISTS hyperscale_steps (
            at timestamp(3) NOT NULL, run varchar(40), test text, step varchar(500),

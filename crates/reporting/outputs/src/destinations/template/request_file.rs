@@ -9,6 +9,7 @@
 //! ```
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use hyper::Method;
 use hyper::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, HeaderMap};
@@ -103,7 +104,7 @@ fn parse_head(head: &str) -> Result<HttpEndpoint, RequestFileError> {
 
     let authorization = endpoint.headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
     if let Some(authorization) = authorization {
-        endpoint.signer = Signer::from_authorization(authorization)?.map(Box::new);
+        endpoint.signer = Signer::from_authorization(authorization)?.map(Arc::new);
     }
     Ok(endpoint)
 }
