@@ -32,6 +32,7 @@ mod feed;
 mod html;
 mod kept;
 mod keys;
+mod matching;
 mod notes;
 mod pace;
 mod prepare_error;
@@ -60,6 +61,7 @@ pub use crate::feed::{Feed, FeedPart};
 pub use crate::html::page_text;
 pub use crate::kept::{Keep, KeptResponse};
 pub use crate::keys::{Keys, address_of, host_and_port};
+pub use crate::matching::{contains_text, equals_text};
 pub use crate::notes::{
     Notes, masked_key_value, with_response_version, without_credentials, without_passwords,
 };
