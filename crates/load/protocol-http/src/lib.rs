@@ -32,6 +32,8 @@ mod ready;
 mod request_error;
 mod scrape;
 mod script_call;
+#[cfg(test)]
+mod session_tests;
 mod socketio;
 mod step;
 mod url_template;

@@ -79,3 +79,13 @@ fn until_ignores_the_separator_before_the_data() {
         assert_eq!((events.count, events.is_finished), (2, true), "{until:?}");
     }
 }
+
+#[test]
+fn until_matches_decoded_text_even_at_the_end_of_a_long_event() {
+    let limit = EventLimit { until: Some("expédié".to_owned()), ..EventLimit::default() };
+    for padding in [0, LINE_BYTES_MAX] {
+        let event = format!("data: \"{}exp\\u00e9di\\u00e9\"\n\n", "x".repeat(padding));
+
+        assert!(read(&limit, &[event.as_bytes()]).is_finished, "{padding}");
+    }
+}

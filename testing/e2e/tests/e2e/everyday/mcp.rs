@@ -1,5 +1,6 @@
 //! MCP, against servers of its SDK.
 
+use hyperscale_mock_server::{MockServer, Response};
 use hyperscale_test_requires::needs;
 use hyperscale_testkit::World;
 
@@ -68,4 +69,36 @@ fn a_refused_login_and_a_dropped_session_each_fail_one_step() {
         ("called add", 2),
         ("closed", 2),
     ]);
+}
+
+#[needs("node", "npm:@modelcontextprotocol/sdk")]
+#[test]
+fn each_oauth_client_keeps_one_session_across_its_tokens() {
+    let world = World::new();
+    let server = Server::start(&world, "mcp.cjs");
+    let provider = MockServer::http(|request| {
+        Response::ok().body(format!(r#"{{"access_token":"t{}","expires_in":0.01}}"#, request.index))
+    });
+    let token_url = provider.url();
+
+    let run = server.run(&format!(
+        r#"
+data:
+  clients: {{ values: [ {{ id: ann }}, {{ id: bob }} ] }}
+workflows:
+  w:
+    load: {{ vus: 1, iterations: 4 }}
+    steps:
+      - mcp: {{ url: /mcp, tool: add, arguments: {{ a: 1, b: 1 }} }}
+        auth:
+          oauth2:
+            token_url: {token_url}/token
+            client_id: "${{clients.id}}"
+            client_secret: "${{clients.id}}-secret"
+      - pause: 20ms"#
+    ));
+
+    run.ended.expect(0);
+    assert_eq!(provider.requests().len(), 4);
+    server.has_logged(&[("opened", 2), ("called add", 4), ("closed", 2)]);
 }
