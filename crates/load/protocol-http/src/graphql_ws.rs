@@ -29,7 +29,8 @@ static SECTION: Section = Section {
           The step reads results until the server completes the operation, or until `count` or \
           `until` is reached. If you set one of these keys and the operation ends too early, \
           the step fails. A result with errors also fails the step, with the server's message.\n\n\
-          A VU reuses its connection as long as `url`, `init`, and the headers stay the same. \
+          A VU reuses its connection as long as `url`, `init`, the headers, and [its \
+          identity](../connections.md#sessions) stay the same. \
           Opening the connection counts as connection time.",
     required: &["url", "query"],
     keys: &[
@@ -105,8 +106,10 @@ impl Protocol for GraphqlWs {
         vu: VuContext<'_>,
         answer: &mut Answer<'_>,
     ) -> Result<Outcome, Failure> {
-        // A connection is reusable if it is open, and has the same URL, headers, and `init`.
-        if let Some(mut previous) = session.client.take_if(|client| !client.is_reusable_for(call)) {
+        // A connection is reusable if it is open, and has the same URL, identity, and `init`.
+        if let Some(mut previous) =
+            session.client.take_if(|client| !client.is_reusable_for(call, vu))
+        {
             // Reconnecting must not hide that the connection broke between two steps.
             // This is `None` after a normal close, or if the failure has already been counted.
             if let Some(failure) = previous.connection.take_abnormal_end() {

@@ -163,6 +163,10 @@ impl Protocol for Grpc {
         Session::new(core)
     }
 
+    fn end_setup(session: &mut Session) {
+        session.reconnect.end_setup();
+    }
+
     fn end_iteration(session: &mut Session, _is_whole: bool) {
         session.end_iteration();
     }
@@ -204,7 +208,7 @@ impl Protocol for Grpc {
             Call::Stream { id, operation: StreamOp::Open(method) }
                 if let Some(authorized) = method.with_token(vu.token) =>
             {
-                session.run(*id, &StreamOp::Open(authorized), answer).await
+                session.run(*id, &StreamOp::Open(authorized.into()), answer).await
             }
             Call::Stream { id, operation } => session.run(*id, operation, answer).await,
         }

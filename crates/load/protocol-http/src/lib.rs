@@ -25,10 +25,12 @@ mod http;
 mod http2;
 #[cfg(feature = "http3")]
 mod http3;
+mod identity;
 mod llm;
 mod mcp;
 mod payload;
 mod ready;
+mod reconnect;
 mod request_error;
 mod scrape;
 mod script_call;

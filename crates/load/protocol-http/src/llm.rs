@@ -28,7 +28,9 @@ use hyperscale_protocol::{
 };
 use serde_json::Value;
 
+use crate::http::jar::Jar;
 use crate::http::session::{HttpClient, Session, outcome_of};
+use crate::identity::{IDENTITIES_MAX, Identity};
 use crate::llm::call::Call;
 use crate::llm::chunk::error_of;
 use crate::llm::metrics::{METRICS, Metric};
@@ -160,7 +162,7 @@ impl Protocol for Llm {
         ..Spec::DEFAULT
     };
     type Core = ();
-    type Session = Session;
+    type Session = LlmSession;
     type Call = Call;
 
     fn core(_shared: &Shared) {}
@@ -169,12 +171,12 @@ impl Protocol for Llm {
         Call::read(&Keys(keys))
     }
 
-    fn session(_core: &Rc<()>) -> Session {
-        Session::default()
+    fn session(_core: &Rc<()>) -> LlmSession {
+        LlmSession::default()
     }
 
     async fn call(
-        session: &mut Session,
+        session: &mut LlmSession,
         call: &Call,
         vu: VuContext<'_>,
         answer: &mut Answer<'_>,
@@ -190,6 +192,7 @@ impl Protocol for Llm {
         let original_keep = answer.keep;
         answer.keep = Keep::All(if call.is_stream { SHOWN_STREAM_BYTES } else { KEPT_BYTES_MAX });
 
+        let session = session.http_for(&call.identity);
         // An earlier request that failed or timed out may have left an unusable connection.
         session.drop_broken();
         // This protocol has its own connections, but shares the VU's bandwidth limit.
@@ -205,6 +208,31 @@ impl Protocol for Llm {
         }
         finish_reply(&mut reply.borrow_mut(), call, end, answer)?;
         Ok(Outcome::Ok)
+    }
+}
+
+/// The connections and cookies of one VU.
+#[derive(Default)]
+pub(crate) struct LlmSession {
+    http: Session,
+    /// Least recently used first.
+    jars: Vec<(Identity, Jar)>,
+}
+
+impl LlmSession {
+    /// Returns the connections, with the cookies that servers have set for this identity.
+    fn http_for(&mut self, identity: &Identity) -> &mut Session {
+        let (identity, jar) = match self.jars.iter().position(|(known, _)| known == identity) {
+            Some(index) => self.jars.remove(index),
+            None => (identity.clone(), Jar::default()),
+        };
+        if self.jars.len() == IDENTITIES_MAX {
+            self.jars.remove(0);
+        }
+
+        self.http.cookies = jar.clone();
+        self.jars.push((identity, jar));
+        &mut self.http
     }
 }
 

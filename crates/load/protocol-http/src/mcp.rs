@@ -1,29 +1,36 @@
-//! The Model Context Protocol over streamable HTTP. A VU has a session with each server.
+//! The Model Context Protocol over streamable HTTP. A VU has a session per server and identity.
 
 mod call;
+mod cancel;
 mod client;
 mod reply;
+mod resume;
 
 use std::cell::OnceCell;
 use std::rc::Rc;
+use std::time::Duration;
 
 use hyperscale_model::Outcome;
-use hyperscale_net::Failure;
+use hyperscale_net::{Failure, clock};
 use hyperscale_protocol::spec::Kind::{self, Bool, Json, Map, Template, Text};
 use hyperscale_protocol::spec::{AuthSpec, Section, Spec, key, sub};
-use hyperscale_protocol::wire::protocol_violation;
 use hyperscale_protocol::{
     Answer, Files, KEPT_BYTES_MAX, Keep, Keys, PrepareError, Protocol, Shared, VuContext,
 };
 use serde_json::Value;
 
 use crate::http::session::{HttpClient, outcome_of};
-use crate::mcp::call::Call;
+use crate::identity::IDENTITIES_MAX;
+use crate::mcp::call::{Call, Endpoint};
+use crate::mcp::cancel::{Canceller, SEND_TIME_MAX};
 use crate::mcp::client::{Client, ExchangeError, ServerSession};
 use crate::mcp::reply::Reply;
 
 /// Maximum number of sessions per VU.
 const SESSIONS_MAX: usize = 100;
+/// A call waits this long for the cancellation of the previous one, so that their tools do not
+/// overlap. A longer wait would use up the call's own timeout.
+const CANCELLATION_WAIT: Duration = Duration::from_millis(50);
 
 pub(crate) struct Mcp;
 
@@ -34,10 +41,12 @@ static SECTION: Section = Section {
     doc: "The `mcp` step calls a Model Context Protocol server. For an introduction, see \
           [MCP](../../protocols/mcp.md).\n\n\
           A VU's first step initializes a session, which counts as connection time. The session \
-          lasts until a step has `close`, or until the VU ends. If the server drops the \
-          session, one step fails, and the next step opens a new session.\n\n\
+          lasts until a step has `close`, or until the VU ends. Each identity has [its own \
+          session](../connections.md#sessions).\n\n\
           Hyperscale reads each response to its end. If the server leaves the stream open after \
-          its reply, the step times out.",
+          its reply, the step times out. If a stream with event IDs ends before the reply, \
+          Hyperscale resumes the stream with `Last-Event-ID`, which counts as a retry. An event in \
+          a resumed stream can have up to 4 MiB.",
     required: &["url"],
     keys: &[
         key(
@@ -77,7 +86,7 @@ impl Protocol for Mcp {
         tag: Some("tool"),
         ..Spec::DEFAULT
     };
-    type Core = OnceCell<HttpClient>;
+    type Core = OnceCell<Rc<HttpClient>>;
     type Session = Session;
     type Call = Call;
 
@@ -90,7 +99,12 @@ impl Protocol for Mcp {
     }
 
     fn session(core: &Rc<Self::Core>) -> Session {
-        Session { closing_http: Rc::clone(core), client: Client::default(), servers: Vec::new() }
+        Session {
+            closing_http: Rc::clone(core),
+            client: Client::default(),
+            canceller: None,
+            servers: Vec::new(),
+        }
     }
 
     async fn call(
@@ -100,20 +114,24 @@ impl Protocol for Mcp {
         answer: &mut Answer<'_>,
     ) -> Result<Outcome, Failure> {
         let http = HttpClient::of(vu)?;
-        session.closing_http.get_or_init(|| http.without_connections());
         // MCP has its own connections, but shares the VU's bandwidth limit.
         session.client.http_session.network.link.clone_from(&vu.network.link);
 
         // The body is always kept and decoded to find the reply, even if no check reads it.
         let keep = std::mem::replace(&mut answer.keep, Keep::All(KEPT_BYTES_MAX));
+        let cleanup_time = session.clean_up_before(call, http, answer.trace.is_retry.get()).await;
         let reply = session.run(call, vu, answer).await;
+        answer.own_time = cleanup_time;
         answer.keep = keep;
 
         step_outcome(reply, call, answer)
     }
 
-    async fn close(Session { closing_http, client, servers }: &mut Session) {
+    async fn close(Session { closing_http, client, canceller, servers }: &mut Session) {
         let Some(http) = closing_http.get() else { return };
+        if let Some(canceller) = canceller {
+            canceller.wait(SEND_TIME_MAX).await;
+        }
 
         for server in std::mem::take(servers) {
             client.clean_up_session(http, server).await;
@@ -123,15 +141,73 @@ impl Protocol for Mcp {
 
 /// The MCP state of one VU.
 pub(crate) struct Session {
-    /// Ends the remaining sessions when the VU stops. The VU's own HTTP client is available only
-    /// during a step.
-    closing_http: Rc<OnceCell<HttpClient>>,
+    /// Cancels calls, and ends the remaining sessions when the VU stops. The VU's own HTTP client is
+    /// available only during a step.
+    closing_http: Rc<OnceCell<Rc<HttpClient>>>,
     client: Client,
-    /// One MCP session per URL.
+    /// Started by the first step.
+    canceller: Option<Canceller>,
+    /// One MCP session per URL and identity, least recently used first.
     servers: Vec<ServerSession>,
 }
 
 impl Session {
+    /// Finds the session for a step. A step without credentials continues the latest session with
+    /// its server, unless there is an anonymous one.
+    fn find_session(&self, Endpoint { url, identity, .. }: &Endpoint) -> Option<usize> {
+        let is_own = |server: &ServerSession| server.has_url(url) && server.identity == *identity;
+        match self.servers.iter().position(is_own) {
+            None if identity.is_anonymous() => {
+                self.servers.iter().rposition(|server| server.has_url(url))
+            }
+            own => own,
+        }
+    }
+
+    /// Finds a session that must end before a step runs.
+    fn find_obsolete_session(&self, call: &Call, is_retry: bool) -> Option<usize> {
+        let has_url = |server: &ServerSession| server.has_url(&call.endpoint.url);
+
+        // A step with `close` that gets no JSON-RPC reply leaves its session open, because a retry
+        // needs the session's state. The next step for that server ends the session instead.
+        let closing = self.servers.iter().position(|server| server.is_closing && has_url(server));
+        if closing.is_some() && !is_retry {
+            return closing;
+        }
+
+        if call.method_and_params.is_none() || self.find_session(&call.endpoint).is_some() {
+            None
+        } else if self.servers.iter().filter(|server| has_url(server)).count() >= IDENTITIES_MAX {
+            self.servers.iter().position(has_url)
+        } else {
+            (self.servers.len() >= SESSIONS_MAX).then_some(0)
+        }
+    }
+
+    /// Finishes what earlier steps have left behind. Returns the time for that, which is not part
+    /// of this step's latency.
+    async fn clean_up_before(
+        &mut self,
+        call: &Call,
+        http: &HttpClient,
+        is_retry: bool,
+    ) -> Duration {
+        let obsolete = self.find_obsolete_session(call, is_retry);
+        let canceller = self.canceller.as_mut().filter(|canceller| canceller.may_be_sending());
+        if obsolete.is_none() && canceller.is_none() {
+            return Duration::ZERO;
+        }
+
+        let start = clock::now();
+        if let Some(canceller) = canceller {
+            canceller.wait(CANCELLATION_WAIT).await;
+        }
+        if let Some(index) = obsolete {
+            Box::pin(self.client.clean_up_session(http, self.servers.remove(index))).await;
+        }
+        clock::now() - start
+    }
+
     /// Sends a step's request, initializing a session first if the VU has none with the server.
     /// Returns `None` for a step that only closes the session.
     async fn run(
@@ -141,46 +217,37 @@ impl Session {
         answer: &mut Answer<'_>,
     ) -> Result<Option<Reply>, ExchangeError> {
         let http = HttpClient::of(vu)?;
-        let Self { client, servers, .. } = self;
-
-        // A step with `close` that gets no JSON-RPC reply leaves its session open, because a retry
-        // needs the session's state. The next step for that server ends the session instead.
-        if !answer.trace.is_retry.get()
-            && let Some(index) = servers
-                .iter()
-                .position(|server| server.is_closing && server.has_url(&call.endpoint.url))
-        {
-            // This sends a `DELETE`, and ignores its result.
-            Box::pin(client.clean_up_session(http, servers.swap_remove(index))).await;
-        }
+        let found = self.find_session(&call.endpoint);
+        let Self { closing_http, client, canceller, servers } = self;
+        let closing_http = closing_http.get_or_init(|| Rc::new(http.without_connections()));
+        let canceller = canceller.get_or_insert_with(|| Canceller::start(Rc::clone(closing_http)));
 
         // A step without `method_and_params` only closes, so it never opens a session.
-        let index = match servers.iter().position(|server| server.has_url(&call.endpoint.url)) {
+        let server = match found {
             Some(index) => {
-                // The session takes this step's headers, credentials, and OAuth token.
-                servers[index].update(&call.endpoint, vu.token);
-                index
+                let mut server = servers.remove(index);
+                // The session takes this step's headers and OAuth token.
+                server.update(&call.endpoint, vu.token);
+                server
             }
             None if call.method_and_params.is_none() => return Ok(None),
-            None if servers.len() >= SESSIONS_MAX => {
-                return Err(protocol_violation(format_args!(
-                    "a VU can have {SESSIONS_MAX} sessions"
-                ))
-                .into());
-            }
             None => {
                 let mut server = ServerSession::new(&call.endpoint, vu.token);
                 // The handshake takes two requests, which count as connection time.
                 Box::pin(client.initialize(http, &mut server, answer)).await?;
-                servers.push(server);
-                servers.len() - 1
+                server
             }
         };
+        let index = servers.len();
+        servers.push(server);
 
         servers[index].is_closing = call.closes;
         let reply = match &call.method_and_params {
             Some(request) => {
-                client.call_method(http, &servers[index], request, answer).await.map(Some)
+                let guard = canceller.guard(&servers[index], client.next_id());
+                let reply = client.call_method(http, &servers[index], request, answer).await;
+                guard.disarm();
+                reply.map(Some)
             }
             None => Ok(None),
         };
@@ -191,12 +258,12 @@ impl Session {
             Err(ExchangeError::Status { status: status @ (400 | 404), message })
                 if servers[index].has_id() =>
             {
-                servers.swap_remove(index);
+                servers.remove(index);
                 let message = format!("{message}; the next step opens a new session");
                 Err(ExchangeError::Status { status, message })
             }
             Ok(reply) if call.closes => {
-                match client.terminate(http, &servers.swap_remove(index), answer).await {
+                match client.terminate(http, &servers.remove(index), answer).await {
                     Ok(()) => Ok(reply),
                     // The step fails, but its message also says how the call itself went.
                     Err(error) => Err(error.while_closing(reply.as_ref())),

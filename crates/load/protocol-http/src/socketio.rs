@@ -172,6 +172,9 @@ impl Protocol for SocketIo {
                 clients.push(Box::pin(Client::connect(core, connect, vu, answer)).await?);
             }
             (Action::RoundTrip { emit, expect }, Some(index)) => {
+                if clients[index].connection.has_counted_end() {
+                    Box::pin(clients[index].reopen_if_allowed(core, vu, answer)).await?;
+                }
                 // This emits an event, waits for one, or both, and stores any reply for checks.
                 clients[index].round_trip(emit.as_ref(), expect.as_ref(), answer).await?;
             }
@@ -195,6 +198,10 @@ impl Protocol for SocketIo {
             (Action::Close, None) => {}
         }
         Ok(Outcome::Ok)
+    }
+
+    fn end_setup(session: &mut Session) {
+        session.clients.iter_mut().for_each(|client| client.reconnect.end_setup());
     }
 
     fn end_iteration(session: &mut Session, _is_whole: bool) {

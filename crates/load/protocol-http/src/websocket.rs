@@ -23,7 +23,7 @@ use std::rc::Rc;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use hyperscale_model::Outcome;
-use hyperscale_net::Failure;
+use hyperscale_net::{Failure, clock};
 use hyperscale_protocol::spec::Kind::{Bool, Count, List, Map, OneOf, Template, Text};
 use hyperscale_protocol::spec::{AuthSpec, MetricSpec, Section, Spec, key, sub};
 use hyperscale_protocol::websocket::{self as frames, Kind, Message};
@@ -34,6 +34,7 @@ use hyperscale_protocol::{
 use serde_json::{Value, json};
 use url::Url;
 
+use crate::reconnect::{Opening, Reconnect};
 use crate::websocket::call::{Action, Call, Connect, TEST_FILE_SOCKET};
 use crate::websocket::connection::{OLDEST_MESSAGE, Settings, WebSocketConnection};
 use crate::websocket::inbox::{Arrival, End};
@@ -57,7 +58,9 @@ static SECTION: Section = Section {
           A step with both `send` and `expect` skips the messages that arrived earlier. If the \
           step times out, the error shows the last skipped message.\n\n\
           After the server closes the connection, `send` and `expect` fail until the next \
-          `connect`. Any close code other than 1000 is an error, which fails the next step on \
+          `connect`, unless the connection [is reopened \
+          automatically](../connections.md#closed-sessions). \
+          Any close code other than 1000 is an error, which fails the next step on \
           the connection, even a `close` step. If no step follows, the error [counts as a \
           failed request](../streams.md) of the `connect` step. When your test closes the \
           connection first, the server may answer with any code.",
@@ -164,7 +167,11 @@ impl Protocol for WebSocket {
     }
 
     fn session(core: &Rc<Core>) -> Session {
-        Session { core: Rc::clone(core), connections: BTreeMap::new() }
+        Session {
+            core: Rc::clone(core),
+            connections: BTreeMap::new(),
+            reconnect: Reconnect::never(),
+        }
     }
 
     async fn call(
@@ -178,9 +185,17 @@ impl Protocol for WebSocket {
                 session.make_room_for(*socket, answer)?;
                 let connection = open_connection(connect, &session.core, vu, answer).await?;
                 session.connections.insert(*socket, connection);
+                if *socket == TEST_FILE_SOCKET {
+                    session.reconnect = Reconnect::new(connect, vu.token);
+                }
             }
             Action::RoundTrip { send, expect } => {
-                let connection = session.connections.get(socket).ok_or_else(not_connected)?;
+                let mut connection = session.connections.get(socket).ok_or_else(not_connected)?;
+                if connection.has_counted_end() && *socket == TEST_FILE_SOCKET {
+                    Box::pin(session.reopen_if_allowed(vu, answer)).await?;
+                    connection = session.connections.get(socket).ok_or_else(not_connected)?;
+                }
+
                 // This step reports the metrics of the messages that arrived since the last step.
                 connection.report_arrivals(answer);
                 // The duration of a step that only sends says nothing about the target.
@@ -194,6 +209,7 @@ impl Protocol for WebSocket {
                     // A script learns from an event that its connection has ended.
                     if *socket == TEST_FILE_SOCKET {
                         connection.ensure_open()?;
+                        session.reconnect.note_message();
                     }
                     connection.send(*kind, data, answer).await?;
                 }
@@ -225,6 +241,10 @@ impl Protocol for WebSocket {
         Ok(Outcome::Ok)
     }
 
+    fn end_setup(session: &mut Session) {
+        session.reconnect.end_setup();
+    }
+
     fn end_iteration(session: &mut Session, _is_whole: bool) {
         session.connections.values().for_each(WebSocketConnection::end_iteration);
     }
@@ -244,6 +264,8 @@ pub(crate) struct Session {
     core: Rc<Core>,
     /// Keyed by socket ID.
     connections: BTreeMap<u64, WebSocketConnection>,
+    /// Applies to the connection of a test file.
+    reconnect: Reconnect<Connect>,
 }
 
 /// As in k6, a cancelled script closes its connections with "going away", and does not wait.
@@ -256,6 +278,28 @@ impl Drop for Session {
 }
 
 impl Session {
+    /// Replaces the broken connection of a test file, which counts as connection time.
+    async fn reopen_if_allowed(
+        &mut self,
+        vu: VuContext<'_>,
+        answer: &mut Answer<'_>,
+    ) -> Result<(), Failure> {
+        let Some(Opening { step, token }) = self.reconnect.opening() else { return Ok(()) };
+
+        let start = clock::now();
+        let vu = VuContext { token: token.as_deref(), ..vu };
+        let connection = open_connection(step, &self.core, vu, answer).await?;
+        answer.trace.logged_in(start);
+        // The handshake is not the response to this step.
+        answer.trace.status.set(None);
+        answer.kept.clear();
+
+        if let Some(broken) = self.connections.insert(TEST_FILE_SOCKET, connection) {
+            broken.report_arrivals(answer);
+        }
+        Ok(())
+    }
+
     /// Drops the previous connection with this ID, and checks that the VU may open another one.
     fn make_room_for(&mut self, socket: u64, answer: &mut Answer<'_>) -> Result<(), Failure> {
         if let Some(previous) = self.connections.remove(&socket) {

@@ -1,6 +1,15 @@
 //! The state of a session after a failure, a retry, or a reconnect.
 //!
-//! These rules apply to every protocol that declares its state through
+//! Every protocol with sessions follows these rules:
+//!
+//! - A session belongs to an address and an identity. Other credentials get another session, and a
+//!   VU keeps a bounded number of them. A renewed OAuth token is the same identity.
+//! - A closed session fails one call, once ([`Watch`](crate::Watch)). The next call opens a new
+//!   session, unless that would lack state that the test has created.
+//! - A call that is dropped, as by a timeout, cancels its work if the protocol can express that.
+//! - Nothing that may have taken effect is resent silently ([`Trace::count_resend`]).
+//!
+//! Further rules apply to every protocol that declares its state through
 //! [`Protocol::transaction`](crate::Protocol::transaction):
 //!
 //! - A call ends as done, refused, or with an unknown outcome ([`Effect`]).

@@ -145,6 +145,9 @@ pub trait Protocol: 'static {
     /// Moves a connection that a script has numbered to another session of its VU.
     fn hand_over(_connection: u64, _from: &mut Self::Session, _to: &mut Self::Session) {}
 
+    /// Runs after the VU's setup, whose steps are not repeated.
+    fn end_setup(_session: &mut Self::Session) {}
+
     /// Runs after each iteration of the VU. The flag is false if the iteration failed or was
     /// cancelled before its last step.
     fn end_iteration(_session: &mut Self::Session, _is_complete: bool) {}

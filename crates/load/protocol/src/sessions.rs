@@ -37,6 +37,7 @@ impl fmt::Debug for dyn AnySession {
 /// A VU's session of any protocol. The methods forward to those of [`Protocol`].
 trait AnySession: Any {
     fn close(&mut self) -> Boxed<'_, ()>;
+    fn end_setup(&mut self);
     fn end_iteration(&mut self, is_complete: bool);
     fn transactions(&mut self, visit: &mut dyn FnMut(&mut dyn Transactional));
     /// Creates an empty session of the same protocol.
@@ -52,6 +53,10 @@ struct Session<P: Protocol> {
 impl<P: Protocol> AnySession for Session<P> {
     fn close(&mut self) -> Boxed<'_, ()> {
         Box::pin(P::close(&mut self.state))
+    }
+
+    fn end_setup(&mut self) {
+        P::end_setup(&mut self.state);
     }
 
     fn end_iteration(&mut self, is_complete: bool) {
@@ -219,10 +224,16 @@ impl OpenSessions {
         })
     }
 
-    /// Ends the transactions of a VU's setup. See also [`Transactional::end_setup`].
+    /// Ends the transactions of a VU's setup. See also [`Transactional::end_setup`] and
+    /// [`Protocol::end_setup`].
     pub fn end_setup(&mut self, is_complete: bool) {
         self.abandon_transactions(if is_complete { Ending::Unfinished } else { Ending::Failed });
         self.transactions(&mut |state| state.end_setup());
+
+        let Some(sessions) = &mut self.0 else { return };
+        for session in sessions.values_mut() {
+            session.end_setup();
+        }
     }
 
     /// See [`Protocol::end_iteration`].

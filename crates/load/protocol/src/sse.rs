@@ -15,6 +15,7 @@ use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, clock};
 use serde::{Deserialize, Serialize};
 
+use crate::matching::contains_text;
 use crate::pace::Pace;
 use crate::spec::MetricSpec;
 use crate::sse::json::has_value_at;
@@ -37,7 +38,7 @@ const EVENT_GAP: usize = 2;
 
 /// The media type of an event stream.
 pub const CONTENT_TYPE: &str = "text/event-stream";
-/// Lines are truncated to this length, unless a listener or `having` needs all of their data.
+/// Lines are truncated to this length, unless a listener, `having`, or `until` reads their data.
 const LINE_BYTES_MAX: usize = 64 << 10;
 /// The longest event whose data is read.
 const DATA_BYTES_MAX: usize = 4 << 20;
@@ -50,6 +51,10 @@ const GAPS_MAX: usize = 100_000;
 pub trait Listener: std::fmt::Debug {
     /// Receives the data of an event, with its arrival time.
     fn on_event(&mut self, data: &[u8], at: Instant);
+    /// Whether the listener needs no more events, so that the rest of the response is skipped.
+    fn is_finished(&self) -> bool {
+        false
+    }
     /// The metric samples of a call that failed or was cancelled.
     fn values(&self) -> Vec<(usize, f64)>;
     /// See [`crate::Answer::last_silence`].
@@ -162,11 +167,11 @@ impl Events {
     fn push_to_line(&mut self, byte: u8) {
         if self.line.len() < LINE_BYTES_MAX {
             self.line.push(byte);
-        } else if self.reads_data() {
+        } else if self.reads_data() || self.limit.until.is_some() {
             if self.line.len() < DATA_BYTES_MAX {
                 self.line.push(byte);
             } else {
-                self.is_too_long = true;
+                self.is_too_long |= self.reads_data();
             }
         }
     }
@@ -174,7 +179,8 @@ impl Events {
     /// Takes the data of an event that has arrived in another way, such as over a WebSocket.
     /// Returns whether the limit is reached.
     pub fn take_event(&mut self, data: &str) -> bool {
-        self.has_until_text |= self.limit.until.as_ref().is_some_and(|until| data.contains(until));
+        self.has_until_text |=
+            self.limit.until.as_ref().is_some_and(|until| contains_text(data.as_bytes(), until));
         self.end_event();
         self.is_finished
     }
@@ -230,7 +236,7 @@ impl Events {
         if let Some(until) = &self.limit.until {
             // One space after the colon belongs to the syntax, and not to the data.
             let data = value.strip_prefix(b" ").unwrap_or(value);
-            self.has_until_text |= memchr::memmem::find(data, until.as_bytes()).is_some();
+            self.has_until_text |= contains_text(data, until);
         }
     }
 
@@ -250,8 +256,11 @@ impl Events {
         if let Some(listener) = &self.listener {
             // A listener computes its own metrics, so the event is not counted here.
             listener.borrow_mut().on_event(self.data.trim_ascii(), now);
+            // After an oversized event the call fails anyway, so there is nothing to wait for.
+            let is_finished = listener.borrow().is_finished() || self.is_too_long;
             self.record_progress(now);
             self.skip_event();
+            self.is_finished |= is_finished;
         } else if self.matches_having() {
             self.record_progress(now);
             self.count_event(now);

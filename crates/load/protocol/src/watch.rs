@@ -13,7 +13,10 @@ use hyperscale_net::Failure;
 pub struct Watch(Rc<RefCell<State>>);
 
 enum State {
-    /// No report is needed: scripts have their own metrics, or a step has taken over.
+    /// The step that opens the stream is still running, or the stream belongs to a script, which has
+    /// its own metrics.
+    Unarmed,
+    /// No report is needed, because a step has taken over.
     Off,
     On {
         report: Box<dyn FnOnce(Failure)>,
@@ -31,13 +34,22 @@ impl fmt::Debug for Watch {
 
 impl Watch {
     pub(crate) fn off() -> Self {
-        Self(Rc::new(RefCell::new(State::Off)))
+        Self(Rc::new(RefCell::new(State::Unarmed)))
     }
 
     /// Sets the function that counts the end. It runs at most once, possibly while the stream is
     /// dropped.
     pub fn report_to(&self, report: impl FnOnce(Failure) + 'static) {
-        self.0.replace(State::On { report: Box::new(report), had_ended: false });
+        // The step that opened the stream may already have failed because of its end.
+        if !self.is_settled() {
+            self.0.replace(State::On { report: Box::new(report), had_ended: false });
+        }
+    }
+
+    /// Whether a step or this watch has dealt with the end of the stream.
+    #[inline]
+    pub fn is_settled(&self) -> bool {
+        matches!(*self.0.borrow(), State::Off | State::Reported)
     }
 
     /// Whether the end has been counted through this watch.
@@ -84,8 +96,9 @@ impl Watch {
     ) -> Option<(impl FnOnce(Failure), Failure)> {
         match self.0.replace(State::Off) {
             State::On { report, .. } => Some((report, end()?)),
-            other => {
-                self.0.replace(other);
+            State::Unarmed | State::Off => None,
+            State::Reported => {
+                self.0.replace(State::Reported);
                 None
             }
         }

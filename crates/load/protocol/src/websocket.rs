@@ -10,6 +10,7 @@ use flate2::Decompress;
 use sha1::{Digest as _, Sha1};
 
 use crate::budget::KEPT_BYTES_MAX;
+use crate::matching::contains_text;
 pub use crate::websocket::deflate::Deflate;
 use crate::websocket::deflate::{TAIL, decompress_with};
 pub use crate::websocket::violation::Violation;
@@ -98,7 +99,7 @@ pub struct Message {
 
 impl Message {
     pub fn contains(&self, text: &str) -> bool {
-        memchr::memmem::find(&self.data, text.as_bytes()).is_some()
+        contains_text(&self.data, text)
     }
 
     /// `None` if it is binary.

@@ -7,6 +7,7 @@ use hyperscale_protocol::{Keys, PrepareError};
 use serde_json::Value;
 
 use crate::graphql_ws::transport::SUBPROTOCOL;
+use crate::identity::Identity;
 use crate::websocket::handshake::Handshake;
 
 /// A validated step.
@@ -25,6 +26,8 @@ pub(crate) struct Call {
 #[derive(Clone, PartialEq)]
 pub(super) struct Endpoint {
     pub(super) handshake: Handshake,
+    /// Tells OAuth grants apart, which have equal handshakes.
+    identity: Identity,
     /// The complete `connection_init` message.
     pub(super) init: String,
 }
@@ -52,7 +55,11 @@ impl Endpoint {
         handshake.subprotocols = vec![SUBPROTOCOL.to_owned()];
 
         let payload = optional_member("payload", keys.text("init"));
-        Ok(Self { handshake, init: format!(r#"{{"type":"connection_init"{payload}}}"#) })
+        Ok(Self {
+            handshake,
+            identity: Identity::of(keys),
+            init: format!(r#"{{"type":"connection_init"{payload}}}"#),
+        })
     }
 }
 

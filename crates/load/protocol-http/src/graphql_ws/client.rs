@@ -16,6 +16,9 @@ use crate::websocket::socket::Core;
 
 pub(super) struct Client {
     endpoint: Endpoint,
+    /// The VU's cookies before and after the handshake, which may set some. Both stand for the user
+    /// of this connection, because a new iteration can reset the jar.
+    cookies: [Vec<u8>; 2],
     pub(super) connection: WebSocketConnection,
     /// Holds the running operation, which the connection's I/O task updates as results arrive.
     transport: Rc<RefCell<Transport>>,
@@ -31,6 +34,7 @@ impl Client {
         answer: &mut Answer<'_>,
     ) -> Result<Self, Failure> {
         let start = clock::now();
+        let cookies_before = endpoint.handshake.user_cookies(vu);
         let transport = Rc::<RefCell<Transport>>::default();
         let settings = Settings { layer: Some(Rc::clone(&transport) as _), ..Settings::default() };
         let connection =
@@ -45,11 +49,20 @@ impl Client {
         answer.trace.logged_in(start);
         // The step has a status only if the server refuses the connection.
         answer.trace.status.set(None);
-        Ok(Self { endpoint: endpoint.clone(), connection, transport, last_operation_id: 0 })
+        let cookies = [cookies_before, endpoint.handshake.user_cookies(vu)];
+        Ok(Self {
+            endpoint: endpoint.clone(),
+            cookies,
+            connection,
+            transport,
+            last_operation_id: 0,
+        })
     }
 
-    pub(super) fn is_reusable_for(&self, call: &Call) -> bool {
-        self.endpoint == call.endpoint && !self.connection.has_ended()
+    pub(super) fn is_reusable_for(&self, call: &Call, vu: VuContext<'_>) -> bool {
+        self.endpoint == call.endpoint
+            && !self.connection.has_ended()
+            && self.cookies.contains(&call.endpoint.handshake.user_cookies(vu))
     }
 
     /// Subscribes, and waits until the operation ends, fails, or has produced enough results.

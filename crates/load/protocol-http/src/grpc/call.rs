@@ -28,7 +28,7 @@ pub(crate) enum Call {
 }
 
 pub(crate) enum StreamOp {
-    Open(Box<Method>),
+    Open(Rc<Method>),
 
     // The operations of test files.
     /// Sends a message, waits for a message that contains the text `expect`, or does both.
@@ -84,7 +84,7 @@ impl Call {
                 if !method.stays_open {
                     return Ok(Self::Complete(method));
                 }
-                StreamOp::Open(method)
+                StreamOp::Open(method.into())
             }
             (false, true, false) => StreamOp::RoundTrip { send, expect },
             (false, false, true) => StreamOp::HalfCloseAndWait,
@@ -102,6 +102,6 @@ fn read_script_operation(keys: &Keys<'_>, files: &Files) -> Result<StreamOp, Pre
     } else if keys.0.get("close").is_some() {
         StreamOp::Close { has_timed_out: keys.flag_or_false("late") }
     } else {
-        StreamOp::Open(Box::new(Method::read(keys, files)?))
+        StreamOp::Open(Rc::new(Method::read(keys, files)?))
     })
 }

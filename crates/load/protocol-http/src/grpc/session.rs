@@ -14,7 +14,9 @@ use hyperscale_protocol::{Answer, EventKind};
 
 use crate::grpc::call::{StreamOp, TEST_FILE_STREAM};
 use crate::grpc::channel::Core;
+use crate::grpc::method::Method;
 use crate::grpc::stream::{Stream, no_stream};
+use crate::reconnect::{Opening, Reconnect};
 
 /// Maximum number of streams per VU.
 const STREAMS_MAX: usize = 1_000;
@@ -22,6 +24,8 @@ const STREAMS_MAX: usize = 1_000;
 pub(crate) struct Session {
     pub(super) core: Rc<Core>,
     streams: BTreeMap<u64, Stream>,
+    /// Applies to the stream of a test file.
+    pub(super) reconnect: Reconnect<Method>,
 }
 
 /// Input on one of a script's streams.
@@ -33,7 +37,7 @@ struct StreamEvent {
 
 impl Session {
     pub(super) fn new(core: &Rc<Core>) -> Self {
-        Self { core: Rc::clone(core), streams: BTreeMap::new() }
+        Self { core: Rc::clone(core), streams: BTreeMap::new(), reconnect: Reconnect::never() }
     }
 
     pub(super) fn end_iteration(&self) {
@@ -58,6 +62,10 @@ impl Session {
                 let stream = Stream::open(core, method, answer).await?;
                 // This drops, and so cancels, an earlier stream with the same ID.
                 self.streams.insert(id, stream);
+                if id == TEST_FILE_STREAM {
+                    // The method's headers already include any OAuth token.
+                    self.reconnect = Reconnect::new(method, None);
+                }
                 // A test file's step ends here without a response. Its duration is recorded, but
                 // the combined latency of several steps normally leaves it out.
                 answer.trace.is_one_way.set(id == TEST_FILE_STREAM);
@@ -66,6 +74,18 @@ impl Session {
             // In a test file, a missing stream is an error.
             StreamOp::RoundTrip { send, expect } => {
                 let stream = self.streams.get_mut(&id).ok_or_else(no_stream)?;
+                if stream.watch.is_settled()
+                    && let Some(Opening { step, .. }) = self.reconnect.opening()
+                {
+                    *stream = Box::pin(Stream::open(core, step, answer)).await?;
+                    if step.message.is_some() {
+                        answer.trace.count_resend();
+                    }
+                }
+                if send.is_some() {
+                    self.reconnect.note_message();
+                }
+
                 let result =
                     stream.round_trip(core, send.as_ref(), expect.as_deref(), answer).await;
 
@@ -80,7 +100,10 @@ impl Session {
             StreamOp::HalfCloseAndWait => {
                 let mut stream = self.streams.remove(&id).ok_or_else(no_stream)?;
                 // The stream may have failed between steps, and that failure counts only once.
-                if stream.watch.has_reported() {
+                if stream.watch.is_settled() {
+                    // Checks can still read the status.
+                    let _already_counted = stream.outcome(answer);
+                    answer.reason.clear();
                     return Ok(Outcome::Ok);
                 }
                 stream.watch.turn_off();

@@ -12,7 +12,7 @@ use std::time::Instant;
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, clock};
 use hyperscale_protocol::wire::protocol_violation;
-use hyperscale_protocol::{Answer, Watch};
+use hyperscale_protocol::{Answer, Watch, contains_text};
 use serde_json::Value;
 
 use crate::grpc::channel::{Core, Server};
@@ -207,7 +207,7 @@ impl Stream {
 
         while let Some(framed) = self.next_message(core, answer).await? {
             let message = self.decode(&framed)?;
-            if message.contains(text) {
+            if contains_text(message.as_bytes(), text) {
                 answer.reason.clear();
                 answer.trace.received(framed.len());
                 answer.keep_message("", message.as_bytes());
@@ -249,7 +249,7 @@ impl Stream {
     /// Takes the oldest skipped message that contains `text`.
     fn take_skipped(&mut self, text: &str) -> Option<String> {
         let skipped = self.skipped.as_mut()?;
-        let index = skipped.iter().position(|message| message.contains(text))?;
+        let index = skipped.iter().position(|message| contains_text(message.as_bytes(), text))?;
         skipped.remove(index)
     }
 

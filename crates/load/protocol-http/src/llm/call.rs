@@ -6,6 +6,7 @@ use serde_json::{Map, Value, json};
 use url::Url;
 
 use crate::http::request::{Address, PlainRequest, PreparedRequest};
+use crate::identity::Identity;
 use crate::llm::api::Api;
 use crate::llm::limits::Limits;
 use crate::llm::prompt;
@@ -20,6 +21,7 @@ const ANTHROPIC_VERSION: &str = "2023-06-01";
 pub(crate) struct Call {
     address: Address,
     api: Api,
+    pub(super) identity: Identity,
     headers: Vec<(String, String)>,
     /// The request body without the user's message, which can differ in every request.
     fields: Map<String, Value>,
@@ -66,6 +68,7 @@ impl Call {
         let mut call = Self {
             address,
             api,
+            identity: Identity::of(keys),
             headers: keys
                 .pairs("headers")
                 .map(|(name, value)| (name.to_lowercase(), value))

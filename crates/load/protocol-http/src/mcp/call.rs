@@ -8,6 +8,7 @@ use url::Url;
 
 use crate::credentials::Credentials;
 use crate::http::request::{Address, PlainRequest, PreparedRequest};
+use crate::identity::Identity;
 use crate::request_error::RequestError;
 
 /// Servers often redirect between `/mcp` and `/mcp/`.
@@ -71,6 +72,7 @@ fn read_method_and_params(keys: &Keys<'_>) -> Result<Option<String>, PrepareErro
 /// The settings that all HTTP requests of a step share.
 pub(super) struct Endpoint {
     pub(super) url: Url,
+    pub(super) identity: Identity,
     /// The names are in lowercase.
     headers: Vec<(String, String)>,
     credentials: Credentials,
@@ -85,7 +87,7 @@ impl Endpoint {
         let headers =
             keys.pairs("headers").map(|(name, value)| (name.to_lowercase(), value)).collect();
         let credentials = Credentials::from_keys(keys)?;
-        Ok(Self { url, headers, credentials })
+        Ok(Self { url, identity: Identity::of(keys), headers, credentials })
     }
 
     /// Builds an HTTP request with the step's headers and credentials. `session_headers` has the

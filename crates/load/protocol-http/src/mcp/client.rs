@@ -1,22 +1,30 @@
-//! The requests of an MCP session: initialization, method calls, and termination.
+//! The requests of an MCP session: initialization, method calls, cancellation, and termination.
 
+use std::cell::RefCell;
 use std::rc::Rc;
 
+use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, clock};
+use hyperscale_protocol::sse::Events;
 use hyperscale_protocol::wire::protocol_violation;
 use hyperscale_protocol::{Answer, Keep, KeptResponse, Trace, whole_body};
 use serde_json::{Value, json};
 use url::Url;
 
+use crate::http::jar::Jar;
 use crate::http::request::PreparedRequest;
 use crate::http::session::{HttpClient, Session};
+use crate::identity::Identity;
 use crate::mcp::call::Endpoint;
 use crate::mcp::reply::Reply;
+use crate::mcp::resume::{ReplyListener, StreamPosition};
 
 /// The revision that the client asks for. The server may answer with an earlier one.
 const VERSION: &str = "2025-11-25";
 const SESSION_ID: &str = "mcp-session-id";
 const INITIALIZED: &str = r#"{"jsonrpc":"2.0","method":"notifications/initialized"}"#;
+/// As in the official client, a stream is given up after this many failed attempts to resume it.
+const FAILED_RESUMPTIONS_MAX: u32 = 2;
 
 /// Sends the MCP requests of one VU.
 #[derive(Default)]
@@ -36,18 +44,29 @@ impl Client {
     ) -> Result<(), ExchangeError> {
         let start = clock::now();
 
-        let reply = self.call_method(http, server, &initialize_request(), answer).await?;
+        let sent = self.post_request(http, server, &initialize_request(), answer).await;
+        // Resuming this response already needs the ID.
+        if let Some(id) = answer.kept.header(SESSION_ID) {
+            server.headers.push((SESSION_ID.to_owned(), id));
+        }
+
+        let reply = self.read_reply(http, server, sent, answer).await?;
         if let Some(reason) = reply.failure {
             return Err(protocol_violation(format_args!(
                 "the server refused the session: {reason}"
             ))
             .into());
         }
-        server.set_negotiated_headers(&reply.json, answer.kept.header(SESSION_ID));
+        server.set_negotiated_version(&reply.json);
 
         self.send(http, server, "POST", INITIALIZED.to_owned(), answer).await?;
         answer.trace.logged_in(start);
         Ok(())
+    }
+
+    /// The JSON-RPC ID that the next request will have.
+    pub(super) const fn next_id(&self) -> u64 {
+        self.last_id + 1
     }
 
     /// Sends a JSON-RPC request with a new ID, and returns the reply with that ID.
@@ -58,14 +77,110 @@ impl Client {
         method_and_params: &str,
         answer: &mut Answer<'_>,
     ) -> Result<Reply, ExchangeError> {
-        self.last_id += 1;
-        let message = format!(r#"{{"jsonrpc":"2.0","id":{},{method_and_params}}}"#, self.last_id);
-        self.send(http, server, "POST", message, answer).await?;
+        let sent = self.post_request(http, server, method_and_params, answer).await;
+        self.read_reply(http, server, sent, answer).await
+    }
 
-        let body = whole_body(answer.kept).map_err(protocol_violation)?;
-        Reply::find(&String::from_utf8_lossy(&body), self.last_id).ok_or_else(|| {
-            protocol_violation("the response ended without a JSON-RPC result").into()
-        })
+    async fn post_request(
+        &mut self,
+        http: &HttpClient,
+        server: &ServerSession,
+        method_and_params: &str,
+        answer: &mut Answer<'_>,
+    ) -> Result<(), ExchangeError> {
+        self.last_id = self.next_id();
+        let message = format!(r#"{{"jsonrpc":"2.0","id":{},{method_and_params}}}"#, self.last_id);
+        self.send(http, server, "POST", message, answer).await
+    }
+
+    /// Finds the reply to the latest request, whose response is in `answer` and has ended as `sent`
+    /// says. A stream that ended or broke before the reply is resumed, if its events have IDs.
+    async fn read_reply(
+        &mut self,
+        http: &HttpClient,
+        server: &ServerSession,
+        mut sent: Result<(), ExchangeError>,
+        answer: &mut Answer<'_>,
+    ) -> Result<Reply, ExchangeError> {
+        let mut position = StreamPosition::default();
+        let mut failed_resumptions = 0;
+        loop {
+            let disconnect = match sent {
+                Ok(()) => None,
+                Err(ExchangeError::Failure(failure))
+                    if matches!(failure.outcome, Outcome::Reset | Outcome::Connect) =>
+                {
+                    Some(failure)
+                }
+                Err(error) => return Err(error),
+            };
+            let body = match whole_body(answer.kept) {
+                Ok(body) => body,
+                Err(error) => {
+                    return Err(disconnect.unwrap_or_else(|| protocol_violation(error)).into());
+                }
+            };
+            let body = String::from_utf8_lossy(&body);
+            if let Some(reply) = Reply::find(&body, self.last_id) {
+                return Ok(reply);
+            }
+
+            if position.advance(&body) || disconnect.is_none() {
+                failed_resumptions = 0;
+            } else {
+                failed_resumptions += 1;
+            }
+            if position.last_event_id.is_empty() || failed_resumptions == FAILED_RESUMPTIONS_MAX {
+                let reason = "the response ended without a JSON-RPC result";
+                return Err(disconnect.unwrap_or_else(|| protocol_violation(reason)).into());
+            }
+
+            clock::sleep_until(clock::now() + position.delay()).await;
+            match disconnect {
+                Some(failure) => answer.trace.count_resend_after(failure.outcome, None),
+                None => answer.trace.count_resend(),
+            }
+            sent = Box::pin(self.resume_stream(http, server, &position, answer)).await;
+        }
+    }
+
+    /// Requests the events after `position`, and reads them up to the reply.
+    async fn resume_stream(
+        &mut self,
+        http: &HttpClient,
+        server: &ServerSession,
+        position: &StreamPosition,
+        answer: &mut Answer<'_>,
+    ) -> Result<(), ExchangeError> {
+        let mut server = server.clone();
+        server.headers.push(("last-event-id".to_owned(), position.last_event_id.clone()));
+        let request = server.request("GET", String::new())?;
+
+        let listener = ReplyListener { request_id: self.last_id, has_reply: false };
+        let events = Events::with_listener(Rc::new(RefCell::new(listener)));
+        answer.kept.events = Some(Rc::new(RefCell::new(events)));
+        answer.trace.follow_up();
+        let result = self.exchange(http, &server, &request, answer).await;
+        answer.kept.events = None;
+
+        result.map_err(|error| error.with_context("resuming the response failed"))
+    }
+
+    /// Asks the server to stop working on a request.
+    pub(super) async fn cancel_request(
+        &mut self,
+        http: &HttpClient,
+        server: &ServerSession,
+        request_id: u64,
+    ) -> Result<(), ExchangeError> {
+        let params = json!({ "requestId": request_id, "reason": "the client has stopped waiting" });
+        let message =
+            json!({ "jsonrpc": "2.0", "method": "notifications/cancelled", "params": params });
+
+        let trace = Trace::default();
+        let mut kept = KeptResponse::default();
+        let mut answer = Answer::new(&trace, Keep::Nothing, &mut kept, None);
+        self.send(http, server, "POST", message.to_string(), &mut answer).await
     }
 
     /// Asks the server to delete the session.
@@ -106,9 +221,27 @@ impl Client {
     ) -> Result<(), ExchangeError> {
         let request = server.request(method, body)?;
         answer.trace.restart();
-        self.http_session.drop_broken();
+        self.exchange(http, server, &request, answer).await
+    }
 
-        match self.http_session.send_with_parser(http, &request, answer).await?.status {
+    async fn exchange(
+        &mut self,
+        http: &HttpClient,
+        server: &ServerSession,
+        request: &PreparedRequest,
+        answer: &mut Answer<'_>,
+    ) -> Result<(), ExchangeError> {
+        self.http_session.drop_broken();
+        self.http_session.cookies = server.cookies.clone();
+
+        let bytes_before = answer.trace.bytes_in.get();
+        let response = self.http_session.send_with_parser(http, request, answer).await;
+        // If nothing has arrived, the previous response must not be taken for a part of this one.
+        if response.is_err() && answer.trace.bytes_in.get() == bytes_before {
+            answer.kept.clear();
+        }
+
+        match response?.status {
             200..300 => Ok(()),
             status => Err(ExchangeError::from_response(status, &answer.kept.body, self.last_id)),
         }
@@ -123,7 +256,11 @@ fn initialize_request() -> String {
 
 /// A VU's session with one server. It remembers the endpoint and the token of its latest step, so
 /// that it can be terminated when the VU stops.
+#[derive(Clone)]
 pub(super) struct ServerSession {
+    /// The credentials that opened the session.
+    pub(super) identity: Identity,
+    cookies: Jar,
     endpoint: Rc<Endpoint>,
     oauth_token: Option<String>,
     /// The headers with the protocol version and the session ID.
@@ -135,6 +272,8 @@ pub(super) struct ServerSession {
 impl ServerSession {
     pub(super) fn new(endpoint: &Rc<Endpoint>, oauth_token: Option<&str>) -> Self {
         Self {
+            identity: endpoint.identity.clone(),
+            cookies: Jar::default(),
             endpoint: Rc::clone(endpoint),
             oauth_token: oauth_token.map(str::to_owned),
             headers: Vec::new(),
@@ -157,15 +296,11 @@ impl ServerSession {
         self.headers.iter().any(|(name, _)| name == SESSION_ID)
     }
 
-    /// Records the parts of the `initialize` response that every later request must repeat.
-    fn set_negotiated_headers(&mut self, result: &str, session_id: Option<String>) {
+    /// Records the version in the `initialize` result, which every later request must repeat.
+    fn set_negotiated_version(&mut self, result: &str) {
         let result: Value = serde_json::from_str(result).unwrap_or_default();
         let version = result["protocolVersion"].as_str().unwrap_or(VERSION);
         self.headers.push(("mcp-protocol-version".to_owned(), version.to_owned()));
-
-        if let Some(id) = session_id {
-            self.headers.push((SESSION_ID.to_owned(), id));
-        }
     }
 
     fn request(&self, method: &str, body: String) -> Result<PreparedRequest, Failure> {
@@ -194,15 +329,19 @@ impl ExchangeError {
     }
 
     /// Explains that closing the session failed, and how the call before it went.
-    pub(super) fn while_closing(mut self, reply: Option<&Reply>) -> Self {
+    pub(super) fn while_closing(self, reply: Option<&Reply>) -> Self {
         let call = match reply {
             Some(Reply { failure: Some(reason), .. }) => format!("{reason}, and "),
             Some(_) => "the call succeeded, but ".to_owned(),
             None => String::new(),
         };
 
+        self.with_context(&format!("{call}closing the session failed"))
+    }
+
+    fn with_context(mut self, context: &str) -> Self {
         let (Self::Status { message, .. } | Self::Failure(Failure { message, .. })) = &mut self;
-        *message = format!("{call}closing the session failed: {message}");
+        *message = format!("{context}: {message}");
         self
     }
 }

@@ -1,5 +1,7 @@
 //! Reads the keys of a `socketio` step. The keys `auth`, `data`, and `args` arrive as JSON text.
 
+use std::rc::Rc;
+
 use hyperscale_protocol::{Keys, PrepareError};
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
@@ -28,7 +30,7 @@ pub(crate) struct Call {
 }
 
 pub(super) enum Action {
-    Connect(Box<Connect>),
+    Connect(Rc<Connect>),
     /// Emits an event, waits for an event, or does both.
     RoundTrip {
         emit: Option<Emit>,
@@ -94,7 +96,7 @@ impl Call {
             (Some(_), ..) if has_key("namespace") => {
                 return Err(SocketIoStepError::NamespaceWithConnect.into());
             }
-            (Some(url), false, false) => Action::Connect(Box::new(Connect::read(&url, keys)?)),
+            (Some(url), false, false) => Action::Connect(Rc::new(Connect::read(&url, keys)?)),
             (None, true, false) => Action::RoundTrip { emit, expect },
             (None, false, true) => Action::Close,
             _ => return Err(SocketIoStepError::NotOneAction.into()),

@@ -11,9 +11,10 @@ use hyperscale_net::{Failure, clock};
 use hyperscale_plan::units::show_duration;
 use hyperscale_protocol::websocket::{self as frames, Message};
 use hyperscale_protocol::wire::protocol_violation;
-use hyperscale_protocol::{Answer, Protocol as _, VuContext};
+use hyperscale_protocol::{Answer, Protocol as _, VuContext, contains_text};
 use serde::Deserialize;
 
+use crate::reconnect::{Opening, Reconnect};
 use crate::socketio::SocketIo;
 use crate::socketio::call::{Connect, Emit, Expect};
 use crate::socketio::packet::{Kind, Packet};
@@ -30,6 +31,7 @@ const ENGINE_PONG: &str = "3";
 pub(super) struct Client {
     pub(super) namespace: String,
     pub(super) connection: WebSocketConnection,
+    pub(super) reconnect: Reconnect<Connect>,
     /// The ID that matches the next emitted event with its acknowledgment.
     next_id: u64,
 }
@@ -38,10 +40,11 @@ impl Client {
     /// Opens a WebSocket, and joins a namespace.
     pub(super) async fn connect(
         core: &Rc<Core>,
-        Connect { handshake, namespace, auth }: &Connect,
+        step: &Rc<Connect>,
         vu: VuContext<'_>,
         answer: &mut Answer<'_>,
     ) -> Result<Self, Failure> {
+        let Connect { handshake, namespace, auth } = &**step;
         let transport =
             Rc::new(RefCell::new(Transport { last_heard: clock::now(), silence_max: None }));
         let settings = Settings {
@@ -63,7 +66,8 @@ impl Client {
             .ok_or_else(|| protocol_violation("the server does not speak Socket.IO 3 or later"))?;
         transport.borrow_mut().silence_max = Some(greeting.silence_max());
 
-        let mut client = Self { namespace: namespace.clone(), connection, next_id: 0 };
+        let reconnect = Reconnect::new(step, vu.token);
+        let mut client = Self { namespace: namespace.clone(), connection, reconnect, next_id: 0 };
         // `auth` is a JSON object, or an empty string if the step has none.
         client.send(Kind::Connect, None, auth, answer).await?;
         let reply = client.connection.wait_for(OLDEST_MESSAGE, is_connect_reply, answer).await?;
@@ -77,6 +81,27 @@ impl Client {
             return Err(namespace_refusal(namespace, data));
         }
         Ok(client)
+    }
+
+    /// Replaces the broken connection, which counts as connection time.
+    pub(super) async fn reopen_if_allowed(
+        &mut self,
+        core: &Rc<Core>,
+        vu: VuContext<'_>,
+        answer: &mut Answer<'_>,
+    ) -> Result<(), Failure> {
+        let Some(Opening { step, token }) = self.reconnect.opening() else { return Ok(()) };
+        self.connection.report_arrivals(answer);
+
+        let start = clock::now();
+        let vu = VuContext { token: token.as_deref(), ..vu };
+        self.connection = Self::connect(core, step, vu, answer).await?.connection;
+        answer.trace.logged_in(start);
+
+        // The handshake is not the response to this step.
+        answer.trace.status.set(None);
+        answer.kept.clear();
+        Ok(())
     }
 
     async fn send(
@@ -103,46 +128,56 @@ impl Client {
         // Events that arrived before the step emitted its own cannot be the reply. The connection
         // numbers its incoming messages, and `from` is the first one to consider.
         let from = if emit.is_some() { self.connection.next_sequence() } else { OLDEST_MESSAGE };
+        let mut ack_id = None;
         if let Some(Emit { data, wants_ack }) = emit {
             self.connection.ensure_open()?;
+            self.reconnect.note_message();
             // The duration of a step that only sends says nothing about the target. It is recorded,
             // but the combined latency of several steps normally leaves it out.
             answer.trace.is_one_way.set(!wants_ack && expect.is_none());
 
             // An ID asks the server to acknowledge the event.
-            let id = wants_ack.then_some(self.next_id);
+            ack_id = wants_ack.then_some(self.next_id);
             self.next_id += 1;
             // `data` is a JSON list of the event's name and its arguments.
-            self.send(Kind::Event, id, data, answer).await?;
-            if *wants_ack {
-                self.receive(from, |packet| packet.kind == Kind::Ack && packet.id == id, answer)
-                    .await?;
-            }
+            self.send(Kind::Event, ack_id, data, answer).await?;
         }
 
-        match expect {
-            Some(expect) => self.receive(from, |packet| is_expected(packet, expect), answer).await,
-            None => Ok(()),
-        }
+        self.receive(from, ack_id, expect, answer).await
     }
 
-    /// Waits for a wanted packet whose sequence number is at least `from`, and stores its arguments
-    /// for checks and captures.
+    /// Waits for an acknowledgment, an event, or both, among the packets whose sequence number is at
+    /// least `from`. Checks read the arguments of the event, or else those of the acknowledgment.
     async fn receive(
         &self,
         from: u64,
-        is_wanted: impl Fn(Packet<'_>) -> bool,
+        mut ack_id: Option<u64>,
+        mut expect: Option<&Expect>,
         answer: &mut Answer<'_>,
     ) -> Result<(), Failure> {
-        let message = self
-            .connection
-            .wait_for(from, |message| packet_of(message).is_some_and(&is_wanted), answer)
-            .await?;
+        let response_kind = if expect.is_some() { Kind::Event } else { Kind::Ack };
 
-        let Some(content) = packet_of(&message).and_then(Packet::content) else {
-            return Err(protocol_violation("the arguments are not a JSON list"));
-        };
-        answer.keep_message("", content.arguments.as_bytes());
+        // Either packet may come first, and could be pushed out of the queue if it had to wait there.
+        while ack_id.is_some() || expect.is_some() {
+            let is_wanted = move |message: &Message| {
+                packet_of(message).is_some_and(|packet| match packet.kind {
+                    Kind::Ack => ack_id.is_some() && packet.id == ack_id,
+                    _ => expect.is_some_and(|expect| is_expected(packet, expect)),
+                })
+            };
+            let message = self.connection.wait_for(from, is_wanted, answer).await?;
+
+            let (kind, content) = packet_of(&message)
+                .and_then(|packet| Some((packet.kind, packet.content()?)))
+                .ok_or_else(|| protocol_violation("the arguments are not a JSON list"))?;
+            if kind == response_kind {
+                answer.keep_message("", content.arguments.as_bytes());
+            }
+            match kind {
+                Kind::Ack => ack_id = None,
+                _ => expect = None,
+            }
+        }
         Ok(())
     }
 
@@ -166,7 +201,8 @@ fn is_connect_reply(message: &Message) -> bool {
 
 fn is_expected(packet: Packet<'_>, expect: &Expect) -> bool {
     let Some(content) = packet.content() else { return false };
-    content.event.as_ref() == Some(&expect.event) && content.arguments.contains(&expect.containing)
+    content.event.as_ref() == Some(&expect.event)
+        && contains_text(content.arguments.as_bytes(), &expect.containing)
 }
 
 /// The failure for a `ConnectError` packet with this data.

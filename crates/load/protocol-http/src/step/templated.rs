@@ -1,8 +1,10 @@
 //! A call with placeholders, of a protocol other than HTTP.
 
 use std::cell::RefCell;
+use std::hash::{BuildHasher as _, RandomState};
 use std::ops::Range;
 use std::rc::Rc;
+use std::sync::LazyLock;
 
 use hyperscale_expr::{EvalError, Render as _, Scope};
 use hyperscale_model::BlobHash;
@@ -11,11 +13,15 @@ use hyperscale_plan::{Call, JsonTemplate};
 use hyperscale_protocol::spec::{Kind, Spec};
 use hyperscale_protocol::{AnyCall, Context, Registered};
 
+use crate::identity::GRANT_KEY;
 use crate::ready::PreparedCall;
 use crate::url_template;
 
 /// Extra capacity for rendered keys, so that slightly longer values need no second allocation.
 const SPARE_BYTES: usize = 32;
+/// The protocols that choose a session by the OAuth grant. Others are not told the grant, because
+/// they would then prepare their calls again for each user.
+const GRANT_BOUND_PROTOCOLS: [&str; 2] = ["graphql_ws", "mcp"];
 
 /// A call whose keys (the JSON object of its options) are rendered for each use. The protocol
 /// prepares it again only if they have changed: many placeholders, such as secrets, keep their
@@ -25,6 +31,8 @@ pub struct TemplatedCall {
     call: Call,
     /// `None` if this worker does not know the protocol.
     spec: Option<&'static Spec>,
+    /// The request for the step's OAuth token, if the protocol needs its fingerprint.
+    grant: Option<JsonTemplate>,
     last: RefCell<Option<LastPrepared>>,
 }
 
@@ -54,15 +62,19 @@ impl TemplatedCall {
     pub(super) fn new(call: &Call, protocol: Option<&Registered>) -> Self {
         let spec = protocol.map(|protocol| protocol.spec);
         let mut call = call.clone();
+        let mut grant = None;
         if let JsonTemplate::Object(keys) = &mut call.keys {
             // The runtime fetches the token, and the protocol only needs to know of it.
             for (name, value) in keys {
                 if name == "oauth2" {
+                    if spec.is_some_and(|spec| GRANT_BOUND_PROTOCOLS.contains(&spec.key.name)) {
+                        grant = grant_of(value).cloned();
+                    }
                     *value = JsonTemplate::Constant("true".to_owned());
                 }
             }
         }
-        Self { call, spec, last: RefCell::default() }
+        Self { call, spec, grant, last: RefCell::default() }
     }
 
     /// Fills in the placeholders, and reuses as much of the last prepared call as possible.
@@ -132,8 +144,30 @@ impl TemplatedCall {
                 varying = start..json.len();
             }
         }
+
+        if let Some(grant) = &self.grant {
+            json.push(',');
+            quote(GRANT_KEY, &mut json);
+            json.push(':');
+            json.push_str(&fingerprint(grant, scope)?.to_string());
+        }
         Ok(RenderedKeys { json: json + "}", varying })
     }
+}
+
+fn grant_of(oauth: &JsonTemplate) -> Option<&JsonTemplate> {
+    let JsonTemplate::Object(keys) = oauth else { return None };
+    keys.iter().find(|(name, _)| name == "grant").map(|(_, grant)| grant)
+}
+
+/// Hashes a grant with the VU's credentials. Transcripts show the result, so the hash has a random
+/// key, which prevents testing guesses of a password against it.
+fn fingerprint(grant: &JsonTemplate, scope: &mut dyn Scope) -> Result<u64, EvalError> {
+    static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
+
+    let mut json = String::new();
+    grant.render(scope, &mut json)?;
+    Ok(HASHER.hash_one(json))
 }
 
 fn is_url_key(spec: &Spec, name: &str) -> bool {

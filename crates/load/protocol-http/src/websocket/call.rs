@@ -3,6 +3,8 @@
 //! Besides the documented keys, scripts pass `socket`, `listen`, `ping`, `pings`, `code`, and
 //! `reason`.
 
+use std::rc::Rc;
+
 use hyperscale_protocol::websocket::{self as frames, Kind, Message};
 use hyperscale_protocol::{Keys, PrepareError, connection_of, listened_connections};
 use serde_json::Value;
@@ -25,7 +27,7 @@ pub(crate) struct Call {
 
 #[derive(Debug)]
 pub(super) enum Action {
-    Connect(Box<Connect>),
+    Connect(Rc<Connect>),
     /// Sends a message, waits for a message that contains the text `expect`, or does both.
     RoundTrip {
         send: Option<Message>,
@@ -80,7 +82,7 @@ impl Action {
 
         // A step has exactly one of the three actions.
         match (keys.text("connect"), is_round_trip, keys.flag_or_false("close")) {
-            (Some(url), false, false) => Ok(Self::Connect(Box::new(Connect::read(&url, keys)?))),
+            (Some(url), false, false) => Ok(Self::Connect(Rc::new(Connect::read(&url, keys)?))),
             (None, ..) if keys.0.get("heartbeat").is_some() || keys.0.get("keep").is_some() => {
                 Err(PrepareError::protocol(WebSocketStepError::OptionWithoutConnect))
             }

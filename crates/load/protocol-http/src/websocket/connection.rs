@@ -113,6 +113,11 @@ impl WebSocketConnection {
         self.end().is_some()
     }
 
+    /// Whether the connection has ended, and that has been counted as a failure.
+    pub(crate) fn has_counted_end(&self) -> bool {
+        self.watch.is_settled()
+    }
+
     /// Returns a failure if the connection has ended other than by a normal closure. Call this
     /// before sending a close frame, because servers answer that frame with all kinds of codes.
     fn abnormal_end(&self) -> Option<Failure> {
@@ -207,6 +212,7 @@ impl WebSocketConnection {
 
             // Messages that have been examined need not be examined again.
             from = self.next_sequence();
+            let _waiting = WaitingStep::new(&self.shared.socket, from);
             self.changed().await;
         }
     }
@@ -257,6 +263,22 @@ impl WebSocketConnection {
     /// Closes the connection with the code of a normal closure.
     pub(crate) async fn close_normally(&mut self) {
         self.close(&frames::NORMAL.to_be_bytes()).await;
+    }
+}
+
+/// Keeps new messages in the queue until the step that waits for them wakes up or times out.
+struct WaitingStep<'a>(&'a RefCell<Socket>);
+
+impl<'a> WaitingStep<'a> {
+    fn new(socket: &'a RefCell<Socket>, from: u64) -> Self {
+        socket.borrow_mut().inbox.awaited_from = Some(from);
+        Self(socket)
+    }
+}
+
+impl Drop for WaitingStep<'_> {
+    fn drop(&mut self) {
+        self.0.borrow_mut().inbox.awaited_from = None;
     }
 }
 

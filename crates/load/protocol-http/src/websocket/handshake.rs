@@ -30,6 +30,8 @@ use crate::websocket::negotiation::{COMPRESSION_OFFER, Offer};
 const BODY_BYTES_MAX: usize = hyperscale_net::SCRATCH_BYTES;
 const REDIRECTS_DEFAULT: u64 = 5;
 const SWITCHING_PROTOCOLS: u16 = 101;
+/// The name prefixes of cookies that load balancers keep changing for the same user.
+const ROTATING_COOKIES: [&[u8]; 2] = [b"AWSALB", b"__cf_bm"];
 
 /// A request for a connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -121,6 +123,20 @@ impl Handshake {
             Some(rest) => Self::new(&format!("ws{rest}"), keys),
             None => Self::new(url, keys),
         }
+    }
+
+    /// Returns the cookies that the handshake would send now, as far as they may identify a user.
+    pub(crate) fn user_cookies(&self, vu: VuContext<'_>) -> Vec<u8> {
+        let jar = vu.cookies.and_then(|jar| jar.downcast_ref::<Jar>());
+        let header = jar.and_then(|jar| jar.header(Site::new(&self.url, &self.headers), &[]));
+
+        let header = header.unwrap_or_default();
+        let cookies: Vec<&[u8]> = header
+            .split(|byte| *byte == b';')
+            .map(<[u8]>::trim_ascii)
+            .filter(|cookie| !ROTATING_COOKIES.iter().any(|prefix| cookie.starts_with(prefix)))
+            .collect();
+        cookies.join(&b';')
     }
 
     /// Sends the handshake, follows redirects, and validates the final response.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use hyperscale_protocol::spec::Kind::{Duration as Time, Template};
 use hyperscale_protocol::spec::{Section, key};
 use hyperscale_protocol::websocket::Message;
-use hyperscale_protocol::{Keys, PrepareError};
+use hyperscale_protocol::{Keys, PrepareError, equals_text};
 use serde_json::Value;
 
 use crate::websocket::layer::{Layer, Reaction};
@@ -104,7 +104,7 @@ impl Layer for Heartbeats {
 impl Pattern {
     fn matches(&self, message: &Message) -> bool {
         match self {
-            Self::Equals(text) => message.data == text.as_bytes(),
+            Self::Equals(text) => equals_text(&message.data, text),
             Self::Contains(text) => message.contains(text),
         }
     }

@@ -18,8 +18,10 @@ use crate::websocket::stamp::{Stamp, stamps_in};
 
 /// Maximum number of unread messages. Older ones are dropped, but still counted.
 const UNREAD_MAX: usize = 1_000;
-/// Maximum size of the unread messages.
+/// Maximum size of the unread messages, not counting the oldest, which may be larger on its own.
 const UNREAD_BYTES_MAX: usize = 1 << 20;
+/// Both limits are this many times higher for messages that a waiting step has yet to examine.
+const AWAITED_LIMIT_FACTOR: usize = 64;
 /// Maximum number of delivery times between two steps.
 const DELIVERIES_MAX: usize = 100_000;
 /// Stands for a close frame without a code (RFC 6455, section 7.4.1).
@@ -82,6 +84,8 @@ pub(super) struct Inbox {
     /// The total size of `messages`.
     bytes: usize,
     pub(super) next_sequence: u64,
+    /// The sequence number of the first message that a waiting step has not examined.
+    pub(super) awaited_from: Option<u64>,
     /// The number of application messages since the last step.
     received: u32,
     /// The size of all messages since the last step, including heartbeats.
@@ -187,12 +191,19 @@ impl Inbox {
         });
         self.next_sequence += 1;
 
-        // The new message stays even if it exceeds the size limit on its own.
-        while self.messages.len() > UNREAD_MAX
-            || (self.bytes > UNREAD_BYTES_MAX && self.messages.len() > 1)
-        {
+        while self.is_overfull() {
             self.remove(0);
         }
+    }
+
+    fn is_overfull(&self) -> bool {
+        let Some(oldest) = self.messages.front() else { return false };
+
+        // A whole burst is queued before the step runs, and must not push out the step's reply.
+        let is_awaited = self.awaited_from.is_some_and(|from| oldest.sequence >= from);
+        let factor = if is_awaited { AWAITED_LIMIT_FACTOR } else { 1 };
+        self.messages.len() > UNREAD_MAX * factor
+            || self.bytes - oldest.message.data.len() > UNREAD_BYTES_MAX * factor
     }
 
     fn remove(&mut self, at: usize) -> Option<Arrival> {
