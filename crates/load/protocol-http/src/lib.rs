@@ -25,13 +25,17 @@ mod http;
 mod http2;
 #[cfg(feature = "http3")]
 mod http3;
+mod identity;
 mod llm;
 mod mcp;
 mod payload;
 mod ready;
+mod reconnect;
 mod request_error;
 mod scrape;
 mod script_call;
+#[cfg(test)]
+mod session_tests;
 mod socketio;
 mod step;
 mod url_template;
