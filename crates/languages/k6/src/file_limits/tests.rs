@@ -40,10 +40,25 @@ fn a_large_file_stays_on_the_client_if_only_a_shared_array_reads_it() {
     assert!(attachments.pack(&mut Bundle::default(), &inspected, None).unwrap().is_empty());
 
     inspected.opened_by_vus.insert(key.to_owned());
-    let message = attachments
+    let message = Attachments::for_gate(&inspected)
         .pack(&mut Bundle::default(), &inspected, None)
         .map(drop)
         .unwrap_err()
         .to_string();
     assert!(message.contains("`rows.csv`: it has 68157440 bytes"), "{message}");
+}
+
+#[test]
+fn a_local_run_gets_a_large_file_in_chunks() {
+    let key = "test.js\nvideo.mp4";
+    let mut inspected = Inspection::default();
+    inspected.files.insert(key.to_owned(), vec![0; 65 << 20]);
+    inspected.opened_by_vus.insert(key.to_owned());
+
+    let attachments = Attachments::for_this_machine(&inspected);
+    let blobs = attachments.pack(&mut Bundle::default(), &inspected, None).unwrap();
+
+    let mut sizes: Vec<usize> = blobs.values().map(Vec::len).collect();
+    sizes.sort_unstable();
+    assert_eq!(sizes, [1 << 20, 64 << 20]);
 }

@@ -314,3 +314,160 @@ fn events_are_requested_and_read_from_their_first_byte() {
     assert_outcomes(&observed, &[(Outcome::Ok, 2), (Outcome::Protocol, 2)]);
     assert_eq!(server.sent("accept"), ["text/event-stream"; 5]);
 }
+
+#[test]
+fn malformed_responses_that_curl_and_k6_accept_succeed() {
+    let with_head = |start: &str| format!("{start}\r\ncontent-length: 2\r\n\r\nok");
+    let with_headers = |lines: &str| with_head(&format!("HTTP/1.1 200 OK\r\n{lines}"));
+    let chunked = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n";
+    let responses = [
+        with_headers("a: b") + "\r\n",
+        // The excess must not become the response to the next request.
+        with_headers("a: b") + "HTTP/1.1 500 No\r\ncontent-length: 0\r\n\r\n",
+        with_headers("a b: c\r\n d"),
+        with_headers("content-length : 5"),
+        with_headers("transfer-encoding : chunked"),
+        with_headers(&["a: b"; 1_000].join("\r\n")),
+        with_headers(&vec![format!("a: {}", "b".repeat(70_000)); 4].join("\r\n")),
+        with_head("HTTP/1.1 200 O\x01K\r"),
+        with_head("HTTP/2.0 200 OK"),
+        with_head("HTTP/1.1 204 No Content"),
+        format!("{chunked}0000000000000002\r\nok\r\n0\r\n\r\n"),
+        format!("{chunked}2\r\nok\r\n0\r\n\r\n0\r\n\r\n"),
+    ];
+    for response in responses {
+        let server =
+            Server::new(move |_, stream| stream.write_all(response.as_bytes()).map(|()| true));
+
+        let observed = server.run("", "get: /a, get: /b");
+
+        assert_outcomes(&observed, &[(Outcome::Ok, 2)]);
+    }
+}
+
+#[test]
+fn aws_signatures_omit_hop_by_hop_headers_and_are_renewed_within_the_origin() {
+    let other = Server::with(&[]);
+    let away = format!("307 Moved\r\nlocation: http://{}/", other.address);
+    let server =
+        Server::with(&[("/old", b"307 Moved\r\nlocation: /new"), ("/new", away.as_bytes())]);
+    let auth = "auth: { aws: { region: r, service: s3, access_key_id: a, secret_access_key: b, \
+                session_token: 't${vu.id}' } }";
+
+    let observed = server.run(auth, "{ get: /old, headers: { connection: close } }");
+
+    assert_outcomes(&observed, &[(Outcome::Ok, 1)]);
+    let signatures = server.sent("authorization");
+    assert_ne!(signatures[0], signatures[1]);
+    for signature in signatures {
+        assert!(signature.contains("SignedHeaders=host;x-amz-"), "{signature}");
+    }
+    assert_eq!(other.sent("authorization"), [""]);
+    assert_eq!(other.sent("x-amz-security-token"), [""]);
+}
+
+#[test]
+fn oauth_params_replace_the_default_fields() {
+    for credentials in ["client_id: a, client_secret: b, scope: old,", ""] {
+        let server = MockServer::http(|_| {
+            hyperscale_mock_server::Response::ok().body(r#"{"access_token":"token"}"#)
+        });
+        let oauth =
+            format!("token_url: /token, {credentials} params: {{ grant_type: jwt, scope: new }}");
+        let step = format!("{{ get: /, auth: {{ oauth2: {{ {oauth} }} }} }}");
+
+        once(&format!("target: {}", server.url()), &step);
+
+        assert_eq!(server.requests()[0].body_text(), "grant_type=jwt&scope=new");
+    }
+}
+
+/// Ties logins to connections, as IIS does. Once a connection has a user, the server refuses any
+/// path but that of the login with 403.
+fn ntlm_server(scheme: &'static str) -> MockServer {
+    const CHALLENGE: &str =
+        "TlRMTVNTUAACAAAAAgACADAAAAAFAogAMTIzNDU2NzgAAAAAAAAAAAQABAAyAAAARAAAAAAA";
+
+    MockServer::raw(move |mut stream| {
+        let mut is_challenged = false;
+        let mut allowed_path = None;
+        while let Some(request) = Request::read_head(&mut stream)? {
+            let authorization = request.header("authorization").unwrap_or_default();
+            let message = authorization.strip_prefix(scheme).unwrap_or_default();
+            if is_challenged && message.starts_with(" TlRMTVNTUAAD") {
+                allowed_path = Some(request.target.clone());
+            }
+            is_challenged = message.starts_with(" TlRMTVNTUAAB");
+
+            let status = match &allowed_path {
+                Some(path) if *path == request.target => "200 OK".to_owned(),
+                Some(_) => "403 Wrong User".to_owned(),
+                None if is_challenged => {
+                    format!("401 No\r\nwww-authenticate: {scheme} {CHALLENGE}")
+                }
+                None => format!("401 No\r\nwww-authenticate: Basic realm=a, {scheme}"),
+            };
+            write!(stream, "HTTP/1.1 {status}\r\ncontent-length: 0\r\n\r\n")?;
+        }
+        Ok(())
+    })
+}
+
+#[test]
+fn an_ntlm_connection_serves_only_the_user_who_logged_in() {
+    let step = |name: &str, user: &str| {
+        format!(
+            "{{ name: {name}, get: /{user}, auth: {{ ntlm: {{ user: {user}, password: pw }} }} }}"
+        )
+    };
+    let anonymous = "get: /ann".to_owned();
+    let steps = [step("a", "ann"), step("b", "bob"), anonymous, step("c", "ann"), step("d", "bob")];
+    for scheme in ["NTLM", "Negotiate"] {
+        let server = ntlm_server(scheme);
+
+        let observed = once(&format!("target: {}", server.url()), &steps.join(", "));
+
+        assert_outcomes(&observed, &[(Outcome::Ok, 4), (Outcome::Http4xx, 1)]);
+        assert_eq!(server.connection_count(), 3);
+    }
+}
+
+#[test]
+fn an_ntlm_login_ends_before_its_connection_is_closed() {
+    let server = ntlm_server("NTLM");
+    let defaults = "headers: { connection: close }, auth: { ntlm: { user: ann, password: pw } }";
+
+    let observed =
+        once(&format!("target: {}\ndefaults: {{ {defaults} }}", server.url()), "get: /a, get: /b");
+
+    assert_outcomes(&observed, &[(Outcome::Ok, 2)]);
+    assert_eq!(server.connection_count(), 2);
+}
+
+#[test]
+fn every_digest_variant_gets_a_response() {
+    // The expected hashes were computed with Python's hashlib, by the formulas of RFC 7616.
+    let rows = [
+        (
+            "qop=auth, algorithm=SHA-512-256",
+            "58e074332d8aa46a90201a4c702438059d47005fcd935819822f5d57f6abb9ff",
+        ),
+        ("qop=auth-int, algorithm=MD5-sess", "c25bf1dbb5e07f3c8675e11e06400e24"),
+        ("qop = \"AUTH\"", "4525840bee2e0016080daf0918b9b77d"),
+        ("qop=auth, userhash=true", "username=\"4c555da31800eebe4ea74ce03362b7b3\""),
+        ("algorithm=MD5-sess", "cnonce="),
+    ];
+    for (parameters, expected) in rows {
+        let server = MockServer::http(move |_| {
+            hyperscale_mock_server::Response::status("401 No")
+                .header("www-authenticate", format!("Digest realm=r, nonce=n, {parameters}"))
+        });
+        let step = "{ post: /, text: hi, auth: { digest: { user: me, password: pw } } }";
+
+        once(&format!("target: {}", server.url()), step);
+
+        let requests = server.requests();
+        let sent = requests.last().unwrap().header("authorization").unwrap_or_default();
+        assert!(sent.contains(expected), "{parameters}: {sent}");
+    }
+}

@@ -80,3 +80,18 @@ impl EndReason {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn both_demands_for_http1_are_named_and_have_the_same_kind() {
+        for reason in [EndReason::Reset(13), EndReason::GoAway { last_stream: 1, code: 13 }] {
+            let failure = reason.failure();
+
+            assert!(failure.message.contains("HTTP_1_1_REQUIRED"), "{}", failure.message);
+            assert_eq!(failure.kind, FailureKind::StreamReset(13));
+        }
+    }
+}
