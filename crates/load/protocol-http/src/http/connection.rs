@@ -24,8 +24,8 @@ use crate::http::settings::{HttpSettings, is_within};
 use crate::http::upload;
 use crate::http::upload::{DeferredBody, Upload};
 
-/// The largest head of a response.
-const HEAD_BYTES_MAX: usize = 64 << 10;
+/// The largest head of a response, as in curl.
+const HEAD_BYTES_MAX: usize = 300 << 10;
 
 /// A keep-alive connection to an origin.
 #[derive(Debug)]
@@ -182,12 +182,11 @@ impl Connection {
                 }
             }
         }
-        if excess_bytes > 0 && !answer.kept.has_reached_event_limit() {
-            return Err(Failure::new(Outcome::Protocol, "unexpected data after the response"));
-        }
 
         // Another request can follow only if both the response and this request are complete.
+        // After excess bytes, it is unknown where the next response would start.
         let stays_open = is_keep_alive
+            && excess_bytes == 0
             && is_done(framing)
             && (answer.kept.events.is_none() || !closes_after_streams(&answer.kept.head));
         self.is_reusable = stays_open

@@ -5,7 +5,7 @@ use hyperscale_net::Failure;
 use hyperscale_protocol::KeptResponse;
 
 /// The most hexadecimal digits in a chunk size, so that it cannot overflow.
-const SIZE_DIGITS_MAX: u32 = 15;
+const SIZE_DIGITS_MAX: u32 = 16;
 
 /// The way in which the end of a body is determined (RFC 9112, section 6.3).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,5 +1,7 @@
 //! The head of an HTTP/1.1 response (RFC 9112), parsed in place.
 
+mod lenient;
+
 use std::mem::MaybeUninit;
 
 use hyperscale_model::Outcome;
@@ -9,7 +11,7 @@ use hyperscale_protocol::{decode, sse};
 use crate::http::framing::{Chunk, Framing};
 use crate::http::response::Response;
 
-/// Maximum number of headers in a response.
+/// A response with more headers than this needs the slower, lenient parser.
 const HEADERS_MAX: usize = 256;
 
 /// The status line and the headers of a response.
@@ -40,41 +42,8 @@ pub(super) fn parse_head(bytes: &[u8], is_head: bool) -> Result<Option<Head>, Fa
     match parser.parse_response_with_uninit_headers(&mut response, bytes, &mut headers) {
         Ok(httparse::Status::Complete(len)) => interpret(&response, len, is_head).map(Some),
         Ok(httparse::Status::Partial) => Ok(None),
-        Err(_) => parse_obsolete(bytes, is_head),
+        Err(_) => lenient::parse_head(bytes, is_head),
     }
-}
-
-/// Parses a head that the strict parser has rejected, allowing folded lines (section 5.2) and extra
-/// spaces, as other clients do.
-#[cold]
-fn parse_obsolete(bytes: &[u8], is_head: bool) -> Result<Option<Head>, Failure> {
-    let mut headers = vec![httparse::EMPTY_HEADER; HEADERS_MAX];
-    let mut response = httparse::Response::new(&mut headers);
-    let parsed = httparse::ParserConfig::default()
-        .allow_obsolete_multiline_headers_in_responses(true)
-        .allow_spaces_after_header_name_in_responses(true)
-        .allow_multiple_spaces_in_response_status_delimiters(true)
-        .parse_response(&mut response, bytes)
-        .map_err(|error| invalid(format!("invalid HTTP/1.1 response: {error}")))?;
-    let httparse::Status::Complete(len) = parsed else { return Ok(None) };
-
-    // Later lookups expect one line per header, so the head is rebuilt in that form.
-    let unfold = |header: &httparse::Header<'_>| {
-        let lines = header.value.split(|&byte| byte == b'\n').map(<[u8]>::trim_ascii);
-        lines.filter(|line| !line.is_empty()).collect::<Vec<_>>().join(&b' ')
-    };
-    let values: Vec<Vec<u8>> = response.headers.iter().map(unfold).collect();
-
-    let version = response.version.unwrap_or(1);
-    let status = response.code.unwrap_or(0);
-    let reason = response.reason.unwrap_or_default();
-    let mut unfolded = format!("HTTP/1.{version} {status} {reason}\r\n").into_bytes();
-    for (header, value) in response.headers.iter_mut().zip(&values) {
-        header.value = value;
-        unfolded.extend([header.name.as_bytes(), b": ", value, b"\r\n"].concat());
-    }
-    unfolded.extend(b"\r\n");
-    Ok(Some(Head { unfolded: Some(unfolded), ..interpret(&response, len, is_head)? }))
 }
 
 /// Determines from the headers where the body ends, and whether the connection stays open. `len` is

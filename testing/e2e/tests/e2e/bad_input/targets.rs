@@ -183,13 +183,13 @@ fn invalid_http_is_a_protocol_failure() {
     let cases: [(&[u8], &str); 9] = [
         (b"SSH-2.0-OpenSSH_9.6\r\n\r\n", "invalid HTTP/1.1 response"),
         (b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03", "invalid HTTP/1.1 response"),
-        (b"HTTP/2.0 200 OK\r\n\r\n", "invalid HTTP/1.1 response"),
+        (b"HTTP/x 200 OK\r\n\r\n", "invalid HTTP/1.1 response"),
         (b"HTTP/1.1 OK\r\n\r\n", "invalid HTTP/1.1 response"),
         (b"HTTP/1.1 200 OK\r\nbad header\r\n\r\n", "invalid HTTP/1.1 response"),
         (b"HTTP/1.1 200 OK\r\ncontent-length: -1\r\n\r\n", "content length"),
         (b"HTTP/1.1 200 OK\r\ncontent-length: 99999999999999999999999\r\n\r\n", "content length"),
         (b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\nnope\r\n", "invalid chunked body"),
-        (b"HTTP/1.1 200 OK\r\ncontent-length: 1\r\n\r\nab", "unexpected data"),
+        (b"HTTP/1.1 200 OK\r\na(b): c\r\n\r\n", "has an invalid name"),
     ];
     for (bytes, words) in cases {
         ends_in("protocol", words, &fixed_response(bytes).url());
@@ -198,10 +198,11 @@ fn invalid_http_is_a_protocol_failure() {
 
 #[test]
 fn heads_that_are_too_large_are_a_protocol_failure() {
-    let one = format!("HTTP/1.1 200 OK\r\nx: {}\r\ncontent-length: 0\r\n\r\n", "y".repeat(200_000));
-    ends_in("protocol", "more than 65536 bytes", &fixed_response(one).url());
-    let many = format!("HTTP/1.1 200 OK\r\n{}content-length: 0\r\n\r\n", "x: y\r\n".repeat(300));
-    ends_in("protocol", "invalid HTTP/1.1 response", &fixed_response(many).url());
+    let one = format!("HTTP/1.1 200 OK\r\nx: {}\r\ncontent-length: 0\r\n\r\n", "y".repeat(600_000));
+    ends_in("protocol", "more than 307200 bytes", &fixed_response(one).url());
+    let line = format!("x: {}\r\n", "y".repeat(1_000));
+    let many = format!("HTTP/1.1 200 OK\r\n{}content-length: 0\r\n\r\n", line.repeat(600));
+    ends_in("protocol", "more than 307200 bytes", &fixed_response(many).url());
     ends_in("protocol", "bytes", &endless_response("HTTP/1.1 200 OK\r\nx: ", "y").url());
 }
 
