@@ -43,6 +43,11 @@ pub(crate) fn k6_error(failure: &Failure) -> (u16, String) {
         (FailureKind::Blocked, _) => (1_110, message.to_owned()),
         (FailureKind::Refused, _) => (1_212, "dial: connection refused".to_owned()),
         (FailureKind::Undecodable, _) => (1_701, message.to_owned()),
+        // k6 has a code for each of the 14 errors of HTTP/2, and one for all others.
+        (FailureKind::StreamReset(code), _) => match u16::try_from(code) {
+            Ok(code @ 0..14) => (1_631 + code, message.to_owned()),
+            Ok(_) | Err(_) => (1_630, message.to_owned()),
+        },
         (_, Outcome::Timeout) => (1_050, "request timeout".to_owned()),
         (_, Outcome::Dns) => (1_101, "lookup: no such host".to_owned()),
         (_, Outcome::Connect) => (1_210, format!("dial: {message}")),

@@ -25,5 +25,6 @@ mod tests;
 
 pub(crate) use crate::http2::connection::Connection;
 pub(crate) use crate::http2::duplex::Duplex;
+pub(crate) use crate::http2::end_reason::HTTP_1_1_REQUIRED;
 pub(crate) use crate::http2::message::{Reply, Request, is_allowed_header};
 pub(crate) use crate::http2::state::StreamLimit;

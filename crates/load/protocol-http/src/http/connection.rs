@@ -14,8 +14,8 @@ use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
 use hyperscale_model::Outcome;
-use hyperscale_net::{Failure, Origin, Peer, Stream, clock};
-use hyperscale_protocol::{Answer, Keep};
+use hyperscale_net::{Failure, FailureKind, HAS_OPENSSL, Origin, Peer, Stream, clock};
+use hyperscale_protocol::{Answer, Keep, KeptResponse, whole_body};
 
 use crate::http::framing::{Framing, consume, is_done};
 use crate::http::head::{Head, parse_head};
@@ -78,6 +78,18 @@ impl Connection {
         status == 408 && self.requests > 1 && !self.is_reusable
     }
 
+    /// Switches later connections to OpenSSL if a 403 response says that the server could not ask
+    /// for a client certificate. TLS 1.3 does not signal this, so only Apache's error page shows it.
+    #[cold]
+    pub(crate) fn fall_back_after_403(&self, kept: &KeptResponse) -> bool {
+        const REASON: &[u8] = b"Cannot perform Post-Handshake Authentication";
+
+        HAS_OPENSSL
+            && self.origin.is_tls
+            && whole_body(kept).is_ok_and(|page| memchr::memmem::find(&page, REASON).is_some())
+            && self.stream.fall_back_for_post_handshake_auth()
+    }
+
     /// The stream, for the protocol that a response with status 101 has switched to.
     pub(crate) fn into_stream(self) -> Stream {
         self.stream
@@ -131,7 +143,7 @@ impl Connection {
         let mut upload =
             poll_fn(|cx| Poll::Ready(self.start_request(cx, request, deferred_body, answer)))
                 .await
-                .map_err(|error| Failure { is_stale, ..Failure::of_io(&error) })?;
+                .map_err(|error| failure_before_response(&error, is_stale))?;
         // This drops the previous response, but leaves the event parser and the feed in place.
         answer.kept.clear();
 
@@ -142,7 +154,13 @@ impl Connection {
                 upload::poll_read(&mut upload, &mut self.stream, cx, scratch, answer.trace)
             })
             .await
-            .map_err(|error| Failure { is_stale, ..Failure::of_io(&error) })?;
+            .map_err(|error| {
+                if partial_head.is_empty() {
+                    failure_before_response(&error, is_stale)
+                } else {
+                    Failure::of_io(&error)
+                }
+            })?;
             if length == 0 {
                 let message = "the connection was closed before the response";
                 return Err(Failure { is_stale, ..Failure::new(Outcome::Reset, message) });
@@ -252,6 +270,15 @@ impl Connection {
             Err(error) => Err(Failure { is_stale: false, ..Failure::of_io(&error) }),
         })
     }
+}
+
+/// Converts an error that precedes the response. After a request to renegotiate TLS, a resend helps
+/// only if the next connection can use OpenSSL.
+#[cold]
+fn failure_before_response(error: &io::Error, is_stale: bool) -> Failure {
+    let failure = Failure::of_io(error);
+    let is_stale = if failure.kind == FailureKind::Renegotiation { HAS_OPENSSL } else { is_stale };
+    Failure { is_stale, ..failure }
 }
 
 /// A response whose head has arrived, with the progress of its body.

@@ -138,6 +138,12 @@ impl MultiplexedPool {
         (requests < max || connections.len() >= max_connections).then(|| Rc::clone(least_loaded))
     }
 
+    /// Sends later requests over HTTP/1.1. The open connections close after their requests.
+    pub(super) fn fall_back_to_http1(&self) {
+        self.is_http1_only.set(true);
+        self.connections.borrow_mut().clear();
+    }
+
     /// Lets a connection close after its requests.
     pub(super) fn retire(&self, connection: &Rc<Multiplexed>) {
         self.connections.borrow_mut().retain(|known| !Rc::ptr_eq(known, connection));

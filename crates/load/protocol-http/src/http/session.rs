@@ -10,7 +10,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use hyperscale_model::Outcome;
-use hyperscale_net::{Failure, ProxyServer, Traffic, VuNetwork};
+use hyperscale_net::{Failure, FailureKind, ProxyServer, Traffic, VuNetwork};
 use hyperscale_protocol::sse::Events;
 use hyperscale_protocol::{Answer, Keep, SERVER_TIMING_BYTES_MAX, Trace};
 
@@ -24,8 +24,9 @@ use crate::http::pool::Permit;
 use crate::http::request::PreparedRequest;
 use crate::http::resend::Resend;
 use crate::http::response::Response;
-use crate::http::settings::{Connections, Cookies, HttpSettings};
+use crate::http::settings::{Connections, Cookies, HttpSettings, HttpVersion};
 use crate::http::vu_headers::VuHeaders;
+use crate::http2::HTTP_1_1_REQUIRED;
 
 /// The HTTP state of a VU.
 #[derive(Debug, Default)]
@@ -209,13 +210,17 @@ async fn follow_up(
 
         earlier_cookies
             .extend(response.cookies().iter().map(|cookie| String::from_utf8_lossy(cookie).into()));
-        if let Some(events) = &answer.kept.events {
-            // The body of a redirect or a challenge must not count as events.
-            events.borrow_mut().restart();
-        }
+        discard_events(answer);
         // The time until the next response counts as waiting, not as receiving.
         answer.trace.follow_up();
         response = exchange(http, session, &prepared, answer).await?;
+    }
+}
+
+/// The body of an intermediate response, such as a redirect, must not count as events.
+fn discard_events(answer: &Answer<'_>) {
+    if let Some(events) = &answer.kept.events {
+        events.borrow_mut().restart();
     }
 }
 
@@ -323,6 +328,8 @@ fn rewrite_for_proxy(bytes: &[u8], prepared: &PreparedRequest, proxy: &ProxyServ
 /// Sends one request over an open or new HTTP/1.1 connection. If the server has closed an idle
 /// connection, the target has not failed: a safe request is resent once on a new one. Other
 /// requests never are, because the server may have processed them before it closed.
+///
+/// Any request is resent once if the server has held it back for a TLS feature that needs OpenSSL.
 async fn exchange_http1(
     http: &HttpClient,
     session: &mut Session,
@@ -333,6 +340,7 @@ async fn exchange_http1(
     let settings = &http.settings;
     let connections = &mut session.connections;
     let mut was_resent = false;
+    let mut has_changed_tls = false;
     loop {
         let index = match find_usable(connections, prepared, settings) {
             Some(index) => index,
@@ -356,6 +364,18 @@ async fn exchange_http1(
             .exchange(bytes, prepared.deferred_body(), is_head, &http.scratch, answer)
             .await;
         connection.start_idle_time(settings);
+
+        let needs_openssl = match &result {
+            Ok(response) => response.status == 403 && connection.fall_back_after_403(answer.kept),
+            Err(failure) => failure.is_stale && failure.kind == FailureKind::Renegotiation,
+        };
+        if needs_openssl && !has_changed_tls {
+            has_changed_tls = true;
+            connections.retain(|connection| connection.origin != prepared.origin);
+            discard_events(answer);
+            record_resend(result, answer.trace);
+            continue;
+        }
 
         // A server can also announce with status 408 that it has closed an idle connection.
         let is_stale = match &result {
@@ -417,7 +437,7 @@ fn record_resend(attempt: Result<Response, Failure>, trace: &Trace) {
 }
 
 /// Sends one request over HTTP/2 or HTTP/3, and resends it for as long as the server reports that
-/// it has not processed it. Returns `None` without sending if the server supports only HTTP/1.1.
+/// it has not processed it. Returns `None` if the server needs the request in HTTP/1.1.
 async fn exchange_multiplexed(
     http: &HttpClient,
     session: &mut Session,
@@ -480,6 +500,14 @@ async fn exchange_multiplexed(
         // rejected with GOAWAY, fails as stale.
         let pause = match connection.exchange(&request, answer).await {
             Ok(reply) => return Ok(Some(reply.response)),
+            Err(failure)
+                if failure.kind == FailureKind::StreamReset(HTTP_1_1_REQUIRED)
+                    && http.settings.version == HttpVersion::Auto =>
+            {
+                pool.fall_back_to_http1();
+                record_resend(Err(failure), answer.trace);
+                return Ok(None);
+            }
             Err(failure) => resend.after(&failure, answer.trace).ok_or(failure)?,
         };
         Resend::wait(pause).await;

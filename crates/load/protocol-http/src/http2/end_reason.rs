@@ -10,6 +10,25 @@ pub(super) const NO_ERROR: u32 = 0;
 /// The server has not processed the request.
 const REFUSED_STREAM: u32 = 7;
 pub(super) const CANCEL: u32 = 8;
+pub(crate) const HTTP_1_1_REQUIRED: u32 = 13;
+
+/// The names of the error codes, in numerical order.
+const ERROR_NAMES: [&str; 14] = [
+    "NO_ERROR",
+    "PROTOCOL_ERROR",
+    "INTERNAL_ERROR",
+    "FLOW_CONTROL_ERROR",
+    "SETTINGS_TIMEOUT",
+    "STREAM_CLOSED",
+    "FRAME_SIZE_ERROR",
+    "REFUSED_STREAM",
+    "CANCEL",
+    "COMPRESSION_ERROR",
+    "CONNECT_ERROR",
+    "ENHANCE_YOUR_CALM",
+    "INADEQUATE_SECURITY",
+    "HTTP_1_1_REQUIRED",
+];
 
 /// The reason why a stream or a connection ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -49,13 +68,15 @@ impl EndReason {
                     // gRPC derives its status from this code.
                     code => FailureKind::StreamReset(code),
                 };
-                let message = format!("the server reset the stream (error code {code})");
+                let message = format!("the server reset the stream ({})", error_name(code));
                 Failure { kind, ..Failure::new(Outcome::Reset, message) }
             }
             // Only requests that the server has not processed end this way, so even a POST can be
             // resent.
             &Self::GoAway { last_stream, code } => {
                 let kind = match (last_stream, code) {
+                    // Another HTTP/2 connection would not help.
+                    (_, HTTP_1_1_REQUIRED) => FailureKind::StreamReset(code),
                     // The server accepted earlier streams, so it only retires this connection.
                     (1.., _) => FailureKind::Unprocessed,
                     (0, NO_ERROR) => FailureKind::Declined,
@@ -63,7 +84,7 @@ impl EndReason {
                     // would get too.
                     (0, _) => FailureKind::Other,
                 };
-                let message = format!("the server closed the connection (error code {code})");
+                let message = format!("the server closed the connection ({})", error_name(code));
                 Failure { kind, is_stale: true, ..Failure::new(Outcome::Reset, message) }
             }
         }
@@ -78,6 +99,13 @@ impl EndReason {
                 Failure { kind: FailureKind::Declined, ..self.failure() }
             }
         }
+    }
+}
+
+fn error_name(code: u32) -> String {
+    match ERROR_NAMES.get(code as usize) {
+        Some(name) => format!("HTTP/2 error {name}"),
+        None => format!("HTTP/2 error code {code}"),
     }
 }
 

@@ -9,7 +9,6 @@ use hyperscale_protocol::KeptResponse;
 use super::*;
 use crate::client::Protocols;
 use crate::http::request::{Address, PlainRequest};
-use crate::http::settings::HttpVersion;
 
 const IDLE_LIMIT: Duration = Duration::from_secs(1);
 const DOWNLOAD_TIME: Duration = Duration::from_millis(1_200);
