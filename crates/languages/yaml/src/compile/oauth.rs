@@ -55,8 +55,11 @@ impl<'n> Compiler<'n> {
             let parameter = if key == "user" { "username" } else { key };
             form.push((parameter.to_owned(), self.template(node)?));
         }
-        // `params` has any further form fields that the identity provider needs.
-        form.extend(self.named_templates(fields.get("params")));
+        // `params` has any further form fields that the identity provider needs. They replace ours,
+        // because a field must not be repeated (RFC 6749, section 3.2).
+        let params = self.named_templates(fields.get("params"));
+        form.retain(|(name, _)| params.iter().all(|(given, _)| given != name));
+        form.extend(params);
 
         let url = self.url(fields.get("token_url")?)?;
         Some(HttpCall {
@@ -81,6 +84,8 @@ fn grant_type(fields: Fields<'_>, span: Span) -> Result<&'static str, Draft> {
         (Some(_), Some(_), None) => "password",
         (None, None, Some(_)) => "refresh_token",
         (None, None, None) if has_client => "client_credentials",
+        // The grant type in `params` replaces this one, and may need other credentials.
+        _ if fields.below("params").has("grant_type") => "client_credentials",
         _ => {
             let message = "specify `client_id` and `client_secret`, `user` and `password`, or \
                            `refresh_token`";

@@ -67,7 +67,12 @@ pub(super) static OAUTH2: Section = Section {
             "Provides the first refresh token. If the server accepts each refresh token only once, give each VU its own token",
         ),
         key("scope", Template, "", "Requests these scopes, separated by spaces"),
-        key("params", HEADERS, "", "Adds fields to the token request"),
+        key(
+            "params",
+            HEADERS,
+            "",
+            "Adds fields to the token request, or replaces fields such as `grant_type`",
+        ),
         key(
             "shared",
             Bool,
