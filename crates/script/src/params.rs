@@ -218,14 +218,7 @@ fn read_redirects(value: &Value<'_>) -> Result<u32> {
 
 fn read_auth(value: &Value<'_>) -> Result<Option<String>> {
     let scheme = to_string(value)?;
-    match scheme.as_str() {
-        "" => Ok(None),
-        "ntlm" => {
-            let message = "NTLM authentication is not supported; use 'basic' or 'digest'";
-            Err(Exception::throw_message(value.ctx(), message))
-        }
-        _ => Ok(Some(scheme)),
-    }
+    Ok((!scheme.is_empty()).then_some(scheme))
 }
 
 /// Reads a list of algorithms such as `gzip, br`.

@@ -14,14 +14,18 @@ use url::{Position, Url};
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 const CONTENT_HASH: &str = "x-amz-content-sha256";
 /// Headers that a cookie jar, a proxy, or HTTP/2 may change after the request is signed.
-const UNSIGNED: [&str; 10] = [
+const UNSIGNED: [&str; 14] = [
     "accept-encoding",
+    "connection",
     "cookie",
     "expect",
     "keep-alive",
     "proxy-authorization",
+    "proxy-connection",
     "te",
     "traceparent",
+    "trailer",
+    "transfer-encoding",
     "upgrade",
     "user-agent",
     "x-amzn-trace-id",

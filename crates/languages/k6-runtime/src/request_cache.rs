@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::rc::Rc;
 
-use hyperscale_protocol_http::{Address, PlainRequest, PreparedCall, RequestError};
+use hyperscale_protocol_http::{Address, PlainRequest, PreparedCall, RequestError, UrlAuth};
 
 use crate::urls::as_k6_sends;
 
@@ -46,11 +46,12 @@ impl RequestCache {
 
 impl Entry {
     fn prepare(&mut self, request: PlainRequest<'_>) -> Result<Rc<PreparedCall>, RequestError> {
-        let PlainRequest { method, headers, body, is_digest, replaced_cookies, uses_go_cookies: _ } =
+        let PlainRequest { method, headers, body, url_auth, replaced_cookies, uses_go_cookies: _ } =
             &request;
         // Only the method and the headers are compared, so a reused request can have nothing else.
         // `uses_go_cookies` is the same for all requests of a script.
-        let is_reusable = body.is_empty() && !is_digest && replaced_cookies.is_empty();
+        let is_reusable =
+            body.is_empty() && *url_auth == UrlAuth::Basic && replaced_cookies.is_empty();
         if let Some(last) = &self.last
             && is_reusable
             && last.has_method_and_headers(method, headers)
@@ -81,7 +82,7 @@ mod tests {
             method: if has(1) { "POST" } else { "GET" },
             headers: has(2).then_some(header).into_iter().collect(),
             body: has(3).then_some(7).into_iter().collect(),
-            is_digest: has(4),
+            url_auth: if has(4) { UrlAuth::Digest } else { UrlAuth::Basic },
             replaced_cookies: has(5).then(|| "session".to_owned()).into_iter().collect(),
             uses_go_cookies: false,
         }

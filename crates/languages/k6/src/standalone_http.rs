@@ -5,7 +5,7 @@ use std::time::Duration;
 use hyperscale_plan::{NetSettings, Secrets};
 use hyperscale_protocol::{Answer, KEPT_BYTES_MAX, Keep, KeptResponse, Trace, whole_body};
 use hyperscale_protocol_http::{
-    Address, HttpSettings, PlainRequest, PreparedCall, Protocols, RequestError, Sessions,
+    Address, HttpSettings, PlainRequest, PreparedCall, Protocols, RequestError, Sessions, UrlAuth,
 };
 use hyperscale_script::{HttpOptions, HttpRequest, HttpResponse};
 use tokio::task::LocalSet;
@@ -129,7 +129,7 @@ fn send_on_thread(request: &HttpRequest, is_insecure: bool) -> Result<Received, 
         method: &request.method,
         headers: options.headers,
         body: request.body.clone(),
-        is_digest: options.auth.as_deref() == Some("digest"),
+        url_auth: UrlAuth::named(options.auth.as_deref()),
         replaced_cookies: Vec::new(),
     };
     let redirects = options.redirects.unwrap_or(REDIRECTS_MAX);

@@ -6,6 +6,7 @@
 //! one. It then follows any `redirect`. The `client` holds what the VUs of a core share.
 
 mod address;
+pub(crate) mod auth;
 mod body;
 pub(crate) mod cache;
 pub(crate) mod call;
@@ -19,6 +20,7 @@ pub(crate) mod head;
 pub(crate) mod jar;
 mod multipart;
 mod multiplexed;
+mod ntlm;
 pub(crate) mod oauth;
 pub(crate) mod options;
 pub(crate) mod page;

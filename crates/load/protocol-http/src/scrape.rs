@@ -122,7 +122,7 @@ impl PrometheusScraper {
             method: "GET",
             headers,
             body: Vec::new(),
-            is_digest: false,
+            url_auth: crate::http::auth::UrlAuth::Basic,
             replaced_cookies: Vec::new(),
             uses_go_cookies: false,
         };

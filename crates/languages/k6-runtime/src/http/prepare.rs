@@ -9,7 +9,7 @@ use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, FailureKind};
 use hyperscale_plan::StepIndex;
 use hyperscale_protocol::decode::encode;
-use hyperscale_protocol_http::{Address, PlainRequest, PreparedCall, RequestError};
+use hyperscale_protocol_http::{Address, PlainRequest, PreparedCall, RequestError, UrlAuth};
 use hyperscale_script::{Difference, Host as _, HttpOptions, HttpRequest, HttpResponse, Level};
 
 use super::hop::{Measurements, Requester, count_hop};
@@ -58,7 +58,7 @@ pub(super) fn prepare_request(
         method: &request.method,
         headers,
         body,
-        is_digest: params.auth.as_deref() == Some("digest"),
+        url_auth: UrlAuth::named(params.auth.as_deref()),
         // The jar's cookies with these names give way to those of the parameters.
         replaced_cookies: replaced_cookies(params).cloned().collect(),
         // With this, the cookies of the response follow the rules of k6, which is written in Go.

@@ -71,12 +71,17 @@ impl<'n> Compiler<'n> {
                 let (user, password) = self.user_and_password(digest)?;
                 Some(Auth::Digest { user, password })
             }
+            [("ntlm", _, ntlm)] => {
+                let (user, password) = self.user_and_password(ntlm)?;
+                Some(Auth::Ntlm { user, password })
+            }
             [("bearer", _, token)] => self.bearer_auth(token),
             [("aws", _, aws)] => Some(self.aws_auth(aws)),
             // An unknown key has already been reported, and is most likely a misspelled scheme.
             _ if fields.names().any(|name| !AUTH.has(name)) => None,
             _ => {
-                let message = "specify one of `basic`, `bearer`, `digest`, `oauth2` and `aws`";
+                let message =
+                    "specify one of `basic`, `bearer`, `digest`, `ntlm`, `oauth2` and `aws`";
                 self.collector.push_once(Draft::error(node.span, message).link("credentials"));
                 None
             }
@@ -177,8 +182,8 @@ const fn is_turned_off(auth: &Node) -> bool {
     matches!(auth.kind, Kind::Scalar(_))
 }
 
-/// Converts credentials to a key of a protocol. Only some protocols can sign for AWS, and `digest`
-/// is the one scheme that none of them supports.
+/// Converts credentials to a key of a protocol. Only some protocols can sign for AWS, and none
+/// supports `digest` or `ntlm`.
 fn protocol_entry(auth: &Auth, spec: &Spec) -> Result<(String, JsonTemplate), UnusableAuth> {
     let protocol = spec.key.name;
     let can_sign = spec.auth.is_some_and(|support| support.signs);
@@ -188,6 +193,9 @@ fn protocol_entry(auth: &Auth, spec: &Spec) -> Result<(String, JsonTemplate), Un
 
     match auth.to_protocol_key() {
         Some((name, value)) => Ok((name.to_owned(), value)),
+        None if matches!(auth, Auth::Ntlm { .. }) => {
+            Err(UnusableAuth::Unsupported { protocol, scheme: "ntlm" })
+        }
         None => Err(UnusableAuth::Unsupported { protocol, scheme: "digest" }),
     }
 }

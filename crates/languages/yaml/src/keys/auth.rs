@@ -9,7 +9,7 @@ pub(crate) static AUTH: Section = Section {
     name: "auth",
     heading: "Credentials",
     anchor: "credentials",
-    doc: "Use `auth` to authenticate requests with one of `basic`, `bearer`, `digest`, `oauth2`, or `aws`.",
+    doc: "Use `auth` to authenticate requests with one of `basic`, `bearer`, `digest`, `ntlm`, `oauth2`, or `aws`.",
     required: &[],
     keys: &[
         key(
@@ -23,7 +23,13 @@ pub(crate) static AUTH: Section = Section {
             "digest",
             sub("basic"),
             "",
-            "Uses Digest authentication with MD5 or SHA-256 and `qop=auth`. Answering the server's challenge counts as part of the same request, and later requests reuse the nonce",
+            "Uses Digest authentication with MD5, SHA-256, SHA-512-256, or their `-sess` variants, and with `qop=auth`, `qop=auth-int`, or no `qop`. Answering the server's challenge counts as part of the same request, and later requests reuse the nonce",
+        ),
+        key(
+            "ntlm",
+            sub("basic"),
+            "",
+            "Uses Windows authentication (NTLMv2) over HTTP/1.1. Each user gets a separate connection, and the login counts as part of the first request",
         ),
         key("oauth2", sub("oauth2"), "", "Fetches and renews OAuth 2.0 bearer tokens"),
         key("aws", sub("aws"), "", "Signs requests with AWS Signature Version 4"),
@@ -34,7 +40,7 @@ pub(super) static BASIC: Section = Section {
     name: "basic",
     heading: "User and password",
     anchor: "user-and-password",
-    doc: "Both `basic` and `digest` authentication take a user name and a password.",
+    doc: "The schemes `basic`, `digest`, and `ntlm` take a user name and a password.",
     required: &["user", "password"],
     keys: &[
         key("user", Template, "", "Sets the user name"),

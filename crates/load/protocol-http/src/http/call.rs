@@ -119,9 +119,16 @@ pub enum Auth {
     },
     /// RFC 6750.
     Bearer(Template),
-    /// RFC 7616, with MD5 or SHA-256 as the server wants.
+    /// RFC 7616, in the variant that the server wants.
     Digest {
         /// The user.
+        user: Template,
+        /// The password.
+        password: Template,
+    },
+    /// Windows authentication (MS-NLMP).
+    Ntlm {
+        /// The user, with an optional domain.
         user: Template,
         /// The password.
         password: Template,

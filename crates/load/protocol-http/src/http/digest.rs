@@ -1,27 +1,30 @@
-//! Digest authentication (RFC 7616) with `qop=auth`: the first response of a realm challenges, and
+//! Digest authentication (RFC 7616): the first response of a realm challenges, and
 //! its nonce serves all later requests of the VU to that realm.
 
 use std::rc::Rc;
 
+use bytes::Bytes;
 use hyperscale_charset::hex;
 use hyperscale_net::Origin;
 use md5::Md5;
-use sha2::{Digest as _, Sha256};
+use sha2::{Digest, Sha256, Sha512_256};
+
+use crate::http::auth::Credentials;
 
 /// Maximum number of realms per VU, and of paths per realm.
 const REALMS_MAX: usize = 16;
 const PATHS_MAX: usize = 8;
 
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Credentials {
-    pub(crate) user: String,
-    pub(crate) password: String,
-}
+/// The "quality of protection" that covers the method and the URL.
+const AUTH: &str = "auth";
+/// The one that also covers the body.
+const AUTH_INT: &str = "auth-int";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Algorithm {
     Md5,
     Sha256,
+    Sha512_256,
 }
 
 /// The last challenge of each realm.
@@ -99,8 +102,10 @@ pub(crate) struct Challenge {
     /// The algorithm as the server wrote it, if it did; names that end with `-sess` hash the nonce
     /// into the password.
     algorithm_name: Option<String>,
-    /// Whether the challenge has the parameter `qop`. Servers older than RFC 2617 omit it.
-    has_qop: bool,
+    /// The chosen quality of protection. Servers older than RFC 2617 offer none.
+    qop: Option<&'static str>,
+    /// Whether the server wants a hash in place of the user name (section 3.4.4).
+    hashes_user: bool,
     uses: u32,
 }
 
@@ -121,28 +126,27 @@ impl Challenge {
         let algorithm = match uppercase.trim_end_matches("-SESS") {
             "MD5" => Algorithm::Md5,
             "SHA-256" => Algorithm::Sha256,
+            "SHA-512-256" => Algorithm::Sha512_256,
             _ => return None,
         };
 
-        // The "quality of protection" `auth-int`, which also hashes the body, is not supported.
-        let qop = scheme.param("qop");
-        if let Some(offered) = &qop
-            && !offered.split(',').any(|option| option.trim() == "auth")
-        {
-            return None;
-        }
+        let qop = match scheme.param("qop").filter(|offered| !offered.is_empty()) {
+            Some(offered) => Some(choose_qop(&offered)?),
+            None => None,
+        };
 
         Some(Self {
             origin: Rc::clone(origin),
             paths: Vec::new(),
             has_worked: false,
-            is_stale: scheme.param("stale").is_some_and(|stale| stale.eq_ignore_ascii_case("true")),
-            realm: scheme.param("realm")?,
+            is_stale: scheme.is_true("stale"),
+            realm: scheme.param("realm").unwrap_or_default(),
             nonce: scheme.param("nonce")?,
             opaque: scheme.param("opaque"),
             algorithm,
             algorithm_name,
-            has_qop: qop.is_some(),
+            qop,
+            hashes_user: scheme.is_true("userhash"),
             uses: 0,
         })
     }
@@ -153,11 +157,14 @@ impl Challenge {
         credentials: &Credentials,
         method: &str,
         uri: &str,
+        body: &[Bytes],
     ) -> String {
         self.uses += 1;
-        // The client nonce only has to differ from request to request.
-        let client_nonce = self.hash(&format!("{}:{}", self.nonce, self.uses));
-        self.authorization_with(credentials, method, uri, &client_nonce)
+        // Some servers keep the session key of the first request, and others derive it each time.
+        // A constant client nonce suits both.
+        let serial = if self.has_session_key() { 1 } else { self.uses };
+        let client_nonce = self.hash(&format!("{}:{serial}", self.nonce));
+        self.authorization_with(credentials, method, uri, body, &client_nonce)
     }
 
     /// Computes the digest (section 3.4), and formats the header. Optional parameters are sent only
@@ -167,6 +174,7 @@ impl Challenge {
         Credentials { user, password }: &Credentials,
         method: &str,
         uri: &str,
+        body: &[Bytes],
         client_nonce: &str,
     ) -> String {
         let Self { realm, nonce, .. } = self;
@@ -174,20 +182,25 @@ impl Challenge {
         // The RFC calls `secret` H(A1), and `request` H(A2).
         let mut secret = self.hash(&format!("{user}:{realm}:{password}"));
         let algorithm = self.algorithm_name.as_deref().unwrap_or_default();
-        if algorithm.to_ascii_uppercase().ends_with("-SESS") {
+        if self.has_session_key() {
             secret = self.hash(&format!("{secret}:{nonce}:{client_nonce}"));
         }
-        let request = self.hash(&format!("{method}:{uri}"));
+        let request = if self.qop == Some(AUTH_INT) {
+            self.hash(&format!("{method}:{uri}:{}", self.hash_parts(body)))
+        } else {
+            self.hash(&format!("{method}:{uri}"))
+        };
         let count = format!("{:08x}", self.uses);
-        let response = if self.has_qop {
-            self.hash(&format!("{secret}:{nonce}:{count}:{client_nonce}:auth:{request}"))
+        let response = if let Some(qop) = self.qop {
+            self.hash(&format!("{secret}:{nonce}:{count}:{client_nonce}:{qop}:{request}"))
         } else {
             self.hash(&format!("{secret}:{nonce}:{request}"))
         };
 
+        let hashed_user = self.hashes_user.then(|| self.hash(&format!("{user}:{realm}")));
         let mut header = format!(
             "Digest username={}, realm={}, nonce={}, uri={}, response=\"{response}\"",
-            quoted(user),
+            quoted(hashed_user.as_ref().unwrap_or(user)),
             quoted(realm),
             quoted(nonce),
             quoted(uri)
@@ -198,18 +211,49 @@ impl Challenge {
         if let Some(opaque) = &self.opaque {
             header.push_str(&format!(", opaque={}", quoted(opaque)));
         }
-        if self.has_qop {
-            header.push_str(&format!(", qop=auth, nc={count}, cnonce={}", quoted(client_nonce)));
+        if let Some(qop) = self.qop {
+            header.push_str(&format!(", qop={qop}, nc={count}"));
+        }
+        if self.qop.is_some() || self.has_session_key() {
+            header.push_str(&format!(", cnonce={}", quoted(client_nonce)));
+        }
+        if self.hashes_user {
+            header.push_str(", userhash=true");
         }
         header
     }
 
+    fn has_session_key(&self) -> bool {
+        self.algorithm_name
+            .as_ref()
+            .is_some_and(|name| name.to_ascii_uppercase().ends_with("-SESS"))
+    }
+
     fn hash(&self, text: &str) -> String {
+        self.hash_parts(&[text])
+    }
+
+    fn hash_parts(&self, parts: &[impl AsRef<[u8]>]) -> String {
         match self.algorithm {
-            Algorithm::Md5 => hex::encode(&Md5::digest(text)),
-            Algorithm::Sha256 => hex::encode(&Sha256::digest(text)),
+            Algorithm::Md5 => hex_digest(Md5::new(), parts),
+            Algorithm::Sha256 => hex_digest(Sha256::new(), parts),
+            Algorithm::Sha512_256 => hex_digest(Sha512_256::new(), parts),
         }
     }
+}
+
+fn hex_digest(mut hasher: impl Digest, parts: &[impl AsRef<[u8]>]) -> String {
+    for part in parts {
+        hasher.update(part);
+    }
+    hex::encode(&hasher.finalize())
+}
+
+/// Prefers `auth`, which saves hashing the body.
+fn choose_qop(offered: &str) -> Option<&'static str> {
+    [AUTH, AUTH_INT]
+        .into_iter()
+        .find(|qop| offered.split(',').any(|option| option.trim().eq_ignore_ascii_case(qop)))
 }
 
 fn quoted(text: &str) -> String {
@@ -223,6 +267,10 @@ struct Scheme {
 }
 
 impl Scheme {
+    fn is_true(&self, name: &str) -> bool {
+        self.param(name).is_some_and(|value| value.eq_ignore_ascii_case("true"))
+    }
+
     fn param(&self, wanted: &str) -> Option<String> {
         let found = self.params.iter().find(|(name, _)| name.eq_ignore_ascii_case(wanted));
         found.map(|(_, value)| value.clone())
@@ -235,7 +283,9 @@ fn parse_schemes(header: &str) -> Vec<Scheme> {
     for item in split_list(header) {
         // Commas separate both schemes and parameters. A leading word without `=` starts a scheme.
         let param = match item.split_once(' ') {
-            Some((scheme, param)) if !scheme.contains('=') => {
+            Some((scheme, param))
+                if !scheme.contains('=') && !param.trim_start().starts_with('=') =>
+            {
                 schemes.push(Scheme { name: scheme.to_owned(), params: Vec::new() });
                 param
             }
@@ -251,7 +301,7 @@ fn parse_schemes(header: &str) -> Vec<Scheme> {
 }
 
 /// Splits at commas outside quotes.
-fn split_list(header: &str) -> Vec<&str> {
+pub(super) fn split_list(header: &str) -> Vec<&str> {
     let mut is_quoted = false;
     let mut is_escaped = false;
     let is_end = |c: char| {
@@ -304,8 +354,13 @@ mod tests {
             let mut challenge = Challenge::find(&[header], &origin()).unwrap();
             challenge.uses = 1;
 
-            let answer =
-                challenge.authorization_with(&credentials, "GET", "/dir/index.html", client_nonce);
+            let answer = challenge.authorization_with(
+                &credentials,
+                "GET",
+                "/dir/index.html",
+                &[],
+                client_nonce,
+            );
 
             assert!(answer.contains(&format!("response=\"{response}\"")), "{answer}");
             assert!(answer.contains(&format!("algorithm={algorithm}, opaque=\"FQhe/")), "{answer}");
@@ -317,7 +372,7 @@ mod tests {
     fn the_first_challenge_that_can_be_answered_counts() {
         let headers = [
             "Negotiate".to_owned(),
-            r#"Digest realm="a", nonce="1", algorithm=SHA-512-256, Digest realm="b\"c", nonce="2", stale=TRUE"#
+            r#"Digest realm="a", nonce="1", algorithm=SHA-3, Digest realm="b\"c", nonce="2", stale=TRUE"#
                 .to_owned(),
             r#"Digest realm="d", nonce="3""#.to_owned(),
         ];
@@ -325,9 +380,9 @@ mod tests {
         let challenge = Challenge::find(&headers, &origin()).unwrap();
 
         assert_eq!((challenge.realm.as_str(), challenge.nonce.as_str()), ("b\"c", "2"));
-        assert!(challenge.is_stale && !challenge.has_qop);
+        assert!(challenge.is_stale && challenge.qop.is_none());
         for unknown in
-            ["", "Digest", "Basic realm=x", "Digest realm=a, nonce=b, qop=auth-int", "=,\"\\"]
+            ["", "Digest", "Basic realm=x", "Digest realm=a, nonce=b, qop=auth-conf", "=,\"\\"]
         {
             assert!(Challenge::find(&[unknown.to_owned()], &origin()).is_none(), "{unknown}");
         }

@@ -9,6 +9,7 @@ use hyperscale_protocol::Answer;
 use tokio::sync::Mutex;
 
 use crate::http::connection::Connection;
+use crate::http::ntlm::NtlmConnections;
 use crate::http::settings::{HttpSettings, HttpVersion};
 use crate::http2;
 #[cfg(feature = "http3")]
@@ -39,6 +40,8 @@ pub(super) struct MultiplexedPool {
     /// Connections are opened one at a time, so waiting requests can use the new one.
     opening: Mutex<()>,
     stream_limit: http2::StreamLimit,
+    /// These use HTTP/1.1, but a VU's parallel branches share them too, which saves logins.
+    pub(super) ntlm: NtlmConnections,
 }
 
 /// A connection that carries several requests at once.

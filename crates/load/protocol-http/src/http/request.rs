@@ -10,15 +10,16 @@ mod serialize;
 use std::cell::OnceCell;
 use std::rc::Rc;
 
-use hyperscale_net::Origin;
+use bytes::Bytes;
+use hyperscale_net::{Origin, aws, clock};
 use hyperscale_plan::Secrets;
 use hyperscale_protocol::sse::EventLimit;
 use url::Url;
 
 pub use crate::http::address::Address;
 pub(crate) use crate::http::address::origin_of;
+use crate::http::auth::{Credentials, RequestAuth};
 use crate::http::cookie::Site;
-use crate::http::digest::Credentials;
 use crate::http::options::ClientRules;
 use crate::http::redirect::Redirect;
 use crate::http::render::header_value;
@@ -63,8 +64,8 @@ pub struct PreparedRequest {
     is_constant: bool,
     /// Its HTTP/2 form, built on first use.
     http2: OnceCell<Rc<http2::Request>>,
-    /// For servers that ask for digest authentication.
-    pub(crate) digest: Option<Rc<Credentials>>,
+    /// The credentials for challenges and redirects.
+    auth: Option<Rc<RequestAuth>>,
     /// Whether the VU adds its OAuth token.
     pub(super) wants_token: bool,
     /// The client whose rules for redirects apply.
@@ -81,6 +82,28 @@ impl PreparedRequest {
     /// Whether the request has this method and exactly these headers, apart from generated ones.
     pub(crate) fn has_head(&self, method: &str, headers: &[(String, String)]) -> bool {
         self.method == method && self.headers == headers
+    }
+
+    /// The credentials for digest authentication.
+    #[inline]
+    pub(super) fn digest(&self) -> Option<&Credentials> {
+        match self.auth.as_deref()? {
+            RequestAuth::Digest(credentials) => Some(credentials),
+            RequestAuth::Ntlm(_) | RequestAuth::Aws(_) => None,
+        }
+    }
+
+    /// The credentials for NTLM authentication.
+    #[inline]
+    pub(super) fn ntlm(&self) -> Option<&Credentials> {
+        match self.auth.as_deref()? {
+            RequestAuth::Ntlm(credentials) => Some(credentials),
+            RequestAuth::Digest(_) | RequestAuth::Aws(_) => None,
+        }
+    }
+
+    pub(super) fn body_parts(&self) -> &[Bytes] {
+        self.body.parts()
     }
 
     pub(crate) fn is_head(&self) -> bool {
@@ -188,14 +211,62 @@ impl PreparedRequest {
             next.body = Payload::default();
         }
         if !redirect.keeps_header("authorization") {
-            next.digest = None;
+            next.auth = None;
             next.wants_token = false;
         }
 
-        next.url = redirect.url;
+        next.url.clone_from(&redirect.url);
+        if let Some(RequestAuth::Aws(signer)) = self.auth.as_deref() {
+            next.renew_signature(signer, &redirect)?;
+        }
         next.serialize_copy();
         next.redirects = self.redirects.saturating_sub(1);
         Ok(next)
+    }
+
+    /// Signs a redirected request for AWS. Another origin gets no signature and no session token.
+    fn renew_signature(
+        &mut self,
+        signer: &aws::Signer,
+        redirect: &Redirect,
+    ) -> Result<(), RequestError> {
+        if !redirect.keeps_body() {
+            self.remove_header("x-amz-content-sha256");
+        }
+        if !redirect.keeps_header("authorization") {
+            self.remove_header("x-amz-security-token");
+            return Ok(());
+        }
+
+        signer.normalize(&mut self.url);
+        let content = || aws::content_hash(self.body.parts().iter().map(|part| &part[..]));
+        signer
+            .sign((&self.method, &self.url), &mut self.headers, content, clock::wall_millis())
+            .map_err(|aws::InvalidCredentials| RequestError::InvalidHeader {
+                name: "authorization".into(),
+            })
+    }
+
+    fn remove_header(&mut self, unwanted: &str) {
+        self.headers.retain(|(name, _)| !name.eq_ignore_ascii_case(unwanted));
+    }
+
+    /// Returns a copy that leaves its connection open.
+    pub(super) fn with_keep_alive(&self) -> Self {
+        let mut next = self.clone();
+        next.remove_header("connection");
+        next.closes_connection = false;
+        next.serialize_copy();
+        next
+    }
+
+    pub(super) fn without_body(&self) -> Self {
+        let mut next = self.clone();
+        next.remove_header("content-length");
+        next.remove_header("expect");
+        next.body = Payload::default();
+        next.serialize_copy();
+        next
     }
 
     /// Returns a copy with further headers, which replace those of the same names.

@@ -6,6 +6,8 @@
 //!
 //! These futures are part of every VU's task, so rare paths are boxed to keep the tasks small.
 
+mod ntlm_login;
+
 use std::cell::RefCell;
 use std::rc::Rc;
 
@@ -118,6 +120,7 @@ impl Session {
     }
 
     /// The cookies, and the digest or token, that this VU adds to a request.
+    #[inline(always)]
     fn vu_headers(&mut self, prepared: &PreparedRequest) -> VuHeaders {
         let cookies = if self.cookies.is_empty() || prepared.ignores_cookies {
             None
@@ -125,16 +128,22 @@ impl Session {
             self.cookies.header(prepared.site(), &prepared.replaced_cookies)
         };
 
-        let authorization = prepared.digest.as_ref().and_then(|credentials| {
+        let authorization = prepared.digest().and_then(|credentials| {
             let challenge =
                 self.realms.as_mut()?.likely_challenge(&prepared.origin, prepared.url.path())?;
-            Some(challenge.authorization(credentials, prepared.method(), prepared.target()))
+            Some(challenge.authorization(
+                credentials,
+                prepared.method(),
+                prepared.target(),
+                prepared.body_parts(),
+            ))
         });
         let token = || self.token.as_deref().filter(|_| prepared.wants_token).map(str::to_owned);
         VuHeaders { cookies, authorization: authorization.or_else(token), traceparent: None }
     }
 
     /// Stores the cookies of a response, and records whether a digest was accepted.
+    #[inline(always)]
     fn on_response(&mut self, http: &HttpClient, prepared: &PreparedRequest, response: &Response) {
         if http.settings.cookies != Cookies::Off && !prepared.ignores_cookies {
             for cookie in response.cookies() {
@@ -142,7 +151,7 @@ impl Session {
             }
         }
 
-        if prepared.digest.is_some()
+        if prepared.digest().is_some()
             && let Some(realms) = &mut self.realms
             && let Some(challenge) = realms.likely_challenge(&prepared.origin, prepared.url.path())
         {
@@ -228,8 +237,8 @@ fn is_redirect(response: &Response, prepared: &PreparedRequest) -> bool {
     response.location().is_some() && prepared.rules.follows(prepared.method(), response.status)
 }
 
-const fn is_challenge(response: &Response, prepared: &PreparedRequest) -> bool {
-    response.status == 401 && prepared.digest.is_some()
+fn is_challenge(response: &Response, prepared: &PreparedRequest) -> bool {
+    response.status == 401 && prepared.digest().is_some()
 }
 
 /// Sends one request with the VU's cookies, over its own connection or a pooled one.
@@ -239,24 +248,16 @@ async fn exchange(
     prepared: &PreparedRequest,
     answer: &mut Answer<'_>,
 ) -> Result<Response, Failure> {
+    if let Some(credentials) = prepared.ntlm() {
+        return Box::pin(ntlm_login::exchange(http, session, prepared, credentials, answer)).await;
+    }
+
     let settings = &http.settings;
     let mut vu_headers = session.vu_headers(prepared);
     // If the test uses distributed tracing, this also records the request's trace ID.
     vu_headers.traceparent = http.traceparent(prepared, answer.trace);
 
-    // The prepared bytes are sent as they are, unless the VU or a proxy needs changes. The
-    // transcript shows the HTTP/1.1 form for any version, without the changes for the proxy.
-    let mut rewritten = (!vu_headers.is_empty()).then(|| vu_headers.to_http1(prepared));
-    if let Some(notes) = &mut answer.notes {
-        let mut whole = rewritten.as_ref().unwrap_or(&prepared.bytes).clone();
-        prepared.deferred_body().parts.iter().for_each(|part| whole.extend_from_slice(part));
-        notes.on_request(&http.secrets, &whole, answer.kept);
-    }
-    // Only a request without TLS is forwarded by an HTTP proxy. Others use a tunnel.
-    if let Some(proxy) = http.dialer.forwarder(&prepared.origin) {
-        let direct = rewritten.as_deref().unwrap_or(&prepared.bytes);
-        rewritten = Some(rewrite_for_proxy(direct, prepared, proxy));
-    }
+    let rewritten = rewrite_request(http, prepared, &vu_headers, answer);
     let bytes = rewritten.as_deref().unwrap_or(&prepared.bytes);
 
     // A feed passes server-sent events to a script as they arrive. Only HTTP/1.1 supports that.
@@ -268,7 +269,17 @@ async fn exchange(
         response
     } else {
         match settings.connections {
-            Connections::PerVu => exchange_http1(http, session, prepared, bytes, answer).await?,
+            Connections::PerVu => {
+                exchange_http1(
+                    http,
+                    &mut session.connections,
+                    &session.network,
+                    prepared,
+                    bytes,
+                    answer,
+                )
+                .await?
+            }
             Connections::Pool { .. } => {
                 // The session borrows one connection from the pool for this request. A connection
                 // that it still has is left over from a cancelled request. `permit` waits while all
@@ -276,7 +287,15 @@ async fn exchange(
                 let permit = http.pools.permit(&prepared.origin).await;
                 session.connections.clear();
                 session.connections.extend(permit.as_ref().and_then(Permit::take_idle));
-                let result = exchange_http1(http, session, prepared, bytes, answer).await;
+                let result = exchange_http1(
+                    http,
+                    &mut session.connections,
+                    &session.network,
+                    prepared,
+                    bytes,
+                    answer,
+                )
+                .await;
                 // With a pool, there is always a permit. `put_back` drops a connection that cannot
                 // be reused.
                 if let Some(permit) = permit {
@@ -296,6 +315,30 @@ async fn exchange(
         prepared.url().clone_into(&mut answer.kept.url);
     }
     Ok(response)
+}
+
+/// Adds a request to the transcript, and returns its HTTP/1.1 form if that needs changes.
+#[inline(always)]
+fn rewrite_request(
+    http: &HttpClient,
+    prepared: &PreparedRequest,
+    vu_headers: &VuHeaders,
+    answer: &mut Answer<'_>,
+) -> Option<Vec<u8>> {
+    // The prepared bytes are sent as they are, unless the VU or a proxy needs changes. The
+    // transcript shows the HTTP/1.1 form for any version, without the changes for the proxy.
+    let mut rewritten = (!vu_headers.is_empty()).then(|| vu_headers.to_http1(prepared));
+    if let Some(notes) = &mut answer.notes {
+        let mut whole = rewritten.as_ref().unwrap_or(&prepared.bytes).clone();
+        prepared.deferred_body().parts.iter().for_each(|part| whole.extend_from_slice(part));
+        notes.on_request(&http.secrets, &whole, answer.kept);
+    }
+    // Only a request without TLS is forwarded by an HTTP proxy. Others use a tunnel.
+    if let Some(proxy) = http.dialer.forwarder(&prepared.origin) {
+        let direct = rewritten.as_deref().unwrap_or(&prepared.bytes);
+        rewritten = Some(rewrite_for_proxy(direct, prepared, proxy));
+    }
+    rewritten
 }
 
 /// Adds the `server-timing` headers of a response to those of the redirects before it.
@@ -332,25 +375,27 @@ fn rewrite_for_proxy(bytes: &[u8], prepared: &PreparedRequest, proxy: &ProxyServ
 /// Any request is resent once if the server has held it back for a TLS feature that needs OpenSSL.
 async fn exchange_http1(
     http: &HttpClient,
-    session: &mut Session,
+    connections: &mut Vec<Connection>,
+    network: &VuNetwork,
     prepared: &PreparedRequest,
     bytes: &[u8],
     answer: &mut Answer<'_>,
 ) -> Result<Response, Failure> {
-    let settings = &http.settings;
-    let connections = &mut session.connections;
     let mut was_resent = false;
     let mut has_changed_tls = false;
     loop {
-        let index = match find_usable(connections, prepared, settings) {
+        let index = match find_usable(connections, prepared, &http.settings) {
             Some(index) => index,
             None => {
                 // `Traffic::Http1` lets a proxy forward plain requests without a tunnel. The empty
                 // list offers no protocols in the TLS handshake (ALPN).
-                let network = Some(&session.network);
-                let (stream, timings) =
-                    Box::pin(http.dialer.dial_for(&prepared.origin, Traffic::Http1, &[], network))
-                        .await?;
+                let (stream, timings) = Box::pin(http.dialer.dial_for(
+                    &prepared.origin,
+                    Traffic::Http1,
+                    &[],
+                    Some(network),
+                ))
+                .await?;
                 answer.trace.opened(timings);
                 connections.reserve_exact(1); // Most VUs never have a second one.
                 connections.push(Connection::new(stream, &prepared.origin));
@@ -363,7 +408,7 @@ async fn exchange_http1(
         let result = connection
             .exchange(bytes, prepared.deferred_body(), is_head, &http.scratch, answer)
             .await;
-        connection.start_idle_time(settings);
+        connection.start_idle_time(&http.settings);
 
         let needs_openssl = match &result {
             Ok(response) => response.status == 403 && connection.fall_back_after_403(answer.kept),

@@ -117,11 +117,12 @@ impl HttpCall {
             // Authentication.
             "aws" => self.auth = Some(Auth::Aws(read_texts(value)?)),
             "bearer" => self.auth = Some(Auth::Bearer(read_text(value)?)),
-            "basic" | "digest" => {
+            "basic" | "digest" | "ntlm" => {
                 let user = read_text(entry(value, "user")?)?;
                 let password = read_text(entry(value, "password")?)?;
                 self.auth = Some(match key {
                     "basic" => Auth::Basic { user, password },
+                    "ntlm" => Auth::Ntlm { user, password },
                     _ => Auth::Digest { user, password },
                 });
             }
@@ -263,7 +264,7 @@ impl Auth {
             Some(("authorization", JsonTemplate::Text(Template(pieces))))
         };
         match self {
-            Self::Digest { .. } => None,
+            Self::Digest { .. } | Self::Ntlm { .. } => None,
             Self::Bearer(token) => header("Bearer", &token.0),
             Self::Basic { user, password } => {
                 let pair =
@@ -284,6 +285,7 @@ impl Auth {
         match self {
             Self::Basic { user, password } => ("basic", login(user, password)),
             Self::Digest { user, password } => ("digest", login(user, password)),
+            Self::Ntlm { user, password } => ("ntlm", login(user, password)),
             Self::Bearer(token) => ("bearer", text(token)),
             Self::Aws(keys) => ("aws", texts(keys)),
             Self::OAuth2(oauth) => {

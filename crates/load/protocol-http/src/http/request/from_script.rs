@@ -8,8 +8,8 @@ use base64::engine::general_purpose::STANDARD;
 use url::Url;
 
 use crate::http::address::Address;
+use crate::http::auth::{Credentials, RequestAuth, UrlAuth};
 use crate::http::call::{is_connection_header, is_header_name, is_method};
-use crate::http::digest::Credentials;
 use crate::http::head::{has_word, values};
 use crate::http::options::ClientRules;
 use crate::http::request::{JOINED_BYTES_MAX, PreparedRequest, contains_header};
@@ -25,8 +25,8 @@ pub struct PlainRequest<'a> {
     pub headers: Vec<(String, String)>,
     /// The body.
     pub body: Vec<u8>,
-    /// Whether the credentials in the URL are used for digest instead of basic authentication.
-    pub is_digest: bool,
+    /// The scheme for the credentials in the URL.
+    pub url_auth: UrlAuth,
     /// Names of cookies that the headers have instead of those of the jar.
     pub replaced_cookies: Vec<String>,
     /// The cookies of its response follow k6's rules.
@@ -43,14 +43,8 @@ impl PreparedRequest {
         address: &Address,
         request: PlainRequest<'_>,
     ) -> Result<Self, RequestError> {
-        let PlainRequest {
-            method,
-            mut headers,
-            body,
-            is_digest,
-            replaced_cookies,
-            uses_go_cookies,
-        } = request;
+        let PlainRequest { method, mut headers, body, url_auth, replaced_cookies, uses_go_cookies } =
+            request;
         let Address { mut url, origin } = address.clone();
         check_method_and_headers(method, &headers)?;
 
@@ -63,15 +57,18 @@ impl PreparedRequest {
             .any(|(name, value)| is_connection(name) && has_word(value.as_bytes(), b"close"));
 
         // Credentials in the URL are used for authentication, but never replace an explicit header.
-        let mut digest = None;
+        let mut auth = None;
         if !url.username().is_empty() || url.password().is_some() {
             let credentials = take_credentials(&mut url)?;
-            if is_digest {
-                digest = Some(Rc::new(credentials));
-            } else if !contains_header(&headers, "authorization") {
-                let pair =
-                    STANDARD.encode(format!("{}:{}", credentials.user, credentials.password));
-                headers.push(("Authorization".to_owned(), format!("Basic {pair}")));
+            match url_auth {
+                _ if contains_header(&headers, "authorization") => {}
+                UrlAuth::Digest => auth = Some(Rc::new(RequestAuth::Digest(credentials))),
+                UrlAuth::Ntlm => auth = Some(Rc::new(RequestAuth::Ntlm(credentials))),
+                UrlAuth::Basic => {
+                    let pair =
+                        STANDARD.encode(format!("{}:{}", credentials.user, credentials.password));
+                    headers.push(("Authorization".to_owned(), format!("Basic {pair}")));
+                }
             }
         }
 
@@ -97,7 +94,7 @@ impl PreparedRequest {
             // HTTP/2 connections cache the encoded headers only of constant requests.
             is_constant: false,
             http2: OnceCell::new(),
-            digest,
+            auth,
             wants_token: false,
             rules: ClientRules::Browser,
             ignores_cookies: false,
@@ -141,7 +138,7 @@ impl PreparedRequest {
             uses_go_cookies: false,
             is_constant: false,
             http2: OnceCell::new(),
-            digest: None,
+            auth: None,
             wants_token: false,
             rules: ClientRules::Browser,
             ignores_cookies: true,

@@ -15,9 +15,9 @@ use hyperscale_protocol::{Context, decode, sse};
 use url::Url;
 
 use crate::http::address::origin_of;
+use crate::http::auth::{Credentials, RequestAuth};
 use crate::http::body::{RenderedBody, render_body};
 use crate::http::call::{Auth, Body, HttpCall, is_close, is_method};
-use crate::http::digest::Credentials;
 use crate::http::options::{ClientRules, JavaScriptScope, encoded};
 use crate::http::render::{each_rendered, header_value, rendered};
 use crate::http::request::{PreparedRequest, contains_header};
@@ -75,7 +75,7 @@ impl PreparedRequest {
         for (name, value) in &step.headers {
             headers.push((name.clone(), header_value(name, rendered(value, scope)?)?));
         }
-        let digest = render_auth(step, &mut headers, scope)?;
+        let mut auth = render_auth(step, &mut headers, scope)?;
 
         let RenderedBody { content_type, payload: body } =
             render_body(&step.body, encoding, context.blobs, scope)?;
@@ -96,6 +96,7 @@ impl PreparedRequest {
             signer
                 .sign((&method, &url), &mut headers, || content_hash(&step.body, &body), now)
                 .map_err(|error| EvalError(error.to_string()))?;
+            auth = Some(Rc::new(RequestAuth::Aws(signer)));
         }
 
         let closes_connection = headers.iter().any(|(name, value)| is_close(name, Some(value)));
@@ -117,7 +118,7 @@ impl PreparedRequest {
             uses_go_cookies: false,
             is_constant: false,
             http2: OnceCell::new(),
-            digest,
+            auth,
             wants_token: matches!(step.auth, Some(Auth::OAuth2(_))),
             rules: step.options.like,
             ignores_cookies: step.options.ignores_cookies,
@@ -145,13 +146,13 @@ fn append_query(
     Ok(())
 }
 
-/// Adds the header for basic or bearer authentication. For digest authentication, returns the
+/// Adds the header for basic or bearer authentication. For digest and NTLM, returns the
 /// credentials instead, because the header depends on the server's challenge.
 fn render_auth(
     step: &HttpCall,
     headers: &mut Vec<(String, String)>,
     scope: &mut dyn Scope,
-) -> Result<Option<Rc<Credentials>>, EvalError> {
+) -> Result<Option<Rc<RequestAuth>>, EvalError> {
     const NAME: &str = "authorization";
 
     // If a step has `auth`, the compiler has removed any `authorization` from its headers.
@@ -162,7 +163,13 @@ fn render_auth(
             // The password needs no check, because only its hash is sent.
             // `header_value` rejects control characters, which could inject a header.
             let user = header_value(NAME, rendered(user, scope)?)?;
-            return Ok(Some(Rc::new(Credentials { user, password: rendered(password, scope)? })));
+            let password = rendered(password, scope)?;
+            return Ok(Some(Rc::new(RequestAuth::Digest(Credentials { user, password }))));
+        }
+        Some(Auth::Ntlm { user, password }) => {
+            let user = rendered(user, scope)?;
+            let password = rendered(password, scope)?;
+            return Ok(Some(Rc::new(RequestAuth::Ntlm(Credentials { user, password }))));
         }
         Some(Auth::Bearer(token)) => {
             // Postman omits the header if the token is empty.

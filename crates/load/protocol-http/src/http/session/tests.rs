@@ -56,7 +56,7 @@ async fn download_twice(server: &MockServer, version: HttpVersion) {
         method: "GET",
         headers: Vec::new(),
         body: Vec::new(),
-        is_digest: false,
+        url_auth: crate::http::auth::UrlAuth::Basic,
         replaced_cookies: Vec::new(),
         uses_go_cookies: false,
     };

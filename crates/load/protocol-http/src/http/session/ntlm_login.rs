@@ -1,0 +1,159 @@
+//! Sends a request with NTLM, always over HTTP/1.1.
+//!
+//! As in k6, the request first goes out without credentials, which suffices on a connection that
+//! has logged in. After a 401, it is repeated once to get a challenge, and once to respond to it.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use hyperscale_net::Failure;
+use hyperscale_protocol::{Answer, Keep};
+
+use super::{
+    HttpClient, Session, discard_events, exchange_http1, record_server_timing, rewrite_request,
+};
+use crate::http::auth::Credentials;
+use crate::http::connection::Connection;
+use crate::http::digest::split_list;
+use crate::http::ntlm::{NtlmError, authenticate_message, negotiate_message};
+use crate::http::request::PreparedRequest;
+use crate::http::response::Response;
+
+/// Sends a request over a connection of this user, and logs in if the server asks for it.
+pub(super) async fn exchange(
+    http: &HttpClient,
+    session: &mut Session,
+    prepared: &PreparedRequest,
+    credentials: &Credentials,
+    answer: &mut Answer<'_>,
+) -> Result<Response, Failure> {
+    let pool = session.multiplexed.for_origin(&prepared.origin);
+    let connections = Vec::from_iter(pool.ntlm.take(credentials));
+    let mut login = Login { http, session, credentials, connections };
+
+    // The connection must last for the whole login, even if the request asks to close it.
+    let kept_alive = prepared.closes_connection.then(|| prepared.with_keep_alive());
+    let response = login.run(kept_alive.as_ref().unwrap_or(prepared), answer).await?;
+
+    if let Some(connection) = login.connections.pop()
+        && connection.is_reusable()
+        && !prepared.closes_connection
+    {
+        pool.ntlm.put_back(credentials, connection);
+    }
+    record_server_timing(&response, answer.trace);
+    if let Keep::All(_) = answer.keep {
+        prepared.url().clone_into(&mut answer.kept.url);
+    }
+    Ok(response)
+}
+
+struct Login<'a> {
+    http: &'a HttpClient,
+    session: &'a mut Session,
+    credentials: &'a Credentials,
+    /// The user's connection, if there is one. A cancelled request drops it.
+    connections: Vec<Connection>,
+}
+
+impl Login<'_> {
+    async fn run(
+        &mut self,
+        prepared: &PreparedRequest,
+        answer: &mut Answer<'_>,
+    ) -> Result<Response, Failure> {
+        let mut response = self.send(prepared, None, answer).await?;
+        if ntlm_scheme(&response).is_none() && offer(&response, "Basic").is_some() {
+            let Credentials { user, password } = self.credentials;
+            let basic = format!("Basic {}", STANDARD.encode(format!("{user}:{password}")));
+            response = self.send(prepared, Some(basic), answer).await?;
+        }
+        let Some(scheme) = ntlm_scheme(&response) else { return Ok(response) };
+
+        // A 401 would interrupt the upload of a large body, and so end the connection.
+        let bodiless =
+            (!prepared.deferred_body().parts.is_empty()).then(|| prepared.without_body());
+        let negotiate = format!("{scheme} {}", negotiate_message()?);
+        response =
+            self.send(bodiless.as_ref().unwrap_or(prepared), Some(negotiate), answer).await?;
+        if bodiless.is_some() && response.status < 400 {
+            // This must not count as a successful upload.
+            return Err(NtlmError::NoChallenge.into());
+        }
+        let Some(challenge) = offer(&response, scheme).filter(|token| !token.is_empty()) else {
+            return Ok(response);
+        };
+
+        let authenticate =
+            format!("{scheme} {}", authenticate_message(challenge, self.credentials)?);
+        self.send_on_same_connection(prepared, authenticate, answer).await
+    }
+
+    async fn send(
+        &mut self,
+        prepared: &PreparedRequest,
+        authorization: Option<String>,
+        answer: &mut Answer<'_>,
+    ) -> Result<Response, Failure> {
+        let bytes = self.begin_request(prepared, authorization, answer);
+        let network = &self.session.network;
+        let response =
+            exchange_http1(self.http, &mut self.connections, network, prepared, &bytes, answer)
+                .await?;
+
+        self.session.on_response(self.http, prepared, &response);
+        Ok(response)
+    }
+
+    /// A challenge is valid only on its connection, so the test's limits on reuse do not apply.
+    async fn send_on_same_connection(
+        &mut self,
+        prepared: &PreparedRequest,
+        authorization: String,
+        answer: &mut Answer<'_>,
+    ) -> Result<Response, Failure> {
+        let mut connection =
+            self.connections.pop().filter(Connection::is_reusable).ok_or(NtlmError::Closed)?;
+        let bytes = self.begin_request(prepared, Some(authorization), answer);
+        let body = prepared.deferred_body();
+        let response = connection
+            .exchange(&bytes, body, prepared.is_head(), &self.http.scratch, answer)
+            .await?;
+
+        connection.start_idle_time(&self.http.settings);
+        self.connections.push(connection);
+        self.session.on_response(self.http, prepared, &response);
+        Ok(response)
+    }
+
+    /// Serializes a request with the latest cookies, which load balancers may set in a 401.
+    fn begin_request(
+        &mut self,
+        prepared: &PreparedRequest,
+        authorization: Option<String>,
+        answer: &mut Answer<'_>,
+    ) -> Vec<u8> {
+        if authorization.is_some() {
+            discard_events(answer);
+            answer.trace.follow_up();
+        }
+
+        let mut vu_headers = self.session.vu_headers(prepared);
+        vu_headers.authorization = authorization;
+        vu_headers.traceparent = self.http.traceparent(prepared, answer.trace);
+        rewrite_request(self.http, prepared, &vu_headers, answer)
+            .unwrap_or_else(|| prepared.bytes.clone())
+    }
+}
+
+/// Windows also accepts NTLM messages under the name `Negotiate`.
+fn ntlm_scheme(response: &Response) -> Option<&'static str> {
+    ["NTLM", "Negotiate"].into_iter().find(|scheme| offer(response, scheme).is_some())
+}
+
+/// Returns the text after a scheme's name, if the response is a 401 that offers this scheme.
+fn offer<'a>(response: &'a Response, scheme: &str) -> Option<&'a str> {
+    response.challenges().iter().flat_map(|header| split_list(header)).find_map(|item| {
+        let (name, token) = item.split_once(' ').unwrap_or((item, ""));
+        name.eq_ignore_ascii_case(scheme).then(|| token.trim())
+    })
+}
