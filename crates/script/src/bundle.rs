@@ -16,6 +16,9 @@ pub struct Bundle {
     /// Content hashes of the files that it opens, by path.
     #[serde(default)]
     pub files: BTreeMap<String, String>,
+    /// Content hashes of the chunks of each file that exceeds a blob. Only local runs have these.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub large_files: BTreeMap<String, Vec<String>>,
     /// Content hashes of the chunks of each `SharedArray`, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub arrays: BTreeMap<String, Vec<String>>,

@@ -306,14 +306,20 @@ impl Host for VuHost {
     fn open(&self, module: &str, path: &str) -> Result<Vec<u8>, HostError> {
         // The same relative path can mean a different file in each module, so the key of a file
         // may begin with the module that opens it.
-        let files = &self.source.bundle.files;
-        let found = [format!("{module}\n{path}"), path.to_owned()]
-            .iter()
-            .find_map(|name| files.get(name))
-            .and_then(|hash| hash.parse::<BlobHash>().ok())
-            .and_then(|hash| self.run.work.blobs.get(&hash));
-        let content = found.ok_or_else(|| HostCallError::FileNotUploaded { path: path.into() })?;
-        Ok(content.to_vec())
+        let bundle = &self.source.bundle;
+        let hashes = [format!("{module}\n{path}"), path.to_owned()].iter().find_map(|name| {
+            let whole = bundle.files.get(name).map(std::slice::from_ref);
+            whole.or_else(|| bundle.large_files.get(name).map(Vec::as_slice))
+        });
+        let not_uploaded = || HostCallError::FileNotUploaded { path: path.into() };
+
+        let mut chunks: Vec<&[u8]> = Vec::new();
+        for hash in hashes.ok_or_else(not_uploaded)? {
+            let blob =
+                hash.parse::<BlobHash>().ok().and_then(|hash| self.run.work.blobs.get(&hash));
+            chunks.push(&blob.ok_or_else(not_uploaded)?[..]);
+        }
+        Ok(chunks.concat())
     }
 
     fn save(&self, path: String, content: Vec<u8>) -> Result<(), HostError> {

@@ -33,15 +33,17 @@ pub(crate) enum Attachments {
     All,
     /// The arrays, and the files that are opened outside of their functions.
     Arrays,
+    /// Like `Arrays`, but a file that exceeds a blob is split.
+    Chunked,
     /// Only the files, from which workers build the arrays again.
     Files,
 }
 
 impl Attachments {
-    /// A local run limits only the size of each file.
+    /// A local run limits only the size of each blob.
     pub(crate) fn for_this_machine(inspected: &Inspection) -> Self {
         let all_fit = inspected.files.values().all(|bytes| bytes.len() <= DATA_BYTES_MAX);
-        if all_fit { Self::All } else { Self::Arrays }
+        if all_fit { Self::All } else { Self::Chunked }
     }
 
     /// Chooses the most that a gate accepts. Without arrays, nothing can be left out.
@@ -57,7 +59,7 @@ impl Attachments {
     fn files(self, inspected: &Inspection) -> impl Iterator<Item = (&String, &Vec<u8>)> {
         let files = inspected.files.iter();
         files.filter(move |(name, _)| {
-            self != Self::Arrays || inspected.opened_by_vus.contains(*name)
+            matches!(self, Self::All | Self::Files) || inspected.opened_by_vus.contains(*name)
         })
     }
 
@@ -70,6 +72,13 @@ impl Attachments {
     ) -> Result<Blobs, AttachError> {
         let mut blobs = Blobs::new();
         for (name, bytes) in self.files(inspected) {
+            if self == Self::Chunked && bytes.len() > DATA_BYTES_MAX {
+                let chunks = bytes.chunks(DATA_BYTES_MAX);
+                let hashes = chunks.map(|chunk| add_blob(&mut blobs, chunk.to_vec()).to_string());
+                bundle.large_files.insert(name.clone(), hashes.collect());
+                continue;
+            }
+
             let path = name.split_once('\n').map_or(name.as_str(), |(_module, path)| path);
             check_upload(path, bytes.len() as u64)?;
             bundle.files.insert(name.clone(), add_blob(&mut blobs, bytes.clone()).to_string());
@@ -100,12 +109,16 @@ pub fn bundled_files(test: &Compiled) -> serde_json::Result<BTreeMap<String, usi
     for script in &test.plan.scripts {
         let bundle: Bundle = serde_json::from_slice(blob(&script.bundle.to_string()))?;
         sizes.extend(bundle.modules.into_iter().map(|(path, module)| (path, module.code.len())));
-        for (key, hash) in &bundle.files {
+        let small_files = bundle.files.into_iter().map(|(key, hash)| (key, vec![hash]));
+        for (key, chunks) in small_files.chain(bundle.large_files) {
             // The key is the module that opens the file, and the path from there.
-            let (module, path) = key.split_once('\n').unwrap_or(("", key));
+            let (module, path) = key.split_once('\n').unwrap_or(("", key.as_str()));
             let path: PathBuf =
                 Path::new(module).with_file_name("").join(path).components().collect();
-            sizes.insert(path.display().to_string(), blob(hash).len());
+            sizes.insert(
+                path.display().to_string(),
+                chunks.iter().map(|hash| blob(hash).len()).sum::<usize>(),
+            );
         }
         for (name, chunks) in bundle.arrays {
             sizes.insert(

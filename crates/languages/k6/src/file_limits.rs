@@ -12,7 +12,7 @@ pub enum FileLimitError {
     Upload { path: String, size: FileTooLarge },
     #[error(
         "cannot use the file `{path}`: it has {bytes} bytes, but the files of a script can have \
-         {total} MiB together, and {each} MiB each unless only a SharedArray reads them",
+         {total} MiB together, and {each} MiB each if they are uploaded to a cluster",
         total = TOTAL_BYTES_MAX >> 20,
         each = DATA_BYTES_MAX >> 20
     )]

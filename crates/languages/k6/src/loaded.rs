@@ -321,8 +321,8 @@ impl Input {
                 folders: bundled.folders.clone(),
                 root: self.archive.as_ref().map(|archive| archive.root.clone()),
                 files: settings.files.clone(),
-                // The limit also applies to local runs, but not to `inspect` and `archive`.
-                is_uploaded: !settings.never_runs,
+                // Local runs, `inspect`, and `archive` limit only the total size of the files.
+                is_uploaded: !settings.never_runs && !settings.is_local,
             };
             let values = variables.for_vus(settings.is_local);
             // `inspect` runs the init code. `missing` has the imports that the bundle lacked.
