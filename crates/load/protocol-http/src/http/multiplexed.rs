@@ -9,6 +9,7 @@ use hyperscale_protocol::Answer;
 use tokio::sync::Mutex;
 
 use crate::http::connection::Connection;
+use crate::http::ntlm::NtlmConnections;
 use crate::http::settings::{HttpSettings, HttpVersion};
 use crate::http2;
 #[cfg(feature = "http3")]
@@ -39,6 +40,8 @@ pub(super) struct MultiplexedPool {
     /// Connections are opened one at a time, so waiting requests can use the new one.
     opening: Mutex<()>,
     stream_limit: http2::StreamLimit,
+    /// These use HTTP/1.1, but a VU's parallel branches share them too, which saves logins.
+    pub(super) ntlm: NtlmConnections,
 }
 
 /// A connection that carries several requests at once.
@@ -136,6 +139,12 @@ impl MultiplexedPool {
         let least_loaded = connections.iter().min_by_key(|connection| connection.load().0)?;
         let (requests, max) = least_loaded.load();
         (requests < max || connections.len() >= max_connections).then(|| Rc::clone(least_loaded))
+    }
+
+    /// Sends later requests over HTTP/1.1. The open connections close after their requests.
+    pub(super) fn fall_back_to_http1(&self) {
+        self.is_http1_only.set(true);
+        self.connections.borrow_mut().clear();
     }
 
     /// Lets a connection close after its requests.

@@ -6,11 +6,13 @@
 //!
 //! These futures are part of every VU's task, so rare paths are boxed to keep the tasks small.
 
+mod ntlm_login;
+
 use std::cell::RefCell;
 use std::rc::Rc;
 
 use hyperscale_model::Outcome;
-use hyperscale_net::{Failure, ProxyServer, Traffic, VuNetwork};
+use hyperscale_net::{Failure, FailureKind, ProxyServer, Traffic, VuNetwork};
 use hyperscale_protocol::sse::Events;
 use hyperscale_protocol::{Answer, Keep, SERVER_TIMING_BYTES_MAX, Trace};
 
@@ -24,8 +26,9 @@ use crate::http::pool::Permit;
 use crate::http::request::PreparedRequest;
 use crate::http::resend::Resend;
 use crate::http::response::Response;
-use crate::http::settings::{Connections, Cookies, HttpSettings};
+use crate::http::settings::{Connections, Cookies, HttpSettings, HttpVersion};
 use crate::http::vu_headers::VuHeaders;
+use crate::http2::HTTP_1_1_REQUIRED;
 
 /// The HTTP state of a VU.
 #[derive(Debug, Default)]
@@ -117,6 +120,7 @@ impl Session {
     }
 
     /// The cookies, and the digest or token, that this VU adds to a request.
+    #[inline(always)]
     fn vu_headers(&mut self, prepared: &PreparedRequest) -> VuHeaders {
         let cookies = if self.cookies.is_empty() || prepared.ignores_cookies {
             None
@@ -124,16 +128,22 @@ impl Session {
             self.cookies.header(prepared.site(), &prepared.replaced_cookies)
         };
 
-        let authorization = prepared.digest.as_ref().and_then(|credentials| {
+        let authorization = prepared.digest().and_then(|credentials| {
             let challenge =
                 self.realms.as_mut()?.likely_challenge(&prepared.origin, prepared.url.path())?;
-            Some(challenge.authorization(credentials, prepared.method(), prepared.target()))
+            Some(challenge.authorization(
+                credentials,
+                prepared.method(),
+                prepared.target(),
+                prepared.body_parts(),
+            ))
         });
         let token = || self.token.as_deref().filter(|_| prepared.wants_token).map(str::to_owned);
         VuHeaders { cookies, authorization: authorization.or_else(token), traceparent: None }
     }
 
     /// Stores the cookies of a response, and records whether a digest was accepted.
+    #[inline(always)]
     fn on_response(&mut self, http: &HttpClient, prepared: &PreparedRequest, response: &Response) {
         if http.settings.cookies != Cookies::Off && !prepared.ignores_cookies {
             for cookie in response.cookies() {
@@ -141,7 +151,7 @@ impl Session {
             }
         }
 
-        if prepared.digest.is_some()
+        if prepared.digest().is_some()
             && let Some(realms) = &mut self.realms
             && let Some(challenge) = realms.likely_challenge(&prepared.origin, prepared.url.path())
         {
@@ -209,13 +219,17 @@ async fn follow_up(
 
         earlier_cookies
             .extend(response.cookies().iter().map(|cookie| String::from_utf8_lossy(cookie).into()));
-        if let Some(events) = &answer.kept.events {
-            // The body of a redirect or a challenge must not count as events.
-            events.borrow_mut().restart();
-        }
+        discard_events(answer);
         // The time until the next response counts as waiting, not as receiving.
         answer.trace.follow_up();
         response = exchange(http, session, &prepared, answer).await?;
+    }
+}
+
+/// The body of an intermediate response, such as a redirect, must not count as events.
+fn discard_events(answer: &Answer<'_>) {
+    if let Some(events) = &answer.kept.events {
+        events.borrow_mut().restart();
     }
 }
 
@@ -223,8 +237,8 @@ fn is_redirect(response: &Response, prepared: &PreparedRequest) -> bool {
     response.location().is_some() && prepared.rules.follows(prepared.method(), response.status)
 }
 
-const fn is_challenge(response: &Response, prepared: &PreparedRequest) -> bool {
-    response.status == 401 && prepared.digest.is_some()
+fn is_challenge(response: &Response, prepared: &PreparedRequest) -> bool {
+    response.status == 401 && prepared.digest().is_some()
 }
 
 /// Sends one request with the VU's cookies, over its own connection or a pooled one.
@@ -234,24 +248,16 @@ async fn exchange(
     prepared: &PreparedRequest,
     answer: &mut Answer<'_>,
 ) -> Result<Response, Failure> {
+    if let Some(credentials) = prepared.ntlm() {
+        return Box::pin(ntlm_login::exchange(http, session, prepared, credentials, answer)).await;
+    }
+
     let settings = &http.settings;
     let mut vu_headers = session.vu_headers(prepared);
     // If the test uses distributed tracing, this also records the request's trace ID.
     vu_headers.traceparent = http.traceparent(prepared, answer.trace);
 
-    // The prepared bytes are sent as they are, unless the VU or a proxy needs changes. The
-    // transcript shows the HTTP/1.1 form for any version, without the changes for the proxy.
-    let mut rewritten = (!vu_headers.is_empty()).then(|| vu_headers.to_http1(prepared));
-    if let Some(notes) = &mut answer.notes {
-        let mut whole = rewritten.as_ref().unwrap_or(&prepared.bytes).clone();
-        prepared.deferred_body().parts.iter().for_each(|part| whole.extend_from_slice(part));
-        notes.on_request(&http.secrets, &whole, answer.kept);
-    }
-    // Only a request without TLS is forwarded by an HTTP proxy. Others use a tunnel.
-    if let Some(proxy) = http.dialer.forwarder(&prepared.origin) {
-        let direct = rewritten.as_deref().unwrap_or(&prepared.bytes);
-        rewritten = Some(rewrite_for_proxy(direct, prepared, proxy));
-    }
+    let rewritten = rewrite_request(http, prepared, &vu_headers, answer);
     let bytes = rewritten.as_deref().unwrap_or(&prepared.bytes);
 
     // A feed passes server-sent events to a script as they arrive. Only HTTP/1.1 supports that.
@@ -263,7 +269,17 @@ async fn exchange(
         response
     } else {
         match settings.connections {
-            Connections::PerVu => exchange_http1(http, session, prepared, bytes, answer).await?,
+            Connections::PerVu => {
+                exchange_http1(
+                    http,
+                    &mut session.connections,
+                    &session.network,
+                    prepared,
+                    bytes,
+                    answer,
+                )
+                .await?
+            }
             Connections::Pool { .. } => {
                 // The session borrows one connection from the pool for this request. A connection
                 // that it still has is left over from a cancelled request. `permit` waits while all
@@ -271,7 +287,15 @@ async fn exchange(
                 let permit = http.pools.permit(&prepared.origin).await;
                 session.connections.clear();
                 session.connections.extend(permit.as_ref().and_then(Permit::take_idle));
-                let result = exchange_http1(http, session, prepared, bytes, answer).await;
+                let result = exchange_http1(
+                    http,
+                    &mut session.connections,
+                    &session.network,
+                    prepared,
+                    bytes,
+                    answer,
+                )
+                .await;
                 // With a pool, there is always a permit. `put_back` drops a connection that cannot
                 // be reused.
                 if let Some(permit) = permit {
@@ -291,6 +315,30 @@ async fn exchange(
         prepared.url().clone_into(&mut answer.kept.url);
     }
     Ok(response)
+}
+
+/// Adds a request to the transcript, and returns its HTTP/1.1 form if that needs changes.
+#[inline(always)]
+fn rewrite_request(
+    http: &HttpClient,
+    prepared: &PreparedRequest,
+    vu_headers: &VuHeaders,
+    answer: &mut Answer<'_>,
+) -> Option<Vec<u8>> {
+    // The prepared bytes are sent as they are, unless the VU or a proxy needs changes. The
+    // transcript shows the HTTP/1.1 form for any version, without the changes for the proxy.
+    let mut rewritten = (!vu_headers.is_empty()).then(|| vu_headers.to_http1(prepared));
+    if let Some(notes) = &mut answer.notes {
+        let mut whole = rewritten.as_ref().unwrap_or(&prepared.bytes).clone();
+        prepared.deferred_body().parts.iter().for_each(|part| whole.extend_from_slice(part));
+        notes.on_request(&http.secrets, &whole, answer.kept);
+    }
+    // Only a request without TLS is forwarded by an HTTP proxy. Others use a tunnel.
+    if let Some(proxy) = http.dialer.forwarder(&prepared.origin) {
+        let direct = rewritten.as_deref().unwrap_or(&prepared.bytes);
+        rewritten = Some(rewrite_for_proxy(direct, prepared, proxy));
+    }
+    rewritten
 }
 
 /// Adds the `server-timing` headers of a response to those of the redirects before it.
@@ -323,26 +371,31 @@ fn rewrite_for_proxy(bytes: &[u8], prepared: &PreparedRequest, proxy: &ProxyServ
 /// Sends one request over an open or new HTTP/1.1 connection. If the server has closed an idle
 /// connection, the target has not failed: a safe request is resent once on a new one. Other
 /// requests never are, because the server may have processed them before it closed.
+///
+/// Any request is resent once if the server has held it back for a TLS feature that needs OpenSSL.
 async fn exchange_http1(
     http: &HttpClient,
-    session: &mut Session,
+    connections: &mut Vec<Connection>,
+    network: &VuNetwork,
     prepared: &PreparedRequest,
     bytes: &[u8],
     answer: &mut Answer<'_>,
 ) -> Result<Response, Failure> {
-    let settings = &http.settings;
-    let connections = &mut session.connections;
     let mut was_resent = false;
+    let mut has_changed_tls = false;
     loop {
-        let index = match find_usable(connections, prepared, settings) {
+        let index = match find_usable(connections, prepared, &http.settings) {
             Some(index) => index,
             None => {
                 // `Traffic::Http1` lets a proxy forward plain requests without a tunnel. The empty
                 // list offers no protocols in the TLS handshake (ALPN).
-                let network = Some(&session.network);
-                let (stream, timings) =
-                    Box::pin(http.dialer.dial_for(&prepared.origin, Traffic::Http1, &[], network))
-                        .await?;
+                let (stream, timings) = Box::pin(http.dialer.dial_for(
+                    &prepared.origin,
+                    Traffic::Http1,
+                    &[],
+                    Some(network),
+                ))
+                .await?;
                 answer.trace.opened(timings);
                 connections.reserve_exact(1); // Most VUs never have a second one.
                 connections.push(Connection::new(stream, &prepared.origin));
@@ -355,7 +408,19 @@ async fn exchange_http1(
         let result = connection
             .exchange(bytes, prepared.deferred_body(), is_head, &http.scratch, answer)
             .await;
-        connection.start_idle_time(settings);
+        connection.start_idle_time(&http.settings);
+
+        let needs_openssl = match &result {
+            Ok(response) => response.status == 403 && connection.fall_back_after_403(answer.kept),
+            Err(failure) => failure.is_stale && failure.kind == FailureKind::Renegotiation,
+        };
+        if needs_openssl && !has_changed_tls {
+            has_changed_tls = true;
+            connections.retain(|connection| connection.origin != prepared.origin);
+            discard_events(answer);
+            record_resend(result, answer.trace);
+            continue;
+        }
 
         // A server can also announce with status 408 that it has closed an idle connection.
         let is_stale = match &result {
@@ -417,7 +482,7 @@ fn record_resend(attempt: Result<Response, Failure>, trace: &Trace) {
 }
 
 /// Sends one request over HTTP/2 or HTTP/3, and resends it for as long as the server reports that
-/// it has not processed it. Returns `None` without sending if the server supports only HTTP/1.1.
+/// it has not processed it. Returns `None` if the server needs the request in HTTP/1.1.
 async fn exchange_multiplexed(
     http: &HttpClient,
     session: &mut Session,
@@ -480,6 +545,14 @@ async fn exchange_multiplexed(
         // rejected with GOAWAY, fails as stale.
         let pause = match connection.exchange(&request, answer).await {
             Ok(reply) => return Ok(Some(reply.response)),
+            Err(failure)
+                if failure.kind == FailureKind::StreamReset(HTTP_1_1_REQUIRED)
+                    && http.settings.version == HttpVersion::Auto =>
+            {
+                pool.fall_back_to_http1();
+                record_resend(Err(failure), answer.trace);
+                return Ok(None);
+            }
             Err(failure) => resend.after(&failure, answer.trace).ok_or(failure)?,
         };
         Resend::wait(pause).await;
