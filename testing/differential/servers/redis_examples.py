@@ -72,7 +72,7 @@ def a_pipeline_has_its_replies_in_order_whichever_node_has_a_key(server: Redis) 
 
 
 @examples.on("cluster")
-def each_node_gets_its_keys_without_further_redirections(server: RedisCluster) -> None:
+def each_node_gets_its_keys_without_redirections(server: RedisCluster) -> None:
     def redirections() -> int:
         return sum(
             server.client(it).info("errorstats").get("errorstat_MOVED", {"count": 0})["count"] for it in server.ports
@@ -83,7 +83,7 @@ def each_node_gets_its_keys_without_further_redirections(server: RedisCluster) -
         {"workflows": {"w": workflow([redis(server, "SET", "many${vu.iteration}", "1")], 1, 60)}}
     )
     stored = [len(server.client(port).keys("many*")) for port in server.ports]
-    assert report.ok == sum(stored) == 60 and min(stored) > 0 and redirections() - before == 1, report.output
+    assert report.ok == sum(stored) == 60 and min(stored) > 0 and redirections() == before, report.output
 
 
 @examples.on("redis", "cluster")

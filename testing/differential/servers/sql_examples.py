@@ -298,3 +298,37 @@ def a_group_within_a_transaction_leaves_its_retries_to_the_outer_group(server: S
     outer = {"group": {"name": "outer", "steps": steps}, "retry": {"times": 1}}
     report = server.runner.run({"workflows": {"w": workflow([outer])}})
     assert (report.outcomes, report.retries) == ({"ok": 4}, 1), report.output
+
+
+@examples.on("postgresql", *MYSQL)
+def a_frozen_first_host_costs_one_request(server: SqlServer) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as frozen:
+        url = server.url(f"127.0.0.1:{frozen.getsockname()[1]},{server.address}")
+        server.runner.run_steps([(sql(server, "SELECT 1", url=url, timeout="3s"), end) for end in ("timeout", "ok")])
+
+
+@examples.on("postgresql")
+def a_connection_that_has_become_read_only_is_replaced(server: SqlServer) -> None:
+    server.ask("CREATE TABLE after_demotion (v int)")
+    # The client cannot see this setting, just as if the server had changed it.
+    demote = "DO $$ BEGIN EXECUTE 'SET default_transaction_read_only = on'; END $$"
+    insert = "INSERT INTO after_demotion VALUES (1)"
+    url = f"{server.url()}?target_session_attrs=read-write"
+
+    rows = [(demote, "ok"), (insert, "rejected"), (insert, "ok")]
+    server.runner.run_steps([(sql(server, query, url=url), end) for query, end in rows])
+
+    assert count(server, "after_demotion") == 1
+
+
+@examples.on("postgresql")
+def a_vu_can_be_more_users_than_the_server_has_connections(server: SqlServer) -> None:
+    users = int(server.ask("SHOW max_connections")[0][0]) + 1
+    server.ask(";".join(f"CREATE USER guest{number} PASSWORD 'secret'" for number in range(users)))
+    url = f"postgres://guest${{vu.iteration}}:secret@{server.address}/postgres"
+    check = 'json("$.rows[0].name") == "guest" + string(vu.iteration)'
+    step = sql(server, "SELECT current_user AS name", url=url, check=check)
+
+    report = server.runner.run({"workflows": {"w": workflow([step], 1, users)}})
+
+    assert report.ok == users, report.output

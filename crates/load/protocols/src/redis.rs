@@ -12,6 +12,8 @@ mod effect;
 mod node;
 mod reply;
 mod slots;
+#[cfg(test)]
+mod tests;
 
 use std::cell::RefCell;
 use std::rc::Rc;

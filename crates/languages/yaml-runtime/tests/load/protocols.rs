@@ -192,11 +192,50 @@ fn denied_targets_apply_to_every_protocol() {
 }
 
 #[test]
+fn an_smtp_session_that_has_expired_fails_one_request() {
+    let world = World::new();
+    let server = MockServer::raw(|mut stream| {
+        stream.write_all(b"220 ready\r\n")?;
+        let mut has_expired = false;
+        for line in std::io::BufRead::lines(std::io::BufReader::new(stream.try_clone()?)) {
+            let line = line?;
+            has_expired |= line == ".";
+            let reply = match line.split(' ').next() {
+                Some("MAIL") if has_expired => "530 log in again\r\n",
+                Some("DATA") => "354 go on\r\n",
+                Some("EHLO" | "MAIL" | "RCPT" | "RSET" | "QUIT" | ".") => "250 ok\r\n",
+                _ => continue,
+            };
+            stream.write_all(reply.as_bytes())?;
+        }
+        Ok(())
+    });
+    let text = r#"
+workflows:
+  main:
+    load: { vus: 1, iterations: 3 }
+    steps:
+      - smtp: { url: "smtp://ADDRESS", from: a@a.test, to: b@a.test, text: a }
+"#
+    .replace("ADDRESS", &server.address().to_string());
+
+    let observed = world.run_with(compile_work(&world, &text), |_| {});
+
+    assert_eq!(observed.figures.outcomes()[Outcome::Ok], 2, "{:?}", errors(&observed));
+}
+
+#[test]
 fn a_redis_server_that_closes_idle_connections_costs_no_request() {
     let world = World::new();
     let server = MockServer::raw(|mut stream| {
         let mut command = [0; 14];
         stream.read_exact(&mut command)?;
+        if command.starts_with(b"*2") {
+            // `CLUSTER SLOTS` has twice the length of the `PING` that follows it.
+            stream.read_exact(&mut command)?;
+            stream.write_all(b"-ERR no cluster\r\n")?;
+            stream.read_exact(&mut command)?;
+        }
         stream.write_all(b"+PONG\r\n")
     });
     let text = r#"

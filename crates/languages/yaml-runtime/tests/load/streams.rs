@@ -218,8 +218,17 @@ fn answer_lines(stream: &TcpStream, start: &str, answer: &[u8]) -> io::Result<()
 #[test]
 fn a_lost_subscription_of_redis_counts() {
     const CONFIRMATION: &[u8] = b"*3\r\n$9\r\nsubscribe\r\n$4\r\nnews\r\n:1\r\n";
-    let StreamServer { address, end, .. } =
-        &server(|it| answer_lines(it, "news", CONFIRMATION), Some(b""));
+    fn redis(stream: &mut TcpStream) -> io::Result<()> {
+        for line in BufReader::new(stream.try_clone()?).lines() {
+            match line?.as_str() {
+                "SLOTS" => stream.write_all(b"-ERR no cluster\r\n")?,
+                "news" => stream.write_all(CONFIRMATION)?,
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+    let StreamServer { address, end, .. } = &server(redis, Some(b""));
     let subscribe = format!("redis: {{ to: '{address}', command: [ SUBSCRIBE, news ] }}");
 
     assert_eq!(failed_steps(&once("", &format!("{subscribe}, {end}"))), [0]);

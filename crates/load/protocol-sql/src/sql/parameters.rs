@@ -345,6 +345,21 @@ mod tests {
     }
 
     #[test]
+    fn parameters_can_list_hosts_and_ports() {
+        for (url, ports) in [
+            ("postgres://a@h/d?port=1,2&host=one,two", [1, 2]),
+            ("postgres://a@one,two/d?port=7", [7, 7]),
+        ] {
+            let server = read(url).unwrap();
+
+            let origins = [&server.url.origin, &server.options.other_hosts[0]];
+            assert_eq!(origins.map(|origin| &*origin.host), ["one", "two"]);
+            assert_eq!(origins.map(|origin| origin.port), ports);
+        }
+        assert!(read("postgres://a@one,two/d?port=1,2,3").is_err());
+    }
+
+    #[test]
     fn hosts_and_settings_are_kept_and_the_rest_is_refused_by_name() {
         let server = read("postgres://a:b,c@one:1,[::1]:2,three/d?schema=s&work_mem=1MB").unwrap();
         let others: Vec<_> =

@@ -74,3 +74,26 @@ impl ResponseEnd {
 #[derive(Debug, thiserror::Error)]
 #[error("`bytes` must be 1 to {KEPT_BYTES_MAX}")]
 struct InvalidResponseLength;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn words_match_their_json_escapes_but_separators_do_not() {
+        for (until, received, length) in [
+            ("Grüße", "Grüße!", Some(7)),
+            ("Grüße", r"Gr\u00fc\u00dfe!", Some(15)),
+            ("Grüße", r"Gr\u00FC\u00DFe!", Some(15)),
+            ("\n", r#""a\nb""#, None),
+            ("§", r#""\u00a7""#, None),
+        ] {
+            let keys = serde_json::json!({ "to": "127.0.0.1:1", "until": until });
+            let exchange = Exchange::read(&Keys(&keys)).unwrap();
+
+            let found = exchange.response_length(received.as_bytes(), 0);
+
+            assert_eq!(found, length, "{received}");
+        }
+    }
+}
