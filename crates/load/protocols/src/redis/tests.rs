@@ -102,6 +102,25 @@ fn only_reads_between_readonly_and_readwrite_go_to_the_replica() {
 }
 
 #[test]
+fn a_replica_that_the_map_omits_still_gets_its_reads() {
+    run(async {
+        let [primary, replica] = cluster();
+        primary.announce(&[&primary]);
+        replica.announce(&[&primary]);
+        let moved = format!("MOVED 15495 {}", primary.server.address());
+        replica.state.lock().unwrap().errors.push(moved.leak());
+        let mut vu = TestVu::new(&replica);
+
+        for command in ["READONLY", "INCR a", "GET a"] {
+            vu.send(command).await.unwrap();
+        }
+
+        assert_eq!(primary.commands(), ["READONLY", "INCR a"]);
+        assert_eq!(replica.commands(), ["READONLY", "INCR a", "GET a"]);
+    });
+}
+
+#[test]
 fn temporary_errors_are_retried_and_recorded() {
     for (error, connections) in
         [("TRYAGAIN", 1), ("CLUSTERDOWN", 1), ("LOADING", 1), ("READONLY", 3), ("NOAUTH", 3)]
