@@ -232,8 +232,8 @@ pub(crate) const REDIS: Target = Target {
     seeds: || {
         let slots = "*1\r\n*3\r\n:0\r\n:16383\r\n*2\r\n$1\r\nc\r\n:1\r\n";
         vec![
-            join(&["+OK\r\n", "*3\r\n:-7\r\n$2\r\nh", "i\r\n*2\r\n$-1\r\n*0\r\n"]),
-            join(&["-MOVED 15495 c:1\r\n", "+OK\r\n", slots, "+OK\r\n"]),
+            join(&[slots, "+OK\r\n", "*3\r\n:-7\r\n$2\r\nh", "i\r\n*2\r\n$-1\r\n*0\r\n"]),
+            join(&["-ERR no\r\n", "-ASK 15495 c:1\r\n", "+OK\r\n+OK\r\n", "+OK\r\n"]),
         ]
     },
 };

@@ -74,6 +74,11 @@ where
 /// Counts the complete lines in `bytes`. A Redis command has several lines, and only its first one,
 /// which begins with `*`, is counted.
 fn count_line_messages(bytes: &[u8]) -> usize {
+    // A Redis client sends this when it connects, so it is not a part of the load.
+    if bytes == b"*2\r\n$7\r\nCLUSTER\r\n$5\r\nSLOTS\r\n" {
+        return 0;
+    }
+
     let is_redis = bytes.starts_with(b"*");
     let lines = bytes.split_inclusive(|&byte| byte == b'\n');
     lines.filter(|line| line.ends_with(b"\n") && (!is_redis || line.starts_with(b"*"))).count()

@@ -14,6 +14,7 @@ mod reply;
 mod slots;
 #[cfg(test)]
 mod tests;
+mod topology;
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -37,6 +38,8 @@ use crate::redis::effect::any_has_effect;
 use crate::redis::slots::Slots;
 
 const DEFAULT_PORT: u16 = 6379;
+/// Maximum idle logins that a VU keeps open at one address. A server has 16 databases by default.
+const OPEN_MAX: usize = 16;
 const COMMANDS_METRIC: usize = Redis::SPEC.metric_index("redis_commands");
 
 pub(crate) struct Redis;
@@ -116,6 +119,21 @@ fn client_for<'a>(clients: &'a mut Vec<Client>, core: &Core, server: &Server) ->
     }
 }
 
+/// Makes room for a login at `server`, because a VU may be another user in each iteration. A
+/// disconnected client remains only if it has something to restore.
+#[cold]
+fn close_least_recent(clients: &mut Vec<Client>, server: &Server) {
+    let mut idle: Vec<&mut Client> = clients
+        .iter_mut()
+        .filter(|client| client.server.origin == server.origin && client.server != *server)
+        .filter(|client| client.last_reply().is_some() && !client.needs_connections())
+        .collect();
+    idle.sort_by_key(|client| client.last_reply());
+    idle.into_iter().rev().skip(OPEN_MAX - 1).for_each(Client::disconnect);
+
+    clients.retain(|client| client.server == *server || !client.is_blank());
+}
+
 impl Protocol for Redis {
     const SPEC: Spec = Spec {
         key: key("redis", sub("redis"), "", "Send a command to a Redis server"),
@@ -181,6 +199,10 @@ impl Protocol for Redis {
         answer: &mut Answer<'_>,
     ) -> Result<Outcome, Failure> {
         let Session { core, clients } = session;
+        if clients.len() > OPEN_MAX {
+            close_least_recent(clients, &call.server);
+        }
+
         let trace = answer.trace;
         let context = CallContext { shared: &core.shared, vu, trace };
         let replies = client_for(clients, core, &call.server).run(&call.commands, context).await?;

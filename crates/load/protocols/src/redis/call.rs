@@ -39,8 +39,14 @@ impl Call {
         let tls = keys.tls_override();
         let origin = Origin { is_tls: keys.flag_or_false("tls") || tls.is_some(), host, port };
 
+        let mut other_nodes = Vec::new();
+        for address in values["other_nodes"].as_array().into_iter().flatten() {
+            let (host, port) = host_and_port(address.as_str().unwrap_or_default())?;
+            other_nodes.push(Origin { is_tls: origin.is_tls, host, port });
+        }
+
         Ok(Self {
-            server: Server { origin, tls, login },
+            server: Server { origin, other_nodes, tls, login },
             marks: commands.iter().map(Command::mark).collect(),
             commands,
             is_pipeline: values.get("pipeline").is_some(),

@@ -8,10 +8,12 @@
 //! To the test, all connections look like one session: each gets the settings that the test has
 //! made, such as `SELECT`, and a new connection renews the subscriptions of its predecessor.
 
+mod recovery;
+
 use std::cell::RefCell;
 use std::ops::Range;
 use std::rc::Rc;
-use std::time::Duration;
+use std::time::Instant;
 
 use hyperscale_net::{Failure, Origin, TlsOverride, Traffic};
 use hyperscale_protocol::contract::{Effect, Status, TransactionState, Transactional};
@@ -22,13 +24,8 @@ use crate::redis::command::{Command, Kind};
 use crate::redis::connection::{Connection, Reply};
 use crate::redis::effect::any_has_effect;
 use crate::redis::node::Node;
-use crate::redis::reply;
-use crate::redis::slots::{Redirect, RedirectKind, Slots};
+use crate::redis::slots::{RedirectKind, Slots};
 
-/// After this number of redirections, the next one is returned as the reply.
-const REDIRECTS_MAX: usize = 8;
-/// The node that is asked for the slot map may be down, and must not hold up the call for long.
-const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 /// The index of the node whose address the step gives.
 const SEED_NODE: usize = 0;
 
@@ -36,6 +33,8 @@ const SEED_NODE: usize = 0;
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Server {
     pub(super) origin: Origin,
+    /// Further nodes of the cluster, which a script can name.
+    pub(super) other_nodes: Vec<Origin>,
     pub(super) tls: Option<Rc<TlsOverride>>,
     /// The `AUTH` and `SELECT` commands with which each connection begins.
     pub(super) login: Vec<Command>,
@@ -58,6 +57,31 @@ struct Batch {
     continuation: Continuation,
     /// Commands that a move to another node has made necessary. The test never sees their replies.
     prelude: Vec<Command>,
+    /// Whether the batch is to be routed and sent again after a pause.
+    awaits_retry: bool,
+}
+
+enum ExchangeError {
+    /// A connection could not be opened, so no command was sent.
+    Unsent(Failure),
+    /// The commands may have run.
+    Interrupted(Failure),
+}
+
+impl From<Failure> for ExchangeError {
+    fn from(failure: Failure) -> Self {
+        Self::Interrupted(failure)
+    }
+}
+
+/// What a client's last call says about the slot map.
+#[derive(Clone, Copy, PartialEq)]
+enum MapState {
+    /// There has been no call since the client was created or has logged in.
+    Unchecked,
+    Confirmed,
+    /// The call got a temporary refusal, or no reply.
+    Doubtful,
 }
 
 /// What an earlier call has already sent of a batch's transaction.
@@ -85,12 +109,19 @@ pub(super) struct Client {
     settings_version: u64,
     /// Whether the test expects an open transaction. The caller maintains this state.
     transaction: TransactionState,
-    /// Whether the last call got `MOVED`, `CLUSTERDOWN`, or no reply.
-    slots_may_be_stale: bool,
+    map_state: MapState,
+    /// The node for commands without a key: the seed, unless that is down.
+    default_node: usize,
+    /// Present after `READONLY`. This random number spreads the VUs over the replicas.
+    replica_choice: Option<usize>,
 }
 
 impl Client {
     pub(super) fn new(server: &Server, slots: Rc<RefCell<Slots>>) -> Self {
+        for node in &server.other_nodes {
+            slots.borrow_mut().add_peer(node);
+        }
+
         Self {
             server: server.clone(),
             slots,
@@ -99,12 +130,37 @@ impl Client {
             settings: Vec::new(),
             settings_version: 0,
             transaction: TransactionState::default(),
-            slots_may_be_stale: false,
+            map_state: MapState::Unchecked,
+            default_node: SEED_NODE,
+            replica_choice: None,
         }
     }
 
     pub(super) fn end_iteration(&self) {
         self.nodes.iter().for_each(Node::end_iteration);
+    }
+
+    /// The time of the last reply, or `None` if no connection is open.
+    pub(super) fn last_reply(&self) -> Option<Instant> {
+        self.nodes.iter().filter_map(|node| Some(node.connection.as_ref()?.last_reply)).max()
+    }
+
+    /// Whether closing the connections would end a transaction or a subscription.
+    pub(super) fn needs_connections(&self) -> bool {
+        self.status() != Status::None
+            || self.nodes.iter().any(|node| !node.subscriptions.is_empty())
+    }
+
+    /// Whether a new client could replace this one without any loss.
+    pub(super) fn is_blank(&self) -> bool {
+        self.last_reply().is_none()
+            && self.settings.is_empty()
+            && self.transaction.is_settled()
+            && !self.needs_connections()
+    }
+
+    pub(super) fn disconnect(&mut self) {
+        self.nodes.iter_mut().for_each(Node::disconnect);
     }
 
     /// Sends commands, follows redirections, and returns the final reply to each command.
@@ -114,48 +170,41 @@ impl Client {
         commands: &[Command],
         context: CallContext<'_>,
     ) -> Result<Vec<Reply>, Failure> {
-        // Within a transaction, the request for the slot map could become a part of it.
-        // `Status::None` means that no node has an open `MULTI` or `WATCH`.
-        // A server counts as a cluster only after a VU of this core has received `MOVED` from it.
-        if self.slots_may_be_stale
-            && self.slots.borrow().is_cluster()
-            && self.status() == Status::None
-        {
-            Box::pin(self.refresh_slots(context)).await;
+        if self.map_state != MapState::Confirmed {
+            Box::pin(self.check_topology(context)).await?;
         }
-        // The flag remains set if this call fails or is cancelled, as it would during a failover.
-        self.slots_may_be_stale = true;
+        // This state remains if the call fails or is cancelled, as it would during a failover.
+        self.map_state = MapState::Doubtful;
+        let _call_token = self.begin_cluster_call(commands);
 
         let mut replies: Vec<Reply> = commands.iter().map(|_| Reply::default()).collect();
-        let mut pending = self.route_commands(commands);
-        let mut has_slot_moved = false;
-        for round in 0..=REDIRECTS_MAX {
-            self.exchange(&pending, commands, &mut replies, context).await?;
-
-            // Only the batches that follow a redirection remain for the next round.
-            pending.retain_mut(|batch| {
-                let Some(redirect) = self.find_redirect(batch, &replies) else { return false };
-                if redirect.kind == RedirectKind::Moved {
-                    let slot = usize::from(redirect.slot);
-                    self.slots.borrow_mut().assign(slot..=slot, &redirect.to);
-                    has_slot_moved = true;
-                }
-
-                let follows = round < REDIRECTS_MAX && batch.can_be_resent(commands, &replies);
-                if follows {
-                    let target = self.node_index(&redirect.to);
-                    self.move_batch(batch, target, redirect.kind);
-                }
-                follows
-            });
-            if pending.is_empty() {
-                break;
+        let batches = self.route_commands(commands);
+        let result = self.exchange(&batches, commands, &mut replies, context).await;
+        if result.is_err() || replies.iter().any(|reply| reply.error.is_some()) {
+            let was_refused = replies.iter().any(Reply::is_temporary_refusal);
+            Box::pin(self.recover(result, batches, commands, &mut replies, context)).await?;
+            if was_refused {
+                return Ok(replies);
             }
-            context.trace.count_resend();
         }
 
-        self.slots_may_be_stale = has_slot_moved || replies.iter().any(Reply::is_cluster_down);
+        if self.map_state == MapState::Doubtful {
+            self.map_state = MapState::Confirmed;
+        }
         Ok(replies)
+    }
+
+    /// In a cluster, updates the default node, and returns the token that shows a slow call.
+    fn begin_cluster_call(&mut self, commands: &[Command]) -> Option<Rc<()>> {
+        if !self.slots.borrow().is_cluster() {
+            return None;
+        }
+
+        self.update_default_node();
+        if commands.iter().any(Command::may_block) {
+            return None;
+        }
+        self.slots.borrow().call_token.clone()
     }
 
     /// Splits the commands of a call into batches, and chooses a node for each batch.
@@ -172,18 +221,27 @@ impl Client {
             let length = if is_transaction { transaction_length(&commands[start..]) } else { 1 };
             let end = start + length;
 
-            let owner = self.slot_owner(&commands[start..end]);
+            let owner = match self.replica_choice {
+                // The argument of a command such as `SHUTDOWN NOSAVE` is not a key.
+                _ if matches!(first.kind, Kind::Admin) && !is_transaction => None,
+                Some(choice) if !is_transaction && first.is_read() => self.reader(first, choice),
+                _ => self.slot_owner(&commands[start..end]),
+            };
             let default_node = match first.kind {
+                Kind::Admin => SEED_NODE,
+                // The previous node may be down.
+                Kind::Multi if self.nodes[self.last_node].connection.is_none() => self.default_node,
                 // `WAIT` concerns the writes of its own connection. For a `MULTI` whose keys are
                 // still unknown, the previous node is a guess, which a later call can correct.
                 Kind::Multi | Kind::Wait => batches.last().map_or(self.last_node, |last| last.node),
-                _ => SEED_NODE,
+                _ => self.default_node,
             };
             let mut batch = Batch {
                 commands: start..end,
                 node: transaction_node.or(owner).unwrap_or(default_node),
                 continuation: self.continuation(transaction_node),
                 prelude: Vec::new(),
+                awaits_retry: false,
             };
 
             // The first key of a transaction shows whether its `MULTI` went to the right node.
@@ -215,20 +273,31 @@ impl Client {
         slots.borrow().owner(slot).map(|origin| self.node_index(origin))
     }
 
+    /// Returns the node for a read that a replica may serve, if its slot's nodes are known.
+    fn reader(&mut self, command: &Command, choice: usize) -> Option<usize> {
+        let slots = Rc::clone(&self.slots);
+        let slots = slots.borrow();
+        let slot = command.slot?;
+
+        // The map omits a replica that has received no writes yet, and may list the seed under
+        // another address. Only a redirection then shows that the seed lacks a primary's data.
+        if !slots.has_peer(&self.server.origin) && slots.substitute.is_none() {
+            let primary = self.node_index(slots.owner(slot)?);
+            if !self.nodes[primary].got_redirected_read {
+                return Some(SEED_NODE);
+            }
+        }
+
+        let origin = slots.reader(slot, &self.server.origin, choice)?;
+        Some(self.node_index(origin))
+    }
+
     /// Finds or adds the node with this address.
     fn node_index(&mut self, origin: &Origin) -> usize {
         self.nodes.iter().position(|node| node.origin == *origin).unwrap_or_else(|| {
             self.nodes.push(Node::new(origin.clone()));
             self.nodes.len() - 1
         })
-    }
-
-    fn find_redirect(&self, batch: &Batch, replies: &[Reply]) -> Option<Redirect> {
-        let sender = &self.nodes[batch.node].origin;
-        replies[batch.commands.clone()]
-            .iter()
-            .filter(|reply| reply.is_refusal())
-            .find_map(|reply| Redirect::parse(reply.error.as_deref()?, sender))
     }
 
     /// Assigns a batch to another node, and discards any transaction on its old node.
@@ -255,12 +324,18 @@ impl Client {
         commands: &[Command],
         replies: &mut [Reply],
         context: CallContext<'_>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ExchangeError> {
         // All connections are opened first, so that nothing is sent if one node is unreachable.
         let mut connections: Vec<(usize, Box<Connection>)> = Vec::new();
         for batch in batches {
             if connections.iter().all(|(node, _)| *node != batch.node) {
-                connections.push((batch.node, self.take_connection(batch.node, context).await?));
+                match self.take_connection(batch.node, context).await {
+                    Ok(connection) => connections.push((batch.node, connection)),
+                    Err(failure) => {
+                        self.return_unused(connections);
+                        return Err(ExchangeError::Unsent(failure));
+                    }
+                }
             }
         }
 
@@ -282,7 +357,7 @@ impl Client {
                 for command in &batch.prelude {
                     let reply = connection.reply(command, subscriptions, shared, trace).await?;
                     if let Some(error) = reply.error {
-                        return Err(refused(error));
+                        return Err(refused(error).into());
                     }
                 }
 
@@ -292,13 +367,23 @@ impl Client {
                     // The connection limits each reply, but a pipeline also needs a total limit.
                     total_bytes += replies[index].bytes.len();
                     if commands.len() > 1 && total_bytes > KEPT_BYTES_MAX {
-                        return Err(too_large());
+                        return Err(too_large().into());
                     }
                 }
             }
             self.return_connection(node, connection, trace)?;
         }
         Ok(())
+    }
+
+    /// Keeps the connections to healthy nodes when another node is unreachable. A connection with
+    /// a transaction is closed, because that transaction must not commit without the failed call.
+    fn return_unused(&mut self, connections: Vec<(usize, Box<Connection>)>) {
+        for (node, connection) in connections {
+            if connection.status() == Status::None {
+                self.nodes[node].connection = Some(connection);
+            }
+        }
     }
 
     /// Takes the connection out of a node, or opens one, and brings its settings up to date.
@@ -392,7 +477,20 @@ impl Client {
         // This fails if the server has sent surplus data that cannot be a pushed message.
         connection.finish_exchange(is_subscribed)?;
 
+        let mut has_lost_login = false;
         for setting in std::mem::take(&mut connection.new_settings) {
+            if setting.kind == Kind::Reset {
+                has_lost_login = !self.server.login.is_empty();
+                self.replica_choice = None;
+            } else if setting.name().eq_ignore_ascii_case(b"readwrite") {
+                self.replica_choice = None;
+            } else if setting.name().eq_ignore_ascii_case(b"readonly") {
+                self.replica_choice.get_or_insert_with(|| fastrand::usize(..));
+            } else if setting.can_log_in() && !self.settings.iter().any(Command::can_log_in) {
+                // Before the first login, the server may have refused to show its slot map.
+                self.map_state = MapState::Unchecked;
+            }
+
             record_setting(&mut self.settings, setting);
             self.settings_version += 1;
             connection.settings_version = self.settings_version;
@@ -406,41 +504,16 @@ impl Client {
         } else {
             node.disconnect_watch = None;
         }
-        node.connection = Some(connection);
+        // After `RESET`, this connection would run later steps as the default user in database 0.
+        node.connection = (!has_lost_login).then_some(connection);
         self.last_node = index;
         Ok(())
-    }
-
-    /// Asks a node for the owners of all slots. A failure is only logged, because redirections
-    /// still lead to the right nodes.
-    async fn refresh_slots(&mut self, context: CallContext<'_>) {
-        let Some(origin) = self.slots.borrow_mut().node_to_ask() else { return };
-        let index = self.node_index(&origin);
-        let command = Command::new(&["CLUSTER", "SLOTS"]);
-
-        let request = async {
-            let mut connection = self.take_connection(index, context).await?;
-            connection.send([&command].into_iter(), context.trace).await?;
-            let subscriptions = &mut self.nodes[index].subscriptions;
-            let reply =
-                connection.reply(&command, subscriptions, context.shared, context.trace).await?;
-            self.return_connection(index, connection, context.trace)?;
-            reply::to_json(&reply.bytes).map_err(refused)
-        };
-
-        match tokio::time::timeout(REFRESH_TIMEOUT, request).await {
-            Ok(Ok(reply)) => self.slots.borrow_mut().update(&reply, &origin),
-            Ok(Err(failure)) => {
-                tracing::debug!(why = failure.message, "cannot refresh the Redis slot map")
-            }
-            Err(_elapsed) => tracing::debug!("refreshing the Redis slot map timed out"),
-        }
     }
 }
 
 impl Drop for Client {
     fn drop(&mut self) {
-        self.nodes.iter_mut().for_each(Node::disconnect);
+        self.disconnect();
     }
 }
 

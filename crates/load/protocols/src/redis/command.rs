@@ -43,6 +43,19 @@ const WITHOUT_KEY: [&str; 28] = [
     "waitaof",
 ];
 
+/// Commands that a replica can serve. Any other command goes to the primary.
+const READS: &str = "bitcount bitfield_ro bitpos dump eval_ro evalsha_ro exists expiretime \
+    fcall_ro geodist geohash geopos georadius_ro georadiusbymember_ro geosearch get getbit \
+    getrange hexists hexpiretime hget hgetall hkeys hlen hmget hpexpiretime hpttl hrandfield \
+    hscan hstrlen httl hvals json.get json.mget lcs lindex llen lpos lrange memory mget object \
+    pexpiretime pfcount pttl scard sdiff sinter sintercard sismember smembers smismember sort_ro \
+    srandmember sscan strlen substr sunion touch ttl type xinfo xlen xpending xrange xread \
+    xrevrange zcard zcount zdiff zinter zintercard zlexcount zmscore zrandmember zrange \
+    zrangebylex zrangebyscore zrank zrevrange zrevrangebylex zrevrangebyscore zrevrank zscan \
+    zscore zunion";
+/// How the names of blocking commands begin, such as `BLPOP` and `XREADGROUP`.
+const BLOCKING_PREFIXES: [&[u8]; 5] = [b"bl", b"br", b"bz", b"wait", b"xread"];
+
 /// The commands that the client must treat specially.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Kind {
@@ -64,6 +77,8 @@ pub(super) enum Kind {
         name: &'static str,
         channels: usize,
     },
+    /// Manages one node, like `SHUTDOWN`, so it must never run on another node instead.
+    Admin,
     Other,
 }
 
@@ -91,6 +106,24 @@ impl Command {
         Self { bytes, kind: classify(&name, words), slot: key.map(|key| slot(key.as_ref())) }
     }
 
+    /// The name as the test has written it. It follows the lengths of the array and of the name.
+    pub(super) fn name(&self) -> &[u8] {
+        self.bytes.split(|byte| *byte == b'\n').nth(2).unwrap_or_default().trim_ascii_end()
+    }
+
+    pub(super) fn is_read(&self) -> bool {
+        let name = self.name();
+        READS.split(' ').any(|read| name.eq_ignore_ascii_case(read.as_bytes()))
+    }
+
+    /// Whether a healthy server may take a long time to reply.
+    pub(super) fn may_block(&self) -> bool {
+        let name = self.name();
+        BLOCKING_PREFIXES.iter().any(|prefix| {
+            name.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix))
+        })
+    }
+
     pub(super) fn can_log_in(&self) -> bool {
         matches!(&self.kind, Kind::Setting(name) if name == "auth" || name == "hello")
     }
@@ -105,6 +138,7 @@ impl Command {
             | Kind::Subscription { .. }
             | Kind::Script
             | Kind::Wait
+            | Kind::Admin
             | Kind::Other => None,
         }
     }
@@ -129,11 +163,23 @@ fn classify<W: AsRef<[u8]>>(name: &str, words: &[W]) -> Kind {
         "eval" | "evalsha" | "fcall" => Kind::Script,
         "wait" | "waitaof" => Kind::Wait,
 
+        "bgrewriteaof" | "bgsave" | "config" | "debug" | "failover" | "flushall" | "flushdb"
+        | "module" | "replicaof" | "save" | "shutdown" | "slaveof" => Kind::Admin,
+        "acl" | "cluster" => match &*lowercase_word(words, 1) {
+            "info" | "keyslot" | "nodes" | "shards" | "slots" | "whoami" => Kind::Other,
+            _ => Kind::Admin,
+        },
+        "function" | "script" => match &*lowercase_word(words, 1) {
+            "delete" | "flush" | "kill" => Kind::Admin,
+            _ => Kind::Other,
+        },
+
         // Without an argument, these commands change nothing.
         "auth" | "select" | "hello" if words.len() > 1 => Kind::Setting(name.to_owned()),
         // These two undo each other, so they are one setting.
         "readonly" | "readwrite" => Kind::Setting("readonly".to_owned()),
         "client" => match &*lowercase_word(words, 1) {
+            "kill" | "pause" | "unblock" | "unpause" => Kind::Admin,
             // Each attribute, such as `lib-name`, is a setting of its own.
             "setinfo" => Kind::Setting(lowercase_word(words, 2)),
             setting @ ("setname" | "tracking" | "no-evict" | "no-touch") => {

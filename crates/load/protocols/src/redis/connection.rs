@@ -20,6 +20,19 @@ use crate::redis::reply::{self, ReplyError, Scan, Token};
 /// Redis's shortest idle timeout is one second.
 const IDLE_MIN: Duration = Duration::from_millis(900);
 
+/// The server closes the connection after this error.
+pub(super) const TOO_MANY_CLIENTS: &str = "ERR max number of clients";
+/// The errors that the official Go client, which k6 uses, also retries.
+const TEMPORARY_ERRORS: [&str; 7] = [
+    "CLUSTERDOWN ",
+    "LOADING ",
+    "MASTERDOWN ",
+    "NOREPLICAS ",
+    "READONLY ",
+    "TRYAGAIN ",
+    TOO_MANY_CLIENTS,
+];
+
 /// Channels and patterns, each with the command that subscribes to it.
 pub(super) type Subscriptions = BTreeSet<(&'static str, Vec<u8>)>;
 
@@ -38,8 +51,13 @@ impl Reply {
         matches!(self.bytes.first(), Some(b'-' | b'!'))
     }
 
-    pub(super) fn is_cluster_down(&self) -> bool {
-        self.error.as_ref().is_some_and(|error| error.starts_with("CLUSTERDOWN"))
+    pub(super) fn has_error(&self, prefix: &str) -> bool {
+        self.error.as_ref().is_some_and(|error| error.starts_with(prefix))
+    }
+
+    /// Whether the server has refused the command for a reason that usually passes.
+    pub(super) fn is_temporary_refusal(&self) -> bool {
+        self.is_refusal() && TEMPORARY_ERRORS.iter().any(|prefix| self.has_error(prefix))
     }
 
     /// Whether the reply is the null array of RESP2, or the null of RESP3.
@@ -60,7 +78,7 @@ struct Queue {
 
 pub(super) struct Connection {
     pub(super) stream: Stream,
-    last_reply: Instant,
+    pub(super) last_reply: Instant,
     /// Bytes that were read, of which those before `consumed` belong to earlier replies.
     received: Vec<u8>,
     consumed: usize,

@@ -16,6 +16,8 @@ pub(super) struct Node {
     pub(super) subscriptions: Subscriptions,
     /// While there are subscriptions, this counts a disconnect between steps as a failed request.
     pub(super) disconnect_watch: Option<Watch>,
+    /// Whether the step's own node has redirected a read to this node despite `READONLY`.
+    pub(super) got_redirected_read: bool,
 }
 
 impl Node {
@@ -25,6 +27,7 @@ impl Node {
             connection: None,
             subscriptions: Subscriptions::new(),
             disconnect_watch: None,
+            got_redirected_read: false,
         }
     }
 

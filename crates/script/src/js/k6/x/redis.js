@@ -34,9 +34,12 @@ function serverOf(options) {
   if (typeof options === 'string') return serverOfUrl(options);
   if (options?.masterName) throw new Error('Redis Sentinel is not supported: name one server');
   if (options?.cluster) {
-    // The first node names the others.
     warnOfOthers(options.cluster, ['nodes'], 'Redis option');
-    return serverOf(options.cluster.nodes?.[0]);
+    // The login and the TLS settings of the first node apply to all nodes.
+    /** @type {unknown[]} */
+    const nodes = options.cluster.nodes ?? [];
+    const first = serverOf(nodes[0]);
+    return { ...first, keys: { ...first.keys, other_nodes: nodes.slice(1).map((node) => serverOf(node).keys.to) } };
   }
   const { socket, username, password, database } = options ?? {};
   if (!socket) throw new Error('a Redis client needs a URL, or { socket: { host, port } }');
