@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use url::Url;
 
 use crate::sql::cancel::Canceller;
+use crate::sql::connect::DeferredHosts;
 use crate::sql::database::{Core, Database};
 use crate::sql::query::{Param, Prepare, Query, SqlError};
 use crate::sql::rows::Rows;
@@ -22,6 +23,8 @@ use crate::sql::statements::Statements;
 use crate::sql::step_error::SqlStepError;
 
 const ROWS_METRIC: usize = Sql::SPEC.metric_index("sql_rows");
+/// Maximum idle logins that a VU keeps open at one address.
+const OPEN_MAX: usize = 8;
 const SQLSTATE_SUCCESS: &str = "00000";
 
 pub(crate) struct Sql;
@@ -47,7 +50,11 @@ impl Protocol for Sql {
     type Call = Call;
 
     fn core(shared: &Shared) -> Core {
-        Core { shared: shared.clone(), canceller: Canceller::start() }
+        Core {
+            shared: shared.clone(),
+            canceller: Canceller::start(),
+            deferred_hosts: DeferredHosts::default(),
+        }
     }
 
     fn prepare(values: &Value, files: &Files) -> Result<Call, PrepareError> {
@@ -120,6 +127,10 @@ impl Protocol for Sql {
         answer: &mut Answer<'_>,
     ) -> Result<Outcome, Failure> {
         let Session { core, databases } = session;
+        if databases.len() > OPEN_MAX {
+            Box::pin(close_least_recent(databases, &call.server)).await;
+        }
+
         let database = database_for(databases, &call.server);
         // A call has no query only when a script closes its database handle.
         let Some((query, statements)) = &call.query else {
@@ -165,6 +176,22 @@ fn database_for<'a>(databases: &'a mut Vec<Database>, server: &Rc<Server>) -> &'
         Some(index) => &mut databases[index],
         None => databases.push_mut(Database::new(server)),
     }
+}
+
+/// Makes room for a login at `server`, because a VU may be another user in each iteration. A closed
+/// session remains only if it has state. A script closes its database handles itself.
+async fn close_least_recent(databases: &mut Vec<Database>, server: &Rc<Server>) {
+    let mut idle: Vec<&mut Database> = databases
+        .iter_mut()
+        .filter(|known| known.is_idle() && known.server.handle.is_none())
+        .filter(|known| known.server.url.origin == server.url.origin && known.server != *server)
+        .collect();
+    idle.sort_by_key(|database| database.last_reply);
+    for database in idle.into_iter().rev().skip(OPEN_MAX - 1) {
+        database.close().await;
+    }
+
+    databases.retain(|known| known.server == *server || !known.is_blank());
 }
 
 fn read_params(json: &str) -> Result<Vec<Param>, PrepareError> {

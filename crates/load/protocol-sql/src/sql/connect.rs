@@ -1,12 +1,91 @@
 //! Opens the connection of a step: chooses its certificates, and finds a suitable host.
 
+use std::cell::RefCell;
+use std::time::{Duration, Instant};
+
 use hyperscale_model::Outcome;
-use hyperscale_net::{Failure, Origin, TlsOverride};
+use hyperscale_net::{Failure, Origin, TlsOverride, clock};
 use hyperscale_protocol::wire::{Wire, closed};
 use hyperscale_protocol::{Shared, Trace, VuContext};
 
 use crate::sql::connection::Connection;
 use crate::sql::server::{Role, Server, TlsMode};
+
+/// A host that takes this long to fail is tried last from then on. Quicker failures cost little,
+/// so they leave the order of the URL alone.
+const SLOW_FAILURE: Duration = Duration::from_millis(200);
+
+/// The hosts that the VUs of a core try last, with the most recently failed host at the end.
+/// Otherwise a frozen first host would use up the timeout of every step.
+#[derive(Default)]
+pub(super) struct DeferredHosts(RefCell<Vec<DeferredHost>>);
+
+#[derive(PartialEq)]
+struct DeferredHost {
+    /// The first host of the URL. Another URL may prefer a replica on purpose.
+    first: Origin,
+    host: Origin,
+}
+
+impl DeferredHosts {
+    pub(super) fn defer(&self, requested: &Server, host: &Origin) {
+        if requested.options.other_hosts.is_empty() {
+            return;
+        }
+
+        let entry = DeferredHost { first: requested.url.origin.clone(), host: host.clone() };
+        let mut deferred = self.0.borrow_mut();
+        deferred.retain(|known| *known != entry);
+        deferred.push(entry);
+    }
+
+    /// Returns the settings for each host of a URL, in the order to try them.
+    fn candidates(&self, requested: &Server) -> Vec<Server> {
+        let first = &requested.url.origin;
+        let mut addresses =
+            requested.options.address.iter().flat_map(|list| list.split(',')).cycle();
+        let mut servers = Vec::new();
+        for origin in [first].into_iter().chain(&requested.options.other_hosts) {
+            let mut server = requested.clone();
+            server.url.origin = origin.clone();
+            server.options.address = addresses.next().map(str::to_owned);
+            servers.push(server);
+        }
+
+        let deferred = self.0.borrow();
+        servers.sort_by_key(|server| {
+            deferred
+                .iter()
+                .position(|known| known.first == *first && known.host == server.url.origin)
+        });
+        servers
+    }
+}
+
+/// Defers a host whose login fails slowly, or is still running when the step times out.
+struct LoginAttempt<'a> {
+    deferred: &'a DeferredHosts,
+    requested: &'a Server,
+    /// `None` once the login has succeeded.
+    host: Option<Origin>,
+    start: Instant,
+}
+
+impl LoginAttempt<'_> {
+    fn record_success(&mut self) {
+        self.host = None;
+    }
+}
+
+impl Drop for LoginAttempt<'_> {
+    fn drop(&mut self) {
+        if let Some(host) = &self.host
+            && self.start.elapsed() >= SLOW_FAILURE
+        {
+            self.deferred.defer(self.requested, host);
+        }
+    }
+}
 
 /// A connection that has logged in, with what is needed to open another one to the same host.
 pub(super) struct OpenConnection {
@@ -20,6 +99,7 @@ pub(super) struct OpenConnection {
 /// Logs in at the first host of the URL that responds and has the requested role, such as primary.
 pub(super) async fn connect(
     shared: &Shared,
+    deferred: &DeferredHosts,
     requested: &Server,
     vu: VuContext<'_>,
     trace: &Trace,
@@ -31,12 +111,13 @@ pub(super) async fn connect(
     let mut fallback = None;
     let mut reported_failure = None;
 
-    for origin in [&requested.url.origin].into_iter().chain(&requested.options.other_hosts) {
-        let mut server = requested.clone();
-        server.url.origin = origin.clone();
+    for server in deferred.candidates(requested) {
+        let host = Some(server.url.origin.clone());
+        let mut attempt = LoginAttempt { deferred, requested, host, start: clock::now() };
 
         let failure = match log_in(&shared, &server, vu, trace).await {
             Ok(connection) => {
+                attempt.record_success();
                 let open = OpenConnection { connection, server, shared: shared.clone() };
                 if open.connection.has_role(role) {
                     return Ok(open);

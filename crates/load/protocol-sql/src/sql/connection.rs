@@ -10,6 +10,13 @@ use crate::sql::rows::Rows;
 use crate::sql::server::{Role, Server};
 use crate::sql::{mysql, postgres};
 
+/// PostgreSQL's SQLSTATE for a write in a read-only transaction.
+const READ_ONLY_TRANSACTION: &str = "25006";
+/// MySQL's error for a statement that a server option forbids. The message names the option.
+const OPTION_PREVENTS_STATEMENT: u16 = 1290;
+/// MySQL's error for a write to a server in read-only mode.
+const READ_ONLY_MODE: u16 = 1836;
+
 pub(super) enum Connection {
     Postgres(postgres::Connection),
     MySql(mysql::Connection),
@@ -77,6 +84,23 @@ impl Connection {
                 role.accepts(connection.backend.is_standby, connection.backend.is_read_only)
             }
             Self::MySql(_) => true,
+        }
+    }
+
+    /// Whether an error suggests that writes belong on another server, as after a failover.
+    pub(super) fn is_read_only_error(&self, error: &SqlError, role: Role) -> bool {
+        match self {
+            Self::Postgres(connection) => {
+                // A primary gives the same error after the test's own `BEGIN READ ONLY`.
+                let expects_other_server =
+                    role == Role::ReadWrite || (role == Role::Any && connection.backend.is_standby);
+                expects_other_server && error.state == READ_ONLY_TRANSACTION
+            }
+            Self::MySql(_) => {
+                error.number == READ_ONLY_MODE
+                    || (error.number == OPTION_PREVENTS_STATEMENT
+                        && error.message.contains("read-only"))
+            }
         }
     }
 

@@ -16,10 +16,10 @@ use hyperscale_protocol::wire::{closed, refused};
 use hyperscale_protocol::{Shared, Trace, VuContext};
 
 use crate::sql::cancel::{CancelOnDrop, Canceller};
-use crate::sql::connect::{OpenConnection, connect};
+use crate::sql::connect::{DeferredHosts, OpenConnection, connect};
 use crate::sql::query::{Query, SqlError};
 use crate::sql::rows::Rows;
-use crate::sql::server::Server;
+use crate::sql::server::{Role, Server};
 use crate::sql::session_state::{QueryEnd, SessionState};
 use crate::sql::statements::Statements;
 
@@ -32,13 +32,16 @@ const TRANSACTION_ROLLBACK: &str = "40000";
 pub(crate) struct Core {
     pub(super) shared: Shared,
     pub(super) canceller: Canceller,
+    pub(super) deferred_hosts: DeferredHosts,
 }
 
 pub(super) struct Database {
     pub(super) server: Rc<Server>,
     /// `None` before the first query, during a query, and after the connection was lost.
     open: Option<Box<OpenConnection>>,
-    last_reply: Instant,
+    pub(super) last_reply: Instant,
+    /// Whether the server has refused a write, so that the connection is replaced once it is idle.
+    has_refused_write: bool,
     /// Whether the response to a `ROLLBACK` is still to be read.
     is_rolling_back: bool,
     /// Whether the test expects an open transaction. The caller maintains this state.
@@ -55,11 +58,22 @@ impl Database {
             server: Rc::clone(server),
             open: None,
             last_reply: clock::now(),
+            has_refused_write: false,
             is_rolling_back: false,
             transaction: TransactionState::default(),
             is_autocommit_off: false,
             state: SessionState::new(server.is_postgres()),
         }
+    }
+
+    /// Whether a connection is open, but has no transaction, lock, or temporary table.
+    pub(super) fn is_idle(&self) -> bool {
+        self.open.is_some() && self.status() == Status::None && !self.state.holds_resource()
+    }
+
+    /// Whether a new session could replace this one without any loss.
+    pub(super) fn is_blank(&self) -> bool {
+        self.open.is_none() && self.transaction.is_settled() && self.state.is_empty()
     }
 
     /// Returns how a query would begin or end a transaction in this session.
@@ -84,7 +98,7 @@ impl Database {
         let status_before = self.status();
         // `contract::before_call` has already noted here whether the query needs a transaction.
         let binding_before = trace.binding.get();
-        self.open = Some(self.take_connection(&core.shared, vu, trace).await?);
+        self.open = Some(self.take_connection(core, vu, trace).await?);
 
         // The query is refused if it may need state that ended with an earlier connection, such as
         // a lock, a variable, or a generated ID.
@@ -115,6 +129,9 @@ impl Database {
         self.open = open;
         self.last_reply = clock::now();
         trace.binding.set(binding_before);
+        if let Some(error) = &error {
+            self.note_read_only_server(error, core);
+        }
 
         // The session remembers the settings to replay after a reconnect, and the state that would
         // be lost, such as the ID for MySQL's `LAST_INSERT_ID()`.
@@ -141,6 +158,21 @@ impl Database {
         Ok(error)
     }
 
+    /// A demoted primary can keep its connections open, so writes would fail for the rest of the
+    /// test. A new connection finds its successor, at another host or behind the same address.
+    fn note_read_only_server(&mut self, error: &SqlError, core: &Core) {
+        let role = self.server.options.role;
+        if let Some(open) = &self.open
+            && open.connection.is_read_only_error(error, role)
+        {
+            self.has_refused_write = true;
+            // With a role, the login itself skips the hosts that are read-only.
+            if role == Role::Any {
+                core.deferred_hosts.defer(&self.server, &open.server.url.origin);
+            }
+        }
+    }
+
     /// Whether a failed query may have left a part of its work, or have committed earlier work.
     fn may_have_changed_data(
         &self,
@@ -165,10 +197,13 @@ impl Database {
     /// Takes the connection, after any pending rollback has finished, or opens a new one.
     async fn take_connection(
         &mut self,
-        shared: &Shared,
+        core: &Core,
         vu: VuContext<'_>,
         trace: &Trace,
     ) -> Result<Box<OpenConnection>, Failure> {
+        if self.has_refused_write && self.is_idle() {
+            Box::pin(self.close()).await;
+        }
         let mut open = self.open.take();
 
         // A failed rollback does not fail this call, which has sent nothing yet. Dropping the
@@ -182,20 +217,22 @@ impl Database {
 
         match open {
             Some(open) => Ok(open),
-            None => Box::pin(self.connect_and_restore(shared, vu, trace)).await,
+            None => Box::pin(self.connect_and_restore(core, vu, trace)).await,
         }
     }
 
     /// Opens a connection and replays the session's settings, which all counts as connect time.
     async fn connect_and_restore(
         &mut self,
-        shared: &Shared,
+        core: &Core,
         vu: VuContext<'_>,
         trace: &Trace,
     ) -> Result<Box<OpenConnection>, Failure> {
         let start = clock::now();
         self.state.record_disconnect();
-        let mut open = Box::new(connect(shared, &self.server, vu, trace).await?);
+        self.has_refused_write = false;
+        let mut open =
+            Box::new(connect(&core.shared, &core.deferred_hosts, &self.server, vu, trace).await?);
 
         for setting in self.state.settings.start_replay().map_err(refused)? {
             if let Some(error) =

@@ -161,9 +161,14 @@ impl Server {
             server.add_host(host);
         }
 
+        let query = std::mem::take(&mut server.url.query).into_iter();
+        let mut parameters: Vec<_> =
+            query.map(|(name, value)| Parameter::new(name, value)).collect();
+        // Lists of ports and addresses refer to the list of hosts, so that comes first.
+        parameters.sort_by_key(|parameter| parameter.name != "host");
+
         let mut tls = TlsChoice::default();
-        for (spelling, value) in std::mem::take(&mut server.url.query) {
-            let parameter = Parameter::new(spelling, value);
+        for parameter in parameters {
             if !tls.apply(&parameter)? {
                 server.apply_parameter(parameter)?;
             }
@@ -206,12 +211,26 @@ impl Server {
             "host" | "socket" if parameter.value.starts_with('/') => {
                 return Err(SqlStepError::UnixSocket { name: parameter.spelling }.into());
             }
+            "host" if parameter.value.contains(',') => {
+                let mut hosts = parameter.value.split(',').map(str::to_owned);
+                url.origin.host = hosts.next().unwrap_or_default();
+                options.other_hosts = hosts.map(|host| Origin { host, ..url.origin }).collect();
+            }
+            "hostaddr" | "port"
+                if parameter.value.contains(',')
+                    && parameter.value.split(',').count() != options.other_hosts.len() + 1 =>
+            {
+                return Err(parameter.must_be("one value, or a list with one value for each host"));
+            }
             "host" => url.origin.host = parameter.value,
             // The client connects to this address, but still uses the host's name for TLS.
             "hostaddr" => options.address = Some(parameter.value),
             "port" => {
-                url.origin.port =
-                    parameter.value.parse().map_err(|_syntax| parameter.must_be("a number"))?;
+                // As in libpq, a single port applies to all hosts.
+                let origins = std::iter::once(&mut url.origin).chain(&mut options.other_hosts);
+                for (origin, port) in origins.zip(parameter.value.split(',').cycle()) {
+                    origin.port = port.parse().map_err(|_syntax| parameter.must_be("a number"))?;
+                }
             }
             "connecttimeout" => options.timeout = parameter.timeout(is_postgres)?,
 

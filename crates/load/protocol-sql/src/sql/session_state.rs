@@ -80,6 +80,14 @@ impl SessionState {
         Self { is_postgres, ..Self::default() }
     }
 
+    /// Whether a new connection would have nothing to restore, and nothing to miss.
+    pub(super) fn is_empty(&self) -> bool {
+        self.settings.is_empty()
+            && self.held.is_none()
+            && self.lost.is_none()
+            && self.last_id == LastInsertId::NeverGenerated
+    }
+
     pub(super) const fn holds_resource(&self) -> bool {
         self.held.is_some()
     }

@@ -46,6 +46,10 @@ pub(super) struct LostVariable {
 }
 
 impl Settings {
+    pub(super) fn is_empty(&self) -> bool {
+        self.replayed.is_empty() && self.computed.is_empty() && !self.has_overflowed
+    }
+
     /// Records a successful statement that changes only the session, such as `SET` or `PREPARE`.
     /// Statements that undo earlier ones, such as `DEALLOCATE`, remove those from the replay list.
     /// Within a PostgreSQL transaction, the session delays this call until its end.

@@ -21,7 +21,9 @@ function postgres(source) {
   const pairs = [...source.matchAll(/(\w+)\s*=\s*(?:'((?:\\.|[^'])*)'|(\S*))/g)];
   const settings = Object.fromEntries(pairs.map(([, name, quoted, plain]) => [name, (quoted ?? plain).replace(/\\(.)/g, '$1')]));
   const { host: name = 'localhost', port = '5432', dbname = '', user, password, ...others } = settings;
-  return { url: `postgres://${bracketed(name)}:${port}/${encodeURIComponent(dbname)}${queryOf(Object.entries(others))}`, user, password };
+  const ports = String(port).split(',');
+  const hosts = String(name).split(',').map((one, index) => `${bracketed(one)}:${(ports[index] ?? ports[0]) || 5432}`);
+  return { url: `postgres://${hosts.join(',')}/${encodeURIComponent(dbname)}${queryOf(Object.entries(others))}`, user, password };
 }
 
 /** @type {Record<string, string>} */
