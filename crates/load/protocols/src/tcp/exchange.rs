@@ -35,16 +35,38 @@ impl Exchange {
         match &self.end {
             ResponseEnd::NoResponse => Some(0),
             ResponseEnd::Length(length) => (received.len() >= *length).then_some(*length),
-            ResponseEnd::Delimiter(delimiter) => {
-                // The delimiter may begin in the part that was searched before.
-                let start = searched.saturating_sub(delimiter.len());
-                let offset = received[start..]
-                    .windows(delimiter.len())
-                    .position(|part| part == delimiter)?;
-                Some(start + offset + delimiter.len())
-            }
+            ResponseEnd::Delimiter(delimiter) => delimiter_end(delimiter, received, searched),
+            ResponseEnd::Text(spellings) => spellings
+                .iter()
+                .filter_map(|text| delimiter_end(text.as_bytes(), received, searched))
+                .min(),
         }
     }
+}
+
+#[inline]
+fn delimiter_end(delimiter: &[u8], received: &[u8], searched: usize) -> Option<usize> {
+    // The delimiter may begin in the part that was searched before.
+    let start = searched.saturating_sub(delimiter.len());
+    let offset = received[start..].windows(delimiter.len()).position(|part| part == delimiter)?;
+    Some(start + offset + delimiter.len())
+}
+
+/// Returns the text itself, and the text with JSON's escapes for all characters outside ASCII.
+/// Encoders differ in the case of the hexadecimal digits.
+fn json_spellings(text: String) -> Vec<String> {
+    let mut lower = String::new();
+    let mut upper = String::new();
+    for unit in text.encode_utf16() {
+        if let Ok(byte @ ..=0x7f) = u8::try_from(unit) {
+            lower.push(char::from(byte));
+            upper.push(char::from(byte));
+        } else {
+            lower.push_str(&format!("\\u{unit:04x}"));
+            upper.push_str(&format!("\\u{unit:04X}"));
+        }
+    }
+    vec![text, lower, upper]
 }
 
 /// The condition that ends a response.
@@ -54,6 +76,9 @@ enum ResponseEnd {
     Length(usize),
     /// The last bytes of the response. They are never empty.
     Delimiter(Vec<u8>),
+    /// The spellings of words with characters outside ASCII. Separators such as a line break are
+    /// matched only literally, because their escapes exist so that they do not end a message.
+    Text(Vec<String>),
 }
 
 impl ResponseEnd {
@@ -65,6 +90,9 @@ impl ResponseEnd {
                 _ => Err(PrepareError::protocol(InvalidResponseLength)),
             },
             (None, Some(until)) if until.is_empty() => Err(PrepareError::empty("until")),
+            (None, Some(until)) if !until.is_ascii() && until.contains(char::is_alphabetic) => {
+                Ok(Self::Text(json_spellings(until)))
+            }
             (None, Some(until)) => Ok(Self::Delimiter(until.into_bytes())),
             (Some(_), Some(_)) => Err(PrepareError::conflict("bytes", "until")),
         }
