@@ -22,6 +22,8 @@ use crate::smtp::mail::Mail;
 const REPLY_BYTES_MAX: usize = 64 << 10;
 /// The server closes the connection after this reply.
 const CLOSING: u16 = 421;
+/// The login is missing or has expired. Only a new connection can log in again.
+const NOT_LOGGED_IN: u16 = 530;
 /// The class (first digit) of the reply codes that confirm a command.
 const COMPLETED: u16 = 2;
 /// The class of the reply codes that ask for more input.
@@ -331,7 +333,7 @@ impl Smtp {
 
             text.push_str(line.get(4..).unwrap_or_default());
             if separator != Some(&b'-') {
-                self.is_closing |= code == CLOSING;
+                self.is_closing |= matches!(code, CLOSING | NOT_LOGGED_IN);
                 return Ok(Reply { code, text });
             }
             text.push('\n');

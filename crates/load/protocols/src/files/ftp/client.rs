@@ -31,6 +31,8 @@ use crate::files::transfer::task::{Listing, Task, Verb, record_download};
 const SCHEMES: [Scheme; 3] = [("ftp", 21, false), ("ftpes", 21, false), ("ftps", 990, true)];
 /// The server closes the connection after this reply.
 const CLOSING: u16 = 421;
+/// The login has expired, so the next step needs a new connection.
+const NOT_LOGGED_IN: u16 = 530;
 /// The statuses of successful tasks. The library does not return the actual reply codes.
 const TRANSFERRED: u16 = 226;
 const DELETED: u16 = 250;
@@ -44,7 +46,7 @@ pub(crate) struct Ftp {
     dial_state: Rc<DialState>,
     /// Whether to try `EPSV`; false once the server has refused it.
     uses_epsv: bool,
-    /// Whether the server has announced that it will close the connection.
+    /// Whether the connection must not be reused.
     is_closing: bool,
     _dialing: BackgroundTask,
 }
@@ -157,7 +159,7 @@ impl Client for Ftp {
             result = self.attempt_task(task, answer).await;
         }
 
-        self.is_closing = matches!(result, Err(TaskError::Refused(CLOSING, _)));
+        self.is_closing = matches!(result, Err(TaskError::Refused(CLOSING | NOT_LOGGED_IN, _)));
         result
     }
 
