@@ -217,3 +217,18 @@ fn only_json_is_appended_without_an_ampersand() {
     check("curl http://a.example/ -d a -d b --json c -d d", &["a&bc&d"], &[]);
     check("curl http://a.example/ -G --json a --json b -d c", &["/?ab&c"], &[]);
 }
+
+#[test]
+fn a_client_certificate_in_der_format_is_converted_and_its_key_is_a_secret() {
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../core/net/tests/data/formats");
+    let read_file = |name: &str| std::fs::read(format!("{folder}/{name}")).ok();
+    let command = "curl --key client-key.der --key-type DER -E client.der:hunter22 \
+                   --cert-type DER https://a.example/";
+
+    let found = import(command.as_bytes(), &Options { read_file: &read_file, ..OPTIONS }).unwrap();
+
+    let secrets: Vec<&[u8]> = found.secrets.values().map(String::as_bytes).collect();
+    assert_eq!(secrets, [read_file("client.key").unwrap().as_slice()]);
+    assert_eq!(Vec::from_iter(found.files.values()), [&read_file("client.pem").unwrap()]);
+    assert!(!found.text.contains("hunter22"), "{}", found.text);
+}

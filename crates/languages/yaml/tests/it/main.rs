@@ -4,6 +4,7 @@
 
 mod bandwidth;
 mod bodies;
+mod certificates;
 mod everyday;
 mod flow;
 mod lifecycle;

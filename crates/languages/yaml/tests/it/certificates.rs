@@ -1,0 +1,87 @@
+//! Certificates and keys under `defaults.tls`.
+
+use hyperscale_yaml::{CompileOptions, Compiled, compile, no_scripts};
+
+const FILES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../core/net/tests/data/formats");
+
+/// Reads a test file, or joins several whose names are separated by `+`.
+fn content(names: &str) -> Vec<u8> {
+    names.split('+').flat_map(|name| std::fs::read(format!("{FILES}/{name}")).unwrap()).collect()
+}
+
+fn text(names: &str) -> String {
+    String::from_utf8(content(names)).unwrap()
+}
+
+fn with_tls(settings: &str) -> Result<Compiled, String> {
+    let test = format!(
+        "
+secrets:
+  phrase: {{ env: PHRASE }}
+  encrypted: {{ file: traditional.key }}
+defaults:
+  tls: {{ {settings} }}
+workflows:
+  main:
+    load: once
+    steps:
+      - get: https://localhost/
+"
+    );
+    let options = CompileOptions {
+        protocols: hyperscale_protocols::ALL,
+        name: "test.yaml",
+        sets: &[],
+        environment: &|name| (name == "PHRASE").then(|| "sésame".to_owned()),
+        read_file: &|path, _| Ok(content(path)),
+        read_script: &no_scripts,
+    };
+    compile(test.as_bytes(), &options).map_err(|errors| errors.to_string())
+}
+
+fn client_key(test: &Compiled) -> &str {
+    &test.secrets.0[test.plan.net.tls.key_secret.as_ref().unwrap()]
+}
+
+#[test]
+fn a_key_in_the_file_of_a_certificate_stays_out_of_the_plan() {
+    let settings = "ca: ca.pem+client.key, cert: client.pem+client.key, key: client.key";
+
+    let test = with_tls(settings).unwrap();
+
+    assert!(!format!("{:?}", test.plan).contains("PRIVATE KEY"));
+}
+
+#[test]
+fn der_files_give_a_plan_that_every_worker_can_run() {
+    let test = with_tls("ca: bundle.p7b, cert: client.der, key: client-key.der").unwrap();
+
+    assert_eq!(test.plan.net.tls.ca, Some(text("ca.pem+client.pem")));
+    assert_eq!(test.plan.net.tls.cert, Some(text("client.pem")));
+    assert_eq!(client_key(&test), text("client.key"));
+    assert!(test.plan.needs.is_empty());
+}
+
+#[test]
+fn a_literal_password_stays_out_of_the_plan() {
+    let test = with_tls("cert: client.pem+client.key, password: hunter22").unwrap();
+
+    assert!(!format!("{:?}", test.plan).contains("hunter22"));
+}
+
+#[test]
+fn mistakes_in_certificates_are_explained() {
+    let cases = [
+        ("cert: client.key, key: client.pem", "`client.key`: it contains a private key, but no"),
+        ("cert: client.pem, key: ca.pem", "`ca.pem`: it contains a certificate, but no"),
+        ("certs: [{ hosts: a.test, cert: client.pem, key: pkcs1.key }]", "does not belong"),
+        ("certs: [{ hosts: 'a.test:443', cert: client.pem+client.key }]", "without a port"),
+        ("certs: [{ hosts: [], cert: client.pem+client.key }]", "`hosts` is empty"),
+    ];
+
+    for (settings, cause) in cases {
+        let error = with_tls(settings).unwrap_err();
+
+        assert!(error.contains(cause), "{cause}: {error}");
+    }
+}
