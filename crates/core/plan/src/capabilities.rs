@@ -48,6 +48,10 @@ impl Capabilities {
     pub const LONG_GRACEFUL_STOP: &str = "workflow.graceful_stop=long";
     /// A client sets the number of VUs while the job runs.
     pub const DIRECTED: &str = "load.directed";
+    /// There are several client certificates. The name is that of the key in test files.
+    pub const CLIENT_CERTIFICATES: &str = "tls.certs";
+    /// The test chooses the cipher suites.
+    pub const CIPHER_SUITES: &str = "tls.ciphers";
 
     /// Adds a capability, unless it is in the baseline.
     pub fn insert(&mut self, name: &str) {

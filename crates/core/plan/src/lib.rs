@@ -97,7 +97,9 @@ pub use ir::*;
 pub use iteration_counts::{IterationCounts, VuIterations};
 pub use iteration_estimate::IterationEstimate;
 pub use load::{Arrivals, Distribution, Load, LoadKind, Rounding, Stage};
-pub use net::{Dns, DnsFamily, DnsSelect, NetSettings, Proxy, ProxyKind, Tls, TlsVersion};
+pub use net::{
+    Dns, DnsFamily, DnsSelect, HostCertificate, NetSettings, Proxy, ProxyKind, Tls, TlsVersion,
+};
 pub use observe::{Observe, ObserveError, Scrape};
 pub use pauses::Pauses;
 pub use policies::{CoreSpread, OwnVerdict, Policies, ShortRamp, TimeBase};

@@ -69,7 +69,8 @@ impl NetSettings {
     /// Names of the secrets that connections need.
     pub fn secrets(&self) -> impl Iterator<Item = &String> {
         let of_proxy = self.proxy.iter().flat_map(|proxy| &proxy.credentials_secret);
-        self.tls.key_secret.iter().chain(of_proxy)
+        let of_hosts = self.tls.certs.iter().map(|entry| &entry.key_secret);
+        self.tls.key_secret.iter().chain(of_hosts).chain(of_proxy)
     }
 
     /// The static addresses of a host. The most specific entry wins.
@@ -172,6 +173,12 @@ pub struct Tls {
     /// The name of the secret that holds the client's key (PEM).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key_secret: Option<String>,
+    /// More client certificates, which replace `cert` for some servers.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub certs: Vec<HostCertificate>,
+    /// The IANA names of the cipher suites to offer up to TLS 1.2, instead of the default ones.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ciphers: Vec<String>,
     /// The name for SNI and certificate verification, instead of the URL's host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub server_name: Option<String>,
@@ -189,9 +196,65 @@ pub struct Tls {
     pub resume: bool,
 }
 
+impl Tls {
+    /// Returns the index of the first entry of `certs` that names this host.
+    #[must_use]
+    pub fn certificate_index(&self, host: &str) -> Option<usize> {
+        self.certs.iter().position(|entry| entry.is_for(host))
+    }
+
+    /// Returns the settings for a result of [`Self::certificate_index`]. That entry replaces
+    /// `cert`, and `certs` keeps only the entries without hosts.
+    #[must_use]
+    pub fn with_certificate(&self, index: Option<usize>) -> Self {
+        let mut settings = self.clone();
+        if let Some(entry) = index.and_then(|index| self.certs.get(index)) {
+            settings.cert = Some(entry.cert.clone());
+            settings.key_secret = Some(entry.key_secret.clone());
+        }
+        settings.certs.retain(|entry| entry.hosts.is_empty());
+        settings
+    }
+}
+
+/// A client certificate for some servers.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HostCertificate {
+    /// Target rules without ports. An entry without any is for the servers that accept its CA,
+    /// but not that of the certificate which they would otherwise get.
+    pub hosts: Vec<String>,
+    /// The certificate chain (PEM).
+    pub cert: String,
+    /// The name of the secret that holds the key (PEM).
+    pub key_secret: String,
+}
+
+impl HostCertificate {
+    /// Returns whether a pattern is valid in `hosts`.
+    #[must_use]
+    pub fn is_host_pattern(pattern: &str) -> bool {
+        pattern.parse::<TargetRule>().is_ok_and(|rule| !rule.has_port())
+    }
+
+    fn is_for(&self, host: &str) -> bool {
+        const ANY_PORT: u16 = 0;
+
+        self.hosts.iter().any(|pattern| {
+            let rule = pattern.parse::<TargetRule>();
+            rule.is_ok_and(|rule| rule.matches(host, host.parse().ok(), ANY_PORT))
+        })
+    }
+}
+
 /// A version of TLS.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum TlsVersion {
+    /// TLS 1.0.
+    #[serde(rename = "1.0")]
+    V1_0,
+    /// TLS 1.1.
+    #[serde(rename = "1.1")]
+    V1_1,
     /// TLS 1.2.
     #[serde(rename = "1.2")]
     V1_2,

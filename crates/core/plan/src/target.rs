@@ -188,6 +188,10 @@ impl From<TargetRule> for String {
 }
 
 impl TargetRule {
+    pub(crate) const fn has_port(&self) -> bool {
+        self.port.is_some()
+    }
+
     /// Whether the rule matches a host. A network matches only if `address` is known.
     #[must_use]
     pub fn matches(&self, host: &str, address: Option<IpAddr>, port: u16) -> bool {

@@ -32,6 +32,7 @@ pub fn supported_capabilities(protocols: Registry) -> Capabilities {
     }
     supported.insert(Capabilities::LONG_GRACEFUL_STOP);
     supported.insert(Capabilities::DIRECTED);
+    supported.insert(Capabilities::CIPHER_SUITES);
     supported.insert(HEADER_REGEX);
     supported.insert(EXCLUDED_RESOURCES);
 

@@ -22,6 +22,7 @@ mod blocks;
 mod body;
 mod call;
 mod captures;
+mod certificates;
 mod checks;
 mod chosen_file;
 mod condition;

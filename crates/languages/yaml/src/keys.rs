@@ -51,6 +51,7 @@ static SECTIONS: &[&Section] = &[
     &net::BANDWIDTH,
     &net::DNS,
     &net::TLS,
+    &net::CERTIFICATE,
     &auth::AUTH,
     &auth::BASIC,
     &auth::OAUTH2,

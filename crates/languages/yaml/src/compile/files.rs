@@ -18,7 +18,7 @@ use crate::yaml::{FILE_BYTES_MAX, Node};
 /// Maximum total size of all files.
 const BLOB_BYTES_MAX: usize = 256 << 20;
 /// Maximum size of a secret or certificate file.
-const SMALL_FILE_BYTES_MAX: usize = 256 << 10;
+pub(super) const SMALL_FILE_BYTES_MAX: usize = 256 << 10;
 
 /// A file whose content has been stored as a blob.
 pub(super) struct StoredFile {

@@ -3,7 +3,7 @@
 use std::str::FromStr;
 use std::time::Duration;
 
-use hyperscale_plan::expr::{Expr, Piece, Template, Var};
+use hyperscale_plan::expr::Template;
 use hyperscale_plan::{Dns, DnsFamily, DnsSelect, NetSettings, Tls, TlsVersion};
 use hyperscale_protocol_http::{
     Connections, Cookies, HttpSettings, HttpVersion, POOL_MAX, REDIRECTS_MAX,
@@ -19,8 +19,6 @@ const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 const REDIRECTS_DEFAULT: u32 = 5;
 /// Maximum number of pooled connections per core and host.
 const POOL_DEFAULT: u32 = 100;
-/// The secret for a client key from a file. No declared secret can have this name.
-const TLS_KEY_SECRET: &str = "defaults.tls.key";
 
 impl<'n> Compiler<'n> {
     /// Reads what steps inherit. Headers and credentials stay nodes and are compiled with each
@@ -159,21 +157,22 @@ impl<'n> Compiler<'n> {
     fn tls(&mut self, fields: Fields<'n>) -> Tls {
         let min = self.tls_version(fields.get("min"));
         let max = self.tls_version(fields.get("max"));
-        if min.zip(max).is_some_and(|(min, max)| min > max)
+        if max.is_some_and(|max| max < min.unwrap_or(TlsVersion::V1_2))
             && let Some((key, _)) = fields.entry("max")
         {
             self.error(key.span, "`max` is lower than `min`");
         }
-        if let Some((key, _)) = fields.entry("cert")
-            && !fields.has("key")
-        {
-            self.collector.push(Draft::error(key.span, "`cert` requires `key`").link("tls"));
-        }
 
+        let identity = self.client_identity(fields, "defaults.tls");
+        let (cert, key_secret) =
+            identity.map(|identity| (identity.chain, identity.key_secret)).unzip();
         Tls {
-            ca: self.certificates(fields.get("ca")),
-            cert: self.certificates(fields.get("cert")),
-            key_secret: fields.get("key").and_then(|node| self.tls_key(node)),
+            ca: fields.get("ca").and_then(|node| self.trusted_certificates(node)),
+            cert,
+            key_secret,
+            certs: self.host_certificates(fields),
+            // Test files have no key to choose cipher suites.
+            ciphers: Vec::new(),
             server_name: self.read(fields.get("server_name"), Consts::text),
             min,
             max,
@@ -184,36 +183,13 @@ impl<'n> Compiler<'n> {
 
     fn tls_version(&mut self, node: Option<&Node>) -> Option<TlsVersion> {
         match self.read_choice(node)?.as_str() {
+            // Without quotes, `1.0` is a number.
+            "1" | "1.0" => Some(TlsVersion::V1_0),
+            "1.1" => Some(TlsVersion::V1_1),
             "1.2" => Some(TlsVersion::V1_2),
             "1.3" => Some(TlsVersion::V1_3),
             _ => None,
         }
-    }
-
-    fn certificates(&mut self, node: Option<&'n Node>) -> Option<String> {
-        let node = node?;
-        let text = self.read_text_file(node)?;
-        if !text.contains("-----BEGIN CERTIFICATE-----") {
-            self.error(node.span, "the file does not contain a certificate in PEM format");
-        }
-        Some(text)
-    }
-
-    /// Returns the name of the secret that holds the client's key. A key from a file becomes a
-    /// secret too, so that the plan does not contain it.
-    fn tls_key(&mut self, node: &'n Node) -> Option<String> {
-        if !node.as_text()?.contains("${secrets.") {
-            let key = self.read_text_file(node)?;
-            self.declare_secret(TLS_KEY_SECRET, key);
-            return Some(TLS_KEY_SECRET.to_owned());
-        }
-
-        let Template(pieces) = self.setting_with_secrets(node)?;
-        let [Piece::Placeholder(Expr::Var(Var::Secret(index)))] = pieces.as_slice() else {
-            self.error(node.span, "`key` must be a file or one secret");
-            return None;
-        };
-        self.secret_names.get(usize::from(*index)).cloned()
     }
 
     /// Compiles a setting that may read secrets, which are otherwise only in scope for steps.

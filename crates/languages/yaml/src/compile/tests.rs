@@ -24,7 +24,10 @@ fn with_sets(text: &[u8], sets: &[(&str, &str)]) -> Result<Compiled, Diagnostics
                 "users.csv" => Ok(b"name,age\nAnn,30\n\"Bo, b\",41\n".to_vec()),
                 "products.json" => Ok(br#"{ "items": [ { "id": 1 }, { "id": 2 } ] }"#.to_vec()),
                 "rows.jsonl" => Ok(b"1\n\n[2]\n".to_vec()),
-                "ca.pem" => Ok(b"-----BEGIN CERTIFICATE-----\n".to_vec()),
+                "ca.pem" => Ok(include_bytes!("../../tests/data/files/ca.pem").to_vec()),
+                "client.key" => {
+                    Ok(b"-----BEGIN PRIVATE KEY-----\nMIIB\n-----END PRIVATE KEY-----\n".to_vec())
+                }
                 "body.bin" => Ok(vec![0, 159, 146, 150]),
                 _ => Err("there is no such file".into()),
             },
@@ -600,7 +603,7 @@ fn the_series_that_thresholds_read_are_limited() {
 #[test]
 fn a_tls_key_from_a_file_becomes_a_secret() {
     let text = "
-defaults: { tls: { cert: ca.pem, key: ca.pem } }
+defaults: { tls: { cert: ca.pem, key: client.key } }
 workflows: { w: { load: once, steps: [ { get: https://h/ } ] } }
 ";
     let Compiled { plan, secrets, .. } = good(text);

@@ -1,9 +1,9 @@
 //! The keys of connections: HTTP, addresses, bandwidth, DNS, and TLS.
 
 use hyperscale_protocol::spec::Kind::{
-    Bool, Choice, Count, Duration, File, Map, OneOf, Template, Text,
+    Bool, Choice, Count, Duration, File, List, Map, OneOf, Template, Text,
 };
-use hyperscale_protocol::spec::{Section, key, sub};
+use hyperscale_protocol::spec::{Key, Section, key, sub};
 
 use super::kinds::{LIKE, RATE_OR_RATES, TEXT_OR_TEXTS, TEXTS};
 
@@ -155,6 +155,27 @@ pub(super) static DNS: Section = Section {
     ],
 };
 
+const TLS_VERSIONS: &[&str] = &["1.0", "1.1", "1.2", "1.3"];
+
+const CLIENT_CERT: Key = key(
+    "cert",
+    File,
+    "",
+    "Sends the client certificate chain in this PEM, DER, PKCS#7, or PKCS#12 file",
+);
+const CLIENT_KEY: Key = key(
+    "key",
+    Template,
+    "",
+    "Provides the private key, if the file of `cert` does not contain it. Write the path of a PEM or DER file, or `${secrets.NAME}` for a secret in PEM format",
+);
+const KEY_PASSWORD: Key = key(
+    "password",
+    Template,
+    "",
+    "Decrypts the key or the PKCS#12 file, in a build with the `openssl` feature. Write it as `${secrets.NAME}`",
+);
+
 pub(super) static TLS: Section = Section {
     name: "tls",
     heading: "TLS",
@@ -162,13 +183,20 @@ pub(super) static TLS: Section = Section {
     doc: "Use `defaults.tls` to trust a private CA, to send a client certificate, or to choose TLS versions.",
     required: &[],
     keys: &[
-        key("ca", File, "system CAs", "Trusts the CA certificates in this PEM file"),
-        key("cert", File, "", "Sends the client certificate chain in this PEM file"),
         key(
-            "key",
-            Template,
+            "ca",
+            File,
+            "system CAs",
+            "Trusts the CA certificates in this PEM, DER, or PKCS#7 file",
+        ),
+        CLIENT_CERT,
+        CLIENT_KEY,
+        KEY_PASSWORD,
+        key(
+            "certs",
+            List(&sub("certificate")),
             "",
-            "Provides the private key of the client certificate, as a file path or as `${secrets.NAME}`. The key must be in PEM format and unencrypted",
+            "Sends other client certificates to some hosts",
         ),
         key(
             "server_name",
@@ -176,8 +204,13 @@ pub(super) static TLS: Section = Section {
             "host of the URL",
             "Sets the name that is sent with SNI and expected in the server's certificate",
         ),
-        key("min", Choice(&["1.2", "1.3"]), "1.2", "Sets the lowest TLS version to use"),
-        key("max", Choice(&["1.2", "1.3"]), "1.3", "Sets the highest TLS version to use"),
+        key(
+            "min",
+            Choice(TLS_VERSIONS),
+            "1.2",
+            "Sets the lowest TLS version to use. Versions before 1.2 need a build with the `openssl` feature",
+        ),
+        key("max", Choice(TLS_VERSIONS), "1.3", "Sets the highest TLS version to use"),
         key("handshake_timeout", Duration, "10s", "Limits how long the TLS handshake can take"),
         key("insecure", Bool, "false", "Skips the verification of the server's certificate"),
         key(
@@ -186,5 +219,24 @@ pub(super) static TLS: Section = Section {
             "false",
             "Lets a VU resume its own TLS sessions when it reconnects, as browsers do. Otherwise, every connection performs a full handshake",
         ),
+    ],
+};
+
+pub(super) static CERTIFICATE: Section = Section {
+    name: "certificate",
+    heading: "Client certificates",
+    anchor: "client-certificates",
+    doc: "Use `defaults.tls.certs` if the hosts in a test need different client certificates.",
+    required: &["hosts", "cert"],
+    keys: &[
+        key(
+            "hosts",
+            TEXT_OR_TEXTS,
+            "",
+            "Lists the hosts that get this certificate, as they appear in URLs but without a port. `*.example.com` matches all subdomains",
+        ),
+        CLIENT_CERT,
+        CLIENT_KEY,
+        KEY_PASSWORD,
     ],
 };

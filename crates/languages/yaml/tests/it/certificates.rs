@@ -85,3 +85,43 @@ fn mistakes_in_certificates_are_explained() {
         assert!(error.contains(cause), "{cause}: {error}");
     }
 }
+
+#[test]
+fn encrypted_files_are_decrypted_or_the_error_names_the_feature() {
+    let cases = [
+        "cert: rc2.p12",
+        "cert: client.pem, key: aes.key",
+        "cert: client.pem, key: '${secrets.encrypted}'",
+    ];
+
+    for files in cases {
+        let result = with_tls(&format!("{files}, password: '${{secrets.phrase}}'"));
+
+        if hyperscale_net::HAS_OPENSSL {
+            assert_eq!(client_key(&result.unwrap()), text("client.key"), "{files}");
+        } else {
+            assert!(result.unwrap_err().contains("--features openssl"), "{files}");
+        }
+    }
+}
+
+#[test]
+fn a_host_gets_the_first_certificate_that_names_it() {
+    let settings = "certs: [\
+        { hosts: [Pay.shop.test, '::1'], cert: client.pem, key: sec1.key }, \
+        { hosts: '*.shop.test', cert: client.pem+client.key }]";
+
+    let Compiled { plan, secrets, .. } = with_tls(settings).unwrap();
+
+    let tls = &plan.net.tls;
+    let key_for = |host| {
+        let name = tls.with_certificate(tls.certificate_index(host)).key_secret;
+        name.map(|name| secrets.0[&name].clone())
+    };
+    assert_eq!(key_for("pay.shop.test"), Some(text("sec1.key")));
+    assert_eq!(key_for("::1"), Some(text("sec1.key")));
+    assert_eq!(key_for("www.shop.test"), Some(text("client.key")));
+    assert_eq!(key_for("workshop.test"), None);
+    assert_eq!(plan.net.secrets().filter(|name| plan.secrets.contains(name)).count(), 2);
+    assert!(plan.needs.contains("tls.certs"));
+}
