@@ -5,7 +5,7 @@
 
 use std::borrow::Cow;
 
-use hyperscale_charset::{Encoding, Text};
+use hyperscale_charset::Encoding;
 use hyperscale_model::BlobHash;
 use hyperscale_plan::limits::DATA_BYTES_MAX;
 use hyperscale_plan::units::shorten;
@@ -40,20 +40,11 @@ impl Compiler<'_> {
         self.ok_or_report(bytes.map_err(|error| cannot_read(node, path, error)))
     }
 
-    /// Reads a referenced text file, with line endings normalized.
+    /// Reads a referenced text file, and keeps its line endings.
     pub(super) fn read_text_file(&mut self, node: &Node) -> Option<String> {
-        self.read_text_file_with(node, |text| text.with_line_feeds())
-    }
-
-    /// Reads a referenced text file. `form` decides what happens to its line endings.
-    pub(super) fn read_text_file_with(
-        &mut self,
-        node: &Node,
-        form: fn(Text<'_>) -> Cow<'_, str>,
-    ) -> Option<String> {
         let path = self.read(Some(node), Consts::text)?;
         let bytes = self.read_file(node, &path, SMALL_FILE_BYTES_MAX)?;
-        let text = hyperscale_charset::decode(&bytes).map(|text| form(text).into_owned());
+        let text = hyperscale_charset::decode(&bytes).map(|decoded| decoded.text.into_owned());
         self.ok_or_report(text.map_err(|error| cannot_read(node, &path, error)))
     }
 

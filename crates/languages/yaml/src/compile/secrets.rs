@@ -61,7 +61,7 @@ impl Compiler<'_> {
             return None;
         }
 
-        let text = self.read_text_file_with(node, |decoded| decoded.text)?;
+        let text = self.read_text_file(node)?;
         let value = without_trailing_blank_lines(&text);
         if value.trim() != value {
             let message = "the secret in this file begins or ends with white space, which is sent";

@@ -183,8 +183,7 @@ impl<'n> Compiler<'n> {
 
     fn tls_version(&mut self, node: Option<&Node>) -> Option<TlsVersion> {
         match self.read_choice(node)?.as_str() {
-            // Without quotes, `1.0` is a number.
-            "1" | "1.0" => Some(TlsVersion::V1_0),
+            "1.0" => Some(TlsVersion::V1_0),
             "1.1" => Some(TlsVersion::V1_1),
             "1.2" => Some(TlsVersion::V1_2),
             "1.3" => Some(TlsVersion::V1_3),
