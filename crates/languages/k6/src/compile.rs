@@ -6,6 +6,7 @@
 mod extension;
 mod network;
 mod notices;
+mod tls;
 mod workflows;
 
 use std::collections::BTreeMap;
@@ -49,15 +50,18 @@ pub fn compile(
     compiler.expand_scenarios();
     // The private key is a secret, so it must be gone before the options are copied into the
     // bundle.
-    let tls_auth = compiler.options.remove("tlsAuth");
+    let tls_auth = match compiler.options.remove("tlsAuth") {
+        Some(Value::Array(entries)) => entries,
+        _ => Vec::new(),
+    };
 
     compiler.choose_dialect()?;
-    compiler.classify_variables()?;
+    compiler.classify_variables(&tls_auth)?;
     compiler.store_options()?;
     let lifecycle = compiler.choose_lifecycle()?;
     let blobs = compiler.pack_data()?;
 
-    let compiled = compiler.build_plan(blobs, lifecycle, tls_auth, sets)?;
+    let compiled = compiler.build_plan(blobs, lifecycle, &tls_auth, sets)?;
     Ok((compiled, compiler.into_script()))
 }
 
@@ -160,10 +164,11 @@ impl Compiler {
     }
 
     /// Decides for each variable whether it is sent as a secret, in the plan, or in the bundle.
-    fn classify_variables(&mut self) -> Result<(), OptionsError> {
+    fn classify_variables(&mut self, tls_auth: &[Value]) -> Result<(), OptionsError> {
         let not_secret = extension::not_secret(&self.settings, &self.options)?;
         for (name, value) in self.variables.for_vus(self.settings.is_local) {
-            if is_secret(&name, &value) && !not_secret.contains(&name) {
+            let is_private = is_secret(&name, &value) || tls::is_credential(tls_auth, &value);
+            if is_private && !not_secret.contains(&name) {
                 self.secrets.insert(name, value);
             } else if self.variables.named.contains_key(&name) {
                 self.public_variables.insert(name, value);
@@ -256,7 +261,7 @@ impl Compiler {
         &mut self,
         mut blobs: Blobs,
         lifecycle: Lifecycle,
-        tls_auth: Option<Value>,
+        tls_auth: &[Value],
         sets: &[(String, String)],
     ) -> Result<Compiled, OptionsError> {
         let script = self.attach_bundle(&mut blobs)?;
@@ -274,17 +279,11 @@ impl Compiler {
         self.add_thresholds(&mut plan)?;
         add_workflows(&mut plan, &self.scenarios, lifecycle, &self.options, dialect)?;
 
-        network::apply_options(&mut plan, &self.options, &mut self.warnings)?;
+        network::apply_options(&mut plan, &self.options)?;
         network::add_source_addresses(&mut plan.net, &self.settings.list("localIPs"))?;
-        // `tlsAuth` was taken out of the options to keep its private key out of the bundle.
-        if let Some(Value::Array(certificates)) = tls_auth {
-            network::set_client_certificate(
-                &mut plan.net,
-                &mut secrets,
-                &certificates,
-                &mut self.warnings,
-            )?;
-        }
+        tls::apply_options(&mut plan, &self.options, &mut self.warnings)?;
+        // `tlsAuth` was taken out of the options to keep its private keys out of the bundle.
+        tls::set_client_certificates(&mut plan, &mut secrets, tls_auth)?;
 
         self.add_variables_and_secrets(&mut plan, &mut secrets)?;
         plan.validate()?;

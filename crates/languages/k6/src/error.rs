@@ -4,6 +4,7 @@ use std::io;
 use std::net::AddrParseError;
 use std::path::PathBuf;
 
+use hyperscale_net::tls_files::TlsFileError;
 use hyperscale_plan::{InvalidPlan, ParseAddressError, ParseTargetRuleError};
 use hyperscale_protocol_http::HttpSettingsError;
 use hyperscale_yaml::Diagnostics;
@@ -127,11 +128,14 @@ pub enum OptionsError {
     Dns { key: &'static str, value: String },
     #[error("{address}: {cause}")]
     LocalAddress { address: String, cause: AddrParseError },
-    #[error(
-        "`tlsAuth`: encrypted keys do not work; decrypt it first, such as with \
-         `openssl pkey -in key.pem -out plain.pem`"
-    )]
-    EncryptedKey,
+    #[error("cannot use `tlsAuth[{index}].{field}`: {cause}")]
+    TlsAuthContent { index: usize, field: &'static str, cause: TlsFileError },
+    #[error("`tlsAuth[{index}].{field}` must be the text of a PEM file, as from `open('FILE')`")]
+    TlsAuthNotText { index: usize, field: &'static str },
+    #[error("`tlsAuth[{index}]`: the key does not belong to the certificate")]
+    TlsAuthMismatch { index: usize },
+    #[error("`tlsCipherSuites`: {0} is not a name such as `TLS_RSA_WITH_AES_128_GCM_SHA256`")]
+    CipherSuite(String),
 
     #[error(transparent)]
     SecretSource(#[from] SecretSourceError),

@@ -143,7 +143,7 @@ pub const SETTINGS: &[Setting] = {
     row(Script, "batchPerHost", "batch-per-host", "K6_BATCH_PER_HOST", Count, Applied("Maximum number of parallel requests per host in http.batch()")),
     row(Script, "httpDebug", "http-debug", "K6_HTTP_DEBUG", Text, Applied("Log each request and response; with =full, also their bodies")),
     row(Script, "insecureSkipTLSVerify", "insecure-skip-tls-verify", "K6_INSECURE_SKIP_TLS_VERIFY", Switch, Applied("Skip TLS certificate verification")),
-    row(Script, "tlsCipherSuites", "", "K6_TLS_CIPHER_SUITES", Structure, Ignored("use the option `tlsVersion`")),
+    row(Script, "tlsCipherSuites", "", "K6_TLS_CIPHER_SUITES", Structure, Applied("")),
     row(Script, "tlsVersion", "", "", Structure, Applied("")),
     row(Script, "tlsAuth", "", "K6_TLSAUTH", Structure, Applied("")),
     row(Script, "throw", "throw", "K6_THROW", Switch, Applied("Throw an exception if a request fails")).short('w'),

@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use hyperscale_model::BlobHash;
-use hyperscale_net::TlsOverride;
+use hyperscale_net::{TlsOverride, tls_files};
 use hyperscale_plan::units;
 use serde_json::Value;
 use url::Url;
@@ -98,11 +98,20 @@ impl<'a> Keys<'a> {
     }
 
     /// The certificates that a script gives a client in the key `tls`.
-    pub fn tls_override(&self) -> Option<Rc<TlsOverride>> {
-        let tls = Keys(self.0.get("tls").filter(|tls| tls.is_object())?);
-        let [ca, cert, key] =
-            ["ca", "cert", "key"].map(|name| tls.text(name).filter(|pem| !pem.is_empty()));
-        Some(Rc::new(TlsOverride { ca, identity: cert.zip(key) }))
+    ///
+    /// # Errors
+    ///
+    /// If the private key has a password, and cannot be decrypted.
+    pub fn tls_override(&self) -> Result<Option<Rc<TlsOverride>>, PrepareError> {
+        let Some(tls) = self.0.get("tls").filter(|tls| tls.is_object()) else { return Ok(None) };
+        let [ca, cert, mut key, password] = ["ca", "cert", "key", "password"]
+            .map(|name| Keys(tls).text(name).filter(|text| !text.is_empty()));
+
+        if let (Some(key), Some(password)) = (&mut key, &password) {
+            *key = tls_files::decrypt_cached(key, password)
+                .map_err(|cause| PrepareError::invalid("tls.key", cause))?;
+        }
+        Ok(Some(Rc::new(TlsOverride { ca, identity: cert.zip(key) })))
     }
 
     /// The pairs of a mapping.

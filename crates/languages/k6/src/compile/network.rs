@@ -1,8 +1,8 @@
-//! Translates k6's options for connections, DNS and TLS into the settings of a plan.
+//! Translates k6's options for connections and DNS into the settings of a plan.
 
 use std::time::Duration;
 
-use hyperscale_plan::{Dns, DnsFamily, DnsSelect, NetSettings, Plan, Secrets, TlsVersion};
+use hyperscale_plan::{Dns, DnsFamily, DnsSelect, NetSettings, Plan};
 use hyperscale_protocol_http::{Cookies, HttpSettings};
 use serde_json::Value;
 
@@ -10,27 +10,16 @@ use crate::duration::parse_duration_option;
 use crate::error::OptionsError;
 use crate::table::{Values, entries, is_true};
 
-/// Name of the secret that holds the `tlsAuth` key.
-const CLIENT_KEY: &str = "tlsAuth.key";
-
-/// Applies the network options of a script, except for `tlsAuth`.
-pub(super) fn apply_options(
-    plan: &mut Plan,
-    options: &Values,
-    warnings: &mut Vec<String>,
-) -> Result<(), OptionsError> {
+/// Applies the network options of a script, except for those of TLS.
+pub(super) fn apply_options(plan: &mut Plan, options: &Values) -> Result<(), OptionsError> {
     apply_http_options(plan, options)?;
 
     let net = &mut plan.net;
-    net.tls.insecure |= is_true(options, "insecureSkipTLSVerify");
     net.renews_connections = is_true(options, "noVUConnectionReuse");
     add_hosts(net, options)?;
     add_blocked_targets(net, options)?;
     if let Some(Value::Object(dns)) = options.get("dns") {
         net.dns = dns_settings(dns)?;
-    }
-    if let Some(versions) = options.get("tlsVersion") {
-        set_tls_versions(net, versions, warnings);
     }
     Ok(())
 }
@@ -95,27 +84,6 @@ fn dns_settings(dns: &Values) -> Result<Dns, OptionsError> {
     Ok(Dns { family, prefer, select, ttl })
 }
 
-/// Applies `tlsVersion`, which is either `{ min, max }` or one version for both.
-fn set_tls_versions(net: &mut NetSettings, versions: &Value, warnings: &mut Vec<String>) {
-    let min = versions.get("min").unwrap_or(versions).as_str();
-    let max = versions.get("max").unwrap_or(versions).as_str();
-    net.tls.min = min.and_then(supported_tls_version);
-    net.tls.max = max.and_then(supported_tls_version);
-
-    // An older minimum needs no warning, because the supported versions satisfy it.
-    if let (Some(max), None) = (max, net.tls.max) {
-        warnings.push(format!("`tlsVersion`: `{max}` has no effect here; TLS 1.2 or 1.3 is used"));
-    }
-}
-
-fn supported_tls_version(name: &str) -> Option<TlsVersion> {
-    match name {
-        "tls1.2" => Some(TlsVersion::V1_2),
-        "tls1.3" => Some(TlsVersion::V1_3),
-        _ => None,
-    }
-}
-
 /// Adds the addresses of `--local-ips`.
 pub(super) fn add_source_addresses(
     net: &mut NetSettings,
@@ -127,33 +95,5 @@ pub(super) fn add_source_addresses(
             .map_err(|cause| OptionsError::LocalAddress { address: text.to_owned(), cause })?;
         net.source_ips.push(address);
     }
-    Ok(())
-}
-
-/// Applies `tlsAuth`. A plan has one client certificate for all servers, and its key is a secret.
-pub(super) fn set_client_certificate(
-    net: &mut NetSettings,
-    secrets: &mut Secrets,
-    certificates: &[Value],
-    warnings: &mut Vec<String>,
-) -> Result<(), OptionsError> {
-    let Some(certificate) = certificates.first() else { return Ok(()) };
-    if certificate["password"].is_string() {
-        return Err(OptionsError::EncryptedKey);
-    }
-
-    if certificates.len() > 1 {
-        warnings.push("`tlsAuth`: only the first certificate is used".to_owned());
-    }
-    if certificate["domains"].as_array().is_some_and(|domains| !domains.is_empty()) {
-        let warning =
-            "`tlsAuth`: `domains` has no effect; any server that asks gets the certificate";
-        warnings.push(warning.to_owned());
-    }
-
-    let key = certificate["key"].as_str().unwrap_or_default();
-    secrets.0.insert(CLIENT_KEY.to_owned(), key.to_owned());
-    net.tls.key_secret = Some(CLIENT_KEY.to_owned());
-    net.tls.cert = certificate["cert"].as_str().map(str::to_owned);
     Ok(())
 }

@@ -85,7 +85,7 @@ impl Server {
             host: host.trim_matches(['[', ']']).to_owned(),
             port: url.port_or_known_default().unwrap_or(if is_tls { 443 } else { 80 }),
         };
-        Ok((Rc::new(Self { origin, tls: keys.tls_override() }), url))
+        Ok((Rc::new(Self { origin, tls: keys.tls_override()? }), url))
     }
 }
 

@@ -45,9 +45,7 @@ function limitOf(size = 0, name) {
 
 /** @param {any} tls */
 function tlsOf({ cert, key, password, cacerts }) {
-  if (password)
-    throw new Error('an encrypted tls.key cannot be read; decrypt it with `openssl pkey -in KEY -out PLAIN`');
-  return { cert, key, ca: cacerts ? [cacerts].flat().join('\n') : undefined };
+  return { cert, key, password, ca: cacerts ? [cacerts].flat().join('\n') : undefined };
 }
 
 class Client {
