@@ -11,6 +11,7 @@ use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
 use hyper::{Method, Request, Response, StatusCode};
 use hyperscale_api::{Directive, JobView, Note, Problem};
 use hyperscale_model::JobId;
+use hyperscale_net::tls_files::TlsFile;
 use hyperscale_net::{Stream, control};
 use hyperscale_plan::Tls;
 use hyperscale_resilience::{Backoff, Retry, RetryDecision};
@@ -420,14 +421,13 @@ async fn read_problem(response: Response<Incoming>) -> Result<Problem, ApiError>
     Ok(problem)
 }
 
-/// Reads a PEM file with CA certificates.
+/// Reads a file with CA certificates, and returns them as PEM.
 fn read_authority(path: &Path) -> Result<String, ApiError> {
     let unusable = |why| ApiError::Authority { path: path.to_owned(), why };
-    let text = hyperscale_charset::read(path).map_err(|error| unusable(error.to_string()))?;
-    if !text.contains("-----BEGIN CERTIFICATE-----") {
-        return Err(unusable("it contains no certificate in PEM format".to_owned()));
-    }
-    Ok(text)
+    let bytes = std::fs::read(path).map_err(|error| unusable(error.to_string()))?;
+    TlsFile::read(&bytes, None)
+        .and_then(|file| file.certificates())
+        .map_err(|error| unusable(error.to_string()))
 }
 
 async fn read_body(response: Response<Incoming>) -> Result<Bytes, ApiError> {

@@ -8,6 +8,7 @@
 //!    builds the requests. A [`Transfer`] is one set of options with its URLs; a command has
 //!    several if it uses `--next`.
 
+mod certificates;
 mod cmd;
 mod command;
 mod connection;

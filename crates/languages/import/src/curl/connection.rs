@@ -76,9 +76,6 @@ pub(super) fn add_shared_setting(
         "insecure" => Setting::tls("insecure", Yaml::plain(true)),
         "tlsv1.3" => Setting::tls("min", string("1.3")),
         "tls-max" if matches!(value, "1.2" | "1.3") => Setting::tls("max", string(value)),
-        "cacert" => Setting::tls("ca", copy_certificate(context, value)?),
-        "cert" => Setting::tls("cert", copy_certificate(context, value)?),
-        "key" => Setting::tls("key", private_key_secret(context, value)?),
 
         "http1.1" => Setting::http("version", string("1.1")),
         // With this option, curl still falls back to HTTP/1.1.
@@ -100,34 +97,6 @@ pub(super) fn add_shared_setting(
 
 fn string(text: &str) -> Yaml {
     Yaml::Text(text.to_owned())
-}
-
-/// Copies a certificate to the test's supporting files, and returns its path. A file that also has
-/// a private key is rejected, because supporting files are not kept secret.
-fn copy_certificate(context: &mut CommandContext<'_, '_>, file: &str) -> Option<Yaml> {
-    let pem = read_pem(context, file)?;
-    if pem.contains("PRIVATE KEY") {
-        return None;
-    }
-
-    // Commands with the same certificate must get the same path, or their settings would disagree.
-    let existing = context.test.files.iter().find(|(_, content)| *content == pem.as_bytes());
-    let path = match existing {
-        Some((path, _)) => path.clone(),
-        None => context.test.add_file(file, pem.into_bytes()),
-    };
-    Some(Yaml::path(&path))
-}
-
-fn private_key_secret(context: &mut CommandContext<'_, '_>, file: &str) -> Option<Yaml> {
-    let pem = read_pem(context, file)?;
-    let secret = context.test.declare_secret("client_key", Some(&pem));
-    Some(Yaml::Text(Text::placeholder(secret).to_template()))
-}
-
-fn read_pem(context: &mut CommandContext<'_, '_>, file: &str) -> Option<String> {
-    let text = context.read_text(file)?;
-    text.as_literal().filter(|content| content.contains("-----BEGIN ")).map(str::to_owned)
 }
 
 /// Returns the URL of a proxy, with its credentials moved into secrets.

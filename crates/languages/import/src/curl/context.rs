@@ -40,6 +40,14 @@ impl CommandContext<'_, '_> {
         Some(std::str::from_utf8(&bytes).ok()?.into())
     }
 
+    /// Like [`Self::read_text`], for content that may be binary and has no variables.
+    pub(super) fn read_bytes(&mut self, name: &str) -> Option<Vec<u8>> {
+        match self.read_text(name) {
+            Some(text) => text.as_literal().map(Vec::from),
+            None => (self.test.options.read_file)(&self.resolve_path(name)),
+        }
+    }
+
     pub(super) fn require_text(&mut self, name: &str) -> Result<Text, OptionError> {
         self.read_text(name).ok_or_else(|| OptionError::UnreadableFile { file: name.to_owned() })
     }

@@ -1,5 +1,7 @@
 //! The reasons why a script, a command, or an option cannot be translated.
 
+use hyperscale_net::tls_files::TlsFileError;
+
 use crate::capture::UnsupportedPattern;
 use crate::request::HeaderError;
 
@@ -39,6 +41,8 @@ pub(super) enum OptionError {
     Unsupported { option: &'static str },
     #[error("left out: {file}, which is not a text file beside the input")]
     UnreadableFile { file: String },
+    #[error("left out: {file}, because {cause}")]
+    UnusableTlsFile { file: String, cause: TlsFileError },
 
     #[error(transparent)]
     Header(#[from] HeaderError),

@@ -9,6 +9,7 @@ mod urls;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::certificates::{ClientCertificate, add_trusted_certificates};
 use super::connection::{StaticHost, add_shared_setting};
 use super::context::CommandContext;
 use super::cookies::CookieFiles;
@@ -35,6 +36,7 @@ pub(super) struct Transfer {
     cookies: Vec<Text>,
     form_parts: Vec<(String, Part)>,
     static_hosts: Vec<StaticHost>,
+    client_certificate: Option<ClientCertificate>,
     /// The headers that `--header` sets or removes, in lower case. curl does not generate these.
     explicit_headers: BTreeSet<String>,
     pub(super) cookie_files: CookieFiles,
@@ -46,7 +48,8 @@ impl Transfer {
     /// Collects the options, and counts each in the report.
     pub(super) fn new(context: &mut CommandContext<'_, '_>, options: Vec<CurlOption>) -> Self {
         let request = context.test.verbatim_request(context.place, "");
-        let mut transfer = Self { request, ..Self::default() };
+        let client_certificate = ClientCertificate::of(&options);
+        let mut transfer = Self { request, client_certificate, ..Self::default() };
 
         // A switch such as `--insecure` changes the test's defaults, which cannot be undone. It is
         // therefore skipped if a later `--no-…` turns it off.
@@ -124,6 +127,20 @@ impl Transfer {
                 let (field, text) = form::split_field(&value)?;
                 self.form_parts.push((field, Part::Text { text, content_type: None }));
             }
+
+            "cacert" => {
+                add_trusted_certificates(context, &value)?;
+                self.shared_settings.insert("ca");
+            }
+            "cert" => {
+                let certificate = self.client_certificate.as_ref();
+                certificate
+                    .ok_or(OptionError::Unsupported { option: name })?
+                    .add_to_test(context)?;
+                self.shared_settings.extend(["cert", "key"]);
+            }
+            // These options are translated with `--cert`. The content of a file shows its type.
+            "key" | "pass" | "cert-type" | "key-type" if self.client_certificate.is_some() => {}
 
             _ => self.add_connection_option(context, name, &value)?,
         }
