@@ -107,6 +107,7 @@ mod tests {
 
         // A new key, choice, function, or module appears here by itself. Add its name.
         let added = [
+            "auth.ntlm",
             "bandwidth.download",
             "bandwidth.upload",
             "capture.header=regex",

@@ -1,7 +1,7 @@
 //! The HTTP client for everything that is not load: gates, Kubernetes, and metrics backends.
 //!
-//! Each request has a connection of its own. This traffic is rare, and a pool would add stale
-//! connections as a cause of failures.
+//! Most of this traffic is rare, so [`send`] gives each request a connection of its own. Metrics are
+//! sent every second, on a [`ReusableConnection`].
 
 use std::error::Error;
 use std::time::Duration;
@@ -54,11 +54,41 @@ pub async fn connect(origin: &Origin, settings: &Tls) -> Result<Stream, Failure>
 ///
 /// If the connection fails before the head of the response has arrived.
 pub async fn send(stream: Stream, request: Request<Bytes>) -> hyper::Result<Response<Incoming>> {
-    let (mut sender, connection) =
-        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-    // A failure of the connection also fails the request, or the reading of the body.
-    tokio::spawn(connection);
-    sender.send_request(request.map(Full::new)).await
+    ReusableConnection::open(stream).await?.send(request).await
+}
+
+/// An HTTP/1.1 connection for one request after another.
+#[derive(Debug)]
+pub struct ReusableConnection(hyper::client::conn::http1::SendRequest<Full<Bytes>>);
+
+impl ReusableConnection {
+    /// Starts the task that does the I/O. It ends when this value and its response are dropped.
+    ///
+    /// # Errors
+    ///
+    /// If the connection has failed.
+    pub async fn open(stream: Stream) -> hyper::Result<Self> {
+        let (sender, connection) =
+            hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
+        // A failure of the connection also fails the request, or the reading of the body.
+        tokio::spawn(connection);
+        Ok(Self(sender))
+    }
+
+    /// Waits for the previous exchange to end, and returns whether the connection is still open.
+    pub async fn is_ready(&mut self) -> bool {
+        self.0.ready().await.is_ok()
+    }
+
+    /// Sends a request.
+    ///
+    /// # Errors
+    ///
+    /// If the connection fails before the head of the response has arrived.
+    /// [`hyper::Error::is_canceled`] means that no part of the request was written.
+    pub async fn send(&mut self, request: Request<Bytes>) -> hyper::Result<Response<Incoming>> {
+        self.0.send_request(request.map(Full::new)).await
+    }
 }
 
 /// Reads a whole body.

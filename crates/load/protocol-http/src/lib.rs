@@ -62,6 +62,7 @@ pub static GRAPHQL_WS: Registered = Registered::of::<graphql_ws::GraphqlWs>();
 pub static MCP: Registered = Registered::of::<mcp::Mcp>();
 
 pub use crate::client::{Protocols, Sessions};
+pub use crate::http::auth::UrlAuth;
 pub use crate::http::cache::{Cache, CacheLookup};
 pub use crate::http::call::{
     Auth, Body, FileChoice, FromPage, HttpCall, HttpCallError, OAuth2, Part, PartContent,

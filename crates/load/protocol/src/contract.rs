@@ -160,6 +160,12 @@ pub struct TransactionState {
 }
 
 impl TransactionState {
+    /// Whether no later call can refer to an earlier transaction, so that this state may be dropped.
+    #[must_use]
+    pub const fn is_settled(&self) -> bool {
+        !self.is_expected && !self.is_orphaned
+    }
+
     /// Updates the test's expectation as if all statements of a call succeeded.
     fn apply_marks(&mut self, marks: Marks) {
         // After an explicit transaction statement, later commits do not refer to the orphan.

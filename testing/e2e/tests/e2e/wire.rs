@@ -272,7 +272,7 @@ fn the_password_of_a_proxy_reaches_the_proxy_and_nothing_else() {
 #[test]
 fn settings_of_k6_that_have_no_effect_are_named() {
     let world = World::new();
-    let script = "export const options = { tlsVersion: 'tls1.1' }; export default () => {};";
+    let script = "export const options = { tlsVersion: 'ssl3.0' }; export default () => {};";
     let mut command = world.command();
     command
         .env("K6_HOSTS", "a:b")
@@ -281,7 +281,7 @@ fn settings_of_k6_that_have_no_effect_are_named() {
 
     let ended = Process::start(&mut command).end(WITHIN);
 
-    for setting in ["K6_HOSTS", "K6_THRESHOLDS", "`tls1.1`"] {
+    for setting in ["K6_HOSTS", "K6_THRESHOLDS", "`ssl3.0`"] {
         assert!(ended.stderr.contains(&format!("{setting} has no effect")), "{ended}");
     }
 }

@@ -122,7 +122,7 @@ impl Call {
             method: "POST",
             headers: self.headers.clone(),
             body,
-            is_digest: false,
+            url_auth: crate::http::auth::UrlAuth::Basic,
             replaced_cookies: Vec::new(),
             uses_go_cookies: false,
         };

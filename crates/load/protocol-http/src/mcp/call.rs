@@ -117,7 +117,7 @@ impl Endpoint {
             headers,
             body: body.into_bytes(),
             // This option and the two for cookies are only for scripts.
-            is_digest: false,
+            url_auth: crate::http::auth::UrlAuth::Basic,
             replaced_cookies: Vec::new(),
             uses_go_cookies: false,
         };

@@ -149,7 +149,7 @@ fn with_certificates(shared: &Shared, server: &Server) -> Result<Shared, Failure
         if options.needs_ca && !has_ca && !defaults.insecure {
             return Err(missing_file("name the CA file in `defaults.tls.ca`"));
         }
-        if options.needs_identity && defaults.cert.is_none() {
+        if options.needs_identity && defaults.cert.is_none() && defaults.certs.is_empty() {
             return Err(missing_file(
                 "name the client's certificate in `defaults.tls`, with `cert` and `key`",
             ));

@@ -36,7 +36,7 @@ impl Call {
         let login = read_login(&keys)?;
 
         // `tls` is a flag in a test file, but a script can pass certificates in it.
-        let tls = keys.tls_override();
+        let tls = keys.tls_override()?;
         let origin = Origin { is_tls: keys.flag_or_false("tls") || tls.is_some(), host, port };
 
         let mut other_nodes = Vec::new();
