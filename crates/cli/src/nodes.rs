@@ -45,6 +45,9 @@ pub(crate) fn confined_capabilities() -> Capabilities {
         if !cfg!(feature = "http3") {
             supported.remove("http.version=3");
         }
+        if !cfg!(feature = "ntlm") {
+            supported.remove("auth.ntlm");
+        }
         supported
     });
 
@@ -107,6 +110,7 @@ mod tests {
 
         // A new key, choice, function, or module appears here by itself. Add its name.
         let added = [
+            #[cfg(feature = "ntlm")]
             "auth.ntlm",
             "bandwidth.download",
             "bandwidth.upload",

@@ -20,6 +20,7 @@ pub(crate) mod head;
 pub(crate) mod jar;
 mod multipart;
 mod multiplexed;
+#[cfg(feature = "ntlm")]
 mod ntlm;
 pub(crate) mod oauth;
 pub(crate) mod options;

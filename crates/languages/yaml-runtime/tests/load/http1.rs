@@ -384,6 +384,7 @@ fn oauth_params_replace_the_default_fields() {
 
 /// Ties logins to connections, as IIS does. Once a connection has a user, the server refuses any
 /// path but that of the login with 403.
+#[cfg(feature = "ntlm")]
 fn ntlm_server(scheme: &'static str) -> MockServer {
     const CHALLENGE: &str =
         "TlRMTVNTUAACAAAAAgACADAAAAAFAogAMTIzNDU2NzgAAAAAAAAAAAQABAAyAAAARAAAAAAA";
@@ -414,6 +415,7 @@ fn ntlm_server(scheme: &'static str) -> MockServer {
 }
 
 #[test]
+#[cfg(feature = "ntlm")]
 fn an_ntlm_connection_serves_only_the_user_who_logged_in() {
     let step = |name: &str, user: &str| {
         format!(
@@ -433,6 +435,7 @@ fn an_ntlm_connection_serves_only_the_user_who_logged_in() {
 }
 
 #[test]
+#[cfg(feature = "ntlm")]
 fn an_ntlm_login_ends_before_its_connection_is_closed() {
     let server = ntlm_server("NTLM");
     let defaults = "headers: { connection: close }, auth: { ntlm: { user: ann, password: pw } }";

@@ -29,7 +29,7 @@ pub(crate) static AUTH: Section = Section {
             "ntlm",
             sub("basic"),
             "",
-            "Uses Windows authentication (NTLMv2) over HTTP/1.1. Each user gets a separate connection, and the login counts as part of the first request",
+            "Uses Windows authentication (NTLMv2) over HTTP/1.1, in a build with `--features full`. Each user gets a separate connection, and the login counts as part of the first request",
         ),
         key("oauth2", sub("oauth2"), "", "Fetches and renews OAuth 2.0 bearer tokens"),
         key("aws", sub("aws"), "", "Signs requests with AWS Signature Version 4"),

@@ -9,6 +9,7 @@ use hyperscale_protocol::Answer;
 use tokio::sync::Mutex;
 
 use crate::http::connection::Connection;
+#[cfg(feature = "ntlm")]
 use crate::http::ntlm::NtlmConnections;
 use crate::http::settings::{HttpSettings, HttpVersion};
 use crate::http2;
@@ -41,6 +42,7 @@ pub(super) struct MultiplexedPool {
     opening: Mutex<()>,
     stream_limit: http2::StreamLimit,
     /// These use HTTP/1.1, but a VU's parallel branches share them too, which saves logins.
+    #[cfg(feature = "ntlm")]
     pub(super) ntlm: NtlmConnections,
 }
 

@@ -252,6 +252,7 @@ impl PreparedRequest {
     }
 
     /// Returns a copy that leaves its connection open.
+    #[cfg(feature = "ntlm")]
     pub(super) fn with_keep_alive(&self) -> Self {
         let mut next = self.clone();
         next.remove_header("connection");
@@ -260,6 +261,7 @@ impl PreparedRequest {
         next
     }
 
+    #[cfg(feature = "ntlm")]
     pub(super) fn without_body(&self) -> Self {
         let mut next = self.clone();
         next.remove_header("content-length");

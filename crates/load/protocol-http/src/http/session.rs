@@ -6,6 +6,7 @@
 //!
 //! These futures are part of every VU's task, so rare paths are boxed to keep the tasks small.
 
+#[cfg(feature = "ntlm")]
 mod ntlm_login;
 
 use std::cell::RefCell;
@@ -248,8 +249,14 @@ async fn exchange(
     prepared: &PreparedRequest,
     answer: &mut Answer<'_>,
 ) -> Result<Response, Failure> {
+    #[cfg(feature = "ntlm")]
     if let Some(credentials) = prepared.ntlm() {
         return Box::pin(ntlm_login::exchange(http, session, prepared, credentials, answer)).await;
+    }
+    #[cfg(not(feature = "ntlm"))]
+    if prepared.ntlm().is_some() {
+        let message = "this worker was built without NTLM (`--features ntlm`)";
+        return Err(Failure::new(Outcome::Protocol, message));
     }
 
     let settings = &http.settings;
