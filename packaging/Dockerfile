@@ -1,6 +1,6 @@
 # docker build --file packaging/Dockerfile --tag hyperscale .
 FROM rust:1.95-slim-trixie AS build
-RUN apt-get update && apt-get install --yes --no-install-recommends gcc libc6-dev python3
+RUN apt-get update && apt-get install --yes --no-install-recommends gcc libc6-dev make perl python3
 WORKDIR /source
 COPY . .
 RUN packaging/notices.py > THIRD-PARTY-NOTICES.txt

@@ -56,6 +56,8 @@ def linked_packages(target: str) -> list[Package]:
     linked = {tuple(line.split()[:2]) for line in tree.splitlines()}
     metadata = cargo("metadata", "--format-version=1", f"--filter-platform={target}")
     packages: list[Package] = json.loads(metadata)["packages"]
+    # This crate is only a build dependency, but the C code that it compiles is linked.
+    linked |= {(it["name"], f"v{it['version']}") for it in packages if it["name"] == "openssl-src"}
     return [it for it in packages if it["source"] and (it["name"], f"v{it['version']}") in linked]
 
 
@@ -77,6 +79,9 @@ def notice_files(package: Package) -> dict[Path, str]:
     found = (path for path in root.rglob("*") if NOTICE_FILE.match(path.name) and path.is_file())
     paths = {path.relative_to(root) for path in found if path.suffix != ".rs"}
     paths = {path for path in paths if UNUSED.isdisjoint(path.parts)}
+    if package["name"] == "openssl-src":
+        # The deeper files belong to tools that build OpenSSL.
+        paths = {path for path in paths if path.parent in (Path(), Path("openssl"))}
     if package["license_file"]:
         paths.add(Path(package["license_file"]))
     return {path: read(root / path) for path in paths}

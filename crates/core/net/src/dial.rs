@@ -1,16 +1,15 @@
 //! Opens connections to targets, with a test's settings and within the worker's target rules.
 
-use std::cell::{Cell, OnceCell, RefCell};
+#[cfg(any(feature = "dtls", feature = "http3"))]
+use std::cell::RefCell;
+use std::cell::{Cell, OnceCell};
 use std::fmt;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
 use hyperscale_model::Outcome;
 use hyperscale_plan::{NetSettings, ProxyKind, Secrets, Tls};
-use rustls::ClientConfig;
-use tokio_rustls::TlsConnector;
 
 use crate::datagram::DatagramSocket;
 use crate::failure::{Failure, FailureKind};
@@ -19,12 +18,10 @@ use crate::resolve::Resolver;
 use crate::slow_link::SlowLink;
 use crate::stream::{ConnectTimings, Origin, Stream};
 use crate::targets::{TargetDenied, Targets, describe_target};
-use crate::tls::{Tickets, TlsConfigError};
+use crate::tls::{Tickets, Verification};
+use crate::tls_client::{AlpnProtocols, Handshake, TlsClient, Unsecured};
 use crate::unsent::{Unsent, any_address};
-use crate::{clock, happy_eyeballs, stream, tls, tunnel};
-
-/// Protocols that a TLS handshake offers (ALPN), the preferred one first.
-pub type AlpnProtocols = &'static [&'static [u8]];
+use crate::{clock, happy_eyeballs, stream, tunnel};
 
 /// What a connection carries, which decides how it passes a proxy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -99,13 +96,13 @@ pub struct Dialer {
     targets: Rc<Targets>,
     /// Whether a target was refused, which is logged once.
     has_refused: Cell<bool>,
-    /// One connector per ALPN list.
-    tls: RefCell<Vec<(AlpnProtocols, TlsConnector)>>,
+    pub(crate) tls: TlsClient,
     /// QUIC endpoints by local address.
     #[cfg(feature = "http3")]
     pub(crate) endpoints: RefCell<Vec<(IpAddr, quinn::Endpoint)>>,
+    /// DTLS settings by the index of their client certificate.
     #[cfg(feature = "dtls")]
-    pub(crate) dtls: OnceCell<Result<crate::dtls::Setup, crate::dtls::SetupError>>,
+    pub(crate) dtls: RefCell<Vec<(Option<usize>, Rc<crate::dtls::Setup>)>>,
 }
 
 impl fmt::Debug for Dialer {
@@ -132,11 +129,11 @@ impl Dialer {
             resolver: Resolver::new(settings),
             targets: Rc::clone(targets),
             has_refused: Cell::new(false),
-            tls: RefCell::default(),
+            tls: TlsClient::new(&settings.tls, secrets, settings.tls_timeout),
             #[cfg(feature = "http3")]
             endpoints: RefCell::default(),
             #[cfg(feature = "dtls")]
-            dtls: OnceCell::new(),
+            dtls: RefCell::default(),
         }
     }
 
@@ -151,11 +148,12 @@ impl Dialer {
         let mut secrets = self.secrets.clone();
         settings.tls.ca = ca.clone().or(settings.tls.ca);
         if let Some((cert, key)) = identity {
+            settings.tls.certs.clear();
             settings.tls.cert = Some(cert.clone());
             settings.tls.key_secret = Some(KEY_SECRET.to_owned());
             secrets.0.insert(KEY_SECRET.to_owned(), key.clone());
         }
-        Rc::new(Self::new(self.owner.clone(), &settings, &secrets, &self.targets))
+        Rc::new(self.with_settings(&settings, &secrets))
     }
 
     /// A dialer that trusts these CAs (PEM), unless the test names its own. Without any, it
@@ -165,7 +163,13 @@ impl Dialer {
         let mut settings = self.settings.clone();
         settings.tls.insecure |= authorities.is_none();
         settings.tls.ca = settings.tls.ca.or(authorities);
-        Self::new(self.owner.clone(), &settings, &self.secrets, &self.targets)
+        self.with_settings(&settings, &self.secrets)
+    }
+
+    fn with_settings(&self, settings: &NetSettings, secrets: &Secrets) -> Self {
+        let mut dialer = Self::new(self.owner.clone(), settings, secrets, &self.targets);
+        dialer.tls.share_choices(&self.tls);
+        dialer
     }
 
     /// Uses the proxies in the environment of this process, unless the test names one.
@@ -234,8 +238,24 @@ impl Dialer {
         offer: AlpnProtocols,
         vu: Option<&VuNetwork>,
     ) -> Result<(Stream, ConnectTimings), Failure> {
-        let NetSettings { connect_timeout, tls_timeout, tls, .. } = &self.settings;
-        let connector = self.connector_for(origin, offer, vu.map(|vu| &vu.tickets))?;
+        if !origin.is_tls {
+            let Unsecured { stream, start } = self.open(origin, traffic, vu).await?;
+            return Ok((stream, ConnectTimings { connect: clock::now() - start, tls: None }));
+        }
+
+        let tickets = vu.filter(|_| self.settings.tls.resume).map(|vu| &vu.tickets);
+        let handshake = Handshake { tickets, ..Handshake::new(origin, offer) };
+        Box::pin(self.tls.connect(handshake, || self.open(origin, traffic, vu))).await
+    }
+
+    /// Opens a TCP connection, and a tunnel if a proxy needs one.
+    async fn open(
+        &self,
+        origin: &Origin,
+        traffic: Traffic,
+        vu: Option<&VuNetwork>,
+    ) -> Result<Unsecured, Failure> {
+        let connect_timeout = &self.settings.connect_timeout;
         let proxy = self.checked_proxy(origin, traffic)?;
         let addresses = self.addresses(proxy.map_or(origin, |proxy| &proxy.origin)).await?;
 
@@ -269,27 +289,7 @@ impl Dialer {
                 .map_err(|error| failed(error.to_string()))?;
         }
 
-        let name = tls.server_name.as_deref().unwrap_or(&origin.host);
-        // Without a connector, the stream stays plaintext, and only its connect time is measured.
-        Stream::plaintext(stream, link).secure(start, connector.as_ref(), name, *tls_timeout).await
-    }
-
-    /// Returns the connector for an origin that uses TLS. It resumes sessions if the test allows it.
-    fn connector_for(
-        &self,
-        origin: &Origin,
-        offer: AlpnProtocols,
-        tickets: Option<&Tickets>,
-    ) -> Result<Option<TlsConnector>, Failure> {
-        if !origin.is_tls {
-            return Ok(None);
-        }
-
-        let connector = self.connector(offer).map_err(TlsConfigError::into_failure)?;
-        Ok(Some(match tickets {
-            Some(tickets) if self.settings.tls.resume => tickets.resuming(&connector),
-            Some(_) | None => connector,
-        }))
+        Ok(Unsecured { stream: Stream::plaintext(stream, link), start })
     }
 
     /// Returns the proxy for a connection. With a proxy, only the proxy's addresses are resolved and
@@ -343,7 +343,7 @@ impl Dialer {
     }
 
     /// Upgrades a plaintext connection to TLS, and returns the handshake time. Resumes sessions
-    /// from `tickets`.
+    /// from `tickets`, and then always uses rustls.
     ///
     /// # Errors
     ///
@@ -355,29 +355,17 @@ impl Dialer {
         tickets: Option<&Tickets>,
         verify: Verify,
     ) -> Result<(Stream, Option<Duration>), Failure> {
-        let NetSettings { tls_timeout, tls, .. } = &self.settings;
-        let mut connector =
-            self.connector_for_upgrade(verify).map_err(TlsConfigError::into_failure)?;
-        if let Some(tickets) = tickets {
-            connector = tickets.resuming(&connector);
-        }
+        let verification = match verify {
+            Verify::IfCaIsSet if self.settings.tls.ca.is_none() => Verification::None,
+            Verify::Issuer => Verification::Issuer,
+            Verify::IfCaIsSet | Verify::Always => Verification::Full,
+        };
+        // A Unix socket has no port.
+        let port = stream.peer().address.map_or(0, |address| address.port());
 
-        let name = tls.server_name.as_deref().unwrap_or(host);
-        let secured = stream.secure(clock::now(), Some(&connector), name, *tls_timeout);
-        secured.await.map(|(stream, opened)| (stream, opened.tls))
-    }
-
-    fn connector_for_upgrade(&self, verify: Verify) -> Result<TlsConnector, TlsConfigError> {
-        let settings = &self.settings.tls;
-        match verify {
-            Verify::IfCaIsSet if settings.ca.is_none() => {
-                tls::connector(&Tls { insecure: true, ..settings.clone() }, &self.secrets)
-            }
-            Verify::Issuer if !settings.insecure => {
-                tls::ignoring_names(&self.connector(&[])?, settings)
-            }
-            Verify::IfCaIsSet | Verify::Issuer | Verify::Always => self.connector(&[]),
-        }
+        let handshake = Handshake { host, port, offer: &[], verification, tickets };
+        let (stream, timings) = self.tls.upgrade(stream, handshake).await?;
+        Ok((stream, timings.tls))
     }
 
     /// The addresses of an origin that the test and the worker allow, in the order to try them.
@@ -445,27 +433,5 @@ impl Dialer {
             tracing::warn!(attempt = self.owner, reason, "target refused");
         }
         Failure::unconnected(Some(Unsent::Denied), why)
-    }
-
-    /// The TLS connector, created lazily because reading the system's certificates takes
-    /// milliseconds.
-    pub(crate) fn connector(&self, offer: AlpnProtocols) -> Result<TlsConnector, TlsConfigError> {
-        let mut connectors = self.tls.borrow_mut();
-        if let Some((_, known)) = connectors.iter().find(|(known, _)| *known == offer) {
-            return Ok(known.clone());
-        }
-
-        // The connectors differ only in ALPN, so a new one can copy the settings of any other.
-        let mut config = match connectors.first() {
-            Some((_, other)) => ClientConfig::clone(other.config()),
-            None => {
-                ClientConfig::clone(tls::connector(&self.settings.tls, &self.secrets)?.config())
-            }
-        };
-        config.alpn_protocols = offer.iter().map(|name| name.to_vec()).collect();
-
-        let connector = TlsConnector::from(Arc::new(config));
-        connectors.push((offer, connector.clone()));
-        Ok(connector)
     }
 }

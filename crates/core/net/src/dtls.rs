@@ -36,7 +36,7 @@ type Scratch = RefCell<Box<[u8]>>;
 /// A longer wait means that the library has no timer, for which it names a time in ten years.
 const TIMER_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
 
-/// What all sessions of a dialer share.
+/// What the sessions of a dialer with one client certificate share.
 pub(crate) struct Setup {
     certificate: DtlsCertificate,
     /// `None` if verification is skipped.
@@ -69,7 +69,7 @@ impl Setup {
             return Ok(Self { certificate, verifier: None });
         }
         let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let roots = Arc::new(tls::roots(settings)?);
+        let roots = tls::roots(settings)?;
         let verifier = WebPkiServerVerifier::builder_with_provider(roots, provider).build()?;
         Ok(Self { certificate, verifier: Some(verifier) })
     }

@@ -4,7 +4,12 @@ use std::io;
 
 use hyperscale_model::Outcome;
 
+use crate::backend_choice::HAS_OPENSSL;
 use crate::unsent::Unsent;
+
+/// Ends a message about something that rustls lacks.
+pub(crate) const NEEDS_OPENSSL: &str =
+    if HAS_OPENSSL { "" } else { "; a build with `--features full` supports more of TLS" };
 
 /// A failed exchange with the target.
 #[derive(Debug, Clone)]
@@ -38,6 +43,11 @@ pub enum FailureKind {
     InvalidCertificate,
     /// The server closed the connection during the TLS handshake.
     ClosedInHandshake,
+    /// The server may need a TLS version, cipher, key, or signature that the backend lacks.
+    UnsupportedTls,
+    /// The server holds the request until TLS is renegotiated, which this connection cannot do.
+    /// With [`HAS_OPENSSL`], the dialer's next connection to the server can.
+    Renegotiation,
     /// The body cannot be decompressed.
     Undecodable,
     /// The server did not process the request, because the connection was exhausted.
@@ -46,6 +56,19 @@ pub enum FailureKind {
     Declined,
     /// The server reset the stream with this HTTP/2 error code.
     StreamReset(u32),
+}
+
+/// The server has asked rustls for a new handshake on an open connection.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the server asked for TLS renegotiation, usually to get a client certificate{NEEDS_OPENSSL}"
+)]
+pub(crate) struct RenegotiationRequest;
+
+/// Returns the cause of a protocol error, without OpenSSL's codes and file names.
+#[cfg(feature = "openssl")]
+pub(crate) fn openssl_reason(error: &openssl::ssl::Error) -> Option<&'static str> {
+    error.ssl_error()?.errors().first()?.reason()
 }
 
 /// Whether the server has refused the client's certificate, or the lack of one. With TLS 1.3, the
@@ -73,6 +96,16 @@ impl Failure {
     /// The failure for an error on an open connection.
     #[must_use]
     pub fn of_io(error: &std::io::Error) -> Self {
+        let cause = error.get_ref();
+        if let Some(RenegotiationRequest) = cause.and_then(|cause| cause.downcast_ref()) {
+            let kind = FailureKind::Renegotiation;
+            return Self { kind, ..Self::new(Outcome::Tls, error.to_string()) };
+        }
+        #[cfg(feature = "openssl")]
+        if let Some(reason) = cause.and_then(|cause| openssl_reason(cause.downcast_ref()?)) {
+            return Self::new(Outcome::Tls, format!("the TLS session failed: {reason}"));
+        }
+
         let outcome =
             if is_client_certificate_refusal(error) { Outcome::Tls } else { Outcome::Reset };
         Self::new(outcome, error.to_string())

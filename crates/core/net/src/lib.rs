@@ -8,7 +8,7 @@
 //! 3. It checks each address against the test's block list and the operator's [`Targets`].
 //! 4. It connects to the first address that responds, and opens a tunnel if the proxy needs one.
 //! 5. It limits the bandwidth, if the VU has a [`SlowLink`].
-//! 6. It performs the TLS handshake.
+//! 6. It performs the TLS handshake, with OpenSSL if rustls cannot reach the server.
 //!
 //! The dialer also opens UDP sockets, DTLS sessions, and QUIC connections. Each error is a
 //! [`Failure`] with the outcome under which the request counts. [`Unsent`] marks the failures that
@@ -19,6 +19,7 @@
 //! of load or about test languages.
 
 pub mod aws;
+mod backend_choice;
 pub mod clock;
 pub mod control;
 mod datagram;
@@ -27,32 +28,39 @@ mod dial;
 mod dtls;
 mod failure;
 mod happy_eyeballs;
-mod limited_stream;
+mod layered_stream;
+mod negotiated;
 mod proxy;
 #[cfg(feature = "http3")]
 mod quic;
 mod resolve;
 mod retry_after;
+mod rustls_stream;
 mod slow_link;
 mod stream;
 mod targets;
 mod throttle;
 mod tls;
+mod tls_client;
 mod tunnel;
 mod unsent;
 
+pub use crate::backend_choice::HAS_OPENSSL;
 pub use crate::datagram::DatagramSocket;
-pub use crate::dial::{AlpnProtocols, Dialer, Psk, TlsOverride, Traffic, Verify, VuNetwork};
+pub use crate::dial::{Dialer, Psk, TlsOverride, Traffic, Verify, VuNetwork};
 #[cfg(feature = "dtls")]
 pub use crate::dtls::Dtls;
 pub use crate::failure::{Failure, FailureKind};
-pub use crate::limited_stream::LimitedStream;
+pub use crate::layered_stream::LayeredStream;
 pub use crate::proxy::{ParseProxyError, ProxyServer, parse_proxy_exception};
 pub use crate::retry_after::parse_retry_after;
+pub use crate::rustls_stream::RustlsStream;
 pub use crate::slow_link::SlowLink;
 pub use crate::stream::{ConnectTimings, Origin, Peer, SCRATCH_BYTES, Session, Stream};
 pub use crate::targets::{Addresses, TargetDenied, Targets};
 pub use crate::tls::{
-    Tickets, TlsConfigError, check_client_certificate, connector, probe_connector, system_roots_pem,
+    Tickets, TlsConfigError, check_client_certificate, connector, files as tls_files,
+    load_trust_store, system_roots_pem,
 };
+pub use crate::tls_client::{AlpnProtocols, probe};
 pub use crate::unsent::Unsent;

@@ -7,10 +7,11 @@ use hyperscale_model::Outcome;
 use quinn::crypto::rustls::QuicClientConfig;
 use quinn::{ClientConfig, Connection, ConnectionError, Endpoint};
 
-use crate::dial::{AlpnProtocols, Dialer, Traffic};
+use crate::dial::{Dialer, Traffic};
 use crate::failure::Failure;
 use crate::stream::{ConnectTimings, Origin};
 use crate::tls::TlsConfigError;
+use crate::tls_client::{AlpnProtocols, Handshake};
 use crate::unsent::{Unsent, any_address, probe_route};
 use crate::{clock, happy_eyeballs};
 
@@ -27,7 +28,10 @@ impl Dialer {
             return Err(Failure::new(Outcome::Connect, "HTTP/3 does not go through a proxy"));
         }
 
-        let connector = self.connector(HTTP3).map_err(TlsConfigError::into_failure)?;
+        let connector = self
+            .tls
+            .rustls_connector(&Handshake::new(origin, HTTP3))
+            .map_err(TlsConfigError::into_failure)?;
         let tls = QuicClientConfig::try_from(Arc::clone(connector.config())).map_err(|_error| {
             Failure::new(Outcome::Tls, "HTTP/3 needs TLS 1.3, which the test excludes")
         })?;

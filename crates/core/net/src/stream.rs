@@ -11,15 +11,16 @@ use std::time::{Duration, Instant};
 use hyperscale_model::Outcome;
 use rustix::io::Errno;
 use rustix::net::{RecvFlags, recv};
-use rustls::ClientConnection;
 use rustls_pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, Interest, ReadBuf};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio_rustls::TlsConnector;
-use tokio_rustls::client::TlsStream;
 
+use crate::backend_choice::{BackendChoice, HAS_OPENSSL};
 use crate::failure::{Failure, FailureKind};
-use crate::limited_stream::{Layers, LimitedStream};
+use crate::layered_stream::{LayeredStream, Layers};
+use crate::negotiated::Negotiated;
+use crate::rustls_stream::RustlsStream;
 use crate::slow_link::SlowLink;
 use crate::throttle::Throttled;
 use crate::unsent::Unsent;
@@ -140,24 +141,26 @@ async fn connect_unless_self(socket: TcpSocket, address: SocketAddr) -> io::Resu
     Ok(stream)
 }
 
+/// The backend for a handshake, with its settings.
+pub(crate) enum Connector {
+    Rustls(TlsConnector, BackendChoice),
+    #[cfg(feature = "openssl")]
+    OpenSsl(tls::OpenSslConnector),
+}
+
 /// Performs a TLS handshake with the server of this name.
-async fn handshake<Socket: AsyncRead + AsyncWrite + Unpin>(
+async fn rustls_handshake<Socket: AsyncRead + AsyncWrite + Unpin>(
     socket: Socket,
     connector: &TlsConnector,
     name: &str,
-    timeout: Duration,
-) -> Result<Box<TlsStream<Socket>>, Failure> {
+    choice: &BackendChoice,
+) -> Result<Box<RustlsStream<Socket>>, Failure> {
     let failed = |message: String| Failure::new(Outcome::Tls, message);
     let name = ServerName::try_from(name.to_owned()).map_err(|error| failed(error.to_string()))?;
 
-    // Boxed: the future is large, and thousands of VUs may connect at once.
-    let connecting = Box::pin(connector.connect(name, socket));
-    match tokio::time::timeout(timeout, connecting).await {
-        Ok(Ok(stream)) => Ok(Box::new(stream)),
-        Ok(Err(error)) => {
-            Err(Failure { kind: tls::kind_of(&error), ..failed(tls::explain(&error)) })
-        }
-        Err(_) => Err(failed(format!("no TLS session within {timeout:?}"))),
+    match connector.connect(name, socket).await {
+        Ok(inner) => Ok(Box::new(RustlsStream { inner, choice: choice.clone() })),
+        Err(error) => Err(Failure { kind: tls::kind_of(&error), ..failed(tls::explain(&error)) }),
     }
 }
 
@@ -166,8 +169,8 @@ async fn handshake<Socket: AsyncRead + AsyncWrite + Unpin>(
 #[expect(missing_docs, reason = "the names say it")]
 pub enum Stream {
     Tcp(TcpStream),
-    Tls(Box<TlsStream<TcpStream>>),
-    Limited(LimitedStream),
+    Tls(Box<RustlsStream<TcpStream>>),
+    Layered(LayeredStream),
 }
 
 impl Stream {
@@ -175,7 +178,7 @@ impl Stream {
     pub(crate) fn plaintext(socket: TcpStream, link: Option<&SlowLink>) -> Self {
         let Some(link) = link else { return Self::Tcp(socket) };
         let throttled = Box::new(Throttled::new(socket, link.clone()));
-        Self::Limited(LimitedStream(Layers::Tcp(throttled)))
+        Self::Layered(LayeredStream(Layers::Limited(throttled)))
     }
 
     /// Connects, and performs the TLS handshake if a connector is given.
@@ -216,30 +219,72 @@ impl Stream {
         name: &str,
         timeout: Duration,
     ) -> Result<(Self, ConnectTimings), Failure> {
-        let connect = clock::now() - start;
         let Some(connector) = connector else {
-            return Ok((self, ConnectTimings { connect, tls: None }));
+            return Ok((self, ConnectTimings { connect: clock::now() - start, tls: None }));
         };
+        let connector = Connector::Rustls(connector.clone(), BackendChoice::default());
+        self.secure_with(start, &connector, name, timeout).await
+    }
 
-        let stream = match self {
-            Self::Tcp(socket) => Self::Tls(handshake(socket, connector, name, timeout).await?),
-            Self::Limited(LimitedStream(Layers::Tcp(socket))) => {
-                let secured = Box::pin(handshake(*socket, connector, name, timeout)).await?;
-                Self::Limited(LimitedStream(Layers::Tls(secured)))
-            }
-            Self::Tls(_) | Self::Limited(LimitedStream(Layers::Tls(_))) => {
-                return Err(Failure::new(Outcome::Tls, "TLS has begun already"));
-            }
-        };
+    /// As [`Stream::secure`], with either backend.
+    pub(crate) async fn secure_with(
+        self,
+        start: Instant,
+        connector: &Connector,
+        name: &str,
+        timeout: Duration,
+    ) -> Result<(Self, ConnectTimings), Failure> {
+        let connect = clock::now() - start;
+
+        // Boxed: the future is large, and thousands of VUs may connect at once.
+        let handshake = Box::pin(tokio::time::timeout(timeout, self.handshake(connector, name)));
+        let stream = handshake.await.map_err(|_elapsed| {
+            Failure::new(Outcome::Tls, format!("no TLS session within {timeout:?}"))
+        })??;
 
         let tls = Some(clock::now() - start - connect);
         Ok((stream, ConnectTimings { connect, tls }))
     }
 
+    async fn handshake(self, connector: &Connector, name: &str) -> Result<Self, Failure> {
+        let layers = match (self, connector) {
+            (Self::Tcp(socket), Connector::Rustls(rustls, choice)) => {
+                return rustls_handshake(socket, rustls, name, choice).await.map(Self::Tls);
+            }
+            (
+                Self::Layered(LayeredStream(Layers::Limited(socket))),
+                Connector::Rustls(rustls, choice),
+            ) => Layers::LimitedRustls(rustls_handshake(*socket, rustls, name, choice).await?),
+            #[cfg(feature = "openssl")]
+            (Self::Tcp(socket), Connector::OpenSsl(openssl)) => {
+                Layers::OpenSsl(openssl.connect(name, socket).await?)
+            }
+            #[cfg(feature = "openssl")]
+            (
+                Self::Layered(LayeredStream(Layers::Limited(socket))),
+                Connector::OpenSsl(openssl),
+            ) => Layers::LimitedOpenSsl(openssl.connect(name, *socket).await?),
+            _ => return Err(Failure::new(Outcome::Tls, "TLS has begun already")),
+        };
+        Ok(Self::Layered(LayeredStream(layers)))
+    }
+
+    /// Makes later connections to this server offer the post-handshake authentication of TLS 1.3,
+    /// which only OpenSSL has. Returns whether they will differ from this connection.
+    #[must_use]
+    pub fn fall_back_for_post_handshake_auth(&self) -> bool {
+        let Some(Negotiated::Rustls(tls, choice)) = self.tls() else { return false };
+        if tls.protocol_version() != Some(rustls::ProtocolVersion::TLSv1_3) {
+            return false;
+        }
+        choice.fall_back("the server needs post-handshake authentication");
+        HAS_OPENSSL
+    }
+
     /// The protocol that the server chose in the TLS handshake.
     #[must_use]
     pub fn alpn(&self) -> Option<&[u8]> {
-        self.tls()?.alpn_protocol()
+        self.tls()?.alpn()
     }
 
     /// The local address; `None` if the connection is lost.
@@ -251,11 +296,7 @@ impl Stream {
     /// The remote address and TLS parameters.
     #[must_use]
     pub fn peer(&self) -> Peer {
-        let tls = self.tls().and_then(|tls| {
-            let version = tls.protocol_version().and_then(|version| version.as_str());
-            let cipher = tls.negotiated_cipher_suite().and_then(|suite| suite.suite().as_str());
-            version.zip(cipher)
-        });
+        let tls = self.tls().and_then(|tls| tls.version().zip(tls.cipher()));
         // A lost connection has no peer address.
         Peer { address: self.tcp().peer_addr().ok(), tls }
     }
@@ -265,12 +306,11 @@ impl Stream {
     pub fn session(&self) -> Option<Session> {
         let tls = self.tls()?;
         let shown = |protocol: &[u8]| String::from_utf8_lossy(protocol).into_owned();
-        let chain = tls.peer_certificates().unwrap_or_default();
         Some(Session {
-            version: tls.protocol_version()?.as_str()?.replace("TLSv1_", "TLS 1."),
-            cipher: tls.negotiated_cipher_suite()?.suite().as_str()?.to_owned(),
-            alpn: tls.alpn_protocol().map(shown),
-            chain: chain.iter().map(|certificate| certificate.to_vec()).collect(),
+            version: tls.version()?.replace("TLSv1_", "TLS 1."),
+            cipher: tls.cipher()?.to_owned(),
+            alpn: tls.alpn().map(shown),
+            chain: tls.chain().unwrap_or_default(),
         })
     }
 
@@ -304,8 +344,8 @@ impl Stream {
     }
 
     fn peek(&self) -> Result<usize, Errno> {
-        if let Self::Limited(stream) = self
-            && stream.throttled().has_undelivered_bytes()
+        if let Self::Layered(stream) = self
+            && stream.has_undelivered_bytes()
         {
             return Ok(1);
         }
@@ -316,23 +356,23 @@ impl Stream {
     fn tcp(&self) -> &TcpStream {
         match self {
             Self::Tcp(stream) => stream,
-            Self::Tls(stream) => stream.get_ref().0,
-            Self::Limited(stream) => stream.throttled().socket(),
+            Self::Tls(stream) => stream.socket(),
+            Self::Layered(stream) => stream.socket(),
         }
     }
 
-    fn tls(&self) -> Option<&ClientConnection> {
+    fn tls(&self) -> Option<Negotiated<'_>> {
         match self {
             Self::Tcp(_) => None,
-            Self::Tls(stream) => Some(stream.get_ref().1),
-            Self::Limited(stream) => stream.tls(),
+            Self::Tls(stream) => Some(Negotiated::Rustls(stream.connection(), &stream.choice)),
+            Self::Layered(stream) => stream.tls(),
         }
     }
 
     /// Lets a short message pass a bandwidth limit at once, for a caller that cannot wait. Later
     /// writes make up for its time.
     pub fn expedite_write(&mut self, bytes: usize) {
-        if let Self::Limited(stream) = self {
+        if let Self::Layered(stream) = self {
             stream.expedite_write(bytes);
         }
     }
@@ -370,7 +410,7 @@ impl Stream {
                 stream.write_all(bytes).await?;
                 stream.flush().await
             }
-            Self::Limited(_) => {
+            Self::Layered(_) => {
                 self.write_all(bytes).await?;
                 self.flush().await
             }
@@ -410,7 +450,7 @@ impl AsyncRead for Stream {
         match self.get_mut() {
             Self::Tcp(stream) => Pin::new(stream).poll_read(cx, buffer),
             Self::Tls(stream) => Pin::new(stream).poll_read(cx, buffer),
-            Self::Limited(stream) => stream.reader().poll_read(cx, buffer),
+            Self::Layered(stream) => stream.reader().poll_read(cx, buffer),
         }
     }
 }
@@ -424,7 +464,7 @@ impl AsyncWrite for Stream {
         match self.get_mut() {
             Self::Tcp(stream) => Pin::new(stream).poll_write(cx, bytes),
             Self::Tls(stream) => Pin::new(stream).poll_write(cx, bytes),
-            Self::Limited(stream) => stream.writer().poll_write(cx, bytes),
+            Self::Layered(stream) => stream.writer().poll_write(cx, bytes),
         }
     }
 
@@ -432,7 +472,7 @@ impl AsyncWrite for Stream {
         match self.get_mut() {
             Self::Tcp(stream) => Pin::new(stream).poll_flush(cx),
             Self::Tls(stream) => Pin::new(stream).poll_flush(cx),
-            Self::Limited(stream) => stream.writer().poll_flush(cx),
+            Self::Layered(stream) => stream.writer().poll_flush(cx),
         }
     }
 
@@ -440,7 +480,7 @@ impl AsyncWrite for Stream {
         match self.get_mut() {
             Self::Tcp(stream) => Pin::new(stream).poll_shutdown(cx),
             Self::Tls(stream) => Pin::new(stream).poll_shutdown(cx),
-            Self::Limited(stream) => stream.writer().poll_shutdown(cx),
+            Self::Layered(stream) => stream.writer().poll_shutdown(cx),
         }
     }
 }

@@ -1,25 +1,41 @@
 //! Builds TLS connectors from the settings of a test: versions, trusted CAs, and client certificate.
 
+mod by_issuer;
 mod config_error;
+pub mod files;
 mod handshake_error;
+mod identity_pem;
+#[cfg(feature = "openssl")]
+mod openssl_connector;
+#[cfg(feature = "openssl")]
+mod openssl_identity;
+mod trust;
+mod unsupported_key;
 mod verifier;
 
 use std::cell::OnceCell;
 use std::sync::Arc;
 
-use base64::prelude::{BASE64_STANDARD, Engine as _};
 use hyperscale_plan::{Secrets, Tls, TlsVersion};
 use rustls::client::{ClientSessionMemoryCache, Resumption};
 use rustls::crypto::ring;
-use rustls::sign::{CertifiedKey, SigningKey, SingleCertAndKey};
+use rustls::sign::{CertifiedKey, SigningKey};
 use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::pem::{self, PemObject};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::TlsConnector;
 
+use self::by_issuer::ByIssuer;
 pub use self::config_error::TlsConfigError;
 pub(crate) use self::handshake_error::{explain, kind_of};
-use self::verifier::AnyNameVerifier;
+use self::identity_pem::{IdentityPem, identities};
+#[cfg(feature = "openssl")]
+pub(crate) use self::openssl_connector::OpenSslConnector;
+pub(crate) use self::trust::roots;
+pub use self::trust::{load_trust_store, system_roots_pem};
+pub(crate) use self::unsupported_key::UnsupportedKey;
+pub(crate) use self::verifier::Verification;
+use self::verifier::Verifier;
 
 /// Sessions that a VU keeps. rustls counts eight for each server.
 const TICKETS_MAX: usize = 64;
@@ -45,24 +61,39 @@ impl Tickets {
 ///
 /// If the certificates or versions cannot be used.
 pub fn connector(settings: &Tls, secrets: &Secrets) -> Result<TlsConnector, TlsConfigError> {
-    let provider = Arc::new(ring::default_provider());
+    let config = client_config(settings, secrets, Verification::Full.unless_insecure(settings))?;
+    Ok(TlsConnector::from(Arc::new(config)))
+}
+
+pub(crate) fn client_config(
+    settings: &Tls,
+    secrets: &Secrets,
+    verification: Verification,
+) -> Result<ClientConfig, TlsConfigError> {
+    let mut provider = ring::default_provider();
+    provider.cipher_suites.retain(|suite| allows_suite(settings, *suite));
+    let provider = Arc::new(provider);
     let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
         .with_protocol_versions(&enabled_versions(settings))
-        .map_err(TlsConfigError::NoVersion)?;
+        .map_err(|_no_usable_suite| TlsConfigError::NoVersion)?;
 
-    let config = if settings.insecure {
-        let accept_all = Arc::new(AnyNameVerifier { provider, roots: None });
-        builder.dangerous().with_custom_certificate_verifier(accept_all)
-    } else {
-        builder.with_root_certificates(roots(settings)?)
+    let roots = match verification {
+        Verification::None => Arc::new(RootCertStore::empty()),
+        Verification::Issuer | Verification::Full => roots(settings)?,
     };
-    let mut config = match client_identity(settings, secrets)? {
-        None => config.with_no_client_auth(),
-        Some(identity) => config.with_client_cert_resolver(Arc::new(identity)),
-    };
+    let verifier = Arc::new(Verifier { provider, verification, roots });
+    let mut config = (builder.dangerous().with_custom_certificate_verifier(verifier))
+        .with_client_cert_resolver(Arc::new(client_identities(settings, secrets)?));
 
     config.resumption = Resumption::disabled();
-    Ok(TlsConnector::from(Arc::new(config)))
+    Ok(config)
+}
+
+/// A test's list of ciphers does not restrict TLS 1.3.
+fn allows_suite(settings: &Tls, suite: rustls::SupportedCipherSuite) -> bool {
+    settings.ciphers.is_empty()
+        || suite.tls13().is_some()
+        || settings.ciphers.iter().any(|name| suite.suite().as_str() == Some(name))
 }
 
 fn enabled_versions(settings: &Tls) -> Vec<&'static rustls::SupportedProtocolVersion> {
@@ -74,50 +105,35 @@ fn enabled_versions(settings: &Tls) -> Vec<&'static rustls::SupportedProtocolVer
         .collect()
 }
 
-/// The same connector, which verifies who issued a certificate, but not the names in it.
-pub(crate) fn ignoring_names(
-    connector: &TlsConnector,
-    settings: &Tls,
-) -> Result<TlsConnector, TlsConfigError> {
-    let mut config = ClientConfig::clone(connector.config());
-    let provider = Arc::clone(config.crypto_provider());
-    let verifier = AnyNameVerifier { provider, roots: Some(roots(settings)?) };
-    config.dangerous().set_certificate_verifier(Arc::new(verifier));
-    Ok(TlsConnector::from(Arc::new(config)))
-}
-
-/// A connector for diagnostics. It offers HTTP/1.1 by ALPN, to show what the server negotiates.
-///
-/// # Errors
-///
-/// If the certificates or versions cannot be used.
-pub fn probe_connector(settings: &Tls) -> Result<TlsConnector, TlsConfigError> {
-    let connector = connector(settings, &Secrets::default())?;
-    let mut config = ClientConfig::clone(connector.config());
-    config.alpn_protocols = vec![b"http/1.1".to_vec()];
-    Ok(TlsConnector::from(Arc::new(config)))
-}
-
-/// Checks the client certificate and its key before a test runs.
+/// Checks each client certificate and its key before a test runs.
 ///
 /// # Errors
 ///
 /// If they cannot be read or do not belong together.
 pub fn check_client_certificate(settings: &Tls, secrets: &Secrets) -> Result<(), TlsConfigError> {
-    client_identity(settings, secrets).map(drop)
+    check_identity(settings, secrets)?;
+    (0..settings.certs.len())
+        .try_for_each(|index| check_identity(&settings.with_certificate(Some(index)), secrets))
 }
 
-/// Returns the client certificate with its key, if the test has one.
-fn client_identity(
-    settings: &Tls,
-    secrets: &Secrets,
-) -> Result<Option<SingleCertAndKey>, TlsConfigError> {
-    let (Some(cert), Some(key)) = (&settings.cert, &settings.key_secret) else { return Ok(None) };
-    let chain = CertificateDer::pem_slice_iter(cert.as_bytes())
+fn check_identity(settings: &Tls, secrets: &Secrets) -> Result<(), TlsConfigError> {
+    let identity = client_identities(settings, secrets);
+    #[cfg(feature = "openssl")]
+    if let Err(TlsConfigError::UnusableKey(_)) = identity {
+        return OpenSslConnector::new(settings, secrets, Verification::None, &[]).map(drop);
+    }
+    identity.map(drop)
+}
+
+fn client_identities(settings: &Tls, secrets: &Secrets) -> Result<ByIssuer, TlsConfigError> {
+    identities(settings, secrets)?.iter().map(certified_key).collect::<Result<_, _>>().map(ByIssuer)
+}
+
+fn certified_key(identity: &IdentityPem<'_>) -> Result<Arc<CertifiedKey>, TlsConfigError> {
+    let chain = CertificateDer::pem_slice_iter(identity.chain.as_bytes())
         .collect::<Result<Vec<_>, _>>()
         .map_err(TlsConfigError::UnreadableCertificate)?;
-    let key_pem = secrets.0.get(key).ok_or_else(|| TlsConfigError::MissingSecret(key.clone()))?;
-    let key = signing_key(key_pem)?;
+    let key = signing_key(identity.key)?;
 
     // rustls can check that the key fits the certificate, but it refuses all certificates of X.509
     // v1, which `openssl x509 -req` makes. The public key is in the certificate byte for byte.
@@ -127,7 +143,7 @@ fn client_identity(
     if !is_pair {
         return Err(TlsConfigError::KeyMismatch);
     }
-    Ok(Some(SingleCertAndKey::from(CertifiedKey::new(chain, key))))
+    Ok(Arc::new(CertifiedKey::new(chain, key)))
 }
 
 fn signing_key(key_pem: &str) -> Result<Arc<dyn SigningKey>, TlsConfigError> {
@@ -140,37 +156,6 @@ fn signing_key(key_pem: &str) -> Result<Arc<dyn SigningKey>, TlsConfigError> {
         error => TlsConfigError::UnreadableKey(error),
     })?;
     ring::default_provider().key_provider.load_private_key(key).map_err(TlsConfigError::UnusableKey)
-}
-
-/// Returns the trusted CAs: those in `tls.ca`, or else those of the system.
-pub(crate) fn roots(settings: &Tls) -> Result<RootCertStore, TlsConfigError> {
-    let mut roots = RootCertStore::empty();
-    match &settings.ca {
-        Some(pem) => {
-            for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
-                let certificate = certificate.map_err(TlsConfigError::UnreadableCa)?;
-                roots.add(certificate).map_err(TlsConfigError::UnusableCa)?;
-            }
-        }
-        None => {
-            let found = rustls_native_certs::load_native_certs();
-            roots.add_parsable_certificates(found.certs);
-        }
-    }
-    Ok(roots)
-}
-
-/// The system's certificate authorities, for a client that trusts them beside its own.
-#[must_use]
-pub fn system_roots_pem() -> String {
-    let found = rustls_native_certs::load_native_certs().certs;
-    let usable =
-        found.iter().filter(|certificate| webpki::anchor_from_trusted_cert(certificate).is_ok());
-    let pem = usable.map(|certificate| {
-        let text = BASE64_STANDARD.encode(certificate);
-        format!("-----BEGIN CERTIFICATE-----\n{text}\n-----END CERTIFICATE-----\n")
-    });
-    pem.collect()
 }
 
 #[cfg(test)]

@@ -303,9 +303,14 @@ fn ending_of(failure: &Failure) -> Ending {
     let says = |words: &str| failure.message.contains(words);
     match (failure.outcome, failure.kind) {
         (_, FailureKind::Refused) => Ending::Refused,
-        // OpenSSL accepts some certificates and ciphers that rustls does not.
-        (_, FailureKind::UnknownAuthority | FailureKind::InvalidCertificate) => Ending::Declined,
-        (Outcome::Tls, _) if says("HandshakeFailure") || says("incompatible") => Ending::Declined,
+        // Python's OpenSSL may reach a server that this build does not.
+        (
+            _,
+            FailureKind::UnknownAuthority
+            | FailureKind::InvalidCertificate
+            | FailureKind::UnsupportedTls
+            | FailureKind::Renegotiation,
+        ) => Ending::Declined,
         (Outcome::Tls, _) => Ending::Handshake,
         (Outcome::Connect, _) if says("no connection within") => Ending::ConnectTimeout,
         (Outcome::Connect, _) => Ending::Unreachable,

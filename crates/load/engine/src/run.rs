@@ -432,6 +432,8 @@ fn new_protocols(
     if policy.uses_proxy_variables {
         dialer.use_environment();
     }
+    // This blocks the core once per process, so it must happen before the clock starts.
+    hyperscale_net::load_trust_store(dialer.tls_settings());
 
     // Protocols identify the run by the lower half of the job ID, which is the same on all workers.
     let job = work.attempt.shard.job.as_u128();

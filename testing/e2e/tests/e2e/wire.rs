@@ -185,7 +185,14 @@ fn old_certificates_work_without_verification_and_old_ciphers_are_explained() {
         let start = format!("defaults: {{ tls: {{ insecure: true, max: {version} }} }}");
         passes_once(&world, &start, &[get(&addresses[0]), get(&addresses[1])]);
     }
-    for (address, words) in [(0, "X.509 version 1"), (2, "AES-GCM"), (3, "P-384")] {
+    let refusals = if cfg!(feature = "full") {
+        let start = "defaults: { tls: { insecure: true, max: 1.2 } }";
+        passes_once(&world, start, &[get(&addresses[2]), get(&addresses[3])]);
+        [(0, "X.509 version 1"), (2, "unknown authority"), (3, "unknown authority")]
+    } else {
+        [(0, "X.509 version 1"), (2, "AES-GCM"), (3, "P-384")]
+    };
+    for (address, words) in refusals {
         let url = format!("https://{}/", addresses[address]);
         world.run(["run", &url, "--set", "defaults.tls.max=1.2"]).refuses(114, &[words]);
     }

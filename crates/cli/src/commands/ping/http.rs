@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use hyperscale_model::Outcome;
-use hyperscale_net::{Failure as NetFailure, Origin, SCRATCH_BYTES, Stream, probe_connector};
+use hyperscale_net::{Failure as NetFailure, Origin, SCRATCH_BYTES, Stream, probe};
 use hyperscale_plan::Tls;
 use hyperscale_protocol::{Answer, Keep, KeptResponse, Trace};
 use hyperscale_protocol_http::{Connection, DeferredBody};
@@ -98,18 +98,9 @@ async fn connect(
     args: &PingArgs,
     hop: &mut Hop,
 ) -> Result<Stream, PhaseError> {
-    let connector = if origin.is_tls {
-        // This connector offers only HTTP/1.1 in the handshake.
-        let connector = probe_connector(&Tls { insecure: args.insecure, ..Tls::default() });
-        Some(connector.map_err(|error| PhaseError { phase: "tls", why: error.to_string() })?)
-    } else {
-        None
-    };
-
-    // The TCP connection and the handshake each get the whole timeout.
-    let timeouts = (args.timeout, args.timeout);
+    let settings = Tls { insecure: args.insecure, ..Tls::default() };
     for &address in addresses {
-        match Stream::open(origin, address, connector.as_ref(), timeouts).await {
+        match probe(origin, address, &settings, args.timeout).await {
             Ok((stream, timings)) => {
                 // `hop` collects what `ping` shows about one request and its response.
                 hop.address = Some(address.to_string());

@@ -1,6 +1,7 @@
 //! Opens DTLS sessions.
 
 use std::collections::VecDeque;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,7 +33,7 @@ impl Dialer {
         scratch: &Scratch,
     ) -> Result<(Box<Dtls>, Duration), Failure> {
         let socket = self.udp(origin).await?;
-        let mut engine = self.dtls_engine(psk)?;
+        let mut engine = self.dtls_engine(origin, psk)?;
         engine.set_active(true); // The active side is the client.
 
         let start = clock::now();
@@ -64,14 +65,17 @@ impl Dialer {
                 return Err(tls_failure("the server has no certificate"));
             };
             let name = self.settings.tls.server_name.as_deref().unwrap_or(&origin.host);
-            self.dtls_setup()?.verify(&certificate, name)?;
+            self.dtls_setup(origin)?.verify(&certificate, name)?;
         }
         Ok((session, clock::now() - start))
     }
 
     /// Creates the library's state machine for the DTLS versions that the test allows.
-    fn dtls_engine(&self, psk: Option<&Psk>) -> Result<dimpl::Dtls, Failure> {
+    fn dtls_engine(&self, origin: &Origin, psk: Option<&Psk>) -> Result<dimpl::Dtls, Failure> {
         let settings = &self.settings.tls;
+        if settings.max.is_some_and(|max| max < TlsVersion::V1_2) {
+            return Err(tls_failure("DTLS needs version 1.2 or 1.3, which `tls.max` excludes"));
+        }
         if let Some(psk) = psk {
             if settings.min == Some(TlsVersion::V1_3) {
                 return Err(tls_failure("`psk` needs DTLS 1.2, which `tls.min` excludes"));
@@ -88,12 +92,20 @@ impl Dialer {
             _ => dimpl::Dtls::new_auto,
         };
         let config = Arc::new(Config::builder().build().map_err(tls_failure)?);
-        Ok(new_engine(config, self.dtls_setup()?.certificate.clone(), clock::now()))
+        Ok(new_engine(config, self.dtls_setup(origin)?.certificate.clone(), clock::now()))
     }
 
     /// Returns the certificate and the verifier, which are created for the first session.
-    fn dtls_setup(&self) -> Result<&Setup, Failure> {
-        let setup = self.dtls.get_or_init(|| Setup::new(&self.settings.tls, &self.secrets));
-        setup.as_ref().map_err(tls_failure)
+    fn dtls_setup(&self, origin: &Origin) -> Result<Rc<Setup>, Failure> {
+        let certificate = self.settings.tls.certificate_index(&origin.host);
+        let mut setups = self.dtls.borrow_mut();
+        if let Some((_, setup)) = setups.iter().find(|(known, _)| *known == certificate) {
+            return Ok(Rc::clone(setup));
+        }
+
+        let settings = self.settings.tls.with_certificate(certificate);
+        let setup = Rc::new(Setup::new(&settings, &self.secrets).map_err(tls_failure)?);
+        setups.push((certificate, Rc::clone(&setup)));
+        Ok(setup)
     }
 }

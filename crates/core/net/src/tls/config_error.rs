@@ -3,14 +3,14 @@
 use hyperscale_model::Outcome;
 use rustls_pki_types::pem;
 
-use crate::failure::Failure;
+use crate::failure::{Failure, NEEDS_OPENSSL};
 
 /// The TLS settings cannot be used. Each message includes that of its source.
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages describe the variants")]
 pub enum TlsConfigError {
-    #[error("no TLS version is enabled: {0}")]
-    NoVersion(#[source] rustls::Error),
+    #[error("no TLS version is enabled that has a supported cipher{NEEDS_OPENSSL}")]
+    NoVersion,
     #[error("cannot read `tls.cert`: {0}")]
     UnreadableCertificate(#[source] pem::Error),
     #[error("the secret `{0}` has no value")]
@@ -21,7 +21,7 @@ pub enum TlsConfigError {
     NoKey,
     #[error("cannot read `tls.key`: {0}")]
     UnreadableKey(#[source] pem::Error),
-    #[error("cannot use `tls.key`: {0}")]
+    #[error("cannot use `tls.key`: {0}{NEEDS_OPENSSL}")]
     UnusableKey(#[source] rustls::Error),
     #[error("`tls.key` does not belong to the certificate in `tls.cert`")]
     KeyMismatch,
@@ -29,6 +29,12 @@ pub enum TlsConfigError {
     UnreadableCa(#[source] pem::Error),
     #[error("cannot use a certificate in `tls.ca`: {0}")]
     UnusableCa(#[source] rustls::Error),
+    #[cfg(feature = "openssl")]
+    #[error("cannot use `tls.key`: {0}")]
+    OpenSslKey(#[source] openssl::error::ErrorStack),
+    #[cfg(feature = "openssl")]
+    #[error("OpenSSL cannot use the TLS settings: {0}")]
+    OpenSsl(#[from] openssl::error::ErrorStack),
 }
 
 impl TlsConfigError {

@@ -1,10 +1,16 @@
 //! Classifies the errors of TLS handshakes, and explains them to the user.
 
 use std::io;
+use std::io::ErrorKind::{ConnectionReset, UnexpectedEof};
 
-use rustls::{AlertDescription, CertificateError};
+use rustls::{AlertDescription, CertificateError, PeerMisbehaved};
 
+use super::unsupported_key::UnsupportedKey;
 use crate::failure::FailureKind;
+
+pub(super) const UNKNOWN_AUTHORITY: &str =
+    "certificate signed by unknown authority; name the CA in `tls.ca` or SSL_CERT_FILE";
+pub(super) const NOT_TLS: &str = "the server does not use TLS on this port; use `http://`";
 
 /// What rustls offers with ring.
 const SUPPORTED: &str = "Hyperscale offers TLS 1.2 and 1.3 with ECDHE and AES-GCM or ChaCha20, and \
@@ -19,9 +25,36 @@ pub(crate) fn kind_of(error: &io::Error) -> FailureKind {
             | CertificateError::BadSignature
             | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. },
         )) => FailureKind::UnknownAuthority,
+        Some(error) if is_unsupported(error) => FailureKind::UnsupportedTls,
         Some(rustls::Error::InvalidCertificate(_)) => FailureKind::InvalidCertificate,
-        None if error.kind() == io::ErrorKind::UnexpectedEof => FailureKind::ClosedInHandshake,
+        None if matches!(error.kind(), UnexpectedEof | ConnectionReset) => {
+            FailureKind::ClosedInHandshake
+        }
         _ => FailureKind::Other,
+    }
+}
+
+/// Whether an error can mean that rustls lacks a feature, rather than that the server is at fault.
+fn is_unsupported(error: &rustls::Error) -> bool {
+    match error {
+        rustls::Error::InvalidCertificate(CertificateError::Other(other)) => {
+            other.0.is::<UnsupportedKey>()
+                || matches!(other.0.downcast_ref(), Some(webpki::Error::CaUsedAsEndEntity))
+        }
+        rustls::Error::InvalidCertificate(
+            CertificateError::UnsupportedSignatureAlgorithmContext { .. },
+        )
+        | rustls::Error::PeerIncompatible(_)
+        | rustls::Error::PeerMisbehaved(
+            PeerMisbehaved::SignedKxWithWrongAlgorithm
+            | PeerMisbehaved::SignedHandshakeWithUnadvertisedSigScheme,
+        )
+        | rustls::Error::AlertReceived(
+            AlertDescription::HandshakeFailure
+            | AlertDescription::InsufficientSecurity
+            | AlertDescription::ProtocolVersion,
+        ) => true,
+        _ => false,
     }
 }
 
@@ -29,35 +62,34 @@ pub(crate) fn kind_of(error: &io::Error) -> FailureKind {
 pub(crate) fn explain(error: &io::Error) -> String {
     // An unknown CA is also an invalid certificate, but has more specific advice.
     if kind_of(error) == FailureKind::UnknownAuthority {
-        return "certificate signed by unknown authority; name the CA in `tls.ca` or SSL_CERT_FILE"
-            .to_owned();
+        return UNKNOWN_AUTHORITY.to_owned();
     }
 
     match error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>()) {
         Some(rustls::Error::InvalidCertificate(problem)) => explain_certificate(problem),
-        Some(
-            error @ (rustls::Error::PeerIncompatible(_)
-            | rustls::Error::AlertReceived(
-                AlertDescription::HandshakeFailure
-                | AlertDescription::InsufficientSecurity
-                | AlertDescription::ProtocolVersion,
-            )),
-        ) => format!(
+        Some(error) if is_unsupported(error) => format!(
             "{error}; the server may need a client certificate, or another version, cipher, or key: \
              {SUPPORTED}"
         ),
-        Some(rustls::Error::InvalidMessage(_)) => {
-            "the server does not use TLS on this port; use `http://`".to_owned()
-        }
+        Some(rustls::Error::InvalidMessage(_)) => NOT_TLS.to_owned(),
         Some(error) => error.to_string(),
         None => format!("the TLS handshake failed: {error}"),
     }
 }
 
 fn explain_certificate(problem: &CertificateError) -> String {
+    if let CertificateError::UnsupportedSignatureAlgorithmContext { .. } = problem {
+        return "the certificate has an unsupported signature algorithm, such as ECDSA with \
+                SHA-512, or SHA-1"
+            .to_owned();
+    }
     let CertificateError::Other(other) = problem else {
         return format!("invalid certificate: {problem}");
     };
+
+    if let Some(key) = other.0.downcast_ref::<UnsupportedKey>() {
+        return format!("the server or its CA has {key}");
+    }
 
     // These are common mistakes in certificates that users create with OpenSSL.
     match other.0.downcast_ref() {

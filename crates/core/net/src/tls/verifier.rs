@@ -1,37 +1,97 @@
-//! Relaxed verification of server certificates, for tests that ask for it.
+//! Verifies server certificates for rustls, and tells invalid ones from unsupported ones.
 
 use std::sync::Arc;
 
+use hyperscale_plan::Tls;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, verify_tls13_signature_with_raw_key};
-use rustls::{CertificateError, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use rustls::{CertificateError, DigitallySignedStruct, OtherError, RootCertStore, SignatureScheme};
 use rustls_pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
 
-/// Accepts a certificate for any name, and without `roots` from any issuer. Handshake signatures
-/// are still verified.
-#[derive(Debug)]
-pub(super) struct AnyNameVerifier {
-    pub(super) provider: Arc<CryptoProvider>,
-    pub(super) roots: Option<RootCertStore>,
+use super::unsupported_key::UnsupportedKey;
+
+/// What is checked of a server's certificate. Handshake signatures are always verified.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Verification {
+    None,
+    Issuer,
+    /// The issuer and the names.
+    Full,
 }
 
-impl ServerCertVerifier for AnyNameVerifier {
+impl Verification {
+    pub(crate) const fn unless_insecure(self, settings: &Tls) -> Self {
+        if settings.insecure { Self::None } else { self }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Verifier {
+    pub(super) provider: Arc<CryptoProvider>,
+    pub(super) verification: Verification,
+    pub(super) roots: Arc<RootCertStore>,
+}
+
+impl Verifier {
+    /// Replaces a misleading error of a chain with its real cause.
+    fn diagnose_chain(
+        &self,
+        error: rustls::Error,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+    ) -> rustls::Error {
+        // A certificate contains the name of its issuer byte for byte.
+        let mut named_roots = self.roots.roots.iter().filter(|root| {
+            let name: &[u8] = &root.subject;
+            let mut chain = intermediates.iter().chain([leaf]);
+            !name.is_empty() && chain.any(|der| der.windows(name.len()).any(|part| part == name))
+        });
+
+        match &error {
+            rustls::Error::InvalidCertificate(
+                CertificateError::BadSignature
+                | CertificateError::UnsupportedSignatureAlgorithmContext { .. }
+                | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. },
+            ) => (named_roots.find_map(UnsupportedKey::of_anchor))
+                .or_else(|| intermediates.iter().find_map(UnsupportedKey::of_certificate))
+                .map_or(error, key_error),
+            // webpki refuses a CA certificate before it looks for the issuer.
+            rustls::Error::InvalidCertificate(CertificateError::Other(other))
+                if matches!(other.0.downcast_ref(), Some(webpki::Error::CaUsedAsEndEntity))
+                    && named_roots.next().is_none() =>
+            {
+                CertificateError::UnknownIssuer.into()
+            }
+            _ => error,
+        }
+    }
+}
+
+impl ServerCertVerifier for Verifier {
     fn verify_server_cert(
         &self,
         certificate: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
+        name: &ServerName<'_>,
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        if let Some(roots) = &self.roots {
-            rustls::client::verify_server_cert_signed_by_trust_anchor(
-                &rustls::server::ParsedCertificate::try_from(certificate)?,
-                roots,
-                intermediates,
-                now,
-                self.provider.signature_verification_algorithms.all,
-            )?;
+        if self.verification == Verification::None {
+            return Ok(ServerCertVerified::assertion());
+        }
+
+        let parsed = rustls::server::ParsedCertificate::try_from(certificate)?;
+        rustls::client::verify_server_cert_signed_by_trust_anchor(
+            &parsed,
+            &self.roots,
+            intermediates,
+            now,
+            self.provider.signature_verification_algorithms.all,
+        )
+        .map_err(|error| self.diagnose_chain(error, certificate, intermediates))?;
+
+        if self.verification == Verification::Full {
+            rustls::client::verify_server_name(&parsed, name)?;
         }
         Ok(ServerCertVerified::assertion())
     }
@@ -56,7 +116,7 @@ impl ServerCertVerifier for AnyNameVerifier {
         if is_valid {
             Ok(HandshakeSignatureValid::assertion())
         } else {
-            Err(CertificateError::BadSignature.into())
+            Err(diagnose_signature(CertificateError::BadSignature.into(), certificate))
         }
     }
 
@@ -73,11 +133,20 @@ impl ServerCertVerifier for AnyNameVerifier {
             signature,
             algorithms,
         )
+        .map_err(|error| diagnose_signature(error, certificate))
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.provider.signature_verification_algorithms.supported_schemes()
     }
+}
+
+fn diagnose_signature(error: rustls::Error, signer: &CertificateDer<'_>) -> rustls::Error {
+    UnsupportedKey::of_certificate(signer).map_or(error, key_error)
+}
+
+fn key_error(key: UnsupportedKey) -> rustls::Error {
+    CertificateError::Other(OtherError(Arc::new(key))).into()
 }
 
 /// The key of a certificate. As a trust anchor, webpki also reads X.509 v1 and unknown extensions.

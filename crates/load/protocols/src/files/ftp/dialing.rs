@@ -95,7 +95,7 @@ pub(super) fn into_tcp(stream: Stream) -> Result<TcpStream, Failure> {
     match stream {
         Stream::Tcp(stream) => Ok(stream),
         Stream::Tls(_) => Err(protocol_violation("TLS has begun already")),
-        Stream::Limited(_) => Err(protocol_violation("FTP does not support a bandwidth limit")),
+        Stream::Layered(_) => Err(protocol_violation("FTP does not support a bandwidth limit")),
     }
 }
 
@@ -129,7 +129,7 @@ impl AsyncTlsConnector for DialHandle {
     ) -> Pin<Box<dyn Future<Output = FtpResult<AsyncRustlsStream>> + Send + 'f>> {
         Box::pin(async {
             match self.submit(DialRequest::Secure(stream)).await {
-                Some(Stream::Tls(stream)) => Ok((*stream).into()),
+                Some(Stream::Tls(stream)) => Ok(stream.into_inner().into()),
                 _ => Err(placeholder_error()),
             }
         })

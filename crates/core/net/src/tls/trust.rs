@@ -1,0 +1,67 @@
+//! The CAs that a test trusts.
+
+use std::sync::{Arc, LazyLock};
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use hyperscale_plan::Tls;
+use rustls::RootCertStore;
+use rustls_pki_types::CertificateDer;
+use rustls_pki_types::pem::PemObject as _;
+
+use super::config_error::TlsConfigError;
+
+/// The system's CAs. Reading them blocks the thread, on macOS for hundreds of milliseconds.
+static SYSTEM: LazyLock<SystemRoots> = LazyLock::new(SystemRoots::read);
+
+struct SystemRoots {
+    certificates: Vec<CertificateDer<'static>>,
+    store: Arc<RootCertStore>,
+}
+
+impl SystemRoots {
+    fn read() -> Self {
+        let found = rustls_native_certs::load_native_certs();
+        for error in &found.errors {
+            tracing::debug!(%error, "cannot read a part of the trust store");
+        }
+
+        // Trust stores often contain a few malformed certificates, which must not spoil the rest.
+        let mut store = RootCertStore::empty();
+        let mut certificates = found.certs;
+        certificates.retain(|certificate| store.add(certificate.as_ref().into()).is_ok());
+        Self { certificates, store: Arc::new(store) }
+    }
+}
+
+/// Reads the system's CAs now if these settings need them, so that no request waits for them.
+pub fn load_trust_store(settings: &Tls) {
+    if !settings.insecure && settings.ca.is_none() {
+        LazyLock::force(&SYSTEM);
+    }
+}
+
+/// Returns the trusted CAs: those in `tls.ca`, or else those of the system.
+pub(crate) fn roots(settings: &Tls) -> Result<Arc<RootCertStore>, TlsConfigError> {
+    let Some(pem) = &settings.ca else { return Ok(Arc::clone(&SYSTEM.store)) };
+
+    let mut roots = RootCertStore::empty();
+    for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
+        let certificate = certificate.map_err(TlsConfigError::UnreadableCa)?;
+        roots.add(certificate).map_err(TlsConfigError::UnusableCa)?;
+    }
+    Ok(Arc::new(roots))
+}
+
+pub(super) fn system_certificates() -> &'static [CertificateDer<'static>] {
+    &SYSTEM.certificates
+}
+
+/// The system's certificate authorities, for a client that trusts them beside its own.
+#[must_use]
+pub fn system_roots_pem() -> String {
+    let pem = system_certificates().iter().map(|certificate| {
+        let text = BASE64_STANDARD.encode(certificate);
+        format!("-----BEGIN CERTIFICATE-----\n{text}\n-----END CERTIFICATE-----\n")
+    });
+    pem.collect()
+}
