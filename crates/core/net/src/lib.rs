@@ -58,9 +58,9 @@ pub use crate::rustls_stream::RustlsStream;
 pub use crate::slow_link::SlowLink;
 pub use crate::stream::{ConnectTimings, Origin, Peer, SCRATCH_BYTES, Session, Stream};
 pub use crate::targets::{Addresses, TargetDenied, Targets};
-pub use crate::tls::{files as tls_files, 
-    Tickets, TlsConfigError, check_client_certificate, connector, load_trust_store,
-    system_roots_pem,
+pub use crate::tls::{
+    Tickets, TlsConfigError, check_client_certificate, connector, files as tls_files,
+    load_trust_store, system_roots_pem,
 };
 pub use crate::tls_client::{AlpnProtocols, probe};
 pub use crate::unsent::Unsent;

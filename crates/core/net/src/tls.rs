@@ -3,12 +3,12 @@
 mod by_issuer;
 mod config_error;
 pub mod files;
+mod handshake_error;
 mod identity_pem;
 #[cfg(feature = "openssl")]
-mod openssl_identity;
-mod handshake_error;
-#[cfg(feature = "openssl")]
 mod openssl_connector;
+#[cfg(feature = "openssl")]
+mod openssl_identity;
 mod trust;
 mod unsupported_key;
 mod verifier;
@@ -25,8 +25,10 @@ use rustls_pki_types::pem::{self, PemObject};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::TlsConnector;
 
+use self::by_issuer::ByIssuer;
 pub use self::config_error::TlsConfigError;
 pub(crate) use self::handshake_error::{explain, kind_of};
+use self::identity_pem::{IdentityPem, identities};
 #[cfg(feature = "openssl")]
 pub(crate) use self::openssl_connector::OpenSslConnector;
 pub(crate) use self::trust::roots;
@@ -34,8 +36,6 @@ pub use self::trust::{load_trust_store, system_roots_pem};
 pub(crate) use self::unsupported_key::UnsupportedKey;
 pub(crate) use self::verifier::Verification;
 use self::verifier::Verifier;
-use self::by_issuer::ByIssuer;
-use self::identity_pem::{IdentityPem, identities};
 
 /// Sessions that a VU keeps. rustls counts eight for each server.
 const TICKETS_MAX: usize = 64;
