@@ -13,6 +13,8 @@ from .locust import suite as locust
 from .models import suite as models
 from .processes import CannotCompare, Process, clean_own_environment
 from .servers import suite as servers
+from .sessions import suite as sessions
+from .tls import suite as tls
 from .verdicts import suite as verdicts
 
 SUITES = {
@@ -23,6 +25,8 @@ SUITES = {
     "failover": failover,
     "imports": imports,
     "servers": servers,
+    "tls": tls,
+    "sessions": sessions,
     "models": models,
 }
 

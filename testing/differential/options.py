@@ -1,9 +1,11 @@
 """The flags that mean the same in every suite."""
 
+import fnmatch
 import os
 import re
 import shutil
 from argparse import ArgumentParser, ArgumentTypeError
+from collections.abc import Collection
 from pathlib import Path
 
 REPOSITORY = Path(__file__).resolve().parents[2]
@@ -50,6 +52,24 @@ def add_hyperscale(parser: ArgumentParser) -> None:
 def add_cases(parser: ArgumentParser, default: str) -> None:
     description = "Seeds and ranges, such as 7,20..30. A range excludes its end. Default: %(default)s"
     parser.add_argument("--cases", type=parse_seeds, default=default, metavar="SEEDS", help=description)
+
+
+def select_names(patterns: str, names: Collection[str]) -> list[str]:
+    """Returns the names that match a list such as `redis,kafka*`. Each pattern must match at least one."""
+    selected: list[str] = []
+    for pattern in patterns.split(","):
+        matches = fnmatch.filter(names, pattern)
+        if not matches:
+            raise ArgumentTypeError(f"`{pattern}` matches none of: {', '.join(names)}")
+        selected += matches
+    return list(dict.fromkeys(selected))
+
+
+def add_names(parser: ArgumentParser, flag: str, names: Collection[str]) -> None:
+    description = f"Names with commas between them, in which * matches anything. Default: {', '.join(names)}"
+    parser.add_argument(
+        flag, type=lambda patterns: select_names(patterns, names), default="*", metavar="NAMES", help=description
+    )
 
 
 def add_at_once(parser: ArgumentParser, default: int) -> None:

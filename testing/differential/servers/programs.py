@@ -256,6 +256,7 @@ class RabbitMq(Server):
             "DIST_PORT": free_port(),
             "MNESIA_BASE": self.directory / "data",
             "LOG_BASE": self.directory / "logs",
+            "CONFIG_FILE": self.directory / "rabbitmq",  # The file rabbitmq.conf is optional.
             "ENABLED_PLUGINS_FILE": self.directory / "plugins",
             # The script then becomes the server, so that killing it ends that.
             "ALLOW_INPUT": 1,
