@@ -25,7 +25,9 @@ impl<Socket> RustlsStream<Socket> {
         self.inner
     }
 
-    pub(crate) fn socket(&self) -> &Socket {
+    /// The connection that carries the encrypted data.
+    #[must_use]
+    pub fn socket(&self) -> &Socket {
         self.inner.get_ref().0
     }
 

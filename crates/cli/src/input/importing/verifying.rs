@@ -41,7 +41,7 @@ pub(super) async fn verify(
 
     let (test, held_back) = prepare_test(flags, imported.report.format)?;
     announce(&held_back);
-    Ok(debug::verify(test, false).await?.exit)
+    Ok(Box::pin(debug::verify(test, false)).await?.exit)
 }
 
 /// Runs sessions until two in a row pass without a change to the test, or one fails without showing
@@ -97,7 +97,7 @@ async fn run_session(number: usize, flags: &ImportFlags) -> Result<Verification,
     }
 
     say(&format!("session {number}:"));
-    debug::verify(test, true).await
+    Box::pin(debug::verify(test, true)).await
 }
 
 /// Writes the `new` version of a test if it differs. Returns whether more than its header has

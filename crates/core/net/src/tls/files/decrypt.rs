@@ -73,12 +73,13 @@ fn plain_pem(mut key: PKey<Private>) -> Result<String, ErrorStack> {
 
 /// Makes RC2 and DES available, with which older exports are encrypted.
 fn load_legacy_ciphers() {
-    // Dropping the provider would unload it.
-    static PROVIDER: OnceLock<Result<Provider, ErrorStack>> = OnceLock::new();
+    // Dropping a provider would unload it.
+    static PROVIDERS: OnceLock<Result<[Provider; 2], ErrorStack>> = OnceLock::new();
 
     openssl::init();
-    let keeps_default_ciphers = true;
-    let loaded = PROVIDER.get_or_init(|| Provider::try_load(None, "legacy", keeps_default_ciphers));
+    // The legacy provider finds MD5 in the default one only if that was loaded explicitly.
+    let loaded = PROVIDERS
+        .get_or_init(|| Ok([Provider::load(None, "default")?, Provider::load(None, "legacy")?]));
     if let Err(error) = loaded {
         tracing::warn!(%error, "cannot load the legacy ciphers of OpenSSL");
     }
