@@ -109,12 +109,16 @@ mod tests {
         let supported = capabilities();
 
         // A new key, choice, function, or module appears here by itself. Add its name.
-        let added = [
+        let mut added = vec![
             #[cfg(feature = "ntlm")]
             "auth.ntlm",
             "bandwidth.download",
             "bandwidth.upload",
             "capture.header=regex",
+            "certificate.cert",
+            "certificate.hosts",
+            "certificate.key",
+            "certificate.password",
             "data.batch",
             "defaults.pause",
             "function.escape",
@@ -153,9 +157,19 @@ mod tests {
             "step.template",
             "test.setup",
             "test.teardown",
+            "tls.certs",
+            "tls.ciphers",
+            "tls.max=1.0",
+            "tls.max=1.1",
+            "tls.min=1.0",
+            "tls.min=1.1",
+            "tls.password",
             "workflow.bandwidth",
             "workflow.graceful_stop=long",
         ];
+        if !hyperscale_net::HAS_OPENSSL {
+            added.retain(|name| !name.starts_with("tls.min=") && !name.starts_with("tls.max="));
+        }
         assert_eq!(Vec::from_iter(supported.newer_than_baseline()), added);
     }
 }

@@ -191,6 +191,20 @@ mod tests {
     }
 
     #[test]
+    fn cipher_suites_that_the_build_lacks_are_ignored_with_a_warning() {
+        let mut plan = plan_with(&[]).unwrap();
+        let options = json!({
+            "tlsCipherSuites": ["TLS_RSA_WITH_AES_128_GCM_SHA256", "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA"],
+        });
+        let mut warnings = Vec::new();
+
+        apply_options(&mut plan, options.as_object().unwrap(), &mut warnings).unwrap();
+
+        assert_eq!(plan.net.tls.ciphers.is_empty(), !HAS_OPENSSL);
+        assert_eq!(warnings.is_empty(), HAS_OPENSSL);
+    }
+
+    #[test]
     fn cipher_suites_and_old_versions_need_workers_that_know_them() {
         let mut plan = plan_with(&[]).unwrap();
         let options = json!({

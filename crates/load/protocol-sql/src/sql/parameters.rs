@@ -367,7 +367,9 @@ mod tests {
     fn parameters_can_list_hosts_and_ports() {
         for (url, ports) in [
             ("postgres://a@h/d?port=1,2&host=one,two", [1, 2]),
-            ("postgres://a@one,two/d?port=7", [7, 7]),
+            ("postgres://a@h/d?host=one,two&port=7", [7, 7]),
+            ("postgres://a@one,two/d?port=7", [7, 5432]),
+            ("postgres://a@one,two:8/d?port=7", [7, 8]),
         ] {
             let server = read(url).unwrap();
 

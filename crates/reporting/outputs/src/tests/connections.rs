@@ -108,13 +108,13 @@ fn a_single_second_that_is_too_large_is_lost() {
 }
 
 #[test]
-fn an_increase_is_not_sent_again_when_a_reused_connection_breaks() {
+fn an_increase_is_sent_again_with_a_warning_when_a_reused_connection_breaks() {
     let backend = backend_that_drops_its_second_response();
 
     let (bodies, stats) = send_template(&backend, "${new_requests}");
 
-    assert_eq!(bodies, ["10"; 3]);
-    assert_eq!((stats.sent.load(Relaxed), stats.dropped.load(Relaxed)), (2, 1));
+    assert_eq!(bodies, ["10"; 4]);
+    assert_eq!((stats.sent.load(Relaxed), stats.dropped.load(Relaxed)), (3, 0));
     assert!(stats.last_error().unwrap().contains("twice"));
 }
 
