@@ -41,7 +41,7 @@ impl Duplicates {
         match self {
             // Firewalls forget idle connections without telling either side.
             Self::Replace => Duration::from_secs(50),
-            // Many servers close after five seconds, and a message that crosses that close is lost.
+            // Many servers close after five seconds, which looks like a lost response.
             Self::CountTwice => Duration::from_secs(3),
         }
     }
@@ -107,16 +107,20 @@ impl Connection {
             // `Transient` is another temporary error, such as a broken connection. `record_error`
             // logs the reason and marks the output as failing.
             let mut retry_after = Duration::ZERO;
+            let is_reused = self.http.is_reused || self.grpc.is_reused;
             match &failure {
                 Failure::Permanent(_) | Failure::TooLarge(_) => return Err(failure),
-                Failure::Transient(reason) if self.http.is_reused || self.grpc.is_reused => {
-                    if self.duplicates == Duplicates::CountTwice {
-                        return Err(Failure::Permanent(format!(
-                            "{reason}; the backend may have stored these metrics, so sending them \
-                             again could count them twice"
-                        )));
-                    }
-
+                Failure::Transient(reason)
+                    if is_reused && self.duplicates == Duplicates::CountTwice =>
+                {
+                    // A server that reloads or restarts closes its idle connections without reading
+                    // the request. That is far more common than a lost response.
+                    stats.record_error(&format!(
+                        "{reason}; sending the metrics again, so the backend counts them twice if \
+                         it had stored them"
+                    ));
+                }
+                Failure::Transient(reason) if is_reused => {
                     // A healthy server may close an idle connection, so only the failure of a new
                     // connection marks the output as failing.
                     let why = reason.as_str();
