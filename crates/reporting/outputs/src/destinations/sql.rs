@@ -120,7 +120,7 @@ impl Session {
         }
 
         let mut new_tags = details.tags.clone();
-        new_tags.retain(|key, _| !self.stored_tags.contains_key(key));
+        new_tags.retain(|key, tag| self.stored_tags.get(key) != Some(&*tag));
 
         // These tables come last, so that a user who may not create them still gets the steps and
         // the load.
