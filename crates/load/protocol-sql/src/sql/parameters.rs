@@ -164,8 +164,12 @@ impl Server {
         let query = std::mem::take(&mut server.url.query).into_iter();
         let mut parameters: Vec<_> =
             query.map(|(name, value)| Parameter::new(name, value)).collect();
-        // Lists of ports and addresses refer to the list of hosts, so that comes first.
-        parameters.sort_by_key(|parameter| parameter.name != "host");
+        // A list of hosts inherits a single port. Other lists refer to the list of hosts.
+        parameters.sort_by_key(|parameter| match parameter.name.as_str() {
+            "port" if !parameter.value.contains(',') => 0,
+            "host" => 1,
+            _ => 2,
+        });
 
         let mut tls = TlsChoice::default();
         for parameter in parameters {
@@ -226,9 +230,9 @@ impl Server {
             // The client connects to this address, but still uses the host's name for TLS.
             "hostaddr" => options.address = Some(parameter.value),
             "port" => {
-                // As in libpq, a single port applies to all hosts.
+                // Unlike in libpq, a single port leaves the URL's further hosts at their own ports.
                 let origins = std::iter::once(&mut url.origin).chain(&mut options.other_hosts);
-                for (origin, port) in origins.zip(parameter.value.split(',').cycle()) {
+                for (origin, port) in origins.zip(parameter.value.split(',')) {
                     origin.port = port.parse().map_err(|_syntax| parameter.must_be("a number"))?;
                 }
             }
