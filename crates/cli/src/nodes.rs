@@ -48,6 +48,11 @@ pub(crate) fn confined_capabilities() -> Capabilities {
         if !cfg!(feature = "ntlm") {
             supported.remove("auth.ntlm");
         }
+        if !hyperscale_net::HAS_OPENSSL {
+            for version in ["tls.min=1.0", "tls.min=1.1", "tls.max=1.0", "tls.max=1.1"] {
+                supported.remove(version);
+            }
+        }
         supported
     });
 

@@ -25,9 +25,26 @@ pub(super) fn apply_options(
         // k6 leaves the hash out of the names of the ChaCha20 suites.
         let hash = if name.ends_with("_POLY1305") { "_SHA256" } else { "" };
         plan.net.tls.ciphers.push(format!("{name}{hash}"));
+    }
+
+    let ciphers = &mut plan.net.tls.ciphers;
+    if ciphers.iter().any(|name| HAS_OPENSSL || is_in_every_build(name)) {
         plan.needs.insert(Capabilities::CIPHER_SUITES);
+    } else if !ciphers.is_empty() {
+        // With nothing left to offer, every handshake with TLS 1.2 would fail.
+        ciphers.clear();
+        warnings.push(
+            "`tlsCipherSuites`: these suites have no effect without the feature `openssl`; the \
+             default suites are used"
+                .to_owned(),
+        );
     }
     Ok(())
+}
+
+/// Returns whether TLS 1.2 can use a cipher suite without OpenSSL.
+fn is_in_every_build(suite: &str) -> bool {
+    suite.starts_with("TLS_ECDHE_") && (suite.contains("_GCM_") || suite.contains("_CHACHA20_"))
 }
 
 /// Applies `tlsVersion`, which is either `{ min, max }` or one version for both.
