@@ -9,8 +9,8 @@ use hickory_proto::op::MessageType;
 use hickory_proto::rr::rdata::A;
 use hickory_proto::rr::{RData, RecordType};
 use hyperscale_mock_server::{MockServer, discard_input};
-use hyperscale_net::VuNetwork;
-use hyperscale_plan::Secrets;
+use hyperscale_net::{Dialer, VuNetwork};
+use hyperscale_plan::{DnsSelect, NetSettings, Secrets};
 use hyperscale_protocol::{Keep, KeptResponse, Trace};
 use tokio::net::UdpSocket;
 use tokio::sync::Notify;
@@ -183,6 +183,64 @@ async fn a_datagram_with_another_id_is_ignored() {
     assert_eq!(vu.trace.bytes_in.get(), response_bytes as u64);
 }
 
+#[tokio::test]
+async fn a_refused_query_goes_to_the_next_address_which_is_then_kept() {
+    let closed = closed_port().await;
+    let healthy = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let mut vu = TestVu::with_addresses(&[&closed, &healthy]);
+    tokio::spawn(serve_udp(healthy));
+
+    for resends in [1, 0] {
+        let outcome = vu.look_up("shop.test").await.unwrap();
+
+        assert_eq!((outcome, vu.trace.resent.get()), (Outcome::Ok, resends));
+    }
+}
+
+#[tokio::test]
+async fn a_query_fails_once_every_address_has_refused_it() {
+    let first = closed_port().await;
+    let second = closed_port().await;
+    let mut vu = TestVu::with_addresses(&[&first, &second]);
+
+    let failure = vu.look_up("shop.test").await.unwrap_err();
+
+    assert_eq!((failure.outcome, vu.trace.resent.get()), (Outcome::Connect, 1));
+}
+
+#[tokio::test]
+async fn the_query_after_a_timeout_goes_to_the_next_address() {
+    let silent = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let healthy = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let mut vu = TestVu::with_addresses(&[&silent, &healthy]);
+    tokio::spawn(serve_udp(healthy));
+    let mut buffer = [0; 512];
+
+    for expected in [None, Some(Outcome::Ok)] {
+        let outcome = tokio::select! {
+            result = vu.look_up("shop.test") => Some(result.unwrap()),
+            _ = silent.recv_from(&mut buffer) => None,
+        };
+
+        assert_eq!(outcome, expected);
+    }
+}
+
+/// The socket keeps its port, but takes datagrams only from itself.
+async fn closed_port() -> UdpSocket {
+    let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    socket.connect(socket.local_addr().unwrap()).await.unwrap();
+    socket
+}
+
+async fn serve_udp(socket: UdpSocket) {
+    let mut buffer = [0; 512];
+    while let Ok((length, client)) = socket.recv_from(&mut buffer).await {
+        let response = address_response(Message::from_vec(&buffer[..length]).unwrap());
+        socket.send_to(&response.to_vec().unwrap(), client).await.unwrap();
+    }
+}
+
 /// Runs steps as the engine would, and keeps the trace and the response of the last one.
 struct TestVu {
     url: String,
@@ -200,6 +258,19 @@ impl TestVu {
             trace: Trace::default(),
             response: KeptResponse::default(),
         }
+    }
+
+    /// The server's name resolves to these sockets, always in this order.
+    fn with_addresses(sockets: &[&UdpSocket]) -> Self {
+        let addresses =
+            sockets.iter().map(|socket| socket.local_addr().unwrap().to_string().parse().unwrap());
+        let mut settings = NetSettings::default();
+        settings.dns.select = DnsSelect::First;
+        settings.resolve.insert("localhost".to_owned(), addresses.collect());
+
+        let dialer = Dialer::new(String::new(), &settings, &Secrets::default(), &Rc::default());
+        let shared = Shared { dialer: Rc::new(dialer), ..Shared::standalone("test", None) };
+        Self { session: Session::new(&shared), ..Self::new("dns://localhost".to_owned()) }
     }
 
     fn over_tcp(server: &MockServer) -> Self {

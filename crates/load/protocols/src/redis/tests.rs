@@ -34,6 +34,26 @@ fn commands_with_and_without_a_key_survive_the_death_of_the_named_node() {
 }
 
 #[test]
+fn a_later_workflow_of_the_same_job_finds_the_cluster_without_the_named_node() {
+    run(async {
+        let [mut primary, replica] = cluster();
+        TestVu::new(&primary).send("SET orders 0").await.unwrap();
+        primary.kill();
+        replica.announce(&[&replica]);
+        let other_job = Shared { run: 1, ..Shared::standalone("test", None) };
+        let session = Redis::session(&Rc::new(Redis::core(&other_job)));
+        let mut stranger = TestVu { session, ..TestVu::new(&primary) };
+
+        let in_same_job = TestVu::new(&primary).send("INCR orders").await;
+        let in_other_job = stranger.send("INCR other").await;
+
+        assert_eq!(in_same_job.unwrap(), Outcome::Ok);
+        assert_eq!(in_other_job.unwrap_err().outcome, Outcome::Connect);
+        assert_eq!(replica.commands(), ["INCR orders"]);
+    });
+}
+
+#[test]
 fn a_frozen_node_is_replaced_while_a_call_still_waits_for_it() {
     run(async {
         let [primary, replica] = cluster();

@@ -147,6 +147,40 @@ fn a_build_without_openssl_recognizes_encrypted_files() {
     assert_eq!(decrypt_cached(&text("aes.key"), PASSWORD), needs_feature);
 }
 
+/// Encodes an ASN.1 field of up to 127 bytes.
+fn field(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
+    let content = parts.concat();
+    [vec![tag, u8::try_from(content.len()).unwrap()], content].concat()
+}
+
+#[test]
+fn an_absurd_iteration_count_is_refused_before_decryption() {
+    let sequence = |parts: &[&[u8]]| field(0x30, parts);
+    let octets = |content: &[u8]| field(4, &[content]);
+    let integer = |value: u32| field(2, &[&value.to_be_bytes()]);
+    let salt = octets(b"salt");
+    let key = |cost: &[u8]| sequence(&[&sequence(&[&sequence(&[&salt, cost])]), &octets(b"key")]);
+    let archive = |data: &[u8], mac: &[u8]| sequence(&[&[2, 1, 3], &sequence(&[data]), mac]);
+    let absurd = integer(2_000_000_000);
+    let slow_key = key(&absurd);
+    let in_pieces = field(0x24, &[&octets(&slow_key[..9]), &octets(&slow_key[9..])]);
+    let cases = [
+        ("at the limit", key(&integer(10_000_000)), false),
+        ("above the limit", key(&integer(10_000_001)), true),
+        ("scrypt", key(&[16_384, 8, 9_000].map(integer).concat()), true),
+        ("MAC", archive(&[], &sequence(&[&sequence(&[]), &salt, &absurd])), true),
+        ("key in an archive", archive(&octets(&slow_key), &[]), true),
+        ("BER", archive(&in_pieces, &[]), true),
+    ];
+
+    for (name, content, is_refused) in cases {
+        let result = TlsFile::read(&content, Some(PASSWORD));
+
+        let names_limit = result.is_err_and(|error| error.to_string().contains("iterations"));
+        assert_eq!(names_limit, is_refused, "{name}");
+    }
+}
+
 proptest! {
     #[test]
     fn a_damaged_file_gives_certificates_or_an_error(at in any::<Index>(), byte in any::<u8>()) {
