@@ -45,6 +45,9 @@ pub enum FailureKind {
     ClosedInHandshake,
     /// The server may need a TLS version, cipher, key, or signature that the backend lacks.
     UnsupportedTls,
+    /// An upgrade to TLS has shown that the server needs OpenSSL, which the dialer's next
+    /// connection to it uses. The caller should reconnect once.
+    TlsBackendChanged,
     /// The server holds the request until TLS is renegotiated, which this connection cannot do.
     /// With [`HAS_OPENSSL`], the dialer's next connection to the server can.
     Renegotiation,

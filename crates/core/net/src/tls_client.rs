@@ -135,7 +135,7 @@ impl TlsClient {
     }
 
     /// Secures a connection that has carried plaintext. Only the caller can repeat that dialog, so a
-    /// fallback takes effect with its next connection.
+    /// fallback fails with [`FailureKind::TlsBackendChanged`].
     pub(crate) async fn upgrade(
         &self,
         stream: Stream,
@@ -151,7 +151,14 @@ impl TlsClient {
         let choice = self.choices.for_server(handshake.host, handshake.port);
         let connector = self.connector(&handshake, &choice)?;
         let unsecured = Unsecured { stream, start: clock::now() };
-        self.secure(unsecured, &connector, &handshake, &choice).await
+        let can_fall_back = HAS_OPENSSL && choice.backend() != Backend::OpenSsl;
+
+        match self.secure(unsecured, &connector, &handshake, &choice).await {
+            Err(failure) if can_fall_back && failure.kind == FailureKind::UnsupportedTls => {
+                Err(Failure { kind: FailureKind::TlsBackendChanged, ..failure })
+            }
+            result => result,
+        }
     }
 
     /// Performs a handshake, and notes in `choice` what it has shown about the server.

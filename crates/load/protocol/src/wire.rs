@@ -3,7 +3,7 @@
 use bytes::BytesMut;
 use hyperscale_model::Outcome;
 use hyperscale_net::Verify;
-use hyperscale_net::{Failure, Origin, Stream, Traffic};
+use hyperscale_net::{Failure, FailureKind, Origin, Stream, Traffic};
 
 use crate::budget::KEPT_BYTES_MAX;
 use crate::protocol::{Shared, VuContext};
@@ -61,7 +61,7 @@ impl Wire {
         Ok(Self::new(stream, shared))
     }
 
-    /// Upgrades to TLS; see [`hyperscale_net::Dialer::upgrade`].
+    /// Upgrades to TLS; see [`hyperscale_net::Dialer::upgrade`] and [`with_tls_fallback`].
     ///
     /// # Errors
     /// If there is unparsed input, or the handshake fails.
@@ -169,4 +169,49 @@ pub fn too_large() -> Failure {
 pub fn wrong_protocol(protocol: &str, bytes: &[u8]) -> Failure {
     let shown = bytes[..bytes.len().min(QUOTED_BYTES_MAX)].escape_ascii();
     protocol_violation(format!("the server does not speak {protocol}: it sent `{shown}`"))
+}
+
+/// Runs `connect`, which opens a connection and may upgrade it to TLS. If the server turns out to
+/// need OpenSSL, it runs once more. That is safe, because the handshake precedes the login.
+///
+/// # Errors
+/// With the failure of the last attempt.
+pub async fn with_tls_fallback<T, Connecting: Future<Output = Result<T, Failure>>>(
+    trace: &Trace,
+    connect: impl Fn() -> Connecting,
+) -> Result<T, Failure> {
+    match Box::pin(connect()).await {
+        Err(Failure { kind: FailureKind::TlsBackendChanged, .. }) => trace.count_resend(),
+        result => return result,
+    }
+    Box::pin(connect()).await
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+    use std::future::ready;
+    use std::pin::pin;
+    use std::task::{Context, Poll, Waker};
+
+    use super::*;
+
+    #[test]
+    fn only_a_change_of_the_tls_backend_reconnects_and_only_once() {
+        for (kind, resends) in
+            [(FailureKind::TlsBackendChanged, 1), (FailureKind::UnsupportedTls, 0)]
+        {
+            let trace = Trace::default();
+            let attempts = Cell::new(0);
+            let connecting = pin!(with_tls_fallback(&trace, || {
+                attempts.set(attempts.get() + 1);
+                ready(Err::<(), _>(Failure { kind, ..closed() }))
+            }));
+
+            let result = connecting.poll(&mut Context::from_waker(Waker::noop()));
+
+            assert!(matches!(result, Poll::Ready(Err(_))));
+            assert_eq!((attempts.get(), trace.resent.get()), (resends + 1, resends));
+        }
+    }
 }

@@ -11,7 +11,9 @@ use hyperscale_protocol::dialog::{Client, KEEP_OPEN, TaskError, one_line};
 use hyperscale_protocol::server_url::ServerUrl;
 use hyperscale_protocol::spec::Kind::{Bool, File, List, Map, OneOf, Template};
 use hyperscale_protocol::spec::{Kind, Section, Spec, key, sub};
-use hyperscale_protocol::wire::{Wire, protocol_violation, refused, wrong_protocol};
+use hyperscale_protocol::wire::{
+    Wire, protocol_violation, refused, with_tls_fallback, wrong_protocol,
+};
 use hyperscale_protocol::{Answer, CountedAs, Files, Keys, PrepareError, Shared, Trace, VuContext};
 use serde_json::{Value, json};
 use url::Url;
@@ -160,12 +162,15 @@ impl Client for Smtp {
         vu: VuContext<'_>,
         trace: &Trace,
     ) -> Result<(Self, String), Failure> {
-        let wire = Wire::open(shared, &server.url.origin, Some(vu), trace).await?;
-        let smtp = Self { wire, extensions: Vec::new(), is_closing: false };
-        smtp.greet(server, trace).await.map_err(|task_error| match task_error {
-            TaskError::Refused(_, message) => refused(message),
-            TaskError::Failed(failure) => failure,
+        with_tls_fallback(trace, || async move {
+            let wire = Wire::open(shared, &server.url.origin, Some(vu), trace).await?;
+            let smtp = Self { wire, extensions: Vec::new(), is_closing: false };
+            smtp.greet(server, trace).await.map_err(|task_error| match task_error {
+                TaskError::Refused(_, message) => refused(message),
+                TaskError::Failed(failure) => failure,
+            })
         })
+        .await
     }
 
     async fn is_open(&self) -> bool {

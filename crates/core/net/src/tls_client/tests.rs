@@ -14,7 +14,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use crate::{Dialer, Failure, FailureKind, HAS_OPENSSL, Origin, Stream};
+use crate::{Dialer, Failure, FailureKind, HAS_OPENSSL, Origin, Stream, Verify};
 
 const WITHIN: Duration = Duration::from_secs(30);
 const P256: &str = "ec -pkeyopt ec_paramgen_curve:P-256";
@@ -376,5 +376,32 @@ async fn either_backend_sends_the_certificate_from_the_ca_that_the_server_names(
         let mut server = Server::start(&certificates, &options).await;
 
         server.connect(&dialer).await.unwrap();
+    }
+}
+
+#[needs("openssl")]
+#[tokio::test]
+async fn an_upgrade_asks_for_a_new_connection_only_when_the_backend_changes() {
+    let certificates = Certificates::new(P256, P256, ISSUED);
+    for (options, is_reached) in [(CBC, HAS_OPENSSL), ("-tls1 -cipher HIGH@SECLEVEL=0", false)] {
+        let server = Server::start(&certificates, options).await;
+        let plaintext = Origin { is_tls: false, ..server.origin.clone() };
+        let dialer = dialer(certificates.trusting("ca.pem"));
+        let upgrade = async || {
+            let (stream, _) = dialer.dial(&plaintext, &[]).await.unwrap();
+            let result =
+                Box::pin(dialer.upgrade(stream, &plaintext.host, None, Verify::Always)).await;
+            result.err().map(|failure| failure.kind)
+        };
+
+        let first = upgrade().await;
+        let second = upgrade().await;
+
+        assert_eq!(
+            first == Some(FailureKind::TlsBackendChanged),
+            has_fallen_back(&dialer, &plaintext)
+        );
+        assert_ne!(second, Some(FailureKind::TlsBackendChanged));
+        assert_eq!(second.is_none(), is_reached, "{second:?}");
     }
 }

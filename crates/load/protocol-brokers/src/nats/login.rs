@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use hyperscale_model::Outcome;
-use hyperscale_net::{Failure, Origin, Verify};
+use hyperscale_net::{Failure, FailureKind, Origin, Verify};
 use hyperscale_protocol::server_url::ServerUrl;
 use hyperscale_protocol::wire::{Wire, protocol_violation, refused, wrong_protocol};
 use hyperscale_protocol::{Shared, Trace, VuContext, host_and_port};
@@ -48,6 +48,7 @@ pub(super) async fn connect(
     trace: &Trace,
 ) -> Result<LoggedIn, Failure> {
     let mut candidates = pool.candidates();
+    let mut reconnected = Vec::new();
     loop {
         let (index, (wire, info)) = pool
             .connect_to_any(&candidates, trace, |server| read_greeting(shared, server, vu, trace))
@@ -70,6 +71,14 @@ pub(super) async fn connect(
             }
             Err(failure) => failure,
         };
+
+        // Each server of the pool can turn out to need OpenSSL.
+        if failure.kind == FailureKind::TlsBackendChanged && !reconnected.contains(&node.address) {
+            reconnected.push(node.address.clone());
+            candidates.insert(0, node.address);
+            trace.count_resend();
+            continue;
+        }
 
         // Wrong credentials or certificates would fail at the other servers too.
         let is_full = failure.message.to_ascii_lowercase().starts_with("maximum connections");

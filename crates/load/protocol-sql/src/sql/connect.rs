@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, Origin, TlsOverride, clock};
-use hyperscale_protocol::wire::{Wire, closed};
+use hyperscale_protocol::wire::{Wire, closed, with_tls_fallback};
 use hyperscale_protocol::{Shared, Trace, VuContext};
 
 use crate::sql::connection::Connection;
@@ -172,11 +172,11 @@ async fn log_in(
     trace: &Trace,
 ) -> Result<Connection, Failure> {
     let Server { url, options, .. } = server;
-    let login = async {
+    let login = with_tls_fallback(trace, || async move {
         let host = options.address.as_ref().unwrap_or(&url.origin.host).clone();
         let wire = Wire::open(shared, &Origin { host, ..url.origin }, Some(vu), trace).await?;
         Connection::log_in(wire, server, trace).await
-    };
+    });
 
     let Some(limit) = options.timeout else { return login.await };
     tokio::time::timeout(limit, login).await.map_err(|_elapsed| {

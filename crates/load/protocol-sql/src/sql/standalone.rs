@@ -1,7 +1,7 @@
 //! A client outside of any test, for the outputs `postgres` and `mysql`.
 
 use hyperscale_net::Failure;
-use hyperscale_protocol::wire::{Wire, refused};
+use hyperscale_protocol::wire::{Wire, refused, with_tls_fallback};
 use hyperscale_protocol::{Shared, Trace};
 
 use crate::sql::address::SqlAddress;
@@ -22,11 +22,14 @@ impl SqlClient {
         let trace = &Trace::default();
         let shared = Shared::standalone("sql", Some(&certificates));
 
-        let wire = match &address.socket {
-            Some(path) => Wire::open_unix(&shared, path).await?,
-            None => Wire::open(&shared, &address.server.url.origin, None, trace).await?,
-        };
-        let mut client = Self(Connection::log_in(wire, &address.server, trace).await?);
+        let login = with_tls_fallback(trace, || async {
+            let wire = match &address.socket {
+                Some(path) => Wire::open_unix(&shared, path).await?,
+                None => Wire::open(&shared, &address.server.url.origin, None, trace).await?,
+            };
+            Connection::log_in(wire, &address.server, trace).await
+        });
+        let mut client = Self(login.await?);
 
         if let Some(zone) = &address.time_zone {
             let set = client.execute("SET time_zone = ?", Some(zone)).await?;
