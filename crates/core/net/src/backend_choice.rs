@@ -1,7 +1,7 @@
 //! Remembers which TLS backend reaches each server.
 
 use std::cell::RefCell;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Whether this build can fall back to OpenSSL.
@@ -77,5 +77,30 @@ impl BackendChoices {
             }
         }
         choices.entry((host.to_owned(), port)).or_default().clone()
+    }
+}
+
+/// Returns true once per process and server, although each workflow on each core makes its own
+/// choice. Servers beyond [`SERVERS_MAX`] are not logged.
+pub(crate) fn should_log_fallback(host: &str, port: u16) -> bool {
+    static LOGGED: Mutex<BTreeSet<(String, u16)>> = Mutex::new(BTreeSet::new());
+
+    let mut logged = LOGGED.lock().unwrap_or_else(PoisonError::into_inner);
+    logged.len() < SERVERS_MAX && logged.insert((host.to_owned(), port))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::should_log_fallback;
+
+    #[test]
+    fn only_one_thread_logs_the_fallback_for_a_server() {
+        let servers = [("a.test", 1), ("a.test", 1), ("a.test", 2), ("b.test", 1)];
+
+        let logged = servers.map(|(host, port)| {
+            std::thread::spawn(move || should_log_fallback(host, port)).join().unwrap()
+        });
+
+        assert_eq!(logged, [true, false, true, true]);
     }
 }

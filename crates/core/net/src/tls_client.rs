@@ -14,7 +14,9 @@ use hyperscale_plan::{Secrets, Tls};
 use rustls::ClientConfig;
 use tokio_rustls::TlsConnector;
 
-use crate::backend_choice::{Backend, BackendChoice, BackendChoices, HAS_OPENSSL};
+use crate::backend_choice::{
+    Backend, BackendChoice, BackendChoices, HAS_OPENSSL, should_log_fallback,
+};
 use crate::failure::{Failure, FailureKind, NEEDS_OPENSSL};
 use crate::stream::{self, ConnectTimings, Connector, Origin, Session, Stream};
 #[cfg(feature = "openssl")]
@@ -201,6 +203,10 @@ impl TlsClient {
 
     fn log_fallback(&self, stream: &Stream, handshake: &Handshake<'_>, choice: &BackendChoice) {
         let Some(reason) = choice.take_reason() else { return };
+        if !should_log_fallback(handshake.host, handshake.port) {
+            return;
+        }
+
         let host = self.secrets.mask(handshake.host);
         let (version, cipher) = stream.peer().tls.unzip();
         tracing::warn!(host, port = handshake.port, reason, version, cipher, "TLS uses OpenSSL");
