@@ -21,6 +21,9 @@ pub use self::error::TlsFileError;
 
 /// The first bytes of Java's key stores, JKS and JCEKS.
 const JAVA_SIGNATURES: [&[u8]; 2] = [b"\xfe\xed\xfe\xed", b"\xce\xce\xce\xce"];
+/// Key derivation cannot be interrupted, and this many iterations take several seconds. A PKCS#12
+/// file with 600,000 for each of its three parts stays well below the limit.
+const ITERATIONS_MAX: u64 = 10_000_000;
 /// Maximum number of keys that [`decrypt_cached`] keeps.
 const CACHED_KEYS_MAX: usize = 256;
 
@@ -177,6 +180,7 @@ impl TlsFile {
                 self.certificates.extend(bundled);
             }
             Structure::Pkcs12 => {
+                check_iterations(der)?;
                 let content = decrypt::pkcs12(der, password)?;
                 self.certificates.extend(content.certificates);
                 self.key = self.key.take().or(content.key);
@@ -185,12 +189,21 @@ impl TlsFile {
                 self.key.get_or_insert_with(|| Key::Plain(pem::encode(label, der)));
             }
             Structure::EncryptedKey => {
+                check_iterations(der)?;
                 let key = Key::Encrypted(pem::encode("ENCRYPTED PRIVATE KEY", der));
                 self.key.get_or_insert(key);
             }
         }
         Ok(())
     }
+}
+
+fn check_iterations(der: &[u8]) -> Result<(), TlsFileError> {
+    let count = asn1::total_iterations(der).ok_or(TlsFileError::UnknownFormat)?;
+    if count > ITERATIONS_MAX {
+        return Err(TlsFileError::TooManyIterations { count, limit: ITERATIONS_MAX });
+    }
+    Ok(())
 }
 
 /// Returns the private key in a file as unencrypted PEM.

@@ -12,6 +12,13 @@ const OID: u8 = 0x06;
 const SEQUENCE: u8 = 0x30;
 /// The optional field `[0]`.
 const TAGGED_0: u8 = 0xa0;
+/// The bit that marks a field which consists of other fields.
+const CONSTRUCTED: u8 = 0x20;
+/// BER can split a string into pieces.
+const SPLIT_OCTET_STRING: u8 = OCTET_STRING | CONSTRUCTED;
+
+/// Limits recursion. The fields of a PKCS#12 file are nested about half as deeply.
+const DEPTH_MAX: usize = 32;
 
 /// PKCS#12 begins like PKCS#8, whose version is 0 or 1.
 const PKCS12_VERSION: &[u8] = &[3];
@@ -54,6 +61,49 @@ impl<'a> Field<'a> {
         }
         Some(children)
     }
+
+    /// Returns the content of a string, with its pieces joined.
+    fn octets(&self, depth_left: usize) -> Option<Vec<u8>> {
+        if self.tag & CONSTRUCTED == 0 {
+            return Some(self.content.to_vec());
+        }
+
+        let mut octets = Vec::new();
+        for piece in self.children()? {
+            octets.extend(piece.octets(depth_left.checked_sub(1)?)?);
+        }
+        Some(octets)
+    }
+
+    fn saturating_integer(&self) -> u64 {
+        self.content.iter().fold(0_u64, |value, byte| value.saturating_mul(256) | u64::from(*byte))
+    }
+
+    fn iterations(&self, depth_left: usize) -> Option<u64> {
+        let depth_left = depth_left.checked_sub(1)?;
+        if matches!(self.tag, OCTET_STRING | SPLIT_OCTET_STRING) {
+            // PKCS#12 wraps its parts in strings. Salts and ciphertext do not parse, and the
+            // extensions of a certificate could be mistaken for parameters.
+            let octets = self.octets(depth_left)?;
+            let inner = Field::read(&octets).filter(|inner| inner.tag == SEQUENCE);
+            return match inner {
+                Some(inner) if !matches!(recognize(&octets), Some(Structure::Certificate)) => {
+                    Some(inner.iterations(depth_left).unwrap_or(0))
+                }
+                _ => Some(0),
+            };
+        }
+        if self.tag & CONSTRUCTED == 0 {
+            return Some(0);
+        }
+
+        let children = self.children()?;
+        let mut total = iterations_after_salt(&children);
+        for child in &children {
+            total = total.saturating_add(child.iterations(depth_left)?);
+        }
+        Some(total)
+    }
 }
 
 pub(super) fn recognize(bytes: &[u8]) -> Option<Structure> {
@@ -70,6 +120,30 @@ pub(super) fn recognize(bytes: &[u8]) -> Option<Structure> {
         [INTEGER, INTEGER, INTEGER, ..] => Some(Structure::Key { label: "RSA PRIVATE KEY" }),
         [INTEGER, OCTET_STRING, ..] => Some(Structure::Key { label: "EC PRIVATE KEY" }),
         _ => None,
+    }
+}
+
+/// Adds up the iteration counts that an encrypted key or a PKCS#12 file states outside of its
+/// ciphertext. Returns `None` if the file is damaged.
+pub(super) fn total_iterations(bytes: &[u8]) -> Option<u64> {
+    Field::read(bytes)?.iterations(DEPTH_MAX)
+}
+
+/// Every key derivation states its cost right after its salt (RFC 7292, 7914, and 8018).
+fn iterations_after_salt(fields: &[Field<'_>]) -> u64 {
+    let numbers: Vec<u64> = fields
+        .iter()
+        .skip_while(|field| !matches!(field.tag, OCTET_STRING | SPLIT_OCTET_STRING))
+        .skip(1)
+        .take_while(|field| field.tag == INTEGER)
+        .map(Field::saturating_integer)
+        .collect();
+
+    match numbers[..] {
+        [] => 0,
+        // Only scrypt has three numbers.
+        [cost, block_size, lanes, ..] => cost.saturating_mul(block_size).saturating_mul(lanes),
+        [count, ..] => count,
     }
 }
 

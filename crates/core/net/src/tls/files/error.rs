@@ -26,6 +26,11 @@ pub enum TlsFileError {
     MissingPassword,
     #[error("the password is wrong")]
     WrongPassword,
+    #[error(
+        "decrypting it takes {count} iterations, but the limit is {limit}; export it again with \
+         fewer, such as with OpenSSL's `-iter 600000`"
+    )]
+    TooManyIterations { count: u64, limit: u64 },
     #[error("OpenSSL cannot decrypt it: {reasons}")]
     Undecryptable { reasons: String },
     #[error(
