@@ -9,6 +9,7 @@ mod client;
 mod command;
 mod connection;
 mod effect;
+mod known_nodes;
 mod node;
 mod reply;
 mod slots;

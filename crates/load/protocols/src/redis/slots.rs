@@ -79,6 +79,10 @@ impl Slots {
         !self.peers.is_empty()
     }
 
+    pub(super) fn peers(&self) -> &[Origin] {
+        &self.peers
+    }
+
     pub(super) fn has_peer(&self, node: &Origin) -> bool {
         self.peers.contains(node)
     }

@@ -12,8 +12,8 @@ use tokio::task::spawn_local;
 
 use crate::redis::command::Command;
 use crate::redis::connection::{Connection, Reply, Subscriptions};
-use crate::redis::reply;
 use crate::redis::slots::Slots;
+use crate::redis::{known_nodes, reply};
 
 /// A node that takes longer than this to connect, or to reply, is assumed to be down.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -56,6 +56,9 @@ impl Prober {
         let mut slots = slots.borrow_mut();
         let is_map = reply::to_json(&reply.bytes).is_ok_and(|map| slots.update(&map, sender));
 
+        if is_map {
+            known_nodes::remember(self.shared.run, &self.seed, slots.peers());
+        }
         if is_map && slots.call_token.is_none() {
             slots.call_token = Some(Rc::default());
             spawn_local(Rc::clone(self).monitor());

@@ -14,6 +14,7 @@ use super::{Batch, CallContext, Client, Continuation, ExchangeError, MapState, S
 use crate::redis::command::{Command, Kind};
 use crate::redis::connection::{Reply, Subscriptions, TOO_MANY_CLIENTS};
 use crate::redis::effect::any_has_effect;
+use crate::redis::known_nodes::DiscoveryGuard;
 use crate::redis::slots::{Redirect, RedirectKind};
 use crate::redis::topology::{Prober, probe};
 
@@ -50,7 +51,29 @@ impl Client {
         if self.slots.borrow().is_standalone || self.needs_connections() {
             return Ok(());
         }
-        self.discover_cluster(context).await
+
+        let guard = DiscoveryGuard {
+            run: context.shared.run,
+            seed: self.server.origin.clone(),
+            slots: Rc::clone(&self.slots),
+        };
+        let result = self.discover_cluster(context).await;
+        drop(guard);
+        if !self.slots.borrow().is_cluster() {
+            return result;
+        }
+
+        // Without a map, the nodes have come from another workflow.
+        if self.slots.borrow().call_token.is_none() {
+            self.prober(context.shared).refresh();
+        }
+        match result {
+            Err(failure) if is_node_down(&failure) => {
+                context.trace.count_resend_after(failure.outcome, None);
+                Ok(())
+            }
+            result => result,
+        }
     }
 
     /// Asks the seed for its slot map, so that other nodes are known before the seed fails.
@@ -178,10 +201,7 @@ impl Client {
         pending: &[Batch],
         commands: &[Command],
     ) -> bool {
-        let is_node_down =
-            matches!(failure.outcome, Outcome::Connect | Outcome::Dns | Outcome::Reset)
-                && matches!(failure.kind, FailureKind::Refused | FailureKind::Other);
-        is_node_down
+        is_node_down(failure)
             && self.slots.borrow().is_cluster()
             && pending.iter().all(|batch| self.can_reroute(batch, commands))
     }
@@ -297,4 +317,9 @@ impl Client {
             previous_node = Some(batch.node);
         }
     }
+}
+
+const fn is_node_down(failure: &Failure) -> bool {
+    matches!(failure.outcome, Outcome::Connect | Outcome::Dns | Outcome::Reset)
+        && matches!(failure.kind, FailureKind::Refused | FailureKind::Other)
 }
