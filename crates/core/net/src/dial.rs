@@ -407,16 +407,45 @@ impl Dialer {
         }
     }
 
-    /// Opens a UDP socket connected to one address.
+    /// Opens a UDP socket connected to the first address that has a route.
     ///
     /// # Errors
     ///
     /// With the outcome `dns` or `connect`.
     pub async fn udp(&self, origin: &Origin) -> Result<DatagramSocket, Failure> {
-        let addresses = self.addresses(origin).await?;
-        let no_address = || Failure::new(Outcome::Dns, "no IP address to send to");
-        let address = addresses.into_iter().next().ok_or_else(no_address)?;
+        self.udp_in_turn(origin, &mut Vec::new()).await
+    }
 
+    /// Like [`Self::udp`], but takes the address that the caller has not used for the longest time.
+    /// `rotation` starts empty. Each call leaves the origin's addresses in it, the chosen one last.
+    ///
+    /// # Errors
+    ///
+    /// With the outcome `dns` or `connect`.
+    pub async fn udp_in_turn(
+        &self,
+        origin: &Origin,
+        rotation: &mut Vec<SocketAddr>,
+    ) -> Result<DatagramSocket, Failure> {
+        let mut addresses = self.addresses(origin).await?;
+        addresses.sort_by_key(|address| rotation.iter().position(|known| known == address));
+        *rotation = addresses;
+
+        let mut reported = None;
+        while !rotation.is_empty() {
+            let address = rotation.remove(0);
+            match self.open_udp(address) {
+                Ok(socket) => {
+                    rotation.push(address);
+                    return Ok(socket);
+                }
+                Err(failure) => reported = Some(failure.or_earlier(reported)),
+            }
+        }
+        Err(reported.unwrap_or_else(|| Failure::new(Outcome::Dns, "no IP address to send to")))
+    }
+
+    fn open_udp(&self, address: SocketAddr) -> Result<DatagramSocket, Failure> {
         let source = self.resolver.source(address).unwrap_or_else(|| any_address(address));
         let socket = UdpSocket::bind((source, 0)).map_err(|error| Failure::of_opening(&error))?;
         let connected = socket.connect(address);

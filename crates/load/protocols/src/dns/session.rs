@@ -1,5 +1,7 @@
 //! Exchanges DNS messages over the sockets and connections of one virtual user (VU).
 
+use std::net::SocketAddr;
+
 use hickory_proto::op::{Message, ResponseCode};
 use hyperscale_model::Outcome;
 use hyperscale_net::{DatagramSocket, Failure, Origin};
@@ -13,6 +15,9 @@ const FLAGS_OFFSET: usize = 2;
 const IS_RESPONSE: u8 = 0x80;
 const IS_TRUNCATED: u8 = 0x02;
 
+/// Limits the memory of a test that generates the names of its servers.
+const ROTATIONS_MAX: usize = 64;
+
 /// The idle sockets and connections of a VU, each with the address of its server.
 ///
 /// A call takes its connection out, and puts it back only after a valid response. If the call
@@ -21,32 +26,82 @@ pub(crate) struct Session {
     shared: Shared,
     sockets: Vec<(Origin, DatagramSocket)>,
     connections: Vec<(Origin, Wire)>,
+    /// The order in which to try the addresses of each server that has several. A socket is only
+    /// replaced after a failure, so each new socket takes the next address.
+    rotations: Vec<(Origin, Vec<SocketAddr>)>,
 }
 
 impl Session {
     pub(super) fn new(shared: &Shared) -> Self {
-        Self { shared: shared.clone(), sockets: Vec::new(), connections: Vec::new() }
+        Self {
+            shared: shared.clone(),
+            sockets: Vec::new(),
+            connections: Vec::new(),
+            rotations: Vec::new(),
+        }
     }
 
     /// Sends a query over UDP. Returns `None` if the response is truncated. The caller then repeats
     /// the query over TCP. A lost datagram is not resent, so the wait lasts until the step times
-    /// out.
+    /// out. A refused query goes to the server's next address.
     pub(super) async fn query_udp(
         &mut self,
         call: &Call,
         request: &Request,
         trace: &Trace,
     ) -> Result<Option<Message>, Failure> {
-        let (origin, socket) = match take_idle(&mut self.sockets, &call.origin) {
-            Some(idle) => idle,
-            None => (call.origin.clone(), Box::pin(self.shared.dialer.udp(&call.origin)).await?),
-        };
+        let mut attempts = 1;
+        loop {
+            let (origin, socket) = match take_idle(&mut self.sockets, &call.origin) {
+                Some(idle) => idle,
+                None => (call.origin.clone(), Box::pin(self.open_socket(&call.origin)).await?),
+            };
 
+            match self.exchange_datagrams(&socket, call, request, trace).await {
+                Ok(response) => {
+                    self.sockets.push((origin, socket));
+                    return Ok(response);
+                }
+                Err(Failure { outcome: Outcome::Connect, .. })
+                    if attempts < self.address_count(&origin) =>
+                {
+                    attempts += 1;
+                    trace.count_resend_after(Outcome::Connect, None);
+                }
+                Err(failure) => return Err(failure),
+            }
+        }
+    }
+
+    async fn open_socket(&mut self, origin: &Origin) -> Result<DatagramSocket, Failure> {
+        let (origin, mut rotation) =
+            take_idle(&mut self.rotations, origin).unwrap_or_else(|| (origin.clone(), Vec::new()));
+        let socket = self.shared.dialer.udp_in_turn(&origin, &mut rotation).await?;
+
+        if rotation.len() > 1 {
+            self.rotations.truncate(ROTATIONS_MAX - 1);
+            self.rotations.push((origin, rotation));
+        }
+        Ok(socket)
+    }
+
+    fn address_count(&self, origin: &Origin) -> usize {
+        let rotation = self.rotations.iter().find(|(known, _)| known == origin);
+        rotation.map_or(1, |(_, addresses)| addresses.len())
+    }
+
+    async fn exchange_datagrams(
+        &self,
+        socket: &DatagramSocket,
+        call: &Call,
+        request: &Request,
+        trace: &Trace,
+    ) -> Result<Option<Message>, Failure> {
         // The socket is connected, so it receives datagrams only from this server.
         socket.send(request.datagram()).await.map_err(udp_failure)?;
         trace.sent(request.datagram().len());
 
-        let response = loop {
+        loop {
             // All VUs of a core share the read buffer, so it is never borrowed across an `await`.
             let length = socket.read(&self.shared.scratch).await.map_err(udp_failure)?;
             let datagram = &self.shared.scratch.borrow()[..length];
@@ -59,13 +114,10 @@ impl Session {
 
             // A truncated response is not parsed, because it may end in the middle of a record.
             if has_flags(datagram, IS_RESPONSE | IS_TRUNCATED) {
-                break None;
+                return Ok(None);
             }
-            break Some(parse_response(datagram, request, call)?);
-        };
-
-        self.sockets.push((origin, socket));
-        Ok(response)
+            return parse_response(datagram, request, call).map(Some);
+        }
     }
 
     /// Sends a query over TCP or TLS, on the idle connection if that still works.
