@@ -447,7 +447,9 @@ impl Dialer {
 
     fn open_udp(&self, address: SocketAddr) -> Result<DatagramSocket, Failure> {
         let source = self.resolver.source(address).unwrap_or_else(|| any_address(address));
-        let socket = UdpSocket::bind((source, 0)).map_err(|error| Failure::of_opening(&error))?;
+        let socket = UdpSocket::bind((source, 0)).map_err(|error| {
+            Failure::unconnected(Unsent::of_binding(&error, source), error.to_string())
+        })?;
         let connected = socket.connect(address);
         connected
             .map_err(|error| Failure::unconnected(Unsent::of_routing(&error), error.to_string()))?;

@@ -95,6 +95,8 @@ pub(crate) async fn connect_with_buffer(
 ) -> Result<TcpStream, Failure> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() };
     let socket = socket.map_err(|error| Failure::of_opening(&error))?;
+    // Options are set before connecting, because macOS refuses them with `EINVAL` after a reset.
+    socket.set_nodelay(true).map_err(|error| Failure::of_opening(&error))?;
     if let Some(bytes) = receive_buffer_bytes {
         socket.set_recv_buffer_size(bytes).map_err(|error| Failure::of_opening(&error))?;
     }
@@ -108,7 +110,7 @@ pub(crate) async fn connect_with_buffer(
     if let Some(source) = source {
         socket.bind(SocketAddr::new(source, 0)).map_err(|error| {
             let message = format!("cannot connect from {source}: {error}");
-            Failure { message, ..Failure::of_opening(&error) }
+            Failure::unconnected(Unsent::of_binding(&error, source), message)
         })?;
     }
 
@@ -125,7 +127,6 @@ pub(crate) async fn connect_with_buffer(
     if !has_many_connections {
         CONNECTIONS_OPENED.fetch_add(1, Ordering::Relaxed);
     }
-    stream.set_nodelay(true).map_err(|error| Failure::new(Outcome::Connect, error.to_string()))?;
     Ok(stream)
 }
 

@@ -4,6 +4,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
 use rustix::io::Errno;
+use tokio::net::TcpSocket;
 
 /// Reasons why the generator could not send a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,7 +23,7 @@ impl Unsent {
     /// The exhausted resource, if any, behind an error in creating a socket or binding it to an
     /// ephemeral port.
     ///
-    /// `EADDRNOTAVAIL` does not count here: it means that the machine lacks the local address.
+    /// `EADDRNOTAVAIL` does not count here: it can mean that the machine lacks the local address.
     #[must_use]
     pub fn of_opening(error: &io::Error) -> Option<Self> {
         match Errno::from_io_error(error)? {
@@ -30,6 +31,15 @@ impl Unsent {
             Errno::ADDRINUSE => Some(Self::NoPorts),
             _ => None,
         }
+    }
+
+    /// Like [`Self::of_opening`], for binding to `source`. Without a free port, macOS reports the
+    /// same error as for an address that the machine lacks.
+    pub(crate) fn of_binding(error: &io::Error, source: IpAddr) -> Option<Self> {
+        if Errno::from_io_error(error) == Some(Errno::ADDRNOTAVAIL) {
+            return is_local_address(source).then_some(Self::NoPorts);
+        }
+        Self::of_opening(error)
     }
 
     /// The cause of an error in connecting a UDP socket, which only consults the routing table.
@@ -66,6 +76,13 @@ impl Unsent {
     }
 }
 
+/// TCP and UDP have separate ports, so one of them can be bound while the other has none left.
+fn is_local_address(ip: IpAddr) -> bool {
+    let address = SocketAddr::new(ip, 0);
+    let socket = if ip.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() };
+    socket.and_then(|socket| socket.bind(address)).is_ok() || UdpSocket::bind(address).is_ok()
+}
+
 /// Asks the system for a route and a local address to reach `to`, without sending a packet.
 pub(crate) fn probe_route(to: SocketAddr) -> io::Result<()> {
     UdpSocket::bind((any_address(to), 0))?.connect(to)
@@ -82,6 +99,16 @@ pub(crate) fn any_address(to: SocketAddr) -> IpAddr {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_unavailable_source_lacks_ports_only_if_the_machine_has_the_address() {
+        let error = Errno::ADDRNOTAVAIL.into();
+
+        let local = Unsent::of_binding(&error, Ipv4Addr::LOCALHOST.into());
+        let foreign = Unsent::of_binding(&error, Ipv4Addr::new(203, 0, 113, 77).into());
+
+        assert_eq!((local, foreign), (Some(Unsent::NoPorts), None));
+    }
 
     #[test]
     fn only_shortages_of_the_generator_are_unsent() {
