@@ -7,6 +7,7 @@
 mod bodies;
 mod access_log;
 mod brokers;
+mod certificates;
 mod cluster;
 mod conversation;
 mod executable;
@@ -44,6 +45,7 @@ const TARGETS: &[Target] = &[
     bodies::TEMPLATE,
     text::CREDENTIALS,
     access_log::ACCESS_LOG,
+    certificates::TLS_FILE,
     executable::HEADER,
     script::CSV,
     brokers::KAFKA,
