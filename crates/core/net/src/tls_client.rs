@@ -14,7 +14,9 @@ use hyperscale_plan::{Secrets, Tls};
 use rustls::ClientConfig;
 use tokio_rustls::TlsConnector;
 
-use crate::backend_choice::{Backend, BackendChoice, BackendChoices, HAS_OPENSSL};
+use crate::backend_choice::{
+    Backend, BackendChoice, BackendChoices, HAS_OPENSSL, should_log_fallback,
+};
 use crate::failure::{Failure, FailureKind, NEEDS_OPENSSL};
 use crate::stream::{self, ConnectTimings, Connector, Origin, Session, Stream};
 #[cfg(feature = "openssl")]
@@ -135,7 +137,7 @@ impl TlsClient {
     }
 
     /// Secures a connection that has carried plaintext. Only the caller can repeat that dialog, so a
-    /// fallback takes effect with its next connection.
+    /// fallback fails with [`FailureKind::TlsBackendChanged`].
     pub(crate) async fn upgrade(
         &self,
         stream: Stream,
@@ -151,7 +153,14 @@ impl TlsClient {
         let choice = self.choices.for_server(handshake.host, handshake.port);
         let connector = self.connector(&handshake, &choice)?;
         let unsecured = Unsecured { stream, start: clock::now() };
-        self.secure(unsecured, &connector, &handshake, &choice).await
+        let can_fall_back = HAS_OPENSSL && choice.backend() != Backend::OpenSsl;
+
+        match self.secure(unsecured, &connector, &handshake, &choice).await {
+            Err(failure) if can_fall_back && failure.kind == FailureKind::UnsupportedTls => {
+                Err(Failure { kind: FailureKind::TlsBackendChanged, ..failure })
+            }
+            result => result,
+        }
     }
 
     /// Performs a handshake, and notes in `choice` what it has shown about the server.
@@ -194,6 +203,10 @@ impl TlsClient {
 
     fn log_fallback(&self, stream: &Stream, handshake: &Handshake<'_>, choice: &BackendChoice) {
         let Some(reason) = choice.take_reason() else { return };
+        if !should_log_fallback(handshake.host, handshake.port) {
+            return;
+        }
+
         let host = self.secrets.mask(handshake.host);
         let (version, cipher) = stream.peer().tls.unzip();
         tracing::warn!(host, port = handshake.port, reason, version, cipher, "TLS uses OpenSSL");
