@@ -1,6 +1,7 @@
 //! Checks that the protocols on top of HTTP follow the rules for sessions.
 
 mod mcp;
+mod silence;
 mod sockets;
 
 use std::cell::Cell;

@@ -103,6 +103,36 @@ mod tests {
         }
     }
 
+    #[test]
+    fn random_escapes_are_decoded_as_serde_json_does() {
+        let pieces: Vec<&str> =
+            r#"\ \\ \" \/ \u \u00 \u0000 \u005c \ud83d \uDE00 \udbff\udfff b f n r t u 0 Fc + ü 😀"#
+                .split(' ')
+                .collect();
+        let mut random = fastrand::Rng::with_seed(1);
+        let mut valid_count = 0;
+
+        for _ in 0..20_000 {
+            let length = random.usize(..8);
+            let content: String =
+                (0..length).map(|_| pieces[random.usize(..pieces.len())]).collect();
+            let message = format!("\"{content}\"");
+
+            // A message may end inside an escape or a character. No pieces can form this symbol.
+            let truncated = &message.as_bytes()[..random.usize(..=message.len())];
+            assert!(!contains_text(truncated, "€"), "{message}");
+
+            if let Ok(text) = serde_json::from_str::<String>(&message) {
+                valid_count += 1;
+                assert_eq!(decode_escapes(content.as_bytes()), text.as_bytes(), "{message}");
+                assert!(contains_text(message.as_bytes(), &text), "{message}");
+                assert!(equals_text(message.as_bytes(), &format!("\"{text}\"")), "{message}");
+            }
+        }
+
+        assert!((2_000..18_000).contains(&valid_count), "{valid_count} messages were valid");
+    }
+
     proptest! {
         #[test]
         fn a_string_equals_its_encodings(characters: Vec<char>) {

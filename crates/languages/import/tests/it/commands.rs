@@ -232,3 +232,10 @@ fn a_client_certificate_in_der_format_is_converted_and_its_key_is_a_secret() {
     assert_eq!(Vec::from_iter(found.files.values()), [&read_file("client.pem").unwrap()]);
     assert!(!found.text.contains("hunter22"), "{}", found.text);
 }
+
+#[test]
+fn ntlm_applies_to_the_credentials_of_an_option_or_a_url() {
+    check("curl --ntlm -u ann:example http://a.example/", &["ntlm:"], &["basic:"]);
+    check("curl --ntlm http://ann:example@a.example/", &["ntlm:"], &["basic:"]);
+    check("curl --digest --ntlm -u ann:example http://a.example/", &["digest:"], &["ntlm:"]);
+}

@@ -474,3 +474,83 @@ fn every_digest_variant_gets_a_response() {
         assert!(sent.contains(expected), "{parameters}: {sent}");
     }
 }
+
+#[test]
+fn an_unsupported_digest_challenge_is_named() {
+    for parameter in ["algorithm=SHA-3", "qop=auth-conf"] {
+        let server = MockServer::http(move |_| {
+            hyperscale_mock_server::Response::status("401 No")
+                .header("www-authenticate", format!("Digest realm=a, nonce=b, {parameter}"))
+        });
+        let step = "{ get: /, auth: { digest: { user: ann, password: pw } } }";
+
+        let observed = once(&format!("target: {}", server.url()), step);
+
+        assert_outcomes(&observed, &[(Outcome::Http4xx, 1)]);
+        let messages = format!("{:?}", errors(&observed));
+        assert!(messages.contains(parameter), "{messages}");
+    }
+}
+
+/// Accepts each token for one WebSocket, which it breaks at the first message.
+fn single_use_token_server() -> Server {
+    let used = Mutex::new(std::collections::BTreeSet::new());
+    Server::new(move |head, stream| {
+        let header = |wanted: &str| {
+            let mut headers = head.lines().filter_map(|line| line.split_once(": "));
+            headers.find(|(name, _)| name.eq_ignore_ascii_case(wanted)).unwrap().1.to_owned()
+        };
+        if !used.lock().unwrap().insert(header("authorization")) {
+            return stream
+                .write_all(b"HTTP/1.1 401 No\r\ncontent-length: 0\r\n\r\n")
+                .map(|()| false);
+        }
+
+        let accept = hyperscale_protocol::websocket::accept_of(&header("sec-websocket-key"));
+        write!(stream, "HTTP/1.1 101 OK\r\nupgrade: websocket\r\nconnection: upgrade\r\n")?;
+        write!(stream, "sec-websocket-accept: {accept}\r\n\r\n")?;
+        std::io::Read::read_exact(stream, &mut [0]).map(|()| false)
+    })
+}
+
+#[test]
+fn a_stream_reconnects_with_a_new_token_of_its_own_user() {
+    // The first lifetime ends at once. With the second, only a 401 shows that the token is invalid.
+    for (lifetime, renewals) in [("0.000001", [0, 1, 2]), ("0", [0, 0, 1])] {
+        let issued = Mutex::new(0..);
+        let provider = MockServer::http(move |request| {
+            let token = if request.body_text().contains("username=ann") {
+                format!("ann-token-{}", issued.lock().unwrap().next().unwrap())
+            } else {
+                "bob-token".to_owned()
+            };
+            hyperscale_mock_server::Response::ok()
+                .body(format!(r#"{{"access_token":"{token}","expires_in":{lifetime}}}"#))
+        });
+        let server = single_use_token_server();
+        let text = format!(
+            "target: {}
+workflows:
+  main:
+    load: {{ vus: 1, iterations: 3 }}
+    on_error: continue
+    each_vu:
+      setup:
+        - websocket: {{ connect: 'ws://{}/' }}
+          auth: {{ oauth2: {{ token_url: /token, user: ann, password: pw }} }}
+    steps:
+      - get: /
+        auth: {{ oauth2: {{ token_url: /token, user: bob, password: pw }} }}
+      - websocket: {{ send: hello, expect: hello }}
+",
+            provider.url(),
+            server.address
+        );
+        let world = World::new();
+
+        world.run_with(compile_work(&world, &text), |_| {});
+
+        let expected = renewals.map(|number| format!("Bearer ann-token-{number}"));
+        assert_eq!(server.sent("authorization"), expected);
+    }
+}

@@ -202,3 +202,24 @@ impl FileResolver for SourceResolver {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_proto_file_can_be_in_any_directory() {
+        for directory in ["..", ".", "/schemas", "a/../b"] {
+            let source = |name: &str, text: &str| ProtoSource {
+                path: format!("{directory}/{name}"),
+                text: format!("syntax = 'proto3'; {text}"),
+            };
+            let calls = source("calls.proto", "import 'id.proto'; message Call { Id id = 1; }");
+
+            let files = compile(vec![calls, source("id.proto", "message Id {}")]).unwrap();
+
+            let pool = DescriptorPool::from_file_descriptor_set(files).unwrap();
+            assert!(pool.get_message_by_name("Call").is_some(), "{directory}");
+        }
+    }
+}
