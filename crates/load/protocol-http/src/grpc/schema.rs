@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use bytes::Bytes;
 use hyperscale_model::BlobHash;
@@ -195,6 +196,11 @@ struct SourceResolver {
 }
 
 impl FileResolver for SourceResolver {
+    /// Without this, the compiler refuses a path that is absolute or contains `..`.
+    fn resolve_path(&self, path: &Path) -> Option<String> {
+        path.to_str().map(str::to_owned)
+    }
+
     fn open_file(&self, name: &str) -> Result<File, protox::Error> {
         match self.sources.iter().find(|source| source.matches_import(name)) {
             Some(source) => File::from_source(name, &source.text),
