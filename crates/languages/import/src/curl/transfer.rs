@@ -67,6 +67,11 @@ impl Transfer {
         self.switches.contains(name) || self.values.contains_key(name)
     }
 
+    /// Returns the scheme that replaces basic authentication. curl prefers digest to NTLM.
+    fn challenge_scheme(&self) -> Option<&'static str> {
+        ["digest", "ntlm"].into_iter().find(|scheme| self.has_option(scheme))
+    }
+
     /// Returns the value of an option, up to its first variable.
     fn literal_value(&self, name: &str) -> Option<&str> {
         self.values.get(name).map(Text::literal_prefix)
@@ -91,7 +96,7 @@ impl Transfer {
             // The switch that `--no-…` turns off has been skipped. `--no-alpn` turns off a default
             // instead, so it goes on to the last arm, which reports it.
             _ if is_negated && name != "alpn" => {}
-            "get" | "head" | "basic" | "digest" | "location" | "follow" | "compressed"
+            "get" | "head" | "basic" | "digest" | "ntlm" | "location" | "follow" | "compressed"
             | "globoff" | "retry-connrefused" | "path-as-is" => {
                 self.switches.insert(name);
             }

@@ -165,7 +165,7 @@ impl Transfer {
         if let Some(provider) = self.values.get("aws-sigv4") {
             return aws_credentials(provider, user, password).map(Some);
         }
-        let scheme = if self.has_option("digest") { "digest" } else { "basic" };
+        let scheme = self.challenge_scheme().unwrap_or("basic");
         Ok(Some(Auth::password(scheme, user, password)))
     }
 

@@ -100,10 +100,10 @@ impl Transfer {
             request.auth.clone_from(&self.request.auth);
         } else if from_options.is_some() {
             request.auth = from_options.cloned();
-        } else if self.has_option("digest")
+        } else if let Some(scheme) = self.challenge_scheme()
             && let Some(Auth::Scheme { name, .. }) = &mut request.auth
         {
-            *name = "digest";
+            *name = scheme;
         }
     }
 
