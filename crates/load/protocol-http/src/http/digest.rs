@@ -242,6 +242,28 @@ impl Challenge {
     }
 }
 
+/// Describes the server's digest challenge if this client can respond to none of those offered.
+#[cold]
+pub(super) fn unsupported_reason(headers: &[String], origin: &Rc<Origin>) -> Option<String> {
+    if Challenge::find(headers, origin).is_some() {
+        return None;
+    }
+    let mut schemes = headers.iter().flat_map(|header| parse_schemes(header));
+    let scheme = schemes.find(|scheme| scheme.name.eq_ignore_ascii_case("digest"))?;
+
+    let problem = match scheme.param("qop") {
+        _ if scheme.param("nonce").is_none() => "has no nonce".to_owned(),
+        Some(qop) if !qop.is_empty() && choose_qop(&qop).is_none() => {
+            format!("has `qop={qop}`, but only {AUTH} and {AUTH_INT} are supported")
+        }
+        _ => format!(
+            "has `algorithm={}`, but only MD5, SHA-256, and SHA-512-256 are supported",
+            scheme.param("algorithm")?
+        ),
+    };
+    Some(format!("status 401: the digest challenge {problem}"))
+}
+
 fn hex_digest(mut hasher: impl Digest, parts: &[impl AsRef<[u8]>]) -> String {
     for part in parts {
         hasher.update(part);

@@ -19,7 +19,7 @@ use hyperscale_protocol::{Answer, Keep, SERVER_TIMING_BYTES_MAX, Trace};
 
 pub(crate) use crate::http::client::HttpClient;
 use crate::http::connection::Connection;
-use crate::http::digest::Realms;
+use crate::http::digest::{self, Realms};
 use crate::http::head::check_event_stream;
 use crate::http::jar::Jar;
 use crate::http::multiplexed::{MultiplexedPools, OpenResult};
@@ -214,6 +214,12 @@ async fn follow_up(
         {
             has_tried_challenge = true;
         } else {
+            if is_challenge(&response, &prepared)
+                && let Some(reason) =
+                    digest::unsupported_reason(response.challenges(), &prepared.origin)
+            {
+                answer.reason = reason;
+            }
             answer.kept.earlier_cookies = earlier_cookies;
             return Ok(response);
         }
