@@ -13,6 +13,7 @@ use std::time::Duration;
 use hyperscale_engine::{Vu, exchange};
 use hyperscale_net::clock;
 use hyperscale_plan::{Load, Workflow};
+use hyperscale_protocol_http::UrlAuth;
 use hyperscale_script::{Difference, HttpOptions, HttpRequest, HttpResponse, Reply};
 use tokio::task::yield_now;
 
@@ -43,6 +44,10 @@ pub(crate) async fn send_requests(
     requester: &Requester<'_>,
     op: &ScriptOp,
 ) -> Reply {
+    if let Some(reason) = requests.iter().find_map(missing_feature) {
+        return Reply::Refused(reason.to_owned());
+    }
+
     let responses = match requests.len() {
         1 => match requests.pop() {
             Some(request) => vec![send_request(vu, request, requester, op).await],
@@ -59,6 +64,16 @@ pub(crate) async fn send_requests(
         Some(failed) => Reply::Refused(failed.error.clone()),
         None => Reply::Http(responses),
     }
+}
+
+/// Returns the exception for a request that this build cannot send. Counting it as a failed request
+/// would blame the server.
+#[inline]
+pub(crate) fn missing_feature(request: &HttpRequest) -> Option<&'static str> {
+    let scheme = UrlAuth::named(request.options.as_ref()?.auth.as_deref());
+    (!UrlAuth::HAS_NTLM && scheme == UrlAuth::Ntlm).then_some(
+        "NTLM authentication is not supported by this build; build with `--features ntlm`",
+    )
 }
 
 /// Sends requests concurrently, and returns the responses in the order of the requests.
@@ -241,4 +256,22 @@ fn reported_url<'a>(written: &'a mut String, sent: &'a str, host: &VuHost) -> &'
         *written = as_k6_shows(written);
     }
     written
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_ntlm_needs_a_feature() {
+        for (scheme, is_refused) in [("digest", false), ("ntlm", !UrlAuth::HAS_NTLM)] {
+            let options = HttpOptions { auth: Some(scheme.to_owned()), ..HttpOptions::default() };
+            let request =
+                HttpRequest { options: Some(Box::new(options)), ..HttpRequest::default() };
+
+            let reason = missing_feature(&request).unwrap_or_default();
+
+            assert_eq!(reason.contains("--features ntlm"), is_refused, "{scheme}");
+        }
+    }
 }

@@ -28,6 +28,9 @@ pub enum UrlAuth {
 }
 
 impl UrlAuth {
+    /// Whether this build has the feature `ntlm`.
+    pub const HAS_NTLM: bool = cfg!(feature = "ntlm");
+
     /// Reads the `auth` parameter of a script. As in k6, an unknown name means `basic`.
     #[inline]
     #[must_use]
