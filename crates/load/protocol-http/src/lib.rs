@@ -26,6 +26,7 @@ mod http2;
 #[cfg(feature = "http3")]
 mod http3;
 mod identity;
+mod liveness;
 mod llm;
 mod mcp;
 mod payload;

@@ -62,6 +62,7 @@ impl Client {
     pub(super) fn is_reusable_for(&self, call: &Call, vu: VuContext<'_>) -> bool {
         self.endpoint == call.endpoint
             && !self.connection.has_ended()
+            && !self.connection.is_unresponsive()
             && self.cookies.contains(&call.endpoint.handshake.user_cookies(vu))
     }
 
@@ -146,9 +147,12 @@ struct UnsubscribeGuard<'a> {
 impl Drop for UnsubscribeGuard<'_> {
     fn drop(&mut self) {
         let operation = self.client.transport.borrow_mut().operation.take();
-        if let Some(Operation { id, is_complete: false, .. }) = operation {
+        if let Some(Operation { id, outcome, is_complete: false, .. }) = operation {
             let message = format!(r#"{{"id":"{id}","type":"complete"}}"#);
             self.client.connection.send_in_background(Kind::Text, message.as_bytes());
+            if outcome.is_none() {
+                self.client.connection.send_probe();
+            }
         }
     }
 }

@@ -76,6 +76,7 @@ impl Connection {
         let requests = u64::from(state.next_id / 2);
         state.end_reason.is_none()
             && state.next_id < ID_MAX
+            && !state.liveness.is_unresponsive()
             && settings.max_requests.is_none_or(|max| requests < max)
             && is_within(self.opened, settings.max_age)
             && (!state.streams.is_empty() || is_within(self.last_used.get(), settings.idle))
@@ -84,7 +85,7 @@ impl Connection {
     /// Whether the connection accepts new requests.
     pub(crate) fn is_open(&self) -> bool {
         let state = self.state.borrow();
-        state.end_reason.is_none() && state.next_id < ID_MAX
+        state.end_reason.is_none() && state.next_id < ID_MAX && !state.liveness.is_unresponsive()
     }
 
     /// Waits until the server has shown that it supports HTTP/2; false if the connection ends
@@ -195,6 +196,7 @@ fn drive_io(
                 ));
             }
             Poll::Ready(Ok(())) => {
+                state.liveness.note_input();
                 // This passes the frames to their streams, and wakes the VUs that can continue.
                 if let Err(reason) = state.receive(buffer.filled()) {
                     return Poll::Ready(reason);

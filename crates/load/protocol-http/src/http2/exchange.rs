@@ -89,6 +89,7 @@ impl<S: Deref<Target = RefCell<State>>> Drop for Exchange<S> {
         let Some(stream) = state.streams.remove(&self.id) else { return };
         if stream.result.is_none() {
             state.send_reset(self.id, CANCEL);
+            state.send_probe();
         }
         state.waiting.wake_first();
     }

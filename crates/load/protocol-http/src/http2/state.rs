@@ -14,13 +14,14 @@ use hyperscale_protocol::{Keep, KeptResponse, Pace};
 
 use crate::http2::end_reason::EndReason;
 use crate::http2::frames::{
-    DATA, DEFAULT_WINDOW, END_STREAM, PAYLOAD_BYTES_MAX, RST_STREAM, opening_frames,
-    put_frame_header, put_header_block,
+    CONNECTION_ID, DATA, DEFAULT_WINDOW, END_STREAM, PAYLOAD_BYTES_MAX, RST_STREAM, SETTINGS,
+    opening_frames, put_frame_header, put_header_block,
 };
 use crate::http2::hpack::{Decoder, Encoder};
 use crate::http2::message::Request;
 use crate::http2::queue::Queue;
 use crate::http2::stream::{PendingBody, Stream};
+use crate::liveness::Liveness;
 use crate::payload::Payload;
 
 /// The state that a connection's requests and its I/O task share.
@@ -61,6 +62,7 @@ pub(super) struct State {
     /// Set once the connection accepts no new requests. Earlier streams may still complete.
     pub(super) end_reason: Option<EndReason>,
     pub(super) has_write_error: bool,
+    pub(super) liveness: Liveness,
 }
 
 impl State {
@@ -87,6 +89,7 @@ impl State {
             settings_waiters: Some(Vec::new()),
             end_reason: None,
             has_write_error: false,
+            liveness: Liveness::default(),
         }
     }
 
@@ -219,6 +222,16 @@ impl State {
         put_frame_header(&mut self.out, RST_STREAM, 0, id, size_of::<u32>());
         self.out.extend_from_slice(&code.to_be_bytes());
         self.wake_io_task();
+    }
+
+    /// Asks the server for a sign of life. The probe is an empty `SETTINGS` frame, because gRPC
+    /// servers close a connection after a few pings during which they have sent no response.
+    #[cold]
+    pub(super) fn send_probe(&mut self) {
+        if self.liveness.start_probe() {
+            put_frame_header(&mut self.out, SETTINGS, 0, CONNECTION_ID, 0);
+            self.wake_io_task();
+        }
     }
 
     /// Gives a stream its result, without notifying the server.

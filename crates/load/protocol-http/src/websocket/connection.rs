@@ -113,6 +113,19 @@ impl WebSocketConnection {
         self.end().is_some()
     }
 
+    /// Asks the server for a sign of life.
+    pub(crate) fn send_probe(&self) {
+        let mut socket = self.shared.socket.borrow_mut();
+        if socket.liveness.start_probe() {
+            socket.send_in_background(Kind::Ping, &[]);
+        }
+    }
+
+    /// Whether the server has stayed silent after [`Self::send_probe`].
+    pub(crate) fn is_unresponsive(&self) -> bool {
+        self.shared.socket.borrow().liveness.is_unresponsive()
+    }
+
     /// Whether the connection has ended, and that has been counted as a failure.
     pub(crate) fn has_counted_end(&self) -> bool {
         self.watch.is_settled()
@@ -253,7 +266,10 @@ impl WebSocketConnection {
         // Stop the heartbeats, but keep the I/O task to read the server's reply.
         self.tasks.truncate(1);
 
-        if !self.has_ended() && self.write(Kind::Close, data).await.is_ok() {
+        if !self.has_ended()
+            && !self.is_unresponsive()
+            && self.write(Kind::Close, data).await.is_ok()
+        {
             while self.shared.socket.borrow().inbox.end.is_none() {
                 self.changed().await;
             }

@@ -16,6 +16,7 @@ use hyperscale_protocol::Shared;
 use hyperscale_protocol::websocket::{self as frames, Deflate, Kind, Message, Reader, Violation};
 use tokio::io::AsyncWrite as _;
 
+use crate::liveness::Liveness;
 use crate::websocket::inbox::{End, Inbox, LOST};
 use crate::websocket::layer::{Layer, Reaction};
 
@@ -51,6 +52,7 @@ pub(super) struct Socket {
     pub(super) layer: Option<Rc<RefCell<dyn Layer>>>,
     /// Whether pings and pongs are also put in the inbox.
     pub(super) delivers_pings: bool,
+    pub(super) liveness: Liveness,
     /// Wakes the I/O task.
     waker: Waker,
 }
@@ -68,6 +70,7 @@ impl Socket {
             outbox: Outbox::default(),
             layer,
             delivers_pings: false,
+            liveness: Liveness::default(),
             waker: Waker::noop().clone(),
         }
     }
@@ -107,6 +110,8 @@ impl Socket {
     /// Processes received bytes, and sends the replies that they require. Returns `None` if the
     /// connection is still open.
     pub(super) fn receive(&mut self, core: &Core, bytes: &[u8]) -> Option<End> {
+        self.liveness.note_input();
+
         let mut dispatcher = Dispatcher {
             inbox: &mut self.inbox,
             outbox: &mut self.outbox,
