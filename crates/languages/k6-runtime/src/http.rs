@@ -69,7 +69,7 @@ pub(crate) async fn send_requests(
 /// Returns the exception for a request that this build cannot send. Counting it as a failed request
 /// would blame the server.
 #[inline]
-pub(crate) fn missing_feature(request: &HttpRequest) -> Option<&'static str> {
+fn missing_feature(request: &HttpRequest) -> Option<&'static str> {
     let scheme = UrlAuth::named(request.options.as_ref()?.auth.as_deref());
     (!UrlAuth::HAS_NTLM && scheme == UrlAuth::Ntlm).then_some(
         "NTLM authentication is not supported by this build; build with `--features ntlm`",

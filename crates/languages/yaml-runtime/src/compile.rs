@@ -2,6 +2,7 @@
 //! and captures are compiled.
 
 use std::cell::{Cell, RefCell};
+use std::rc::Rc;
 use std::sync::{Arc, OnceLock};
 
 use hyperscale_engine::{Run, flow_series};
@@ -350,7 +351,7 @@ impl Compiler<'_> {
             captures,
             keep,
             keeps_page,
-            oauth,
+            oauth: oauth.map(Rc::from),
             like,
             cache,
         })

@@ -19,12 +19,12 @@ use hyperscale_expr::EvalError;
 use hyperscale_model::Outcome;
 use hyperscale_net::clock;
 use hyperscale_plan::StepIndex;
-use hyperscale_protocol::{KEPT_BYTES_MAX, Keep};
+use hyperscale_protocol::{KEPT_BYTES_MAX, Keep, StreamToken};
 use hyperscale_protocol_http::{OAuth2, PreparedCall, Token};
 use hyperscale_runtime_support::sample_step;
 
 use crate::steps::Request;
-use crate::tokens::{Cooldown, TokenSlot};
+use crate::tokens::{Cooldown, StreamGrant, TokenSlot};
 use crate::vu::StepVu;
 
 /// Maximum number of tokens per VU and per core. Beyond that, all are dropped and fetched again.
@@ -33,6 +33,9 @@ const TOKENS_PER_CORE_MAX: usize = 10_000;
 
 /// A VU waits for a backoff up to this long, so that a single failure costs a single iteration.
 const WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// The protocols that reopen a stream from the VU's setup.
+const STREAM_PROTOCOLS: [&str; 3] = ["grpc", "socketio", "websocket"];
 
 /// The token that a request needs.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -132,7 +135,7 @@ impl StepVu {
     pub(crate) async fn authorize(
         &mut self,
         request: &Request,
-        oauth: &OAuth2,
+        oauth: &Rc<OAuth2>,
         need: TokenNeed,
     ) -> bool {
         // Without a refresh token (`None`), this renders the grant. Nothing is sent yet.
@@ -157,7 +160,66 @@ impl StepVu {
             Some(token) => Ok(token),
             None => self.renew_token(oauth, &grant, &slot, refused, request.step.timeout).await,
         };
+        if let Ok(token) = &token
+            && STREAM_PROTOCOLS.contains(&&*request.step.call.protocol)
+        {
+            self.remember_stream_grant(oauth, grant, token);
+        }
 
+        self.apply_token(request, token, need).await
+    }
+
+    fn remember_stream_grant(&mut self, oauth: &Rc<OAuth2>, grant: PreparedCall, token: &Token) {
+        let visit = self.state.visit.get_or_insert_default();
+        let grants = &mut visit.stream_grants;
+        if visit.has_begun_iteration
+            || grants.iter().any(|known| known.authorization == token.authorization)
+        {
+            return;
+        }
+
+        if grants.len() == TOKENS_PER_VU_MAX {
+            grants.remove(0);
+        }
+        let authorization = Rc::clone(&token.authorization);
+        grants.push(Rc::new(StreamGrant { authorization, oauth: Rc::clone(oauth), grant }));
+    }
+
+    /// Like [`Self::authorize`], for a step that is about to reopen a stream from the VU's setup.
+    pub(crate) async fn authorize_stream(
+        &mut self,
+        request: &Request,
+        stream: Rc<StreamToken>,
+    ) -> bool {
+        let grants = &self.state.visit.get_or_insert_default().stream_grants;
+        let source = grants.iter().find(|known| known.authorization == stream.original).cloned();
+        // If the setup has used too many tokens to remember, the stream keeps the one that it has.
+        let Some(StreamGrant { oauth, grant, .. }) = source.as_deref() else { return true };
+        let slot = self.token_slot(oauth, grant);
+
+        // The cooldown protects the identity provider from a target that refuses every token.
+        let mut refused = None;
+        if stream.is_refused.get() && slot.after_refusal.remaining().is_zero() {
+            slot.after_refusal.start(None);
+            let cached = slot.usable(None).map(|token| Rc::clone(&token.authorization));
+            refused = cached.filter(|cached| *cached == *stream.current.borrow());
+        }
+
+        let token = self.renew_token(oauth, grant, &slot, refused, request.step.timeout).await;
+        if let Ok(token) = &token {
+            stream.current.replace(Rc::clone(&token.authorization));
+            stream.is_refused.set(false);
+        }
+        self.apply_token(request, token, TokenNeed::AnyValid).await
+    }
+
+    /// Sets the token for the next request, or counts its absence and returns false.
+    async fn apply_token(
+        &mut self,
+        request: &Request,
+        token: Result<Rc<Token>, NoToken>,
+        need: TokenNeed,
+    ) -> bool {
         // Without a token, the step's request is counted as not sent. That does not apply to a
         // request that was already sent and refused, or if the load generator itself could not send
         // the token request or an earlier request of the iteration (`iteration.unsent`).

@@ -78,6 +78,13 @@ impl StepVu {
             {
                 return StepOutcome::MissingValue;
             }
+            if let PreparedCall::Other(call, _) = prepared
+                && self.state.visit.is_some()
+                && let Some(token) = call.reopening_token(&self.net.sessions.others)
+                && !Box::pin(self.authorize_stream(request, token)).await
+            {
+                return StepOutcome::MissingValue;
+            }
 
             // The engine sends, retries, and counts the request. It calls `evaluate_try` below for
             // the checks and captures.

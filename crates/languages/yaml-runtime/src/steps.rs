@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -172,7 +173,7 @@ pub(crate) struct Request {
     pub(crate) keep: Keep,
     /// Whether its response becomes the VU's last page.
     pub(crate) keeps_page: bool,
-    pub(crate) oauth: Option<Box<OAuth2>>,
+    pub(crate) oauth: Option<Rc<OAuth2>>,
     /// The tool whose behavior the request follows, such as JMeter.
     pub(crate) like: ClientRules,
     pub(crate) cache: Option<Caching>,

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use hyperscale_net::clock;
-use hyperscale_protocol_http::{PreparedCall, Token};
+use hyperscale_protocol_http::{OAuth2, PreparedCall, Token};
 use tokio::sync::Mutex;
 
 /// The delay after a failed token request. It doubles with each further failure.
@@ -63,6 +63,15 @@ pub(crate) struct TokenSlot {
     pub(crate) after_failure: Cooldown,
     /// Starts when the target refuses even a new token, so that further renewals are pointless.
     pub(crate) after_refusal: Cooldown,
+}
+
+/// The source of a token with which a VU's setup may have opened a stream.
+#[derive(Debug)]
+pub(crate) struct StreamGrant {
+    pub(crate) authorization: Rc<str>,
+    pub(crate) oauth: Rc<OAuth2>,
+    /// The request as the setup has rendered it. Its variables may name another user by now.
+    pub(crate) grant: PreparedCall,
 }
 
 /// Tokens, keyed by the request that fetches them. Clones share the same map.

@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use hyperscale_protocol_http::{Cache, Page};
 
-use crate::tokens::Tokens;
+use crate::tokens::{StreamGrant, Tokens};
 
 /// A VU's last page, cache, and tokens. Its helpers get a clone.
 #[derive(Debug, Clone, Default)]
@@ -15,11 +15,14 @@ pub(crate) struct Visit {
     pub(crate) is_page_current: bool,
     pub(crate) cache: Rc<RefCell<Cache>>,
     pub(crate) tokens: Tokens,
+    pub(crate) stream_grants: Vec<Rc<StreamGrant>>,
+    pub(crate) has_begun_iteration: bool,
 }
 
 impl Visit {
     pub(crate) fn begin_iteration(&mut self, is_new_visitor: bool) {
         self.page = None;
+        self.has_begun_iteration = true;
         if is_new_visitor {
             self.cache.take();
         }

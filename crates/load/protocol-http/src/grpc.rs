@@ -24,8 +24,8 @@ use hyperscale_net::{Failure, clock};
 use hyperscale_protocol::spec::Kind::{Bool, Json, List, Map, OneOf, Template, Text};
 use hyperscale_protocol::spec::{AuthSpec, Kind, Section, Spec, key, sub};
 use hyperscale_protocol::{
-    Answer, CountedAs, Files, Keys, PrepareError, Protocol, Shared, VuContext, address_of,
-    listened_connections,
+    Answer, CountedAs, Files, Keys, PrepareError, Protocol, Shared, StreamToken, VuContext,
+    address_of, listened_connections,
 };
 use serde_json::{Value, json};
 use url::Url;
@@ -163,6 +163,11 @@ impl Protocol for Grpc {
         Session::new(core)
     }
 
+    fn reopening_token(session: &Session, call: &Call) -> Option<Rc<StreamToken>> {
+        let Call::Stream { id, operation: StreamOp::RoundTrip { .. } } = call else { return None };
+        session.reopening_token(*id)
+    }
+
     fn end_setup(session: &mut Session) {
         session.reconnect.end_setup();
     }
@@ -205,12 +210,7 @@ impl Protocol for Grpc {
             }
             // These streams stay open between steps. Only opening one sends headers, and so the
             // token.
-            Call::Stream { id, operation: StreamOp::Open(method) }
-                if let Some(authorized) = method.with_token(vu.token) =>
-            {
-                session.run(*id, &StreamOp::Open(authorized.into()), answer).await
-            }
-            Call::Stream { id, operation } => session.run(*id, operation, answer).await,
+            Call::Stream { id, operation } => session.run(*id, operation, vu.token, answer).await,
         }
     }
 }

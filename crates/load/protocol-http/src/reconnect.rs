@@ -5,11 +5,32 @@
 
 use std::rc::Rc;
 
+use hyperscale_protocol::{StreamToken, Trace};
+
+/// The statuses with which HTTP and gRPC reject a token.
+const UNAUTHORIZED: u16 = 401;
+const UNAUTHENTICATED: u16 = 16;
+
 /// The step that opened a connection.
 pub(crate) struct Opening<S> {
     pub(crate) step: Rc<S>,
-    /// The OAuth token at that time. The VU's current token may belong to another user.
-    pub(crate) token: Option<String>,
+    pub(crate) token: Option<Rc<StreamToken>>,
+}
+
+impl<S> Opening<S> {
+    /// The OAuth header for the next connection.
+    pub(crate) fn authorization(&self) -> Option<Rc<str>> {
+        self.token.as_ref().map(|token| Rc::clone(&token.current.borrow()))
+    }
+
+    /// Notes whether the server has rejected the token, so that the next step gets a new one.
+    pub(crate) fn note_status(&self, trace: &Trace) {
+        if let Some(token) = &self.token {
+            token
+                .is_refused
+                .set(matches!(trace.status.get(), Some(UNAUTHORIZED | UNAUTHENTICATED)));
+        }
+    }
 }
 
 /// Remembers how a connection was opened, for as long as repeating that would restore its state.
@@ -24,7 +45,8 @@ impl<S> Reconnect<S> {
     }
 
     pub(crate) fn new(step: &Rc<S>, token: Option<&str>) -> Self {
-        let opening = Opening { step: Rc::clone(step), token: token.map(str::to_owned) };
+        let opening =
+            Opening { step: Rc::clone(step), token: token.map(StreamToken::new).map(Rc::new) };
         Self { opening: Some(opening), is_from_setup: false }
     }
 

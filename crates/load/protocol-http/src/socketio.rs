@@ -10,7 +10,9 @@ use hyperscale_model::Outcome;
 use hyperscale_net::Failure;
 use hyperscale_protocol::spec::Kind::{self, Bool, Json, Map, Template};
 use hyperscale_protocol::spec::{AuthSpec, MetricSpec, Section, Spec, key, sub};
-use hyperscale_protocol::{Answer, Files, Keys, PrepareError, Protocol, Shared, VuContext};
+use hyperscale_protocol::{
+    Answer, Files, Keys, PrepareError, Protocol, Shared, StreamToken, VuContext,
+};
 use serde_json::Value;
 
 use crate::socketio::call::{Action, Call};
@@ -198,6 +200,14 @@ impl Protocol for SocketIo {
             (Action::Close, None) => {}
         }
         Ok(Outcome::Ok)
+    }
+
+    fn reopening_token(session: &Session, call: &Call) -> Option<Rc<StreamToken>> {
+        let namespace = call.namespace.as_ref().unwrap_or(&session.default_namespace);
+        let client = session.clients.iter().find(|client| client.namespace == *namespace)?;
+        let token = client.reconnect.opening()?.token.as_ref()?;
+        let is_broken = client.connection.has_counted_end();
+        (is_broken && matches!(call.action, Action::RoundTrip { .. })).then(|| Rc::clone(token))
     }
 
     fn end_setup(session: &mut Session) {

@@ -28,13 +28,13 @@ use hyperscale_protocol::spec::Kind::{Bool, Count, List, Map, OneOf, Template, T
 use hyperscale_protocol::spec::{AuthSpec, MetricSpec, Section, Spec, key, sub};
 use hyperscale_protocol::websocket::{self as frames, Kind, Message};
 use hyperscale_protocol::{
-    Answer, CountedAs, EventKind, Files, Keys, PrepareError, Protocol, Shared, VuContext,
-    connection_of, listened_connections, spec,
+    Answer, CountedAs, EventKind, Files, Keys, PrepareError, Protocol, Shared, StreamToken,
+    VuContext, connection_of, listened_connections, spec,
 };
 use serde_json::{Value, json};
 use url::Url;
 
-use crate::reconnect::{Opening, Reconnect};
+use crate::reconnect::Reconnect;
 use crate::websocket::call::{Action, Call, Connect, TEST_FILE_SOCKET};
 use crate::websocket::connection::{OLDEST_MESSAGE, Settings, WebSocketConnection};
 use crate::websocket::inbox::{Arrival, End};
@@ -186,7 +186,7 @@ impl Protocol for WebSocket {
                 let connection = open_connection(connect, &session.core, vu, answer).await?;
                 session.connections.insert(*socket, connection);
                 if *socket == TEST_FILE_SOCKET {
-                    session.reconnect = Reconnect::new(connect, vu.token);
+                    session.reconnect = Reconnect::new(connect, connect.handshake.used_token(vu));
                 }
             }
             Action::RoundTrip { send, expect } => {
@@ -241,6 +241,12 @@ impl Protocol for WebSocket {
         Ok(Outcome::Ok)
     }
 
+    fn reopening_token(session: &Session, call: &Call) -> Option<Rc<StreamToken>> {
+        let token = session.reconnect.opening()?.token.as_ref()?;
+        let is_broken = session.connections.get(&call.socket)?.has_counted_end();
+        (is_broken && matches!(call.action, Action::RoundTrip { .. })).then(|| Rc::clone(token))
+    }
+
     fn end_setup(session: &mut Session) {
         session.reconnect.end_setup();
     }
@@ -284,11 +290,14 @@ impl Session {
         vu: VuContext<'_>,
         answer: &mut Answer<'_>,
     ) -> Result<(), Failure> {
-        let Some(Opening { step, token }) = self.reconnect.opening() else { return Ok(()) };
+        let Some(opening) = self.reconnect.opening() else { return Ok(()) };
 
         let start = clock::now();
+        let token = opening.authorization();
         let vu = VuContext { token: token.as_deref(), ..vu };
-        let connection = open_connection(step, &self.core, vu, answer).await?;
+        let result = open_connection(&opening.step, &self.core, vu, answer).await;
+        opening.note_status(answer.trace);
+        let connection = result?;
         answer.trace.logged_in(start);
         // The handshake is not the response to this step.
         answer.trace.status.set(None);

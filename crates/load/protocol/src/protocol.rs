@@ -28,6 +28,7 @@ use crate::contract::{LateResults, Marks, Transactional};
 use crate::prepare_error::PrepareError;
 use crate::script::CountedAs;
 use crate::spec::Spec;
+use crate::stream_token::StreamToken;
 
 /// Files attached to a plan.
 pub type Files = BTreeMap<BlobHash, bytes::Bytes>;
@@ -147,6 +148,11 @@ pub trait Protocol: 'static {
 
     /// Runs after the VU's setup, whose steps are not repeated.
     fn end_setup(_session: &mut Self::Session) {}
+
+    /// Returns the OAuth token of a broken stream that this call is going to reopen.
+    fn reopening_token(_session: &Self::Session, _call: &Self::Call) -> Option<Rc<StreamToken>> {
+        None
+    }
 
     /// Runs after each iteration of the VU. The flag is false if the iteration failed or was
     /// cancelled before its last step.

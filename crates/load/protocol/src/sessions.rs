@@ -17,6 +17,7 @@ use hyperscale_net::Failure;
 use crate::answer::Answer;
 use crate::contract::{self, CallEnd, Effect, Ending, Transactional};
 use crate::protocol::{Protocol, Shared, VuContext};
+use crate::stream_token::StreamToken;
 
 /// A future that does not make the task of a VU larger.
 pub(crate) type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;
@@ -85,6 +86,9 @@ pub trait AnyCall {
     /// See [`Protocol::vary`].
     fn vary(&self, value: &str) -> Option<Rc<dyn AnyCall>>;
 
+    /// See [`Protocol::reopening_token`].
+    fn reopening_token(&self, sessions: &OpenSessions) -> Option<Rc<StreamToken>>;
+
     /// See [`Protocol::call`].
     fn call<'a>(
         &'a self,
@@ -107,6 +111,11 @@ pub(crate) struct TypedCall<P: Protocol>(pub(crate) P::Call);
 impl<P: Protocol> AnyCall for TypedCall<P> {
     fn vary(&self, value: &str) -> Option<Rc<dyn AnyCall>> {
         Some(Rc::new(Self(P::vary(&self.0, value)?)))
+    }
+
+    fn reopening_token(&self, sessions: &OpenSessions) -> Option<Rc<StreamToken>> {
+        let session: &dyn Any = &**sessions.0.as_ref()?.get(P::SPEC.key.name)?;
+        P::reopening_token(&session.downcast_ref::<Session<P>>()?.state, &self.0)
     }
 
     fn call<'a>(

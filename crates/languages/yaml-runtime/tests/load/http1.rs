@@ -496,17 +496,13 @@ fn an_unsupported_digest_challenge_is_named() {
 fn single_use_token_server() -> Server {
     let used = Mutex::new(std::collections::BTreeSet::new());
     Server::new(move |head, stream| {
-        let header = |wanted: &str| {
-            let mut headers = head.lines().filter_map(|line| line.split_once(": "));
-            headers.find(|(name, _)| name.eq_ignore_ascii_case(wanted)).unwrap().1.to_owned()
-        };
-        if !used.lock().unwrap().insert(header("authorization")) {
+        if !used.lock().unwrap().insert(header(head, "authorization").to_owned()) {
             return stream
                 .write_all(b"HTTP/1.1 401 No\r\ncontent-length: 0\r\n\r\n")
                 .map(|()| false);
         }
 
-        let accept = hyperscale_protocol::websocket::accept_of(&header("sec-websocket-key"));
+        let accept = hyperscale_protocol::websocket::accept_of(header(head, "sec-websocket-key"));
         write!(stream, "HTTP/1.1 101 OK\r\nupgrade: websocket\r\nconnection: upgrade\r\n")?;
         write!(stream, "sec-websocket-accept: {accept}\r\n\r\n")?;
         std::io::Read::read_exact(stream, &mut [0]).map(|()| false)

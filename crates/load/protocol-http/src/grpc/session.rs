@@ -10,13 +10,13 @@ use std::task::{Context, Poll};
 
 use hyperscale_model::Outcome;
 use hyperscale_net::Failure;
-use hyperscale_protocol::{Answer, EventKind};
+use hyperscale_protocol::{Answer, EventKind, StreamToken};
 
 use crate::grpc::call::{StreamOp, TEST_FILE_STREAM};
 use crate::grpc::channel::Core;
 use crate::grpc::method::Method;
 use crate::grpc::stream::{Stream, no_stream};
-use crate::reconnect::{Opening, Reconnect};
+use crate::reconnect::Reconnect;
 
 /// Maximum number of streams per VU.
 const STREAMS_MAX: usize = 1_000;
@@ -44,11 +44,18 @@ impl Session {
         self.streams.values().for_each(Stream::end_iteration);
     }
 
+    /// Returns the token for reopening a stream, if the stream is broken.
+    pub(super) fn reopening_token(&self, id: u64) -> Option<Rc<StreamToken>> {
+        let token = self.reconnect.opening()?.token.as_ref()?;
+        self.streams.get(&id)?.watch.is_settled().then(|| Rc::clone(token))
+    }
+
     /// Performs a step's operation on the stream with this ID.
     pub(super) async fn run(
         &mut self,
         id: u64,
         operation: &StreamOp,
+        token: Option<&str>,
         answer: &mut Answer<'_>,
     ) -> Result<Outcome, Failure> {
         let core = &self.core;
@@ -59,12 +66,13 @@ impl Session {
                     return Err(Failure::new(Outcome::Connect, message));
                 }
 
-                let stream = Stream::open(core, method, answer).await?;
+                let authorized = method.with_token(token);
+                let stream =
+                    Stream::open(core, authorized.as_deref().unwrap_or(&**method), answer).await?;
                 // This drops, and so cancels, an earlier stream with the same ID.
                 self.streams.insert(id, stream);
                 if id == TEST_FILE_STREAM {
-                    // The method's headers already include any OAuth token.
-                    self.reconnect = Reconnect::new(method, None);
+                    self.reconnect = Reconnect::new(method, token.filter(|_| authorized.is_some()));
                 }
                 // A test file's step ends here without a response. Its duration is recorded, but
                 // the combined latency of several steps normally leaves it out.
@@ -75,8 +83,10 @@ impl Session {
             StreamOp::RoundTrip { send, expect } => {
                 let stream = self.streams.get_mut(&id).ok_or_else(no_stream)?;
                 if stream.watch.is_settled()
-                    && let Some(Opening { step, .. }) = self.reconnect.opening()
+                    && let Some(opening) = self.reconnect.opening()
                 {
+                    let authorized = opening.step.with_token(opening.authorization().as_deref());
+                    let step = authorized.as_deref().unwrap_or(&*opening.step);
                     *stream = Box::pin(Stream::open(core, step, answer)).await?;
                     if step.message.is_some() {
                         answer.trace.count_resend();
@@ -88,6 +98,9 @@ impl Session {
 
                 let result =
                     stream.round_trip(core, send.as_ref(), expect.as_deref(), answer).await;
+                if let Some(opening) = self.reconnect.opening() {
+                    opening.note_status(answer.trace);
+                }
 
                 // This step reports the stream's end, so the watch must not count it again.
                 // A watch counts the failure of a stream if no step notices it.

@@ -14,7 +14,7 @@ use hyperscale_protocol::wire::protocol_violation;
 use hyperscale_protocol::{Answer, Protocol as _, VuContext, contains_text};
 use serde::Deserialize;
 
-use crate::reconnect::{Opening, Reconnect};
+use crate::reconnect::Reconnect;
 use crate::socketio::SocketIo;
 use crate::socketio::call::{Connect, Emit, Expect};
 use crate::socketio::packet::{Kind, Packet};
@@ -66,7 +66,7 @@ impl Client {
             .ok_or_else(|| protocol_violation("the server does not speak Socket.IO 3 or later"))?;
         transport.borrow_mut().silence_max = Some(greeting.silence_max());
 
-        let reconnect = Reconnect::new(step, vu.token);
+        let reconnect = Reconnect::new(step, handshake.used_token(vu));
         let mut client = Self { namespace: namespace.clone(), connection, reconnect, next_id: 0 };
         // `auth` is a JSON object, or an empty string if the step has none.
         client.send(Kind::Connect, None, auth, answer).await?;
@@ -90,12 +90,15 @@ impl Client {
         vu: VuContext<'_>,
         answer: &mut Answer<'_>,
     ) -> Result<(), Failure> {
-        let Some(Opening { step, token }) = self.reconnect.opening() else { return Ok(()) };
+        let Some(opening) = self.reconnect.opening() else { return Ok(()) };
         self.connection.report_arrivals(answer);
 
         let start = clock::now();
+        let token = opening.authorization();
         let vu = VuContext { token: token.as_deref(), ..vu };
-        self.connection = Self::connect(core, step, vu, answer).await?.connection;
+        let result = Self::connect(core, &opening.step, vu, answer).await;
+        opening.note_status(answer.trace);
+        self.connection = result?.connection;
         answer.trace.logged_in(start);
 
         // The handshake is not the response to this step.

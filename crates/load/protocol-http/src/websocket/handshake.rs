@@ -125,6 +125,11 @@ impl Handshake {
         }
     }
 
+    /// Returns the VU's OAuth token if the handshake sends it.
+    pub(crate) fn used_token<'a>(&self, vu: VuContext<'a>) -> Option<&'a str> {
+        vu.token.filter(|_| self.credentials == Credentials::Token)
+    }
+
     /// Returns the cookies that the handshake would send now, as far as they may identify a user.
     pub(crate) fn user_cookies(&self, vu: VuContext<'_>) -> Vec<u8> {
         let jar = vu.cookies.and_then(|jar| jar.downcast_ref::<Jar>());
