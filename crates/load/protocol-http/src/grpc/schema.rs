@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use bytes::Bytes;
 use hyperscale_model::BlobHash;
@@ -195,10 +196,36 @@ struct SourceResolver {
 }
 
 impl FileResolver for SourceResolver {
+    /// Without this, the compiler refuses a path that is absolute or contains `..`.
+    fn resolve_path(&self, path: &Path) -> Option<String> {
+        path.to_str().map(str::to_owned)
+    }
+
     fn open_file(&self, name: &str) -> Result<File, protox::Error> {
         match self.sources.iter().find(|source| source.matches_import(name)) {
             Some(source) => File::from_source(name, &source.text),
             None => Err(protox::Error::file_not_found(name)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_proto_file_can_be_in_any_directory() {
+        for directory in ["..", ".", "/schemas", "a/../b"] {
+            let source = |name: &str, text: &str| ProtoSource {
+                path: format!("{directory}/{name}"),
+                text: format!("syntax = 'proto3'; {text}"),
+            };
+            let calls = source("calls.proto", "import 'id.proto'; message Call { Id id = 1; }");
+
+            let files = compile(vec![calls, source("id.proto", "message Id {}")]).unwrap();
+
+            let pool = DescriptorPool::from_file_descriptor_set(files).unwrap();
+            assert!(pool.get_message_by_name("Call").is_some(), "{directory}");
         }
     }
 }
