@@ -186,6 +186,9 @@ impl Connection {
             Transport::Stdout => {
                 with_timeout(bytes, write_to_stdout(message)).await?.map_err(Failure::transient)
             }
+            Transport::Custom(client) if client.has_own_timeouts() => {
+                client.send(message, dialer).await
+            }
             Transport::Custom(client) => with_timeout(bytes, client.send(message, dialer)).await?,
             #[cfg(any(feature = "kafka", feature = "sql"))]
             Transport::Local(create_client) => {

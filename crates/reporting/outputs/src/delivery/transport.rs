@@ -53,6 +53,11 @@ pub(crate) trait Client: Send {
         false
     }
 
+    /// Whether a send takes so many round trips that the client limits each of them instead.
+    fn has_own_timeouts(&self) -> bool {
+        false
+    }
+
     /// Sends JSON lines. The call may be a retry, and a timeout may cancel it.
     fn send<'a>(&'a mut self, lines: &'a [u8], dialer: &'a Dialer) -> SendFuture<'a>;
 }

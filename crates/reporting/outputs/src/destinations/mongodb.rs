@@ -9,6 +9,7 @@ use bson::{Bson, DateTime, Document, doc};
 use hyperscale_net::{Dialer, Origin};
 use serde_json::Value;
 
+use crate::delivery::connection::with_timeout;
 use crate::delivery::failure::Failure;
 use crate::delivery::transport::{Client, SendFuture, Transport};
 use crate::destinations::json::JsonLines;
@@ -39,6 +40,10 @@ struct Mongo {
 }
 
 impl Client for Mongo {
+    fn has_own_timeouts(&self) -> bool {
+        true
+    }
+
     fn send<'a>(&'a mut self, lines: &'a [u8], dialer: &'a Dialer) -> SendFuture<'a> {
         Box::pin(async {
             let rows = rows::parse(lines)?;
@@ -53,7 +58,8 @@ impl Client for Mongo {
                 let rows: Vec<_> = rows.iter().filter(|row| row.get(field).is_some()).collect();
                 for chunk in rows.chunks(ROWS_PER_COMMAND) {
                     let command = self.update_command(collection, chunk);
-                    connection.execute(&self.settings.database, command).await?;
+                    let update = connection.execute(&self.settings.database, command);
+                    with_timeout(lines.len(), update).await??;
                 }
             }
 
@@ -90,7 +96,8 @@ impl Mongo {
 
         if let Some(login) = &self.settings.login {
             let database = self.settings.auth_source.as_ref().unwrap_or(&self.settings.database);
-            member.connection.log_in(database, &login.user, &login.password).await?;
+            let logging_in = member.connection.log_in(database, &login.user, &login.password);
+            with_timeout(0, logging_in).await??;
         }
         Ok(member.connection)
     }
