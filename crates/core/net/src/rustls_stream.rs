@@ -2,7 +2,7 @@
 
 use std::io;
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use rustls::{ClientConnection, ProtocolVersion};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -16,9 +16,15 @@ use crate::failure::RenegotiationRequest;
 pub struct RustlsStream<Socket> {
     pub(crate) inner: TlsStream<Socket>,
     pub(crate) choice: BackendChoice,
+    /// Whether the server has yet to react to a refused renegotiation.
+    has_refused: bool,
 }
 
 impl<Socket> RustlsStream<Socket> {
+    pub(crate) const fn new(inner: TlsStream<Socket>, choice: BackendChoice) -> Self {
+        Self { inner, choice, has_refused: false }
+    }
+
     /// Unwraps the stream, for a library that accepts no other type.
     #[must_use]
     pub fn into_inner(self) -> TlsStream<Socket> {
@@ -34,18 +40,47 @@ impl<Socket> RustlsStream<Socket> {
     pub(crate) fn connection(&self) -> &ClientConnection {
         self.inner.get_ref().1
     }
+}
 
+impl<Socket: AsyncRead + AsyncWrite + Unpin> RustlsStream<Socket> {
     /// Handles a read that has produced output instead of data.
     ///
     /// rustls does not report a request to renegotiate. It only queues a refusal for the next
     /// write, so both sides would wait for each other. In TLS 1.2, no other message has that effect.
     #[cold]
-    fn fail_if_renegotiating(&self) -> Poll<io::Result<()>> {
+    fn refuse_if_renegotiating(
+        &mut self,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         if self.connection().protocol_version() != Some(ProtocolVersion::TLSv1_2) {
             return Poll::Pending;
         }
         self.choice.fall_back("the server renegotiates");
-        Poll::Ready(Err(io::Error::other(RenegotiationRequest)))
+        self.has_refused = true;
+        self.poll_reaction(cx, buffer)
+    }
+
+    /// Sends the refusal, and fails only if the server then ends the connection.
+    ///
+    /// Just closing the connection would make a resend unsafe. If the client certificate is
+    /// optional, Apache would go on to process the request.
+    #[cold]
+    fn poll_reaction(
+        &mut self,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        ready!(Pin::new(&mut self.inner).poll_flush(cx))?;
+
+        let filled_before = buffer.filled().len();
+        let read = ready!(Pin::new(&mut self.inner).poll_read(cx, buffer));
+        if read.is_err() || buffer.filled().len() == filled_before {
+            return Poll::Ready(Err(io::Error::other(RenegotiationRequest)));
+        }
+
+        self.has_refused = false;
+        Poll::Ready(Ok(()))
     }
 }
 
@@ -57,10 +92,14 @@ impl<Socket: AsyncRead + AsyncWrite + Unpin> AsyncRead for RustlsStream<Socket> 
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        if self.has_refused {
+            return self.poll_reaction(cx, buffer);
+        }
+
         let had_output = self.connection().wants_write();
         let read = Pin::new(&mut self.inner).poll_read(cx, buffer);
         if read.is_pending() && self.connection().wants_write() && !had_output {
-            return self.fail_if_renegotiating();
+            return self.refuse_if_renegotiating(cx, buffer);
         }
         read
     }

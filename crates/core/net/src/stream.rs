@@ -160,7 +160,7 @@ async fn rustls_handshake<Socket: AsyncRead + AsyncWrite + Unpin>(
     let name = ServerName::try_from(name.to_owned()).map_err(|error| failed(error.to_string()))?;
 
     match connector.connect(name, socket).await {
-        Ok(inner) => Ok(Box::new(RustlsStream { inner, choice: choice.clone() })),
+        Ok(inner) => Ok(Box::new(RustlsStream::new(inner, choice.clone()))),
         Err(error) => Err(Failure { kind: tls::kind_of(&error), ..failed(tls::explain(&error)) }),
     }
 }
