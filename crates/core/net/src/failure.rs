@@ -109,9 +109,11 @@ impl Failure {
             return Self::new(Outcome::Tls, format!("the TLS session failed: {reason}"));
         }
 
-        let outcome =
-            if is_client_certificate_refusal(error) { Outcome::Tls } else { Outcome::Reset };
-        Self::new(outcome, error.to_string())
+        if is_client_certificate_refusal(error) {
+            let advice = "check the client certificate that the test has for this host";
+            return Self::new(Outcome::Tls, format!("{error}; {advice}"));
+        }
+        Self::new(Outcome::Reset, error.to_string())
     }
 
     /// A failure of the kind [`FailureKind::Other`].

@@ -20,8 +20,11 @@ pub(super) struct ClientIdentity {
 }
 
 impl Compiler<'_> {
-    pub(super) fn trusted_certificates(&mut self, node: &Node) -> Option<String> {
-        let file = self.read_tls_file(node, None)?;
+    pub(super) fn trusted_certificates(&mut self, tls: Fields<'_>) -> Option<String> {
+        let node = tls.get("ca")?;
+        let password = tls.get("password").and_then(|password| self.key_password(password));
+
+        let file = self.read_tls_file(node, password.as_deref())?;
         self.usable_content(node, file.certificates())
     }
 

@@ -167,7 +167,7 @@ impl<'n> Compiler<'n> {
         let (cert, key_secret) =
             identity.map(|identity| (identity.chain, identity.key_secret)).unzip();
         Tls {
-            ca: fields.get("ca").and_then(|node| self.trusted_certificates(node)),
+            ca: self.trusted_certificates(fields),
             cert,
             key_secret,
             certs: self.host_certificates(fields),

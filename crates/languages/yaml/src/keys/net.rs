@@ -187,7 +187,7 @@ pub(super) static TLS: Section = Section {
             "ca",
             File,
             "system CAs",
-            "Trusts the CA certificates in this PEM, DER, or PKCS#7 file",
+            "Trusts the CA certificates in this PEM, DER, PKCS#7, or PKCS#12 file",
         ),
         CLIENT_CERT,
         CLIENT_KEY,

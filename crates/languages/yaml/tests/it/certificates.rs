@@ -64,7 +64,7 @@ fn der_files_give_a_plan_that_every_worker_can_run() {
 
 #[test]
 fn a_literal_password_stays_out_of_the_plan() {
-    let test = with_tls("cert: client.pem+client.key, password: hunter22").unwrap();
+    let test = with_tls("ca: ca.pem, cert: client.pem+client.key, password: hunter22").unwrap();
 
     assert!(!format!("{:?}", test.plan).contains("hunter22"));
 }
@@ -102,6 +102,17 @@ fn encrypted_files_are_decrypted_or_the_error_names_the_feature() {
         } else {
             assert!(result.unwrap_err().contains("--features openssl"), "{files}");
         }
+    }
+}
+
+#[test]
+fn the_password_also_opens_a_trust_store() {
+    let result = with_tls("ca: rc2.p12, password: '${secrets.phrase}'");
+
+    if hyperscale_net::HAS_OPENSSL {
+        assert!(result.unwrap().plan.net.tls.ca.unwrap().contains(&text("client.pem")));
+    } else {
+        assert!(result.unwrap_err().contains("--features openssl"));
     }
 }
 
