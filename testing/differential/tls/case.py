@@ -62,12 +62,15 @@ class Case:
     script_options: Json = field(default_factory=dict)
     yaml_tls: Json = field(default_factory=dict)
     scripts_only: bool = False  # Test files have no counterpart of the case's `script_options`.
+    with_locustfile: bool = False
 
     @property
     def has_certificate_per_host(self) -> bool:
         return self.client_certificate is not None and len(self.users) > 1
 
     def applies_to(self, client: str) -> bool:
+        if client == "locustfile":
+            return self.with_locustfile
         if client == "k6":
             # k6 cuts Apache's nonce at its `=`, and never logs in. The server's log is the only reference then.
             return self.auth != "digest"

@@ -1,4 +1,4 @@
-"""Sends the requests of a case as a k6 script or as a test file. One VU sends them in order."""
+"""Sends the requests of a case as a k6 script, a test file, or a locustfile. One VU sends them in order."""
 
 import json
 from dataclasses import dataclass
@@ -30,6 +30,20 @@ export default function () {
     console.log('RESULT ' + JSON.stringify({ status, error, error_code }));
   }
 }
+"""
+
+LOCUSTFILE = """from locust import HttpUser, task
+
+class Visitor(HttpUser):
+    host = "https://127.0.0.1"
+
+    @task
+    def visit(self):
+        for method, url in %(requests)r:
+            body = "x" * %(body_size)d if method == "POST" else None
+            response = self.client.request(method, url, data=body, verify=%(ca)r, timeout=5)
+            print("RESULT", response.status_code, repr(getattr(response, "error", "")), flush=True)
+        self.environment.runner.quit()
 """
 
 
@@ -100,6 +114,23 @@ def script_identity(case: Case, user: str, folder: Path) -> Json:
     if case.has_certificate_per_host:
         identity["domains"] = [HOSTS[user]]
     return identity
+
+
+def run_locustfile(hyperscale: str, python: str, requests: list[Request], folder: Path) -> list[Result]:
+    parts = {
+        "requests": [(request.method, request.url) for request in requests],
+        "body_size": len(BODY),
+        "ca": str(folder / "trusted.pem"),
+    }
+    (folder / "locustfile.py").write_text(LOCUSTFILE % parts)
+
+    ending = start_in(folder, [hyperscale, "locust", "--headless"], {"HYPERSCALE_PYTHON": python}).wait(LIMIT_SECONDS)
+    (folder / "locustfile.txt").write_text(ending.output)
+
+    rows = [line.partition("RESULT ")[2].split(" ", 1) for line in ending.output.splitlines() if "RESULT " in line]
+    if len(rows) != len(requests):
+        raise DidNotRun(f"exit code {ending.code} after {len(rows)} requests: {shorten(ending.stderr, 300)}")
+    return [Result(int(status), error, "Timeout" in error) for status, error in rows]
 
 
 def run_test_file(hyperscale: str, case: Case, requests: list[Request], folder: Path) -> list[Result]:

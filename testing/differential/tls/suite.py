@@ -7,20 +7,21 @@ server, they must send nothing.
 import argparse
 import contextlib
 import re
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
 from ..campaign import Campaign, CaseResult
-from ..options import add_at_once, add_hyperscale, add_names, add_program
+from ..options import REPOSITORY, add_at_once, add_hyperscale, add_names, add_program
 from ..processes import until
 from ..reports import Runner
 from .case import Case, Expected
 from .certificates import write_certificates
-from .clients import DidNotRun, Request, Result, plan_requests, run_script, run_test_file
+from .clients import DidNotRun, Request, Result, plan_requests, run_locustfile, run_script, run_test_file
 from .table import CASES
 from .web_servers import Apache, LoggedRequest, Nginx, WebServer
 
-CLIENTS = {"k6": "k6 itself", "script": "hyperscale k6 run", "yaml": "hyperscale run"}
+CLIENTS = {"k6": "k6 itself", "script": "hyperscale k6 run", "yaml": "hyperscale run", "locustfile": "hyperscale locust"}
 
 
 def result_problem(case: Case, result: Result) -> str | None:
@@ -63,6 +64,10 @@ def client_problem(options: argparse.Namespace, server: WebServer, client: str) 
     try:
         if client == "yaml":
             results = run_test_file(options.hyperscale, case, requests, server.directory)
+        elif client == "locustfile":
+            # Locust also reaches the servers on which k6 fails.
+            case = replace(case, expected=Expected.SUCCESS)
+            results = run_locustfile(options.hyperscale, options.python, requests, server.directory)
         else:
             k6 = [options.k6] if client == "k6" else [options.hyperscale, "k6"]
             results = run_script(k6, case, requests, server.directory / f"{client}.js")
@@ -116,6 +121,7 @@ def examine(options: argparse.Namespace, name: str, folder: Path) -> CaseResult:
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_hyperscale(parser)
     add_program(parser, "--k6", "k6")
+    add_program(parser, "--python", REPOSITORY / "target/tools/locust/bin/python")
     add_names(parser, "--cases", CASES)
     add_names(parser, "--clients", CLIENTS)
     add_at_once(parser, 4)

@@ -50,6 +50,10 @@ MUTUAL = Case(requires_certificate=True, client_certificate=Certificate())
 MUTUAL_CBC = replace(CBC, requires_certificate=True, client_certificate=Certificate())
 RENEGOTIATION = replace(TLS12, directives=on_path("SSLVerifyClient require"), client_certificate=Certificate())
 OPTIONAL_RENEGOTIATION = replace(TLS12, directives=on_path("SSLVerifyClient optional"))
+# A locustfile has no option that maps host names.
+WITH_LOCUSTFILE = replace(
+    OPTIONAL_RENEGOTIATION, with_locustfile=True, host="127.0.0.1", certificate=Certificate(names="IP:127.0.0.1")
+)
 NTLM = Case(auth="ntlm")
 
 ON_BOTH = {
@@ -124,6 +128,8 @@ ON_NGINX = {
 ON_APACHE = {
     "renegotiation": RENEGOTIATION,
     "renegotiation-optional": OPTIONAL_RENEGOTIATION,
+    "renegotiation-optional-post-first": replace(WITH_LOCUSTFILE, first_method="POST"),
+    "renegotiation-optional-tls13": replace(WITH_LOCUSTFILE, versions="TLSv1.3", expected=Expected.NO_TIMEOUT),
     "renegotiation-post-first": replace(RENEGOTIATION, first_method="POST"),
     "renegotiation-cbc": replace(RENEGOTIATION, ciphers=CBC.ciphers),
     "renegotiation-pkcs12": replace(RENEGOTIATION, key_format="pkcs12"),
