@@ -140,6 +140,7 @@ mod tests {
             "lifecycle.steps",
             "lifecycle.tags",
             "load.directed",
+            "nats.servers",
             "net.bandwidth",
             "net.no_proxy",
             "output.errors",

@@ -206,6 +206,12 @@ impl Dialer {
         self.settings.tls.insecure
     }
 
+    /// Whether new connections to this server skip rustls, because it has needed OpenSSL.
+    #[must_use]
+    pub fn uses_openssl(&self, origin: &Origin) -> bool {
+        self.tls.uses_openssl(origin)
+    }
+
     /// The proxy that forwards HTTP/1.1 requests to an origin; they then need an absolute URL.
     #[must_use]
     pub fn forwarder(&self, origin: &Origin) -> Option<&ProxyServer> {

@@ -83,6 +83,10 @@ impl TlsClient {
         }
     }
 
+    pub(crate) fn uses_openssl(&self, origin: &Origin) -> bool {
+        self.choices.for_server(&origin.host, origin.port).backend() == Backend::OpenSsl
+    }
+
     /// Shares what another client learns about servers.
     pub(crate) fn share_choices(&mut self, other: &Self) {
         self.choices = Rc::clone(&other.choices);
@@ -332,8 +336,3 @@ fn needs_openssl(session: &Session) -> bool {
 const fn is_certificate_refusal(failure: &Failure) -> bool {
     matches!(failure.kind, FailureKind::UnknownAuthority | FailureKind::InvalidCertificate)
 }
-
-// The `openssl` program of macOS is LibreSSL, which lacks options that the tests need.
-#[cfg(target_os = "linux")]
-#[cfg(test)]
-mod tests;

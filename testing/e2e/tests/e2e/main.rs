@@ -70,6 +70,9 @@ mod soak;
 mod stack;
 mod stalls;
 mod stores;
+// The `openssl` program of macOS is LibreSSL, which lacks options that these tests need.
+#[cfg(target_os = "linux")]
+mod tls_backends;
 mod together;
 mod traces;
 mod upgrade;

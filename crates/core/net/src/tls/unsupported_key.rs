@@ -5,7 +5,7 @@ use rustls_pki_types::{CertificateDer, TrustAnchor, alg_id};
 /// The shortest encoding of an RSA key of 2,048 bits, together with its algorithm.
 const RSA_2048_BYTES: usize = 288;
 
-/// A key whose signatures rustls cannot check, whether or not they are valid.
+/// A key whose signatures rustls cannot check, even if they are valid.
 #[derive(Debug, Clone, Copy, thiserror::Error)]
 pub(crate) enum UnsupportedKey {
     #[error("an RSA key of fewer than 2,048 bits")]

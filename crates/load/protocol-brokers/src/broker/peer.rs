@@ -460,7 +460,7 @@ impl<B: Broker> Peer<B> {
 
         match loss {
             Some(failure) => Err(failure),
-            // A refusal has been counted for its own step, and an announced shutdown is no failure.
+            // A refusal has been counted for its own step, and an announced shutdown is harmless.
             None if self.state.borrow().is_end_expected => Ok(()),
             None => result,
         }

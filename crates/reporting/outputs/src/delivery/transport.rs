@@ -53,7 +53,7 @@ pub(crate) trait Client: Send {
         false
     }
 
-    /// Whether a send takes so many round trips that the client limits each of them instead.
+    /// Whether the client limits the time of each of its requests, instead of that of a whole send.
     fn has_own_timeouts(&self) -> bool {
         false
     }

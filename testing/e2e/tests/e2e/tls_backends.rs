@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use hyperscale_model::Outcome;
+use hyperscale_net::{Dialer, Failure, FailureKind, HAS_OPENSSL, Origin, Stream, Verify};
 use hyperscale_plan::{HostCertificate, NetSettings, Secrets, Tls, TlsVersion};
 use hyperscale_test_requires::needs;
 use tempfile::TempDir;
@@ -13,8 +14,6 @@ use tokio::io::AsyncReadExt as _;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
-
-use crate::{Dialer, Failure, FailureKind, HAS_OPENSSL, Origin, Stream, Verify};
 
 const WITHIN: Duration = Duration::from_secs(30);
 const P256: &str = "ec -pkeyopt ec_paramgen_curve:P-256";
@@ -149,10 +148,6 @@ fn dialer_with_secrets(tls: Tls, secrets: &Secrets) -> Dialer {
     Dialer::new(String::new(), &settings, secrets, &Rc::default())
 }
 
-fn has_fallen_back(dialer: &Dialer, origin: &Origin) -> bool {
-    dialer.tls.choices.for_server(&origin.host, origin.port).backend() == super::Backend::OpenSsl
-}
-
 #[track_caller]
 fn assert_needs_openssl(result: Result<Stream, Failure>, cause: &str) {
     if HAS_OPENSSL {
@@ -217,7 +212,7 @@ async fn both_backends_refuse_bad_certificates_and_a_refusal_causes_no_fallback(
             let failure = server.connect(&dialer).await.unwrap_err();
 
             assert_eq!(failure.kind, *kind, "{options}: {failure:?}");
-            assert_eq!(has_fallen_back(&dialer, &server.origin), options == CBC);
+            assert_eq!(dialer.uses_openssl(&server.origin), options == CBC);
         }
         server.connect(&dialer(Tls { insecure: true, ..Tls::default() })).await.unwrap();
     }
@@ -233,7 +228,7 @@ async fn an_untrusted_self_signed_certificate_has_an_unknown_authority() {
     let failure = server.connect(&dialer).await.unwrap_err();
 
     assert_eq!(failure.kind, FailureKind::UnknownAuthority);
-    assert!(!has_fallen_back(&dialer, &server.origin));
+    assert!(!dialer.uses_openssl(&server.origin));
 }
 
 #[needs("openssl")]
@@ -352,7 +347,7 @@ async fn a_close_in_the_handshake_is_hidden_only_if_the_server_needs_openssl() {
         let result = dialer.dial(&front, &[]).await;
 
         assert_eq!(result.is_ok(), is_reached, "{result:?}");
-        assert_eq!(has_fallen_back(&dialer, &front), is_reached);
+        assert_eq!(dialer.uses_openssl(&front), is_reached);
     }
 }
 
@@ -397,10 +392,7 @@ async fn an_upgrade_asks_for_a_new_connection_only_when_the_backend_changes() {
         let first = upgrade().await;
         let second = upgrade().await;
 
-        assert_eq!(
-            first == Some(FailureKind::TlsBackendChanged),
-            has_fallen_back(&dialer, &plaintext)
-        );
+        assert_eq!(first == Some(FailureKind::TlsBackendChanged), dialer.uses_openssl(&plaintext));
         assert_ne!(second, Some(FailureKind::TlsBackendChanged));
         assert_eq!(second.is_none(), is_reached, "{second:?}");
     }
