@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use hyperscale_metrics::{Delta, LoadCause};
 use hyperscale_model::{AttemptId, NodeId, PartIndex, Time};
-use hyperscale_plan::{Load, Pauses};
+use hyperscale_plan::{Load, Pauses, Slice};
 use hyperscale_results::{GapView, gap_view};
 use hyperscale_wire::{Gap, Revision};
 
@@ -232,7 +232,9 @@ impl OwnedJob {
             vus = vus.max(f64::from(load.vus_max()));
         }
         if let Some(record) = job.direction.records.get(usize::from(gap.shard.workflow.0)) {
-            vus = vus.max(f64::from(record.peak_vus()));
+            let periods = record.periods(&Slice::whole(), gap.to, |job_time| job_time);
+            let before_end = periods.iter().filter(|period| !period.time.is_empty());
+            vus = before_end.fold(vus, |peak, period| peak.max(period.vus));
         }
 
         let length = Duration::try_from_secs_f64(gap.vu_seconds / vus).ok()?;
