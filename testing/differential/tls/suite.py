@@ -21,7 +21,12 @@ from .clients import DidNotRun, Request, Result, plan_requests, run_locustfile, 
 from .table import CASES
 from .web_servers import Apache, LoggedRequest, Nginx, WebServer
 
-CLIENTS = {"k6": "k6 itself", "script": "hyperscale k6 run", "yaml": "hyperscale run", "locustfile": "hyperscale locust"}
+CLIENTS = {
+    "k6": "k6 itself",
+    "script": "hyperscale k6 run",
+    "yaml": "hyperscale run",
+    "locustfile": "hyperscale locust",
+}
 
 
 def result_problem(case: Case, result: Result) -> str | None:
