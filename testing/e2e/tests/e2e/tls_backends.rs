@@ -99,7 +99,9 @@ impl Server {
 
     async fn logged(&mut self, words: &str) -> String {
         loop {
-            let line = timeout(WITHIN, self.log.recv()).await.expect(words).expect(words);
+            let Ok(Some(line)) = timeout(WITHIN, self.log.recv()).await else {
+                panic!("the server did not log `{words}`")
+            };
             if line.contains(words) {
                 return line;
             }
@@ -153,7 +155,9 @@ fn assert_needs_openssl(result: Result<Stream, Failure>, cause: &str) {
     if HAS_OPENSSL {
         assert!(matches!(result, Ok(Stream::Layered(_))), "{cause}: {result:?}");
     } else {
-        let Failure { outcome, message, .. } = result.expect_err(cause);
+        let Err(Failure { outcome, message, .. }) = result else {
+            panic!("rustls connected despite {cause}")
+        };
         assert_eq!(outcome, Outcome::Tls);
         assert!(message.contains(cause) && message.contains("--features full"), "{message}");
     }
