@@ -75,6 +75,12 @@ impl Engine {
             .map(|core| core::spawn(core, config, &bodies, events.clone()))
             .collect::<Result<Vec<_>, _>>()?;
 
+        // Reading the system's CAs can take hundreds of milliseconds. On a core, it would delay
+        // the load of any job that already runs there.
+        std::thread::Builder::new()
+            .name("trust-store".to_owned())
+            .spawn(|| hyperscale_net::load_trust_store(&hyperscale_plan::Tls::default()))?;
+
         let engine = Self {
             cores,
             runtimes: config.runtimes,

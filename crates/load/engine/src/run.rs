@@ -432,7 +432,7 @@ fn new_protocols(
     if policy.uses_proxy_variables {
         dialer.use_environment();
     }
-    // This blocks the core once per process, so it must happen before the clock starts.
+    // The engine may still be reading the CAs, and no request must wait for that.
     hyperscale_net::load_trust_store(dialer.tls_settings());
 
     // Protocols identify the run by the lower half of the job ID, which is the same on all workers.
