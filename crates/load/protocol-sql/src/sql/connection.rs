@@ -97,6 +97,7 @@ impl Connection {
                 expects_other_server && error.state == READ_ONLY_TRANSACTION
             }
             Self::MySql(_) => {
+                // Other options share the second number, and only the message names the option.
                 error.number == READ_ONLY_MODE
                     || (error.number == OPTION_PREVENTS_STATEMENT
                         && error.message.contains("read-only"))
