@@ -52,6 +52,7 @@ impl<'a> Answer<'a> {
     }
 
     /// Takes the samples of the protocol's own metrics, even if the call was cancelled.
+    #[inline(always)]
     pub fn take_values(&mut self) -> Vec<(usize, f64)> {
         let mut values = std::mem::take(&mut self.values);
         if let Some(events) = self.kept.events.take() {

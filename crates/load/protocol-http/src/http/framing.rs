@@ -55,6 +55,7 @@ pub(super) const fn is_done(framing: Framing) -> bool {
 /// Passes the body bytes in `bytes` to `kept`, and returns the number of excess bytes after the end
 /// of the body. `kept` stores up to `limit` bytes in total, or nothing for `None`. In either case,
 /// it counts all bytes, and passes them to any event parser, script, or compression verifier.
+#[inline(always)]
 pub(super) fn consume(
     framing: &mut Framing,
     bytes: &[u8],

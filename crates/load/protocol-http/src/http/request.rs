@@ -112,6 +112,7 @@ impl PreparedRequest {
 
     /// The body, if it does not go out with the head. Scripts never wait for `100 Continue`, as in
     /// k6.
+    #[inline(always)]
     pub(crate) fn deferred_body(&self) -> DeferredBody<'_> {
         let is_expectation = |(name, value): &(String, String)| {
             name.eq_ignore_ascii_case("expect") && value.eq_ignore_ascii_case("100-continue")

@@ -47,6 +47,7 @@ impl Response {
     }
 
     /// Records a header of any HTTP version; false if the client does not act on it.
+    #[inline(always)]
     pub(crate) fn add_header(&mut self, name: &[u8], value: &[u8]) -> bool {
         if name.eq_ignore_ascii_case(b"location") {
             let location = &mut self.rare.get_or_insert_default().location;

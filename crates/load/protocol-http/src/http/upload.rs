@@ -115,6 +115,7 @@ impl<'a> Upload<'a> {
 }
 
 /// Reads from a connection, and continues its upload while there is nothing to read.
+#[inline(always)]
 pub(super) fn poll_read(
     upload: &mut Option<Box<Upload<'_>>>,
     stream: &mut Stream,
