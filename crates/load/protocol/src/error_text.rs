@@ -189,6 +189,17 @@ mod tests {
     }
 
     #[test]
+    fn a_timeout_after_other_messages_is_not_silence() {
+        let cause = |message| cause_of(Outcome::Timeout, message, &Trace::default());
+
+        assert_eq!(
+            cause("no response within 5ms; the last message was `a`"),
+            "no matching message within 5ms"
+        );
+        assert_eq!(cause("no response within 5ms"), "no response within 5ms");
+    }
+
+    #[test]
     fn error_codes_and_technical_terms_stay() {
         for message in [
             "deadlock detected (SQLSTATE 40P01)",

@@ -61,6 +61,17 @@ fn printed(world: &World, program: &str, arguments: &[&str]) -> String {
 }
 
 #[test]
+fn the_result_warns_of_an_output_that_lost_metrics() {
+    let world = World::new();
+    world.write("text.db", "This file has text, and must keep it.");
+
+    let ended = run(&world, &["sqlite=text.db".into()], &[]);
+
+    let warnings = read_json(&world.path("summary.json"))["script_warnings"].to_string();
+    assert!(warnings.contains("not a database"), "{warnings}: {ended}");
+}
+
+#[test]
 fn sqlite_has_the_metrics_of_two_runs() {
     let world = World::new();
     world.write("text.db", "This file has text, and must keep it.");

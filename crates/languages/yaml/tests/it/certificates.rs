@@ -87,6 +87,14 @@ fn mistakes_in_certificates_are_explained() {
 }
 
 #[test]
+fn a_key_of_another_certificate_is_reported_with_its_line() {
+    let error = with_tls("cert: client.pem, key: pkcs1.key").unwrap_err();
+
+    assert!(error.contains("the key does not belong to this certificate"), "{error}");
+    assert!(error.contains("test.yaml:6:"), "{error}");
+}
+
+#[test]
 fn encrypted_files_are_decrypted_or_the_error_names_the_feature() {
     let cases = [
         "cert: rc2.p12",

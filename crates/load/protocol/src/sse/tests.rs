@@ -1,4 +1,8 @@
 use super::*;
+use crate::answer::Answer;
+use crate::error_text::cause_of;
+use crate::kept::{Keep, KeptResponse};
+use crate::trace::Trace;
 
 fn read(limit: &EventLimit, pieces: &[&[u8]]) -> Events {
     let mut events = Events::new(limit);
@@ -58,6 +62,40 @@ fn a_response_that_ends_early_names_the_missing_event() {
     let failure = events.check().unwrap_err();
     assert_eq!(failure.message, "the response ended after 2 events, before event 3");
     assert!(read(&EventLimit::default(), &[]).check().is_ok());
+}
+
+#[test]
+fn a_response_that_ends_without_the_until_text_has_no_matching_message() {
+    let limit = EventLimit { until: Some("done".to_owned()), ..EventLimit::default() };
+
+    let failure = read(&limit, &[b"data: 1\n\ndata: 2\n\n"]).check().unwrap_err();
+
+    assert_eq!(
+        cause_of(Outcome::Reset, &failure.message, &Trace::default()),
+        "no matching message before the response ended"
+    );
+    assert!(failure.message.ends_with("no event contained `done` (2 received)"));
+}
+
+#[test]
+fn a_timeout_can_tell_other_events_from_silence() {
+    let limit = EventLimit { until: Some("done".to_owned()), ..EventLimit::default() };
+    for (status, body, reason) in [
+        (200, "data: 1\n\n", "no event contained `done` (1 received)"),
+        (200, "data: done\n\n", ""),
+        (200, "", ""),
+        (500, "data: 1\n\n", ""),
+    ] {
+        let trace = Trace::default();
+        trace.status.set(Some(status));
+        let mut kept = KeptResponse::default();
+        let mut answer = Answer::new(&trace, Keep::Nothing, &mut kept, None);
+        answer.kept.events = Some(Rc::new(RefCell::new(read(&limit, &[body.as_bytes()]))));
+
+        answer.take_values();
+
+        assert_eq!(answer.reason, reason, "{status} {body}");
+    }
 }
 
 #[test]
