@@ -52,11 +52,20 @@ impl<'a> Answer<'a> {
     }
 
     /// Takes the samples of the protocol's own metrics, even if the call was cancelled.
+    ///
+    /// This ends an event stream. If none of its events has matched, [`Self::reason`] says so.
     #[inline(always)]
     pub fn take_values(&mut self) -> Vec<(usize, f64)> {
         let mut values = std::mem::take(&mut self.values);
         if let Some(events) = self.kept.events.take() {
-            values.extend(events.borrow().values());
+            let events = events.borrow();
+            values.extend(events.values());
+
+            // An error status is the better explanation, whatever the body contains.
+            let is_accepted = self.trace.status.get().is_none_or(|status| status < 300);
+            if is_accepted && self.reason.is_empty() {
+                self.reason = events.describe_mismatch().unwrap_or_default();
+            }
         }
         values
     }

@@ -12,7 +12,9 @@ use crate::trace::Trace;
 /// placeholders would divide a cause among several rows.
 const PLACEHOLDER: &str = "#";
 /// The beginnings of details that do not belong to the cause.
-const DETAILS: [&str; 3] = ["; the last message was", "; not retried", " (os error "];
+const DETAILS: [&str; 2] = ["; not retried", " (os error "];
+/// The beginnings of details about messages that were not the awaited one.
+const MISMATCH_DETAILS: [&str; 2] = ["; the last message was", "; no event contained"];
 /// A short word after one of these is an error code or a configured limit.
 const CODE_LABELS: [&str; 7] =
     ["status", "status_code", "code", "sqlstate", "errno", "http", "within"];
@@ -52,9 +54,17 @@ pub fn cause_of(outcome: Outcome, message: &str, trace: &Trace) -> String {
             }
         }
         Some(status) => format!("HTTP {status}"),
+        // The engine words all timeouts alike, but this server was not silent.
+        None if outcome == Outcome::Timeout && reports_mismatch(message) => {
+            normalize(message, None).replacen("no response", "no matching message", 1)
+        }
         None if trace.has_any_error_code() => normalize(&without_quoted_values(message), None),
         None => normalize(message, None),
     }
+}
+
+fn reports_mismatch(message: &str) -> bool {
+    MISMATCH_DETAILS.into_iter().any(|detail| message.contains(detail))
 }
 
 /// Replaces the numbers, IDs, and addresses in a message, but keeps error codes such as `status`.
@@ -126,7 +136,8 @@ fn without_details(message: &str) -> &str {
         Some((status, _)) if status.starts_with("status ") && status.ends_with(')') => status,
         Some(_) | None => message,
     };
-    let end = DETAILS.into_iter().filter_map(|detail| message.find(detail)).min();
+    let end =
+        DETAILS.into_iter().chain(MISMATCH_DETAILS).filter_map(|detail| message.find(detail)).min();
     &message[..end.unwrap_or(message.len())]
 }
 

@@ -348,9 +348,31 @@ impl Events {
             return Err(Failure::new(Outcome::CheckFailed, message));
         }
 
+        if let Some(mismatch) = self.describe_mismatch() {
+            let message = format!("no matching message before the response ended; {mismatch}");
+            return Err(Failure::new(Outcome::Reset, message));
+        }
+
         let Some(awaited) = self.awaited_event() else { return Ok(()) };
         let message = format!("the response ended after {} events, before {awaited}", self.count);
         Err(Failure::new(Outcome::Reset, message))
+    }
+
+    /// Says what the events so far lack, if some have arrived and none has matched.
+    pub(crate) fn describe_mismatch(&self) -> Option<String> {
+        let received = self.count + self.skipped;
+        if self.is_finished || received == 0 {
+            return None;
+        }
+
+        let wanted = match &self.limit.until {
+            Some(until) => format!("`{until}`"),
+            None if self.limit.having.is_some() && self.count == 0 => {
+                "the awaited value".to_owned()
+            }
+            None => return None,
+        };
+        Some(format!("no event contained {wanted} ({received} received)"))
     }
 
     /// Describes the event that the step still waits for, or returns `None` if the stream may end.
