@@ -79,7 +79,7 @@ fn a_key_of_another_certificate_is_found_before_anything_runs() {
 
     assert!(test("client-ec.key").is_ok());
     let error = test("client-rsa.key").unwrap_err().to_string();
-    assert!(error.contains("`tls.key` does not belong"), "{error}");
+    assert!(error.contains("the key does not belong"), "{error}");
 }
 
 #[test]

@@ -39,19 +39,6 @@ impl Compiler<'_> {
         let hosts = self.certificate_hosts(fields.get("hosts")?)?;
         let ClientIdentity { chain, key_secret } =
             self.client_identity(fields, &format!("defaults.tls.certs.{index}"))?;
-
-        // All keys are checked again before a test runs, but that check cannot point at an entry.
-        let alone = Tls {
-            cert: Some(chain.clone()),
-            key_secret: Some(key_secret.clone()),
-            ..Tls::default()
-        };
-        if matches!(
-            check_client_certificate(&alone, &self.secrets),
-            Err(TlsConfigError::KeyMismatch)
-        ) {
-            self.tls_error(fields.get("cert")?, "the key does not belong to this certificate");
-        }
         Some(HostCertificate { hosts, cert: chain, key_secret })
     }
 
@@ -69,12 +56,30 @@ impl Compiler<'_> {
         Some(hosts.into_iter().map(|(host, _)| host).collect())
     }
 
-    /// Reads `cert`, `key`, and `password` from the mapping at `path`.
+    /// Reads `cert`, `key`, and `password` from the mapping at `path`, and checks that they match.
     pub(super) fn client_identity(
         &mut self,
         fields: Fields<'_>,
         path: &str,
     ) -> Option<ClientIdentity> {
+        let identity = self.read_identity(fields, path)?;
+
+        // All keys are checked again before a test runs, but that check cannot point at a line.
+        let alone = Tls {
+            cert: Some(identity.chain.clone()),
+            key_secret: Some(identity.key_secret.clone()),
+            ..Tls::default()
+        };
+        if matches!(
+            check_client_certificate(&alone, &self.secrets),
+            Err(TlsConfigError::KeyMismatch)
+        ) {
+            self.tls_error(fields.get("cert")?, "the key does not belong to this certificate");
+        }
+        Some(identity)
+    }
+
+    fn read_identity(&mut self, fields: Fields<'_>, path: &str) -> Option<ClientIdentity> {
         let Some((cert_name, cert)) = fields.entry("cert") else {
             let (key_name, _) = fields.entry("key")?;
             let draft = Draft::warning(key_name.span, "`key` has no effect without `cert`");
