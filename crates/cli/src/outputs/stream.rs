@@ -88,23 +88,32 @@ impl Streaming {
         self.gate_lost.notify_one();
     }
 
-    /// Flushes the outputs of a finished job, and reports what was not delivered.
-    pub(crate) async fn finish(self, result: Option<&JobResult>) -> Result<(), Failure> {
+    /// Flushes the outputs of a finished job, and reports what was not delivered. Lost metrics also
+    /// become warnings of the result, so that its files show them.
+    pub(crate) async fn finish(self, result: Option<&mut JobResult>) -> Result<(), Failure> {
         if self.has_samples
-            && let Some(result) = result
+            && let Some(result) = result.as_deref()
         {
             samples::report_worker_losses(result);
         }
 
         let Some(export) = self.export else { return Ok(()) };
         let exporter = export.await.map_err(|error| export_failure(&error))?;
-        flush(exporter, result.map(|result| result.summary.clone())).await
+        let losses = flush(exporter, result.as_ref().map(|result| result.summary.clone())).await?;
+
+        for loss in &losses {
+            say(loss);
+        }
+        if let Some(result) = result {
+            result.summary.script_warnings.extend(losses);
+        }
+        Ok(())
     }
 }
 
-/// Sends the remaining metrics and the summary, and prints which outputs have lost data. If that is
+/// Sends the remaining metrics and the summary, and returns what each output has lost. If that is
 /// slow, the user can skip it. `summary` is `None` if the job's result could not be fetched.
-async fn flush(exporter: Exporter, summary: Option<Summary>) -> Result<(), Failure> {
+async fn flush(exporter: Exporter, summary: Option<Summary>) -> Result<Vec<String>, Failure> {
     // Use a plain thread, so that the process can exit without waiting for it.
     let (sender, mut receiver) = tokio::sync::oneshot::channel();
     let thread = std::thread::Builder::new().spawn(move || {
@@ -119,17 +128,15 @@ async fn flush(exporter: Exporter, summary: Option<Summary>) -> Result<(), Failu
             say("waiting for the metrics backends, at most 10 s; Ctrl-C skips that");
             tokio::select! {
                 deliveries = receiver => deliveries,
-                () = until_interrupted() => return Ok(()),
+                () = until_interrupted() => return Ok(Vec::new()),
             }
         }
     };
 
     let deliveries = deliveries.map_err(|error| export_failure(&error))?;
     // Each output has one delivery, which is partial if the output has lost any data.
-    for delivery in deliveries.iter().filter(|delivery| delivery.is_partial()) {
-        say(&delivery.to_string());
-    }
-    Ok(())
+    let partial = deliveries.iter().filter(|delivery| delivery.is_partial());
+    Ok(partial.map(ToString::to_string).collect())
 }
 
 fn thread_failure(error: std::io::Error) -> Failure {

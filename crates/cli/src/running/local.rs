@@ -127,12 +127,12 @@ impl LocalCluster {
         }
 
         // The outputs are flushed even if the result cannot be fetched.
-        let result = self.api.results(job).await;
+        let mut result = self.api.results(job).await;
         if let Some(writer) = writer {
             samples::finish_here(writer).await;
         }
         if let Some(streaming) = streaming {
-            streaming.finish(result.as_ref().ok()).await?;
+            streaming.finish(result.as_mut().ok()).await?;
         }
         result.map_err(|error| api_failure(&error))
     }

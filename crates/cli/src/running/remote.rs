@@ -93,7 +93,7 @@ impl<P: Platform> TemporaryCluster<P> {
 
         // `Exit::Refused` means that the gate cannot deliver the final result.
         // The gate marks an interim result as incomplete, so that result never passes.
-        let result = match (result, interim) {
+        let mut result = match (result, interim) {
             (Ok(result), _) => result,
             (Err(failure), Some(interim)) if failure.exit() == Exit::Refused => {
                 say(&format!("warning: {failure}"));
@@ -106,7 +106,7 @@ impl<P: Platform> TemporaryCluster<P> {
         };
 
         if let Some(streaming) = streaming {
-            streaming.finish(Some(&result)).await?;
+            streaming.finish(Some(&mut result)).await?;
         }
         Ok(result)
     }

@@ -147,9 +147,9 @@ async fn until_ended(
     }
 
     // The live outputs are flushed even if the result cannot be fetched.
-    let result = api.results_of_ended(job).await;
+    let mut result = api.results_of_ended(job).await;
     if let Some(streaming) = streaming {
-        streaming.finish(result.as_ref().ok()).await?;
+        streaming.finish(result.as_mut().ok()).await?;
     }
     result.map(Some).map_err(|error| api_failure(&error))
 }
