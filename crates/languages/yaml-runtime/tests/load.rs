@@ -54,6 +54,8 @@ mod logs;
 mod moves;
 #[path = "load/outcomes.rs"]
 mod outcomes;
+#[path = "load/pages.rs"]
+mod pages;
 #[path = "load/protocols.rs"]
 mod protocols;
 #[path = "load/proxies.rs"]
