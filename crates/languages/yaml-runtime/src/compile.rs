@@ -14,7 +14,9 @@ use hyperscale_plan::{
     Step, StepIndex, VuRows, Workflow, walk,
 };
 use hyperscale_protocol::{KEPT_BYTES_MAX, Keep};
-use hyperscale_protocol_http::{HttpCall, OAuth2, PageCall, PlannedCall, metrics_of};
+use hyperscale_protocol_http::{
+    HttpCall, OAuth2, PageCall, PlannedCall, RequestOptions, metrics_of,
+};
 use hyperscale_runtime_support::{ScriptFunction, ScriptLanguage, ScriptLoader, SharedScriptState};
 
 use crate::error::{CompileError, DataError};
@@ -22,8 +24,8 @@ use crate::partial_setup;
 use crate::rows::{LastRows, Rows};
 use crate::sequences::Sequences;
 use crate::steps::{
-    Choices, CompiledWorkflow, ComputedPause, FailureRule, ForEachLoop, Op, OpKind, Request,
-    WeightedBranch, WhileLoop,
+    Browsing, Choices, CompiledWorkflow, ComputedPause, FailureRule, ForEachLoop, KeptPage, Op,
+    OpKind, Request, WeightedBranch, WhileLoop,
 };
 use crate::streams::StepSeries;
 use crate::tokens::Tokens;
@@ -87,7 +89,7 @@ pub(crate) fn compile_workflow(
         last_rows: LastRows::default(),
         sequences: Arc::clone(sequences),
         // If this is set, the helper VUs of a `parallel` step get the visit of their VU.
-        has_visits: uses.pages || uses.tokens || uses.cache,
+        has_visits: uses.pages || uses.referer || uses.tokens || uses.cache,
         // These hold the OAuth tokens that VUs share, the token endpoints that have throttled this
         // core, and the warnings that it has already reported.
         tokens: Tokens::default(),
@@ -100,6 +102,7 @@ pub(crate) fn compile_workflow(
 #[derive(Default)]
 struct VisitFeatures {
     pages: bool,
+    referer: bool,
     tokens: bool,
     cache: bool,
 }
@@ -113,7 +116,9 @@ impl VisitFeatures {
                 uses.tokens |= OAuth2::of(&request.call).is_some();
                 // An invalid call is reported when its step is compiled.
                 let http = HttpCall::read(&request.call).unwrap_or_default();
-                uses.cache |= http.is_some_and(|call| call.options.cache.is_some());
+                let options = http.map(|call| call.options).unwrap_or_default();
+                uses.cache |= options.cache.is_some();
+                uses.referer |= options.sends_referer;
             }
         });
         uses
@@ -327,18 +332,24 @@ impl Compiler<'_> {
         let http = HttpCall::read(&step.call)?;
         let is_http = http.is_some();
         // `like` is the client that the request imitates, such as a browser or JMeter.
-        let (like, cache) =
-            http.map(|http| (http.options.like, http.options.cache)).unwrap_or_default();
+        let RequestOptions { like, cache, sends_referer, stays_on_page, .. } =
+            http.map(|http| http.options).unwrap_or_default();
 
         // The resources of a page, such as its images, are cached, and never replace the page.
         let is_resource = matches!(&call, PlannedCall::FromPage(call) if call.is_for_resources());
-        // Later steps take forms and resources from the VU's last page, so they need its body.
-        let keeps_page = self.reads_pages && !is_resource;
-        let keep = if step.reads_body() || keeps_page {
+        let kept_page = if is_resource || stays_on_page {
+            None
+        } else if self.reads_pages {
+            Some(KeptPage::Html)
+        } else {
+            sends_referer.then_some(KeptPage::Url)
+        };
+
+        let keep = if step.reads_body() || kept_page == Some(KeptPage::Html) {
             Keep::All(KEPT_BYTES_MAX)
         } else {
-            let is_cached = is_resource || cache.is_some();
-            self.keep_without_body(step, is_http, is_cached)
+            let needs_headers = is_resource || cache.is_some() || kept_page.is_some();
+            self.keep_without_body(step, is_http, needs_headers)
         };
 
         Ok(Request {
@@ -350,23 +361,24 @@ impl Compiler<'_> {
             step: step.clone(),
             captures,
             keep,
-            keeps_page,
+            kept_page,
             oauth: oauth.map(Rc::from),
             like,
-            cache,
+            browsing: (sends_referer || cache.is_some())
+                .then_some(Browsing { sends_referer, cache }),
         })
     }
 
     /// Decides which responses to keep for a step that reads no body. A kept response has its
     /// headers, and the given number of bytes of its body.
-    fn keep_without_body(&self, step: &RequestStep, is_http: bool, is_cached: bool) -> Keep {
+    fn keep_without_body(&self, step: &RequestStep, is_http: bool, needs_headers: bool) -> Keep {
         let shows_failures = self.plan.run.samples > 0 || self.plan.run.logs_failures;
         let example_bytes = if shows_failures { EXAMPLE_BYTES } else { 0 };
 
         if step.retry.as_ref().is_some_and(|retry| retry.retry_after.is_some()) {
             // Protocols on top of HTTP keep headers only with some of the body.
             Keep::All(example_bytes.max(1))
-        } else if !step.checks.is_empty() || !step.captures.is_empty() || is_cached {
+        } else if !step.checks.is_empty() || !step.captures.is_empty() || needs_headers {
             // These read only the headers. If one fails, the example shows the start of the body.
             Keep::All(example_bytes)
         } else if self.plan.run.logs_failures && is_http {

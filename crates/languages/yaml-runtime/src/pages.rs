@@ -1,4 +1,5 @@
-//! Steps that use a VU's last page: submitting forms, and loading resources through its cache.
+//! Steps that use a VU's last page: submitting forms, naming the page in `referer`, and loading
+//! resources through the VU's cache.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -7,7 +8,7 @@ use hyperscale_expr::EvalError;
 use hyperscale_protocol_http::{Cache, CacheLookup, Caching, Page, PageCall, PreparedCall};
 
 use crate::request::StepOutcome;
-use crate::steps::Request;
+use crate::steps::{Browsing, KeptPage, Request};
 use crate::vu::StepVu;
 
 /// Resources that a VU loads at once, as browsers do from one host.
@@ -16,9 +17,12 @@ const LOADS_MAX: usize = 6;
 impl StepVu {
     /// Keeps the last response if it is a page. Any other failed request clears the page, because
     /// the previous one is not the page that the test meant.
-    pub(crate) fn keep_page(&mut self, outcome: StepOutcome) {
+    pub(crate) fn keep_page(&mut self, kept_page: KeptPage, outcome: StepOutcome) {
         let visit = self.state.visit.get_or_insert_default();
-        let page = Page::of(&self.vu.net.kept);
+        let page = match kept_page {
+            KeptPage::Url => Page::without_html(&self.vu.net.kept),
+            KeptPage::Html => Page::of(&self.vu.net.kept),
+        };
         visit.is_page_current = page.is_some();
         if visit.is_page_current || outcome != StepOutcome::Ok {
             visit.page = page.map(Rc::new);
@@ -65,8 +69,31 @@ impl StepVu {
         }
     }
 
+    /// Sends the request of a step that names the current page in `referer`, or uses the cache.
+    pub(crate) async fn send_as_browser(
+        &mut self,
+        request: &Request,
+        ready: &PreparedCall,
+        browsing: Browsing,
+    ) -> StepOutcome {
+        let with_referer = match &self.state.visit.get_or_insert_default().page {
+            Some(page) if browsing.sends_referer => page.add_referer(ready),
+            Some(_) | None => None,
+        };
+        let ready = with_referer.as_ref().unwrap_or(ready);
+
+        // Only a complete response sets the URL. A page that breaks off must not get that of the
+        // previous request.
+        self.net.kept.url.clear();
+
+        match browsing.cache {
+            Some(caching) => self.send_through_cache(request, ready, caching).await,
+            None => self.send_request(request, Some(ready)).await,
+        }
+    }
+
     /// Sends the request of a step with `cache`, unless its response is fresh.
-    pub(crate) async fn send_through_cache(
+    async fn send_through_cache(
         &mut self,
         request: &Request,
         ready: &PreparedCall,

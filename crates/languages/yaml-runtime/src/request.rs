@@ -70,8 +70,8 @@ impl StepVu {
                 }
             };
 
-            if let (Some(caching), None) = (request.cache, prebuilt) {
-                return Box::pin(self.send_through_cache(request, prepared, caching)).await;
+            if let (Some(browsing), None) = (request.browsing, prebuilt) {
+                return Box::pin(self.send_as_browser(request, prepared, browsing)).await;
             }
             if let Some(oauth) = &request.oauth
                 && !Box::pin(self.authorize(request, oauth, TokenNeed::AnyValid)).await
@@ -89,9 +89,9 @@ impl StepVu {
             // The engine sends, retries, and counts the request. It calls `evaluate_try` below for
             // the checks and captures.
             let RequestEnd { outcome, is_unwritten } = exchange(self, prepared, request).await;
-            if request.keeps_page {
-                // Later steps take forms and resources from the last HTML page.
-                self.keep_page(outcome);
+            if let Some(kept_page) = request.kept_page {
+                // Later steps take forms, resources, and `referer` from the last HTML page.
+                self.keep_page(kept_page, outcome);
             }
             // `kept` is the VU's response buffer. A large body must not keep its part of the
             // worker's memory budget while the VU waits.

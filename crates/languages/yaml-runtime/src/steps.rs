@@ -171,11 +171,28 @@ pub(crate) struct Request {
     pub(crate) checks_status: bool,
     /// How much of a response is kept.
     pub(crate) keep: Keep,
-    /// Whether its response becomes the VU's last page.
-    pub(crate) keeps_page: bool,
+    /// Set if its response becomes the VU's current page.
+    pub(crate) kept_page: Option<KeptPage>,
     pub(crate) oauth: Option<Rc<OAuth2>>,
     /// The tool whose behavior the request follows, such as JMeter.
     pub(crate) like: ClientRules,
+    /// Set if the request depends on the VU's page or cache. Other requests test only this field.
+    pub(crate) browsing: Option<Browsing>,
+}
+
+/// How much of a page later steps need.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum KeptPage {
+    /// The URL, for the `referer` header.
+    Url,
+    /// The HTML too, for forms and resources.
+    Html,
+}
+
+/// The ways in which a request depends on the VU's earlier responses.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Browsing {
+    pub(crate) sends_referer: bool,
     pub(crate) cache: Option<Caching>,
 }
 

@@ -175,6 +175,13 @@ workflows:
     }
 
     #[test]
+    fn a_step_that_stays_on_its_page_needs_a_capability() {
+        let needs = needs_of("{ get: http://localhost/, page: false }");
+
+        assert_eq!(Vec::from_iter(needs.names()), ["step.page"]);
+    }
+
+    #[test]
     fn a_test_that_earlier_releases_know_needs_nothing() {
         assert_eq!(needs_of("get: http://localhost/${uuid()}"), Capabilities::default());
     }

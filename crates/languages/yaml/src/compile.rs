@@ -229,6 +229,7 @@ fn into_errors(collector: Collector, sources: &[SourceText<'_>]) -> Diagnostics 
 struct RequestDefaults<'n> {
     timeout: Duration,
     redirects: u32,
+    sends_referer: bool,
     /// The client that requests imitate, such as `curl`.
     like: Option<&'n Node>,
     headers: Option<&'n Node>,

@@ -158,7 +158,8 @@ impl<'n> Compiler<'n> {
         pointer
     }
 
-    /// Reads which client the request imitates, and how it treats the cache, charsets and cookies.
+    /// Reads which client the request imitates, and how it treats the cache, charsets, cookies and
+    /// the current page.
     fn request_options(&mut self, fields: Fields<'n>) -> RequestOptions {
         // Clients differ in their rules for redirects and for the values in requests.
         let like = match self.read_choice(fields.get("like").or(self.defaults.like)).as_deref() {
@@ -190,7 +191,10 @@ impl<'n> Compiler<'n> {
 
         // Such a request neither sends the VU's cookies nor stores new ones.
         let ignores_cookies = self.read(fields.get("cookies"), Consts::bool) == Some(false);
-        RequestOptions { like, charset, ignores_cookies, cache }
+
+        let sends_referer = self.defaults.sends_referer;
+        let stays_on_page = self.read(fields.get("page"), Consts::bool) == Some(false);
+        RequestOptions { like, charset, ignores_cookies, cache, sends_referer, stays_on_page }
     }
 }
 

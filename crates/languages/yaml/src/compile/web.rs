@@ -67,6 +67,12 @@ impl<'n> Compiler<'n> {
             Some(_) | None => return Some(Action::Request(Box::new(page))),
         };
 
+        if self.read(fields.get("page"), Consts::bool) == Some(false) {
+            let message = "`resources` cannot be combined with `page: false`";
+            let note = "resources are loaded only for the current page; remove one of the two keys";
+            self.collector.push_once(Draft::error(key.span, message).note(note).link("steps"));
+        }
+
         let resources = RequestStep {
             step: self.register_resources_step(page.step, key, context)?,
             call: self.resources_call(&page.call, hosts)?,

@@ -47,6 +47,12 @@ pub(super) static HTTP: Section = Section {
             "Limits how many redirects are followed. A request fails if it needs more redirects. With 0, the redirect itself is the response",
         ),
         key(
+            "referer",
+            Bool,
+            "false",
+            "Sends the URL of the VU's current page in the `referer` header of each HTTP step, as a browser does",
+        ),
+        key(
             "like",
             LIKE,
             "browser",

@@ -200,6 +200,12 @@ pub(crate) static STEP: Section = Section {
             "false",
             "Also loads the scripts, style sheets, and images of an HTML page. With `true`, only resources from the page's origin are loaded. List other hosts to load their resources too. An entry that starts with `!` excludes the URLs that match it",
         ),
+        key(
+            "page",
+            Bool,
+            "true",
+            "Decides whether an HTML response becomes the VU's current page, which supplies forms and the `referer` header. With `false`, the VU stays on its page even if the request fails. Use it for requests that a page's JavaScript sends",
+        ),
         key("events", sub("events"), "", "Reads the response as a stream of server-sent events"),
         key(
             "check",

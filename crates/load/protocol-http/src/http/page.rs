@@ -11,6 +11,8 @@ use url::{Position, Url};
 use crate::http::cache::Cache;
 use crate::http::call::{Body, FromPage, HttpCall, PartContent, Submit};
 use crate::http::form::fill_in;
+use crate::http::request::PreparedRequest;
+use crate::http::request::referer::page_referer;
 use crate::ready::PreparedCall;
 
 /// Maximum number of resources per page.
@@ -57,7 +59,14 @@ impl PageCall {
                 resources.into_iter().filter_map(|call| cache.request(call, now)).collect()
             }
         };
-        calls.iter().map(|call| PreparedCall::render_http(call, context, scope)).collect()
+
+        let mut requests = Vec::with_capacity(calls.len());
+        for call in &calls {
+            let mut request = PreparedRequest::render(call, context, scope)?;
+            request.has_page_referer = !has_header(&self.step, "referer");
+            requests.push(PreparedCall::Http(request));
+        }
+        Ok(requests)
     }
 }
 
@@ -78,17 +87,15 @@ enum PageError {
     Body(#[from] BodyError),
     #[error("the worker has no memory left for it")]
     OutOfMemory,
+    #[error("only its URL was kept")]
+    NotKept,
 }
 
 impl Page {
     /// `None` if the response is not HTML.
     #[must_use]
     pub fn of(kept: &KeptResponse) -> Option<Self> {
-        let is_html = kept.header("content-type")?.to_ascii_lowercase().contains("html");
-        if !is_html || !kept.has_status_line() {
-            return None;
-        }
-        let url = Url::parse(&kept.url).ok()?;
+        let url = url_of_html(kept)?;
 
         let mut text = whole_body(kept)
             .and_then(|body| Ok(kept.text_of(&body)?.text.into_owned()))
@@ -98,6 +105,21 @@ impl Page {
             text = Err(PageError::OutOfMemory);
         }
         Some(Self { url, text, _memory: memory })
+    }
+
+    /// Like [`Self::of`], for a page whose forms and resources are not needed.
+    #[must_use]
+    pub fn without_html(kept: &KeptResponse) -> Option<Self> {
+        let url = url_of_html(kept)?;
+        Some(Self { url, text: Err(PageError::NotKept), _memory: Reservation::default() })
+    }
+
+    /// Returns a copy of a request with this page as its `referer`, or `None` if the request is to
+    /// be sent unchanged.
+    #[must_use]
+    pub fn add_referer(&self, call: &PreparedCall) -> Option<PreparedCall> {
+        let PreparedCall::Http(request) = call else { return None };
+        request.with_page_referer(&self.url).map(PreparedCall::Http)
     }
 
     fn parse(&self) -> Result<Document, EvalError> {
@@ -127,20 +149,11 @@ impl Page {
             name != "content-type" && (is_same_origin || !is_private)
         });
 
-        // As in a browser, another origin learns only the page's origin, and a plain HTTP target
-        // gets no `referer` from an HTTPS page.
-        let origin = self.url.origin().ascii_serialization();
-        let is_downgrade = self.url.scheme() == "https" && target.scheme() != "https";
-        if !is_downgrade {
-            let referer = if is_same_origin {
-                &self.url[..Position::AfterQuery]
-            } else {
-                &format!("{origin}/")
-            };
-            add_default_header(&mut call, "referer", referer);
+        if let Some(referer) = page_referer(&self.url, &target) {
+            add_default_header(&mut call, "referer", &referer);
         }
         if is_post {
-            add_default_header(&mut call, "origin", &origin);
+            add_default_header(&mut call, "origin", &self.url.origin().ascii_serialization());
         }
 
         target.set_fragment(None);
@@ -219,6 +232,15 @@ impl Page {
     }
 }
 
+/// The final URL of a response; `None` if the response is not HTML.
+fn url_of_html(kept: &KeptResponse) -> Option<Url> {
+    let is_html = kept.header("content-type")?.to_ascii_lowercase().contains("html");
+    if !is_html || !kept.has_status_line() {
+        return None;
+    }
+    Url::parse(&kept.url).ok()
+}
+
 fn has_secret(template: &Template) -> bool {
     fn reads_secret(expr: &Expr) -> bool {
         matches!(expr, Expr::Var(Var::Secret(_))) || expr.children().into_iter().any(reads_secret)
@@ -226,9 +248,13 @@ fn has_secret(template: &Template) -> bool {
     template.placeholders().any(reads_secret)
 }
 
+fn has_header(call: &HttpCall, name: &str) -> bool {
+    call.headers.iter().any(|(known, _)| known.eq_ignore_ascii_case(name))
+}
+
 /// Adds a header, unless the step sets it.
 fn add_default_header(call: &mut HttpCall, name: &str, value: &str) {
-    if !call.headers.iter().any(|(known, _)| known.eq_ignore_ascii_case(name)) {
+    if !has_header(call, name) {
         call.headers.push((name.to_owned(), Template::literal(value)));
     }
 }

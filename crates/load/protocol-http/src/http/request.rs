@@ -5,6 +5,7 @@
 
 mod from_script;
 mod from_step;
+pub(super) mod referer;
 mod serialize;
 
 use std::cell::OnceCell;
@@ -72,6 +73,8 @@ pub struct PreparedRequest {
     pub(crate) rules: ClientRules,
     /// Whether the request bypasses the jar.
     pub(super) ignores_cookies: bool,
+    /// Whether `referer` comes from the VU's page, so that redirects can reduce it.
+    pub(super) has_page_referer: bool,
 }
 
 impl PreparedRequest {
@@ -202,6 +205,9 @@ impl PreparedRequest {
         let mut next = self.clone();
         next.origin = Rc::new(origin_of(&redirect.url)?);
         next.method = redirect.method(&self.method).to_owned();
+        if self.has_page_referer {
+            next.reduce_referer(&redirect.url);
+        }
         // Another origin also gets no `authorization`, `proxy-authorization`, `cookie`, or `host`.
         // The fields that belong to those headers are reset with them below.
         next.headers.retain(|line| redirect.keeps_line(line, secrets));

@@ -98,6 +98,7 @@ impl PreparedRequest {
             wants_token: false,
             rules: ClientRules::Browser,
             ignores_cookies: false,
+            has_page_referer: false,
         };
         // The two `None`s are the VU's cookies and authorization, which are added when it sends.
         prepared.bytes = prepared.to_bytes(None, None);
@@ -142,6 +143,7 @@ impl PreparedRequest {
             wants_token: false,
             rules: ClientRules::Browser,
             ignores_cookies: true,
+            has_page_referer: false,
         }
     }
 }

@@ -122,6 +122,7 @@ impl PreparedRequest {
             wants_token: matches!(step.auth, Some(Auth::OAuth2(_))),
             rules: step.options.like,
             ignores_cookies: step.options.ignores_cookies,
+            has_page_referer: false,
         };
         // The two `None`s are the VU's cookies and its digest or OAuth token, which are added when
         // the request is sent.
