@@ -63,11 +63,11 @@ workflows:
           Referer: mine
       - get: /snippet
         page: false
-      - parallel:
-          - get: /both
-          - group:
-              name: inner
-              steps:
+      - group:
+          name: widgets
+          steps:
+            - parallel:
+                - get: /both
                 - get: /both
       - get: /cached
         cache: revalidate

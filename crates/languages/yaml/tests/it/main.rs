@@ -8,6 +8,7 @@ mod certificates;
 mod everyday;
 mod flow;
 mod lifecycle;
+mod pages;
 mod sharing;
 mod think_time;
 
