@@ -5,6 +5,9 @@
 mod access_logs;
 mod collections;
 mod commands;
+mod dialects;
+mod operations;
+mod recorder;
 mod recordings;
 
 use hyperscale_import::{ImportError, Imported, Options, import};

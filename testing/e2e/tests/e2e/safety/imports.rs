@@ -90,3 +90,33 @@ curl -X DELETE http://SERVER/notes";
 
     assert_eq!(deletions(commands, &[]), ["DELETE /notes/new"]);
 }
+
+#[test]
+fn verifying_learns_the_id_that_a_schema_omits_and_deletes_only_that_object() {
+    let document = "openapi: 3.0.0
+servers: [ url: 'http://SERVER' ]
+paths:
+  /orders:
+    post: {}
+  /orders/{id}:
+    delete: {}
+";
+
+    assert_eq!(deletions(document, &[]), ["DELETE /orders/7"]);
+}
+
+#[test]
+fn a_test_with_accounts_is_verified_without_losing_its_edits() {
+    let world = World::new();
+    let server = Receiver::with(|_| http_response("200 OK", "{}"));
+    world.write("input", format!("curl -u ann:hunter22 http://{}/old", server.address));
+    world.write("users.csv", "user,password\nbob,swordfish\n");
+    let import = ["import", "input", "-o", "test.yaml", "--accounts", "users.csv"];
+    world.run(import).expect(0);
+    let text = std::fs::read_to_string(world.path("test.yaml")).unwrap();
+    world.write("test.yaml", text.replace("/old", "/edited"));
+
+    world.run(import.iter().chain(&["--verify", "--keep"])).expect(0);
+
+    assert_eq!(server.received()[0].line, "GET /edited");
+}
