@@ -108,7 +108,12 @@ impl Reader<'_, '_, '_> {
     /// `__P(name, default)`, `__property(name, result, default)`, or `__env(name, result, default)`
     fn environment_variable(&mut self, call: &Call<'_>) -> Option<String> {
         let default_index = if call.name == "__P" { 1 } else { 2 };
-        let default = call.arguments.get(default_index).and_then(Text::as_literal);
+        let mut default = call.arguments.get(default_index).and_then(Text::as_literal);
+        if call.name != "__env" {
+            // `JMeterUtils.getPropDefault` trims a property's value, even if that is the default.
+            default = default.map(str::trim_ascii);
+        }
+
         Some(self.test.declare_env(call.literal(0)?.trim(), default))
     }
 

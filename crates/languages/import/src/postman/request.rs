@@ -5,12 +5,13 @@ use serde_json::Value;
 use super::collection::{Phase, enabled_entries, own_auth, text_of};
 use super::sandbox::{RawRequest, SandboxCall};
 use super::scope::record_accesses;
-use super::url::url_text;
+use super::url::{take_credentials, url_text};
 use super::usage::ApiUsage;
 use super::{Inherited, Reader, script};
-use crate::expression::reads_status;
-use crate::request::Request;
+use crate::expression::{reads_status, variable};
+use crate::request::{Auth, Request};
 use crate::step::Step;
+use crate::text::Text;
 use crate::yaml::Yaml;
 
 /// Methods whose body Postman sends only with the setting `disableBodyPruning`.
@@ -28,7 +29,9 @@ impl Reader<'_, '_> {
         self.note_unknown_keys(definition);
 
         let raw = raw_request(definition);
-        let mut request = self.build_request(definition, &raw.url, inherited);
+        let mut url = self.translate_text(&raw.url);
+        let url_credentials = self.take_url_credentials(&mut url);
+        let mut request = self.build_request(definition, &url, inherited);
         request.name = item["name"].as_str().unwrap_or("request").to_owned();
         // This counts the request in the report, and rejects it if it is invalid or the test
         // already has the maximum number of requests.
@@ -42,6 +45,10 @@ impl Reader<'_, '_> {
             let result = self.set_auth(&mut request, auth);
             // An error becomes a note in the report, and the request is kept.
             self.test.report.count_element(&self.place, result);
+        }
+        // Postman uses the credentials in a URL only if nothing else has set the header.
+        if request.auth.is_none() && request.header("authorization").is_none() {
+            request.auth = url_credentials;
         }
 
         // A request fails with a status of 400 or more, unless one of its checks reads the status.
@@ -59,16 +66,26 @@ impl Reader<'_, '_> {
         steps
     }
 
+    /// Removes the credentials from a URL, even if they are within a variable such as `baseUrl`.
+    fn take_url_credentials(&self, url: &mut Text) -> Option<Auth> {
+        let changed = self.changed_variables.iter().map(|name| variable(name)).collect();
+        let mut resolved = self.test.substitute_in_origin(url.clone(), &changed);
+
+        let credentials = take_credentials(&mut resolved)?;
+        *url = resolved;
+        Some(credentials)
+    }
+
     /// Translates the method, the URL, the headers, the settings, and the body.
     fn build_request(
         &mut self,
         definition: &Value,
-        url: &str,
+        url: &Text,
         inherited: &Inherited<'_>,
     ) -> Request {
         let method = definition["method"].as_str().unwrap_or("GET");
         let mut request = self.test.verbatim_request(&self.place, method);
-        request.set_url(&self.translate_text(url));
+        request.set_url(url);
         self.add_headers(&mut request, &definition["header"]);
 
         let mut sends_body = !METHODS_WITHOUT_BODY.contains(&request.method.as_str());

@@ -3,6 +3,8 @@
 use serde_json::Value;
 
 use super::collection::{elements, entry_value, joined_text, text_of};
+use crate::request::Auth;
+use crate::text::{Text, percent_decoded};
 
 /// Returns the URL with the values of its path variables (`:id`). It keeps its `{{variables}}`.
 pub(super) fn url_text(url: &Value) -> String {
@@ -24,6 +26,7 @@ pub(super) fn url_text(url: &Value) -> String {
 /// Joins the components of a URL. The result has a `?` even if the query is empty.
 fn join_components(url: &Value) -> String {
     let scheme = url["protocol"].as_str().map(|scheme| format!("{scheme}://")).unwrap_or_default();
+    let credentials = credentials_text(&url["auth"]);
     let host = joined_text(&url["host"], ".");
     let port = url.get("port").map(|port| format!(":{}", text_of(port))).unwrap_or_default();
     let path =
@@ -32,7 +35,44 @@ fn join_components(url: &Value) -> String {
     let enabled = elements(&url["query"]).iter().filter(|parameter| parameter["disabled"] != true);
     let parameters: Vec<String> = enabled.map(parameter_text).collect();
 
-    format!("{scheme}{host}{port}{path}?{}", parameters.join("&"))
+    format!("{scheme}{credentials}{host}{port}{path}?{}", parameters.join("&"))
+}
+
+/// Returns `user:password@`, or an empty string if the URL has neither.
+fn credentials_text(auth: &Value) -> String {
+    let user = text_of(&auth["user"]);
+    match text_of(&auth["password"]).as_str() {
+        "" if user.is_empty() => String::new(),
+        "" => format!("{user}@"),
+        password => format!("{user}:{password}@"),
+    }
+}
+
+/// Removes `user:password@` from a URL, and returns it as basic authentication. The credentials may
+/// contain variables, and the URL may lack its scheme.
+pub(super) fn take_credentials(url: &mut Text) -> Option<Auth> {
+    let prefix = url.literal_prefix();
+    // A variable at the start may hold a whole URL, whose path would then contain the `@`.
+    if prefix.is_empty() {
+        return None;
+    }
+    let scheme = match prefix.split_once("://") {
+        Some((name, _)) if !name.contains(['/', '?', '#']) => format!("{name}://"),
+        _ => String::new(),
+    };
+
+    // A password may contain `@`, so the host follows the last one before the path.
+    let mut parts = url.skip_bytes(scheme.len()).split('@', usize::MAX);
+    let host_index = parts.iter().position(|part| part.has_any_of(&['/', '?', '#']));
+    let from_host = parts.split_off(host_index.unwrap_or(parts.len() - 1));
+    if parts.is_empty() {
+        return None;
+    }
+    *url = Text::from(scheme.as_str()).and(Text::joined(from_host, "@"));
+
+    let decode = |encoded: &str| Text::from(percent_decoded(encoded).as_deref().unwrap_or(encoded));
+    let (user, password) = Text::joined(parts, "@").map_literals(decode).split_once(':');
+    Some(Auth::password("basic", user, password.unwrap_or_default()))
 }
 
 /// Returns `key=value`, or just the key. Only characters that would end either are escaped.
