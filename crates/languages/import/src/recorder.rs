@@ -4,12 +4,13 @@
 //! may drop a body when the next page loads. `Fetch` hides `set-cookie`, so that header is
 //! reconstructed from the changes to the browser's cookies at each response.
 
+mod archive;
+
 use std::collections::{BTreeMap, BTreeSet};
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use hyperscale_model::calendar;
 use serde_json::{Value, json};
+
+use self::archive::header;
 
 /// The browser has rejected a command without which nothing can be recorded.
 #[derive(Debug, thiserror::Error)]
@@ -149,11 +150,7 @@ impl Recorder {
         match pending {
             Pending::Session => self.open_start_url(&result["sessionId"]),
             Pending::Body { entry, request_id } => {
-                let encoding = if result["base64Encoded"] == true { "base64" } else { "" };
-                // For a nonzero size without a text, the import reports that the body is missing.
-                let size = u8::from(error.is_some());
-                let content = json!({ "text": result["body"], "encoding": encoding, "size": size });
-                self.entries[entry]["response"]["content"] = content;
+                archive::set_body(&mut self.entries[entry]["response"]["content"], result);
                 self.resume_request(&request_id);
             }
             // After an error, the list is missing, and a later response can get the new cookies.
@@ -223,8 +220,7 @@ impl Recorder {
             && let Some(status) = status
         {
             let headers = &event["responseHeaders"];
-            self.entries[entry]["time"] = (now - started_ms).into();
-            self.entries[entry]["response"] = json!({ "status": status, "headers": headers });
+            archive::set_response(&mut self.entries[entry], event, now - started_ms);
             self.send("Storage.getCookies", &json!({}), Pending::Cookies { entry });
 
             if needs_body(status, header(headers, "content-type")) {
@@ -245,11 +241,7 @@ impl Recorder {
 
         let request = OpenRequest { entry: self.entries.len(), started_ms: now };
         self.open.insert(request_id.to_owned(), request);
-        self.entries.push(json!({
-            "startedDateTime": calendar::format(now, "%FT%T.%LZ"),
-            "_resourceType": event["resourceType"].as_str().unwrap_or_default().to_lowercase(),
-            "request": har_request(&event["request"]),
-        }));
+        self.entries.push(archive::new_entry(now, event));
     }
 
     fn resume_request(&mut self, request_id: &str) {
@@ -259,18 +251,8 @@ impl Recorder {
     /// Serializes the recording as HAR.
     #[must_use]
     pub fn into_har(self) -> Vec<u8> {
-        let log = Value::from_iter([("entries", Value::Array(self.entries))]);
-        Value::from_iter([("log", log)]).to_string().into_bytes()
+        archive::serialize(self.entries)
     }
-}
-
-/// Returns the value of a header in a list of names and values, or an empty string.
-fn header<'a>(headers: &'a Value, wanted: &str) -> &'a str {
-    let mut headers = headers.as_array().into_iter().flatten();
-    let found = headers.find(|header| {
-        header["name"].as_str().is_some_and(|name| name.eq_ignore_ascii_case(wanted))
-    });
-    found.and_then(|header| header["value"].as_str()).unwrap_or_default()
 }
 
 /// Whether a host is a cookie's domain, or one of its subdomains.
@@ -285,34 +267,4 @@ fn needs_body(status: u64, content_type: &str) -> bool {
     // A stream may never end, and the page would wait for it all that time.
     let is_stream = ["ndjson", "stream"].iter().any(|word| content_type.contains(word));
     is_text && !is_stream && !(300..400).contains(&status)
-}
-
-/// Converts a request from the form of the DevTools Protocol to that of HAR.
-fn har_request(request: &Value) -> Value {
-    let headers = request["headers"].as_object().into_iter().flatten();
-    let headers: Value =
-        headers.map(|(name, value)| json!({ "name": name, "value": value })).collect();
-    let mut converted =
-        json!({ "method": request["method"], "url": request["url"], "headers": headers });
-
-    if request["hasPostData"] == true {
-        converted["postData"] = har_post_data(request, header(&headers, "content-type"));
-        // The import detects a missing body by this header.
-        if let Some(headers) = converted["headers"].as_array_mut() {
-            headers.push(json!({ "name": "content-length", "value": "unknown" }));
-        }
-    }
-    converted
-}
-
-fn har_post_data(request: &Value, content_type: &str) -> Value {
-    let parts = request["postDataEntries"].as_array().into_iter().flatten();
-    let parts = parts.filter_map(|part| STANDARD.decode(part["bytes"].as_str()?).ok());
-
-    let mut data = match String::from_utf8(parts.flatten().collect()) {
-        Ok(text) => json!({ "text": text }),
-        Err(binary) => json!({ "text": STANDARD.encode(binary.as_bytes()), "encoding": "base64" }),
-    };
-    data["mimeType"] = content_type.into();
-    data
 }

@@ -104,6 +104,7 @@ pub(crate) struct Sent<'a> {
 pub(crate) struct PostData<'a> {
     pub(crate) mime_type: NullableStr<'a>,
     pub(crate) text: NullableStr<'a>,
+    #[serde(alias = "_encoding")]
     pub(crate) encoding: NullableStr<'a>,
     #[serde(deserialize_with = "or_default")]
     pub(crate) params: Vec<Pair<'a>>,
