@@ -32,7 +32,7 @@ pub(crate) struct ImportArgs {
     #[arg(long, requires = "replay")]
     pub(crate) sessions: bool,
     /// With --verify, check the existing test file and keep your edits
-    #[arg(long, requires = "verify", conflicts_with_all = ["force", "strict", "target", "accounts"])]
+    #[arg(long, requires = "verify", conflicts_with_all = ["force", "strict", "target"])]
     pub(crate) keep: bool,
     #[command(flatten)]
     pub(crate) flags: ImportFlags,
