@@ -13,6 +13,7 @@ pub(crate) const ACCESS_LOG: Target = Target {
             target: None,
             hosts: &[],
             has_resources: false,
+            deletes_collections: false,
             replay: Some(Replay::Sessions),
             environment: None,
             accounts: None,

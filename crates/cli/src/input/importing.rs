@@ -40,8 +40,9 @@ pub(crate) struct ImportFlags {
     /// more dynamic values to capture
     #[arg(long)]
     pub(crate) verify: bool,
-    /// Let --verify also delete data that it did not create
-    #[arg(long, requires = "verify")]
+    /// Let --verify also delete data that it did not create, and import the OpenAPI operations that
+    /// delete a whole collection
+    #[arg(long)]
     pub(crate) allow_deletes: bool,
     /// Fail, and write nothing, if the test would differ from the original
     #[arg(long)]
@@ -200,6 +201,7 @@ fn translate(
             target: flags.target.as_deref(),
             hosts: &flags.hosts,
             has_resources: flags.resources,
+            deletes_collections: flags.allow_deletes,
             replay: input.replay,
             environment: input.environment.as_deref(),
             accounts: accounts

@@ -18,7 +18,7 @@ mod style;
 use serde_json::Value;
 
 use self::history::History;
-use self::operation::{Operation, ordered_operations};
+use self::operation::{Operation, collection_patterns, ordered_operations, path_pattern};
 use self::security::TokenEndpoints;
 use self::spec::{Spec, members};
 use crate::model::{REQUESTS_MAX, Test, Workflow};
@@ -27,6 +27,8 @@ use crate::yaml::read::YamlError;
 
 /// The remark for webhooks and callbacks.
 const OUTGOING_REQUESTS_REMARK: &str = "left out: requests that the API itself sends";
+const COLLECTION_DELETION_REMARK: &str =
+    "left out: deleting a whole collection; --allow-deletes keeps it";
 
 /// The reason why a document cannot be imported at all.
 #[derive(Debug, thiserror::Error)]
@@ -47,12 +49,21 @@ pub(crate) fn read(text: &str, test: &mut Test<'_>) -> Result<(), OpenApiError> 
     let spec = Spec { root: &root };
     let operations = ordered_operations(spec);
     let token_endpoints = TokenEndpoints::new(spec, &operations);
+    let collections = collection_patterns(&operations);
 
     let mut reader = Reader { spec, test, history: History::default(), token_endpoints };
     reader.report_omissions();
     for operation in operations {
-        reader.add_operation(operation);
+        let deletes_collection =
+            operation.method == "delete" && collections.contains(&path_pattern(operation.path));
+        if deletes_collection && !reader.test.options.deletes_collections {
+            reader.test.report.requests.add(false);
+            reader.test.report.remark(&operation.place(), COLLECTION_DELETION_REMARK);
+        } else {
+            reader.add_operation(operation);
+        }
     }
+    reader.test.report.confirmed_captures.append(&mut reader.history.learned_captures);
     let steps = reader.history.into_steps();
 
     let advice = "values are examples, and operations that change or delete data are included; \
@@ -99,7 +110,17 @@ impl<'d> Reader<'_, '_, 'd> {
             self.build_request(&operation)
         };
         if let Some(request) = self.test.admit_request(request) {
-            self.history.push(operation, request);
+            let real_response = self.real_response(&request.place);
+            self.history.push(operation, request, real_response);
         }
+    }
+
+    /// Returns the first successful JSON response that `--verify` has received for an operation.
+    /// Taking the first keeps a capture in place even if a later run fails.
+    fn real_response(&self, place: &str) -> Option<Value> {
+        let requests = self.test.options.sessions.iter().flatten();
+        requests
+            .filter(|request| request.place == place && (200..300).contains(&request.status()))
+            .find_map(|request| serde_json::from_str(&request.text()).ok())
     }
 }

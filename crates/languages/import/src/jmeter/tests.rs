@@ -35,6 +35,7 @@ fn import_group(children: &[String], file: Option<&[u8]>) -> Imported {
         target: None,
         hosts: &[],
         has_resources: false,
+        deletes_collections: false,
         replay: None,
         environment: None,
         accounts: None,

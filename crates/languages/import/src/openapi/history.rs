@@ -1,14 +1,14 @@
 //! The requests that the test has so far, from whose responses later requests take values.
 //!
-//! Nothing is sent during an import, so values are looked up in an example of each response. When
-//! a value is found, the earlier request gets a capture for it.
+//! Values are looked up in an example of each response, and then in the real response if `--verify`
+//! has received one. When a value is found, the earlier request gets a capture for it.
 
 use std::collections::BTreeMap;
 
 use hyperscale_plan::CaptureFrom;
 use serde_json::Value;
 
-use super::operation::{Operation, Phase};
+use super::operation::{Operation, Phase, path_pattern};
 use super::spec::members;
 use crate::capture::{Capture, Source};
 use crate::expression::variable;
@@ -16,6 +16,7 @@ use crate::json_template::member_path;
 use crate::names::{is_id_name, is_number, words};
 use crate::request::Request;
 use crate::step::Step;
+use crate::text::Text;
 
 /// Number of nested objects that a search enters. One is enough for a wrapper such as `data`.
 const SEARCH_DEPTH: usize = 1;
@@ -27,23 +28,37 @@ type Words = Vec<String>;
 pub(super) struct History<'d> {
     /// The requests in the order in which they run. The other fields hold indexes into this list.
     entries: Vec<Entry<'d>>,
-    /// The entries for each path, without a trailing slash.
-    by_path: BTreeMap<&'d str, Vec<usize>>,
+    /// The entries for each path pattern.
+    by_path: BTreeMap<String, Vec<usize>>,
     /// For each operation ID, the entries whose response has a link to that operation.
     by_link_target: BTreeMap<&'d str, Vec<usize>>,
     logins: Vec<usize>,
+    /// For the path pattern of a collection, the example ID under which a `PUT` has stored an item.
+    chosen_ids: BTreeMap<String, Text>,
+    /// Descriptions of the captures that only a real response has revealed.
+    pub(super) learned_captures: Vec<String>,
 }
 
 struct Entry<'d> {
     operation: Operation<'d>,
     request: Request,
     example_response: Value,
+    real_response: Option<Value>,
 }
 
 /// The location of a value in an earlier response.
 struct ResponseValue {
     entry: usize,
     json_path: String,
+    is_learned: bool,
+}
+
+/// What a request does with the object whose ID it needs.
+#[derive(Clone, Copy, PartialEq)]
+enum Access {
+    Read,
+    Change,
+    Create,
 }
 
 impl<'d> History<'d> {
@@ -51,9 +66,14 @@ impl<'d> History<'d> {
         self.entries.len()
     }
 
-    pub(super) fn push(&mut self, operation: Operation<'d>, request: Request) {
+    pub(super) fn push(
+        &mut self,
+        operation: Operation<'d>,
+        request: Request,
+        real_response: Option<Value>,
+    ) {
         let index = self.entries.len();
-        self.by_path.entry(operation.path.trim_end_matches('/')).or_default().push(index);
+        self.by_path.entry(path_pattern(operation.path)).or_default().push(index);
         for target in operation.links().filter_map(|link| link["operationId"].as_str()) {
             self.by_link_target.entry(target).or_default().push(index);
         }
@@ -62,7 +82,21 @@ impl<'d> History<'d> {
         }
 
         let example_response = operation.example_response();
-        self.entries.push(Entry { operation, request, example_response });
+        self.entries.push(Entry { operation, request, example_response, real_response });
+    }
+
+    /// Returns the ID that an earlier `PUT` has given to the object of a path parameter.
+    pub(super) fn chosen_id(&self, operation: &Operation<'_>, name: &str) -> Option<&Text> {
+        self.chosen_ids.get(&operation.parent_pattern(name)?)
+    }
+
+    /// If an operation stores an object under an example ID, later operations use that ID too.
+    pub(super) fn remember_chosen_id(&mut self, operation: &Operation<'_>, name: &str, id: &Text) {
+        if operation.puts_object(name)
+            && let Some(collection) = operation.parent_pattern(name)
+        {
+            self.chosen_ids.insert(collection, id.clone());
+        }
     }
 
     /// Returns an expression for a path parameter, if an earlier response has its value.
@@ -80,7 +114,7 @@ impl<'d> History<'d> {
     /// Returns an expression for a bearer token, if the response of an earlier login has one.
     pub(super) fn capture_token(&mut self) -> Option<String> {
         let names = ["access token", "token", "jwt", "id token"].map(words);
-        let value = self.find_by_name(&self.logins, &names)?;
+        let value = self.find_by_name(&self.logins, &names, Access::Read)?;
         self.capture("token", value)
     }
 
@@ -91,14 +125,23 @@ impl<'d> History<'d> {
             let link =
                 self.entries[entry].operation.links().find(|link| link["operationId"] == id)?;
             let pointer = link["parameters"][name].as_str()?.strip_prefix("$response.body#/")?;
-            Some(ResponseValue { entry, json_path: pointer_to_json_path(pointer) })
+            Some(ResponseValue {
+                entry,
+                json_path: pointer_to_json_path(pointer),
+                is_learned: false,
+            })
         })
     }
 
     /// Finds the parameter of `/carts/{cartKey}` in a response of `/carts`: as `cartKey`, as `key`,
     /// or, if the name looks like that of an ID, as `id`.
     fn find_in_parent_path(&self, operation: &Operation<'_>, name: &str) -> Option<ResponseValue> {
-        let (parent_path, _) = operation.path.split_once(&format!("/{{{name}}}"))?;
+        let entries = self.by_path.get(&operation.parent_pattern(name)?)?;
+        let access = match operation.method {
+            "get" | "head" | "options" => Access::Read,
+            _ if operation.puts_object(name) && operation.declares_created() => Access::Create,
+            _ => Access::Change,
+        };
 
         let full_name = words(name);
         let last_word = Words::from_iter(full_name.last().cloned());
@@ -106,22 +149,40 @@ impl<'d> History<'d> {
         if is_id_name(name) {
             names.push(words("id"));
         }
-        self.find_by_name(self.by_path.get(parent_path)?, &names)
+        self.find_by_name(entries, &names, access)
     }
 
-    fn find_by_name(&self, entries: &[usize], names: &[Words]) -> Option<ResponseValue> {
+    fn find_by_name(
+        &self,
+        entries: &[usize],
+        names: &[Words],
+        access: Access,
+    ) -> Option<ResponseValue> {
         entries.iter().find_map(|&entry| {
-            let example = &self.entries[entry].example_response;
-            let json_path = find_member(example, "$", names, SEARCH_DEPTH)?;
-            Some(ResponseValue { entry, json_path })
+            let Entry { operation, example_response, real_response, .. } = &self.entries[entry];
+            let is_own_object = operation.method == "post";
+            // A list has only existing objects, and may be empty until the `PUT` has run.
+            if access == Access::Create && !is_own_object {
+                return None;
+            }
+            if let Some(json_path) = find_member(example_response, "$", names, SEARCH_DEPTH) {
+                return Some(ResponseValue { entry, json_path, is_learned: false });
+            }
+
+            // Verification must not aim a write at existing data that it has happened to see.
+            if access != Access::Read && !is_own_object {
+                return None;
+            }
+            let json_path = find_member(real_response.as_ref()?, "$", names, SEARCH_DEPTH)?;
+            Some(ResponseValue { entry, json_path, is_learned: true })
         })
     }
 
     /// Makes an earlier request capture a value, and returns the expression that reads it. Returns
     /// `None` if the engine does not support the path.
     fn capture(&mut self, name: &str, value: ResponseValue) -> Option<String> {
-        let captures = &mut self.entries[value.entry].request.captures;
-        let from = CaptureFrom::Json(value.json_path);
+        let Request { captures, place, .. } = &mut self.entries[value.entry].request;
+        let from = CaptureFrom::Json(value.json_path.clone());
         let source = Source::Response(from.clone());
         if let Some(existing) = captures.iter().find(|capture| capture.from == source) {
             return Some(variable(&existing.name));
@@ -130,6 +191,10 @@ impl<'d> History<'d> {
         // The part after the line break keeps the `id` of one response apart from another's.
         let unique_name = format!("{name}\n{}", value.entry);
         captures.push(Capture::new(&unique_name, from).ok()?);
+        if value.is_learned {
+            let path = value.json_path;
+            self.learned_captures.push(format!("`{name}` at `{path}` in the response to {place}"));
+        }
         Some(variable(&unique_name))
     }
 

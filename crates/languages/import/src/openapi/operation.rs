@@ -1,7 +1,7 @@
 //! The operations of a document, and the order in which a test runs them.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 use url::Url;
@@ -41,9 +41,42 @@ pub(super) enum Phase {
 enum Position {
     /// Resources keep the order of the document. Within a resource, `/carts` precedes
     /// `/carts/{id}`, for which it may return the ID.
-    ParentsFirst { resource: usize, path_parameters: usize },
+    ParentsFirst { resource: usize, path_parameters: usize, role: Role },
     /// Longer paths come first, so an item is deleted before the cart that contains it.
     ChildrenFirst { path_length: Reverse<usize> },
+}
+
+/// The position of an operation among those with the same number of path parameters.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Role {
+    /// A `PUT` that creates its object. `/carts/{id}` precedes `/carts/{id}/coupon`.
+    Creates {
+        path_segments: usize,
+    },
+    Uses,
+}
+
+/// Returns a path without a trailing slash and without the names of its parameters. A document may
+/// call the same cart `/carts/{id}` and `/carts/{cartId}`, and both give `/carts/{}`.
+pub(super) fn path_pattern(path: &str) -> String {
+    let parts = path.trim_end_matches('/').split('{');
+    let literals = parts.map(|part| part.split_once('}').map_or(part, |(_, literal)| literal));
+    literals.collect::<Vec<_>>().join("{}")
+}
+
+/// Returns the patterns of the paths that have items below them, or that return a list.
+pub(super) fn collection_patterns(operations: &[Operation<'_>]) -> BTreeSet<String> {
+    let mut collections = BTreeSet::new();
+    for operation in operations {
+        let pattern = path_pattern(operation.path);
+        collections.extend(pattern.match_indices("/{}").map(|(end, _)| pattern[..end].to_owned()));
+        if operation.returns_list() {
+            collections.insert(pattern);
+        }
+    }
+
+    collections.retain(|pattern| !pattern.ends_with("{}"));
+    collections
 }
 
 /// Returns all operations, ordered so that each finds the data that it needs.
@@ -55,6 +88,9 @@ pub(super) fn ordered_operations(spec: Spec<'_>) -> Vec<Operation<'_>> {
         first_mentions.entry(operation.resource()).or_insert(index);
     }
 
+    let posts = operations.iter().filter(|operation| operation.method == "post");
+    let post_patterns = posts.map(|operation| path_pattern(operation.path)).collect();
+
     operations.sort_by_cached_key(|operation| {
         let phase = operation.phase();
         let position = match phase {
@@ -62,6 +98,7 @@ pub(super) fn ordered_operations(spec: Spec<'_>) -> Vec<Operation<'_>> {
             _ => Position::ParentsFirst {
                 resource: first_mentions[operation.resource()],
                 path_parameters: operation.path.matches('{').count(),
+                role: operation.role(&post_patterns),
             },
         };
         (phase, position)
@@ -131,6 +168,49 @@ impl<'d> Operation<'d> {
             ("delete", _) => Phase::Delete,
             _ => Phase::Main,
         }
+    }
+
+    /// A `PUT` creates its object if it says so, or if no `POST` to the collection could.
+    fn role(&self, post_patterns: &BTreeSet<String>) -> Role {
+        let pattern = path_pattern(self.path);
+        let lacks_post =
+            pattern.strip_suffix("/{}").is_some_and(|parent| !post_patterns.contains(parent));
+
+        if self.method == "put" && (self.declares_created() || lacks_post) {
+            Role::Creates { path_segments: pattern.matches('/').count() }
+        } else {
+            Role::Uses
+        }
+    }
+
+    /// Whether the status 201 (Created) is among the responses.
+    pub(super) fn declares_created(&self) -> bool {
+        self.definition["responses"].get("201").is_some()
+    }
+
+    /// Whether this is a `PUT` of the object that a path parameter identifies.
+    pub(super) fn puts_object(&self, parameter: &str) -> bool {
+        self.method == "put"
+            && self.path.trim_end_matches('/').ends_with(&format!("/{{{parameter}}}"))
+    }
+
+    /// Returns the pattern of the path before a parameter: `/carts` for `/carts/{id}/items`.
+    pub(super) fn parent_pattern(&self, parameter: &str) -> Option<String> {
+        let (parent_path, _) = self.path.split_once(&format!("/{{{parameter}}}"))?;
+        Some(path_pattern(parent_path))
+    }
+
+    fn returns_list(&self) -> bool {
+        if self.method != "get" {
+            return false;
+        }
+        let example = self.example_response();
+        example.is_array() || example["data"].is_array() || example["results"].is_array()
+    }
+
+    /// Returns the operation's location for the report, such as `GET /carts/{id}`.
+    pub(super) fn place(&self) -> String {
+        format!("{} {}", self.method.to_uppercase(), self.path)
     }
 
     /// Returns the first meaningful segment of the path: `carts` for `/api/v1.2/carts/{id}`.

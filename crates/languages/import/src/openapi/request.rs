@@ -22,7 +22,7 @@ enum ParameterError {
 
 impl Reader<'_, '_, '_> {
     pub(super) fn build_request(&mut self, operation: &Operation<'_>) -> Request {
-        let place = format!("{} {}", operation.method.to_uppercase(), operation.path);
+        let place = operation.place();
         // The request is verbatim, so that its query keeps the encoding of each parameter's style.
         let mut request = Request { is_verbatim: true, ..Request::new(&place, operation.method) };
         request.name = operation.name().unwrap_or(&place).to_owned();
@@ -59,8 +59,12 @@ impl Reader<'_, '_, '_> {
         url
     }
 
-    /// Returns a path parameter's value from an earlier response, or else an example.
+    /// Returns a path parameter's value from an earlier operation, or else an example.
     fn path_parameter(&mut self, operation: &Operation<'_>, name: &str, place: &str) -> Text {
+        if let Some(id) = self.history.chosen_id(operation, name) {
+            self.test.report.elements.add(true);
+            return id.clone();
+        }
         if let Some(captured) = self.history.capture_path_parameter(operation, name) {
             self.test.report.elements.add(true);
             return Text::placeholder(captured);
@@ -69,6 +73,12 @@ impl Reader<'_, '_, '_> {
             format!("no response has the parameter `{name}`, so it gets an example value");
         self.test.report.count_untranslated_element(place, &message);
 
+        let example = self.path_example(operation, name);
+        self.history.remember_chosen_id(operation, name, &example);
+        example
+    }
+
+    fn path_example(&mut self, operation: &Operation<'_>, name: &str) -> Text {
         let mut parameters = operation.parameters.iter();
         let declared =
             parameters.find(|parameter| parameter["in"] == "path" && parameter["name"] == name);
