@@ -3,11 +3,17 @@
 //! 1. [`select`] picks the entries that the test sends. It joins each request with its redirects
 //!    and its final response into an [`Exchange`].
 //! 2. [`request`] translates each exchange into a request with checks.
-//! 3. [`correlate()`] replaces the values that the server issued, such as tokens, with captures.
-//! 4. [`grouping`] makes a group of steps for each action of the user, with pauses in between.
+//! 3. [`forms`] turns the requests that came from HTML forms into `submit` steps.
+//! 4. [`correlate()`] replaces the values that the server issued, such as tokens, with captures.
+//! 5. [`outcome`] adds checks that tell a successful write from a refused one.
+//! 6. [`typed`] marks the values that the user typed, which become variables.
+//! 7. [`grouping`] makes a group of steps for each action of the user, with pauses in between.
 
+mod forms;
 mod grouping;
+mod outcome;
 mod request;
+mod typed;
 
 use std::collections::BTreeSet;
 
@@ -54,7 +60,10 @@ pub(crate) fn read(text: &str, test: &mut Test<'_>) -> Result<(), HarError> {
     note_missing_responses(&exchanges, test);
     note_sanitized_export(&log, &issued_cookies, test);
 
+    forms::recognize(&exchanges, &mut requests, test);
     correlate(&exchanges, &mut requests, test);
+    outcome::check_writes(&exchanges, &mut requests, test);
+    typed::mark(&exchanges, &mut requests, test);
     note_shared_cookies(&requests, test);
 
     let mut steps = Vec::new();
@@ -135,5 +144,5 @@ fn add_workflow(steps: Vec<Step>, test: &mut Test<'_>) {
     test.workflows.push(workflow);
 
     // A redirect that was not recorded, such as to a login, is a failure.
-    test.http = vec![("cookies", Yaml::plain("per-iteration")), ("redirects", Yaml::plain(0))];
+    test.http.extend([("cookies", Yaml::plain("per-iteration")), ("redirects", Yaml::plain(0))]);
 }

@@ -4,6 +4,8 @@
 //! the keys that a person would write, such as `query`, `auth`, `json`, and `form`, and keep the
 //! plain text where those keys would send something else.
 
+use std::collections::BTreeSet;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hyperscale_protocol_http::{is_close, is_connection_header, is_header_name, is_method};
@@ -43,6 +45,31 @@ pub(crate) struct Request {
     pub(crate) has_resources: bool,
     pub(crate) checks: Vec<Check>,
     pub(crate) captures: Vec<Capture>,
+    /// Set for a `submit` step. Its `body` has only the changed fields, even for a GET form. Its
+    /// `method`, `url`, and `query` stay as recorded, but are not written into the test.
+    pub(crate) submit: Option<Submission>,
+}
+
+/// The HTML form that a request came from.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(crate) struct Submission {
+    /// The CSS selector of the form, or of the pressed button.
+    pub(crate) selector: String,
+    /// The index of the exchange whose response has the form.
+    pub(crate) page: usize,
+    /// The fields that are not sent, such as boxes that the user unchecked.
+    pub(crate) cleared: Vec<String>,
+    /// The fields that a script added to the form.
+    pub(crate) added: Fields,
+    /// The names of the controls that a user can type into.
+    pub(crate) text_controls: BTreeSet<String>,
+}
+
+impl Submission {
+    /// Whether a field is a visible text control.
+    pub(crate) fn is_typed(&self, field: &str) -> bool {
+        self.text_controls.contains(field)
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -270,14 +297,16 @@ impl Request {
         Ok(())
     }
 
-    /// Visits all texts that the request sends, each with the name of its field.
+    /// Visits all texts that the step contains, each with the name of its field.
     pub(crate) fn visit_texts(&mut self, visit: &mut TextVisitor<'_>) {
-        visit(Slot::Url, "", &mut self.url);
-        if let Some(origin) = &mut self.fallback_origin {
-            visit(Slot::Url, "", origin);
-        }
-        for (name, value) in &mut self.query {
-            visit(Slot::Query, name, value);
+        if self.submit.is_none() {
+            visit(Slot::Url, "", &mut self.url);
+            if let Some(origin) = &mut self.fallback_origin {
+                visit(Slot::Url, "", origin);
+            }
+            for (name, value) in &mut self.query {
+                visit(Slot::Query, name, value);
+            }
         }
 
         for (name, value) in &mut self.headers {
@@ -288,6 +317,11 @@ impl Request {
         }
 
         self.body.visit_texts(visit);
+        if let Some(submission) = &mut self.submit {
+            for (name, value) in &mut submission.added {
+                visit(Slot::Form, name, value);
+            }
+        }
     }
 }
 

@@ -76,7 +76,7 @@ pub use foreign_functions::FOREIGN_FUNCTIONS;
 pub use generate::shuffle;
 pub use graphql::graphql_error;
 pub use json::{Json, JsonError, JsonErrorKind, JsonIndex, JsonPath, parse_json};
-pub use markup::{Document, FieldValue, Form, Trees};
+pub use markup::{ControlKind, ControlOutline, Document, FieldValue, Form, FormOutline, Trees};
 pub use names::{Names, SourceNames, WorkflowNames, is_reserved};
 pub use operators::{TimeVariables, is_time};
 pub use pattern::{InvalidPattern, PatternKind};

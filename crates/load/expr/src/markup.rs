@@ -5,6 +5,7 @@ mod css;
 mod error;
 mod form;
 mod nodes;
+mod outline;
 mod page;
 mod paths;
 mod search;
@@ -20,6 +21,7 @@ use error::MarkupError;
 pub use form::{FieldValue, Form};
 use hyperscale_document::html::{self, Tree};
 use nodes::Nodes;
+pub use outline::{ControlKind, ControlOutline, FormOutline};
 pub use page::Document;
 pub(crate) use xpath::XPath;
 

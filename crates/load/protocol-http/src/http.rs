@@ -14,7 +14,7 @@ mod client;
 pub(crate) mod connection;
 pub(crate) mod cookie;
 mod digest;
-mod form;
+pub(crate) mod form;
 mod framing;
 pub(crate) mod head;
 pub(crate) mod jar;

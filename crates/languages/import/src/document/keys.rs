@@ -10,7 +10,7 @@ use crate::expression::without_parentheses;
 use crate::fields::is_grouped_by_name;
 use crate::json_template::JsonTemplate;
 use crate::names::label;
-use crate::request::{Auth, Body, Part, Request};
+use crate::request::{Auth, Body, Part, Request, Submission};
 use crate::step::Sql;
 use crate::text::Text;
 use crate::yaml::Yaml;
@@ -20,14 +20,46 @@ const SHORTHAND_METHODS: [&str; 7] = ["GET", "POST", "PUT", "PATCH", "DELETE", "
 
 /// Adds an HTTP request to the keys of its step.
 pub(super) fn with_request(step: Mapping, request: &Request) -> Mapping {
-    let step = with_method_and_url(step, request)
-        .with("query", render_fields(&request.query))
+    let step = match &request.submit {
+        Some(submission) => step.with("submit", render_submission(submission)),
+        None => with_method_and_url(step, request).with("query", render_fields(&request.query)),
+    };
+    let step = step
         .with("headers", render_fields(&request.headers))
         .with("auth", request.auth.as_ref().map(render_auth));
-    let step = with_body(step, &request.body)
+
+    let step = match &request.submit {
+        Some(submission) => with_changed_fields(step, &request.body, &submission.cleared),
+        None => with_body(step, &request.body),
+    };
+    let step = step
         .with("redirects", request.redirects.map(Yaml::plain))
         .with("resources", request.has_resources.then(|| Yaml::plain(true)));
     with_common_keys(step, request)
+}
+
+fn render_submission(submission: &Submission) -> Yaml {
+    let selector = Yaml::literal(&submission.selector);
+    if submission.added.is_empty() {
+        return selector;
+    }
+    Mapping::of("css", selector).with("add", render_fields(&submission.added)).into_block()
+}
+
+/// Adds the fields that a `submit` step fills in, and an empty list for each field that it clears.
+fn with_changed_fields(step: Mapping, body: &Body, cleared: &[String]) -> Mapping {
+    let cleared = cleared.iter().map(|name| (name, Yaml::plain("[]")));
+    match body {
+        Body::Form(fields) => {
+            let fields = fields.iter().map(|(name, value)| (name, render_text(value)));
+            step.with("form", group_by_name(fields.chain(cleared)))
+        }
+        Body::Multipart(parts) => {
+            let parts = parts.iter().map(|(name, part)| (name, render_part(part)));
+            step.with("multipart", group_by_name(parts.chain(cleared)))
+        }
+        other => with_body(step, other),
+    }
 }
 
 fn with_method_and_url(step: Mapping, request: &Request) -> Mapping {

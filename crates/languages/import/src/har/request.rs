@@ -1,24 +1,21 @@
-//! Translates a recorded request, and derives checks from its redirects and its response.
+//! Translates a recorded request with its headers and its body.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use hyperscale_protocol_http::REDIRECTS_MAX;
-use serde_json::value::RawValue;
 use url::Url;
 
-use crate::expression::string_literal;
 use crate::model::Test;
 use crate::multipart;
-use crate::names::{is_id_segment, is_secret, looks_random, numbered_word, short_path_name};
+use crate::names::{is_id_segment, is_secret, looks_random, short_path_name};
 use crate::recording::exchange::Exchange;
 use crate::recording::format::{Pair, PostData, Sent};
 use crate::request::{Body, Part, Request};
 use crate::text::Text;
 
 /// Parameters that select the page in applications with one script, such as `index.php`.
-const ROUTE_PARAMETERS: [&str; 4] = ["controller", "action", "rest_route", "route"];
+pub(super) const ROUTE_PARAMETERS: [&str; 4] = ["controller", "action", "rest_route", "route"];
 /// The lengths at which the value of such a parameter is useful in a step's name.
 const ROUTE_BYTES: std::ops::Range<usize> = 2..40;
 
@@ -49,7 +46,7 @@ pub(super) fn translate(
     request.name = format!("{} {}", verb_of(&request, exchange), subject_of(&request, &url));
     // With `--resources`, a page's step also loads its images and other static files.
     request.has_resources = test.options.has_resources && exchange.is_page();
-    add_checks(&mut request, exchange);
+    super::outcome::add_checks(&mut request, exchange);
     request
 }
 
@@ -228,48 +225,4 @@ fn route_name(route: &str) -> Option<String> {
     }
     let path = route.split('?').next().unwrap_or_default();
     Some(short_path_name(path.trim_end_matches("Controller")))
-}
-
-/// Makes the request follow as many redirects as were recorded, and expect the recorded result.
-fn add_checks(request: &mut Request, exchange: &Exchange<'_>) {
-    // The test has no cache, so it gets the whole response.
-    let status = if exchange.status() == 304 { 200 } else { exchange.status() };
-    request.checks.push(format!("status == {status}").into());
-
-    if exchange.is_redirected() {
-        request.redirects = Some((exchange.hops.len() - 1).min(REDIRECTS_MAX as usize));
-        request.checks.extend(final_path_condition(exchange.url()).map(Into::into));
-    }
-
-    // Some applications report a failure only in the body.
-    let members: BTreeMap<String, &RawValue> =
-        serde_json::from_str(&exchange.text).unwrap_or_default();
-    for key in ["success", "ok"] {
-        if members.get(key).is_some_and(|value| value.get() == "true") {
-            request.checks.push(format!("json(\"$.{key}\") == true").into());
-        }
-    }
-}
-
-/// Returns the condition that redirects end at the path of `url`, with any IDs in that path.
-fn final_path_condition(url: &str) -> Option<String> {
-    let url = Url::parse(url).ok()?;
-    // A semicolon starts parameters such as `;jsessionid=…`.
-    let segments = url.path().split(';').next()?.split('/');
-    let path = segments.map(segment_pattern).collect::<Vec<_>>().join("/");
-
-    // Without the host before it, the root path would match any path with a trailing slash.
-    let host = if path == "/" { "//[^/]+" } else { "" };
-    let pattern = format!("{host}{path}($|[?;])");
-    Some(format!("url.matches({})", string_literal(&pattern)))
-}
-
-fn segment_pattern(segment: &str) -> String {
-    if is_id_segment(segment) {
-        "[^/]+".to_owned()
-    } else if let Some((word, _number)) = numbered_word(segment) {
-        format!("{word}[0-9]+")
-    } else {
-        regex::escape(segment).replace("\\-", "-")
-    }
 }

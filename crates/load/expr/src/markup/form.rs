@@ -43,13 +43,13 @@ pub(super) enum FormError {
 }
 
 /// An input, button, select or text area, with the form that it belongs to.
-struct Control<'p> {
-    element: Element<'p>,
-    form: Element<'p>,
+pub(super) struct Control<'p> {
+    pub(super) element: Element<'p>,
+    pub(super) form: Element<'p>,
 }
 
 /// Returns the `type` of an input or a button, or the tag name of another control.
-fn control_type(control: Element<'_>) -> String {
+pub(super) fn control_type(control: Element<'_>) -> String {
     let written = control.attribute("type").unwrap_or_default().to_ascii_lowercase();
     match control.name() {
         "button" if !["button", "reset"].contains(&&*written) => "submit".to_owned(),
@@ -58,7 +58,7 @@ fn control_type(control: Element<'_>) -> String {
     }
 }
 
-fn is_submit_button(control: Element<'_>) -> bool {
+pub(super) fn is_submit_button(control: Element<'_>) -> bool {
     matches!(&*control_type(control), "submit" | "image")
 }
 
@@ -71,7 +71,7 @@ fn is_disabled(control: Element<'_>) -> bool {
 }
 
 /// All controls of a page, each with its form.
-fn controls<'p>(page: &'p Tree) -> Vec<Control<'p>> {
+pub(super) fn controls<'p>(page: &'p Tree) -> Vec<Control<'p>> {
     let is_form = |element: &Element<'_>| element.name() == "form";
     let forms: Vec<Element<'_>> = page.elements().filter(is_form).collect();
     let form_of = |control: Element<'p>| match (control.attribute("form"), control.form_owner()) {

@@ -3,6 +3,7 @@
 use hyperscale_document::html::{Element, Tree};
 
 use super::form::{Form, FormError, base_of, form_of};
+use super::outline::{FormOutline, outlines};
 use super::parse_html;
 use crate::EvalError;
 use crate::pattern::cached_css;
@@ -56,6 +57,28 @@ impl Document {
         let found = css.search(&self.0, |elements| elements.next())?;
         let form = found.ok_or(FormError::NoMatch).and_then(|element| form_of(&self.0, element));
         form.map_err(|error| EvalError(error.to_string()))
+    }
+
+    /// Describes all forms, in the order of the page.
+    #[must_use]
+    pub fn forms(&self) -> Vec<FormOutline> {
+        outlines(&self.0)
+    }
+
+    /// Counts the elements that a CSS selector matches.
+    ///
+    /// # Errors
+    ///
+    /// If the selector is invalid, or the search takes too long.
+    pub fn count(&self, selector: &str) -> Result<usize, EvalError> {
+        let css = cached_css(selector)?;
+        Ok(css.search(&self.0, |elements| elements.count())?)
+    }
+
+    /// The text of the first `title` element.
+    #[must_use]
+    pub fn title(&self) -> Option<String> {
+        self.0.elements().find(|element| element.name() == "title").map(Element::text)
     }
 
     /// The `href` of its `base` element.

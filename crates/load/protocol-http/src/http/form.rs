@@ -19,6 +19,36 @@ pub(super) fn fill_in(
     scope: &mut dyn Scope,
 ) -> Result<Vec<Part>, EvalError> {
     let input = Input::render(body, submit, scope)?;
+    let mut parts = merge_with_defaults(form, &input)?;
+    parts.extend(render_fields(&submit.added, scope)?);
+    Ok(parts)
+}
+
+/// Returns the names and values that a `submit` step sends if it changes, clears, and adds these
+/// fields. A file input without a file has an empty value.
+///
+/// # Errors
+///
+/// If the form lacks a field that is changed or cleared.
+pub fn submitted_fields(
+    form: &Form,
+    changed: &[(String, String)],
+    cleared: &[String],
+    added: &[(String, String)],
+) -> Result<Vec<(String, String)>, EvalError> {
+    let values = changed.iter().map(|(name, text)| text_part(name, text)).collect();
+    let mut parts = merge_with_defaults(form, &Input { values, templates: &[], cleared })?;
+    parts.extend(added.iter().map(|(name, text)| text_part(name, text)));
+
+    // All of these parts are literal text.
+    let fields = parts.into_iter().filter_map(|part| match part.content {
+        PartContent::Text(text) => Some((part.name, text.as_literal()?.to_owned())),
+        PartContent::File(_) | PartContent::ChosenFile(_) => None,
+    });
+    Ok(fields.collect())
+}
+
+fn merge_with_defaults(form: &Form, input: &Input<'_>) -> Result<Vec<Part>, EvalError> {
     input.check_names(form)?;
 
     let mut parts = Vec::new();
@@ -41,8 +71,6 @@ pub(super) fn fill_in(
             parts.extend(input.values.iter().filter(|part| part.name == *name).cloned());
         }
     }
-
-    parts.extend(render_fields(&submit.added, scope)?);
     Ok(parts)
 }
 
