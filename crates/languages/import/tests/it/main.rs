@@ -8,6 +8,7 @@ mod commands;
 mod dialects;
 mod operations;
 mod recorder;
+mod forms;
 mod recordings;
 
 use hyperscale_import::{ImportError, Imported, Options, import};
