@@ -3,6 +3,7 @@
 mod curl_options;
 mod flags;
 mod postman;
+mod refusals;
 mod sessions;
 
 use std::os::unix::fs::PermissionsExt as _;

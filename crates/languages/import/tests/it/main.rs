@@ -5,6 +5,7 @@
 mod access_logs;
 mod collections;
 mod commands;
+mod outcomes;
 mod recordings;
 
 use hyperscale_import::{ImportError, Imported, Options, import};
