@@ -305,6 +305,8 @@ pub enum Function {
     Shuffle,
     /// `pad_left(value, width, character)`.
     PadLeft,
+    /// `redirected()`.
+    Redirected,
 }
 
 /// Text with placeholders.

@@ -181,7 +181,9 @@ impl StepVu {
         let first_byte_at = call.trace.final_response_at().map_or(end, |at| at.min(end));
         let first_byte = first_byte_at.saturating_duration_since(call.start);
         let status = call.trace.status.get().unwrap_or(0);
-        let view = &ResponseView::new(&net.kept, status, latency, first_byte);
+        let mut view = ResponseView::new(&net.kept, status, latency, first_byte);
+        view.set_redirected(call.trace.redirected.get());
+        let view = &view;
 
         // The clock is read on first use, so all expressions here see the same `now`.
         let now = &OnceCell::new();

@@ -113,6 +113,7 @@ pub struct ResponseView<'a> {
     latency: Duration,
     first_byte: Duration,
     size: u64,
+    is_redirected: bool,
     body: OnceCell<Result<Cow<'a, [u8]>, BodyError>>,
     unreadable: OnceCell<(Unreadable, String)>,
     text: OnceCell<Result<BodyText<'a>, BodyError>>,
@@ -138,6 +139,7 @@ impl<'a> ResponseView<'a> {
             latency,
             first_byte,
             size: kept.size,
+            is_redirected: false,
             body: OnceCell::new(),
             unreadable: OnceCell::new(),
             text: OnceCell::new(),
@@ -145,6 +147,11 @@ impl<'a> ResponseView<'a> {
             events: OnceCell::new(),
             trees: Trees::default(),
         }
+    }
+
+    /// Sets whether a redirect has led to the response.
+    pub const fn set_redirected(&mut self, is_redirected: bool) {
+        self.is_redirected = is_redirected;
     }
 
     /// The first reason why a check or a capture could not read the body. If there is one, a value
@@ -233,6 +240,10 @@ impl ResponseFields for ResponseView<'_> {
 
     fn url(&self) -> &str {
         if self.kept.has_status_line() { &self.kept.url } else { "" }
+    }
+
+    fn is_redirected(&self) -> bool {
+        self.is_redirected
     }
 
     fn latency(&self) -> Duration {

@@ -104,7 +104,7 @@ const BASE: Signature = Signature {
 };
 
 /// All functions, in the order of the reference.
-pub static SIGNATURES: [Signature; 72] = [
+pub static SIGNATURES: [Signature; 73] = [
     Signature {
         name: "uuid",
         function: Function::Uuid,
@@ -781,6 +781,17 @@ pub static SIGNATURES: [Signature; 72] = [
         form: Form::Either,
         example: "pad_left(123, 5, \"0\")",
         doc: "Converts a value to a string, and repeats a character in front of it until it has the given length. A longer string is not shortened.",
+        ..BASE
+    },
+    Signature {
+        name: "redirected",
+        function: Function::Redirected,
+        params: &[],
+        returns: Ty::Bool,
+        needs_response: true,
+        is_pure: false,
+        example: "redirected()",
+        doc: "Returns true if the request followed at least one redirect.",
         ..BASE
     },
 ];

@@ -32,6 +32,7 @@ pub(super) fn call(
         (Function::Header, [name]) => inspect::header(name, scope),
         // The result is one string, with the status line and all headers.
         (Function::Headers, []) => inspect::headers(scope),
+        (Function::Redirected, []) => inspect::redirected(scope),
         // The result is the message of the response's first GraphQL error, or `null`.
         (Function::GraphqlError, []) => inspect::graphql_error(scope),
         (Function::Json, [path]) => inspect::json(path, scope),

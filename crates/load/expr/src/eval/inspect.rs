@@ -21,6 +21,10 @@ pub(super) fn headers(scope: &dyn Scope) -> Result<Value, EvalError> {
     Ok(Value::text(&format!("{}\n", head.trim_end())))
 }
 
+pub(super) fn redirected(scope: &dyn Scope) -> Result<Value, EvalError> {
+    Ok(Value::Bool(response(scope)?.is_redirected()))
+}
+
 pub(super) fn graphql_error(scope: &dyn Scope) -> Result<Value, EvalError> {
     let error = graphql::graphql_error(response(scope)?.json()?);
     Ok(error.as_deref().map_or(Value::Null, Value::text))
