@@ -1,0 +1,251 @@
+//! Derives checks from the recorded outcome of each request.
+//!
+//! Many applications refuse a login or another write with status 200, so the status proves little.
+//! A write must also be redirected as recorded ([`destination`]), leave its form behind, or get the
+//! recorded kind of reply ([`reply`]). No check contains a value that can differ between VUs
+//! ([`varying`]), and the engine evaluates the conditions on the recording first ([`proof`]).
+
+mod destination;
+mod proof;
+mod reply;
+mod varying;
+
+use hyperscale_protocol_http::REDIRECTS_MAX;
+
+use self::destination::Destination;
+use self::proof::{Prover, is_false};
+use self::reply::Reply;
+use self::varying::VaryingValues;
+use crate::capture::Check;
+use crate::correlate::response::Response;
+use crate::expression::string_literal;
+use crate::model::Test;
+use crate::recording::exchange::Exchange;
+use crate::request::{Body, Request};
+
+const IS_REDIRECTED: &str = "redirected()";
+const NO_LOGIN_FORM: &str = r#"css("input[type=password]") == null"#;
+/// Number of a form's fields that are tried as a sign of the form.
+const FIELDS_MAX: usize = 8;
+
+/// Makes the request follow as many redirects as were recorded, and expect the recorded status.
+pub(super) fn add_checks(request: &mut Request, exchange: &Exchange<'_>) {
+    // The test has no cache, so it gets the whole response.
+    let status = if exchange.status() == 304 { 200 } else { exchange.status() };
+    request.checks.push(format!("status == {status}").into());
+
+    if exchange.is_redirected() {
+        request.redirects = Some((exchange.hops.len() - 1).min(REDIRECTS_MAX as usize));
+    }
+}
+
+/// Adds the checks that tell success from refusal, and lists the writes that have none. Reads get
+/// the few checks that they share with writes.
+pub(super) fn check_writes(
+    exchanges: &[Exchange<'_>],
+    requests: &mut [Request],
+    test: &mut Test<'_>,
+) {
+    let mut session = Session {
+        prover: Prover::new(requests),
+        varying: VaryingValues::default(),
+        login_page: None,
+    };
+    let mut current_page = None;
+
+    for (exchange, request) in exchanges.iter().zip(requests) {
+        session.varying.learn(request, exchange);
+
+        if matches!(request.method.as_str(), "GET" | "HEAD" | "OPTIONS") {
+            session.check_read(request, exchange);
+        } else {
+            let form_page = request.submit.as_ref().and_then(|form| exchanges.get(form.page));
+            let evidence = session.check_write(request, exchange, form_page.or(current_page));
+            // The test still does what was recorded, so this is no difference for `--strict`.
+            if let Some(advice) = evidence.advice() {
+                test.report.remark(&exchange.place, advice);
+            }
+        }
+
+        if exchange.is_page() {
+            current_page = Some(exchange);
+        }
+    }
+}
+
+/// How well the checks of a write tell success from refusal, from worst to best.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Evidence {
+    Missing,
+    /// The write redirects to the page that it came from, as a refusal might.
+    RedirectOnly,
+    Sufficient,
+}
+
+impl Evidence {
+    const fn advice(self) -> Option<&'static str> {
+        match self {
+            Self::Missing => Some(
+                "no check tells whether the server accepts or refuses a write; add a `check` for \
+                 something that only a success shows",
+            ),
+            Self::RedirectOnly => Some(
+                "a write redirects back to its own page, and a refusal that does so too would \
+                 pass; add a `check` for something that only a success shows",
+            ),
+            Self::Sufficient => None,
+        }
+    }
+}
+
+/// What the recording has shown before the request that is being checked.
+struct Session<'a> {
+    prover: Prover,
+    varying: VaryingValues,
+    /// The first page with a password field from which a write was sent.
+    login_page: Option<Response<'a>>,
+}
+
+impl<'a> Session<'a> {
+    fn check_read(&self, request: &mut Request, exchange: &Exchange<'_>) {
+        let mut conditions = Vec::new();
+        if exchange.is_redirected()
+            && let Some(destination) = Destination::new(exchange.url(), &self.varying)
+        {
+            conditions.push(destination.path_condition());
+        }
+        conditions.extend(reply::success_flags(&exchange.text));
+
+        let proven = self.prover.admit_all(conditions, &Response::recorded(exchange));
+        request.checks.extend(proven.into_iter().map(Check::from));
+    }
+
+    /// `page` is the page from which the write was sent. It serves as an example of a refusal.
+    fn check_write(
+        &mut self,
+        request: &mut Request,
+        exchange: &Exchange<'_>,
+        page: Option<&'a Exchange<'a>>,
+    ) -> Evidence {
+        let response = Response::recorded(exchange);
+        // A refusal does not come with a status such as 201 or 204.
+        let has_telling_status = matches!(exchange.status(), 201..=205);
+        let mut evidence =
+            if has_telling_status { Evidence::Sufficient } else { Evidence::Missing };
+
+        if exchange.is_redirected() {
+            evidence = evidence.max(self.check_redirect(request, exchange, page));
+        }
+
+        // Scripts also get JSON and plain words under the media type of HTML.
+        let is_html = exchange.media_type().contains("html")
+            && exchange.text.contains('<')
+            && !exchange.text.trim_start().starts_with(['{', '[']);
+        if !is_html {
+            return evidence.max(self.check_reply(request, exchange, &response));
+        }
+
+        let Some(page) = page.map(Response::recorded) else { return evidence };
+        if let Some(condition) = self.form_absence(request, &page, &response) {
+            add_named_check(request, "form is gone", &[condition]);
+            // A fragment for a script may lack the form after a refusal too.
+            if exchange.is_page() {
+                evidence = Evidence::Sufficient;
+            }
+        }
+
+        if self.login_page.is_none() && is_false(NO_LOGIN_FORM, &page) {
+            self.login_page = Some(page);
+        }
+        self.exclude_login_page(request, &response);
+        evidence
+    }
+
+    fn check_redirect(
+        &self,
+        request: &mut Request,
+        exchange: &Exchange<'_>,
+        page: Option<&Exchange<'_>>,
+    ) -> Evidence {
+        add_named_check(request, "is redirected", &[IS_REDIRECTED.to_owned()]);
+        let Some(destination) = Destination::new(exchange.url(), &self.varying) else {
+            return Evidence::Missing;
+        };
+
+        let origin = page.and_then(|page| Destination::new(page.url(), &self.varying));
+        let conditions = destination.conditions(origin.as_ref());
+        let conditions = self.prover.admit_all(conditions, &Response::recorded(exchange));
+        add_named_check(request, &format!("leads to {}", destination.label), &conditions);
+
+        let accepts_origin = page
+            .map(Response::recorded)
+            .is_some_and(|page| !conditions.iter().any(|condition| is_false(condition, &page)));
+        if accepts_origin { Evidence::RedirectOnly } else { Evidence::Sufficient }
+    }
+
+    fn check_reply(
+        &self,
+        request: &mut Request,
+        exchange: &Exchange<'_>,
+        response: &Response<'_>,
+    ) -> Evidence {
+        let reply = Reply::new(&exchange.text, &self.varying);
+        let success = self.prover.admit_all(reply.success, response);
+        let no_error = self.prover.admit_all(reply.no_error, response);
+        add_named_check(request, "reports success", &success);
+        add_named_check(request, "reports no error", &no_error);
+
+        // A refusal can have any shape, so the lack of the usual error members is not enough.
+        let has_error_check = reply.has_blank_error && !no_error.is_empty();
+        if has_error_check || !success.is_empty() {
+            Evidence::Sufficient
+        } else {
+            Evidence::Missing
+        }
+    }
+
+    /// Returns a condition that is false on the page with the form, and true after the write.
+    fn form_absence(
+        &self,
+        request: &Request,
+        page: &Response<'_>,
+        response: &Response<'_>,
+    ) -> Option<String> {
+        let fields: Vec<&str> = match &request.body {
+            Body::Form(fields) => fields.iter().map(|(name, _)| name.as_str()).collect(),
+            Body::Multipart(parts) => parts.iter().map(|(name, _)| name.as_str()).collect(),
+            _ => Vec::new(),
+        };
+
+        // Fields come first, because the form's selector is unique only on the form's own page.
+        fields
+            .into_iter()
+            .filter(|name| !name.contains(['\'', '\\']))
+            .take(FIELDS_MAX)
+            .map(|name| format!("form [name='{name}']"))
+            .chain(request.submit.iter().map(|form| form.selector.clone()))
+            .map(|selector| format!("css({}) == null", string_literal(&selector)))
+            .find(|absence| is_false(absence, page) && self.prover.admit(absence, response))
+    }
+
+    /// Adds a check against the login page, which a VU without a session gets, unless another
+    /// check already fails on that page.
+    fn exclude_login_page(&self, request: &mut Request, response: &Response<'_>) {
+        let Some(login_page) = &self.login_page else { return };
+
+        // A VU can reach the login page by a redirect, even if the user did not.
+        let mut others = request.checks.iter().filter(|check| check.condition != IS_REDIRECTED);
+        let is_excluded = others.any(|check| is_false(&check.condition, login_page));
+        if !is_excluded && self.prover.admit(NO_LOGIN_FORM, response) {
+            add_named_check(request, "asks for no login", &[NO_LOGIN_FORM.to_owned()]);
+        }
+    }
+}
+
+/// Adds one check that requires all of the conditions, if there are any.
+fn add_named_check(request: &mut Request, name: &str, conditions: &[String]) {
+    if !conditions.is_empty() {
+        let check = Check::from(conditions.join(" && "));
+        request.checks.push(Check { name: Some(name.to_owned()), ..check });
+    }
+}
