@@ -9,6 +9,7 @@ mod dialects;
 mod operations;
 mod recorder;
 mod forms;
+mod outcomes;
 mod recordings;
 
 use hyperscale_import::{ImportError, Imported, Options, import};
