@@ -1,3 +1,5 @@
+mod verdicts;
+
 use std::time::Duration;
 
 use crate::{JobResult, Latency, SeriesPoint};
