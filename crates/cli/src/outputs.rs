@@ -10,6 +10,7 @@ pub(crate) mod dashboard;
 pub(crate) mod ending;
 pub(crate) mod files;
 pub(crate) mod history;
+pub(crate) mod recent_runs;
 pub(crate) mod row_files;
 mod row_formats;
 pub(crate) mod row_paths;

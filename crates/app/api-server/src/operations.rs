@@ -279,7 +279,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
             ("with", "Job ID of another run to compare it with."),
             (
                 "tolerance",
-                "Percentage by which a latency may grow, such as `10%` (in a URL, `10%25`). Default: 5 % to 10 %, depending on the noise.",
+                "How much a latency may grow: `10%` (in a URL, `10%25`), `10ms`, or both with a comma. Default: 5 % to 10 %, depending on the noise.",
             ),
         ],
         body: None,

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use hyperscale_api::{Page, Query, Run};
 use hyperscale_model::JobId;
-use hyperscale_results::compare::{Comparison, Tolerance};
+use hyperscale_results::compare::{Comparison, Tolerance, compare_with_runs};
 use hyperscale_results::{RunOutcome, plain};
 
 use crate::console::print::{print, print_json};
@@ -17,8 +17,9 @@ use crate::input::result_file;
 use crate::input::result_file::StoredRun;
 use crate::outputs::baseline::NO_EARLIER_RUN;
 use crate::outputs::history;
+use crate::outputs::recent_runs::RunSource;
 
-/// Maximum number of skipped runs that an error message lists.
+/// Maximum number of skipped runs that are listed.
 const SKIPPED_RUNS_MAX: usize = 5;
 
 /// Flags of `compare`.
@@ -26,19 +27,28 @@ const SKIPPED_RUNS_MAX: usize = 5;
 #[command(after_help = "Examples:
   hyperscale compare
   hyperscale compare job_01m8a17v99eebbzvsdzyjrxshv last --check
-  hyperscale compare main.json branch.json --tolerance 10% --check")]
+  hyperscale compare main.json branch.json --tolerance 10% --check
+  hyperscale compare baseline/ branch.json --tolerance 10%,10ms --check
+  hyperscale compare --baseline-runs 5")]
 pub(crate) struct CompareArgs {
-    /// Job ID or result file of the first run [default: the test's baseline, or else the last good
-    /// run before AFTER]
+    /// Job ID or result file of the first run, or a folder of result files [default: the test's
+    /// baseline, or else the last good run before AFTER]
     pub(crate) before: Option<String>,
     /// Job ID or result file of the second run [default: the last run on this machine]
     pub(crate) after: Option<String>,
+    /// Further runs. The last run is then compared with a baseline of all the others
+    pub(crate) more: Vec<String>,
+    /// Compare one run, by default the last, with the N good runs before it in the history
+    #[arg(long, value_name = "N", conflicts_with = "after")]
+    #[arg(value_parser = clap::value_parser!(u8).range(3..=30))]
+    pub(crate) baseline_runs: Option<u8>,
     /// Exit with 99 on a regression. Exit with 115 if a regression is possible but not certain, or
     /// if the runs have different steps or load
     #[arg(long)]
     pub(crate) check: bool,
-    /// Allowed increase in latency, such as 10%. If you set a tolerance or compare files, an
-    /// inconclusive comparison exits with 115 [default: 5% to 10%, depending on the noise]
+    /// Allowed increase in latency: 10%, 10ms, or 10%,10ms for the larger of the two. If you set a
+    /// tolerance, or compare files or several runs, an inconclusive comparison exits with 115
+    /// [default: 5% to 10%, depending on the noise]
     #[arg(long, value_name = "SHARE")]
     pub(crate) tolerance: Option<Tolerance>,
     #[command(flatten)]
@@ -52,7 +62,16 @@ pub(crate) struct CompareArgs {
 
 impl CompareArgs {
     fn second_run(&self) -> &str {
-        self.after.as_deref().unwrap_or("last")
+        self.more.last().or(self.after.as_ref()).map_or("last", String::as_str)
+    }
+
+    /// All named runs except the new one.
+    fn baseline_arguments(&self) -> Vec<&String> {
+        let mut runs: Vec<_> = self.before.iter().chain(&self.after).chain(&self.more).collect();
+        if self.after.is_some() {
+            runs.pop();
+        }
+        runs
     }
 
     fn names_file(&self) -> bool {
@@ -61,7 +80,10 @@ impl CompareArgs {
 
     /// Whether an inconclusive comparison fails the command, even without `--check`.
     fn is_strict(&self) -> bool {
-        self.names_file() || self.tolerance.is_some()
+        self.names_file()
+            || !self.more.is_empty()
+            || self.baseline_runs.is_some()
+            || self.tolerance.is_some()
     }
 }
 
@@ -84,25 +106,22 @@ pub(crate) async fn compare(args: CompareArgs) -> Result<Exit, Failure> {
     })
 }
 
-/// Compares the two runs directly if one is a file. Otherwise their history compares them.
+/// Compares files and several runs directly. Two stored runs are compared by their history.
 async fn compare_runs(args: &CompareArgs) -> Result<Comparison, Failure> {
     let before = args.before.as_deref();
     let after = args.second_run();
 
-    if let Some(before) = before
-        && args.names_file()
-    {
-        let before = load_run(before, &args.gate).await?;
-        let after = load_run(after, &args.gate).await?;
-        // The last argument is empty because there are no earlier runs to estimate noise from.
-        return Ok(hyperscale_results::compare::compare(
-            before.as_compared_run(),
-            after.as_compared_run(),
-            args.tolerance,
-            &[],
-        ));
+    if let Some(count) = args.baseline_runs {
+        return Box::pin(compare_with_recent_runs(before.unwrap_or("last"), count, args)).await;
     }
-    if let Some(comparison) = compare_in_history(before, after, args).await? {
+    if args.names_file() || !args.more.is_empty() {
+        return Box::pin(compare_named_runs(args)).await;
+    }
+    if let Some(mut comparison) = compare_in_history(before, after, args).await? {
+        if before.is_none() {
+            let skipped = Box::pin(explain_skipped_runs(&comparison, &args.gate)).await?;
+            comparison.conditions.extend(skipped);
+        }
         return Ok(comparison);
     }
 
@@ -115,6 +134,65 @@ async fn compare_runs(args: &CompareArgs) -> Result<Comparison, Failure> {
     }
     let exit = if args.is_strict() { Exit::Inconclusive } else { Exit::Invalid };
     Err(Failure::new(exit, explain_missing_baseline(after, &args.gate).await?))
+}
+
+async fn compare_named_runs(args: &CompareArgs) -> Result<Comparison, Failure> {
+    let mut baseline = Vec::new();
+    for argument in args.baseline_arguments() {
+        if is_file(argument) {
+            for file in result_file::files_at(Path::new(argument))? {
+                baseline.push(result_file::read(&file)?);
+            }
+        } else {
+            baseline.push(load_run(argument, &args.gate).await?);
+        }
+    }
+    let after = load_run(args.second_run(), &args.gate).await?;
+
+    let runs: Vec<_> = baseline.iter().map(StoredRun::as_compared_run).collect();
+    compare_with_runs(&runs, after.as_compared_run(), args.tolerance)
+        .ok_or_else(|| Failure::invalid("the baseline has only the new run; name earlier runs"))
+}
+
+async fn compare_with_recent_runs(
+    argument: &str,
+    count: u8,
+    args: &CompareArgs,
+) -> Result<Comparison, Failure> {
+    let stored = load_run(argument, &args.gate).await?;
+    let after = stored.as_compared_run();
+
+    let local = history::with_run(after.summary().job)?;
+    let api = gate::api(&args.gate);
+    let source = local.as_ref().map_or(RunSource::Gate(&api), RunSource::Local);
+    let comparison = source.compare(count, after, args.tolerance).await?;
+    comparison.ok_or_else(|| Failure::new(Exit::Inconclusive, NO_EARLIER_RUN.to_owned()))
+}
+
+/// Says why the history did not choose a run that is newer than the baseline.
+async fn explain_skipped_runs(
+    comparison: &Comparison,
+    gate: &GateArgs,
+) -> Result<Vec<String>, Failure> {
+    let job = comparison.after;
+    let by_id = Query { find: Some(comparison.before.to_string()), ..Query::default() };
+    let found = list_runs(job, &by_id, gate).await?;
+    // A baseline that the user has marked needs no explanation.
+    let chosen = found.runs.iter().find(|run| run.job == comparison.before && !run.is_baseline);
+    let Some(baseline) = chosen else { return Ok(Vec::new()) };
+
+    let earlier = list_runs(job, &runs_before(job, &baseline.name), gate).await?;
+    let skipped = earlier.runs.iter().take_while(|run| run.job != baseline.job);
+    Ok(skipped.map(|run| format!("skipped {}: {}", run.job, skip_reason(run))).collect())
+}
+
+fn runs_before(job: JobId, test: &str) -> Query {
+    Query {
+        test: Some(test.to_owned()),
+        before: Some(job),
+        limit: Some(SKIPPED_RUNS_MAX),
+        ..Query::default()
+    }
 }
 
 /// An argument that neither exists nor looks like a path is treated as a job ID, even if mistyped.
@@ -172,13 +250,7 @@ async fn explain_missing_baseline(after: &str, gate: &GateArgs) -> Result<String
     };
 
     // The history has found no baseline, so it has skipped all earlier runs of this test.
-    let earlier = Query {
-        test: Some(run.name.clone()),
-        before: Some(job),
-        limit: Some(SKIPPED_RUNS_MAX),
-        ..Query::default()
-    };
-    let skipped = list_runs(job, &earlier, gate).await?;
+    let skipped = list_runs(job, &runs_before(job, &run.name), gate).await?;
     // The history lists the newest run first.
     let Some(latest) = skipped.runs.first() else {
         return Ok(format!(
@@ -212,6 +284,8 @@ fn skip_reason(run: &Run) -> String {
         (Some(cause), _) => format!("it did not complete ({})", plain(cause)),
         (None, RunOutcome::Stopped) => "it was cancelled".to_owned(),
         (None, RunOutcome::Inconclusive) => "it was inconclusive".to_owned(),
-        (None, _) => "it did not run as planned".to_owned(),
+        (None, _) if run.limited => "the load generator was the bottleneck".to_owned(),
+        (None, RunOutcome::Failed) => "it failed".to_owned(),
+        (None, _) => "it may be worse than the baseline, or did not run as planned".to_owned(),
     }
 }

@@ -26,7 +26,7 @@ pub(crate) struct DemoArgs {
     #[arg(long, short = 'd', value_name = "DURATION", default_value = "20s", value_parser = values::duration_text)]
     pub(crate) duration: String,
     /// Print the demo's test file instead of running it
-    #[arg(long, conflicts_with_all = ["duration", "outs", "baseline", "tolerance"])]
+    #[arg(long, conflicts_with_all = ["duration", "outs", "baseline", "baseline_runs", "tolerance"])]
     pub(crate) print: bool,
     #[command(flatten)]
     pub(crate) outputs: OutputArgs,

@@ -84,7 +84,8 @@ pub(crate) async fn submit(mut args: Box<SubmitArgs>) -> Result<Exit, Failure> {
 
     let baseline = Baseline::of(&args.outputs, Some(&compiled.plan))?;
     if !args.watch && baseline.as_ref().is_some_and(Baseline::is_strict) {
-        let message = "--baseline=FILE and --tolerance need the result of the job; add --watch";
+        let message = "--baseline-runs, --baseline=FILE and --tolerance need the result of the \
+                       job; add --watch";
         return Err(Failure::new(Exit::Invalid, message));
     }
 

@@ -54,7 +54,16 @@ const GROUPS: [(&str, &[&str]); 8] = [
     ),
     (
         "Pass or fail",
-        &["threshold", "no-thresholds", "warmup", "max-missing", "baseline", "tolerance", "accept"],
+        &[
+            "threshold",
+            "no-thresholds",
+            "warmup",
+            "max-missing",
+            "baseline",
+            "baseline-runs",
+            "tolerance",
+            "accept",
+        ],
     ),
     ("Show and save results", &["out", "open", "tag", "quiet", "no-color"]),
     ("Observe the target", &["traceparent", "trace-link", "scrape"]),

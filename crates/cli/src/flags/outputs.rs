@@ -1,6 +1,6 @@
 //! Flags for results.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::builder::FalseyValueParser;
 use hyperscale_results::compare::{MismatchKind, Tolerance};
@@ -21,12 +21,17 @@ pub(crate) struct OutputArgs {
     #[arg(long = "out", short = 'o', value_name = "KIND=PATH")]
     pub(crate) outs: Vec<String>,
     /// Compare this run with the test's baseline, and exit with 99 on a regression. To compare with
-    /// a file from `--out json`, give its path. With a file, an inconclusive comparison exits with
-    /// 115
+    /// a file from `--out json`, give its path. For a baseline of several runs, give a folder or
+    /// repeat the flag. With files, an inconclusive comparison exits with 115
     #[arg(long, value_name = "FILE", num_args = 0..=1, require_equals = true)]
-    baseline: Option<Option<PathBuf>>,
-    /// Allowed increase in latency over the baseline, such as 10%. This turns on --baseline, and an
-    /// inconclusive comparison exits with 115 [default: 5% to 10%, depending on the noise]
+    baseline: Option<Vec<PathBuf>>,
+    /// Compare this run with the last N good runs of the test, and allow for the noise between
+    /// them. An inconclusive comparison exits with 115
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(3..=30))]
+    pub(crate) baseline_runs: Option<u8>,
+    /// Allowed increase in latency over the baseline: 10%, 10ms, or 10%,10ms for the larger of the
+    /// two. This turns on --baseline, and an inconclusive comparison exits with 115 [default: 5% to
+    /// 10%, depending on the noise]
     #[arg(long, value_name = "SHARE")]
     pub(crate) tolerance: Option<Tolerance>,
     #[command(flatten)]
@@ -43,7 +48,7 @@ pub(crate) struct OutputArgs {
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct AcceptArgs {
     /// Allow the compared runs to differ in `steps`, `load`, or `steps,load`. Without this flag,
-    /// such a difference causes exit code 115
+    /// such a difference causes exit code 115. `steps` includes their kinds of responses
     #[arg(long, value_name = "WHAT", value_delimiter = ',', value_parser = mismatch_kind)]
     pub(crate) accept: Vec<MismatchKind>,
 }
@@ -58,11 +63,15 @@ fn mismatch_kind(text: &str) -> Result<MismatchKind, ValueError> {
 impl OutputArgs {
     /// Whether the result is compared with a baseline.
     pub(crate) const fn compares(&self) -> bool {
-        self.baseline.is_some() || self.tolerance.is_some() || !self.accept.accept.is_empty()
+        self.baseline.is_some()
+            || self.baseline_runs.is_some()
+            || self.tolerance.is_some()
+            || !self.accept.accept.is_empty()
     }
 
-    pub(crate) fn baseline_file(&self) -> Option<&Path> {
-        self.baseline.as_ref()?.as_deref()
+    /// The files and folders of `--baseline`.
+    pub(crate) fn baseline_paths(&self) -> &[PathBuf] {
+        self.baseline.as_deref().unwrap_or_default()
     }
 
     /// How a job is shown as it runs.

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::io::Read as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use hyperscale_migrate::ReadError;
 use hyperscale_model::Outcome;
@@ -57,6 +57,33 @@ enum ResultFileError {
     Result(#[from] ReadError),
     #[error("the metrics of `{0}` contradict each other")]
     Inconsistent(String),
+}
+
+/// The JSON files in a folder, sorted by name, or else the path itself.
+pub(crate) fn files_at(path: &Path) -> Result<Vec<PathBuf>, Failure> {
+    if !path.is_dir() {
+        return Ok(vec![path.to_owned()]);
+    }
+
+    let name = path.display();
+    let unreadable = |error: std::io::Error| {
+        Failure::new(Exit::Io, format!("cannot read the folder {name}: {error}"))
+    };
+    let mut files = Vec::new();
+    for entry in std::fs::read_dir(path).map_err(unreadable)? {
+        let file = entry.map_err(unreadable)?.path();
+        if file.extension().is_some_and(|extension| extension == "json") {
+            files.push(file);
+        }
+    }
+
+    if files.is_empty() {
+        let message =
+            format!("the folder {name} has no .json files; `--out json=FILE` saves a run");
+        return Err(Failure::new(Exit::Io, message));
+    }
+    files.sort();
+    Ok(files)
 }
 
 pub(crate) fn read(path: &Path) -> Result<StoredRun, Failure> {

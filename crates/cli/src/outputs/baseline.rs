@@ -6,7 +6,7 @@ use hyperscale_api::Note;
 use hyperscale_client::Api;
 use hyperscale_plan::Plan;
 use hyperscale_results::compare::{
-    ComparedRun, Comparison, Flaw, MismatchKind, Tolerance, accept, compare,
+    ComparedRun, Comparison, Flaw, MismatchKind, Tolerance, accept, compare_with_runs,
 };
 use hyperscale_results::{ClientVerdict, JobResult, plain, shortened};
 
@@ -17,6 +17,7 @@ use crate::gate::api_failure;
 use crate::input::result_file;
 use crate::input::result_file::StoredRun;
 use crate::outputs::history;
+use crate::outputs::recent_runs::RunSource;
 
 pub(crate) const NO_EARLIER_RUN: &str =
     "there is no earlier run of this test that completed and was conclusive";
@@ -28,8 +29,10 @@ const NOTE_CHARS_MAX: usize = 500;
 
 /// The baseline that the flags select.
 pub(crate) struct Baseline {
-    /// Without it, the baseline is in the history that has the run.
-    file: Option<BaselineFile>,
+    /// Without files, the baseline is in the history that has the run.
+    files: Vec<BaselineFile>,
+    /// The number of runs that `--baseline-runs` takes from the history.
+    recent_runs: Option<u8>,
     tolerance: Option<Tolerance>,
     /// Differences between the runs that `--accept` allows.
     accepted: Vec<MismatchKind>,
@@ -63,7 +66,8 @@ pub(crate) struct BaselineOutcome {
     verdict: Option<ClientVerdict>,
     /// The flags that select the run's gate in a suggested command.
     gate_flags: String,
-    is_of_file: bool,
+    /// Whether `hyperscale baseline` can choose the run to compare with.
+    uses_marked_run: bool,
     is_stdout_taken: bool,
 }
 
@@ -120,20 +124,33 @@ pub(crate) async fn evaluate(
 }
 
 impl Baseline {
-    /// Reads the file, before a run can replace it. With the `plan` of a run that is yet to start,
+    /// Reads the files before a run replaces one. With the `plan` of a run that is yet to start,
     /// a file of another test is refused.
     pub(crate) fn of(args: &OutputArgs, plan: Option<&Plan>) -> Result<Option<Self>, Failure> {
         if !args.compares() {
             return Ok(None);
         }
 
-        let file = args.baseline_file().map(BaselineFile::read).transpose()?;
-        if let (Some(file), Some(plan)) = (&file, plan) {
-            file.check_same_test(plan)?;
+        if args.baseline_runs.is_some() && !args.baseline_paths().is_empty() {
+            let message =
+                "--baseline-runs uses the history; leave out either it or --baseline=FILE";
+            return Err(Failure::invalid(message));
+        }
+
+        let mut files = Vec::new();
+        for path in args.baseline_paths() {
+            for file in result_file::files_at(path)? {
+                files.push(BaselineFile::read(&file)?);
+            }
+        }
+        if let Some(plan) = plan {
+            files.iter().try_for_each(|file| file.check_same_test(plan))?;
+            warn_of_flaws(&files);
         }
 
         Ok(Some(Self {
-            file,
+            files,
+            recent_runs: args.baseline_runs,
             tolerance: args.tolerance,
             accepted: args.accept.accept.clone(),
             is_stdout_taken: args.outs.iter().any(|out| out.ends_with("=-")),
@@ -142,7 +159,7 @@ impl Baseline {
 
     /// Whether an inconclusive comparison ends with exit code 115.
     pub(crate) const fn is_strict(&self) -> bool {
-        self.file.is_some() || self.tolerance.is_some()
+        !self.files.is_empty() || self.recent_runs.is_some() || self.tolerance.is_some()
     }
 
     /// Compares a result with its baseline, and records the comparison in the result's summary.
@@ -184,7 +201,7 @@ impl Baseline {
                 HistoryLocation::Local => String::new(),
                 HistoryLocation::Gate(api) => api.as_flag(),
             },
-            is_of_file: self.file.is_some(),
+            uses_marked_run: self.files.is_empty() && self.recent_runs.is_none(),
             is_stdout_taken: self.is_stdout_taken,
         })
     }
@@ -197,24 +214,33 @@ impl Baseline {
         location: HistoryLocation<'_>,
     ) -> Result<Lookup, Failure> {
         let job = result.summary.job;
+        let after = ComparedRun::Result(result);
+
         // The `None` in both calls of the method `compare` leaves that choice to the history.
         // `with_run` returns the local history only if the history has this run.
         // It fails if an existing history cannot be opened or read.
-        let comparison = match (&self.file, location) {
-            (Some(file), _) => Some(compare(
-                file.run.as_compared_run(),
-                ComparedRun::Result(result),
-                self.tolerance,
-                // A file comes without earlier runs to estimate noise from.
-                &[],
-            )),
+        let comparison = match (self.recent_runs, location) {
+            _ if !self.files.is_empty() => {
+                let runs: Vec<_> =
+                    self.files.iter().map(|file| file.run.as_compared_run()).collect();
+                compare_with_runs(&runs, after, self.tolerance)
+            }
+            (Some(count), HistoryLocation::Gate(api)) => {
+                Box::pin(RunSource::Gate(api).compare(count, after, self.tolerance)).await?
+            }
             (None, HistoryLocation::Gate(api)) => {
                 api.compare(None, job, self.tolerance).await.map_err(|error| api_failure(&error))?
             }
-            (None, HistoryLocation::Local) => match history::with_run(job) {
-                Ok(Some(history)) => history
-                    .compare(None, job, self.tolerance)
-                    .map_err(|error| history::unreadable(&error))?,
+            (count, HistoryLocation::Local) => match history::with_run(job) {
+                Ok(Some(history)) => match count {
+                    Some(count) => {
+                        Box::pin(RunSource::Local(&history).compare(count, after, self.tolerance))
+                            .await?
+                    }
+                    None => history
+                        .compare(None, job, self.tolerance)
+                        .map_err(|error| history::unreadable(&error))?,
+                },
                 // A strict comparison needs no error to fail the command, because it is
                 // inconclusive.
                 Err(failure) if !self.is_strict() => return Err(failure),
@@ -240,9 +266,10 @@ impl Baseline {
         if let Some(comparison) = comparison
             && comparison.is_worse
         {
-            let baseline_name = match &self.file {
-                Some(file) => file.name.clone(),
-                None => comparison.before.to_string(),
+            let baseline_name = match (self.files.as_slice(), comparison.baseline_runs.len()) {
+                ([file], _) => file.name.clone(),
+                (_, 0) => comparison.before.to_string(),
+                (_, runs) => format!("a baseline of {runs} runs"),
             };
             return Some(ClientVerdict::worse(&baseline_name, comparison.reason()));
         }
@@ -259,8 +286,7 @@ impl BaselineFile {
         Ok(Self { name: path.display().to_string(), run: result_file::read(path)? })
     }
 
-    /// Refuses a baseline of another test, and warns if its run cannot give a conclusive
-    /// comparison.
+    /// Refuses a baseline of another test.
     fn check_same_test(&self, plan: &Plan) -> Result<(), Failure> {
         let file = &self.name;
         let before = self.run.as_compared_run().summary();
@@ -278,13 +304,21 @@ impl BaselineFile {
             );
             return Err(Failure::invalid(message));
         }
-
-        // Only warn, because the result of this run may become the next baseline.
-        if let Some(flaw) = Flaw::of(before) {
-            let flaw = flaw.in_words(&format!("the run in {file}"));
-            say(&plain(&format!("warning: the comparison will be inconclusive: {flaw}")));
-        }
         Ok(())
+    }
+}
+
+/// Warns if no file can give a conclusive comparison. That is not an error, because the result of
+/// this run may become the next baseline.
+fn warn_of_flaws(files: &[BaselineFile]) {
+    let mut flaws = Vec::new();
+    for file in files {
+        let Some(flaw) = Flaw::of(file.run.as_compared_run().summary()) else { return };
+        flaws.push(flaw.in_words(&format!("the run in {}", file.name)));
+    }
+
+    for flaw in flaws {
+        say(&plain(&format!("warning: the comparison will be inconclusive: {flaw}")));
     }
 }
 
@@ -295,7 +329,7 @@ impl BaselineOutcome {
         for line in comparison.in_words().lines().map(plain) {
             if self.is_stdout_taken { say(&line) } else { print(&line)? }
         }
-        if comparison.is_worse && !self.is_of_file {
+        if comparison.is_worse && self.uses_marked_run {
             say(&format!(
                 "to accept this run as the new baseline: hyperscale baseline {}{}",
                 comparison.after, self.gate_flags

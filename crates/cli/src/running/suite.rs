@@ -235,7 +235,7 @@ fn refuse_flags(args: &SuiteArgs<'_>) -> Result<(), Failure> {
     }
 
     let shared_flags = [
-        ("--baseline=FILE", args.outputs.baseline_file().is_some()),
+        ("--baseline=FILE", !args.outputs.baseline_paths().is_empty()),
         ("--summary-export", args.load.script.summary_export.is_some()),
     ];
     match args.single_test_flags.iter().chain(&shared_flags).find(|(_, is_given)| *is_given) {

@@ -10,37 +10,50 @@
 //! [`Flaw`]. Without a regression, it is also inconclusive if the medians are uncertain, if a
 //! metric is suspect, or if the steps or the load differ.
 //!
+//! [`compare_with_runs`] takes a baseline of several runs, whose spread shows what chance explains.
+//!
 //! Throughout these modules, an array of two has the baseline first, and the new run second.
 
 mod aborted;
 mod capacity;
 mod conditions;
+mod interval;
 mod measured;
 mod metrics;
 mod mismatches;
 mod noise;
 mod outliers;
 mod percentiles;
+mod responses;
+mod selection;
 mod shares;
+mod spread;
 mod step_names;
 #[cfg(test)]
 mod tests;
 mod tolerance;
 mod uncertainty;
 
+use std::collections::BTreeMap;
+
 use hyperscale_metrics::Unit;
 
+use self::interval::RUNS_MIN;
 pub use self::measured::ComparedRun;
-use self::measured::RunLatencies;
+use self::measured::{RunLatencies, RunPair};
 use self::noise::Percentile;
 use self::percentiles::PercentileResult;
-use self::step_names::Renames;
+use self::selection::Selection;
+use self::spread::Spread;
 use self::tolerance::ToleranceRange;
 pub use self::tolerance::{InvalidTolerance, Tolerance, usual_change};
 pub use self::uncertainty::Flaw;
-use self::uncertainty::Uncertainty;
+use self::uncertainty::{SUSPECT_ADVICE, Uncertainty};
 pub use crate::{Change, Comparison, MismatchKind};
 use crate::{Mismatch, Summary};
+
+/// Follows the mismatches in a reason. Stored runs are recognized by it.
+const ACCEPT_ADVICE: &str = "if that is intended, add --accept";
 
 /// Compares two runs. The default tolerance follows the noise within the runs and among
 /// `earlier_runs` of the same test, which are given oldest first.
@@ -51,32 +64,84 @@ pub fn compare(
     tolerance: Option<Tolerance>,
     earlier_runs: &[&Summary],
 ) -> Comparison {
+    compare_pair(before, after, tolerance, earlier_runs, Spread::default())
+}
+
+/// Compares a run with a baseline of any number of runs. A change must exceed both the tolerance
+/// and the noise between those runs. Returns `None` if the baseline has no run to compare with.
+#[must_use]
+pub fn compare_with_runs(
+    baseline: &[ComparedRun<'_>],
+    after: ComparedRun<'_>,
+    tolerance: Option<Tolerance>,
+) -> Option<Comparison> {
+    if let [only] = baseline {
+        return Some(compare(*only, after, tolerance, &[]));
+    }
+
+    // If all runs are flawed, the comparison with any of them is inconclusive, and says why.
+    let selection = Selection::of(baseline, after);
+    let any_other = baseline.iter().copied().find(|run| run.summary().job != after.summary().job);
+    let before = selection.typical_run().or(any_other)?;
+
+    let pairs: Vec<_> = selection.pairs.iter().map(RunPair::latencies).collect();
+    let mut comparison = compare_pair(before, after, tolerance, &[], Spread { pairs: &pairs });
+
+    let size = if pairs.len() >= RUNS_MIN {
+        comparison.baseline_runs = pairs.iter().map(|[run, _]| run.summary.job).collect();
+        format!("the baseline has {} runs", pairs.len())
+    } else {
+        let job = comparison.before;
+        format!("only {job} is compared, because measuring the noise needs {RUNS_MIN} usable runs")
+    };
+    comparison.conditions.insert(0, size);
+    comparison.conditions.extend_from_slice(&selection.skipped);
+    Some(comparison)
+}
+
+/// Whether a stored run's own comparison was inconclusive in a way that could hide a regression.
+#[must_use]
+pub fn may_have_regressed(run: &Summary) -> bool {
+    match (&run.comparison, &run.not_compared) {
+        (Some(comparison), _) => comparison.is_alarming(),
+        // A gate stores only the reason.
+        (None, Some(reason)) => reason.contains(ACCEPT_ADVICE) || reason.contains(SUSPECT_ADVICE),
+        (None, None) => false,
+    }
+}
+
+fn compare_pair(
+    before: ComparedRun<'_>,
+    after: ComparedRun<'_>,
+    tolerance: Option<Tolerance>,
+    earlier_runs: &[&Summary],
+    spread: Spread<'_>,
+) -> Comparison {
     let originals = [before.summary(), after.summary()];
     // If either run is a capacity search, only the rates that were found can be compared.
     if let Some(comparison) = capacity::compare_searches(originals, tolerance) {
         return comparison;
     }
 
-    // A step can have another name in each run: it was renamed, or its URL contains an ID.
-    let renames = step_names::common_names(originals);
-    let old_summary = comparable_summary(before, &renames[0]);
-    let new_summary = comparable_summary(after, &renames[1]);
-    let runs = [
-        RunLatencies::of(before, &old_summary, &renames[0]),
-        RunLatencies::of(after, &new_summary, &renames[1]),
-    ];
+    let pair = RunPair::of(before, after);
+    let runs = pair.latencies();
+    let range = tolerance.map_or(ToleranceRange::DEFAULT, Tolerance::range);
+    let mut latencies = percentiles::compare_steps(&runs, tolerance, earlier_runs);
+    let noise_clause = spread.revise_latencies(&mut latencies, range);
 
     // The noisiest median sets the tolerance that the comparison reports.
-    let latencies = percentiles::compare_steps(&runs, tolerance, earlier_runs);
     let medians: Vec<_> =
         latencies.iter().filter(|result| result.percentile == Percentile::P50).collect();
-    let range = tolerance.map_or(ToleranceRange::DEFAULT, Tolerance::range);
     let latency_tolerance = medians.iter().map(|median| median.tolerance).fold(range.min, f64::max);
 
-    let Differences { changes, mismatches } =
-        differences(&runs, &latencies, latency_tolerance, range);
+    let Differences { mut changes, mut mismatches } =
+        differences(&runs, &latencies, latency_tolerance, range, spread);
+    let changed_responses = responses::changed_responses(pair.summaries.each_ref());
+    changes.retain(|change| !is_false_improvement(change, &changed_responses, &runs[1]));
+
     let inconclusive =
         Uncertainty::find(originals, &runs, &medians, &changes).map(|reason| reason.in_words());
+    mismatches.extend(changed_responses.into_values());
 
     let mut comparison = Comparison {
         before: before.summary().job,
@@ -87,10 +152,18 @@ pub fn compare(
         tolerance: latency_tolerance,
         // Conditions, such as other labels or cores, are only shown. Mismatches, such as other
         // steps or another load, can make the comparison inconclusive.
-        conditions: conditions::differing_conditions([before, after], &runs, &renames),
+        conditions: conditions::differing_conditions([before, after], &runs, &pair.renames),
         changes,
         mismatches,
+        tolerance_seconds: tolerance.and_then(Tolerance::seconds),
+        baseline_runs: Vec::new(),
+        step_requests: runs[1]
+            .steps
+            .iter()
+            .map(|(name, latency)| (name.clone(), latency.count))
+            .collect(),
     };
+    comparison.conditions.extend(noise_clause);
     conclude(&mut comparison);
     comparison
 }
@@ -111,11 +184,21 @@ pub fn accept(comparison: &mut Comparison, kinds: &[MismatchKind]) {
     conclude(comparison);
 }
 
-/// The summary of a run without its warm-up, and with the step names that both runs share.
-fn comparable_summary(run: ComparedRun<'_>, renames: &Renames) -> Summary {
-    let mut summary = measured::without_warmup(run.summary());
-    step_names::rename_steps(&mut summary, renames);
-    summary
+/// Whether a time may have fallen only because a step got another kind of response. Iterations and
+/// custom times can include any step.
+fn is_false_improvement(
+    change: &Change,
+    changed_responses: &BTreeMap<String, Mismatch>,
+    run: &RunLatencies<'_>,
+) -> bool {
+    let is_faster = change.unit == Unit::SECONDS && change.is_real && !change.is_worse;
+    if !is_faster || changed_responses.is_empty() {
+        return false;
+    }
+
+    let step =
+        run.summary.steps.iter().find(|step| timed_subject(change) == Some(step.name.as_str()));
+    step.is_none_or(|step| changed_responses.contains_key(&step.name))
 }
 
 struct Differences {
@@ -131,16 +214,23 @@ fn differences(
     latencies: &[PercentileResult],
     latency_tolerance: f64,
     range: ToleranceRange,
+    spread: Spread<'_>,
 ) -> Differences {
     let summaries = runs.each_ref().map(|run| run.summary);
 
     let mut changes: Vec<Change> = latencies.iter().map(|result| result.change.clone()).collect();
-    changes.extend(shares::failure_changes(summaries));
-    changes.extend(outliers::unanswered_requests(runs));
+    changes.extend(
+        spread.confirmed_changes(runs, |[old, new]| {
+            shares::failure_changes([old.summary, new.summary])
+        }),
+    );
+    changes.extend(spread.recurring_changes(runs, outliers::unanswered_requests));
     // Outliers are requests far above the baseline's p99. They matter only if the other metrics
     // have shown no regression.
     if !changes.iter().any(Change::is_regression) {
-        changes.extend(outliers::slow_requests(runs, latency_tolerance));
+        changes.extend(spread.recurring_changes(runs, |pair| {
+            outliers::slow_requests(pair, latency_tolerance, range.seconds)
+        }));
     }
 
     // The durations of iterations are comparable only if they have the same steps.
@@ -148,12 +238,16 @@ fn differences(
     if mismatches.is_empty() {
         // An iteration includes its steps, so it gets at least the tolerance of the noisiest one.
         let range = ToleranceRange { min: latency_tolerance, ..range };
-        changes.extend(metrics::iteration_changes(runs, range));
+        changes
+            .extend(spread.confirmed_changes(runs, |pair| metrics::iteration_changes(pair, range)));
     }
 
-    let custom = metrics::custom_metric_differences(runs, range);
-    changes.extend(custom.changes);
-    mismatches.extend(custom.mismatches);
+    changes.extend(
+        spread.confirmed_changes(runs, |pair| {
+            metrics::custom_metric_differences(pair, range).changes
+        }),
+    );
+    mismatches.extend(metrics::custom_metric_differences(runs, range).mismatches);
     // The mix is the number of times that each step runs in an iteration.
     mismatches.extend(mismatches::different_mix(summaries));
     mismatches.extend(mismatches::different_load(summaries));
@@ -181,7 +275,7 @@ fn mismatch_reason(comparison: &Comparison) -> Option<String> {
     let texts: Vec<_> = unaccepted.iter().take(2).map(|mismatch| mismatch.text.as_str()).collect();
     let mut kinds: Vec<_> = unaccepted.iter().map(|mismatch| mismatch.kind.as_str()).collect();
     kinds.dedup();
-    Some(format!("{}; if that is intended, add --accept {}", texts.join(", and "), kinds.join(",")))
+    Some(format!("{}; {ACCEPT_ADVICE} {}", texts.join(", and "), kinds.join(",")))
 }
 
 /// Lets a mismatch decide the comparison if nothing else does, and sets the headline.
@@ -193,7 +287,7 @@ fn conclude(comparison: &mut Comparison) {
 }
 
 fn headline(comparison: &Comparison) -> String {
-    let Comparison { changes, inconclusive, mismatches, .. } = comparison;
+    let Comparison { changes, inconclusive, mismatches, step_requests, .. } = comparison;
     if let Some(reason) = inconclusive {
         let runs_differ = *reason == Uncertainty::NoCommonStep.in_words()
             || *inconclusive == mismatch_reason(comparison);
@@ -201,12 +295,12 @@ fn headline(comparison: &Comparison) -> String {
         return format!("{verdict}: {reason}");
     }
 
-    if let Some(worst) = main_change(changes, Change::is_regression) {
+    if let Some(worst) = main_change(changes, step_requests, Change::is_regression) {
         return format!("WORSE: {}", worst.in_words());
     }
     // A mismatch that is not accepted would have made the comparison inconclusive.
     let accepted = if mismatches.is_empty() { "" } else { ", apart from accepted differences" };
-    if let Some(best) = main_change(changes, |change| change.is_real) {
+    if let Some(best) = main_change(changes, step_requests, |change| change.is_real) {
         return format!("BETTER: {}{accepted}", best.in_words());
     }
 
@@ -222,19 +316,35 @@ fn headline(comparison: &Comparison) -> String {
 
 /// The selected change that the headline names. `changes` has the largest relative change first.
 ///
-/// Among latencies, the step that gained or lost the most time is named. A fast step that merely
-/// waits behind a slow one often has the larger percentage.
-fn main_change(changes: &[Change], is_selected: fn(&Change) -> bool) -> Option<&Change> {
+/// Among latencies, the step whose requests together gained or lost the most time is named. A fast
+/// step that merely waits behind a slow one often has the larger percentage.
+fn main_change<'a>(
+    changes: &'a [Change],
+    step_requests: &BTreeMap<String, u64>,
+    is_selected: fn(&Change) -> bool,
+) -> Option<&'a Change> {
     let selected: Vec<&Change> = changes.iter().filter(|change| is_selected(change)).collect();
     let first = *selected.first()?;
     if timed_subject(first).is_none() {
         return Some(first);
     }
 
-    let seconds = |change: &Change| (change.after - change.before).abs();
+    let seconds = |change: &Change| total_seconds(change, step_requests);
     let latencies = selected.iter().copied().filter(|change| timed_subject(change).is_some());
     let largest = latencies.max_by(|a, b| seconds(a).total_cmp(&seconds(b)))?;
     selected.into_iter().find(|change| timed_subject(change) == timed_subject(largest))
+}
+
+/// Estimates the time that a change adds or saves in a whole run. A custom metric counts once.
+fn total_seconds(change: &Change, step_requests: &BTreeMap<String, u64>) -> f64 {
+    // A p95 is the median of the slowest tenth of the requests, and so represents that tenth.
+    let affected = match change.name.split_once(' ') {
+        Some(("p95", _)) => 0.1,
+        Some(("p99", _)) => 0.02,
+        _ => 1.0,
+    };
+    let requests = timed_subject(change).and_then(|step| step_requests.get(step));
+    (change.after - change.before).abs() * affected * requests.copied().unwrap_or(1) as f64
 }
 
 /// The step or the metric whose time changed. Iterations are left out: they include their steps.

@@ -1,5 +1,7 @@
 //! The result of a comparison, and its text.
 
+use std::collections::BTreeMap;
+
 use hyperscale_metrics::Unit;
 use hyperscale_model::JobId;
 use serde::{Deserialize, Serialize};
@@ -37,6 +39,15 @@ pub struct Comparison {
     /// What could not be compared, because the runs did not do the same.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub mismatches: Vec<Mismatch>,
+    /// The time in seconds by which a latency may grow regardless of `tolerance`, if one was given.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tolerance_seconds: Option<f64>,
+    /// The runs of the baseline, if several were used. `before` is the most typical of them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub baseline_runs: Vec<JobId>,
+    /// The number of requests of each step in the second run, by which the headline weighs changes.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub step_requests: BTreeMap<String, u64>,
 }
 
 /// Something that only one of two runs did.
@@ -56,7 +67,7 @@ pub struct Mismatch {
 #[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline))]
 #[serde(rename_all = "snake_case")]
 pub enum MismatchKind {
-    /// A step, a check, or a metric is in only one run.
+    /// A step, a check, or a metric is in only one run, or a step got another kind of response.
     Steps,
     /// The load or the warm-up differs.
     Load,
@@ -169,7 +180,10 @@ impl Comparison {
         };
 
         let relative = short_percent(self.tolerance);
-        if self.changes.iter().any(is_tiny) {
+        if let Some(seconds) = self.tolerance_seconds {
+            let absolute = amount(seconds.max(Change::SECONDS_MIN), &Unit::SECONDS);
+            if self.tolerance > 0.0 { format!("{relative} or {absolute}") } else { absolute }
+        } else if self.changes.iter().any(is_tiny) {
             format!("{relative} or {}", amount(Change::SECONDS_MIN, &Unit::SECONDS))
         } else {
             relative

@@ -73,24 +73,33 @@ pub(crate) fn check_requests(test: &str, outputs: &[(String, String)]) -> Result
     parse_for_test(&[], &requests.cloned().collect::<Vec<_>>(), test).map(drop)
 }
 
-/// The outputs that do not replace the baseline file, which must outlive a run without a result.
+/// The outputs that do not replace a baseline file, which must outlive a run without a result.
 pub(crate) fn without_baseline(
     outs: &[Out],
     args: &OutputArgs,
     test: &Compiled,
 ) -> Result<Vec<Out>, Failure> {
-    let Some(baseline) = args.baseline_file() else { return Ok(outs.to_vec()) };
+    let baseline = args.baseline_paths();
 
     let from_flags = args.outs.iter().filter_map(|out| out.split_once('='));
     let from_test = test.outputs.iter().map(|(kind, path)| (kind.as_str(), path.as_str()));
     let to_baseline: Vec<String> = from_flags
         .chain(from_test)
-        .filter(|(_, path)| is_same_file(Path::new(path), baseline))
+        .filter(|(_, path)| is_in_baseline(Path::new(path), baseline))
         .map(|(kind, path)| format!("{kind}={path}"))
         .collect();
 
     let to_baseline = parse(&to_baseline)?;
     Ok(outs.iter().filter(|out| !to_baseline.contains(out)).cloned().collect())
+}
+
+/// Whether a file is one of the baseline's paths, or a result in one of its folders.
+fn is_in_baseline(file: &Path, baseline: &[PathBuf]) -> bool {
+    let is_json = file.extension().is_some_and(|extension| extension == "json");
+    let name = file.file_name().unwrap_or_default();
+    baseline
+        .iter()
+        .any(|path| is_same_file(file, path) || (is_json && is_same_file(file, &path.join(name))))
 }
 
 /// Whether both paths lead to the same existing file. A URL or a new file equals nothing.

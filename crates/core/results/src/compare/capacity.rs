@@ -1,5 +1,7 @@
 //! Comparison of two capacity searches.
 
+use std::collections::BTreeMap;
+
 use crate::{Capacity, Change, Comparison, Summary};
 use hyperscale_metrics::Unit;
 use hyperscale_plan::SearchEnd;
@@ -13,7 +15,7 @@ pub(super) fn compare_searches(
     tolerance: Option<Tolerance>,
 ) -> Option<Comparison> {
     // The default is the upper end of the range that applies to latencies.
-    let tolerance = tolerance.map_or(USUAL_MAX, Tolerance::share);
+    let tolerance = tolerance.and_then(Tolerance::share).unwrap_or(USUAL_MAX);
     let mut comparison = Comparison {
         before: runs[0].job,
         after: runs[1].job,
@@ -24,6 +26,9 @@ pub(super) fn compare_searches(
         conditions: Vec::new(),
         changes: Vec::new(),
         mismatches: Vec::new(),
+        tolerance_seconds: None,
+        baseline_runs: Vec::new(),
+        step_requests: BTreeMap::new(),
     };
 
     // Every trial has a `capacity`, but only the result of a whole search has `ended`.

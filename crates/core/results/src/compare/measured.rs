@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::compare::step_names::{self, Renames};
 use crate::{JobResult, Latency, Summary};
 use hyperscale_metrics::Histogram;
 
@@ -25,6 +26,34 @@ impl<'a> ComparedRun<'a> {
             Self::Summary(summary) => summary,
             Self::Result(result) => &result.summary,
         }
+    }
+}
+
+/// A run of the baseline and the new run, prepared for their comparison.
+pub(super) struct RunPair<'a> {
+    pub(super) originals: [ComparedRun<'a>; 2],
+    /// The summaries without their warm-ups, and with the step names that both runs share.
+    pub(super) summaries: [Summary; 2],
+    pub(super) renames: [Renames; 2],
+}
+
+impl<'a> RunPair<'a> {
+    pub(super) fn of(before: ComparedRun<'a>, after: ComparedRun<'a>) -> Self {
+        let originals = [before, after];
+        // A step can have another name in each run: it was renamed, or its URL contains an ID.
+        let renames = step_names::common_names(originals.map(ComparedRun::summary));
+
+        let mut summaries = originals.map(|run| without_warmup(run.summary()));
+        for (summary, names) in summaries.iter_mut().zip(&renames) {
+            step_names::rename_steps(summary, names);
+        }
+        Self { originals, summaries, renames }
+    }
+
+    pub(super) fn latencies(&self) -> [RunLatencies<'_>; 2] {
+        [0, 1].map(|side: usize| {
+            RunLatencies::of(self.originals[side], &self.summaries[side], &self.renames[side])
+        })
     }
 }
 

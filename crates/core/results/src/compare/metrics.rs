@@ -33,6 +33,11 @@ pub(super) fn iteration_changes(
         pairs.retain(|[_, new]| !new.tags.is_empty());
     }
 
+    // Each request of an iteration may use up the absolute tolerance.
+    let totals = &summaries[0].totals;
+    let requests = (totals.requests as f64 / totals.iterations.max(1) as f64).max(1.0);
+    let tolerance = ToleranceRange { seconds: tolerance.seconds * requests, ..tolerance };
+
     let mut changes = Vec::new();
     for [old, new] in pairs {
         let name = match new.tags.get("workflow") {
@@ -61,6 +66,8 @@ pub(super) fn custom_metric_differences(
     let mut mismatches = Vec::new();
     for (name, better) in directions {
         let compare = |[old, new]: Pair<'_>| {
+            let tolerance =
+                if new.unit == Unit::SECONDS { tolerance } else { tolerance.without_time() };
             ComparedSeries { name: label(new), runs, old, new, better, tolerance }.changes()
         };
 
@@ -220,7 +227,8 @@ impl ComparedSeries<'_> {
             // The thresholds limit the metric in both directions.
             Better::Same => true,
         };
-        let is_large = (after - before).abs() > tolerance * before.abs();
+        let absolute = if self.new.unit == Unit::SECONDS { self.tolerance.seconds } else { 0.0 };
+        let is_large = (after - before).abs() > (tolerance * before.abs()).max(absolute);
         let is_real = is_large && deviations.abs() > REAL_DEVIATIONS;
         let is_uncertain = is_large && !is_real && is_worse;
 

@@ -126,10 +126,7 @@ pub(crate) fn change_by_chance(name: &str, percentile: Percentile, steps: [Step<
         }
     };
 
-    // `lag_us` is the delay with which the generator started iterations. A late generator is late
-    // twice: when it sends, and when it reads the response.
-    let [fast_lag, slow_lag] = [fast, slow].map(|step| percentile.of(&step.run.summary.lag_us));
-    let extra_lag = 2.0 * (slow_lag - fast_lag).max(0.0);
+    let extra_lag = extra_generator_lag(percentile, [fast, slow]);
     noise = noise.max((extra_lag / low).ln_1p());
 
     // Noise must not hide a change that is drastic even in the worst case.
@@ -143,6 +140,23 @@ pub(crate) fn change_by_chance(name: &str, percentile: Percentile, steps: [Step<
         noise = noise.max(2.0 * rise);
     }
     noise
+}
+
+/// The seconds that the generator added to the slower run, beyond what it added to the faster one.
+fn extra_generator_lag(percentile: Percentile, [fast, slow]: [Step<'_>; 2]) -> f64 {
+    // `lag_us` is the delay with which the generator started iterations. A late generator is late
+    // twice: when it sends, and when it reads the response.
+    let [fast_lag, slow_lag] = [fast, slow].map(|step| percentile.of(&step.run.summary.lag_us));
+    2.0 * (slow_lag - fast_lag).max(0.0)
+}
+
+/// The change of a median that a late generator or a jump between groups of requests explains.
+pub(crate) fn median_artifact([old, new]: [Step<'_>; 2]) -> f64 {
+    let [fast, slow] = if old.latency.p50 <= new.latency.p50 { [old, new] } else { [new, old] };
+    if is_jump(fast.latency, slow.latency) {
+        return 2.0 * (slow.latency.p50 / fast.latency.p50).ln();
+    }
+    (extra_generator_lag(Percentile::P50, [fast, slow]) / Percentile::P50.of(fast.latency)).ln_1p()
 }
 
 /// The latency of a step in seconds, at a rank near `percentile`. It comes from the run's histogram

@@ -40,19 +40,22 @@ struct ComparedStep<'a> {
     new: &'a Latency,
     new_run: &'a RunLatencies<'a>,
     tolerance: f64,
+    tolerance_seconds: f64,
 }
 
 /// The steps whose far slower requests have increased by more than chance explains.
 pub(super) fn slow_requests(
     [before, after]: &[RunLatencies<'_>; 2],
     tolerance: f64,
+    tolerance_seconds: f64,
 ) -> Vec<Change> {
     let mut changes = Vec::new();
     for (name, old) in &before.steps {
         if let Some(new) = after.steps.get(name)
             && new.count.min(old.count) >= REQUESTS_MIN
         {
-            let step = ComparedStep { name, old, new, new_run: after, tolerance };
+            let step =
+                ComparedStep { name, old, new, new_run: after, tolerance, tolerance_seconds };
             changes.extend(step.outlier_change());
         }
     }
@@ -77,11 +80,11 @@ impl ComparedStep<'_> {
     }
 
     fn increase(&self, criterion: Criterion) -> Option<Increase> {
-        let Self { name, old, new, new_run, tolerance } = *self;
+        let Self { name, old, new, new_run, tolerance, tolerance_seconds } = *self;
         // Latency includes the generator's lag, for which the target is not to blame.
         let normal_us = old.p99 + new_run.summary.lag_us.max;
         let factor = FACTOR.max(1.0 + 2.0 * tolerance);
-        let limit_us = factor * normal_us + criterion.extra_seconds * 1e6;
+        let limit_us = factor * normal_us + criterion.extra_seconds.max(tolerance_seconds) * 1e6;
 
         // Where a count can only be estimated, the new run gets the benefit of the doubt.
         let counted = new_run.whole.get(name).map_or(0, |latency| count_above(latency, limit_us));

@@ -23,9 +23,16 @@ pub(crate) struct PercentileResult {
     pub(crate) percentile: Percentile,
     pub(crate) has_enough_requests: bool,
     pub(crate) tolerance: f64,
+    pub(crate) step: String,
+    /// The change of the step's median for which the target may not be to blame, as a logarithm.
+    pub(crate) artifact: f64,
 }
 
 impl PercentileResult {
+    pub(super) fn is_frequent_median(&self) -> bool {
+        self.has_enough_requests && self.percentile == Percentile::P50
+    }
+
     /// A median is always reported, and a high percentile only if it has enough requests.
     pub(super) fn is_reported(&self) -> bool {
         self.has_enough_requests || self.percentile == Percentile::P50
@@ -82,7 +89,7 @@ pub(super) fn compare_percentile(
     let has_enough_requests = steps.iter().all(|step| step.latency.count >= REQUESTS_MIN);
     let tolerance =
         if has_enough_requests { chance.exp_m1().clamp(range.min, range.max) } else { range.min };
-    let allowed_by = |fraction: f64| fraction.max(Change::SECONDS_MIN / before.min(after)).ln_1p();
+    let allowed_by = |fraction: f64| fraction.max(range.seconds / before.min(after)).ln_1p();
 
     let real_from = match percentile {
         Percentile::P50 => allowed_by(range.min).max(chance),
@@ -119,5 +126,12 @@ pub(super) fn compare_percentile(
         is_uncertain: !is_real && !is_within_tolerance,
         is_suspect: !is_real && rise > suspect_from.max(allowed_by(tolerance)),
     };
-    PercentileResult { change, percentile, has_enough_requests, tolerance }
+    PercentileResult {
+        change,
+        percentile,
+        has_enough_requests,
+        tolerance,
+        step: step.to_owned(),
+        artifact: noise::median_artifact(steps),
+    }
 }

@@ -134,6 +134,12 @@ fn merge_steps(name: &str, mut steps: Vec<StepSummary>) -> Option<StepSummary> {
         totals.requests = totals.requests.saturating_add(step.totals.requests);
         totals.failed = totals.failed.saturating_add(step.totals.failed);
         totals.unanswered = totals.unanswered.saturating_add(step.totals.unanswered);
+        totals.redirected = totals.redirected.saturating_add(step.totals.redirected);
+        totals.bytes_in = totals.bytes_in.saturating_add(step.totals.bytes_in);
+        for (status, count) in &step.totals.statuses {
+            let total = totals.statuses.entry(*status).or_default();
+            *total = total.saturating_add(*count);
+        }
         if let Some(superseded) = step.totals.superseded {
             totals.superseded = Some(totals.superseded.unwrap_or(0).saturating_add(superseded));
         }

@@ -1,3 +1,4 @@
+mod several_runs;
 mod verdicts;
 
 use std::time::Duration;
@@ -504,7 +505,7 @@ fn the_headline_names_the_step_that_gained_the_most_time() {
         regression("p50 of shop/order", 0.2, 0.266),
     ];
 
-    let named = super::main_change(&changes, crate::Change::is_regression);
+    let named = super::main_change(&changes, &BTreeMap::new(), crate::Change::is_regression);
 
     assert_eq!(named.unwrap().name, "p50 of shop/order");
 }

@@ -7,6 +7,9 @@ use crate::compare::noise::REQUESTS_MIN;
 use crate::compare::percentiles::PercentileResult;
 use crate::{Change, Summary, short_percent};
 
+/// Ends the reason for a suspect change. Stored runs are recognized by it.
+pub(super) const SUSPECT_ADVICE: &str = "which may be chance; run the test longer";
+
 /// Reason why a comparison is inconclusive.
 pub(super) enum Uncertainty<'a> {
     /// One of the runs says nothing about its target.
@@ -121,6 +124,9 @@ impl<'a> Uncertainty<'a> {
         // inconclusive.
         let mut frequent = medians.iter().filter(|median| median.has_enough_requests);
         if let Some(noisy) = frequent.find(|median| median.change.is_uncertain) {
+            if noisy.change.is_suspect {
+                return Some(Self::Suspect(&noisy.change));
+            }
             return Some(Self::Noise { change: &noisy.change, tolerance: noisy.tolerance });
         }
         medians.iter().all(|median| median.change.is_uncertain).then_some(Self::FewRequests)
@@ -142,7 +148,7 @@ impl<'a> Uncertainty<'a> {
                 short_percent(*tolerance)
             ),
             Self::Suspect(change) => {
-                format!("{}, which may be chance; run the test longer", change.in_words())
+                format!("{}, {SUSPECT_ADVICE}", change.in_words())
             }
         }
     }

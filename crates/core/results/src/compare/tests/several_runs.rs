@@ -1,0 +1,131 @@
+//! Baselines of several runs, with simulated noise between the runs.
+
+use hyperscale_model::{JobId, SplitMix};
+
+use super::steady;
+use crate::compare::{ComparedRun, Comparison, compare_with_runs};
+use crate::{Latency, Summary};
+
+/// A machine on which each step of each run is faster or slower as a whole.
+struct Machine {
+    random: SplitMix,
+    template: Summary,
+    /// The standard deviation of the logarithm of a median.
+    noise: f64,
+    runs: u64,
+}
+
+impl Machine {
+    fn new(steps: usize, noise: f64) -> Self {
+        let mut template = steady(20, 1, 40.0).summary;
+        template.metrics.clear();
+        template.steps = vec![template.steps[0].clone(); steps];
+        for (index, step) in template.steps.iter_mut().enumerate() {
+            step.name = format!("shop/step{index}");
+            step.metrics.clear();
+        }
+        Self { random: SplitMix::new(5), template, noise, runs: 0 }
+    }
+
+    fn noise_factor(&mut self) -> f64 {
+        // The sum of twelve uniform values is nearly normal, with a variance of 1.
+        let normal = (0..12).map(|_| self.random.unit()).sum::<f64>() - 6.0;
+        (self.noise * normal).exp()
+    }
+
+    /// A run whose first step takes `slowdown` times as long as usual.
+    fn run(&mut self, slowdown: f64) -> Summary {
+        let mut run = self.template.clone();
+        self.runs += 1;
+        run.job = JobId::from_parts(self.runs, 1);
+
+        for (index, step) in run.steps.iter_mut().enumerate() {
+            let p50 = 40_000.0 * self.noise_factor() * if index == 0 { slowdown } else { 1.0 };
+            let tail = 0.2 * p50 * self.noise_factor().powi(3);
+            step.latency_us = Latency {
+                count: 1_000,
+                min: 0.8 * p50,
+                mean: p50 + 0.2 * tail,
+                p50,
+                p90: p50 + tail,
+                p95: p50 + 1.5 * tail,
+                p99: p50 + 2.0 * tail,
+                p99_9: p50 + 3.0 * tail,
+                max: p50 + 4.0 * tail,
+            };
+        }
+        run
+    }
+
+    fn comparison(&mut self, baseline: [f64; 5], slowdown: f64) -> Comparison {
+        let baseline = baseline.map(|factor| self.run(factor));
+        compared(&baseline, &self.run(slowdown))
+    }
+}
+
+fn compared(baseline: &[Summary], after: &Summary) -> Comparison {
+    let runs: Vec<_> = baseline.iter().map(ComparedRun::Summary).collect();
+    compare_with_runs(&runs, ComparedRun::Summary(after), None).unwrap()
+}
+
+#[test]
+fn unchanged_runs_pass_on_a_noisy_machine_with_few_or_many_steps() {
+    for (steps, noise) in [(2, 0.03), (2, 0.1), (10, 0.05)] {
+        let mut machine = Machine::new(steps, noise);
+
+        let all: Vec<_> = (0..1_000).map(|_| machine.comparison([1.0; 5], 1.0)).collect();
+
+        let alarms = all.iter().filter(|found| found.is_worse).count();
+        let undecided = all.iter().filter(|found| found.inconclusive.is_some()).count();
+        assert!(alarms <= 20, "{steps} steps, noise {noise}: {alarms} false alarms");
+        assert!(alarms + undecided <= 100, "{steps} steps, noise {noise}: {undecided} undecided");
+    }
+}
+
+#[test]
+fn a_step_that_is_slower_by_half_is_caught_despite_an_odd_run() {
+    for odd in [1.0, 3.0, 0.3] {
+        let mut machine = Machine::new(2, 0.03);
+        let baseline = [1.0, odd, 1.0, 1.0, 1.0];
+
+        let caught = (0..100).filter(|_| machine.comparison(baseline, 1.5).is_worse).count();
+
+        assert!(caught >= 95, "{odd}: {caught}");
+    }
+}
+
+#[test]
+fn a_baseline_that_could_hide_a_doubling_is_inconclusive() {
+    let comparison = Machine::new(2, 0.0).comparison([0.5, 0.7, 1.0, 1.4, 2.0], 1.0);
+
+    assert!(comparison.inconclusive.unwrap().contains("the noise of p50 of shop/step0"));
+}
+
+#[test]
+fn unusable_runs_are_skipped_with_their_reasons() {
+    let mut machine = Machine::new(2, 0.01);
+    let after = machine.run(1.0);
+    let mut baseline: Vec<_> = (0..5).map(|_| machine.run(1.0)).collect();
+    baseline[0].generator.limited = true;
+    baseline[1].steps.truncate(1);
+    baseline.extend([baseline[2].clone(), after.clone()]);
+
+    let comparison = compared(&baseline, &after);
+
+    assert_eq!(comparison.baseline_runs.len(), 3);
+    assert_eq!(comparison.inconclusive, None);
+    for reason in ["bottleneck", "shop/step1 is new", "a copy", "it is the new run"] {
+        assert!(comparison.in_words().contains(reason), "{}", comparison.in_words());
+    }
+}
+
+#[test]
+fn a_baseline_without_a_usable_run_is_inconclusive() {
+    let mut machine = Machine::new(2, 0.01);
+    let mut baseline = [machine.run(1.0), machine.run(1.0)];
+    baseline[1].generator.limited = true;
+
+    let comparison = compared(&baseline, &baseline[0]);
+
+    assert!(comparison.inconclusive.unwrap().contains("bottleneck"));
+}
