@@ -29,6 +29,8 @@ struct Queue {
     burst: f64,
     /// Whether the metrics of each trial end before its warm-up does.
     loses_metrics: bool,
+    /// Seconds for which a trial waits for its last requests.
+    timeout: f64,
 }
 
 impl Queue {
@@ -43,6 +45,7 @@ impl Queue {
             damage: 1.0,
             burst: 0.0,
             loses_metrics: false,
+            timeout: 10.0,
         }
     }
 
@@ -82,7 +85,7 @@ impl Queue {
             (self.service, self.damage) = (self.service * self.damage, 1.0);
         }
         // A job waits for its last requests, but only until their timeout.
-        let end = self.free_at[0].clamp(seconds, seconds + 10.0);
+        let end = self.free_at[0].clamp(seconds, seconds + self.timeout);
         self.free_at.iter_mut().for_each(|at| *at -= end);
         if self.loses_metrics {
             windows.truncate(1);
@@ -308,4 +311,16 @@ fn a_trial_that_measured_nothing_does_not_pass() {
     assert_eq!(capacity.holds, None, "{}", capacity.text);
     assert!(capacity.text.contains("nothing was measured after the warm-up"), "{}", capacity.text);
     assert_eq!(result.summary.verdict, Verdict::Inconclusive);
+}
+
+#[test]
+fn a_search_tries_and_rests_below_one_iteration_per_second() {
+    let queue = Queue { timeout: f64::MAX, ..Queue::new(1, 0.67, 1) };
+
+    let result = queue.search(5.0, 50.0, 36_000.0);
+
+    let Capacity { holds, trials, text, .. } = capacity_of(&result);
+    assert!(holds.is_some_and(|rate| (0.4..0.67).contains(&rate)), "{text}");
+    let last_rest = trials.iter().rfind(|trial| trial.order.kind == TrialKind::Recovery).unwrap();
+    assert!(last_rest.order.rate < 0.4, "{last_rest:?}");
 }
