@@ -3,11 +3,14 @@
 //! A search is a series of trials. Each trial is a job that runs the test at one rate. This file
 //! prepares the search and the nodes, and [`Searcher`] runs the trials.
 
+#[cfg(test)]
+mod tests;
+
 use std::time::Duration;
 
 use hyperscale_history::History;
-use hyperscale_plan::{Search, TrialTemplate, UnitError};
-use hyperscale_results::{ClientVerdict, exact_rate, threshold_label};
+use hyperscale_plan::{Search, SearchTime, TrialTemplate, UnitError, VuLimit};
+use hyperscale_results::{ClientVerdict, duration, exact_rate, plain, pluralize, threshold_label};
 use hyperscale_yaml::Compiled;
 
 use crate::console::print::{note_unoptimized_build, say};
@@ -29,7 +32,7 @@ use crate::running::local::LocalCluster;
 use crate::running::platform::prepare_cluster;
 use crate::running::reach::Checker;
 use crate::running::runner::RunLocation;
-use crate::running::search::{SearchFindings, SearchReport, Searcher, TrialNodes};
+use crate::running::search::{SearchFindings, SearchReport, Searcher, TrialNodes, minutes};
 use crate::running::series::JobSeries;
 use crate::running::{cores, reach, watching};
 use crate::system::signals;
@@ -51,12 +54,12 @@ pub(crate) struct CapacityArgs {
     /// Highest iteration rate to try, such as 500/s
     #[arg(long, value_name = "RATE", value_parser = parse_rate)]
     max_rate: f64,
-    /// First rate to try [default: the test's rate, or a sixteenth of --max-rate]
+    /// First rate to try [default: the test's rate, or an estimate from its VUs and pauses]
     #[arg(long, value_name = "RATE", value_parser = parse_rate)]
     start_rate: Option<f64>,
-    /// Time limit for the whole search
-    #[arg(long, value_name = "DURATION", default_value = "15m", value_parser = values::duration)]
-    time_limit: Duration,
+    /// Time limit for the whole search [default: 15m, or longer if the trials need it]
+    #[arg(long, value_name = "DURATION", value_parser = values::duration)]
+    time_limit: Option<Duration>,
     /// How long to measure the final rate. Most other trials take a third of this time, and the
     /// longest takes four times as long. Trials at low rates run longer to collect enough requests
     #[arg(long, value_name = "DURATION", default_value = "15s", value_parser = parse_trial_length)]
@@ -65,8 +68,8 @@ pub(crate) struct CapacityArgs {
     /// sets `warmup`, that value is the default [default: 2s]
     #[arg(long, alias = "warmup", value_name = "DURATION", value_parser = values::duration)]
     warm_up: Option<Duration>,
-    /// Maximum number of VUs per workflow [default: 10,000, or the test's own limit if that is
-    /// higher]
+    /// Maximum number of VUs per workflow. VUs that need unique rows are also limited by the
+    /// number of rows [default: 10,000, or the test's own limit if that is higher]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000_000))]
     vus: Option<u32>,
     /// Number of cores that send load [default: all local cores, or as many as the load needs on a
@@ -122,7 +125,7 @@ enum SearchFlagError {
 
 fn parse_rate(text: &str) -> Result<f64, SearchFlagError> {
     let rate = hyperscale_plan::units::rate(&values::rate_text(text)?)?;
-    if !(0.01..=1e9).contains(&rate) {
+    if !(Search::RATE_MIN..=1e9).contains(&rate) {
         return Err(SearchFlagError::RateOutOfRange);
     }
     Ok(rate)
@@ -348,52 +351,109 @@ impl CapacityArgs {
         // The template produces the test's plan for any rate, which it divides among the workflows.
         let template = TrialTemplate::of(test.plan.clone(), self.vus)
             .map_err(|error| invalid(error.to_string()))?;
-        let start_rate = self.first_rate(&test, &template)?;
+        let start_rate = self.first_rate(&template)?;
+        self.check_vus(&template, start_rate)?;
         print_warnings(&test, &template);
 
         let test_warm_up = Some(test.plan.run.warmup).filter(|warm_up| !warm_up.is_zero());
-        let search = Search {
+        let warm_up = self.warm_up.or(test_warm_up).unwrap_or(WARM_UP);
+        let mut search = Search {
             start_rate,
             max_rate: self.max_rate,
             trial_s: self.trial.as_secs_f64(),
-            warm_up_s: self.warm_up.or(test_warm_up).unwrap_or(WARM_UP).as_secs_f64(),
+            warm_up_s: warm_up.as_secs_f64().max(template.settling_s()),
             // The thresholds' percentiles need this number of samples, such as 1,000 for p99.
             iterations_min: template.iterations_min(),
-            left_s: self.time_limit.as_secs_f64(),
+            left_s: self.time_limit.unwrap_or_default().as_secs_f64(),
             trials: Vec::new(),
             // This will hold the target's statistics from the healthiest trial.
             // The diagnosis compares other trials with them.
             usual: None,
         };
+        let time = search.estimated_time();
+        if self.time_limit.is_none() {
+            search.left_s = time.default_limit_s();
+        }
+
         // An order is the rate and the duration of a trial.
         let order = search.next().map_err(|_end| {
-            invalid("--time-limit is too short for the first trial; raise it, or --start-rate")
+            let estimate = estimate_text(time);
+            invalid(format!("--time-limit is too short for the first trial, and {estimate}; raise it, or --start-rate"))
         })?;
+        if let Some(warning) = time_warning(time, search.left_s) {
+            say(&warning);
+        } else if !self.outputs.quiet {
+            say(&format!("{}; its time limit is {}", estimate_text(time), minutes(search.left_s)));
+        }
 
         // Each trial imports a locustfile again, so the searcher needs its path and flags.
         let locustfile =
             hyperscale_locust::is_locustfile(&self.source).then(|| (self.source.clone(), load));
-        Ok(Searcher { test, locustfile, template, search, order, is_quiet: self.outputs.quiet })
+        Ok(Searcher {
+            test,
+            locustfile,
+            template,
+            search,
+            order,
+            has_default_limit: self.time_limit.is_none(),
+            is_quiet: self.outputs.quiet,
+        })
     }
 
-    /// Returns `--start-rate`, or else the test's own rate, or else a sixteenth of `--max-rate`.
-    fn first_rate(&self, test: &Compiled, template: &TrialTemplate) -> Result<f64, Failure> {
-        if let Some(start_rate) = self.start_rate {
-            if start_rate > self.max_rate {
-                let start = exact_rate(start_rate);
-                let max = exact_rate(self.max_rate);
-                return Err(invalid(format!("--start-rate {start} is above --max-rate {max}")));
-            }
-            return Ok(start_rate);
+    /// Returns `--start-rate`, or else the rate of the test's own load.
+    fn first_rate(&self, template: &TrialTemplate) -> Result<f64, Failure> {
+        let start_rate = self.start_rate.unwrap_or_else(|| template.start_rate(self.max_rate));
+        if start_rate > self.max_rate {
+            let start = exact_rate(start_rate);
+            let max = exact_rate(self.max_rate);
+            return Err(invalid(format!("--start-rate {start} is above --max-rate {max}")));
         }
-
-        // The plan of a locustfile, whose iterations are tasks, has only a placeholder rate.
-        let rate = match template.own_rate() {
-            Some(rate) if !test.plan.policies().iterations_are_tasks => rate,
-            _ => (self.max_rate / 16.0).ceil(),
-        };
-        Ok(rate.max(1.0).min(self.max_rate))
+        Ok(start_rate)
     }
+
+    /// Fails if there are too few VUs for the first rate, and warns if for the highest.
+    fn check_vus(&self, template: &TrialTemplate, start_rate: f64) -> Result<(), Failure> {
+        let Some(limit) = template.vu_limit() else { return Ok(()) };
+
+        if limit.rate < start_rate {
+            return Err(invalid(vu_shortage_text(&limit, start_rate)));
+        }
+        if limit.rate < self.max_rate {
+            say(&format!("warning: {}", vu_shortage_text(&limit, self.max_rate)));
+        }
+        Ok(())
+    }
+}
+
+fn vu_shortage_text(limit: &VuLimit, wanted_rate: f64) -> String {
+    let advice = match &limit.source {
+        Some(source) => format!("add rows to `{source}`, since each VU needs its own"),
+        None => "raise --vus".to_owned(),
+    };
+    plain(&format!(
+        "each iteration of `{}` pauses for {}, so {} can reach at most {}; to try {}, {advice}",
+        limit.workflow,
+        duration(limit.pause),
+        pluralize(limit.vus.into(), "VU"),
+        exact_rate(limit.rate),
+        exact_rate(wanted_rate),
+    ))
+}
+
+fn estimate_text(time: SearchTime) -> String {
+    let shortest = minutes(time.shortest_s);
+    let longest = minutes(time.longest_s);
+    if shortest == longest {
+        return format!("the search needs about {longest}");
+    }
+    format!("the search needs about {shortest} to {longest}, depending on the capacity")
+}
+
+/// Returns a warning if the time limit could end the search before it has a confirmed answer.
+fn time_warning(time: SearchTime, limit_s: f64) -> Option<String> {
+    let verb = if limit_s < time.shortest_s { "is" } else { "may be" };
+    (limit_s < time.longest_s)
+        .then(|| format!("warning: --time-limit {verb} too short: {}", estimate_text(time)))
 }
 
 fn print_warnings(test: &Compiled, template: &TrialTemplate) {

@@ -46,6 +46,8 @@ pub(crate) struct Searcher {
     pub(crate) search: Search,
     /// Its first trial.
     pub(crate) order: Order,
+    /// Set without `--time-limit`. The limit then grows if the trials need more time.
+    pub(crate) has_default_limit: bool,
     pub(crate) is_quiet: bool,
 }
 
@@ -74,7 +76,7 @@ impl Searcher {
         let mut order = self.order;
         let began = Instant::now();
         // `left_s` is the search's remaining time budget. It orders only trials that fit into it.
-        let deadline = began + Duration::from_secs_f64(search.left_s);
+        let mut deadline = began + Duration::from_secs_f64(search.left_s);
         let mut signals = Signals::new()?;
         let mut lost_trials = 0;
 
@@ -116,6 +118,21 @@ impl Searcher {
             search = updated;
             if let Some(trial) = search.trials.last() {
                 self.print_progress(began, &format!("  {}", trial_text(trial)));
+            }
+
+            let limit_s = search.estimated_time().default_limit_s();
+            let extended = began + Duration::from_secs_f64(limit_s);
+            if self.has_default_limit
+                && cancelled != Some(CancelReason::TimeLimit)
+                && extended > deadline
+            {
+                deadline = extended;
+                search.left_s = seconds_until(deadline);
+                let limit = minutes(limit_s);
+                self.print_progress(
+                    began,
+                    &format!("  longer trials raise the time limit to {limit}"),
+                );
             }
 
             let next = next_trial(&search, &result, cancelled);
@@ -180,6 +197,11 @@ impl TrialNodes<'_> {
             Self::Cluster(series) => series.submit(trial, stop).await,
         }
     }
+}
+
+/// Formats seconds as minutes, rounded up, in the syntax of `--time-limit`.
+pub(crate) fn minutes(seconds: f64) -> String {
+    format!("{}m", (seconds / 60.0).ceil())
 }
 
 fn seconds_until(deadline: Instant) -> f64 {

@@ -110,7 +110,8 @@ pub use runtime_name::RuntimeName;
 pub use saved_file::{SavedFile, SavedFormat, SavedNameError};
 pub use search::{
     Bound, Bounds, Excess, HealthyStats, HealthyStepStats, Order, Search, SearchEnd,
-    SearchSetupError, SearchState, Trial, TrialKind, TrialOutcome, TrialTemplate, asks_for_load,
+    SearchSetupError, SearchState, SearchTime, Trial, TrialKind, TrialOutcome, TrialTemplate,
+    VuLimit, asks_for_load,
 };
 pub use slice::Slice;
 pub use steering::{CEILING_MAX, LoadSteering, ScaleError, ScaleLevel, Steering};

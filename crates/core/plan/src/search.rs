@@ -16,6 +16,7 @@
 //! trial that did not pass, recovery trials at a low rate wait until the target is healthy again.
 
 mod bounds;
+mod estimate;
 mod next;
 mod rate;
 mod trial_plan;
@@ -26,7 +27,8 @@ use hyperscale_model::JobId;
 use serde::{Deserialize, Serialize};
 
 pub use self::bounds::{Bound, Bounds};
-pub use self::trial_plan::{SearchSetupError, TrialTemplate, asks_for_load};
+pub use self::estimate::SearchTime;
+pub use self::trial_plan::{SearchSetupError, TrialTemplate, VuLimit, asks_for_load};
 
 /// Maximum number of trials in a search.
 const TRIALS_MAX: usize = 1_000;
@@ -138,6 +140,9 @@ pub struct Trial {
     pub p99_us: f64,
     /// Estimated seconds until its load was steady.
     pub settles_s: f64,
+    /// Mean seconds of an iteration, including its pauses; absent if that is unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub iteration_s: Option<f64>,
     /// Seconds that its job took.
     #[serde(default)]
     pub took_s: f64,
@@ -207,6 +212,9 @@ pub enum SearchEnd {
 }
 
 impl Search {
+    /// The lowest rate of any trial.
+    pub const RATE_MIN: f64 = 0.01;
+
     /// Whether all rates and times are in a plausible range, since they come from a client.
     pub(crate) fn is_plausible(&self, next: &Order) -> bool {
         let mut healthy_steps = self.usual.iter().flat_map(|stats| stats.steps.values());
@@ -274,6 +282,7 @@ impl Trial {
     fn is_plausible(&self) -> bool {
         self.order.is_plausible()
             && is_plausible(self.took_s)
+            && self.iteration_s.is_none_or(is_plausible)
             && [self.p50_us, self.p95_us, self.p99_us].into_iter().all(is_plausible_latency)
             && self.excess.is_none_or(|excess| {
                 [excess.climb, excess.failures, excess.step_rate].into_iter().all(is_plausible)

@@ -52,7 +52,7 @@ impl DataUse {
 }
 
 /// The workflows whose VUs own rows of a source, with their indices.
-fn owners<'p>(
+pub(crate) fn owners<'p>(
     plan: &'p Plan,
     uses: &'p [DataUse],
     source: DataIndex,
@@ -73,7 +73,7 @@ pub(crate) fn iteration_readers(
 }
 
 /// Whether the iterations of any workflow draw rows of a source.
-fn is_drawn(uses: &[DataUse], source: DataIndex) -> bool {
+pub(crate) fn is_drawn(uses: &[DataUse], source: DataIndex) -> bool {
     iteration_readers(uses, source).next().is_some()
 }
 

@@ -138,6 +138,10 @@ fn set_verdict(summary: &mut Summary, trial: &Trial, mut thresholds: Vec<Thresho
 /// Formats a rate without rounding it to three digits: `88/s`, `1,250/s`.
 #[must_use]
 pub fn exact_rate(rate: f64) -> String {
+    if rate < 0.1 {
+        // Three decimals would drop a significant digit.
+        return format!("{}/s", (rate * 1e4).round() / 1e4);
+    }
     format!("{}/s", decimal(rate))
 }
 
@@ -160,6 +164,22 @@ pub fn trial_text(trial: &Trial) -> String {
 }
 
 impl Capacity {
+    /// States the capacity in concurrent users, once the search has ended.
+    #[must_use]
+    pub fn users_text(&self) -> Option<String> {
+        self.ended?;
+        let rate = self.holds?;
+        let users = self.users?;
+
+        let amount = match users {
+            ..1.0 => "less than one concurrent user".to_owned(),
+            1.0..2.0 => "1 concurrent user".to_owned(),
+            _ => format!("{} concurrent users", decimal(users.floor())),
+        };
+        let iteration = us(users / rate * 1e6);
+        Some(format!("{} corresponds to {amount}, at {iteration} per iteration.", exact_rate(rate)))
+    }
+
     /// The result of the trials so far. `ended` is `None` while the search goes on.
     fn of(search: &Search, ended: Option<SearchEnd>) -> Self {
         let bounds = search.bounds();
@@ -168,6 +188,8 @@ impl Capacity {
 
         Self {
             holds: bounds.passing.map(|bound| bound.rate),
+            // By Little's law, the iterations in progress are their rate times their duration.
+            users: bounds.passing.and_then(|bound| Some(bound.rate * bound.trial.iteration_s?)),
             fails: failed.map(|trial| trial.order.rate),
             ended,
             text: describe_search(search, bounds, ended),

@@ -35,6 +35,9 @@ pub enum RampUnit {
 pub struct Capacity {
     /// The rate that the target holds: a margin below the highest that passed.
     pub holds: Option<f64>,
+    /// The mean number of concurrent users at that rate; absent if it is unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub users: Option<f64>,
     /// The lowest rate above it that failed.
     pub fails: Option<f64>,
     /// Why the search ended; null in the results of its earlier trials.

@@ -180,16 +180,29 @@ pub(crate) fn known_success_latency(step: &StepStats<Histogram>) -> Histogram {
     if latency.len() > step.outcomes[Outcome::Ok] { Histogram::new() } else { latency }
 }
 
-/// A percentile of the duration of a job's iterations, without the workflows that run only once.
-/// If no durations were recorded, the latency of requests serves as an estimate.
-pub(crate) fn iteration_seconds(result: &JobResult, percent: f64) -> f64 {
-    let workflows = result
-        .plan
+/// Selects the workflows that run more than once.
+fn repeating_workflows(plan: &Plan) -> Filter {
+    let workflows = plan
         .workflows
         .iter()
         .filter(|workflow| !matches!(workflow.load, Load::Once { .. }))
         .map(|workflow| workflow.name.clone());
-    let filter = Filter { workflow: workflows.collect(), ..Filter::default() };
+    Filter { workflow: workflows.collect(), ..Filter::default() }
+}
+
+/// The mean duration of a job's iterations, without the workflows that run only once.
+pub(crate) fn mean_iteration_seconds(result: &JobResult) -> Option<f64> {
+    let filter = repeating_workflows(&result.plan);
+    let whole_job = PeriodStats::of(&result.series);
+    let scopes = [DatacenterMetrics { datacenter: "", stats: &whole_job.stats, vus: 0 }];
+    read_metric(FlowMetric::IterationDuration.name(), &filter, result.plan.names(), &scopes)?
+        .aggregate(Aggregate::Mean, Duration::ZERO)
+}
+
+/// A percentile of the duration of a job's iterations, without the workflows that run only once.
+/// If no durations were recorded, the latency of requests serves as an estimate.
+pub(crate) fn iteration_seconds(result: &JobResult, percent: f64) -> f64 {
+    let filter = repeating_workflows(&result.plan);
 
     // If over 90 % of the iterations were interrupted, the few that finished are not typical.
     let is_mostly_interrupted = result.summary.account.iter().any(|account| {

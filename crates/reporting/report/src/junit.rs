@@ -105,6 +105,9 @@ impl TestSuite {
         }
         if let Some(capacity) = &summary.capacity {
             self.add_load_limits("capacity", capacity.holds, capacity.fails);
+            if let Some(users) = capacity.users {
+                self.add_property("capacity.users", &users.to_string());
+            }
         }
         self.children += "    </properties>\n";
     }
@@ -306,6 +309,7 @@ fn output_lines(result: &JobResult) -> Vec<String> {
     }
     if let Some(capacity) = &summary.capacity {
         lines.push(capacity.text.clone());
+        lines.extend(capacity.users_text());
         lines.extend_from_slice(&capacity.broke);
     }
 

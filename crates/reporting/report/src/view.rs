@@ -94,11 +94,13 @@ fn partial_remark(summary: &Summary) -> &'static str {
 }
 
 fn findings(summary: &Summary, headline: &str) -> Vec<String> {
+    let users = summary.capacity.as_ref().and_then(|capacity| capacity.users_text());
     let mut findings = Vec::new();
     if let Some(capacity) = &summary.capacity {
         if !headline.contains(&capacity.text) {
             findings.push(&capacity.text);
         }
+        findings.extend(&users);
         findings.extend(&capacity.broke);
     }
 

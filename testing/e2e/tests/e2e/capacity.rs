@@ -43,6 +43,9 @@ fn the_limit_of_a_pool_is_found_within_ten_percent() {
     let [holds, fails] = ["holds", "fails"].map(|name| capacity[name].as_f64().unwrap());
     assert!((108.0..=120.0).contains(&holds) && fails > holds, "the limit is 120/s: {ended}");
     assert!(ended.stdout.starts_with(&format!("Passes at {holds}/s; at {fails}/s ")), "{ended}");
+    let users = capacity["users"].as_f64().unwrap();
+    assert!((27.0..60.0).contains(&users), "the pool serves 30 at once: {ended}");
+    assert!(ended.stdout.contains(&format!("to {} concurrent users", users.floor())), "{ended}");
     let broke = capacity["broke"].to_string();
     assert!(broke.contains("`shop/order`") && broke.contains("`pool`"), "{ended}");
     let trials = capacity["trials"].as_array().unwrap().len();

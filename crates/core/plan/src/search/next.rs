@@ -24,18 +24,29 @@ const ESTIMATE_TOLERANCE: f64 = 0.03;
 const ESTIMATE_FAILURES_MAX: usize = 3;
 /// The warm-up lasts this multiple of the time that earlier trials needed to become steady.
 const SETTLING_FACTOR: f64 = 1.2;
-/// Lower rates are tried only if the search starts there.
-const RATE_MIN: f64 = 1.0;
+/// Below this rate, trials take long and say little. The ramp-up takes larger steps there, and the
+/// search descends there only from a low start rate, or if the responses are slow.
+const LOW_RATE: f64 = 0.1;
+/// The search gives up only after a failure at this fraction of the start rate, or lower.
+const START_FRACTION_MIN: f64 = 0.125;
+/// With fewer requests of a step in flight, a lower rate would not make them faster.
+const IN_FLIGHT_MIN: f64 = 0.25;
+/// Minimum iterations of any trial, however long they take.
+const ITERATIONS_MIN: f64 = 3.0;
 /// The search ends after this number of consecutive disturbed trials.
 const DISTURBED_MAX: usize = 3;
 /// The seconds of consecutive recovery trials. The target has not recovered if all fail.
 const RECOVERY_SECONDS: [f64; 7] = [3.0, 6.0, 12.0, 24.0, 48.0, 60.0, 60.0];
 /// Maximum failed recovery trials while no rate has passed, since the target may never be healthy.
 const RECOVERIES_WITHOUT_PASS_MAX: usize = 3;
-/// Minimum iterations of a recovery trial.
+/// A recovery trial is extended to have this many iterations, but only up to these seconds.
 const RECOVERY_ITERATIONS: f64 = 10.0;
+const RECOVERY_PROLONGED_MAX: f64 = 60.0;
 /// Maximum seconds to which a trial is extended to have enough iterations for its percentiles.
 const PROLONGED_MAX: f64 = 300.0;
+/// A confirmation run is extended further to have this many iterations, up to these seconds.
+const CONFIRMATION_ITERATIONS: f64 = 200.0;
+const CONFIRMATION_PROLONGED_MAX: f64 = 900.0;
 
 impl Search {
     /// The next trial, or the reason that the search has ended.
@@ -84,10 +95,16 @@ impl Search {
     fn ramp_up(&self) -> Result<Order, SearchEnd> {
         let rate = match self.best_trial().map(Trial::rate) {
             None => self.start_rate,
-            Some(best) if best < self.max_rate => rounded(best * 2.0, 3).min(self.max_rate),
+            Some(best) if best < self.max_rate => self.raised_rate(best),
             Some(best) => return self.confirm_rate(best, SearchEnd::MaxRate),
         };
         Ok(self.trial_at(TrialKind::Short, rate))
+    }
+
+    /// Returns the rate that follows one that passed during the ramp-up.
+    pub(super) fn raised_rate(&self, passed: f64) -> f64 {
+        let factor = if passed < LOW_RATE { 4.0 } else { 2.0 };
+        rounded(passed * factor, 3).min(self.max_rate)
     }
 
     /// Narrows the range below `upper`, the lowest trial that failed or overloaded the generator.
@@ -133,7 +150,8 @@ impl Search {
 
     /// Returns the next rate while no trusted trial has passed below `upper`.
     fn reduced_rate(&self, upper: &Trial) -> Result<f64, SearchEnd> {
-        if upper.rate() <= self.lowest_rate() {
+        let lowest_rate = self.lowest_rate(upper);
+        if upper.rate() <= lowest_rate {
             let is_generator = upper.outcome == TrialOutcome::Generator;
             return Err(if is_generator { SearchEnd::Generator } else { SearchEnd::NeverHolds });
         }
@@ -146,7 +164,7 @@ impl Search {
         } else {
             self.step_down(upper)
         };
-        Ok(rate.max(self.lowest_rate()))
+        Ok(rate.max(lowest_rate))
     }
 
     /// Returns the rate of the next confirmation run while no long trial has passed below `upper`,
@@ -212,7 +230,11 @@ impl Search {
         let recoveries = self.trials.iter().rev().take_while(|trial| trial.is_recovery()).count();
         let rate = match self.healthiest_trial() {
             Some(_) if recoveries > 0 => last.rate() / 2.0,
-            Some(healthy) => healthy.rate().min(last.rate()) / 2.0,
+            Some(healthy) => {
+                // The healthiest trial may have had so low a rate that a rest would take minutes.
+                let practical = (last.rate() / 4.0).min(2.0 * LOW_RATE);
+                (healthy.rate().min(last.rate()) / 2.0).max(practical)
+            }
             None => {
                 let failed =
                     self.trials.iter().filter(|trial| trial.is_recovery() && trial.has_failed());
@@ -225,17 +247,20 @@ impl Search {
         };
 
         let seconds = RECOVERY_SECONDS.get(recoveries).ok_or(SearchEnd::NotRecovered)?;
-        let rate = rounded(rate, 2).max(self.lowest_rate());
-        let measured_s = seconds.max((RECOVERY_ITERATIONS / rate).ceil());
-        Ok(Some(Order { kind: TrialKind::Recovery, rate, warm_up_s: 0.0, measured_s }))
+        Ok(Some(recovery_at(rate, *seconds)))
     }
 
-    fn lowest_rate(&self) -> f64 {
-        RATE_MIN.min(self.start_rate)
+    /// Returns the lowest rate that is worth trying after the trial `upper` did not pass.
+    fn lowest_rate(&self, upper: &Trial) -> f64 {
+        let may_have_queue = upper.rate() * upper.p95_us / 1e6 > IN_FLIGHT_MIN;
+        if may_have_queue {
+            return Self::RATE_MIN;
+        }
+        rounded(self.start_rate * START_FRACTION_MIN, 2).clamp(Self::RATE_MIN, LOW_RATE)
     }
 
     /// Returns the parameters of a long trial, or of a short one, which measures a third as long.
-    fn trial_at(&self, kind: TrialKind, rate: f64) -> Order {
+    pub(super) fn trial_at(&self, kind: TrialKind, rate: f64) -> Order {
         // Extend the warm-up if it was too short for earlier trials. Higher rates are ignored,
         // because overload may have slowed their iterations.
         let warm_up_s = self
@@ -246,13 +271,22 @@ impl Search {
 
         let long = self.trial_s.max((self.iterations_min / rate).ceil().min(PROLONGED_MAX));
         let measured_s = if kind == TrialKind::Long { long } else { (long / 3.0).ceil() };
-        Order { kind, rate, warm_up_s, measured_s }
+        Order { kind, rate, warm_up_s, measured_s: measured_s.max((ITERATIONS_MIN / rate).ceil()) }
     }
 
     /// Returns the parameters of a confirmation run, which needs twice a long trial's iterations.
     pub(super) fn confirmation_at(&self, rate: f64) -> Order {
         let prolonged = (2.0 * self.iterations_min / rate).ceil().min(PROLONGED_MAX);
-        let measured_s = (CONFIRMATION_LENGTH * self.trial_s).max(prolonged);
+        let at_low_rate = (CONFIRMATION_ITERATIONS / rate).ceil().min(CONFIRMATION_PROLONGED_MAX);
+        let measured_s = (CONFIRMATION_LENGTH * self.trial_s).max(prolonged).max(at_low_rate);
         Order { measured_s, ..self.trial_at(TrialKind::Long, rate) }
     }
+}
+
+/// Returns the parameters of a recovery trial that lasts at least `seconds`.
+pub(super) fn recovery_at(rate: f64, seconds: f64) -> Order {
+    let rate = rounded(rate, 2).max(Search::RATE_MIN);
+    let prolonged = (RECOVERY_ITERATIONS / rate).min(RECOVERY_PROLONGED_MAX);
+    let measured_s = seconds.max(prolonged).max(ITERATIONS_MIN / rate).ceil();
+    Order { kind: TrialKind::Recovery, rate, warm_up_s: 0.0, measured_s }
 }

@@ -169,9 +169,9 @@ fn a_search_without_two_bounds_says_why() {
     let rows = [
         (queue().search(0.3, 50.0, 900.0), Passed, "Passes at 50/s, which is --max-rate"),
         (
-            queue().search(0.001, 50.0, 900.0),
+            queue().search(0.001, 50.0, 3_600.0),
             Failed,
-            "No rate passes; even at 1/s latency.p95 fails",
+            "No rate passes; even at 0.1/s latency.p95 fails",
         ),
         (
             queue().search(0.3, 500.0, 20.0),

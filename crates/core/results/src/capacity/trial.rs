@@ -22,8 +22,9 @@ use std::ops::Range;
 use std::time::Duration;
 
 use hyperscale_metrics::LoadCause;
+use hyperscale_model::WorkflowIndex;
 use hyperscale_plan::{
-    Load, Order, Search, SearchState, Threshold, Trial, TrialKind, TrialOutcome,
+    Load, Order, Plan, Search, SearchState, Threshold, Trial, TrialKind, TrialOutcome,
 };
 
 use super::backlog::Backlog;
@@ -32,7 +33,7 @@ use super::symptoms::{Failure, Symptoms};
 use super::trend::Thirds;
 use crate::format::{share, us};
 use crate::number::millis;
-use crate::period::{PeriodStats, iteration_seconds};
+use crate::period::{PeriodStats, iteration_seconds, mean_iteration_seconds};
 use crate::result::JobResult;
 use crate::summary::Summary;
 use crate::threshold::{ThresholdView, metric_label};
@@ -134,6 +135,9 @@ fn measure_trial(result: &JobResult, order: &Order, measured: &PeriodStats<'_>) 
         p99_us: latency.p99,
         // The load is steady once most of the first iterations have reached their last step.
         settles_s: iteration_seconds(result, 90.0),
+        // A trial starts single tasks, whose duration says nothing about the pace of a user.
+        iteration_s: mean_iteration_seconds(result)
+            .filter(|_| !result.plan.policies().iterations_are_tasks),
         took_s: Duration::from_millis(summary.waited_ms + summary.duration_ms).as_secs_f64(),
         broke: Vec::new(),
         excess: None,
@@ -243,7 +247,8 @@ impl Evaluation<'_> {
         let order = trial.order;
         let stats = &self.symptoms.measured.stats;
 
-        if let Some(reason) = dropped_reason(&self.under_load, order.rate * order.measured_s) {
+        let planned = order.rate * order.measured_s;
+        if let Some(reason) = dropped_reason(&self.result.plan, &self.under_load, planned) {
             with_outcome(trial, TrialOutcome::Generator, reason)
         } else if trial.requests == 0 && stats.iterations_idle > 0 {
             let reason = "no iteration after the warm-up sent a request";
@@ -425,10 +430,21 @@ fn disturbance(summary: &Summary) -> Option<String> {
 
 /// The reason, if any iteration was dropped for lack of a VU, or too many for being late.
 #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
-fn dropped_reason(under_load: &PeriodStats<'_>, planned_iterations: f64) -> Option<&'static str> {
+fn dropped_reason(
+    plan: &Plan,
+    under_load: &PeriodStats<'_>,
+    planned_iterations: f64,
+) -> Option<&'static str> {
     let stats = &under_load.stats;
     if stats.dropped > stats.dropped_late {
-        Some("all VUs are busy; raise --vus")
+        let mut workflows = (0..).map(WorkflowIndex).take(plan.workflows.len());
+        if workflows.any(|workflow| plan.vus_own_unique_rows(workflow)) {
+            Some(
+                "all VUs are busy, and each needs a unique row; add rows, or raise --vus if some are unused",
+            )
+        } else {
+            Some("all VUs are busy; raise --vus")
+        }
     } else if stats.dropped_late as f64 > planned_iterations * MISSING_MAX {
         Some("the generator is the limit, because it drops iterations; add workers")
     } else {

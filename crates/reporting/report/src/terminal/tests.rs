@@ -10,6 +10,7 @@ fn the_headline_of_a_search_states_its_capacity() {
     summary.verdict = Verdict::Passed;
     summary.capacity = Some(hyperscale_results::Capacity {
         holds: Some(86.0),
+        users: None,
         fails: Some(91.0),
         ended: Some(hyperscale_plan::SearchEnd::Found),
         text: "Passes at 86/s".to_owned(),
