@@ -52,7 +52,7 @@ pub struct Score {
 }
 
 /// The names of the answers that [`score`] takes.
-pub const ANSWERS: [&str; 4] = ["baseline", "capacity", "cause", "findings"];
+pub const ANSWERS: [&str; 5] = ["baseline", "capacity", "journeys", "cause", "findings"];
 
 /// Scores an answer on these seeds; `None` if it is not one of [`ANSWERS`].
 #[must_use]
@@ -60,6 +60,7 @@ pub fn score(answer: &str, seeds: Range<u64>) -> Option<Vec<Score>> {
     match answer {
         "baseline" => Some(tally(baseline::GOALS, baseline::case, seeds)),
         "capacity" => Some(tally(capacity::GOALS, capacity::case, seeds)),
+        "journeys" => Some(tally(capacity::JOURNEY_GOALS, capacity::journey_case, seeds)),
         "cause" => Some(tally(cause::GOALS, cause::case, seeds)),
         "findings" => Some(incidents::score(seeds)),
         _ => None,
@@ -101,6 +102,11 @@ mod tests {
     #[test]
     fn a_capacity_is_just_below_the_limit() {
         assert_goals("capacity", 12);
+    }
+
+    #[test]
+    fn the_capacity_for_a_slow_journey_is_below_the_limit() {
+        assert_goals("journeys", 20);
     }
 
     #[test]

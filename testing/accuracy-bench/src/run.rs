@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BinaryHeap};
 use std::time::Duration;
 
 use hyperscale_metrics::{Reading, Scraped};
-use hyperscale_plan::Plan;
+use hyperscale_plan::{Action, Pause, Plan, Workflow};
 use hyperscale_results::TrialProgress;
 
 use crate::target::{Response, Target};
@@ -66,6 +66,19 @@ enum Event {
         has_failed: bool,
         after: u64,
     },
+}
+
+/// Draws the seconds of the pause after a step. A plan lists only pauses, one for each step.
+fn pause_after(step: usize, workflow: &Workflow, target: &mut Target) -> f64 {
+    let own = target.steps[step].workflow;
+    let position = target.steps[..step].iter().filter(|earlier| earlier.workflow == own).count();
+
+    match workflow.steps.get(position).map(|step| &step.action) {
+        Some(Action::Pause(Pause::Uniform { min, max })) => {
+            min.as_secs_f64() + (*max - *min).as_secs_f64() * target.random.unit()
+        }
+        _ => 0.0,
+    }
 }
 
 /// Runs a job. `stops` is asked each second while the load runs.
@@ -138,7 +151,8 @@ pub(crate) fn run(
                 let request = Request { step, start: now, response: target.serve(step) };
                 let (end, has_failed) = (at + nanos(request.seconds()), request.has_failed());
                 events.push(Reverse((end, Event::Ended { has_failed, after: end - at })));
-                events.push(Reverse((end, Event::Next { workflow, began, step: step + 1 })));
+                let resumed = end + nanos(pause_after(step, &plan.workflows[workflow], target));
+                events.push(Reverse((resumed, Event::Next { workflow, began, step: step + 1 })));
                 log.requests.push(request);
             }
             Event::Ended { has_failed, after } => {
