@@ -6,8 +6,11 @@
 #[cfg(test)]
 mod tests;
 
+use std::ffi::OsStr;
 use std::time::Duration;
 
+use clap::builder::TypedValueParser;
+use clap::parser::ValueSource;
 use hyperscale_history::History;
 use hyperscale_plan::{Search, SearchTime, TrialTemplate, UnitError, VuLimit};
 use hyperscale_results::{ClientVerdict, duration, exact_rate, plain, pluralize, threshold_label};
@@ -57,9 +60,9 @@ pub(crate) struct CapacityArgs {
     /// First rate to try [default: the test's rate, or an estimate from its VUs and pauses]
     #[arg(long, value_name = "RATE", value_parser = parse_rate)]
     start_rate: Option<f64>,
-    /// Time limit for the whole search [default: 15m, or longer if the trials need it]
-    #[arg(long, value_name = "DURATION", value_parser = values::duration)]
-    time_limit: Option<Duration>,
+    /// Time limit for the whole search. Unless you set it, it grows if the trials need more time
+    #[arg(long, value_name = "DURATION", default_value = "15m", value_parser = TimeLimitParser)]
+    time_limit: TimeLimit,
     /// How long to measure the final rate. Most other trials take a third of this time, and the
     /// longest takes four times as long. Trials at low rates run longer to collect enough requests
     #[arg(long, value_name = "DURATION", default_value = "15s", value_parser = parse_trial_length)]
@@ -108,6 +111,42 @@ pub(crate) struct CapacityArgs {
     gate: GateArgs,
     #[command(flatten)]
     pub(crate) platform: PlatformArgs,
+}
+
+/// The value of `--time-limit`.
+#[derive(Debug, Clone, Copy)]
+struct TimeLimit {
+    duration: Duration,
+    is_default: bool,
+}
+
+/// Tells the default from an explicit `--time-limit 15m`, which must not grow.
+#[derive(Clone)]
+struct TimeLimitParser;
+
+impl TypedValueParser for TimeLimitParser {
+    type Value = TimeLimit;
+
+    fn parse_ref(
+        &self,
+        command: &clap::Command,
+        arg: Option<&clap::Arg>,
+        value: &OsStr,
+    ) -> Result<TimeLimit, clap::Error> {
+        let duration = values::duration.parse_ref(command, arg, value)?;
+        Ok(TimeLimit { duration, is_default: false })
+    }
+
+    fn parse_ref_(
+        &self,
+        command: &clap::Command,
+        arg: Option<&clap::Arg>,
+        value: &OsStr,
+        source: ValueSource,
+    ) -> Result<TimeLimit, clap::Error> {
+        let limit = self.parse_ref(command, arg, value)?;
+        Ok(TimeLimit { is_default: source == ValueSource::DefaultValue, ..limit })
+    }
 }
 
 /// A rate or a duration is malformed, or outside the range of a search.
@@ -364,14 +403,14 @@ impl CapacityArgs {
             warm_up_s: warm_up.as_secs_f64().max(template.settling_s()),
             // The thresholds' percentiles need this number of samples, such as 1,000 for p99.
             iterations_min: template.iterations_min(),
-            left_s: self.time_limit.unwrap_or_default().as_secs_f64(),
+            left_s: self.time_limit.duration.as_secs_f64(),
             trials: Vec::new(),
             // This will hold the target's statistics from the healthiest trial.
             // The diagnosis compares other trials with them.
             usual: None,
         };
         let time = search.estimated_time();
-        if self.time_limit.is_none() {
+        if self.time_limit.is_default {
             search.left_s = time.default_limit_s();
         }
 
@@ -395,7 +434,7 @@ impl CapacityArgs {
             template,
             search,
             order,
-            has_default_limit: self.time_limit.is_none(),
+            has_default_limit: self.time_limit.is_default,
             is_quiet: self.outputs.quiet,
         })
     }
