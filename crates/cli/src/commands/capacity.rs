@@ -42,6 +42,8 @@ use crate::system::signals;
 
 /// The warm-up of each trial, unless the test or a flag has another.
 const WARM_UP: Duration = Duration::from_secs(2);
+/// The default of `--time-limit`, before it grows.
+const TIME_LIMIT: &str = "15m";
 
 /// Flags of `capacity`.
 #[derive(Debug, clap::Args)]
@@ -61,7 +63,7 @@ pub(crate) struct CapacityArgs {
     #[arg(long, value_name = "RATE", value_parser = parse_rate)]
     start_rate: Option<f64>,
     /// Time limit for the whole search. Unless you set it, it grows if the trials need more time
-    #[arg(long, value_name = "DURATION", default_value = "15m", value_parser = TimeLimitParser)]
+    #[arg(long, value_name = "DURATION", default_value = TIME_LIMIT, value_parser = TimeLimitParser)]
     time_limit: TimeLimit,
     /// How long to measure the final rate. Most other trials take a third of this time, and the
     /// longest takes four times as long. Trials at low rates run longer to collect enough requests
@@ -145,7 +147,10 @@ impl TypedValueParser for TimeLimitParser {
         source: ValueSource,
     ) -> Result<TimeLimit, clap::Error> {
         let limit = self.parse_ref(command, arg, value)?;
-        Ok(TimeLimit { is_default: source == ValueSource::DefaultValue, ..limit })
+
+        // Values from a configuration file arrive as defaults too.
+        let is_default = source == ValueSource::DefaultValue && value == TIME_LIMIT;
+        Ok(TimeLimit { is_default, ..limit })
     }
 }
 

@@ -299,7 +299,7 @@ impl TrialTemplate {
 
             // The last iterations must finish: a recovery trial would otherwise miss their last
             // steps, and interrupted requests would count against the target.
-            workflow.graceful_stop = workflow.graceful_stop.saturating_add(journey);
+            workflow.graceful_stop = workflow.graceful_stop.max(journey);
         }
 
         plan.run.warmup = Duration::from_secs_f64(order.warm_up_s);
