@@ -130,6 +130,7 @@ mod tests {
             "function.merge",
             "function.pad_left",
             "function.random_string=alphabet",
+            "function.redirected",
             "function.set_at",
             "function.shuffle",
             "function.time_add",

@@ -20,7 +20,7 @@ mod extraction;
 mod index;
 mod parts;
 mod replays;
-mod response;
+pub(crate) mod response;
 mod sources;
 mod value;
 

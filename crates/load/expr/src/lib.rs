@@ -178,6 +178,10 @@ pub trait ResponseFields {
     fn status(&self) -> u16;
     /// The URL that it came from; empty for other protocols than HTTP.
     fn url(&self) -> &str;
+    /// Whether a redirect has led to it.
+    fn is_redirected(&self) -> bool {
+        false
+    }
     /// From the (intended) start to the last byte.
     fn latency(&self) -> Duration;
     /// From the start to the first byte.

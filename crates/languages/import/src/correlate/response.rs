@@ -18,7 +18,7 @@ use crate::recording::exchange::Exchange;
 use crate::recording::replayed::Replayed;
 
 #[derive(Default)]
-pub(super) struct Response<'a> {
+pub(crate) struct Response<'a> {
     pub(super) status: u16,
     /// The URL after redirects.
     pub(super) url: &'a str,
@@ -35,7 +35,7 @@ pub(super) struct Response<'a> {
 }
 
 impl<'a> Response<'a> {
-    pub(super) fn recorded(exchange: &'a Exchange<'a>) -> Self {
+    pub(crate) fn recorded(exchange: &'a Exchange<'a>) -> Self {
         Self {
             status: exchange.status(),
             url: exchange.url(),
