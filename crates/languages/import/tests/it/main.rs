@@ -6,6 +6,7 @@ mod access_logs;
 mod collections;
 mod commands;
 mod recordings;
+mod values;
 
 use hyperscale_import::{ImportError, Imported, Options, import};
 use hyperscale_yaml::{CallerError, CompileOptions, ScriptCode, compile};
