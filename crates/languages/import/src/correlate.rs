@@ -18,6 +18,7 @@
 mod captures;
 mod extraction;
 mod index;
+mod page_numbers;
 mod parts;
 mod replays;
 mod response;
@@ -31,6 +32,7 @@ use hyperscale_plan::CaptureFrom;
 use self::captures::{Captures, Replacement};
 use self::extraction::{Extraction, Source};
 use self::index::Index;
+use self::page_numbers::PageNumbers;
 use self::parts::{replace_values, values_of};
 use self::replays::Replays;
 use self::response::Response;
@@ -72,6 +74,7 @@ pub(crate) fn correlate(exchanges: &[Exchange<'_>], requests: &mut [Request], te
         index: Index::new(exchanges, &values),
         numeric_ids: numeric_ids(exchanges),
         replays,
+        page_numbers: None,
         known: BTreeMap::new(),
         captures: Captures::default(),
     };
@@ -109,6 +112,8 @@ struct Correlator<'a, 'o> {
     /// The result of [`numeric_ids`].
     numeric_ids: BTreeMap<&'a str, usize>,
     replays: Replays<'a>,
+    /// The numbers in the current page. Only a replay can make use of them.
+    page_numbers: Option<PageNumbers>,
     /// The values that have been sent before, and that can be recognized when they are sent again.
     known: BTreeMap<ValueKey, Resolution>,
     captures: Captures,
@@ -120,11 +125,17 @@ impl Correlator<'_, '_> {
         let mut replaced_in_path = BTreeMap::<String, Resolution>::new();
 
         replace_values(request, &mut |wanted| {
-            let resolution = match replaced_in_path.get(&wanted.value) {
+            let mut resolution = match replaced_in_path.get(&wanted.value) {
                 // A field that is just called `id` repeats the equal ID in the path.
                 Some(in_path) if wanted.is_id() && !wanted.has_entity() => in_path.clone(),
                 _ => self.resolve(wanted, request_index),
             };
+            if resolution.replacement.is_none()
+                && resolution.sources.iter().all(|source| source.extraction.is_doubtful)
+                && let Some(from_page) = self.resolve_from_page(wanted, request_index)
+            {
+                resolution = from_page;
+            }
 
             let sources = &resolution.sources;
             let failure = self.replays.stale_value(request_index, wanted, sources, &self.responses);
@@ -140,6 +151,11 @@ impl Correlator<'_, '_> {
             }
             Some(expression)
         });
+
+        if !self.replays.is_empty() && self.exchanges[request_index].is_page() {
+            let page = &self.responses[request_index];
+            self.page_numbers = Some(PageNumbers::new(request_index, page));
+        }
     }
 
     /// Decides where a value comes from. In order of precedence, that is a hidden field with the
@@ -184,6 +200,43 @@ impl Correlator<'_, '_> {
             self.known.insert(key, resolution.clone());
         }
         resolution
+    }
+
+    /// Captures a number that the current page has under a related name, if a replay has found
+    /// another number there. A changed number under any other name is only reported.
+    fn resolve_from_page(
+        &mut self,
+        wanted: &RequestValue,
+        request_index: usize,
+    ) -> Option<Resolution> {
+        if !is_number(&wanted.value) || wanted.is_amount() || wanted.slot == Slot::Body {
+            return None;
+        }
+
+        let mut sources = self.page_numbers.as_ref()?.sources(wanted, &self.responses);
+        sources.retain(|source| {
+            let recorded = &self.responses[source.response_index];
+            self.replays.finds_new_value(source, recorded, &wanted.value)
+        });
+        let changed = sources.first()?;
+
+        let place = &self.exchanges[request_index].place;
+        let replacement = self.capture_best(wanted, place, &sources);
+
+        // A single digit is usually a flag or a format, so it is only inconclusive.
+        let is_suspect = wanted.name.to_lowercase().ends_with("id") || wanted.value.len() > 1;
+        if replacement.is_none()
+            && is_suspect
+            && let Some(sender) = self.replays.step_that_sent(request_index, wanted)
+        {
+            self.test.report.replay_failures.push(format!(
+                "{sender}: {} is sent as recorded, but the equal number in the page has changed; \
+                 capture it with `{}`, or record again if the two are unrelated",
+                wanted.description(),
+                changed.extraction.description(),
+            ));
+        }
+        Some(Resolution { sources, replacement })
     }
 
     /// Returns the hidden fields of earlier pages that have the value and its name, latest first.

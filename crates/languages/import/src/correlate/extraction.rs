@@ -1,9 +1,11 @@
 //! A way to get a value from a response, which can be tried at once and written into a test.
 
+use std::collections::BTreeMap;
+
 use hyperscale_plan::CaptureFrom;
 
 use super::response::Response;
-use super::value::Encoding;
+use crate::decoding::Encoding;
 use crate::expression::string_literal;
 
 /// A recorded response that contains a value, with a way to extract that value.
@@ -75,14 +77,32 @@ impl Extraction {
 
     /// Sets the position to a match that gives `value`. Returns `None` if no match does.
     pub(super) fn positioned_at(self, response: &Response<'_>, value: &str) -> Option<Self> {
-        let values = self.values(response);
-        let position = match values.iter().position(|found| found.as_deref() == Some(value))? {
+        let position = match self.first_index_of(response, value)? {
             0 => Position::At(0),
             // An item that was just appended is the last one however long the list becomes.
-            _ if values.last()?.as_deref() == Some(value) => Position::Last,
+            _ if self.last_value(response).as_deref() == Some(value) => Position::Last,
             index => Position::At(index),
         };
         Some(Self { position, ..self })
+    }
+
+    fn last_value(&self, response: &Response<'_>) -> Option<String> {
+        self.transformed(response.matches(&self.from).last()?)
+    }
+
+    /// Returns the index of the first match that gives `value`. A session may use each item of a
+    /// long list, so the list is read only once.
+    pub(super) fn first_index_of(&self, response: &Response<'_>, value: &str) -> Option<usize> {
+        let key = format!("{:?} {:?}", self.from, self.transforms);
+        response.cached_index_of(key, value, || {
+            let mut indexes = BTreeMap::new();
+            for (index, found) in self.values(response).into_iter().enumerate() {
+                if let Some(found) = found {
+                    indexes.entry(found).or_insert(index);
+                }
+            }
+            indexes
+        })
     }
 
     pub(super) fn is_first_match(&self) -> bool {
@@ -139,6 +159,10 @@ pub(super) enum Transform {
         separator: String,
         index: usize,
     },
+    Replace {
+        old: &'static str,
+        new: &'static str,
+    },
     Decode(Encoding),
     Prepend(String),
 }
@@ -157,6 +181,7 @@ impl Transform {
             Self::Split { separator, index } => {
                 text.split(separator.as_str()).nth(*index).map(str::to_owned)
             }
+            Self::Replace { old, new } => Some(text.replace(*old, new)),
             Self::Decode(encoding) => encoding.decode(text),
             Self::Prepend(prefix) => Some(format!("{prefix}{text}")),
         }
@@ -168,6 +193,10 @@ impl Transform {
             Self::Split { separator, index } => {
                 format!("{input}.split({})[{index}]", string_literal(separator))
             }
+            Self::Replace { old, new } => {
+                format!("{input}.replace({}, {})", string_literal(old), string_literal(new))
+            }
+            Self::Decode(Encoding::Json) => format!(r#"json_decode("\"" + {input} + "\"")"#),
             Self::Decode(Encoding::Url) => format!("url_decode({input})"),
             Self::Decode(Encoding::Html) => format!("html_decode({input})"),
             Self::Prepend(prefix) => format!("{} + {input}", string_literal(prefix)),

@@ -5,11 +5,13 @@
 
 use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use aho_corasick::AhoCorasick;
 use serde_json::Value;
 
-use super::value::{RequestValue, Spelling, ValueKey};
+use super::value::{RequestValue, ValueKey};
+use crate::decoding::{Encoding, Reading, each_reading};
 use crate::json_template::member_path;
 use crate::names::is_number;
 use crate::recording::exchange::Exchange;
@@ -19,7 +21,7 @@ use crate::text::percent_decoded;
 const OCCURRENCES_MAX: usize = 8;
 /// Maximum number of recent responses that a lookup in one table returns.
 const RECENT_RESPONSES_MAX: usize = 8;
-/// Only a prefix of a value is searched for; the capture then verifies the whole value.
+/// Only a prefix of a value is searched for, and the rest is compared where that prefix occurs.
 const NEEDLE_BYTES_MAX: usize = 64;
 /// How far before a number its label can start.
 const LABEL_BYTES_MAX: usize = 80;
@@ -27,8 +29,8 @@ const LABEL_BYTES_MAX: usize = 80;
 const SEPARATOR_BYTES_MAX: usize = 10;
 
 pub(super) struct Index {
-    /// Matches of the full-text search, by search string.
-    texts: Occurrences<String, ()>,
+    /// Matches of the full-text search, by value. A match outside of the body is `None`.
+    texts: Occurrences<String, Option<Spelling>>,
     /// Strings and numbers in JSON, by their text.
     leaves: Occurrences<String, Leaf>,
     /// The labels before numbers.
@@ -39,6 +41,27 @@ pub(super) struct Index {
     hidden_fields: Occurrences<String, ()>,
     /// The first cookie with each value.
     cookies: BTreeMap<String, Cookie>,
+}
+
+/// A value as the body of a response has written it.
+pub(super) struct Spelling {
+    pub(super) range: Range<usize>,
+    /// Where the body has the character after the value, which may be an escape too.
+    pub(super) terminator: Range<usize>,
+    /// The encodings of the value, outermost first.
+    pub(super) encodings: Vec<Encoding>,
+}
+
+impl Spelling {
+    fn new(reading: &Reading<'_>, range: Range<usize>) -> Self {
+        let next_length = reading.text[range.end..].chars().next().map_or(0, char::len_utf8);
+        let terminator = reading.original_range(range.end..range.end + next_length);
+        Self {
+            range: reading.original_range(range),
+            terminator,
+            encodings: reading.encodings.to_vec(),
+        }
+    }
 }
 
 /// A string or a number in a JSON response.
@@ -62,8 +85,9 @@ impl Index {
     /// Finds the values that requests send, `wanted`, in all responses.
     pub(super) fn new(exchanges: &[Exchange<'_>], wanted: &[RequestValue]) -> Self {
         let numbers = wanted.iter().filter(|sent| is_number(&sent.value));
+        let searchable = wanted.iter().filter(|sent| sent.is_searchable());
         let mut index = Self {
-            texts: Occurrences::of(wanted.iter().flat_map(needles)),
+            texts: Occurrences::of(searchable.map(|sent| sent.value.clone())),
             leaves: Occurrences::of(wanted.iter().map(|sent| sent.value.clone())),
             labels: Occurrences::of(numbers.clone().map(RequestValue::key)),
             numeric_fields: Occurrences::of(numbers.clone().map(RequestValue::key)),
@@ -76,21 +100,22 @@ impl Index {
     }
 
     fn scan_responses(&mut self, exchanges: &[Exchange<'_>], numbers: &BTreeSet<&str>) {
-        let needles: Vec<String> = self.texts.by_key.keys().cloned().collect();
-        // Building the automaton fails only beyond billions of states.
-        let Ok(searcher) = AhoCorasick::new(&needles) else { return };
+        let Some(searcher) = PrefixSearcher::new(self.texts.by_key.keys()) else { return };
 
         for (response_index, exchange) in exchanges.iter().enumerate() {
+            self.add_spellings(response_index, &exchange.text, &searcher);
+
             // The URL comes from the server only after a redirect.
             let url = exchange.is_redirected().then(|| exchange.url());
             let headers = exchange.headers().map(|(_, value)| value);
-            for text in headers.chain(url).chain([&*exchange.text]) {
-                for found in searcher.find_overlapping_iter(text) {
-                    self.texts.add(needles[found.pattern()].as_str(), response_index, || ());
-                }
+            for text in headers.chain(url) {
+                searcher.each_candidate(text, |reading, range| {
+                    self.texts.add(&reading.text[range], response_index, || None);
+                });
                 self.add_labels(response_index, text, numbers);
             }
 
+            self.add_labels(response_index, &exchange.text, numbers);
             self.add_hidden_fields(response_index, &exchange.text);
             if let Ok(json) = serde_json::from_str(&exchange.text) {
                 self.add_leaves(response_index, &json, &mut "$".to_owned(), "", "");
@@ -99,33 +124,34 @@ impl Index {
         }
     }
 
+    fn add_spellings(&mut self, response_index: usize, body: &str, searcher: &PrefixSearcher) {
+        searcher.each_candidate(body, |reading, range| {
+            let value = reading.text[range.clone()].to_owned();
+            let spelling = Spelling::new(reading, range);
+
+            // Several readings find the same occurrence, and the first needs the least decoding.
+            let known = self.texts.in_response(&value, response_index);
+            if known.iter().flatten().all(|known| known.range != spelling.range) {
+                self.texts.add(&value, response_index, || Some(spelling));
+            }
+        });
+    }
+
     /// Adds the label before each of the `numbers` that is a whole word in a text.
     fn add_labels(&mut self, response_index: usize, text: &str, numbers: &BTreeSet<&str>) {
-        let mut offset = 0;
-        for piece in text.split_inclusive(|c: char| !c.is_ascii_alphanumeric()) {
-            let word = piece.trim_end_matches(|c: char| !c.is_ascii_alphanumeric());
-            if word.starts_with(|c: char| c.is_ascii_digit())
-                && numbers.contains(word)
-                && let Some(label) = Label::at_end_of(&text[..offset])
-            {
-                let key = ValueKey::named(&label.name, word);
-                if !self.labels.in_response(&key, response_index).contains(&label) {
-                    self.labels.add(&key, response_index, || label);
-                }
+        for (label, number) in labeled_numbers(text, |word| numbers.contains(word)) {
+            let key = ValueKey::named(&label.name, number);
+            if !self.labels.in_response(&key, response_index).contains(&label) {
+                self.labels.add(&key, response_index, || label);
             }
-            offset += piece.len();
         }
     }
 
     fn add_hidden_fields(&mut self, response_index: usize, html: &str) {
-        for tag in html.split("<input").skip(1).filter_map(|rest| rest.split('>').next()) {
-            if attribute(tag, "type").is_some_and(|kind| kind.eq_ignore_ascii_case("hidden"))
-                && let Some(name) = attribute(tag, "name")
-            {
-                let key = ValueKey::named(name, attribute(tag, "value").unwrap_or_default());
-                self.hidden_fields.add(name, response_index, || ());
-                self.numeric_fields.add(&key, response_index, || name.to_owned());
-            }
+        for (name, value) in hidden_fields(html) {
+            let key = ValueKey::named(name, value);
+            self.hidden_fields.add(name, response_index, || ());
+            self.numeric_fields.add(&key, response_index, || name.to_owned());
         }
     }
 
@@ -187,11 +213,10 @@ impl Index {
         responses.extend(self.leaves.first_and_recent(&wanted.value, before));
         responses.extend(self.labels.first_and_recent(&key, before));
         responses.extend(self.numeric_fields.first_and_recent(&key, before));
-        for needle in needles(wanted) {
-            responses.extend(self.texts.first_and_recent(&needle, before));
-        }
 
         if wanted.is_searchable() {
+            responses.extend(self.texts.first_and_recent(&wanted.value, before));
+
             // The first response with an unusual value has issued it. The latest ones come next.
             let first = responses.pop_first();
             first.into_iter().chain(responses.into_iter().rev()).collect()
@@ -208,6 +233,10 @@ impl Index {
         before: usize,
     ) -> impl Iterator<Item = usize> {
         self.hidden_fields.first_and_recent(name, before).skip(1)
+    }
+
+    pub(super) fn spellings(&self, wanted: &RequestValue, response_index: usize) -> Vec<&Spelling> {
+        self.texts.in_response(&wanted.value, response_index).iter().flatten().collect()
     }
 
     pub(super) fn leaves(&self, wanted: &RequestValue, response_index: usize) -> &[Leaf] {
@@ -295,22 +324,78 @@ impl Label {
         is_label.then(|| Self { name: name.to_owned(), separator: separator.to_owned() })
     }
 
+    /// Returns a regular expression that captures the number after the label.
+    pub(super) fn number_pattern(&self) -> String {
+        format!("\\b{}(\\d+)\\b", regex::escape(&self.text()).replace("\\-", "-"))
+    }
+
     /// Returns the label as it appears in the response.
     pub(super) fn text(&self) -> String {
         format!("{}{}", self.name, self.separator)
     }
 }
 
-/// Returns the strings by which the full-text search finds a value.
-fn needles(wanted: &RequestValue) -> Vec<String> {
-    if !wanted.is_searchable() {
-        return Vec::new();
+/// Searches for many values at once, by their first [`NEEDLE_BYTES_MAX`] bytes.
+struct PrefixSearcher {
+    prefixes: AhoCorasick,
+    /// For each prefix, the lengths of the values that start with it.
+    lengths: Vec<BTreeSet<usize>>,
+}
+
+impl PrefixSearcher {
+    fn new<'v>(values: impl Iterator<Item = &'v String>) -> Option<Self> {
+        let mut lengths = BTreeMap::<&str, BTreeSet<usize>>::new();
+        for value in values {
+            let prefix = &value[..value.floor_char_boundary(NEEDLE_BYTES_MAX)];
+            lengths.entry(prefix).or_default().insert(value.len());
+        }
+
+        // Building the automaton fails only beyond billions of states.
+        let prefixes = AhoCorasick::new(lengths.keys()).ok()?;
+        Some(Self { prefixes, lengths: lengths.into_values().collect() })
     }
-    let prefixes = wanted
-        .spellings()
-        .into_iter()
-        .map(|Spelling { text, .. }| text[..text.floor_char_boundary(NEEDLE_BYTES_MAX)].to_owned());
-    prefixes.collect()
+
+    /// Visits each range, in each reading of a text, that has the prefix and the length of a value.
+    fn each_candidate(&self, text: &str, mut visit: impl FnMut(&Reading<'_>, Range<usize>)) {
+        each_reading(text, |reading| {
+            for found in self.prefixes.find_overlapping_iter(reading.text) {
+                for length in &self.lengths[found.pattern()] {
+                    let range = found.start()..found.start() + length;
+                    if reading.text.get(range.clone()).is_some() {
+                        visit(reading, range);
+                    }
+                }
+            }
+        });
+    }
+}
+
+/// Returns the wanted numbers that are whole words in a text and have a label.
+pub(super) fn labeled_numbers(
+    text: &str,
+    is_wanted: impl Fn(&str) -> bool,
+) -> impl Iterator<Item = (Label, &str)> {
+    let mut offset = 0;
+    text.split_inclusive(|c: char| !c.is_ascii_alphanumeric()).filter_map(move |piece| {
+        let before = &text[..offset];
+        offset += piece.len();
+
+        let word = piece.trim_end_matches(|c: char| !c.is_ascii_alphanumeric());
+        if !word.starts_with(|c: char| c.is_ascii_digit()) || !is_wanted(word) {
+            return None;
+        }
+        Some((Label::at_end_of(before)?, word))
+    })
+}
+
+/// Returns the name and the value of each hidden field in a page.
+pub(super) fn hidden_fields(html: &str) -> impl Iterator<Item = (&str, &str)> {
+    html.split("<input").skip(1).filter_map(|rest| {
+        let tag = rest.split('>').next()?;
+        let is_hidden = attribute(tag, "type")?.eq_ignore_ascii_case("hidden");
+        let name = attribute(tag, "name")?;
+        is_hidden.then(|| (name, attribute(tag, "value").unwrap_or_default()))
+    })
 }
 
 /// The value of an attribute in the text of a tag.

@@ -44,7 +44,11 @@ pub(super) fn replace_values(request: &mut Request, replace: Replace<'_>) {
             replace_in_field(literal, slot, name, replace)
         };
     });
-    replace_in_keys(request, replace);
+
+    // A `submit` step needs separate fields, so its body cannot become one string.
+    if request.submit.is_none() {
+        replace_in_keys(request, replace);
+    }
 }
 
 /// Returns all values of a request, in order. The request does not change.

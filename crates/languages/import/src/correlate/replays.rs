@@ -14,6 +14,7 @@ use super::value::{RequestValue, has_digit};
 use crate::names::is_id_segment;
 use crate::recording::exchange::Exchange;
 use crate::recording::replayed::Replayed;
+use crate::text::Slot;
 
 /// Maximum number of keys of a JSON response that are compared.
 const KEYS_MAX: usize = 20;
@@ -27,6 +28,7 @@ pub(super) struct Replays<'a> {
 
 struct ReplayedStep<'a> {
     name: &'a str,
+    /// The values of the request, sorted by their text.
     sent: Vec<RequestValue>,
     response: Response<'a>,
 }
@@ -41,7 +43,8 @@ impl<'a> Replays<'a> {
             let mut steps = BTreeMap::new();
             for replayed in session {
                 let Some(&index) = index_by_place.get(&*replayed.place) else { continue };
-                let sent = values_of(&mut replayed.request());
+                let mut sent = values_of(&mut replayed.request());
+                sent.sort_by(|left, right| left.value.cmp(&right.value));
                 let response = Response::replayed(replayed);
                 steps.insert(index, ReplayedStep { name: &replayed.step, sent, response });
             }
@@ -74,8 +77,9 @@ impl<'a> Replays<'a> {
     /// Whether a value is taken by its position from a list whose length has changed.
     pub(super) fn has_list_changed(&self, source: &Source, recorded: &Response<'_>) -> bool {
         let Some(list) = source.extraction.whole_list() else { return false };
-        self.comparable_responses(source, recorded)
-            .any(|replayed| list.values(replayed).len() != list.values(recorded).len())
+        self.comparable_responses(source, recorded).any(|replayed| {
+            replayed.matches(&list.from).len() != recorded.matches(&list.from).len()
+        })
     }
 
     /// Returns the name of the source's step if the value was empty or `null` in the last replay.
@@ -127,7 +131,7 @@ impl<'a> Replays<'a> {
     ) -> Option<String> {
         let sender = self.step_that_sent(request_index, wanted)?;
         let issuer = self.last_replay_of(response_index)?;
-        if wanted.spellings().iter().any(|spelling| issuer.response.contains(&spelling.text)) {
+        if issuer.response.contains(&wanted.value) {
             return None;
         }
 
@@ -150,9 +154,21 @@ impl<'a> Replays<'a> {
     }
 
     /// Returns the name of a request's step, if it sent the recorded value in the last replay.
-    fn step_that_sent(&self, request_index: usize, value: &RequestValue) -> Option<&str> {
+    pub(super) fn step_that_sent(
+        &self,
+        request_index: usize,
+        value: &RequestValue,
+    ) -> Option<&str> {
         let step = self.last_replay_of(request_index)?;
-        step.sent.contains(value).then_some(step.name)
+        let start = step.sent.partition_point(|sent| sent.value < value.value);
+        let mut equal = step.sent[start..].iter().take_while(|sent| sent.value == value.value);
+
+        // A `submit` step sends its fields in the query if the form's method is GET.
+        let is_sent = equal.any(|sent| {
+            sent == value
+                || (sent.name == value.name && sent.slot == Slot::Query && value.slot == Slot::Form)
+        });
+        is_sent.then_some(step.name)
     }
 
     /// Returns the source's replayed responses that have the recorded status, latest first. A
@@ -229,6 +245,5 @@ fn has_moved(source: &Source, replayed: &Response<'_>, value: &str) -> bool {
         return true;
     }
 
-    let values = extraction.whole_list().as_ref().unwrap_or(extraction).values(replayed);
-    values.iter().flatten().any(|found| found == value)
+    extraction.whole_list().as_ref().unwrap_or(extraction).first_index_of(replayed, value).is_some()
 }

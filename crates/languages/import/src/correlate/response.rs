@@ -14,6 +14,7 @@ use hyperscale_plan::expr::Value;
 use hyperscale_plan::{CaptureFrom, CaptureIndex};
 use hyperscale_protocol::KEPT_BYTES_MAX;
 
+use crate::decoding::each_reading;
 use crate::recording::exchange::Exchange;
 use crate::recording::replayed::Replayed;
 
@@ -32,6 +33,8 @@ pub(super) struct Response<'a> {
     trees: Trees,
     /// The results of [`Self::matches`], by the text of the capture.
     cached_matches: RefCell<BTreeMap<String, Rc<[String]>>>,
+    /// For each extraction, the index of the first match that gives each value.
+    cached_indexes: RefCell<BTreeMap<String, BTreeMap<String, usize>>>,
 }
 
 impl<'a> Response<'a> {
@@ -62,11 +65,25 @@ impl<'a> Response<'a> {
         Some(value)
     }
 
-    /// Whether a text occurs in a header, the URL, or the body.
+    /// Whether a text occurs in a header, the URL, or the body, with or without escapes.
     pub(super) fn contains(&self, part: &str) -> bool {
-        self.headers.iter().any(|(_, value)| value.contains(part))
-            || self.url.contains(part)
-            || self.text.contains(part)
+        let headers = self.headers.iter().map(|(_, value)| *value);
+        let mut is_found = false;
+        for text in headers.chain([self.url, &*self.text]) {
+            each_reading(text, |reading| is_found |= reading.text.contains(part));
+        }
+        is_found
+    }
+
+    /// Looks up a value in the table of an extraction, which is built on its first use.
+    pub(super) fn cached_index_of(
+        &self,
+        extraction: String,
+        value: &str,
+        build_table: impl FnOnce() -> BTreeMap<String, usize>,
+    ) -> Option<usize> {
+        let mut tables = self.cached_indexes.borrow_mut();
+        tables.entry(extraction).or_insert_with(build_table).get(value).copied()
     }
 
     /// Returns all matches of a capture, as strings.

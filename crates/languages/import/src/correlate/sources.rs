@@ -13,9 +13,10 @@ use std::collections::BTreeSet;
 use hyperscale_plan::CaptureFrom;
 
 use super::extraction::{Extraction, Source, Transform};
-use super::index::{Index, Label, Leaf, attribute};
+use super::index::{Index, Label, Leaf, Spelling, attribute};
 use super::response::Response;
-use super::value::{Encoding, RequestValue, entity, has_digit, singular};
+use super::value::{RequestValue, entity, has_digit, singular};
+use crate::decoding::{Encoding, JAVASCRIPT_ESCAPES};
 use crate::names::{is_id_name, is_number, looks_random, numbered_word, path_summary, words};
 use crate::recording::exchange::Exchange;
 use crate::text::Slot;
@@ -26,8 +27,11 @@ const ANCHOR_BYTES: usize = 24;
 const LONG_WORD_BYTES: usize = ANCHOR_BYTES * 2;
 /// How much of the text before a value is examined for an anchor.
 const LOOKBEHIND_BYTES: usize = ANCHOR_BYTES * 4;
-/// Maximum number of occurrences of a value that are tried in one body.
-const OCCURRENCES_MAX: usize = 5;
+/// How far from a value its tag can start and end. Without a limit, each value in a large JSON
+/// response would cause a search through the whole response.
+const TAG_BYTES_MAX: usize = 1_024;
+/// The ends of the character references for quotes, which are constant although they have digits.
+const QUOTE_REFERENCES: [&str; 5] = ["34;", "39;", "039;", "x22;", "x27;"];
 
 /// The last words of names whose values a server counts up.
 const COUNTERS: [&str; 7] = ["etag", "number", "rev", "revision", "seq", "sequence", "version"];
@@ -57,7 +61,8 @@ impl Search<'_> {
         candidates.extend(fields.iter().filter_map(|name| self.in_numeric_field(name)));
         candidates.extend(labels.iter().filter_map(|label| self.after_label(label)));
         if self.wanted.is_searchable() {
-            candidates.extend(self.in_text(&self.coincidental_keys(leaves)));
+            let spellings = index.spellings(self.wanted, response_index);
+            candidates.extend(self.in_text(&spellings, &self.coincidental_keys(leaves)));
         }
 
         let verified = candidates.into_iter().filter_map(|candidate| self.verify(candidate));
@@ -242,7 +247,7 @@ impl Search<'_> {
             return None;
         }
 
-        let pattern = format!("\\b{}(\\d+)\\b", regex::escape(&label.text()).replace("\\-", "-"));
+        let pattern = label.number_pattern();
         let introduces_id = is_id_name(&label.name)
             || label.separator.ends_with('/')
             || label.name == self.wanted.name;
@@ -270,36 +275,48 @@ impl Search<'_> {
     }
 
     /// Proposes CSS selectors, and then regular expressions, for the value's occurrences in the body.
-    fn in_text(&self, coincidental_keys: &BTreeSet<&str>) -> Vec<Extraction> {
+    fn in_text(
+        &self,
+        spellings: &[&Spelling],
+        coincidental_keys: &BTreeSet<&str>,
+    ) -> Vec<Extraction> {
         let text = &*self.response.text;
         // Users choose dates and codes that a page shows too.
         let is_doubtful = !self.wanted.is_distinctive() && !is_number(&self.wanted.value);
 
         let mut selectors = Vec::new();
         let mut regexes = Vec::new();
-        for spelling in self.wanted.spellings() {
-            for (offset, matched) in text.match_indices(&spelling.text).take(OCCURRENCES_MAX) {
-                selectors.extend(self.in_tag(offset));
-                if let Some(pattern) = anchored_pattern(text, offset, matched) {
-                    let is_coincidence = !coincidental_keys.is_empty()
-                        && last_json_key(&text[..offset])
-                            .is_some_and(|key| coincidental_keys.contains(key));
-                    regexes.push(Extraction {
-                        transforms: spelling.encoding.map(Transform::Decode).into_iter().collect(),
-                        is_doubtful: is_doubtful || is_coincidence,
-                        ..self.text_match(CaptureFrom::Regex(pattern), &self.variable_name())
-                    });
-                }
-            }
+        for spelling in spellings {
+            let Some(written) = text.get(spelling.range.clone()) else { continue };
+            let offset = spelling.range.start;
+            selectors.extend(self.in_tag(offset, spelling.range.end));
+
+            let pattern = if spelling.encodings.is_empty() {
+                anchored_pattern(text, offset, written)
+            } else {
+                encoded_pattern(text, spelling, written)
+            };
+            let Some(pattern) = pattern else { continue };
+
+            let is_coincidence = !coincidental_keys.is_empty()
+                && last_json_key(&text[..offset])
+                    .is_some_and(|key| coincidental_keys.contains(key));
+            regexes.push(Extraction {
+                transforms: decoding_transforms(&spelling.encodings, written),
+                is_doubtful: is_doubtful || is_coincidence,
+                ..self.text_match(CaptureFrom::Regex(pattern), &self.variable_name())
+            });
         }
         selectors.into_iter().chain(regexes).collect()
     }
 
-    /// Selects an element by its `name`, if the byte at `offset` lies within that element's tag.
-    fn in_tag(&self, offset: usize) -> Option<Extraction> {
+    /// Selects an element by its `name`, if the value lies within that element's tag.
+    fn in_tag(&self, value_start: usize, value_end: usize) -> Option<Extraction> {
         let text = &*self.response.text;
-        let start = text[..offset].rfind(['<', '>'])?;
-        let end = offset + text[offset..].find('>')?;
+        let earliest = text.floor_char_boundary(value_start.saturating_sub(TAG_BYTES_MAX));
+        let latest = text.floor_char_boundary(value_end + TAG_BYTES_MAX);
+        let start = earliest + text[earliest..value_start].rfind(['<', '>'])?;
+        let end = value_end + text[value_end..latest].find('>')?;
         let tag = text[start..end].strip_prefix('<')?;
 
         let element = tag.split_whitespace().next()?;
@@ -380,6 +397,35 @@ fn anchored_pattern(text: &str, offset: usize, value: &str) -> Option<String> {
     Some(format!("{}({value_class}+)", regex::escape(anchor)))
 }
 
+/// Like [`anchored_pattern`], for a value that is written with escapes.
+fn encoded_pattern(text: &str, spelling: &Spelling, written: &str) -> Option<String> {
+    let offset = spelling.range.start;
+    let terminator = text.get(spelling.terminator.clone())?;
+    let is_string = spelling.encodings.first() == Some(&Encoding::Json);
+
+    let value = match terminator {
+        // An escaped quote does not end a string.
+        "\"" | "'" if is_string => format!(r"((?:[^{terminator}\\]|\\.)+)"),
+        // The first character of `&quot;` also starts the escapes within the value.
+        _ if terminator.len() > 1 => format!("(.+?){}", regex::escape(terminator)),
+        _ => return anchored_pattern(text, offset, written),
+    };
+    let anchor = anchor_before(text, offset);
+    (!anchor.is_empty()).then(|| format!("{}{value}", regex::escape(anchor)))
+}
+
+/// Returns the transforms that turn a value, as it is written, into the value that is sent.
+fn decoding_transforms(encodings: &[Encoding], written: &str) -> Vec<Transform> {
+    let mut transforms = Vec::new();
+    for &encoding in encodings {
+        if encoding == Encoding::Json && encoding.decode(written).is_none() {
+            transforms.extend(JAVASCRIPT_ESCAPES.map(|(old, new)| Transform::Replace { old, new }));
+        }
+        transforms.push(Transform::Decode(encoding));
+    }
+    transforms
+}
+
 /// Returns the last words of the line before `offset`, as far back as they look constant.
 fn anchor_before(text: &str, offset: usize) -> &str {
     let before = &text[text.floor_char_boundary(offset.saturating_sub(LOOKBEHIND_BYTES))..offset];
@@ -387,7 +433,8 @@ fn anchor_before(text: &str, offset: usize) -> &str {
 
     let mut length = 0;
     for word in line.split_inclusive(|c: char| !c.is_ascii_alphanumeric()).rev() {
-        let may_be_generated = has_digit(word) || word.len() >= LONG_WORD_BYTES;
+        let may_be_generated =
+            (has_digit(word) && !QUOTE_REFERENCES.contains(&word)) || word.len() >= LONG_WORD_BYTES;
         if may_be_generated || length >= ANCHOR_BYTES {
             break;
         }

@@ -1,7 +1,7 @@
 //! A value that a request sends, and what its name and its form suggest about it.
 
 use crate::names::{is_id_name, is_number, is_token_name, looks_random, numbered_word, words};
-use crate::text::{Slot, percent_decoded};
+use crate::text::Slot;
 
 /// From this length on, hexadecimal digits are taken for a hash or a token.
 const HEX_DIGITS_MIN: usize = 10;
@@ -88,23 +88,6 @@ impl RequestValue {
             || numbered_word(value).is_some()
     }
 
-    /// Returns the forms in which a response may contain the value, beginning with the plain one.
-    pub(super) fn spellings(&self) -> Vec<Spelling> {
-        let mut spellings = vec![Spelling { text: self.value.clone(), encoding: None }];
-        // A space would be encoded as `+`, which percent-decoding does not restore.
-        if self.value.contains(' ') {
-            return spellings;
-        }
-
-        for encoding in [Encoding::Url, Encoding::Html] {
-            let text = encoding.encode(&self.value);
-            if text != self.value {
-                spellings.push(Spelling { text, encoding: Some(encoding) });
-            }
-        }
-        spellings
-    }
-
     /// Describes the value for a message. The value itself is not shown, as it may be a secret.
     pub(super) fn description(&self) -> String {
         match self.slot {
@@ -131,37 +114,6 @@ impl ValueKey {
     /// Returns the key of a value that is meaningful only together with its name.
     pub(super) fn named(name: &str, value: &str) -> Self {
         Self { entity: Some(entity(name)), value: value.to_owned() }
-    }
-}
-
-/// A value as a response may write it.
-pub(super) struct Spelling {
-    pub(super) text: String,
-    pub(super) encoding: Option<Encoding>,
-}
-
-#[derive(Debug, Clone, Copy)]
-pub(super) enum Encoding {
-    Url,
-    /// Character references for the three punctuation marks of Base64.
-    Html,
-}
-
-impl Encoding {
-    fn encode(self, text: &str) -> String {
-        match self {
-            Self::Url => url::form_urlencoded::byte_serialize(text.as_bytes()).collect(),
-            Self::Html => text.replace('+', "&#43;").replace('=', "&#61;").replace('/', "&#x2F;"),
-        }
-    }
-
-    pub(super) fn decode(self, text: &str) -> Option<String> {
-        match self {
-            Self::Url => percent_decoded(text),
-            Self::Html => {
-                Some(text.replace("&#43;", "+").replace("&#61;", "=").replace("&#x2F;", "/"))
-            }
-        }
     }
 }
 
