@@ -3,8 +3,11 @@
 //! The login is the first request that sends a password together with a user name. Wherever the
 //! same pair is sent, both values are replaced with columns of the user's table of accounts.
 
+mod later_uses;
+
 use hyperscale_data_files::ReadError;
 
+pub(crate) use self::later_uses::replace_later_uses;
 use crate::expression::string_literal;
 use crate::fields::Fields;
 use crate::model::Test;
@@ -40,6 +43,13 @@ struct Credentials {
     password: Text,
 }
 
+/// The account of the input's login.
+pub(crate) struct RecordedAccount {
+    user: Text,
+    /// The placeholders for the VU's own credentials.
+    columns: Credentials,
+}
+
 /// The credentials that one step sends.
 struct Login {
     credentials: Credentials,
@@ -51,15 +61,14 @@ struct Login {
 pub(crate) fn use_accounts(
     test: &mut Test<'_>,
     accounts: Accounts<'_>,
-) -> Result<(), AccountsError> {
+) -> Result<RecordedAccount, AccountsError> {
     let source_name = test.names.unique("accounts", '_');
     let columns = column_placeholders(accounts, &source_name)?;
 
     let recorded = replace_logins(test, &columns).ok_or(AccountsError::NoLogin)?;
-    note_remaining_user_names(test, &recorded.user, &source_name);
 
     test.data.push((source_name, data_source(accounts)));
-    Ok(())
+    Ok(RecordedAccount { user: recorded.user, columns })
 }
 
 /// Finds the columns with users and passwords, and returns placeholders that read them.
@@ -144,23 +153,6 @@ fn replace_login(test: &Test<'_>, step: &mut Step, login: &Login, replacement: &
             *text = replacement.user.clone();
         } else if is_password_field(test, name) && *text == login.credentials.password {
             *text = replacement.password.clone();
-        }
-    });
-}
-
-/// Reports the requests that still send the recorded user name, as a value or a path segment.
-fn note_remaining_user_names(test: &mut Test<'_>, user: &Text, source_name: &str) {
-    let message =
-        format!("all VUs send the recorded user's name; their own is `${{{source_name}.…}}`");
-
-    test.each_step(|test, step| {
-        let mut sends_user = false;
-        step.visit_texts(&mut |slot, _, text| {
-            let is_in_path = slot == Slot::Url && text.split('/', usize::MAX).contains(user);
-            sends_user |= text == user || is_in_path;
-        });
-        if sends_user && let Some(request) = step.http_request() {
-            test.report.note_difference(&request.place, &message);
         }
     });
 }

@@ -7,8 +7,8 @@
 //! 2. The *reader* for that format (`har`, `curl`, `openapi`, `postman`, `jmeter`, or `access_log`)
 //!    fills a `model::Test` with workflows, steps, and requests.
 //! 3. Passes that all formats share rewrite that model. `origin` finds the target, `accounts` gives
-//!    each VU its own login, `secrets` moves credentials into files, and `variables` decides what
-//!    each variable of the input becomes.
+//!    each VU its own login, `secrets` moves credentials into files, `typed_values` collects what
+//!    the user typed, and `variables` decides what each variable of the input becomes.
 //! 4. `document` renders the model as YAML.
 //!
 //! A part of the input that cannot be translated is left out, and listed in the [`Report`]. Only an
@@ -24,6 +24,7 @@ mod capture;
 mod compression;
 mod correlate;
 mod curl;
+mod decoding;
 mod detection;
 mod document;
 mod error;
@@ -34,6 +35,7 @@ mod har;
 mod jmeter;
 mod json_template;
 mod masking;
+mod mentions;
 mod model;
 mod multipart;
 mod names;
@@ -47,6 +49,7 @@ mod request;
 mod secrets;
 mod step;
 mod text;
+mod typed_values;
 mod variables;
 mod yaml;
 
@@ -211,10 +214,16 @@ fn run_passes(test: &mut Test<'_>) -> Result<(), ImportErrorKind> {
 
     // The login is replaced first, so that its password does not become a secret. Both passes find
     // values by their JSON keys, so verbatim bodies turn back into text only afterward.
-    if let Some(accounts) = test.options.accounts {
-        accounts::use_accounts(test, accounts)?;
-    }
+    let table = test.options.accounts;
+    let account = table.map(|table| accounts::use_accounts(test, table)).transpose()?;
     secrets::extract_all(test);
+
+    // These passes follow the secrets, because a credential with a placeholder is not recognized.
+    if let Some(account) = account {
+        accounts::replace_later_uses(test, &account);
+    }
+    typed_values::declare(test);
+
     test.each_step(|_, step| {
         if let Some(request) = step.http_request() {
             request.restore_json_formatting();

@@ -61,6 +61,8 @@ pub(crate) struct Test<'a> {
 
     /// Names of the fields in which recorded pages ask for a password.
     pub(crate) password_fields: BTreeSet<String>,
+    /// The fields that the user typed, by the place of their request and then by their name.
+    pub(crate) typed_fields: BTreeMap<String, BTreeMap<String, TypedField>>,
     /// Names of the headers and parameters that carry an API key, in lower case.
     pub(crate) api_key_fields: BTreeSet<String>,
 
@@ -74,6 +76,13 @@ pub(crate) struct Test<'a> {
 pub(crate) struct Declaration {
     pub(crate) name: String,
     pub(crate) value: String,
+}
+
+/// A field of a recorded request whose value the user typed.
+#[derive(Clone, Copy)]
+pub(crate) struct TypedField {
+    /// Whether no earlier response contained the value.
+    pub(crate) is_new: bool,
 }
 
 /// The report and the secrets of a test before a translation that may be discarded.
@@ -111,6 +120,7 @@ impl<'a> Test<'a> {
             files: BTreeMap::new(),
 
             password_fields: BTreeSet::new(),
+            typed_fields: BTreeMap::new(),
             api_key_fields: BTreeSet::new(),
 
             names: UsedNames::default(),
