@@ -11,6 +11,7 @@ mod recorder;
 mod forms;
 mod outcomes;
 mod recordings;
+mod values;
 
 use hyperscale_import::{ImportError, Imported, Options, import};
 use hyperscale_yaml::{CallerError, CompileOptions, ScriptCode, compile};
