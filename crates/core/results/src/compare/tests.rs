@@ -459,6 +459,7 @@ fn searches_compare_by_their_rates() {
         result.summary.verdict = hyperscale_model::Verdict::Passed;
         result.summary.capacity = Some(crate::Capacity {
             holds: Some(holds),
+            users: None,
             fails,
             ended: Some(if fails.is_some() { SearchEnd::Found } else { SearchEnd::MaxRate }),
             text: format!("Passes at {holds}/s"),
