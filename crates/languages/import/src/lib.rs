@@ -85,13 +85,15 @@ pub struct Options<'a> {
     pub hosts: &'a [String],
     /// Whether recorded pages load their resources.
     pub has_resources: bool,
+    /// Whether the OpenAPI operations that delete a whole collection are imported.
+    pub deletes_collections: bool,
     /// Set if each line of an access log is sent at its time.
     pub replay: Option<Replay>,
     /// The JSON of a Postman environment.
     pub environment: Option<&'a str>,
     /// Set if each VU logs in with an account of its own.
     pub accounts: Option<Accounts<'a>>,
-    /// The requests and responses of each verification run of this recording so far. They show
+    /// The requests and responses of each verification run of this input so far. They show
     /// which values change between sessions, and so need a capture.
     pub sessions: &'a [Vec<Replayed>],
     /// Reads a file that the input names, if that is allowed.

@@ -1,4 +1,4 @@
-//! `--verify`: runs an imported test once, or several times if it comes from a recording.
+//! `--verify`: runs an imported test once, or several times if responses can reveal captures.
 //!
 //! A recording contains values that the server issues anew each time, such as CSRF tokens, which
 //! the test must capture. Each run of the test is a *session*. After each session, the recording is
@@ -38,10 +38,46 @@ pub(super) async fn verify(
     if imported.report.format == Format::Har {
         return Box::pin(verify_recording(input, flags, imported, mode)).await;
     }
+    if imported.report.format == Format::OpenApi {
+        return Box::pin(verify_operations(input, flags, imported, mode)).await;
+    }
 
     let (test, held_back) = prepare_test(flags, imported.report.format)?;
     announce(&held_back);
     Ok(Box::pin(debug::verify(test, false)).await?.exit)
+}
+
+/// Runs the operations of an OpenAPI document until their responses reveal no further IDs. The ID
+/// of a nested object appears only once its parent's ID is captured.
+async fn verify_operations(
+    input: &Input<'_>,
+    flags: &ImportFlags,
+    mut imported: Imported,
+    mode: Mode,
+) -> Result<Exit, Failure> {
+    let mut sessions = Vec::new();
+
+    for _ in 0..SESSIONS_MAX {
+        // A new capture can change which deletions are safe, so each session announces its own.
+        let (test, held_back) = prepare_test(flags, Format::OpenApi)?;
+        announce(&held_back);
+        let Verification { exit, requests } = Box::pin(debug::verify(test, true)).await?;
+        sessions.push(locate_in_input(requests, &imported.places));
+
+        let next = translate(input, flags, &sessions)?;
+        if mode == Mode::KeepTest && exit != Exit::Passed {
+            for value in &next.report.confirmed_captures {
+                say(&format!("the server issues {}; check that it is captured", plain(value)));
+            }
+        }
+        if mode == Mode::KeepTest || !update_test(&imported, &next, flags)? {
+            return Ok(exit);
+        }
+        imported = next;
+    }
+
+    say(&format!("✗ the captures still change after {SESSIONS_MAX} sessions"));
+    Ok(Exit::ThresholdFailed)
 }
 
 /// Runs sessions until two in a row pass without a change to the test, or one fails without showing

@@ -29,6 +29,7 @@ const OPTIONS: Options<'_> = Options {
     target: None,
     hosts: &[],
     has_resources: false,
+    deletes_collections: false,
     replay: None,
     environment: None,
     accounts: None,
