@@ -14,6 +14,7 @@ pub(crate) const ACCESS_LOG: Target = Target {
             hosts: &[],
             has_resources: false,
             deletes_collections: false,
+            recognizes_forms: true,
             replay: Some(Replay::Sessions),
             environment: None,
             accounts: None,

@@ -3,6 +3,7 @@
 mod deletions;
 mod verifying;
 
+use std::collections::BTreeSet;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
@@ -18,7 +19,7 @@ use crate::exit::{Exit, Failure};
 use crate::input::source;
 
 /// Flags of the commands that write an imported test.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Clone, clap::Args)]
 #[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(crate) struct ImportFlags {
     /// Test file to create. Request bodies and secrets are saved in directories next to the file
@@ -33,6 +34,9 @@ pub(crate) struct ImportFlags {
     /// Let recorded pages load their styles, scripts and images
     #[arg(long)]
     pub(crate) resources: bool,
+    /// Write recorded forms as plain requests with all their fields, and name steps after their URLs
+    #[arg(long)]
+    pub(crate) no_forms: bool,
     /// Overwrite an existing test file and its supporting files
     #[arg(long)]
     pub(crate) force: bool,
@@ -202,6 +206,7 @@ fn translate(
             hosts: &flags.hosts,
             has_resources: flags.resources,
             deletes_collections: flags.allow_deletes,
+            recognizes_forms: !flags.no_forms,
             replay: input.replay,
             environment: input.environment.as_deref(),
             accounts: accounts
@@ -229,7 +234,27 @@ pub(crate) async fn verify_existing_test(
     flags: &ImportFlags,
 ) -> Result<Exit, Failure> {
     let imported = translate(&input, flags, &[])?;
+
+    // Steps are matched with the recording by their names. A test that was imported with
+    // `--no-forms`, or by an earlier release, has other names than the default import.
+    if imported.report.format == Format::Har {
+        let plain_flags = ImportFlags { no_forms: true, ..flags.clone() };
+        let plain_import = translate(&input, &plain_flags, &[])?;
+        let test = verifying::compile_test_file(flags)?;
+        if shared_step_count(&test.plan, &plain_import) > shared_step_count(&test.plan, &imported) {
+            let verification =
+                verifying::verify(&input, &plain_flags, plain_import, Mode::KeepTest);
+            return Box::pin(verification).await;
+        }
+    }
+
     Box::pin(verifying::verify(&input, flags, imported, Mode::KeepTest)).await
+}
+
+/// Counts the steps of a plan whose names also occur in an import.
+fn shared_step_count(plan: &Plan, imported: &Imported) -> usize {
+    let names: BTreeSet<&str> = imported.places.iter().map(|(name, _)| name.as_str()).collect();
+    plan.steps.iter().filter(|step| names.contains(step.name.as_str())).count()
 }
 
 /// Reads a file only if it is below `directory` and not hidden: untrusted input must not copy

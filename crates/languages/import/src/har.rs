@@ -60,7 +60,9 @@ pub(crate) fn read(text: &str, test: &mut Test<'_>) -> Result<(), HarError> {
     note_missing_responses(&exchanges, test);
     note_sanitized_export(&log, &issued_cookies, test);
 
-    forms::recognize(&exchanges, &mut requests, test);
+    if test.options.recognizes_forms {
+        forms::recognize(&exchanges, &mut requests, test);
+    }
     correlate(&exchanges, &mut requests, test);
     outcome::check_writes(&exchanges, &mut requests, test);
     typed::mark(&exchanges, &mut requests, test);

@@ -87,6 +87,8 @@ pub struct Options<'a> {
     pub has_resources: bool,
     /// Whether the OpenAPI operations that delete a whole collection are imported.
     pub deletes_collections: bool,
+    /// Whether recorded forms become `submit` steps, and steps are named after buttons and pages.
+    pub recognizes_forms: bool,
     /// Set if each line of an access log is sent at its time.
     pub replay: Option<Replay>,
     /// The JSON of a Postman environment.

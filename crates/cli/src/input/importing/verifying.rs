@@ -205,14 +205,19 @@ fn locate_in_input(requests: Vec<Replayed>, mut places: &[(String, String)]) -> 
     located
 }
 
-/// Compiles the test file for a quick and safe run. Also returns the deletions that it holds back.
-fn prepare_test(flags: &ImportFlags, format: Format) -> Result<(Compiled, HeldBack), Failure> {
+pub(super) fn compile_test_file(flags: &ImportFlags) -> Result<Compiled, Failure> {
     let shown = flags.test_file.display().to_string();
     let text = std::fs::read_to_string(&flags.test_file)
         .map_err(|error| Failure::cannot_read(&flags.test_file, &error))?;
-    let mut test = source::compile_text(&text, &shown, directory_of(&flags.test_file))?;
+    source::compile_text(&text, &shown, directory_of(&flags.test_file))
+}
+
+/// Compiles the test file for a quick and safe run. Also returns the deletions that it holds back.
+fn prepare_test(flags: &ImportFlags, format: Format) -> Result<(Compiled, HeldBack), Failure> {
+    let mut test = compile_test_file(flags)?;
 
     if has_placeholder(&test) {
+        let shown = flags.test_file.display();
         return Err(Failure::invalid(format!(
             "nothing was sent, because the input lacks values; fill in each {PLACEHOLDER}, also in \
              the secrets, and try it with `hyperscale run {shown} --debug`"

@@ -36,6 +36,7 @@ fn import_group(children: &[String], file: Option<&[u8]>) -> Imported {
         hosts: &[],
         has_resources: false,
         deletes_collections: false,
+        recognizes_forms: true,
         replay: None,
         environment: None,
         accounts: None,

@@ -30,6 +30,7 @@ const OPTIONS: Options<'_> = Options {
     hosts: &[],
     has_resources: false,
     deletes_collections: false,
+    recognizes_forms: true,
     replay: None,
     environment: None,
     accounts: None,

@@ -136,3 +136,20 @@ fn a_reply_must_have_the_recorded_shape() {
         assert_told_apart(Body(recorded), Body(accepted), &[Body(refused)]);
     }
 }
+
+#[test]
+fn a_kept_test_is_verified_although_its_steps_are_named_after_urls() {
+    let server = MockServer::http(|request| {
+        let body = if request.method == "POST" { "<p>Thanks" } else { FORM };
+        Response::ok().header("content-type", "text/html").body(body)
+    });
+    let world = World::new();
+    let session = recording(&format!("http://{}", server.address()), Body("<p>Thanks"));
+    world.write("save.har", session.replace("<form", "<title>New note</title><form"));
+    world.run(["import", "save.har", "-o", "test.yaml", "--no-forms"]).expect(0);
+
+    let ended = world.run(["import", "save.har", "-o", "test.yaml", "--verify", "--keep"]);
+
+    ended.expect(0);
+    assert!(!super::read(&world, "test.yaml").contains("submit:"));
+}
