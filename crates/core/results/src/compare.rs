@@ -43,6 +43,7 @@ pub use self::measured::ComparedRun;
 use self::measured::{RunLatencies, RunPair};
 use self::noise::Percentile;
 use self::percentiles::PercentileResult;
+use self::responses::ChangedResponses;
 use self::selection::Selection;
 use self::spread::Spread;
 use self::tolerance::ToleranceRange;
@@ -141,7 +142,8 @@ fn compare_pair(
 
     let inconclusive =
         Uncertainty::find(originals, &runs, &medians, &changes).map(|reason| reason.in_words());
-    mismatches.extend(changed_responses.into_values());
+    let unexplained = changed_responses.into_values().filter(|change| !change.is_repair);
+    mismatches.extend(unexplained.map(|change| change.mismatch));
 
     let mut comparison = Comparison {
         before: before.summary().job,
@@ -188,7 +190,7 @@ pub fn accept(comparison: &mut Comparison, kinds: &[MismatchKind]) {
 /// custom times can include any step.
 fn is_false_improvement(
     change: &Change,
-    changed_responses: &BTreeMap<String, Mismatch>,
+    changed_responses: &BTreeMap<String, ChangedResponses>,
     run: &RunLatencies<'_>,
 ) -> bool {
     let is_faster = change.unit == Unit::SECONDS && change.is_real && !change.is_worse;

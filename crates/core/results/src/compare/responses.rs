@@ -19,8 +19,17 @@ const SIZE_FACTOR_OF_FEW: u64 = 5;
 /// A header or two can change the size by this many bytes.
 const SIZE_SLACK: u64 = 256;
 
+/// A change in the responses of one step.
+pub(super) struct ChangedResponses {
+    pub(super) mismatch: Mismatch,
+    /// Whether the change is that fewer requests fail. A build must not be held back for that.
+    pub(super) is_repair: bool,
+}
+
 /// Describes how the responses changed, by the name of the step.
-pub(super) fn changed_responses([before, after]: [&Summary; 2]) -> BTreeMap<String, Mismatch> {
+pub(super) fn changed_responses(
+    [before, after]: [&Summary; 2],
+) -> BTreeMap<String, ChangedResponses> {
     // Steps that share a name are paired in their order.
     let mut old_steps = BTreeMap::<&str, Vec<&Totals>>::new();
     for step in before.steps.iter().rev() {
@@ -34,7 +43,11 @@ pub(super) fn changed_responses([before, after]: [&Summary; 2]) -> BTreeMap<Stri
         let Some(old) = old_steps.get_mut(step.name.as_str()).and_then(Vec::pop) else { continue };
         let totals = [old, &step.totals];
 
-        let difference = fraction_change(totals, "failed", |run| run.failed)
+        let failure_change = fraction_change(totals, "failed", |run| run.failed);
+        let is_repair =
+            failure_change.is_some() && failed_fraction(&step.totals) < failed_fraction(old);
+
+        let difference = failure_change
             .or_else(|| status_change(totals))
             .or_else(|| {
                 fraction_change(totals, "were redirected", |run| run.redirected)
@@ -44,7 +57,8 @@ pub(super) fn changed_responses([before, after]: [&Summary; 2]) -> BTreeMap<Stri
         if let Some(difference) = difference {
             let text = format!("the responses of {} changed: {difference}", step.name);
             // Clients of earlier releases could not read a comparison with a new kind of mismatch.
-            changed.insert(step.name.clone(), mismatch(MismatchKind::Steps, text));
+            let mismatch = mismatch(MismatchKind::Steps, text);
+            changed.insert(step.name.clone(), ChangedResponses { mismatch, is_repair });
         }
     }
     changed
@@ -54,6 +68,10 @@ pub(super) fn changed_responses([before, after]: [&Summary; 2]) -> BTreeMap<Stri
 fn finished_requests(totals: &Totals) -> u64 {
     let finished = totals.outcomes.iter().filter(|(name, _)| *name != Outcome::Cancelled.as_str());
     finished.map(|(_, count)| *count).fold(0, u64::saturating_add)
+}
+
+fn failed_fraction(totals: &Totals) -> f64 {
+    totals.failed as f64 / finished_requests(totals).max(1) as f64
 }
 
 fn fraction_change(

@@ -40,6 +40,18 @@ fn a_step_with_another_kind_of_response_is_never_an_improvement() {
 }
 
 #[test]
+fn a_step_that_has_stopped_failing_passes() {
+    let mut before = steady(20, 50, 100.0);
+    let mut after = steady(20, 50, 100.0);
+    before.summary.steps[1].totals = Totals { failed: 500, ..saved_pages() };
+    after.summary.steps[1].totals = saved_pages();
+
+    for comparison in both_ways(&before, &after, None) {
+        assert!(!comparison.is_worse && !comparison.is_alarming(), "{}", comparison.headline);
+    }
+}
+
+#[test]
 fn slightly_different_responses_can_be_an_improvement() {
     let mut before = steady(20, 50, 100.0);
     let mut after = steady(20, 50, 60.0);
