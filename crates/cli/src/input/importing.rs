@@ -11,6 +11,7 @@ use hyperscale_import::{
     Accounts, Count, Format, INPUT_BYTES_MAX, Imported, Options, Replay, Replayed, Report,
     SCHEMA_FILE, STACK_BYTES,
 };
+use hyperscale_plan::Plan;
 use hyperscale_results::{count, plain, pluralize};
 
 use self::verifying::Mode;
