@@ -88,7 +88,9 @@ fn first_difference(pair: &RunPair<'_>) -> Option<String> {
 
     let mut found = mismatches::different_steps(summaries);
     found.extend(mismatches::different_load(summaries));
-    found.extend(responses::changed_responses(summaries).into_values());
+    found.extend(
+        responses::changed_responses(summaries).into_values().map(|change| change.mismatch),
+    );
     found.into_iter().next().map(|mismatch| mismatch.text)
 }
 
