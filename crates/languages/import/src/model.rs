@@ -272,6 +272,9 @@ impl<'a> Test<'a> {
             }
             let value = default.unwrap_or(UNKNOWN_VALUE).to_owned();
             self.env.push(Declaration { name: name.clone(), value });
+        } else if default.is_some() && default != self.env_default(&name) {
+            let message = "a variable has several defaults, and all of its uses get the first";
+            self.report.note_difference(&name, message);
         }
         format!("env.{name}")
     }

@@ -13,6 +13,15 @@ fn the_default_of_a_property_is_trimmed() {
     }
 }
 
+#[test]
+fn a_second_default_of_a_property_is_listed() {
+    let plan = JMETER.replace("${cart}", "${__P(version,v17)}/${__P(version,v18)}");
+
+    let differences = check(&plan, &["v17"], &[]).report.differences();
+
+    assert!(differences.concat().contains("several defaults"), "{differences:?}");
+}
+
 fn collection(request: &Value) -> String {
     let collection = json!({
         "info": { "schema": "https://schema.getpostman.com/json/collection/v2.1.0/collection.json" },
