@@ -71,7 +71,7 @@ async function gitea(page) {
   await page.fill("#password", password);
   await page.click("form button.primary");
   await page.waitForSelector(".dashboard");
-  await page.goto(new URL("/ann/shop/issues/new", page.url()).href);
+  await page.goto(new URL("/acme/shop/issues/new", page.url()).href);
   await page.fill("#issue_title", "The printer is on fire");
   await page.click("#new-issue button.primary");
   await page.click("#issue-title-edit-show");
@@ -82,6 +82,39 @@ async function gitea(page) {
   await page.fill("#comment-form textarea", "Put out.");
   await page.click("#comment-button");
   await page.waitForSelector(".render-content:has-text('Put out.')");
+}
+
+// Adds a topic to the account's own user page. Unlike saving the same text again, that always stores a revision.
+/** @param {import("playwright-core").Page} page */
+async function mediawiki(page) {
+  await page.fill("#wpName1", "Ann");
+  await page.fill("#wpPassword1", password);
+  await page.click("#wpLoginAttempt");
+  const userPage = new URL(await page.getAttribute("#pt-userpage a", "href"), page.url());
+  userPage.searchParams.set("action", "edit");
+  userPage.searchParams.set("section", "new");
+  await page.goto(userPage.href);
+  await page.fill("[name=wpSummary]", "Shopping");
+  await page.fill("#wpTextbox1", "Buy paper.");
+  await page.click("#wpSave");
+  await page.waitForSelector(".mw-parser-output:has-text('Buy paper.')");
+  await page.waitForLoadState("load");
+}
+
+/** @param {import("playwright-core").Page} page */
+async function redmine(page) {
+  await page.click("a.login");
+  await page.fill("#username", "ann");
+  await page.fill("#password", password);
+  await page.click("#login-submit");
+  await page.click("a.new-issue.icon");
+  await page.fill("#issue_subject", "The printer is on fire");
+  await page.click("#issue-form [name=commit]");
+  await page.waitForURL(/issues\/\d/);
+  await page.click("#content > .contextual .icon-edit");
+  await page.fill("#issue_notes", "Put out.");
+  await page.click("#issue-form [name=commit]");
+  await page.waitForSelector(".journal:has-text('Put out.')");
 }
 
 async function trac(page) {
@@ -99,7 +132,8 @@ async function trac(page) {
 
 (async () => {
   const browser = await chromium.connectOverCDP(devtools);
-  await { django, gitea, notes, roundup, trac, wordpress }[session](browser.contexts()[0].pages()[0]);
+  const sessions = { django, gitea, mediawiki, notes, redmine, roundup, trac, wordpress };
+  await sessions[session](browser.contexts()[0].pages()[0]);
   const control = await browser.newBrowserCDPSession();
   const closed = new Promise(resolve => browser.once("disconnected", resolve));
   await Promise.race([control.send("Browser.close"), closed]);

@@ -8,6 +8,8 @@ import socket
 import subprocess
 import sys
 import time
+from collections.abc import Callable, Mapping
+from pathlib import Path
 
 USERS = [f"user{number}" for number in range(20)]
 
@@ -33,7 +35,17 @@ def start(command, port, **options):
     sys.exit(f"{command[0]} has ended")
 
 
-def serve(port, data):
+def start_php(site: Path, port: int, variables: Mapping[str, str], workers: int) -> None:
+    if workers > 1:
+        variables = {**variables, "PHP_CLI_SERVER_WORKERS": str(workers)}
+    # `timeout` passes the signal on to the workers of PHP.
+    command = ["timeout", "1h", "php", "-q", "-d", "opcache.enable_cli=1", "-S", f"127.0.0.1:{port}"]
+    start(command, port, cwd=site, env=variables)
+
+
+def serve(port: int, data: Callable[[], object], refuse_writes: Callable[[], None] | None = None) -> None:
+    """`GET /` returns the data, and `POST /refuse` makes the application refuse writes from then on."""
+
     class Handler(http.server.BaseHTTPRequestHandler):
         def do_GET(self):
             body = json.dumps(data()).encode()
@@ -41,6 +53,16 @@ def serve(port, data):
             self.send_header("Content-Length", str(len(body)))
             self.end_headers()
             self.wfile.write(body)
+
+        def do_POST(self) -> None:
+            if self.path != "/refuse" or refuse_writes is None:
+                self.send_error(404)
+                return
+
+            refuse_writes()
+            self.send_response(200)
+            self.send_header("Content-Length", "0")
+            self.end_headers()
 
     server = http.server.HTTPServer(("127.0.0.1", 0), Handler)
     print(f"listening on {port}\ndata on {server.server_port}", flush=True)

@@ -3,19 +3,41 @@
 use std::collections::BTreeSet;
 
 use hyperscale_test_requires::needs;
-use hyperscale_testkit::{Process, WITHIN, World, get_json, outcomes, read_json};
+use hyperscale_testkit::{Ended, Process, WITHIN, World, get_json, http, outcomes, read_json};
+use regex::Regex;
 use serde_json::{Value, json};
 
 use super::{read, record_with};
 use crate::applications::{Application, PASSWORD};
 use crate::pages::script;
 
-fn rows(application: &Application) -> Vec<Value> {
-    let address = format!("127.0.0.1:{}", application.process.announced("data on"));
-    get_json(&address, "/").unwrap().as_array().unwrap().clone()
+/// The applications have an account for each VU, from `user0` on.
+const VUS: usize = 20;
+
+fn data_address(application: &Application) -> String {
+    format!("127.0.0.1:{}", application.process.announced("data on"))
 }
 
-/// Records and verifies a session, and runs it with 20 VUs. Returns the rows that these have added.
+fn rows(application: &Application) -> Vec<Value> {
+    get_json(&data_address(application), "/").unwrap().as_array().unwrap().clone()
+}
+
+/// Writes the table of accounts, and returns the flags that use it.
+fn write_accounts(world: &World, prefix: &str) -> [&'static str; 2] {
+    let accounts: Vec<_> =
+        (0..VUS).map(|number| format!("{prefix}{number},{PASSWORD}\n")).collect();
+    world.write("accounts.csv", format!("user,password\n{}", accounts.concat()));
+    ["--accounts", "accounts.csv"]
+}
+
+fn run_session(world: &World, vus: usize) -> Ended {
+    let load = format!("workflows.session.load.vus={vus}");
+    world
+        .start(["run", "test.yaml", "--set", &load, "--set", "defaults.timeout=2m"])
+        .end(5 * WITHIN)
+}
+
+/// Records and verifies a session, and runs it with all VUs. Returns the rows that these have added.
 fn added_rows(
     world: &World,
     application: &Application,
@@ -26,22 +48,67 @@ fn added_rows(
     let text =
         record_with(world, &format!("http://{}{path}", application.address), session, &flags);
     let before = rows(application).len();
-    let settings = ["--set", "workflows.session.load.vus=20", "--set", "defaults.timeout=2m"];
 
-    let ended = world.start([&["run", "test.yaml"], &settings[..]].concat()).end(5 * WITHIN);
+    let ended = run_session(world, VUS);
 
     assert!(ended.status.success(), "{ended}\n{text}");
     rows(application).split_off(before)
 }
 
-/// Puts a recorded value in the place of its variable. Returns what `--verify` says then.
-fn verified_with(world: &World, variable: &str, recorded: &str) -> String {
+/// Asserts that there is one row for each account, in any order.
+#[track_caller]
+fn assert_row_per_account(mut rows: Vec<Value>, prefix: &str, row_of: impl Fn(&str) -> Value) {
+    let mut expected: Vec<_> =
+        (0..VUS).map(|number| row_of(&format!("{prefix}{number}"))).collect();
+    expected.sort_by_key(Value::to_string);
+    rows.sort_by_key(Value::to_string);
+    assert_eq!(rows, expected);
+}
+
+/// Makes the application refuse writes, and asserts that the imported test notices.
+#[track_caller]
+fn assert_refusal_fails_the_run(world: &World, application: &Application) {
+    let before = rows(application);
+    assert_eq!(http(&data_address(application), "POST", "/refuse", &[], "").0, 200);
+
+    let ended = run_session(world, 2);
+
+    assert_eq!(rows(application), before, "the application has stored a write");
+    assert_eq!(ended.status.code(), Some(99), "{ended}\n{}", read(world, "test.yaml"));
+}
+
+/// Returns the imported test with a recorded value in place of the variable that `pattern` matches.
+fn with_recorded_value(world: &World, pattern: &str, replacement: &str) -> String {
     let text = read(world, "test.yaml");
-    assert!(text.contains(variable), "{text}");
-    world.write("test.yaml", text.replace(variable, recorded));
+    let pattern = Regex::new(pattern).unwrap();
+    assert!(pattern.is_match(&text), "{text}");
+    pattern.replace_all(&text, replacement).into_owned()
+}
+
+/// Returns the imported test with another field in the last form that sets `neighbor`.
+fn with_form_field(world: &World, neighbor: &str, field: &str) -> String {
+    let text = read(world, "test.yaml");
+    let (before, after) = text.split_at(text.rfind(&format!("{neighbor}: ")).expect(&text));
+    let line_start = before.rsplit('\n').next().unwrap();
+
+    let is_block_style = line_start.trim().is_empty();
+    if is_block_style {
+        format!("{before}{field}\n{line_start}{after}")
+    } else {
+        format!("{before}{field}, {after}")
+    }
+}
+
+/// Returns what `--verify` says as it rejects an edited test. Restores the imported test afterward.
+fn failed_verification(world: &World, edited: &str) -> String {
+    let imported = read(world, "test.yaml");
+    world.write("test.yaml", edited);
+
     let ended = world
         .start(["import", "session.har", "-o", "test.yaml", "--verify", "--keep"])
         .end(3 * WITHIN);
+    world.write("test.yaml", imported);
+
     ended.expect(99);
     ended.stderr.clone()
 }
@@ -51,22 +118,21 @@ fn verified_with(world: &World, variable: &str, recorded: &str) -> String {
 fn each_vu_of_a_wordpress_session_publishes_a_post_of_its_own() {
     let world = World::new();
     let wordpress = Application::start(&world, "wordpress.py", &[]);
-    let accounts: String =
-        (0..20).map(|number| format!("user{number},{PASSWORD}\n")).collect::<Vec<_>>().concat();
-    world.write("accounts.csv", format!("user,password\n{accounts}"));
+    let accounts = write_accounts(&world, "user");
 
-    let posts = added_rows(
-        &world,
-        &wordpress,
-        ("wordpress", "/wp-admin/"),
-        &["--accounts", "accounts.csv"],
-    );
+    let posts = added_rows(&world, &wordpress, ("wordpress", "/wp-admin/"), &accounts);
 
     assert!(posts.iter().all(|it| it[0] == "More paper" && it[1] == "publish"), "{posts:?}");
     let authors: BTreeSet<_> = posts.iter().map(|it| it[2].to_string()).collect();
-    assert_eq!((posts.len(), authors.len()), (20, 20));
-    let said = verified_with(&world, "post_ID: ${post_id}", "post_ID: \"4\"");
-    assert!(said.contains("the value of `post_ID` is sent as recorded"), "{said}");
+    assert_eq!((posts.len(), authors.len()), (VUS, VUS));
+
+    // The editor sends the ID in JSON, without a form. WordPress accepts the recorded ID, and
+    // overwrites the recorded post.
+    let stale = with_recorded_value(&world, r#"\bid: "?\$\{int\(\w+\)\}"?"#, "id: 4");
+    let said = failed_verification(&world, &stale);
+    assert!(said.contains("the value of `id` is sent as recorded"), "{said}");
+
+    assert_refusal_fails_the_run(&world, &wordpress);
 }
 
 #[needs("chromium", "node", "npm:playwright-core", "gitea", "system:linux")]
@@ -74,12 +140,46 @@ fn each_vu_of_a_wordpress_session_publishes_a_post_of_its_own() {
 fn each_vu_of_a_gitea_session_edits_an_issue_of_its_own() {
     let world = World::new();
     let gitea = Application::start(&world, "gitea.py", &[]);
+    let accounts = write_accounts(&world, "user");
 
-    let issues = added_rows(&world, &gitea, ("gitea", "/user/login"), &[]);
+    let issues = added_rows(&world, &gitea, ("gitea", "/user/login"), &accounts);
 
-    assert_eq!(issues, vec![json!(["The printer was on fire", 1]); 20]);
-    let said = verified_with(&world, "${issue_id}/title", "1/title");
+    assert_row_per_account(issues, "user", |user| json!(["The printer was on fire", 1, user]));
+
+    let stale = with_recorded_value(&world, r"\$\{issue_id\}/title", "1/title");
+    let said = failed_verification(&world, &stale);
     assert!(said.contains("post title: the number after `issues` is sent as recorded"), "{said}");
+
+    assert_refusal_fails_the_run(&world, &gitea);
+}
+
+#[needs("chromium", "node", "npm:playwright-core", "php", "system:linux")]
+#[test]
+fn each_vu_of_a_mediawiki_session_edits_its_own_user_page() {
+    let world = World::new();
+    let wiki = Application::start(&world, "mediawiki.py", &[]);
+    let accounts = write_accounts(&world, "User");
+
+    let revisions =
+        added_rows(&world, &wiki, ("mediawiki", "/index.php?title=Special:UserLogin"), &accounts);
+
+    assert_row_per_account(revisions, "User", |user| json!([user, user, "Buy paper."]));
+    assert_refusal_fails_the_run(&world, &wiki);
+}
+
+#[needs("chromium", "node", "npm:playwright-core", "ruby", "system:linux")]
+#[test]
+fn each_vu_of_a_redmine_session_comments_on_an_issue_of_its_own() {
+    let world = World::new();
+    let redmine = Application::start(&world, "redmine.py", &[]);
+    let accounts = write_accounts(&world, "user");
+
+    let issues = added_rows(&world, &redmine, ("redmine", "/projects/shop/issues"), &accounts);
+
+    assert_row_per_account(issues, "user", |user| {
+        json!(["The printer is on fire", "Put out.", user, user])
+    });
+    assert_refusal_fails_the_run(&world, &redmine);
 }
 
 #[needs("chromium", "node", "npm:playwright-core", "python:trac", "system:linux")]
@@ -90,13 +190,14 @@ fn each_vu_of_a_trac_session_closes_a_ticket_of_its_own() {
 
     let tickets = added_rows(&world, &trac, ("trac", "/newticket"), &[]);
 
-    assert_eq!(tickets, vec![json!(["The printer is on fire", "closed", "minor"]); 20]);
-    let said = verified_with(
-        &world,
-        "view_time: ${view_time}",
-        &format!("view_time: \"{}\"", recorded(&world, "view_time")),
-    );
-    assert!(said.contains("the value of `view_time` is sent as recorded"), "{said}");
+    assert_eq!(tickets, vec![json!(["The printer is on fire", "closed", "minor"]); VUS]);
+
+    // `submit` takes this hidden field from the page, so it is stale only if the test sets it.
+    // Trac then refuses the change with status 200.
+    let field = format!("view_time: \"{}\"", recorded(&world, "view_time"));
+    let said = failed_verification(&world, &with_form_field(&world, "field_priority", &field));
+    let unchanged = json!(["The printer is on fire", "new", "major"]);
+    assert_eq!(rows(&trac).last(), Some(&unchanged), "{said}");
 }
 
 /// The last number that a recorded form has sent in a field.
