@@ -6,10 +6,10 @@ mod access_logs;
 mod collections;
 mod commands;
 mod dialects;
-mod operations;
-mod recorder;
 mod forms;
+mod operations;
 mod outcomes;
+mod recorder;
 mod recordings;
 mod values;
 
