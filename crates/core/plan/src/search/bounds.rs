@@ -16,7 +16,9 @@ const MARGIN_MAX: f64 = 0.05;
 /// the burst that can start a collapse.
 const COLLAPSE_MARGIN: f64 = 0.12;
 /// The largest margin for a step whose requests come at random, so that a run may have had few.
-const IRREGULAR_MARGIN_MAX: f64 = 0.15;
+const IRREGULAR_MARGIN_MAX: f64 = 0.2;
+/// Up to that limit, the margin is this many standard deviations of the number of requests.
+const IRREGULAR_DEVIATIONS: f64 = 2.5;
 /// The target may have changed if its median latency after an overload exceeds this multiple of
 /// its healthy latency.
 const SLOWDOWN_MAX: f64 = 1.3;
@@ -195,7 +197,7 @@ fn safety_margin(passed: &Trial, failed: &Trial) -> f64 {
 
     let mut margin = noise.clamp(MARGIN_MIN, MARGIN_MAX);
     if failed.has_irregular_step() {
-        margin = margin.max((2.0 * noise).min(IRREGULAR_MARGIN_MAX));
+        margin = margin.max((IRREGULAR_DEVIATIONS * noise).min(IRREGULAR_MARGIN_MAX));
     }
     if is_collapse(failed, passed) {
         margin = margin.max(COLLAPSE_MARGIN);

@@ -24,8 +24,8 @@ use crate::totals::Latency;
 const STEPS_MAX: usize = 50;
 /// If requests failed, latency is mentioned too only if it grew by more than this factor.
 const NOTABLE_SLOWDOWN: f64 = 1.5;
-/// Requests start irregularly if the variance of their rate exceeds this fraction of its mean. The
-/// fraction is 1 for random starts, and near 0 for evenly spaced ones.
+/// Requests start irregularly if the variance of their rate exceeds this fraction of the variance
+/// of random starts. The fraction is near 0 for evenly spaced starts.
 const IRREGULAR_FROM: f64 = 0.4;
 
 /// A trial in which the target was overloaded.
@@ -119,11 +119,12 @@ impl FailedTrial<'_> {
         }
     }
 
-    /// Whether the requests of a step start at random times, as they do behind a condition.
+    /// Whether the requests of a step start at random times, as after a condition or a random pause.
     #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
     fn starts_irregularly(&self, name: &str) -> bool {
         let names = self.result.plan.names();
         let mut rates = Vec::new();
+        let mut random_variances = 0.0;
         for third in self.thirds.all() {
             for period in PeriodStats::divide(third.points, 20, 0) {
                 let started = period
@@ -131,13 +132,17 @@ impl FailedTrial<'_> {
                     .steps_and_parts()
                     .find(|(index, part, _)| names.step_or_part(*index, *part) == name)
                     .map_or(0, |(.., stats)| stats.started);
-                rates.push(started as f64 / period.length().as_secs_f64().max(1.0));
+                let seconds = period.length().as_secs_f64().max(1.0);
+                let rate = started as f64 / seconds;
+                rates.push(rate);
+                // The longer a period is, the less the rate of random starts varies.
+                random_variances += rate / seconds;
             }
         }
 
         // Half the squared difference of two neighbors estimates the variance without any trend.
         let variances: f64 = rates.windows(2).map(|pair| (pair[1] - pair[0]).powi(2) / 2.0).sum();
-        variances > IRREGULAR_FROM * rates.iter().sum::<f64>()
+        variances > IRREGULAR_FROM * random_variances
     }
 
     /// The steps that have latencies in a period.
