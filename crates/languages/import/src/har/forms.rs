@@ -195,7 +195,10 @@ impl FormSource {
         // The recording does not tell which of several buttons without a name was pressed.
         let button_name = button
             .filter(|button| pressed.iter().all(|other| other.label == button.label))
-            .and_then(|button| user_text.short_name(&button.label));
+            .and_then(|button| user_text.short_name(&button.label))
+            // The step's name already begins with this word.
+            .filter(|label| label != "submit")
+            .map(|label| label.trim_start_matches("submit ").to_owned());
         let typed = outline.controls.iter().filter(|control| control.kind == ControlKind::Text);
         Some(FoundForm {
             body: changes.body(recorded),

@@ -20,6 +20,7 @@ use crate::capture::Check;
 use crate::correlate::response::Response;
 use crate::expression::string_literal;
 use crate::model::Test;
+use crate::names::is_token_name;
 use crate::recording::exchange::Exchange;
 use crate::request::{Body, Request};
 
@@ -211,11 +212,13 @@ impl<'a> Session<'a> {
         page: &Response<'_>,
         response: &Response<'_>,
     ) -> Option<String> {
-        let fields: Vec<&str> = match &request.body {
+        let mut fields: Vec<&str> = match &request.body {
             Body::Form(fields) => fields.iter().map(|(name, _)| name.as_str()).collect(),
             Body::Multipart(parts) => parts.iter().map(|(name, _)| name.as_str()).collect(),
             _ => Vec::new(),
         };
+        // Other forms, which another account may see, have the same token field.
+        fields.sort_by_key(|name| is_token_name(name));
 
         // Fields come first, because the form's selector is unique only on the form's own page.
         fields

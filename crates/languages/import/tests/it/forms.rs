@@ -52,6 +52,14 @@ fn a_form_has_only_its_changed_cleared_and_added_fields() {
 }
 
 #[test]
+fn a_numbered_field_is_not_mistaken_for_a_generated_one() {
+    let page = "<form method=post action=/orders><input name=addressLine1><button>Submit</button>";
+    let recording = har(&[get("/", page), post("/orders", "addressLine1=Main+Street")]);
+
+    check(&recording, &["submit:", "name: submit orders"], &["post:"]);
+}
+
+#[test]
 fn another_button_than_the_first_is_selected() {
     let fields = UNCHANGED.replace("save=Save", "draft=Keep");
     let recording = har(&[get("/", EDITOR), post("/save", &fields)]);

@@ -243,8 +243,10 @@ fn canonical_order(fields: &[(String, String)]) -> Vec<&(String, String)> {
 /// Whether a step can name this field in any session. A name with an ID needs correlation.
 fn is_constant_name(name: &str) -> bool {
     let has_id = name.split(|c: char| !c.is_ascii_digit()).any(|run| run.len() >= ID_DIGITS_MIN);
+    // A number at the end of a word only counts fields, as in `addressLine1`.
     let has_token = name
         .split(|c: char| !c.is_alphanumeric())
+        .map(|word| word.trim_end_matches(char::is_numeric))
         .any(|word| word.contains(char::is_numeric) && looks_random(word));
     is_valid_key(name) && !has_id && !has_token
 }
