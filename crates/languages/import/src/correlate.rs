@@ -25,7 +25,7 @@ pub(crate) mod response;
 mod sources;
 mod value;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use hyperscale_plan::CaptureFrom;
 
@@ -76,6 +76,7 @@ pub(crate) fn correlate(exchanges: &[Exchange<'_>], requests: &mut [Request], te
         replays,
         page_numbers: None,
         known: BTreeMap::new(),
+        entered: BTreeSet::new(),
         captures: Captures::default(),
     };
     for (request_index, request) in requests.iter_mut().enumerate() {
@@ -116,6 +117,8 @@ struct Correlator<'a, 'o> {
     page_numbers: Option<PageNumbers>,
     /// The values that have been sent before, and that can be recognized when they are sent again.
     known: BTreeMap<ValueKey, Resolution>,
+    /// The texts that were sent before any response had them, such as the user's name.
+    entered: BTreeSet<String>,
     captures: Captures,
 }
 
@@ -191,7 +194,14 @@ impl Correlator<'_, '_> {
             return known.clone();
         }
 
-        let sources = self.find_sources(wanted, request_index);
+        let mut sources = self.find_sources(wanted, request_index);
+        if sources.is_empty() && !is_number(&wanted.value) {
+            self.entered.insert(wanted.value.clone());
+        } else if self.entered.contains(&wanted.value) {
+            // A list only echoes what the user entered, and may have another user's text there.
+            sources.retain(|source| source.extraction.whole_list().is_none());
+        }
+
         let replacement = self
             .capture_best(wanted, place, &sources)
             .or_else(|| self.read_from_cookie(wanted, request_index));
@@ -318,7 +328,16 @@ impl Correlator<'_, '_> {
         });
 
         if let Some(confirmed) = changed.clone().find(|source| !source.extraction.is_doubtful) {
-            return Some(confirmed);
+            if confirmed.extraction.is_likely {
+                return Some(confirmed);
+            }
+
+            // In a new installation, IDs of all kinds are 1, and several can change in a replay.
+            // An item that the session has created is a better match than an ID of another name.
+            let created = changed.clone().find(|source| {
+                source.extraction.is_likely && self.exchanges[source.response_index].is_mutation()
+            });
+            return created.or(Some(confirmed));
         }
 
         // A likely source that found nothing in the replay is the last resort.

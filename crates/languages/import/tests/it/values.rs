@@ -128,7 +128,7 @@ fn a_redirect_to_the_page_of_the_account_is_checked_for_any_account() {
 
     let found = with_accounts(&[login, get("/users/Recorder", "<p>")]);
 
-    assert!(found.text.contains("/users/[^/]+"), "{}", found.text);
+    assert!(found.text.contains("/users/[^/?]+"), "{}", found.text);
 }
 
 #[test]
@@ -167,4 +167,51 @@ fn an_id_that_equals_a_changed_field_fails_unless_the_user_chose_it() {
     let failures = found.report.replay_failures;
     assert_eq!(failures.len(), 1, "{failures:?}");
     assert!(failures[0].contains("`parentid` is sent as recorded"), "{failures:?}");
+}
+
+/// Imports a session with an API after one replay. Each entry comes with its recorded reply, and
+/// with the reply in the replay.
+fn after_replay(exchanges: &[(Value, &str, &str)]) -> Imported {
+    let mut entries = Vec::new();
+    let mut replay = Vec::new();
+    for (number, (entry, recorded, replayed)) in (1..).zip(exchanges) {
+        let mut entry = entry.clone();
+        entry["response"]["headers"][0]["value"] = json!("application/json");
+        entry["response"]["content"]["text"] = json!(recorded);
+        entries.push(entry);
+        replay.push(Replayed {
+            step: format!("step {number}"),
+            place: format!("entry {number}"),
+            has_passed: true,
+            exchange: WholeExchange {
+                request: "GET / HTTP/1.1\r\n\r\n".into(),
+                url: "http://a.example/".to_owned(),
+                head: "HTTP/1.1 200 OK\r\ncontent-type: application/json\r\n\r\n".into(),
+                body: (*replayed).into(),
+            },
+        });
+    }
+    import(har(&entries).as_bytes(), &Options { sessions: &[replay], ..OPTIONS }).unwrap()
+}
+
+#[test]
+fn a_created_item_is_preferred_to_an_equal_id_of_another_kind() {
+    let found = after_replay(&[
+        (get("/user", ""), r#"{"user_id":1}"#, r#"{"user_id":2}"#),
+        (post("/tasks", "{}"), r#"[{"id":1}]"#, r#"[{"id":3}]"#),
+        (post("/tasks/1", "{}"), "{}", "{}"),
+    ]);
+
+    assert!(found.text.contains("/tasks/${task_id}"), "{}", found.text);
+}
+
+#[test]
+fn a_text_that_the_user_entered_is_not_captured_from_a_list() {
+    let found = after_replay(&[
+        (post("/login", r#"{"username":"alice"}"#), "{}", "{}"),
+        (get("/tasks", ""), r#"[{"created_by":"alice"}]"#, r#"[{"created_by":"bruno"}]"#),
+        (post("/save", r#"{"created_by":"alice"}"#), "{}", "{}"),
+    ]);
+
+    assert!(!found.text.contains("capture:"), "{}", found.text);
 }
