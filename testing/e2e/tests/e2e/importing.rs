@@ -102,13 +102,17 @@ fn a_recorded_session_with_a_token_runs_without_an_edit() {
 fn a_recorded_session_of_an_issue_tracker_runs_without_an_edit() {
     let world = World::new();
     let tracker = Application::roundup(&world);
-    let text = record(&world, &format!("http://{}/", tracker.address), "roundup");
+    let url = format!("http://{}/", tracker.address);
+    let text = record_with(&world, &url, "roundup", &["--save", "session.har"]);
 
     let (ended, summary) = run(&world, &text, "{ vus: 20, iterations: 1 }");
 
     assert_eq!(outcomes(&summary).into_keys().collect::<Vec<_>>(), ["ok"], "{ended}\n{text}");
     assert_eq!(tracker.get("/data"), json!(vec![json!(["resolved", 2]); 21]), "{text}");
-    run(&world, &without_captures(&text), "once").0.expect(99);
+
+    // The tracker does check the tokens that the `submit` steps have read from its forms.
+    world.run(["import", "session.har", "-o", "plain.yaml", "--no-forms"]).expect(0);
+    run(&world, &without_captures(&read(&world, "plain.yaml")), "once").0.expect(99);
 }
 
 #[test]

@@ -62,7 +62,7 @@ pub(super) fn check_writes(
         } else {
             let form_page = request.submit.as_ref().and_then(|form| exchanges.get(form.page));
             let evidence = session.check_write(request, exchange, form_page.or(current_page));
-            // The test still does what was recorded, so this is no difference for `--strict`.
+            // The test still does what was recorded, so `--strict` accepts this.
             if let Some(advice) = evidence.advice() {
                 test.report.remark(&exchange.place, advice);
             }

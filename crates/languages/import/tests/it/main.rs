@@ -82,8 +82,8 @@ fn check(input: &str, has: &[&str], lacks: &[&str]) -> Imported {
 
 #[test]
 fn values_of_a_recording_become_captures_and_its_password_a_secret() {
-    let has =
-        ["pause: 4s", "$.token", "$.cart.id", "--host ads.test keeps it (1 request)", "$${x}"];
+    let typed = r#"note: '"$" + "{x}"'"#; // The user typed `${x}`, which must stay text.
+    let has = ["pause: 4s", "$.token", "$.cart.id", "--host ads.test keeps it (1 request)", typed];
 
     let found = check(HAR, &has, &["Kq81", "Zt93", "4711", "hunter22"]);
 
