@@ -21,9 +21,9 @@ fn read(world: &World, name: &str) -> String {
     std::fs::read_to_string(world.path(name)).unwrap()
 }
 
-/// Records a session of `session.cjs` into `test.yaml`.
+/// Records a session of `session.cjs` into `test.yaml` and `session.har`.
 fn record(world: &World, url: &str, session: &str) -> String {
-    record_with(world, url, session, &[])
+    record_with(world, url, session, &["--save", "session.har"])
 }
 
 fn record_with(world: &World, url: &str, session: &str, more: &[&str]) -> String {
@@ -54,6 +54,12 @@ fn run(world: &World, text: &str, load: &str) -> (Ended, Value) {
     world.run_test(&world.write("run.yaml", text), &["--set", &load])
 }
 
+/// Shows that the application checks the tokens that `submit` steps have read from its forms.
+fn assert_tokens_are_required(world: &World) {
+    world.run(["import", "session.har", "-o", "plain.yaml", "--no-forms"]).expect(0);
+    run(world, &without_captures(&read(world, "plain.yaml")), "once").0.expect(99);
+}
+
 /// The same test with a constant in place of each capture.
 fn without_captures(text: &str) -> String {
     let from = regex::Regex::new(r"\{ (json|css|regex|header|cookie): ").unwrap();
@@ -78,7 +84,7 @@ fn a_recorded_session_of_django_runs_with_fresh_tokens_and_ids() {
     let deleted = groups["changes"].as_array().unwrap().iter().filter(|it| it[0] == 3);
     let deleted: std::collections::BTreeSet<_> = deleted.map(|it| it[1].to_string()).collect();
     assert_eq!((deleted.len(), &groups["notes"]), (21, &json!(0)), "{text}");
-    run(&world, &without_captures(&text), "once").0.expect(99);
+    assert_tokens_are_required(&world);
 }
 
 #[needs("chromium", "node", "npm:playwright-core", "python:fastapi", "python:uvicorn")]
@@ -102,17 +108,13 @@ fn a_recorded_session_with_a_token_runs_without_an_edit() {
 fn a_recorded_session_of_an_issue_tracker_runs_without_an_edit() {
     let world = World::new();
     let tracker = Application::roundup(&world);
-    let url = format!("http://{}/", tracker.address);
-    let text = record_with(&world, &url, "roundup", &["--save", "session.har"]);
+    let text = record(&world, &format!("http://{}/", tracker.address), "roundup");
 
     let (ended, summary) = run(&world, &text, "{ vus: 20, iterations: 1 }");
 
     assert_eq!(outcomes(&summary).into_keys().collect::<Vec<_>>(), ["ok"], "{ended}\n{text}");
     assert_eq!(tracker.get("/data"), json!(vec![json!(["resolved", 2]); 21]), "{text}");
-
-    // The tracker does check the tokens that the `submit` steps have read from its forms.
-    world.run(["import", "session.har", "-o", "plain.yaml", "--no-forms"]).expect(0);
-    run(&world, &without_captures(&read(&world, "plain.yaml")), "once").0.expect(99);
+    assert_tokens_are_required(&world);
 }
 
 #[test]
