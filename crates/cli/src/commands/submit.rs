@@ -119,7 +119,16 @@ pub(crate) async fn submit(mut args: Box<SubmitArgs>) -> Result<Exit, Failure> {
         return Ok(ended.exit(exit));
     }
     // A new job takes a moment to reach all gates, so "unknown job" is retried for this timeout.
-    watching::watch_job(&api, job, PROPAGATION_TIMEOUT, view, outs, baseline, script.as_ref()).await
+    Box::pin(watching::watch_job(
+        &api,
+        job,
+        PROPAGATION_TIMEOUT,
+        view,
+        outs,
+        baseline,
+        script.as_ref(),
+    ))
+    .await
 }
 
 async fn run_suite(args: &SubmitArgs) -> Result<Exit, Failure> {

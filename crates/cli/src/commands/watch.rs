@@ -19,5 +19,5 @@ pub(crate) async fn watch(args: WatchArgs) -> Result<Exit, Failure> {
     let unknown_job_grace = Duration::ZERO;
     let api = gate::api(&args.gate);
     let view = (&args.outputs).into();
-    watching::watch_job(&api, job, unknown_job_grace, view, outs, baseline, None).await
+    Box::pin(watching::watch_job(&api, job, unknown_job_grace, view, outs, baseline, None)).await
 }

@@ -126,5 +126,6 @@ async fn run_at_gate(
     let api = gate::api(&own.gate);
     let job = gate::submit(&api, compiled).await?;
     say(&format!("submitted as {job}; what the script logs is in the logs of the workers"));
-    watching::watch_job(&api, job, PROPAGATION_TIMEOUT, view, outs, None, Some(script)).await
+    Box::pin(watching::watch_job(&api, job, PROPAGATION_TIMEOUT, view, outs, None, Some(script)))
+        .await
 }

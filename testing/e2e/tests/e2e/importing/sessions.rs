@@ -88,7 +88,7 @@ fn with_recorded_value(world: &World, pattern: &str, replacement: &str) -> Strin
 /// Returns the imported test with another field in the last form that sets `neighbor`.
 fn with_form_field(world: &World, neighbor: &str, field: &str) -> String {
     let text = read(world, "test.yaml");
-    let (before, after) = text.split_at(text.rfind(&format!("{neighbor}: ")).expect(&text));
+    let (before, after) = text.split_at(text.rfind(&format!("{neighbor}: ")).unwrap());
     let line_start = before.rsplit('\n').next().unwrap();
 
     let is_block_style = line_start.trim().is_empty();
