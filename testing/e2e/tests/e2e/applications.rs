@@ -1,11 +1,14 @@
 //! Web applications that tests run against.
 
 use std::path::Path;
+use std::time::Duration;
 
 use hyperscale_testkit::{Process, World, get_json};
 use serde_json::Value;
 
 pub(crate) const PASSWORD: &str = "pa ss+w%rd:9Zq";
+/// Redmine migrates a new database before it listens, which takes minutes beside other tests.
+const START_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// An application of `tests/servers`.
 pub(crate) struct Application {
@@ -18,7 +21,8 @@ impl Application {
         let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/servers").join(file);
         let process =
             Process::start(world.of("python3").arg("-B").arg(file).arg(PASSWORD).args(more));
-        let address = format!("127.0.0.1:{}", process.announced("listening on"));
+        let port = process.announced_within("listening on", START_TIMEOUT);
+        let address = format!("127.0.0.1:{port}");
         Self { process, address }
     }
 

@@ -104,7 +104,13 @@ impl Process {
     /// Waits for a line of standard output with `prefix`, and returns the rest of that line.
     #[track_caller]
     pub fn announced(&self, prefix: &str) -> String {
-        let line = self.stdout.wait_for(prefix, &self.stderr);
+        self.announced_within(prefix, WITHIN)
+    }
+
+    /// Like [`Self::announced`], for a program that is slow to start.
+    #[track_caller]
+    pub fn announced_within(&self, prefix: &str, timeout: Duration) -> String {
+        let line = self.stdout.wait_within(prefix, &self.stderr, timeout);
         line.trim_start_matches(prefix).trim().to_owned()
     }
 
@@ -249,11 +255,16 @@ impl Lines {
     /// Waits for the first line that contains `words`. On failure, also prints `beside`.
     #[track_caller]
     pub fn wait_for(&self, words: &str, beside: &Self) -> String {
+        self.wait_within(words, beside, WITHIN)
+    }
+
+    #[track_caller]
+    fn wait_within(&self, words: &str, beside: &Self, timeout: Duration) -> String {
         let found =
             |captured: &Captured| captured.lines.iter().find(|line| line.contains(words)).cloned();
         let captured = self.0.0.lock().unwrap();
         let (captured, _) = (self.0.1)
-            .wait_timeout_while(captured, WITHIN, |captured| {
+            .wait_timeout_while(captured, timeout, |captured| {
                 found(captured).is_none() && !captured.is_over
             })
             .unwrap();
