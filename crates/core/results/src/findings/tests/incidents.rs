@@ -207,3 +207,32 @@ fn errors_that_come_by_chance_are_no_finding() {
 
     assert_eq!(false_findings, [""; 0]);
 }
+
+#[test]
+fn a_step_that_is_always_slow_is_no_outage() {
+    for logins in [&[10][..], &[10, 20]] {
+        // Five VUs move in step, so nothing else is sent while they log in.
+        let result = steady(|second| match second {
+            0 | 17 | 28 => vec![(0, 5, vec![("", 400)])],
+            _ if logins.contains(&second) => vec![(1, 5, vec![("", 4_500)])],
+            _ => Vec::new(),
+        });
+
+        let found = findings(&result).join(" ");
+
+        assert!(!found.contains("Outage"), "{found}");
+    }
+}
+
+#[test]
+fn rare_steps_that_are_usually_fast_show_a_hang_together() {
+    let result = steady(|second| match second {
+        0 | 5 | 20 => vec![(0, 3, vec![("", 50)]), (1, 3, vec![("", 50)])],
+        10 => vec![(0, 3, vec![("", 4_500)]), (1, 3, vec![("", 4_500)])],
+        _ => Vec::new(),
+    });
+
+    let found = findings(&result).join(" ");
+
+    assert!(found.starts_with("Outage at +00:10: the target stopped responding to all"), "{found}");
+}
