@@ -309,6 +309,11 @@ impl<'a> History<'a> {
             return None;
         }
 
+        // VUs that reach a slow step together also wait together, between two faster steps.
+        if self.subject == Subject::All && !self.has_unusual_wait(affected, half) {
+            return None;
+        }
+
         let mut earlier = self.due_between(0, first_hung.point.end_ms()).iter();
         let last_served = earlier.rfind(|sample| sample.successes() > 0 && sample.fastest() < half);
         Some(Outage {
@@ -318,6 +323,28 @@ impl<'a> History<'a> {
             recovered_ms: next_success.map(|_| time_ms.end),
             requests: merge_samples(affected),
             kind: OutageKind::NoResponse,
+        })
+    }
+
+    /// Whether a step timed out in the `affected` samples, or took at least `wait` although it is
+    /// usually faster. A step that succeeded at no other time may always be that slow.
+    fn has_unusual_wait(&self, affected: &[Sample<'_>], wait: Duration) -> bool {
+        let (Some(first), Some(last)) = (affected.first(), affected.last()) else { return false };
+        if affected.iter().any(|sample| sample.stats.outcomes[Outcome::Timeout] > 0) {
+            return true;
+        }
+
+        let affected_ms = first.point.at_ms..=last.point.at_ms;
+        let has_waited = |sample: &Sample<'_>| {
+            affected_ms.contains(&sample.point.at_ms) && sample.slowest() >= wait
+        };
+
+        let steps = samples_by_step(self.samples.iter().map(|sample| sample.point));
+        steps.values().filter(|samples| samples.iter().any(has_waited)).any(|samples| {
+            let others =
+                samples.iter().filter(|sample| sample.successes() > 0 && !has_waited(sample));
+            let usual = median(others.map(|sample| sample.fastest().as_secs_f64()));
+            usual.is_some_and(|usual| usual < wait.as_secs_f64())
         })
     }
 

@@ -42,7 +42,9 @@ impl Sample<'_> {
     }
 }
 
-pub(super) fn samples_by_step(series: &[SeriesPoint]) -> BTreeMap<Subject, Vec<Sample<'_>>> {
+pub(super) fn samples_by_step<'a>(
+    series: impl IntoIterator<Item = &'a SeriesPoint>,
+) -> BTreeMap<Subject, Vec<Sample<'a>>> {
     let mut steps = BTreeMap::<_, Vec<Sample<'_>>>::new();
     for point in series {
         for (index, part, stats) in point.stats.steps_and_parts() {
