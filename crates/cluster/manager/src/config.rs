@@ -51,6 +51,9 @@ pub struct ManagerConfig {
     /// Lease a fixed number of iterations piece by piece, so that few are missing after a worker is
     /// lost. Otherwise they are leased at once, which costs nothing while they run.
     pub leases_in_pieces: bool,
+    /// Time for which all workers may be without a usable core before workflows fail. With `None`,
+    /// workflows keep waiting, because another worker may join.
+    pub no_cores_limit: Option<Duration>,
     /// Number of lost attempts after which a shard counts as poison and fails its workflow.
     pub poison_after: usize,
     /// Maximum number of times that workers may refuse one shard.
@@ -82,6 +85,7 @@ impl ManagerConfig {
             sizing: Sizing::Need,
             stop_limit: Duration::from_secs(30),
             leases_in_pieces: true,
+            no_cores_limit: None,
             poison_after: 3,
             shard_refusals_max: 3,
             part_refusals_max: 10,

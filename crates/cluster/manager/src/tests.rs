@@ -89,6 +89,8 @@ struct Bench {
     holds_proposals: bool,
     /// The worker that reports that it drains.
     draining: Option<NodeId>,
+    /// The usable cores that workers report.
+    cores: u32,
     /// The release that workers report.
     software: &'static str,
     /// What workers advertise. With `None`, they have revision 0.
@@ -112,6 +114,7 @@ impl Bench {
             holds_proposals: false,
             draining: None,
             capabilities: None,
+            cores: 2,
             software: "",
         };
         bench.input(Input::Leadership { leads: true, leader: Some(MANAGER) });
@@ -181,7 +184,7 @@ impl Bench {
         let report = WorkerReport {
             capabilities: self.capabilities.clone(),
             version,
-            cores: 2,
+            cores: self.cores,
             is_draining: self.draining == Some(worker),
             software: self.software.to_owned(),
             name: String::new(),

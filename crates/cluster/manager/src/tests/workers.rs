@@ -560,3 +560,67 @@ fn a_worker_that_advertises_nothing_gets_no_load_with_a_new_capability() {
     assert_eq!(chosen_workers("step.sql", &[None]), [0]);
     assert!(chosen_workers("step.teleport", &[None]).is_empty());
 }
+
+/// A long load with a cleanup workflow, whose only worker has just lost all of its cores.
+fn bench_without_cores(limit: Option<Duration>) -> Bench {
+    let load = Load::ConstantVus { vus: 2, duration: Duration::from_secs(600) };
+    let main = Workflow { load, ..workflow("main", After::default()) };
+    let cleanup = workflow("cleanup", After { workflows: vec![WorkflowIndex(0)], any_end: true });
+
+    let mut bench = Bench::new();
+    bench.manager.config.no_cores_limit = limit;
+    let attempt = bench.run_plan(&plan(vec![main, cleanup]));
+
+    bench.cores = 0;
+    bench.renew(WORKER, vec![running(attempt)]);
+    bench.attempt_ended(WORKER, attempt, AttemptEnd::CoreLost { message: "hung".to_owned() });
+    bench
+}
+
+fn renew_without_attempts(bench: &mut Bench, seconds: u32) {
+    for _ in 0..seconds {
+        bench.renew(WORKER, Vec::new());
+        bench.wait(Duration::from_secs(1));
+    }
+}
+
+#[test]
+fn a_local_job_without_a_usable_core_fails_with_the_cause() {
+    let mut bench = bench_without_cores(Some(Duration::from_secs(3)));
+
+    renew_without_attempts(&mut bench, 6);
+
+    assert!(bench.part().ended.is_some());
+    for workflow in &bench.part().workflows {
+        let Some((EndStatus::Failed { cause }, _)) = &workflow.ended else {
+            panic!("{:?}", workflow.ended);
+        };
+        assert!(cause.to_string().contains("load threads failed or hung"), "{cause}");
+    }
+}
+
+#[test]
+fn a_job_in_a_cluster_without_a_usable_core_keeps_waiting() {
+    let mut bench = bench_without_cores(None);
+
+    renew_without_attempts(&mut bench, 6);
+
+    assert!(bench.open().is_empty());
+    assert!(bench.part().workflows.iter().all(|workflow| workflow.ended.is_none()));
+}
+
+#[test]
+fn a_local_job_continues_on_cores_that_are_offered_again_in_time() {
+    let mut bench = bench_without_cores(Some(Duration::from_secs(3)));
+    renew_without_attempts(&mut bench, 2);
+
+    bench.cores = 2;
+    renew_without_attempts(&mut bench, 1);
+    let (attempt, _) = bench.open()[0];
+    bench.accept(WORKER, attempt);
+    bench.wait(Duration::from_secs(2));
+    bench.attempt_ended(WORKER, attempt, AttemptEnd::Finished);
+
+    let ended = &bench.part().workflows[0].ended;
+    assert!(matches!(ended, Some((EndStatus::Completed, _))), "{ended:?}");
+}
