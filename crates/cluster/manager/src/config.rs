@@ -63,6 +63,9 @@ pub struct ManagerConfig {
 }
 
 impl ManagerConfig {
+    /// The `no_cores_limit` of a manager that no other worker can join.
+    pub const LOCAL_NO_CORES_LIMIT: Duration = Duration::from_secs(30);
+
     /// Creates the default settings.
     #[must_use]
     pub fn new(node: NodeId, datacenter: DatacenterId, wall_at_zero: WallTime) -> Self {

@@ -26,6 +26,8 @@ pub(crate) struct WorkerView {
     /// Version of the worker's report to which `health` belongs.
     health_version: Version,
     pub(crate) last_heard: Time,
+    /// Time since which it has reported no usable core, whether free or busy.
+    pub(crate) no_cores_since: Option<Time>,
     /// Time at which its link last went down.
     pub(crate) unlinked_at: Time,
     /// Set if gossip has declared it dead since its last report.
@@ -47,6 +49,7 @@ impl WorkerView {
             health: OwnHealth::default(),
             health_version: Version::NONE,
             last_heard: now,
+            no_cores_since: None,
             unlinked_at: now,
             is_gone: false,
             has_ended: false,

@@ -273,6 +273,8 @@ impl RoleOpener<'_> {
         // Granting iterations in small batches limits how many are missing after a worker is lost.
         // Without a listener, the only worker is in this process.
         settings.leases_in_pieces = listener.is_some();
+        // No other worker can join then. The wait lets a shortage of memory pass.
+        settings.no_cores_limit = listener.is_none().then_some(ManagerConfig::LOCAL_NO_CORES_LIMIT);
 
         let mut host =
             ManagerHost::open(settings, timers.ledger(), storage.clone(), Arc::clone(observer))?;

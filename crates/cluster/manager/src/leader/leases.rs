@@ -86,6 +86,7 @@ impl Manager {
         let is_first = view.report.is_none();
         let incarnation = view.incarnation;
         view.report = Some(report.clone());
+        view.no_cores_since = (report.cores == 0).then_some(view.no_cores_since.unwrap_or(now));
         self.on_worker_health(worker, incarnation, report.version, report.health);
         if is_first {
             self.dismiss_replaced_worker(&report.name);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use hyperscale_model::{Abort, EndStatus, FailureCause, PartId, WorkflowIndex};
+use hyperscale_model::{Abort, EndStatus, FailureCause, PartId, Time, WorkflowIndex};
 use hyperscale_plan::expr::Value;
 use hyperscale_plan::{Action, Context, Load, OnError, Supply, TestClock};
 use hyperscale_wire::{AttemptEnd, LoadCause, enforce_publish_limit};
@@ -261,6 +261,36 @@ impl WorkflowView<'_> {
 }
 
 impl Manager {
+    /// The failure of a workflow that has waited in vain for any worker to have a usable core.
+    pub(super) fn no_cores_failure(
+        &self,
+        now: Time,
+        view: &WorkflowView<'_>,
+    ) -> Option<FailureCause> {
+        let limit = self.config.no_cores_limit?;
+        let is_overdue = self
+            .workers
+            .values()
+            .all(|worker| worker.no_cores_since.is_some_and(|since| now >= since + limit));
+        if !is_overdue || self.workers.is_empty() || view.stop().is_some() {
+            return None;
+        }
+
+        // A worker does not report why it offers no cores, but an interrupted attempt shows it.
+        let shards = view.part.workflows.iter().flat_map(|workflow| &workflow.shards);
+        let has_hung = shards.flat_map(|shard| &shard.attempts).any(|attempt| {
+            matches!(attempt.gap_cause(), Some(LoadCause::CoreLost | LoadCause::NoProgress))
+        });
+        let reason = if has_hung {
+            "load threads failed or hung, and no core is left; check whether other programs \
+             overload this machine"
+        } else {
+            "no core is usable, because memory is short or the load threads hung; use fewer VUs, \
+             or a machine that is less busy"
+        };
+        Some(FailureCause::Placement { reasons: vec![reason.to_owned()] })
+    }
+
     /// Whether a load has a fixed number of iterations, of which none is left for a shard.
     pub(super) fn has_no_iterations_left(
         &self,

@@ -76,7 +76,14 @@ impl Manager {
 
         if view.workflow.is_placed() {
             self.review_placed_workflow(view, review);
-        } else if let Some(status) = view.end_before_placement(clock) {
+            return;
+        }
+
+        let status = view.end_before_placement(clock).or_else(|| {
+            let cause = self.no_cores_failure(review.now, view)?;
+            view.is_ready(clock).then_some(EndStatus::Failed { cause })
+        });
+        if let Some(status) = status {
             review.entries.push(Entry::WorkflowEnded {
                 part: view.part_id,
                 workflow: view.index,
@@ -97,10 +104,11 @@ impl Manager {
             return;
         }
 
-        // A workflow fails if its script hangs, or its shards are lost or refused too often. A
-        // shard is done if it needs no further attempt, but an earlier one may still be open after
-        // a handover.
-        let failure = view.failure(&self.config);
+        // A workflow fails if its script hangs, its shards are lost or refused too often, or no
+        // core is left. A shard is done if it needs no further attempt, but an earlier one may
+        // still be open after a handover.
+        let failure =
+            view.failure(&self.config).or_else(|| self.no_cores_failure(review.now, view));
         let has_failed = failure.is_some();
         let is_done = |shard: &Shard| view.is_shard_done(self, shard, has_failed);
         if view.workflow.shards.iter().all(|shard| !shard.has_open_attempts() && is_done(shard)) {
