@@ -5,6 +5,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a test may fail")]
 
+mod baselines;
 mod commands;
 mod data_files;
 mod demo;
