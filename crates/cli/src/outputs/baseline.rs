@@ -51,6 +51,15 @@ enum Lookup {
     NoBaseline { reason: &'static str },
 }
 
+impl Lookup {
+    fn of(comparison: Option<Comparison>) -> Self {
+        match comparison {
+            Some(comparison) => Self::Compared(comparison.into()),
+            None => Self::NoBaseline { reason: NO_EARLIER_RUN },
+        }
+    }
+}
+
 /// The history that stores a run.
 #[derive(Clone, Copy)]
 pub(crate) enum HistoryLocation<'a> {
@@ -206,53 +215,55 @@ impl Baseline {
         })
     }
 
-    /// Compares a result with the baseline file, or else lets its history choose: the run that is
-    /// marked as the test's baseline, or else the last good run.
+    /// Compares a result with the baseline files, or else with earlier runs in its history.
     async fn find_and_compare(
         &self,
         result: &JobResult,
         location: HistoryLocation<'_>,
     ) -> Result<Lookup, Failure> {
-        let job = result.summary.job;
         let after = ComparedRun::Result(result);
 
-        // The `None` in both calls of the method `compare` leaves that choice to the history.
-        // `with_run` returns the local history only if the history has this run.
-        // It fails if an existing history cannot be opened or read.
-        let comparison = match (self.recent_runs, location) {
-            _ if !self.files.is_empty() => {
-                let runs: Vec<_> =
-                    self.files.iter().map(|file| file.run.as_compared_run()).collect();
-                compare_with_runs(&runs, after, self.tolerance)
-            }
-            (Some(count), HistoryLocation::Gate(api)) => {
-                Box::pin(RunSource::Gate(api).compare(count, after, self.tolerance)).await?
-            }
-            (None, HistoryLocation::Gate(api)) => {
+        if !self.files.is_empty() {
+            let runs: Vec<_> = self.files.iter().map(|file| file.run.as_compared_run()).collect();
+            return Ok(Lookup::of(compare_with_runs(&runs, after, self.tolerance)));
+        }
+
+        if let HistoryLocation::Gate(api) = location {
+            return self.compare_in_history(RunSource::Gate(api), after).await;
+        }
+
+        let local = match history::with_run(result.summary.job) {
+            Ok(Some(local)) => local,
+            // A strict comparison needs no error to fail the command, because it is inconclusive.
+            Err(failure) if !self.is_strict() => return Err(failure),
+            // The cause was reported when the run opened the history.
+            Ok(None) | Err(_) => return Ok(Lookup::NoBaseline { reason: NO_HISTORY }),
+        };
+        self.compare_in_history(RunSource::Local(&local), after).await
+    }
+
+    async fn compare_in_history(
+        &self,
+        source: RunSource<'_>,
+        after: ComparedRun<'_>,
+    ) -> Result<Lookup, Failure> {
+        if let Some(count) = self.recent_runs {
+            let comparison = Box::pin(source.compare(count, after, self.tolerance)).await?;
+            return Ok(Lookup::of(comparison));
+        }
+
+        // Without a first run, the history chooses the run that is marked as the test's baseline,
+        // or else the last good run.
+        let job = after.summary().job;
+        let comparison = match source {
+            RunSource::Gate(api) => {
                 api.compare(None, job, self.tolerance).await.map_err(|error| api_failure(&error))?
             }
-            (count, HistoryLocation::Local) => match history::with_run(job) {
-                Ok(Some(history)) => match count {
-                    Some(count) => {
-                        Box::pin(RunSource::Local(&history).compare(count, after, self.tolerance))
-                            .await?
-                    }
-                    None => history
-                        .compare(None, job, self.tolerance)
-                        .map_err(|error| history::unreadable(&error))?,
-                },
-                // A strict comparison needs no error to fail the command, because it is
-                // inconclusive.
-                Err(failure) if !self.is_strict() => return Err(failure),
-                // The cause was reported when the run opened the history.
-                Ok(None) | Err(_) => return Ok(Lookup::NoBaseline { reason: NO_HISTORY }),
-            },
+            RunSource::Local(local) => local
+                .compare(None, job, self.tolerance)
+                .map_err(|error| history::unreadable(&error))?,
         };
-
-        Ok(match comparison {
-            Some(comparison) => Lookup::Compared(comparison.into()),
-            None => Lookup::NoBaseline { reason: NO_EARLIER_RUN },
-        })
+        Ok(Lookup::of(comparison))
     }
 
     /// A regression fails the run. A reason why it was `not_compared` makes it inconclusive, but
