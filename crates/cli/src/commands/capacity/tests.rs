@@ -88,3 +88,15 @@ fn the_default_time_limit_fits_and_a_short_one_causes_a_warning() {
     let warning = time_warning(explicit.estimated_time(), explicit.left_s).unwrap();
     assert!(warning.contains("--time-limit is too short: the search needs about"), "{warning}");
 }
+
+#[test]
+fn only_a_long_journey_needs_workers_that_allow_a_long_graceful_stop() {
+    for (pause, is_needed) in [("5s", false), ("40s", true)] {
+        let test = JOURNEY.replace("LOAD", LOW_RATE).replace("40s", pause);
+
+        let plan = prepare(&test, &[]).unwrap().first().plan;
+
+        let capability = hyperscale_plan::Capabilities::LONG_GRACEFUL_STOP;
+        assert_eq!(plan.needs.contains(capability), is_needed, "{pause}");
+    }
+}
