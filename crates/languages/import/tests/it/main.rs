@@ -11,6 +11,7 @@ mod operations;
 mod outcomes;
 mod recorder;
 mod recordings;
+mod scripted;
 mod values;
 
 use hyperscale_import::{ImportError, Imported, Options, import};

@@ -27,11 +27,11 @@ fn post(path: &str, body: &str) -> Value {
     entry
 }
 
-fn har(entries: &[Value]) -> String {
+pub(super) fn har(entries: &[Value]) -> String {
     json!({ "log": { "entries": entries } }).to_string()
 }
 
-fn with_accounts(entries: &[Value]) -> Imported {
+pub(super) fn with_accounts(entries: &[Value]) -> Imported {
     let accounts = Accounts { path: "accounts.csv", bytes: b"user,password\nann,secret\n" };
     let options = Options { accounts: Some(accounts), ..OPTIONS };
 
