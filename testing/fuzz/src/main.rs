@@ -13,6 +13,7 @@ mod conversation;
 mod executable;
 mod join;
 mod python;
+mod recording;
 mod script;
 mod sql;
 mod ssh;
@@ -45,6 +46,7 @@ const TARGETS: &[Target] = &[
     bodies::TEMPLATE,
     text::CREDENTIALS,
     access_log::ACCESS_LOG,
+    recording::RECORDED_ESCAPES,
     certificates::TLS_FILE,
     executable::HEADER,
     script::CSV,

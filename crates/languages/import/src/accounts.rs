@@ -8,6 +8,7 @@ mod later_uses;
 use hyperscale_data_files::ReadError;
 
 pub(crate) use self::later_uses::replace_later_uses;
+use crate::Format;
 use crate::expression::string_literal;
 use crate::fields::Fields;
 use crate::model::Test;
@@ -45,12 +46,13 @@ struct Credentials {
 
 /// The account of the input's login.
 pub(crate) struct RecordedAccount {
-    user: Text,
+    login: Login,
     /// The placeholders for the VU's own credentials.
     columns: Credentials,
 }
 
 /// The credentials that one step sends.
+#[derive(Clone)]
 struct Login {
     credentials: Credentials,
     /// The name of the field that holds the user name.
@@ -68,7 +70,27 @@ pub(crate) fn use_accounts(
     let recorded = replace_logins(test, &columns).ok_or(AccountsError::NoLogin)?;
 
     test.data.push((source_name, data_source(accounts)));
-    Ok(RecordedAccount { user: recorded.user, columns })
+    Ok(RecordedAccount { login: recorded, columns })
+}
+
+/// Makes each credential within a Base64 value read from the same place as in the login.
+pub(crate) fn define_encoded_credentials(test: &mut Test<'_>, account: Option<&RecordedAccount>) {
+    for (value, variable) in std::mem::take(&mut test.encoded_credentials) {
+        let text = Text::from(value.as_str());
+        let secret = test.secrets.iter().find(|secret| secret.value == value);
+
+        let expression = match (account, secret) {
+            (Some(account), _) if text == account.login.credentials.user => {
+                account.columns.user.expression()
+            }
+            (Some(account), _) if text == account.login.credentials.password => {
+                account.columns.password.expression()
+            }
+            (_, Some(secret)) => format!("secrets.{}", secret.name),
+            _ => string_literal(&value),
+        };
+        test.initial_expressions.insert(variable, expression);
+    }
 }
 
 /// Finds the columns with users and passwords, and returns placeholders that read them.
@@ -104,26 +126,49 @@ fn column_placeholder(source_name: &str, column: &str) -> Text {
     }
 }
 
-/// Replaces the credentials of the first login in all steps that send them. Returns those
-/// credentials, or `None` if the test has no login.
-fn replace_logins(test: &mut Test<'_>, replacement: &Credentials) -> Option<Credentials> {
-    let mut first_credentials = None;
+/// Replaces the credentials of the first login in all steps that send them. Returns that
+/// login, or `None` if the test has no login.
+fn replace_logins(test: &mut Test<'_>, replacement: &Credentials) -> Option<Login> {
+    let mut first_login: Option<Login> = None;
+    let mut earlier_user = None;
     test.each_step(|test, step| {
-        let Some(login) = find_login(test, step) else { return };
+        let Some(login) = find_login(test, step, earlier_user.as_ref()) else {
+            if first_login.is_none() && test.report.format == Format::Har {
+                remember_user(step, &mut earlier_user);
+            }
+            return;
+        };
 
-        let first = first_credentials.get_or_insert_with(|| login.credentials.clone());
-        if login.credentials == *first {
+        let first = first_login.get_or_insert_with(|| login.clone());
+        if login.credentials == first.credentials {
             replace_login(test, step, &login, replacement);
         } else {
             let place = step.http_request().map_or("", |request| &request.place);
             test.report.remark(place, "another account than that of the login stays as it is");
         }
     });
-    first_credentials
+    first_login
+}
+
+/// Keeps the field in which a step sends a user name, as the first step of a two-step login does.
+fn remember_user(step: &mut Step, field: &mut Option<(String, Text)>) {
+    const NAMES: [&str; 6] = ["email", "identifier", "login", "loginname", "user", "username"];
+
+    step.visit_texts(&mut |slot, name, text| {
+        let is_typed = matches!(slot, Slot::Form | Slot::JsonText)
+            && text.as_literal().is_some_and(|value| !value.is_empty());
+        if is_typed && NAMES.contains(&words(name).concat().as_str()) {
+            *field = Some((name.to_owned(), text.clone()));
+        }
+    });
 }
 
 /// Finds the first password that a step sends, and the user name that goes with it.
-fn find_login(test: &Test<'_>, step: &mut Step) -> Option<Login> {
+fn find_login(
+    test: &Test<'_>,
+    step: &mut Step,
+    earlier_user: Option<&(String, Text)>,
+) -> Option<Login> {
     let mut fields = Fields::new();
     step.visit_texts(&mut |slot, name, text| {
         if is_string_field(slot) && !text.is_empty() {
@@ -139,7 +184,10 @@ fn find_login(test: &Test<'_>, step: &mut Step) -> Option<Login> {
     let before = &fields[..password_index];
     let after = &fields[password_index + 1..];
     let named_like_user = before.iter().rev().chain(after).find(|(name, _)| suggests_user(name));
-    let (user_field, user) = named_like_user.or(before.last())?.clone();
+    // The second step of a login may lack the name, or have it as a capture.
+    let typed_here = named_like_user.filter(|(_, user)| user.as_literal().is_some());
+    let (user_field, user) =
+        typed_here.or(earlier_user).or(named_like_user).or(before.last())?.clone();
 
     Some(Login { credentials: Credentials { user, password: password.clone() }, user_field })
 }
@@ -174,7 +222,7 @@ fn is_string_field(slot: Slot) -> bool {
 }
 
 /// Whether a field holds a password, by its name or by its input type in a recorded page.
-fn is_password_field(test: &Test<'_>, name: &str) -> bool {
+pub(crate) fn is_password_field(test: &Test<'_>, name: &str) -> bool {
     suggests_password(name) || test.password_fields.contains(name)
 }
 
@@ -183,7 +231,7 @@ fn suggests_password(name: &str) -> bool {
     name.contains("passw") || name.ends_with("pass") || name == "pwd" || name == "pw"
 }
 
-fn suggests_user(name: &str) -> bool {
+pub(crate) fn suggests_user(name: &str) -> bool {
     const SUFFIXES: [&str; 5] = ["user", "name", "login", "mail", "account"];
 
     // WordPress calls the field `log`.

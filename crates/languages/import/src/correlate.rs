@@ -15,13 +15,17 @@
 //!
 //! Requests, responses, and exchanges share one numbering, in the order of the recording.
 
+mod calls;
 mod captures;
+mod encoded;
 mod extraction;
 mod index;
+mod own_ids;
 mod page_numbers;
 mod parts;
 mod replays;
 pub(crate) mod response;
+mod scripted;
 mod sources;
 mod value;
 
@@ -29,20 +33,25 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use hyperscale_plan::CaptureFrom;
 
+use self::calls::{Operation, without_call_ids};
 use self::captures::{Captures, Replacement};
+use self::encoded::Encoded;
 use self::extraction::{Extraction, Source};
 use self::index::Index;
+use self::own_ids::{OwnIds, numbers_in_prose};
 use self::page_numbers::PageNumbers;
 use self::parts::{replace_values, values_of};
 use self::replays::Replays;
 use self::response::Response;
 use self::sources::{Search, hidden_field};
 use self::value::{RequestValue, ValueKey};
+use crate::accounts::{is_password_field, suggests_user};
 use crate::expression::string_literal;
 use crate::model::Test;
 use crate::names::{is_number, is_secret};
 use crate::recording::exchange::Exchange;
 use crate::request::Request;
+use crate::step::Step;
 use crate::text::Slot;
 
 /// Maximum number of responses that contribute sources for one value.
@@ -53,10 +62,20 @@ const SOURCE_PAGES_MAX: usize = 2;
 const ID_DIGITS_MIN: usize = 3;
 /// Number of recent responses whose parsed bodies are kept.
 const PARSED_BODIES_MAX: usize = 20;
+/// Maximum number of the login's values that are looked for within Base64.
+const CREDENTIALS_MAX: usize = 32;
+/// Ends the note for a value that may be one of the [`OwnIds`].
+const EQUALS_OWN_ID: &str =
+    "equals an ID that a write or the login returned; it is sent as recorded";
 
 /// Replaces the values that the server issued with variables, and adds the captures that set those
-/// variables. `requests` and `exchanges` correspond by index.
-pub(crate) fn correlate(exchanges: &[Exchange<'_>], requests: &mut [Request], test: &mut Test<'_>) {
+/// variables. `requests` and `exchanges` correspond by index. Returns the steps that generate new
+/// IDs, which must precede the requests.
+pub(crate) fn correlate(
+    exchanges: &[Exchange<'_>],
+    requests: &mut [Request],
+    test: &mut Test<'_>,
+) -> Vec<Step> {
     // Later passes use these names too, to find the login and to move passwords into secrets.
     find_password_fields(exchanges, test);
 
@@ -66,7 +85,18 @@ pub(crate) fn correlate(exchanges: &[Exchange<'_>], requests: &mut [Request], te
     // for values that were sent as recorded although they need a capture.
     test.report.replay_failures = replays.response_mismatches(exchanges);
 
-    let values: Vec<RequestValue> = requests.iter_mut().flat_map(values_of).collect();
+    let values_by_request: Vec<_> = requests.iter_mut().map(values_of).collect();
+    let login = values_by_request.iter().position(|values| {
+        values.iter().any(|sent| sent.is_text_field() && is_password_field(test, &sent.name))
+    });
+    let credentials =
+        login.map(|login| credentials(&values_by_request[login], test)).unwrap_or_default();
+
+    let mut values = values_by_request.concat();
+    let encoded =
+        values_by_request.iter().flatten().filter_map(|sent| Encoded::parse(sent, &credentials));
+    values.extend(encoded.flat_map(|encoded| encoded.pieces));
+
     let mut correlator = Correlator {
         test,
         exchanges,
@@ -77,22 +107,39 @@ pub(crate) fn correlate(exchanges: &[Exchange<'_>], requests: &mut [Request], te
         page_numbers: None,
         known: BTreeMap::new(),
         entered: BTreeSet::new(),
+        credentials,
+        own_ids: OwnIds::default(),
+        new_ids: Vec::new(),
         captures: Captures::default(),
     };
     for (request_index, request) in requests.iter_mut().enumerate() {
-        correlator.correlate_request(request_index, request);
+        without_call_ids(request, |request| correlator.correlate_request(request_index, request));
+        let is_login = login == Some(request_index);
+        correlator.own_ids.learn(request_index, &exchanges[request_index], is_login);
+
         if let Some(old) = request_index.checked_sub(PARSED_BODIES_MAX) {
             // The response can still be a source, because its body is parsed again on demand.
             correlator.responses[old].free_parsed_body();
         }
     }
     correlator.captures.add_to(requests);
+    let new_ids = correlator.new_ids;
 
     test.report.replay_failures.dedup();
     // The empty place makes each note apply to the input as a whole.
     for note in test.report.inconclusive_values.clone() {
         test.report.note_difference("", &note);
     }
+    new_ids
+}
+
+/// Returns the values of a login that can be the user's name or password.
+fn credentials(login: &[RequestValue], test: &Test<'_>) -> BTreeSet<String> {
+    let fields = login.iter().filter(|sent| sent.is_text_field());
+    let typed = fields.filter(|sent| {
+        is_password_field(test, &sent.name) || suggests_user(&sent.name) || sent.is_argument()
+    });
+    typed.take(CREDENTIALS_MAX).map(|sent| sent.value.clone()).collect()
 }
 
 /// Where a value comes from, and what the test sends in its place.
@@ -119,19 +166,39 @@ struct Correlator<'a, 'o> {
     known: BTreeMap<ValueKey, Resolution>,
     /// The texts that were sent before any response had them, such as the user's name.
     entered: BTreeSet<String>,
+    /// The result of [`credentials`].
+    credentials: BTreeSet<String>,
+    own_ids: OwnIds,
+    /// The steps that generate the IDs which the client made up.
+    new_ids: Vec<Step>,
     captures: Captures,
 }
 
 impl Correlator<'_, '_> {
     /// Replaces each value of a request that can be captured, and reports suspicious other values.
     fn correlate_request(&mut self, request_index: usize, request: &mut Request) {
+        let exchange = &self.exchanges[request_index];
+        let values = values_of(request);
+        for sent in &values {
+            self.generate_if_new(sent, request_index);
+        }
+        if self.own_ids.occur_as_short_key(exchange) {
+            self.test.report.note_difference(&exchange.place, &format!("a key {EQUALS_OWN_ID}"));
+        }
+
+        let prose_numbers = numbers_in_prose(&values);
+        let mut operation = Some(Operation::of(exchange));
         let mut replaced_in_path = BTreeMap::<String, Resolution>::new();
 
         replace_values(request, &mut |wanted| {
+            let is_prose = wanted.slot == Slot::Body && prose_numbers.contains(&*wanted.value);
+            // Only the first argument gets the operation.
+            let operation = operation.take_if(|_| wanted.is_argument());
             let mut resolution = match replaced_in_path.get(&wanted.value) {
                 // A field that is just called `id` repeats the equal ID in the path.
                 Some(in_path) if wanted.is_id() && !wanted.has_entity() => in_path.clone(),
-                _ => self.resolve(wanted, request_index),
+                _ if is_prose || !is_number(&wanted.value) => self.resolve(wanted, request_index),
+                _ => self.resolve_number(wanted, operation.as_ref(), request_index),
             };
             if resolution.replacement.is_none()
                 && resolution.sources.iter().all(|source| source.extraction.is_doubtful)
@@ -145,7 +212,12 @@ impl Correlator<'_, '_> {
             self.test.report.replay_failures.extend(failure);
 
             let Some(replacement) = &resolution.replacement else {
-                self.note_uncaptured(wanted, request_index);
+                if !is_prose && self.own_ids.may_include(wanted) {
+                    let note = format!("{} {EQUALS_OWN_ID}", wanted.description());
+                    self.test.report.count_untranslated_element(&exchange.place, &note);
+                } else {
+                    self.note_uncaptured(wanted, request_index);
+                }
                 return None;
             };
             let expression = replacement.expression_for(wanted);
@@ -161,6 +233,31 @@ impl Correlator<'_, '_> {
         }
     }
 
+    /// Like [`Self::resolve`], but prefers the session's own IDs. If the number is the first
+    /// argument of its request, `operation` is given.
+    fn resolve_number(
+        &mut self,
+        wanted: &RequestValue,
+        operation: Option<&Operation>,
+        request_index: usize,
+    ) -> Resolution {
+        if let Some(source) = self.own_ids.source(wanted, operation)
+            && let Some(replacement) = self.captures.add(source)
+        {
+            self.test.report.elements.add(true);
+            return Resolution { sources: vec![source.clone()], replacement: Some(replacement) };
+        }
+
+        match operation {
+            // The argument of `address.read` may come from a member such as `addresses`.
+            Some(operation) if operation.is_rpc && !wanted.is_id() => {
+                let named = RequestValue { name: operation.subject.clone(), ..wanted.clone() };
+                self.resolve(&named, request_index)
+            }
+            _ => self.resolve(wanted, request_index),
+        }
+    }
+
     /// Decides where a value comes from. In order of precedence, that is a hidden field with the
     /// same name, the decision for an earlier use of the value, any earlier response, or a cookie.
     ///
@@ -170,7 +267,7 @@ impl Correlator<'_, '_> {
         let place = &self.exchanges[request_index].place;
         // The key includes the entity unless the value is distinctive, so post 7 and user 7 differ.
         let key = wanted.key();
-        let known = self.known.get(&key);
+        let known = self.known.get(&key).filter(|_| !wanted.is_entity_tag());
         let is_captured = known.is_some_and(|known| known.replacement.is_some());
 
         // Each form is read anew, except for an ID that is already captured: the session may have
@@ -204,7 +301,8 @@ impl Correlator<'_, '_> {
 
         let replacement = self
             .capture_best(wanted, place, &sources)
-            .or_else(|| self.read_from_cookie(wanted, request_index));
+            .or_else(|| self.read_from_cookie(wanted, request_index))
+            .or_else(|| self.rebuild_encoded(wanted, request_index));
         let resolution = Resolution { sources, replacement };
         if wanted.has_entity() || wanted.is_distinctive() {
             self.known.insert(key, resolution.clone());
@@ -266,7 +364,12 @@ impl Correlator<'_, '_> {
 
     /// Returns the sources of a value in the responses before a request, best first.
     fn find_sources(&self, wanted: &RequestValue, request_index: usize) -> Vec<Source> {
-        let candidates = self.index.candidate_responses(wanted, request_index);
+        let mut candidates = self.index.candidate_responses(wanted, request_index);
+        if wanted.is_entity_tag() {
+            let url = self.exchanges[request_index].first_url();
+            candidates.sort_by_key(|index| self.exchanges[*index].url() != url);
+        }
+
         let by_response = candidates.into_iter().map(|response_index| {
             let exchange = &self.exchanges[response_index];
             let response = &self.responses[response_index];

@@ -63,7 +63,7 @@ pub(crate) fn read(text: &str, test: &mut Test<'_>) -> Result<(), HarError> {
     if test.options.recognizes_forms {
         forms::recognize(&exchanges, &mut requests, test);
     }
-    correlate(&exchanges, &mut requests, test);
+    let mut workflow_steps = correlate(&exchanges, &mut requests, test);
     outcome::check_writes(&exchanges, &mut requests, test);
     typed::mark(&exchanges, &mut requests, test);
     note_shared_cookies(&requests, test);
@@ -76,7 +76,8 @@ pub(crate) fn read(text: &str, test: &mut Test<'_>) -> Result<(), HarError> {
             steps.push(request.into());
         }
     }
-    add_workflow(grouping::group_by_user_action(&exchanges, steps), test);
+    workflow_steps.extend(grouping::group_by_user_action(&exchanges, steps));
+    add_workflow(workflow_steps, test);
     Ok(())
 }
 

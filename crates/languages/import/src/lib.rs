@@ -221,6 +221,7 @@ fn run_passes(test: &mut Test<'_>) -> Result<(), ImportErrorKind> {
     let table = test.options.accounts;
     let account = table.map(|table| accounts::use_accounts(test, table)).transpose()?;
     secrets::extract_all(test);
+    accounts::define_encoded_credentials(test, account.as_ref());
 
     // These passes follow the secrets, because a credential with a placeholder is not recognized.
     if let Some(account) = account {

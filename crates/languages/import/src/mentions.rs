@@ -67,6 +67,16 @@ impl MentionFinder {
         builder.build(spellings).ok().map(Self)
     }
 
+    /// Whether a text has a mention that is not a part of a longer name.
+    pub(crate) fn is_mentioned_in(&self, text: &str) -> bool {
+        let mut is_mentioned = false;
+        self.replace(text, Slot::Body, "", &mut |mention| {
+            is_mentioned |= !mention.is_in_compound();
+            None
+        });
+        is_mentioned
+    }
+
     /// Replaces the chosen mentions in what a request sends.
     pub(crate) fn replace_in_request(&self, request: &mut Request, choose: Choose<'_>) {
         request.visit_texts(&mut |slot, field, text| {

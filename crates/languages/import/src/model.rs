@@ -61,6 +61,8 @@ pub(crate) struct Test<'a> {
 
     /// Names of the fields in which recorded pages ask for a password.
     pub(crate) password_fields: BTreeSet<String>,
+    /// The values of the login that are also sent within Base64, each with its variable.
+    pub(crate) encoded_credentials: BTreeMap<String, String>,
     /// The fields that the user typed, by the place of their request and then by their name.
     pub(crate) typed_fields: BTreeMap<String, BTreeMap<String, TypedField>>,
     /// Names of the headers and parameters that carry an API key, in lower case.
@@ -120,6 +122,7 @@ impl<'a> Test<'a> {
             files: BTreeMap::new(),
 
             password_fields: BTreeSet::new(),
+            encoded_credentials: BTreeMap::new(),
             typed_fields: BTreeMap::new(),
             api_key_fields: BTreeSet::new(),
 

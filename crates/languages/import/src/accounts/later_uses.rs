@@ -1,10 +1,11 @@
 //! Replaces the recorded user name in the requests after the login, and lists the doubtful uses.
 
 use super::{RecordedAccount, suggests_user};
+use crate::json_template::JsonTemplate;
 use crate::mentions::{Mention, MentionFinder, is_commonplace, spelled_like};
 use crate::model::Test;
 use crate::report::Report;
-use crate::request::Request;
+use crate::request::{Body, Request};
 use crate::text::Slot;
 
 /// The reason why a mention of the user name stays as it was recorded.
@@ -20,12 +21,16 @@ enum Doubt {
     Ambiguous,
     #[error("where it cannot be replaced")]
     Irreplaceable,
+    #[error("in a key or a selector")]
+    InKey,
 }
 
 /// Makes each VU send its own user name wherever the recorded one clearly meant the account.
 pub(crate) fn replace_later_uses(test: &mut Test<'_>, account: &RecordedAccount) {
-    let name = account.user.as_literal().unwrap_or_default();
-    let Some(finder) = MentionFinder::new(account.user.as_literal()) else { return };
+    let name = account.login.credentials.user.as_literal().unwrap_or_default();
+    let Some(finder) = MentionFinder::new(account.login.credentials.user.as_literal()) else {
+        return;
+    };
 
     for workflow in &mut test.workflows {
         let mut session = Session {
@@ -39,6 +44,7 @@ pub(crate) fn replace_later_uses(test: &mut Test<'_>, account: &RecordedAccount)
             if let Some(request) = step.http_request() {
                 session.replace_name(request, &finder);
                 session.note_irreplaceable_uses(request);
+                session.note_uses_in_keys(request, &finder);
             }
         });
     }
@@ -85,7 +91,11 @@ impl Session<'_> {
         let column = self.account.columns.user.expression();
         let expression = spelled_like(mention, self.name, &column).ok_or(Doubt::OtherCase)?;
 
-        if mention.is_in_compound() {
+        // A login in two steps sends the name first, and the password later.
+        let is_login_field = mention.field == self.account.login.user_field || is_labeled(mention);
+        if !self.is_logged_in && mention.is_whole_field() && is_login_field {
+            Ok(expression)
+        } else if mention.is_in_compound() {
             Err(Doubt::Compound)
         } else if !self.is_logged_in {
             Err(Doubt::BeforeLogin)
@@ -98,7 +108,7 @@ impl Session<'_> {
 
     /// Lists the uses that are not mentions: a JSON number, or a variable of the input.
     fn note_irreplaceable_uses(&mut self, request: &mut Request) {
-        let user = &self.account.user;
+        let user = &self.account.login.credentials.user;
         let mut is_used = false;
         request.visit_texts(&mut |slot, _, text| {
             if slot == Slot::JsonNumber || user.as_literal().is_none() {
@@ -111,10 +121,36 @@ impl Session<'_> {
         }
     }
 
+    fn note_uses_in_keys(&mut self, request: &mut Request, finder: &MentionFinder) {
+        // The login's own field can be called like the account, as `user` is.
+        let user_field = &self.account.login.user_field;
+        let has_name = |key: &str| key != user_field && finder.is_mentioned_in(key);
+
+        let mut is_used = request.submit.as_ref().is_some_and(|form| has_name(&form.selector))
+            || matches!(&request.body, Body::Json(json) if has_key(json, &has_name));
+        request.visit_texts(&mut |slot, name, _| {
+            is_used |= matches!(slot, Slot::Form | Slot::Query) && has_name(name);
+        });
+
+        if is_used {
+            self.note_doubt(&request.place, &Doubt::InKey);
+        }
+    }
+
     fn note_doubt(&mut self, place: &str, doubt: &Doubt) {
         let own = self.account.columns.user.to_template();
         let note = format!("all VUs use the recorded user's name {doubt}; their own is `{own}`");
         self.report.note_difference(place, &note);
+    }
+}
+
+fn has_key(json: &JsonTemplate, is_wanted: &dyn Fn(&str) -> bool) -> bool {
+    match json {
+        JsonTemplate::List(items) => items.iter().any(|item| has_key(item, is_wanted)),
+        JsonTemplate::Map(members) => {
+            members.iter().any(|(key, value)| is_wanted(key) || has_key(value, is_wanted))
+        }
+        _ => false,
     }
 }
 

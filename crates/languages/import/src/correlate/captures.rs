@@ -89,7 +89,7 @@ impl Replacement {
         match replaced.slot {
             Slot::JsonNumber if !self.is_number => format!("int({expression})"),
             Slot::JsonText if self.is_number => stringified(expression),
-            Slot::Url if replaced.is_encoded => format!("url_encode({expression})"),
+            _ if replaced.is_encoded => format!("url_encode({expression})"),
             _ => expression.clone(),
         }
     }

@@ -10,6 +10,7 @@ use std::ops::Range;
 use aho_corasick::AhoCorasick;
 use serde_json::Value;
 
+use super::calls::{remove_echoes, sent_json};
 use super::value::{RequestValue, ValueKey};
 use crate::decoding::{Encoding, Reading, each_reading};
 use crate::json_template::member_path;
@@ -117,7 +118,8 @@ impl Index {
 
             self.add_labels(response_index, &exchange.text, numbers);
             self.add_hidden_fields(response_index, &exchange.text);
-            if let Ok(json) = serde_json::from_str(&exchange.text) {
+            if let Ok(mut json) = serde_json::from_str::<Value>(&exchange.text) {
+                remove_echoes(&mut json, &sent_json(exchange));
                 self.add_leaves(response_index, &json, &mut "$".to_owned(), "", "");
             }
             self.add_cookies(response_index, exchange);

@@ -4,6 +4,9 @@
 //! value that is not replaced is split further, unless it is *distinctive*: a token or a long
 //! number, whose pieces mean nothing.
 
+use std::collections::BTreeSet;
+
+use super::encoded::Encoded;
 use super::value::{RequestValue, has_digit, is_link};
 use crate::expression::double_quoted;
 use crate::fields::Fields;
@@ -23,7 +26,7 @@ const CONSTANT_HEADERS: [&str; 7] = [
     "host",
 ];
 /// In the name of a field, a number of up to this length is the position of a row, and not an ID.
-const ROW_DIGITS_MAX: usize = 2;
+pub(super) const ROW_DIGITS_MAX: usize = 2;
 
 /// Returns the expression to send in place of a value, or `None` to keep the value.
 type Replace<'r> = &'r mut dyn FnMut(&RequestValue) -> Option<String>;
@@ -38,7 +41,9 @@ pub(super) fn replace_values(request: &mut Request, replace: Replace<'_>) {
 
         *text = if slot == Slot::Url || name == "referer" {
             replace_in_link(literal, replace)
-        } else if slot == Slot::Body || name == "cookie" {
+        } else if name == "cookie" {
+            Text::joined(literal.split(';').map(|cookie| replace_in_cookie(cookie, replace)), ";")
+        } else if slot == Slot::Body {
             replace_tokens(literal, name, Tokens::Words, replace)
         } else {
             replace_in_field(literal, slot, name, replace)
@@ -79,6 +84,23 @@ fn replace_in_field(text: &str, slot: Slot, name: &str, replace: Replace<'_>) ->
     } else {
         replace_tokens(text, name, Tokens::Words, replace)
     }
+}
+
+/// Replaces a cookie's value as a whole if it is Base64, and otherwise its words.
+fn replace_in_cookie(cookie: &str, replace: Replace<'_>) -> Text {
+    if let Some((name, written)) = cookie.split_once('=')
+        && let Some(value) = percent_decoded(written)
+    {
+        let is_encoded = value != written;
+        let whole =
+            RequestValue { slot: Slot::Header, name: name.trim().to_owned(), value, is_encoded };
+        if Encoded::parse(&whole, &BTreeSet::new()).is_some()
+            && let Some(expression) = replace(&whole)
+        {
+            return Text::from(name).and("=").and(Text::placeholder(expression));
+        }
+    }
+    replace_tokens(cookie, "cookie", Tokens::Words, replace)
 }
 
 /// Replaces the segments and parameters of a URL or a path, but never the origin.
@@ -189,8 +211,10 @@ fn replace_in_key(key: &str, replace: Replace<'_>) -> Text {
         return key.into();
     }
 
+    // A key such as `order,7` refers to an object, however short its number is.
+    let reference = key.rsplit_once([',', ':']).map(|(_, id)| id);
     replace_tokens(key, "", Tokens::Words, &mut |token| {
-        if token.value.len() <= ROW_DIGITS_MAX {
+        if token.value.len() <= ROW_DIGITS_MAX && reference != Some(token.value.as_str()) {
             return None;
         }
         // A word such as `qty` describes the field's value, and not the ID in its key.

@@ -23,7 +23,7 @@ pub(super) struct RequestValue {
     /// The name of the field or, in a path or a longer text, the segment or word before the value.
     pub(super) name: String,
     pub(super) value: String,
-    /// True for a path segment that was percent-encoded.
+    /// True for a path segment or a cookie that was percent-encoded.
     pub(super) is_encoded: bool,
 }
 
@@ -72,6 +72,21 @@ impl RequestValue {
         words(&self.name).last().is_some_and(|last| AMOUNTS.split(' ').any(|word| word == last))
     }
 
+    /// Whether the value is in JSON under a name that leaves its meaning to the operation.
+    pub(super) fn is_argument(&self) -> bool {
+        matches!(self.slot, Slot::JsonNumber | Slot::JsonText)
+            && ["", "args", "arguments", "id", "ids", "params"].contains(&self.name.as_str())
+    }
+
+    pub(super) const fn is_text_field(&self) -> bool {
+        matches!(self.slot, Slot::Form | Slot::JsonText | Slot::Header | Slot::Query)
+    }
+
+    /// Whether the value is the version of one resource, which other resources can have too.
+    pub(super) fn is_entity_tag(&self) -> bool {
+        self.name == "if-match"
+    }
+
     /// Whether the value is a link with a numeric ID.
     pub(super) fn is_numbered_link(&self) -> bool {
         is_link(&self.value) && self.value.split(['/', '?', '#']).any(is_number)
@@ -82,7 +97,7 @@ impl RequestValue {
     pub(super) fn is_searchable(&self) -> bool {
         let value = &self.value;
         self.is_distinctive()
-            || self.name == "if-match"
+            || self.is_entity_tag()
             || (value.len() >= TOKEN_BYTES_MIN && has_digit(value))
             || (value.len() >= SEARCHABLE_DIGITS_MIN && is_number(value) && !self.is_amount())
             || numbered_word(value).is_some()

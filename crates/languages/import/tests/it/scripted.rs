@@ -55,7 +55,7 @@ fn a_base64_value_is_rebuilt_from_the_account_and_captures() {
 fn a_password_within_base64_stays_out_of_the_test_file() {
     let entries = login_and_header("x-identity", "", "alice:hun&ter22");
 
-    check(&har(&entries), &["base64(", "string(secrets.password)"], &["ter22"]);
+    check(&har(&entries), &["base64(", "+ secrets.password)"], &["ter22"]);
     assert!(with_accounts(&entries).text.contains("string(accounts.password)"));
 }
 
