@@ -35,7 +35,8 @@ fn world_with_history(runs: &[JobResult]) -> World {
 /// Runs a command, and returns the JSON that it prints.
 fn json_output(world: &World, command: &str) -> Value {
     let ended = world.run(command.split(' '));
-    serde_json::from_str(&ended.stdout).unwrap_or_else(|error| panic!("{error}: {ended}"))
+    assert!(ended.stdout.starts_with('{'), "{ended}");
+    serde_json::from_str(&ended.stdout).unwrap()
 }
 
 #[track_caller]
