@@ -30,6 +30,10 @@ fn http_sampler(path: &str) -> String {
 /// Imports a plan with one thread group. Any file that the plan names has the content `file`.
 fn import_group(children: &[String], file: Option<&[u8]>) -> Imported {
     let group = element("ThreadGroup", &[("ThreadGroup.num_threads", "1")], children);
+    import_plan(&plan(group), file)
+}
+
+fn import_plan(plan: &str, file: Option<&[u8]>) -> Imported {
     let options = Options {
         name: "test",
         target: None,
@@ -43,7 +47,7 @@ fn import_group(children: &[String], file: Option<&[u8]>) -> Imported {
         sessions: &[],
         read_file: &|_| file.map(<[u8]>::to_vec),
     };
-    import(plan(group).as_bytes(), &options).unwrap()
+    import(plan.as_bytes(), &options).unwrap()
 }
 
 #[track_caller]
@@ -119,4 +123,23 @@ fn jexl_sets_its_result_variable_like_jexl3() {
     let jexl3 = import_group(&[http_sampler("/${__jexl3(2 * 3,total)}/${total}")], None);
 
     assert_eq!(jexl.text, jexl3.text);
+}
+
+#[test]
+fn only_a_single_sampler_gets_the_default_time_to_finish_after_the_duration() {
+    let timed_plan = |samplers: usize| {
+        let group = element(
+            "ConcurrencyThreadGroup",
+            &[("TargetLevel", "2"), ("RampUp", "0"), ("Hold", "5")],
+            &vec![http_sampler("/"); samplers],
+        );
+        plan(group)
+    };
+
+    let short = import_plan(&timed_plan(1), None).text;
+    let long = import_plan(&timed_plan(2), None).text;
+
+    assert!(!short.contains("graceful_stop"), "{short}");
+    assert!(long.contains("graceful_stop: 1s"), "{long}");
+    assert!(long.contains("JMeter finishes the current sampler"), "{long}");
 }

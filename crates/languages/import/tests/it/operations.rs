@@ -51,3 +51,33 @@ fn an_id_from_a_real_list_is_read_but_never_written() {
     assert!(found.text.contains("$.data[0].id"), "{}", found.text);
     assert!(found.text.contains("patch: /boxes/blue"), "{}", found.text);
 }
+
+const ORDERS: &str = "openapi: 3.0.0
+servers: [ url: 'http://a.example' ]
+paths:
+  /orders:
+    post: { responses: { '201': {} } }
+  /orders/{id}:
+    get: {}
+";
+
+#[test]
+fn an_id_is_captured_from_a_declared_location_header() {
+    let document = ORDERS.replace("'201': {}", "'201': { headers: { Location: {} } }");
+
+    check(&document, &["header: location", "regex:", "/orders/${"], &["/orders/1"]);
+}
+
+#[test]
+fn an_id_is_learned_only_from_a_real_location_in_the_collection() {
+    for (location, captures) in [("http://a.example/orders/7/?a=b", 1), ("7", 1), ("/jobs/7", 0)] {
+        let head = format!("HTTP/1.1 201 Created\r\nLocation: {location}\r\n").into_bytes();
+        let exchange = WholeExchange { head, ..WholeExchange::default() };
+        let place = "POST /orders".to_owned();
+        let sessions = [vec![Replayed { step: String::new(), place, has_passed: true, exchange }]];
+
+        let found = import(ORDERS.as_bytes(), &Options { sessions: &sessions, ..OPTIONS }).unwrap();
+
+        assert_eq!(found.report.confirmed_captures.len(), captures, "{location}: {}", found.text);
+    }
+}

@@ -71,3 +71,111 @@ fn checks_stay_within_the_limit_on_regular_expressions() {
 
     check(&har(&entries), &["leads to /aa"], &["leads to /zk"]);
 }
+
+const WEAK: &str = "a refusal that does so too would pass";
+const FORM: &str = "<form method=post><input name=text><button>Yes, I’m sure</button></form>";
+
+/// A page with some content above [`FORM`].
+fn page(path: &str, content: &str) -> Value {
+    let headers = json!([{ "name": "content-type", "value": "text/html" }]);
+    let content = json!({ "text": format!("{content}{FORM}") });
+    json!({
+        "request": { "method": "GET", "url": format!("http://a.example{path}") },
+        "response": { "status": 200, "headers": headers, "content": content },
+        "_resourceType": "document",
+    })
+}
+
+fn submission(from: &str, text: &str, to: &str) -> Value {
+    let mut entry = write(302, "", &format!("http://a.example{to}"));
+    entry["request"]["url"] = json!(format!("http://a.example{from}"));
+    entry["request"]["postData"]["text"] = json!(format!("text={text}"));
+    entry["_resourceType"] = json!("document");
+    entry
+}
+
+/// A session that posts to a page which all VUs share, and then sees `content` there.
+fn post_to_board(content: &str) -> String {
+    let post = submission("/board/3", "Good+morning", "/board/3");
+    har(&[page("/board/3", ""), post, page("/board/3", content)])
+}
+
+#[test]
+fn typed_text_is_required_on_a_page_that_the_vu_has_created() {
+    let session = har(&[
+        page("/new", ""),
+        submission("/new", "Lunch+plans", "/topics/7"),
+        page("/topics/7", "<h1>Lunch plans</h1>"),
+        submission("/topics/7", "Noodles+again", "/topics/7"),
+        page("/topics/7", "<h1>Lunch plans</h1><p>Noodles again</p>"),
+    ]);
+
+    let found = check(&session, &["html_decode(body).contains("], &[WEAK]);
+
+    assert_eq!(found.text.matches("Noodles again").count(), 1, "{}", found.text);
+}
+
+#[test]
+fn typed_text_is_not_required_on_a_shared_page() {
+    check(&post_to_board("<p>Good morning</p>"), &[WEAK, ".alert-danger"], &["html_decode"]);
+}
+
+#[test]
+fn a_recorded_success_message_is_required() {
+    let session = post_to_board("<p class='alert-success'>Saved</p>");
+
+    check(&session, &["page must show a success message"], &[WEAK]);
+}
+
+#[test]
+fn an_error_message_that_the_recorded_page_has_is_allowed() {
+    let session = post_to_board("<p class='alert-danger'>This is a test system</p>");
+
+    check(&session, &[".flash-error"], &[".alert-danger"]);
+}
+
+#[test]
+fn a_write_that_returns_to_an_earlier_page_is_listed() {
+    let list = page("/list", "");
+    let post = submission("/new", "Good+morning", "/list");
+
+    check(&har(&[list.clone(), page("/new", ""), post, list]), &[WEAK], &[]);
+}
+
+#[test]
+fn an_apostrophe_does_not_split_a_word_in_a_name() {
+    check(&post_to_board(""), &["submit yes im sure"], &[]);
+}
+
+fn call(body: &Value, reply: &Value) -> String {
+    let mut entry = write(200, &reply.to_string(), "");
+    entry["request"]["postData"] =
+        json!({ "mimeType": "application/json", "text": body.to_string() });
+    har(&[entry])
+}
+
+#[test]
+fn a_json_rpc_call_is_named_after_its_method_and_must_have_no_error() {
+    let body = json!({ "id": 1, "method": "cart.add", "params": [] });
+
+    for result in [json!(null), json!({ "errors": ["an entry of a log"] })] {
+        let reply = json!({ "id": 1, "result": result });
+
+        check(&call(&body, &reply), &["name: post cart.add", r#""$.error""#], &[UNCHECKED]);
+        check(&call(&json!([body]), &json!([reply])), &["$[?@.error"], &[UNCHECKED]);
+    }
+}
+
+#[test]
+fn a_graphql_request_is_named_after_its_operation() {
+    let body = json!({ "operationName": "AddItem", "query": "mutation AddItem { add }" });
+
+    check(&call(&body, &json!({})), &["name: post AddItem"], &[]);
+}
+
+#[test]
+fn the_status_is_checked_last_so_that_a_failure_names_it() {
+    let found = check(&har(&[write(200, r#"{"ok":true}"#, "")]), &["$.error"], &[]);
+
+    assert!(found.text.find("status == 200") > found.text.find("$.error"), "{}", found.text);
+}

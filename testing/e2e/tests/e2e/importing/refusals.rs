@@ -20,7 +20,12 @@ enum Outcome {
 }
 
 fn page_at(path: &str) -> &'static str {
-    if path == FORM_PATH { FORM } else { "<p>A page" }
+    match path {
+        FORM_PATH => FORM,
+        "/notes?1" => "<p class='alert alert-danger'> </p>",
+        "/notes?2" => "<p class='alert alert-danger'>Not saved</p>",
+        _ => "<p>A page",
+    }
 }
 
 fn media_type(body: &str) -> &'static str {
@@ -105,6 +110,11 @@ fn a_refusal_is_noticed_although_all_pages_have_one_path() {
 #[test]
 fn a_form_that_redirects_to_itself_must_still_redirect() {
     assert_told_apart(Redirect(FORM_PATH), Redirect(FORM_PATH), &[Body(FORM)]);
+}
+
+#[test]
+fn a_refusal_that_is_redirected_like_a_success_is_noticed_by_its_message() {
+    assert_told_apart(Redirect("/notes"), Redirect("/notes?1"), &[Redirect("/notes?2")]);
 }
 
 #[test]
