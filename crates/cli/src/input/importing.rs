@@ -365,18 +365,35 @@ fn print_report(imported: &Imported, shown: &str) {
     let Report { format, requests, elements, captures, .. } = &imported.report;
     let mut parts = vec![translated_count(requests, "request")];
     if elements.found > 0 {
-        parts.push(translated_count(elements, "other element"));
+        parts.push(describe_elements(elements, *format));
     }
-    parts.push(pluralize(*captures as u64, "capture"));
-    parts.push(pluralize(imported.secrets.len() as u64, "secret"));
+    if *captures > 0 {
+        parts.push(format!("{} captured from responses", pluralize(*captures as u64, "value")));
+    }
+    if !imported.secrets.is_empty() {
+        parts.push(pluralize(imported.secrets.len() as u64, "secret"));
+    }
     say(&format!("created {shown} from {}: {}", format.description(), parts.join(", ")));
 
-    for (heading, lines) in imported.report.sections() {
+    for (heading, lines) in imported.report.brief_sections() {
         say(&format!("{heading}:"));
         for line in &lines {
             say(&format!("  - {}", plain(line)));
         }
     }
+}
+
+/// Says how much of the input, apart from its requests, has reached the test.
+fn describe_elements(elements: &Count, format: Format) -> String {
+    let noun = match format {
+        Format::Har => "dynamic value",
+        Format::Curl => "option",
+        Format::OpenApi => "request input",
+        Format::Postman => "collection element",
+        Format::JMeter => "plan element",
+        Format::AccessLog => "setting",
+    };
+    format!("{} translated", translated_count(elements, noun))
 }
 
 /// Returns a phrase such as "3 of 4 requests".

@@ -17,7 +17,7 @@ mod style;
 
 use serde_json::Value;
 
-use self::history::History;
+use self::history::{History, RealResponse};
 use self::operation::{Operation, collection_patterns, ordered_operations, path_pattern};
 use self::security::TokenEndpoints;
 use self::spec::{Spec, members};
@@ -115,12 +115,18 @@ impl<'d> Reader<'_, '_, 'd> {
         }
     }
 
-    /// Returns the first successful JSON response that `--verify` has received for an operation.
-    /// Taking the first keeps a capture in place even if a later run fails.
-    fn real_response(&self, place: &str) -> Option<Value> {
-        let requests = self.test.options.sessions.iter().flatten();
-        requests
-            .filter(|request| request.place == place && (200..300).contains(&request.status()))
-            .find_map(|request| serde_json::from_str(&request.text()).ok())
+    /// Returns the first JSON body and `Location` that `--verify` has received for an operation
+    /// with a 2xx status. Taking the first keeps a capture in place even if a later run fails.
+    fn real_response(&self, place: &str) -> RealResponse {
+        let mut real = RealResponse::default();
+        for request in self.test.options.sessions.iter().flatten() {
+            if request.place == place && (200..300).contains(&request.status()) {
+                let location =
+                    request.headers().find(|(name, _)| name.eq_ignore_ascii_case("location"));
+                real.location = real.location.or_else(|| location.map(|(_, url)| url.to_owned()));
+                real.body = real.body.or_else(|| serde_json::from_str(&request.text()).ok());
+            }
+        }
+        real
     }
 }

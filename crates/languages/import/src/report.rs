@@ -11,6 +11,8 @@ use crate::masking::masked;
 
 /// Maximum number of places listed per note.
 const PLACES_MAX: usize = 50;
+/// Maximum number of places per note in [`Report::brief_sections`].
+const BRIEF_PLACES_MAX: usize = 5;
 /// Maximum number of distinct notes. Further ones are merged under [`OVERFLOW_MESSAGE`].
 const NOTES_MAX: usize = 500;
 const OVERFLOW_MESSAGE: &str = "more is not translated";
@@ -115,6 +117,17 @@ impl Report {
         let sections =
             [("Differs from the original", self.differences()), ("Notes", self.remarks())];
         sections.into_iter().filter(|(_, lines)| !lines.is_empty()).collect()
+    }
+
+    /// Like [`Self::sections`], for a terminal: each note has a few places, and counts the others.
+    #[must_use]
+    pub fn brief_sections(&self) -> Vec<(&'static str, Vec<String>)> {
+        let mut brief = self.clone();
+        for note in &mut brief.notes {
+            note.unlisted += note.places.len().saturating_sub(BRIEF_PLACES_MAX);
+            note.places.truncate(BRIEF_PLACES_MAX);
+        }
+        brief.sections()
     }
 
     fn add_note(&mut self, severity: Severity, place: &str, message: &str) {

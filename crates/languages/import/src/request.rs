@@ -48,6 +48,8 @@ pub(crate) struct Request {
     /// Set for a `submit` step. Its `body` has only the changed fields, even for a GET form. Its
     /// `method`, `url`, and `query` stay as recorded, but are not written into the test.
     pub(crate) submit: Option<Submission>,
+    /// A field of the form whose text the response must show.
+    pub(crate) shown_field: Option<String>,
 }
 
 /// The HTML form that a request came from.

@@ -226,6 +226,9 @@ fn capture_source(source: &Source) -> Mapping {
         Source::Response(CaptureFrom::Xpath(path)) => ("xpath", Yaml::literal(path)),
         Source::Response(CaptureFrom::Regex(regex)) => ("regex", Yaml::literal(regex)),
         Source::Response(CaptureFrom::Header(name)) => ("header", Yaml::literal(name)),
+        Source::Response(CaptureFrom::HeaderRegex(name, regex)) => {
+            return Mapping::of("header", Yaml::literal(name)).with("regex", Yaml::literal(regex));
+        }
         Source::Response(CaptureFrom::Cookie(name)) => ("cookie", Yaml::literal(name)),
         Source::Response(CaptureFrom::Status) => ("status", Yaml::plain(true)),
         Source::Response(CaptureFrom::Url) => ("url", Yaml::plain(true)),

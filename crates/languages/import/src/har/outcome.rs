@@ -4,10 +4,15 @@
 //! A write must also be redirected as recorded ([`destination`]), leave its form behind, or get the
 //! recorded kind of reply ([`reply`]). No check contains a value that can differ between VUs
 //! ([`varying`]), and the engine evaluates the conditions on the recording first ([`proof`]).
+//!
+//! A refusal can also be redirected like a success. Then only the page tells them apart, by its
+//! [`messages`] or by the [`typed_text`].
 
 mod destination;
+mod messages;
 mod proof;
 mod reply;
+mod typed_text;
 mod varying;
 
 use hyperscale_protocol_http::REDIRECTS_MAX;
@@ -15,6 +20,8 @@ use hyperscale_protocol_http::REDIRECTS_MAX;
 use self::destination::Destination;
 use self::proof::{Prover, is_false};
 use self::reply::Reply;
+use self::typed_text::Pages;
+pub(crate) use self::typed_text::require_typed_texts;
 use self::varying::VaryingValues;
 use crate::capture::Check;
 use crate::correlate::response::Response;
@@ -50,6 +57,7 @@ pub(super) fn check_writes(
     let mut session = Session {
         prover: Prover::new(requests),
         varying: VaryingValues::default(),
+        pages: Pages::default(),
         login_page: None,
     };
     let mut current_page = None;
@@ -69,6 +77,7 @@ pub(super) fn check_writes(
         }
 
         if exchange.is_page() {
+            session.pages.add(request, exchange);
             current_page = Some(exchange);
         }
     }
@@ -78,7 +87,7 @@ pub(super) fn check_writes(
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Evidence {
     Missing,
-    /// The write redirects to the page that it came from, as a refusal might.
+    /// The write redirects to a page that the user has already seen, as a refusal might.
     RedirectOnly,
     Sufficient,
 }
@@ -91,7 +100,7 @@ impl Evidence {
                  something that only a success shows",
             ),
             Self::RedirectOnly => Some(
-                "a write redirects back to its own page, and a refusal that does so too would \
+                "a write redirects to an earlier page, and a refusal that does so too would \
                  pass; add a `check` for something that only a success shows",
             ),
             Self::Sufficient => None,
@@ -103,6 +112,7 @@ impl Evidence {
 struct Session<'a> {
     prover: Prover,
     varying: VaryingValues,
+    pages: Pages,
     /// The first page with a password field from which a write was sent.
     login_page: Option<Response<'a>>,
 }
@@ -118,7 +128,9 @@ impl<'a> Session<'a> {
         conditions.extend(reply::success_flags(&exchange.text));
 
         let proven = self.prover.admit_all(conditions, &Response::recorded(exchange));
-        request.checks.extend(proven.into_iter().map(Check::from));
+        for condition in proven {
+            add_check(request, condition.into());
+        }
     }
 
     /// `page` is the page from which the write was sent. It serves as an example of a refusal.
@@ -146,6 +158,7 @@ impl<'a> Session<'a> {
             return evidence.max(self.check_reply(request, exchange, &response));
         }
 
+        let page_url = page.map(Exchange::url);
         let Some(page) = page.map(Response::recorded) else { return evidence };
         if let Some(condition) = self.form_absence(request, &page, &response) {
             add_named_check(request, "form is gone", &[condition]);
@@ -155,11 +168,54 @@ impl<'a> Session<'a> {
             }
         }
 
+        // A refused login shows its form again, and the page after a login may have messages that
+        // concern only one account.
+        let has_login = is_false(NO_LOGIN_FORM, &page) != is_false(NO_LOGIN_FORM, &response);
+        if exchange.is_redirected() && !has_login {
+            if self.check_content(request, exchange, &page, &response) {
+                evidence = Evidence::Sufficient;
+            } else if self.pages.has_url(exchange.url()) && page_url != Some(exchange.url()) {
+                // The form would be gone after a refusal too.
+                evidence = Evidence::RedirectOnly;
+            }
+        }
+
         if self.login_page.is_none() && is_false(NO_LOGIN_FORM, &page) {
             self.login_page = Some(page);
         }
         self.exclude_login_page(request, &response);
         evidence
+    }
+
+    /// Adds checks on the page to which a write has led. Returns whether one of them requires a
+    /// sign of success. The lack of an error message is not enough, because its markup is a guess.
+    fn check_content(
+        &self,
+        request: &mut Request,
+        exchange: &Exchange<'_>,
+        page: &Response<'_>,
+        response: &Response<'_>,
+    ) -> bool {
+        // A message that the form's page has too may be permanent.
+        let success = messages::success_conditions()
+            .find(|condition| is_false(condition, page) && self.prover.admit(condition, response));
+        add_named_check(request, "page must show a success message", success.as_slice());
+        if success.is_some() {
+            return true;
+        }
+
+        if self.pages.is_created(exchange.url()) {
+            request.shown_field = typed_text::newly_shown_field(request, page, response);
+        }
+        if request.shown_field.is_some() {
+            return true;
+        }
+
+        let no_error = messages::no_error_condition(response);
+        if self.prover.admit(&no_error, response) {
+            add_named_check(request, "page must show no error message", &[no_error]);
+        }
+        false
     }
 
     fn check_redirect(
@@ -192,13 +248,21 @@ impl<'a> Session<'a> {
     ) -> Evidence {
         let reply = Reply::new(&exchange.text, &self.varying);
         let success = self.prover.admit_all(reply.success, response);
-        let no_error = self.prover.admit_all(reply.no_error, response);
-        add_named_check(request, "reports success", &success);
-        add_named_check(request, "reports no error", &no_error);
+        let mut no_error = self.prover.admit_all(reply.no_error, response);
+
+        let rpc_condition = super::rpc::no_error_condition(exchange)
+            .filter(|condition| self.prover.admit(condition, response));
+        if let Some(condition) = rpc_condition
+            && !no_error.iter().any(|known| known == condition)
+        {
+            no_error.push(condition.to_owned());
+        }
+        add_named_check(request, "response must confirm success", &success);
+        add_named_check(request, "response must have no error", &no_error);
 
         // A refusal can have any shape, so the lack of the usual error members is not enough.
         let has_error_check = reply.has_blank_error && !no_error.is_empty();
-        if has_error_check || !success.is_empty() {
+        if has_error_check || rpc_condition.is_some() || !success.is_empty() {
             Evidence::Sufficient
         } else {
             Evidence::Missing
@@ -249,6 +313,13 @@ impl<'a> Session<'a> {
 fn add_named_check(request: &mut Request, name: &str, conditions: &[String]) {
     if !conditions.is_empty() {
         let check = Check::from(conditions.join(" && "));
-        request.checks.push(Check { name: Some(name.to_owned()), ..check });
+        add_check(request, Check { name: Some(name.to_owned()), ..check });
     }
+}
+
+/// Adds a check before that of the status. A run reports the last check that fails, and a wrong
+/// status explains the failures of all others.
+fn add_check(request: &mut Request, check: Check) {
+    let position = request.checks.len().saturating_sub(1);
+    request.checks.insert(position, check);
 }

@@ -42,8 +42,11 @@ pub(super) fn translate(
     }
     note_missing_body(&request, exchange, test);
 
+    // `--keep` needs the names from URLs to match the steps of an existing test.
+    let operation = super::rpc::operation_name(exchange).filter(|_| test.options.recognizes_forms);
+    let subject = operation.unwrap_or_else(|| subject_of(&request, &url));
     // Grouping later splits this name at its first space, and names a group after the subject.
-    request.name = format!("{} {}", verb_of(&request, exchange), subject_of(&request, &url));
+    request.name = format!("{} {subject}", verb_of(&request, exchange));
     // With `--resources`, a page's step also loads its images and other static files.
     request.has_resources = test.options.has_resources && exchange.is_page();
     super::outcome::add_checks(&mut request, exchange);

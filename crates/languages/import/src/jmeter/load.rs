@@ -92,6 +92,23 @@ impl Reader<'_, '_, '_> {
         }
     }
 
+    /// JMeter stops a thread after its current sampler when its time is over. By default, our
+    /// iterations get another 30 s to finish.
+    pub(super) fn stop_on_time(&mut self, group: &Element, workflow: &mut Workflow) {
+        let Some(limit) = graceful_stop_seconds(workflow) else { return };
+
+        workflow.keys.push(("graceful_stop", seconds(limit)));
+        if let Yaml::Map(load) = &mut workflow.load
+            && load.iter().any(|(key, _)| key == "stages")
+        {
+            load.push(("graceful_ramp_down".to_owned(), seconds(limit)));
+        }
+
+        let message = "when a group's duration ends, JMeter finishes the current sampler; the test \
+                       interrupts the iteration after `graceful_stop`";
+        self.remark(group, message);
+    }
+
     fn set_standard_load(
         &mut self,
         group: &Element,
@@ -222,23 +239,22 @@ impl Reader<'_, '_, '_> {
     }
 }
 
-/// JMeter stops a thread when its time is over, even within a loop. By default, our iterations get
-/// another 30 s to finish, during which a long loop would send at full load.
-pub(super) fn stop_loops_on_time(workflow: &mut Workflow) {
+/// Returns how long an iteration may continue after the group's end, or `None` for the default.
+fn graceful_stop_seconds(workflow: &mut Workflow) -> Option<u64> {
     let mut has_loop = false;
-    each_step(&mut workflow.steps, &mut |step| {
-        has_loop |= matches!(step, Step::While { .. } | Step::Repeat { .. } | Step::ForEach { .. });
+    let mut waiting_steps = 0_usize;
+    each_step(&mut workflow.steps, &mut |step| match step {
+        Step::While { .. } | Step::Repeat { .. } | Step::ForEach { .. } => has_loop = true,
+        Step::Request(_)
+        | Step::Sql { .. }
+        | Step::PauseFor { .. }
+        | Step::Plain { action: "pause", .. } => waiting_steps += 1,
+        _ => {}
     });
-    if !has_loop {
-        return;
-    }
 
-    workflow.keys.push(("graceful_stop", seconds(0)));
-    if let Yaml::Map(load) = &mut workflow.load
-        && load.iter().any(|(key, _)| key == "stages")
-    {
-        load.push(("graceful_ramp_down".to_owned(), seconds(0)));
-    }
+    // A loop would use any extra time to send at full load. A single sampler finishes as it does
+    // in JMeter. For the rest, a second lets short iterations end without an interrupted request.
+    if has_loop { Some(0) } else { (waiting_steps > 1).then_some(1) }
 }
 
 fn set_start_delay(workflow: &mut Workflow, delay: u64) {

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::load::stop_loops_on_time;
 use super::sampler::ends_iteration;
 use super::scope::Scope;
 use super::steps::assign;
@@ -160,9 +159,7 @@ impl<'e> Reader<'_, '_, 'e> {
         // The pass that resolves variables needs these to read them from their data sources.
         workflow.columns = std::mem::take(&mut self.group.columns);
         if self.group.has_duration {
-            // JMeter stops a thread even within a loop, so a workflow with loops gets a graceful
-            // stop of 0 s.
-            stop_loops_on_time(&mut workflow);
+            self.stop_on_time(group, &mut workflow);
         }
 
         // Later groups continue in shared data files and counters where this group ends, if that

@@ -20,6 +20,8 @@ use crate::text::Text;
 
 /// Number of nested objects that a search enters. One is enough for a wrapper such as `data`.
 const SEARCH_DEPTH: usize = 1;
+/// Finds the last segment of a URL's path.
+const LAST_SEGMENT: &str = "([^/?#]+)/?(?:[?#]|$)";
 
 /// A name as lower-case words, so that `cartId` equals `cart_id`.
 type Words = Vec<String>;
@@ -43,13 +45,20 @@ struct Entry<'d> {
     operation: Operation<'d>,
     request: Request,
     example_response: Value,
-    real_response: Option<Value>,
+    real_response: RealResponse,
+}
+
+/// What `--verify` has received for an operation.
+#[derive(Default)]
+pub(super) struct RealResponse {
+    pub(super) body: Option<Value>,
+    pub(super) location: Option<String>,
 }
 
 /// The location of a value in an earlier response.
 struct ResponseValue {
     entry: usize,
-    json_path: String,
+    from: CaptureFrom,
     is_learned: bool,
 }
 
@@ -70,7 +79,7 @@ impl<'d> History<'d> {
         &mut self,
         operation: Operation<'d>,
         request: Request,
-        real_response: Option<Value>,
+        real_response: RealResponse,
     ) {
         let index = self.entries.len();
         self.by_path.entry(path_pattern(operation.path)).or_default().push(index);
@@ -127,7 +136,7 @@ impl<'d> History<'d> {
             let pointer = link["parameters"][name].as_str()?.strip_prefix("$response.body#/")?;
             Some(ResponseValue {
                 entry,
-                json_path: pointer_to_json_path(pointer),
+                from: CaptureFrom::Json(pointer_to_json_path(pointer)),
                 is_learned: false,
             })
         })
@@ -149,7 +158,23 @@ impl<'d> History<'d> {
         if is_id_name(name) {
             names.push(words("id"));
         }
-        self.find_by_name(entries, &names, access)
+        entries.iter().find_map(|&entry| {
+            self.find_by_name(&[entry], &names, access).or_else(|| self.find_in_location(entry))
+        })
+    }
+
+    /// Finds the ID of the object that a `POST` has created in the `Location` header.
+    fn find_in_location(&self, entry: usize) -> Option<ResponseValue> {
+        let Entry { operation, real_response, .. } = &self.entries[entry];
+        let is_declared = operation.declares_location();
+        let location = real_response.location.as_deref();
+        let has_id = location.map_or(is_declared, |url| operation.has_item_at(url));
+
+        (operation.method == "post" && has_id).then(|| ResponseValue {
+            entry,
+            from: CaptureFrom::HeaderRegex("location".to_owned(), LAST_SEGMENT.to_owned()),
+            is_learned: !is_declared,
+        })
     }
 
     fn find_by_name(
@@ -166,15 +191,19 @@ impl<'d> History<'d> {
                 return None;
             }
             if let Some(json_path) = find_member(example_response, "$", names, SEARCH_DEPTH) {
-                return Some(ResponseValue { entry, json_path, is_learned: false });
+                return Some(ResponseValue {
+                    entry,
+                    from: CaptureFrom::Json(json_path),
+                    is_learned: false,
+                });
             }
 
             // Verification must not aim a write at existing data that it has happened to see.
             if access != Access::Read && !is_own_object {
                 return None;
             }
-            let json_path = find_member(real_response.as_ref()?, "$", names, SEARCH_DEPTH)?;
-            Some(ResponseValue { entry, json_path, is_learned: true })
+            let json_path = find_member(real_response.body.as_ref()?, "$", names, SEARCH_DEPTH)?;
+            Some(ResponseValue { entry, from: CaptureFrom::Json(json_path), is_learned: true })
         })
     }
 
@@ -182,7 +211,7 @@ impl<'d> History<'d> {
     /// `None` if the engine does not support the path.
     fn capture(&mut self, name: &str, value: ResponseValue) -> Option<String> {
         let Request { captures, place, .. } = &mut self.entries[value.entry].request;
-        let from = CaptureFrom::Json(value.json_path.clone());
+        let from = value.from.clone();
         let source = Source::Response(from.clone());
         if let Some(existing) = captures.iter().find(|capture| capture.from == source) {
             return Some(variable(&existing.name));
@@ -192,8 +221,11 @@ impl<'d> History<'d> {
         let unique_name = format!("{name}\n{}", value.entry);
         captures.push(Capture::new(&unique_name, from).ok()?);
         if value.is_learned {
-            let path = value.json_path;
-            self.learned_captures.push(format!("`{name}` at `{path}` in the response to {place}"));
+            let position = match value.from {
+                CaptureFrom::Json(path) => format!("at `{path}` in"),
+                _ => "in the `Location` header of".to_owned(),
+            };
+            self.learned_captures.push(format!("`{name}` {position} the response to {place}"));
         }
         Some(variable(&unique_name))
     }

@@ -188,6 +188,23 @@ impl<'d> Operation<'d> {
         self.definition["responses"].get("201").is_some()
     }
 
+    /// Whether the response with status 201 has a `Location` header. With another status, such as
+    /// 202, the header may name a job instead of the new object.
+    pub(super) fn declares_location(&self) -> bool {
+        let created = self.spec.resolve(&self.definition["responses"]["201"]);
+        members(&created["headers"]).any(|(name, _)| name.eq_ignore_ascii_case("location"))
+    }
+
+    /// Whether a URL, which may be relative, names an item directly below the operation's path.
+    pub(super) fn has_item_at(&self, location: &str) -> bool {
+        let path = location.split(['?', '#']).next().unwrap_or_default().trim_end_matches('/');
+        let collection = self.path.trim_end_matches('/').rsplit('/').next();
+        match path.rsplit_once('/') {
+            Some((parent, _id)) => parent.rsplit('/').next() == collection,
+            None => !path.is_empty(),
+        }
+    }
+
     /// Whether this is a `PUT` of the object that a path parameter identifies.
     pub(super) fn puts_object(&self, parameter: &str) -> bool {
         self.method == "put"

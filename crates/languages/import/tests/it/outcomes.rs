@@ -179,3 +179,12 @@ fn the_status_is_checked_last_so_that_a_failure_names_it() {
 
     assert!(found.text.find("status == 200") > found.text.find("$.error"), "{}", found.text);
 }
+
+#[test]
+fn a_brief_note_counts_the_places_that_only_the_test_file_lists() {
+    let report = check(&har(&vec![write(200, "", ""); 8]), &["entry 7; entry 8)"], &[]).report;
+
+    let brief = format!("{:?}", report.brief_sections());
+
+    assert!(brief.contains("entry 5; and 3 more)"), "{brief}");
+}

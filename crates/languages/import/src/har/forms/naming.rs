@@ -49,7 +49,7 @@ impl UserText {
             })
             .count();
 
-        let name = words[..length].join(" ");
+        let name = join_words(&words[..length], text);
         (1..=NAME_CHARS_MAX).contains(&name.chars().count()).then_some(name)
     }
 
@@ -104,6 +104,21 @@ fn title_of(exchange: &Exchange<'_>) -> Option<String> {
     }
     let (head, _rest) = exchange.text.split_once("</title>")?;
     Document::parse(&format!("{head}</title>")).ok()?.title()
+}
+
+/// Joins the first words of a text with spaces, except at an apostrophe: "Don't go" gives
+/// `dont go`. [`words`] splits there, so that it finds the user's name in "Ann's page".
+fn join_words(words: &[String], text: &str) -> String {
+    let text = text.to_lowercase().replace('’', "'");
+    let mut name = words.first().cloned().unwrap_or_default();
+
+    for (previous, word) in words.iter().zip(words.iter().skip(1)) {
+        if !text.contains(&format!("{previous}'{word}")) {
+            name.push(' ');
+        }
+        name.push_str(word);
+    }
+    name
 }
 
 fn words(text: &str) -> impl Iterator<Item = String> {

@@ -72,7 +72,9 @@ impl Prover {
                 (PatternKind::Regex, REGEXES_MAX, arguments)
             }
             Expr::Call(Function::Json, arguments) => (PatternKind::Json, JSON_PATHS_MAX, arguments),
-            Expr::Call(Function::Css, arguments) => (PatternKind::Css, JSON_PATHS_MAX, arguments),
+            Expr::Call(Function::Css | Function::CssAll, arguments) => {
+                (PatternKind::Css, JSON_PATHS_MAX, arguments)
+            }
             _ => return expr.children().into_iter().all(|child| self.reserve_patterns(child)),
         };
         let Some(Expr::Literal(pattern)) = arguments.last() else { return false };
@@ -87,6 +89,11 @@ impl Prover {
 /// Whether a check with this condition would fail on the response.
 pub(super) fn is_false(condition: &str, response: &Response<'_>) -> bool {
     compile(condition).and_then(|expr| evaluate(&expr, response)) == Some(false)
+}
+
+/// Whether a check with this condition would pass on the response.
+pub(super) fn is_true(condition: &str, response: &Response<'_>) -> bool {
+    compile(condition).and_then(|expr| evaluate(&expr, response)) == Some(true)
 }
 
 fn evaluate(condition: &Expr, response: &Response<'_>) -> Option<bool> {
