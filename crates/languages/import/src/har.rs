@@ -13,10 +13,12 @@ mod forms;
 mod grouping;
 mod outcome;
 mod request;
+mod rpc;
 mod typed;
 
 use std::collections::BTreeSet;
 
+pub(crate) use self::outcome::require_typed_texts;
 use crate::correlate::correlate;
 use crate::model::{Test, Workflow};
 use crate::recording::exchange::Exchange;

@@ -228,6 +228,7 @@ fn run_passes(test: &mut Test<'_>) -> Result<(), ImportErrorKind> {
         accounts::replace_later_uses(test, &account);
     }
     typed_values::declare(test);
+    har::require_typed_texts(test);
 
     test.each_step(|_, step| {
         if let Some(request) = step.http_request() {
