@@ -30,7 +30,7 @@ pub(crate) const JOURNEY_GOALS: [Goal; 3] = [
 const BETWEEN: f64 = 0.3;
 
 fn p95(log: &Log) -> f64 {
-    let mut times: Vec<f64> = log.requests.iter().map(|it| it.seconds()).collect();
+    let mut times: Vec<f64> = log.requests.iter().map(|request| request.seconds()).collect();
     let rank = times.len() * 95 / 100;
     *times.select_nth_unstable_by(rank, f64::total_cmp).1
 }
@@ -76,22 +76,29 @@ fn limit(target: &Target, pace: Pace, nominal: f64, p95_max: f64) -> f64 {
     let (seconds, lowest) = if pace.think > 0.0 { (3_600.0, 0.05) } else { (300.0, 0.3) };
     let passes = |rate: f64| {
         let log = steady(target, pace, rate, seconds);
-        let failed = log.requests.iter().filter(|it| it.has_failed()).count();
+        let failed = log.requests.iter().filter(|request| request.has_failed()).count();
         failed * 100 < log.requests.len() && p95(&log) < p95_max
     };
+
     // The thresholds allow a limiter to refuse some requests.
     let is_limiter = matches!(target.troubles[0].mechanism, Mechanism::Limiter { .. });
     let (mut low, mut high) = (nominal * lowest, nominal * if is_limiter { 1.5 } else { 1.0 });
     if passes(high) {
         return high;
     }
+
     while high > low * 1.003 {
         let middle = (low * high).sqrt();
-        *(if passes(middle) { &mut low } else { &mut high }) = middle;
+        if passes(middle) {
+            low = middle;
+        } else {
+            high = middle;
+        }
     }
     low
 }
 
+/// A test without pauses, against a target that may also start cold and stall.
 pub(crate) fn case(seed: u64) -> Case<3> {
     let random = &mut SplitMix::new(seed).fork();
     let nominal = random.between(12.0, 300.0);
@@ -99,8 +106,10 @@ pub(crate) fn case(seed: u64) -> Case<3> {
     let mut target = draw::target(random, rare);
     let step = draw::victim(random, &target);
     let bottleneck = draw::bottleneck(random, step, nominal * target.share_of(step), 0.0);
-    let (names, kind) = (bottleneck.names, format!("{:.3?}", bottleneck.mechanism.rate()));
+    let names = bottleneck.names;
+    let step_rate = bottleneck.mechanism.rate();
     target.troubles.push(bottleneck);
+
     let normal = p95(&steady(&target, Pace::NO_PAUSES, nominal / 2.0, 60.0));
     // With a lenient threshold, only a growing queue reveals the limit.
     let p95_max = if random.chance(0.3) { 60.0 } else { normal * random.between(3.0, 10.0) };
@@ -113,32 +122,44 @@ pub(crate) fn case(seed: u64) -> Case<3> {
     for _ in 0..random.pick(&[0, 0, 1, 3]) {
         target.troubles.push(draw::pause(random.unit() * 400.0, random.between(0.2, 1.5)));
     }
+
     let start_rate = (nominal * random.between(0.1, 2.0)).round().max(1.0);
     let plan = Pace::NO_PAUSES.plan(&target, start_rate, 60.0);
     let capacity = search(&mut target, plan, p95_max);
     let seconds = target.now;
 
-    let holds = capacity.as_ref().and_then(|it| it.holds).unwrap_or(0.0);
-    let is_found = capacity.as_ref().is_some_and(|it| it.ended == Some(SearchEnd::Found));
-    let broke = capacity.as_ref().map(|it| it.broke.join(" ")).unwrap_or_default();
-    let is_limiter = names.0 == "limiter";
-    let cause = match target.timing {
-        _ if is_limiter => "429".to_owned(),
-        Timing::None => format!("`{}`", names.1),
-        Timing::Flat | Timing::Nested => format!("`{}`", names.0),
-    };
-    let is_named = broke.contains(&target.step_name(step))
-        && broke.contains(&cause)
-        && !crate::target::UNRELATED.iter().any(|it| broke.contains(it));
+    let holds = capacity.as_ref().and_then(|found| found.holds).unwrap_or(0.0);
+    let is_found = capacity.as_ref().is_some_and(|found| found.ended == Some(SearchEnd::Found));
+    let is_near = is_found && holds >= 0.9 * limit && holds <= limit && seconds <= 600.0;
+    let broke = capacity.as_ref().map(|found| found.broke.join(" ")).unwrap_or_default();
+    let is_named = names_bottleneck(&broke, &target, step, names);
+
     let text = format!(
-        "{} of {} serves {kind}/s, limit {limit:.1}/s; after {seconds:.0} s: {} {broke} [{}]",
+        "{} of {} serves {step_rate:.3}/s, limit {limit:.1}/s; after {seconds:.0} s: {} {broke} [{}]",
         names.0,
         target.step_name(step),
-        capacity.as_ref().map_or("", |it| &it.text),
+        capacity.as_ref().map_or("", |found| &found.text),
         trials_text(capacity.as_ref())
     );
-    let is_near = is_found && holds >= 0.9 * limit && holds <= limit && seconds <= 600.0;
     Case { misses: [holds > limit, !is_near, !is_named], text }
+}
+
+/// Whether an explanation names the step and the cause that the target reveals, and nothing else.
+fn names_bottleneck(
+    explanation: &str,
+    target: &Target,
+    step: usize,
+    (timing_name, gauge): (&str, &str),
+) -> bool {
+    let cause = match target.timing {
+        _ if timing_name == "limiter" => "429".to_owned(),
+        Timing::None => format!("`{gauge}`"),
+        Timing::Flat | Timing::Nested => format!("`{timing_name}`"),
+    };
+
+    explanation.contains(&target.step_name(step))
+        && explanation.contains(&cause)
+        && !crate::target::UNRELATED.iter().any(|unrelated| explanation.contains(unrelated))
 }
 
 /// A journey with long pauses, in which one step serves at most a few requests per second.

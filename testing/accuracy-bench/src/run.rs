@@ -81,6 +81,45 @@ fn pause_after(step: usize, workflow: &Workflow, target: &mut Target) -> f64 {
     }
 }
 
+/// Reads the target's gauges. Like a worker, it reports a gauge only once its value has changed.
+#[derive(Default)]
+struct Scraper {
+    gauges: BTreeMap<&'static str, Gauge>,
+    /// The number of requests that had started at the last reading.
+    requests: usize,
+}
+
+struct Gauge {
+    unsent: Vec<Reading>,
+    first: f64,
+    has_changed: bool,
+}
+
+impl Scraper {
+    fn scrape(&mut self, target: &mut Target, now: f64, log: &mut Log) {
+        let during = [now - 1.0, now].map(Duration::from_secs_f64).into();
+        let new_requests = log.requests.len() - self.requests;
+        self.requests = log.requests.len();
+
+        for (name, value) in target.tick(new_requests as f64) {
+            let unchanged = Gauge { unsent: Vec::new(), first: value, has_changed: false };
+            let gauge = self.gauges.entry(name).or_insert(unchanged);
+            gauge.unsent.push(Reading::Value { series: name.to_owned(), during, value });
+            gauge.has_changed |= value.to_bits() != gauge.first.to_bits();
+            if gauge.has_changed {
+                gauge.unsent.drain(..).for_each(|reading| log.scraped.add(&reading));
+            }
+        }
+    }
+}
+
+/// Draws the next step that an iteration sends, from the step `first` on.
+fn next_step(target: &mut Target, workflow: usize, first: usize) -> Option<usize> {
+    let Target { steps, random, .. } = target;
+    (first..steps.len())
+        .find(|&step| steps[step].workflow == workflow && random.chance(steps[step].chance))
+}
+
 /// Runs a job. `stops` is asked each second while the load runs.
 pub(crate) fn run(
     target: &mut Target,
@@ -88,40 +127,36 @@ pub(crate) fn run(
     mut stops: impl FnMut(TrialProgress) -> bool,
 ) -> Log {
     let nanos = |seconds: f64| (seconds * 1e9) as u64;
-    let arrivals: Vec<_> = plan.workflows.iter().filter_map(|it| it.load.arrivals()).collect();
+    let arrivals: Vec<_> =
+        plan.workflows.iter().filter_map(|workflow| workflow.load.arrivals()).collect();
     let arrival = |workflow: usize, number| {
         let at = arrivals[workflow].time_of(number)?;
         Some(Reverse((at.as_nanos() as u64, Event::Arrival { workflow, number })))
     };
-    let mut events: BinaryHeap<_> = (0..arrivals.len()).filter_map(|it| arrival(it, 0)).collect();
+    let mut events: BinaryHeap<_> =
+        (0..arrivals.len()).filter_map(|workflow| arrival(workflow, 0)).collect();
     events.push(Reverse((nanos(1.0), Event::Second)));
-    let (mut log, origin, mut counted) = (Log::default(), target.now, 0);
-    let (mut ended, mut failed, mut time_us) = (0, 0, 0.0);
-    // A worker reports only the metrics that change.
-    let mut unsent = BTreeMap::new();
+
+    let origin = target.now;
+    let mut log = Log::default();
+    let mut scraper = Scraper::default();
+    let mut ended = 0;
+    let mut failed = 0;
+    let mut time_us = 0.0;
+
     while let Some(Reverse((at, event))) = events.pop() {
         let now = at as f64 / 1e9;
         target.now = origin + now;
         match event {
             Event::Second if events.is_empty() => {}
             Event::Second => {
-                let started = log.requests.len();
-                let during = [now - 1.0, now].map(Duration::from_secs_f64).into();
-                for (name, value) in target.tick((started - counted) as f64) {
-                    let (readings, first, has_changed) =
-                        unsent.entry(name).or_insert((Vec::new(), value, false));
-                    readings.push(Reading::Value { series: name.to_owned(), during, value });
-                    *has_changed |= value.to_bits() != first.to_bits();
-                    if *has_changed {
-                        readings.drain(..).for_each(|it| log.scraped.add(&it));
-                    }
-                }
-                counted = started;
+                scraper.scrape(target, now, &mut log);
+
                 let progress = TrialProgress {
                     elapsed_ms: at / 1_000_000,
                     requests: ended,
                     failed,
-                    in_flight: started as u64 - ended,
+                    in_flight: log.requests.len() as u64 - ended,
                     time_us,
                     has_failed_threshold: failed * 100 > ended,
                 };
@@ -137,17 +172,14 @@ pub(crate) fn run(
                 events.push(Reverse((at, Event::Next { workflow, began: at, step: 0 })));
             }
             Event::Next { workflow, began, step } => {
-                let Target { steps, random, .. } = target;
-                let is_sent = |it: &usize| {
-                    steps[*it].workflow == workflow && random.chance(steps[*it].chance)
-                };
-                let Some(step) = (step..steps.len()).find(is_sent) else {
+                let Some(step) = next_step(target, workflow, step) else {
                     let (start, end) = (began as f64 / 1e9, now + target.think);
                     let custom = target.custom * target.noise();
                     log.iterations.push(Iteration { workflow, start, end, custom });
                     log.end = log.end.max(end);
                     continue;
                 };
+
                 let request = Request { step, start: now, response: target.serve(step) };
                 let (end, has_failed) = (at + nanos(request.seconds()), request.has_failed());
                 events.push(Reverse((end, Event::Ended { has_failed, after: end - at })));
@@ -157,7 +189,8 @@ pub(crate) fn run(
             }
             Event::Ended { has_failed, after } => {
                 time_us += after as f64 / 1e3;
-                (ended, failed) = (ended + 1, failed + u64::from(has_failed));
+                ended += 1;
+                failed += u64::from(has_failed);
             }
         }
     }
