@@ -279,6 +279,11 @@ impl Trial {
         self.p95_us > 3.0 * other.p95_us
     }
 
+    /// Whether over half of the requests of the step that broke were failing at the end.
+    fn has_mostly_failing_step(&self) -> bool {
+        self.excess.is_some_and(|excess| excess.failures > excess.step_rate / 2.0)
+    }
+
     fn is_plausible(&self) -> bool {
         self.order.is_plausible()
             && is_plausible(self.took_s)

@@ -16,9 +16,16 @@ const MARGIN_MAX: f64 = 0.05;
 /// the burst that can start a collapse.
 const COLLAPSE_MARGIN: f64 = 0.12;
 /// The largest margin for a step whose requests come at random, so that a run may have had few.
-const IRREGULAR_MARGIN_MAX: f64 = 0.2;
+const IRREGULAR_MARGIN_MAX: f64 = 0.22;
 /// Up to that limit, the margin is this many standard deviations of the number of requests.
-const IRREGULAR_DEVIATIONS: f64 = 2.5;
+const IRREGULAR_DEVIATIONS: f64 = 3.0;
+/// A target is *fragile* if most requests of a step failed at up to this multiple of a passing rate.
+const FRAGILE_RATIO_MAX: f64 = 1.25;
+/// The standard deviations in its margin, for evenly spaced and for random requests. They were
+/// chosen with `hyperscale-accuracy-bench`.
+const FRAGILE_DEVIATIONS: f64 = 2.5;
+const FRAGILE_IRREGULAR_DEVIATIONS: f64 = 4.0;
+const FRAGILE_MARGIN_MAX: f64 = 0.3;
 /// The target may have changed if its median latency after an overload exceeds this multiple of
 /// its healthy latency.
 const SLOWDOWN_MAX: f64 = 1.3;
@@ -181,28 +188,46 @@ impl Search {
     pub(super) fn safe_rate(&self, passed: &Trial) -> f64 {
         match self.upper_bound() {
             Some(upper) if upper.has_failed() => {
-                rounded(passed.rate() * (1.0 - safety_margin(passed, upper)), 3)
+                rounded(passed.rate() * (1.0 - self.safety_margin(passed, upper)), 3)
             }
             // Without a failure above it, nothing suggests that the rate is near the limit.
             Some(_) | None => passed.rate(),
         }
     }
-}
 
-/// Returns the fraction to deduct from a passing rate, given the lowest failure above it.
-fn safety_margin(passed: &Trial, failed: &Trial) -> f64 {
-    // A count of n random events has a relative standard deviation of 1/√n.
-    let requests = failed.excess.map_or(0.0, |excess| excess.step_rate * passed.order.measured_s);
-    let noise = requests.max(1.0).sqrt().recip();
+    /// Returns the fraction to deduct from a passing rate, given the lowest failure above it.
+    fn safety_margin(&self, passed: &Trial, failed: &Trial) -> f64 {
+        // A count of n random events has a relative standard deviation of 1/√n.
+        let requests =
+            failed.excess.map_or(0.0, |excess| excess.step_rate * passed.order.measured_s);
+        let noise = requests.max(1.0).sqrt().recip();
 
-    let mut margin = noise.clamp(MARGIN_MIN, MARGIN_MAX);
-    if failed.has_irregular_step() {
-        margin = margin.max((IRREGULAR_DEVIATIONS * noise).min(IRREGULAR_MARGIN_MAX));
+        let mut margin = noise.clamp(MARGIN_MIN, MARGIN_MAX);
+        if failed.has_irregular_step() {
+            margin = margin.max((IRREGULAR_DEVIATIONS * noise).min(IRREGULAR_MARGIN_MAX));
+        }
+        if is_collapse(failed, passed) {
+            margin = margin.max(COLLAPSE_MARGIN);
+        }
+
+        // One burst can make a fragile target collapse, and a run with few requests may lack it.
+        if self.is_fragile_above(passed) {
+            let deviations = if failed.has_irregular_step() {
+                FRAGILE_IRREGULAR_DEVIATIONS
+            } else {
+                FRAGILE_DEVIATIONS
+            };
+            margin = margin.max((deviations * noise).min(FRAGILE_MARGIN_MAX));
+        }
+        margin
     }
-    if is_collapse(failed, passed) {
-        margin = margin.max(COLLAPSE_MARGIN);
+
+    /// The lowest failure may have ended before its collapse showed, so nearby failures count too.
+    fn is_fragile_above(&self, passed: &Trial) -> bool {
+        let rate_max = passed.rate() * FRAGILE_RATIO_MAX;
+        self.trials_with(TrialOutcome::Fails)
+            .any(|trial| trial.rate() <= rate_max && trial.has_mostly_failing_step())
     }
-    margin
 }
 
 /// Whether over half of a step's requests failed, or over a tenth while its latency ran away.

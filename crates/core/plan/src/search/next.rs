@@ -184,8 +184,7 @@ impl Search {
         // Two conditions each rule out the smallest remaining step down. If the failing requests
         // are sent at random ("irregular"), chance would hide a small change of the rate. If
         // failures exceed half of their rate, the target has collapsed and needs much less load.
-        let has_collapsed =
-            upper.excess.is_some_and(|excess| excess.failures > excess.step_rate / 2.0);
+        let has_collapsed = upper.has_mostly_failing_step();
         let skipped = usize::from(upper.has_irregular_step()) + usize::from(has_collapsed);
         let steps = &STEPS_DOWN[skipped..];
         let after_smallest_step = upper.rate() / steps[0];
