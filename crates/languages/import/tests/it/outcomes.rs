@@ -50,7 +50,7 @@ fn a_reply_that_repeats_a_secret_is_not_copied() {
 
 #[test]
 fn a_write_without_a_sign_of_success_is_listed_but_is_no_difference() {
-    for reply in ["", r#"{"error":"denied"}"#] {
+    for reply in ["", "Request 17 was handled"] {
         let report = check(&har(&[write(200, reply, "")]), &[], &[]).report;
 
         assert!(report.remarks().concat().contains(UNCHECKED), "{report:?}");
@@ -187,4 +187,41 @@ fn a_brief_note_counts_the_places_that_only_the_test_file_lists() {
     let brief = format!("{:?}", report.brief_sections());
 
     assert!(brief.contains("entry 5; and 3 more)"), "{brief}");
+}
+
+const REFUSED: &str = "the server refused a write";
+
+#[test]
+fn a_refused_write_is_a_difference_and_gets_no_check_for_success() {
+    for (status, reply) in [
+        (400, r#"{"data":{"id":{"code":"invalid"}},"message":"Failed.","status":400}"#),
+        (401, ""),
+        (500, "Failed"),
+        (200, r#"{"error":"denied"}"#),
+        (200, r#"{"success":false}"#),
+        (200, r#"{"status":"error"}"#),
+    ] {
+        let recording = har(&[write(status, reply, "")]);
+
+        let report = check(&recording, &[], &["response must", UNCHECKED]).report;
+
+        assert!(report.differences().concat().contains(REFUSED), "{reply}: {report:?}");
+    }
+}
+
+#[test]
+fn a_blank_error_is_no_refusal() {
+    for reply in [r#"{"errors":[]}"#, r#"{"error":0}"#, r#"{"error":{"code":0}}"#] {
+        check(&har(&[write(200, reply, "")]), &[], &[REFUSED]);
+    }
+}
+
+#[test]
+fn a_challenge_is_expected_only_if_the_same_call_then_succeeds() {
+    let challenge = write(401, r#"{"realm":"shop"}"#, "");
+    let mut other = write(204, "", "");
+    other["request"]["url"] = json!("http://a.example/other");
+
+    check(&har(&[challenge.clone(), write(204, "", "")]), &[], &[REFUSED, "response must"]);
+    check(&har(&[challenge, other]), &[REFUSED], &[]);
 }

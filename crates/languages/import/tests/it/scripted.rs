@@ -122,3 +122,43 @@ fn equal_etags_are_taken_from_their_own_resources() {
 
     check(&har(&entries), &["${etag}", "${etag_2}"], &[]);
 }
+
+#[test]
+fn an_argument_that_an_earlier_call_returned_is_listed_unless_that_was_a_read() {
+    let note = "equals a result of an earlier call";
+    let recording =
+        |method, result| har(&[call(method, "[]", result), call("mail.send", "[[7]]", "true")]);
+
+    check(&recording("order.place", "7"), &[note], &[]);
+    check(&recording("order.create", "[6,7]"), &[note], &[]);
+    check(&recording("order.search", "[6,7]"), &[], &[note]);
+}
+
+#[test]
+fn a_captured_first_argument_is_noted_as_a_guess() {
+    let recording = har(&[call("order.create", "[{}]", "1"), call("order.list", "[1]", "[]")]);
+
+    check(&recording, &["${order_id}", "is captured as a guess"], &[]);
+}
+
+#[test]
+fn a_note_locates_a_generated_word_without_showing_it() {
+    let body = format!(r#"{{"trace":"{UUID} {UUID}"}}"#);
+    let mut plain = post("/log", TOKEN, "{}");
+    plain["request"]["postData"]["mimeType"] = json!("text/plain");
+
+    let report = check(&har(&[post("/log", &body, "{}"), plain]), &[], &[]).report;
+
+    let notes = report.differences().concat();
+    assert!(notes.contains("a part of `trace` looks generated"), "{notes}");
+    assert!(notes.contains("a part of the body looks generated"), "{notes}");
+    assert!(!notes.contains(TOKEN) && !notes.contains(UUID), "{notes}");
+}
+
+#[test]
+fn a_web_manifest_is_a_static_file() {
+    let mut manifest = post("/", "", "{}");
+    manifest["request"] = json!({ "method": "GET", "url": "http://a.example/site.webmanifest" });
+
+    check(&har(&[post("/save", "{}", "{}"), manifest]), &["static files"], &["webmanifest"]);
+}
