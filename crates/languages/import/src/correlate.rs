@@ -33,7 +33,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use hyperscale_plan::CaptureFrom;
 
-use self::calls::{Operation, without_call_ids};
+use self::calls::{Operation, sent_text, without_call_ids};
 use self::captures::{Captures, Replacement};
 use self::encoded::Encoded;
 use self::extraction::{Extraction, Source};
@@ -216,7 +216,8 @@ impl Correlator<'_, '_> {
                     let note = format!("{} {EQUALS_OWN_ID}", wanted.description());
                     self.test.report.count_untranslated_element(&exchange.place, &note);
                 } else {
-                    self.note_uncaptured(wanted, request_index);
+                    self.note_call_result(wanted, operation.as_ref(), &exchange.place);
+                    self.note_uncaptured(wanted, &values, request_index);
                 }
                 return None;
             };
@@ -245,6 +246,11 @@ impl Correlator<'_, '_> {
             && let Some(replacement) = self.captures.add(source)
         {
             self.test.report.elements.add(true);
+            if operation.is_some() {
+                let note = "the first argument is captured as a guess, because it equals an ID that \
+                            a write or the login returned; check that it means this ID";
+                self.test.report.remark(&self.exchanges[request_index].place, note);
+            }
             return Resolution { sources: vec![source.clone()], replacement: Some(replacement) };
         }
 
@@ -496,8 +502,30 @@ impl Correlator<'_, '_> {
         Some(Replacement { expression, is_number: false })
     }
 
-    /// Reports a value that is sent as recorded, if the server may have issued it.
-    fn note_uncaptured(&mut self, wanted: &RequestValue, request_index: usize) {
+    /// Lists an argument that an earlier call may have created. Only the first has an `operation`.
+    fn note_call_result(
+        &mut self,
+        wanted: &RequestValue,
+        operation: Option<&Operation>,
+        place: &str,
+    ) {
+        // After the first argument, a short number is usually a limit or a flag.
+        let may_be_id = operation.is_some() || wanted.value.len() >= ID_DIGITS_MIN;
+        if may_be_id && self.own_ids.is_call_result(wanted) {
+            let note = "an argument equals a result of an earlier call, and is sent as recorded; \
+                        capture it if it is a new ID";
+            self.test.report.remark(place, note);
+        }
+    }
+
+    /// Reports a value that is sent as recorded, if the server may have issued it. `values` are all
+    /// the values of its request.
+    fn note_uncaptured(
+        &mut self,
+        wanted: &RequestValue,
+        values: &[RequestValue],
+        request_index: usize,
+    ) {
         // A password can look generated, but it comes from the user.
         let is_password = self.test.password_fields.contains(&wanted.name)
             || (is_secret(&wanted.name) && wanted.name.to_lowercase().contains("pass"));
@@ -524,7 +552,8 @@ impl Correlator<'_, '_> {
             "looks generated, but no response has it"
         };
 
-        let note = format!("{} {reason}; it is sent as recorded", wanted.description());
+        let value = wanted.description_within(values, sent_text(&self.exchanges[request_index]));
+        let note = format!("{value} {reason}; it is sent as recorded");
         self.test.report.count_untranslated_element(&self.exchanges[request_index].place, &note);
     }
 }

@@ -34,6 +34,8 @@ pub struct Report {
     pub replay_failures: Vec<String>,
     /// Values for which the replays do not show whether they need a capture.
     pub inconclusive_values: Vec<String>,
+    /// The places of the writes that the server refused during the recording.
+    pub refused_writes: Vec<String>,
     notes: Vec<Note>,
 }
 
@@ -47,6 +49,7 @@ impl Report {
             confirmed_captures: Vec::new(),
             replay_failures: Vec::new(),
             inconclusive_values: Vec::new(),
+            refused_writes: Vec::new(),
             notes: Vec::new(),
         }
     }

@@ -169,9 +169,10 @@ fn report_failure(report: &Report, run_exit: Exit) -> Exit {
     if run_exit == Exit::Passed { Exit::ThresholdFailed } else { run_exit }
 }
 
-/// Prints the conclusion, with the values that may still need a capture. `--strict` accepts none.
+/// Prints the conclusion, with the refused writes and the values that may still need a capture.
+/// `--strict` accepts neither.
 fn report_success(report: &Report, flags: &ImportFlags) -> Exit {
-    if report.inconclusive_values.is_empty() {
+    if report.inconclusive_values.is_empty() && report.refused_writes.is_empty() {
         say("two sessions in a row have passed, and sent no value that the server has replaced");
         return Exit::Passed;
     }
@@ -179,7 +180,15 @@ fn report_success(report: &Report, flags: &ImportFlags) -> Exit {
     for value in &report.inconclusive_values {
         say(&format!("? {}", plain(value)));
     }
-    say("two sessions in a row have passed, but check these values in the target's data");
+    if report.refused_writes.is_empty() {
+        say("two sessions in a row have passed, but check these values in the target's data");
+    } else {
+        let places = report.refused_writes.join("; ");
+        say(&format!(
+            "two sessions in a row have passed, but the test accepts a refused write ({places}); \
+             record a successful write, or remove the step"
+        ));
+    }
     if flags.strict { Exit::ThresholdFailed } else { Exit::Passed }
 }
 

@@ -9,6 +9,8 @@ use crate::recording::exchange::Exchange;
 use crate::request::{Body, Request};
 
 const CREATING_VERBS: [&str; 6] = ["add", "copy", "create", "insert", "new", "save"];
+const READING_VERBS: [&str; 8] =
+    ["count", "fetch", "find", "get", "list", "query", "read", "search"];
 
 /// The last two parts of a name such as `shop.order.read` or `/api/createOrder`.
 pub(super) struct Operation {
@@ -43,6 +45,12 @@ impl Operation {
             return Some(self.subject.clone());
         }
         (!self.is_rpc || words.iter().any(|word| is_verb(word))).then(|| singular(last))
+    }
+
+    /// Whether the name says that the operation only reads.
+    pub(super) fn is_read(&self) -> bool {
+        self.created_entity().is_none()
+            && words(&self.action).iter().any(|word| READING_VERBS.contains(&word.as_str()))
     }
 
     /// Returns the kinds of things that the first argument may identify.

@@ -22,6 +22,8 @@ const ID_KEYS: [&str; 5] = ["result", "id", "uid", "data", "ids"];
 pub(super) struct OwnIds {
     /// The sources by number, and then by entity.
     sources: BTreeMap<String, BTreeMap<String, Source>>,
+    /// The numbers that RPC calls other than reads have returned. They may be new IDs.
+    call_results: BTreeSet<String>,
 }
 
 impl OwnIds {
@@ -31,10 +33,16 @@ impl OwnIds {
         if !is_post && exchange.status() != 201 {
             return;
         }
-        let created = Operation::of(exchange).created_entity();
+
+        let operation = Operation::of(exchange);
+        let mut reply: Value = serde_json::from_str(&exchange.text).unwrap_or_default();
+        if operation.is_rpc && !operation.is_read() {
+            self.learn_call_result(&reply["result"]);
+        }
+
+        let created = operation.created_entity();
         let Some(entity) = is_login.then(|| "user".to_owned()).or(created) else { return };
 
-        let mut reply: Value = serde_json::from_str(&exchange.text).unwrap_or_default();
         remove_echoes(&mut reply, &sent_json(exchange));
         let mut path = "$".to_owned();
         let Some(id) = find_id(&reply, &mut path) else { return };
@@ -43,6 +51,18 @@ impl OwnIds {
         let extraction = Extraction { is_number: true, is_likely: true, ..found };
         let by_entity = self.sources.entry(id.to_string()).or_default();
         by_entity.entry(entity).or_insert(Source { response_index, extraction });
+    }
+
+    fn learn_call_result(&mut self, result: &Value) {
+        let result = result.get("ids").unwrap_or(result);
+        let items = result.as_array().map_or(std::slice::from_ref(result), Vec::as_slice);
+        let ids = items.iter().filter_map(|item| find_id(item, &mut String::new()));
+        self.call_results.extend(ids.map(|id| id.to_string()));
+    }
+
+    /// Whether a value is an argument that equals the result of a call which may have created it.
+    pub(super) fn is_call_result(&self, wanted: &RequestValue) -> bool {
+        wanted.is_argument() && self.call_results.contains(&wanted.value)
     }
 
     /// Returns the source of an ID, if its name or the operation says that it is of the same kind.

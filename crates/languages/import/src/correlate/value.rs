@@ -103,14 +103,35 @@ impl RequestValue {
             || numbered_word(value).is_some()
     }
 
+    /// The name of a word is the word before it, which may be a secret too.
+    fn has_printable_name(&self) -> bool {
+        !self.name.is_empty() && !looks_random(&self.name)
+    }
+
+    /// Like [`Self::description`], but locates a nameless word among the `values` of its request,
+    /// or else in the request's `body`.
+    pub(super) fn description_within(&self, values: &[Self], body: &str) -> String {
+        if self.slot != Slot::Body || self.has_printable_name() {
+            return self.description();
+        }
+
+        let whole = values
+            .iter()
+            .find(|whole| whole.slot != Slot::Body && whole.value.contains(&self.value));
+        match whole {
+            Some(whole) if whole.slot == Slot::Url => "a part of the URL".to_owned(),
+            Some(whole) if whole.has_printable_name() => format!("a part of `{}`", whole.name),
+            _ if body.contains(&self.value) => "a part of the body".to_owned(),
+            _ => "a part of the query or of a header".to_owned(),
+        }
+    }
+
     /// Describes the value for a message. The value itself is not shown, as it may be a secret.
     pub(super) fn description(&self) -> String {
         match self.slot {
             Slot::Url if is_number(&self.value) => format!("the number after `{}`", self.name),
             Slot::Url => "a part of the URL".to_owned(),
-            Slot::Body if self.name.is_empty() || looks_random(&self.name) => {
-                "a part of a value".to_owned()
-            }
+            Slot::Body if !self.has_printable_name() => "a part of a value".to_owned(),
             Slot::Body => format!("the value after `{}`", self.name),
             _ => format!("the value of `{}`", self.name),
         }

@@ -11,6 +11,7 @@
 mod destination;
 mod messages;
 mod proof;
+mod refusal;
 mod reply;
 mod typed_text;
 mod varying;
@@ -31,6 +32,8 @@ use crate::names::is_token_name;
 use crate::recording::exchange::Exchange;
 use crate::request::{Body, Request};
 
+const REFUSED_WRITE: &str = "the server refused a write during the recording, so its step passes \
+                             when it is refused again; record a successful write, or remove the step";
 const IS_REDIRECTED: &str = "redirected()";
 const NO_LOGIN_FORM: &str = r#"css("input[type=password]") == null"#;
 /// Number of a form's fields that are tried as a sign of the form.
@@ -62,11 +65,17 @@ pub(super) fn check_writes(
     };
     let mut current_page = None;
 
-    for (exchange, request) in exchanges.iter().zip(requests) {
+    for (index, (exchange, request)) in exchanges.iter().zip(requests).enumerate() {
         session.varying.learn(request, exchange);
 
         if matches!(request.method.as_str(), "GET" | "HEAD" | "OPTIONS") {
             session.check_read(request, exchange);
+        } else if refusal::is_refused(exchange) {
+            // A refusal does not show what a success looks like, so only its status is checked.
+            if !refusal::is_challenge(exchange, &exchanges[index + 1..]) {
+                test.report.note_difference(&exchange.place, REFUSED_WRITE);
+                test.report.refused_writes.push(exchange.place.clone());
+            }
         } else {
             let form_page = request.submit.as_ref().and_then(|form| exchanges.get(form.page));
             let evidence = session.check_write(request, exchange, form_page.or(current_page));

@@ -11,9 +11,22 @@ const END_OF_1970_MS: u64 = 365 * 86_400_000;
 const STATIC_PURPOSES: [&str; 6] = ["image", "font", "script", "stylesheet", "media", "manifest"];
 const STATIC_MEDIA_TYPES: [&str; 7] =
     ["image/", "font", "javascript", "text/css", "video/", "audio/", "wasm"];
-const STATIC_EXTENSIONS: [&str; 14] = [
-    "js", "mjs", "css", "map", "png", "jpg", "jpeg", "gif", "svg", "ico", "webp", "woff", "woff2",
+const STATIC_EXTENSIONS: [&str; 15] = [
+    "js",
+    "mjs",
+    "css",
+    "map",
+    "png",
+    "jpg",
+    "jpeg",
+    "gif",
+    "svg",
+    "ico",
+    "webp",
+    "woff",
+    "woff2",
     "ttf",
+    "webmanifest",
 ];
 
 /// An entry whose start time and URL have been parsed.
