@@ -26,6 +26,7 @@ mod outliers;
 mod percentiles;
 mod responses;
 mod selection;
+mod shared_noise;
 mod shares;
 mod spread;
 mod step_names;

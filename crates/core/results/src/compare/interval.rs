@@ -16,7 +16,7 @@ const OUTLIER_PROBABILITY: f64 = 0.005;
 /// The distribution of a metric in the next run, if nothing changes.
 pub(super) struct Prediction {
     pub(super) mean: f64,
-    standard_error: f64,
+    pub(super) standard_error: f64,
     degrees_of_freedom: usize,
 }
 
@@ -38,7 +38,8 @@ impl Prediction {
         Self::of(values)
     }
 
-    fn of(values: &[f64]) -> Option<Self> {
+    /// Returns `None` if there are too few values.
+    pub(super) fn of(values: &[f64]) -> Option<Self> {
         if values.len() < RUNS_MIN {
             return None;
         }

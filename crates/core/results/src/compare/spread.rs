@@ -12,6 +12,7 @@ use crate::compare::interval::Prediction;
 use crate::compare::measured::RunLatencies;
 use crate::compare::noise::Percentile;
 use crate::compare::percentiles::PercentileResult;
+use crate::compare::shared_noise::RelativeChange;
 use crate::compare::tolerance::ToleranceRange;
 use crate::statistics::median;
 use crate::{Change, short_percent};
@@ -20,6 +21,11 @@ use crate::{Change, short_percent};
 const MEDIANS: ErrorBudget = ErrorBudget { real: 0.012, suspect: 0.04 };
 /// The budget of each other group: high percentiles, failures, iterations, and custom metrics.
 const OTHERS: ErrorBudget = ErrorBudget { real: 0.002, suspect: 0.005 };
+/// The budget for the ratios between steps. It can be larger, because a change must also pass the
+/// other conditions of [`RelativeChange`].
+const RATIOS: ErrorBudget = ErrorBudget { real: 0.04, suspect: 0.2 };
+/// However noisy the baseline is, a median that has risen by more than this fraction is suspect.
+const UNSUSPECTED_RISE_MAX: f64 = 0.5;
 /// A run can be an outlier if it differs from the others by more than this fraction.
 const OUTLIER_FROM: f64 = 0.4;
 /// A median is too noisy to pass if it could double without being suspect.
@@ -56,6 +62,7 @@ impl Spread<'_> {
     ) -> Option<String> {
         let frequent_medians = results.iter().filter(|result| result.is_frequent_median()).count();
         let median_budget = MEDIANS.divided_among(frequent_medians);
+        let ratio_budget = RATIOS.divided_among(frequent_medians);
         let other_budget = OTHERS.divided_among(results.len() - frequent_medians);
 
         let mut widest = 0.0;
@@ -73,11 +80,17 @@ impl Spread<'_> {
             }
 
             revise_median(result, &prediction, median_budget, range);
-            let usual = prediction.margin(median_budget.suspect).exp_m1();
+            if !result.change.is_real
+                && let Some(relative) = RelativeChange::of(&result.step, self.pairs)
+            {
+                revise_by_ratio(result, &relative, ratio_budget, range);
+            }
+
+            let usual = prediction.margin(median_budget.suspect).exp_m1().min(UNSUSPECTED_RISE_MAX);
             if usual > range.max.max(range.seconds / result.change.before).max(widest) {
                 widest = usual;
                 clause = Some(format!(
-                    "{} varies between runs, so a rise of up to {} counts as noise",
+                    "{} varies between runs, so a rise of up to {} can count as noise",
                     result.change.name,
                     short_percent(usual)
                 ));
@@ -147,16 +160,47 @@ fn revise_median(
     // The default tolerance is the top of its range, because runs that were recorded one after
     // another vary less than runs on different days.
     result.tolerance = range.max;
-    let allowed = range.max.max(range.seconds / change.before.min(change.after)).ln_1p();
-    let suspect_from = prediction.margin(budget.suspect).max(allowed);
+    let allowed = allowed_rise(change, range);
+    let usual = prediction.margin(budget.suspect);
+    let suspect_from = usual.min(UNSUSPECTED_RISE_MAX.ln_1p()).max(allowed);
     let real_from = prediction.margin(budget.real).max(allowed).max(result.artifact);
-    let is_too_noisy = suspect_from > NOISE_MAX.max(allowed);
+    let is_too_noisy = usual > NOISE_MAX.max(allowed);
 
     change.noise = real_from.exp_m1().min(Change::NOISE_UNKNOWN);
     change.is_worse = rise > 0.0;
     change.is_real = rise.abs() > real_from;
     change.is_suspect = !change.is_real && rise > suspect_from;
     change.is_uncertain = !change.is_real && (change.is_suspect || is_too_noisy);
+}
+
+/// Evaluates a median again by its ratio to the other steps, if its own change could be noise.
+fn revise_by_ratio(
+    result: &mut PercentileResult,
+    relative: &RelativeChange,
+    budget: ErrorBudget,
+    range: ToleranceRange,
+) {
+    let change = &mut result.change;
+    let rise = (change.after / change.before).ln();
+    let allowed = allowed_rise(change, range);
+    let real_from = allowed.max(result.artifact);
+
+    if rise > real_from && relative.exceeds_noise(budget.real) && relative.is_mostly_own() {
+        change.noise = real_from.exp_m1();
+        change.is_real = true;
+        change.is_suspect = false;
+        change.is_uncertain = false;
+        return;
+    }
+
+    let is_too_noisy = change.is_uncertain && relative.margin(budget.real) > NOISE_MAX;
+    change.is_suspect |= rise > allowed && relative.exceeds_noise(budget.suspect);
+    change.is_uncertain = change.is_suspect || is_too_noisy;
+}
+
+/// The logarithm of the ratio that the tolerance allows.
+fn allowed_rise(change: &Change, range: ToleranceRange) -> f64 {
+    range.max.max(range.seconds / change.before.min(change.after)).ln_1p()
 }
 
 /// Makes a change uncertain if noise explains its `distance` from the predicted mean.

@@ -12,6 +12,8 @@ struct Machine {
     template: Summary,
     /// The standard deviation of the logarithm of a median.
     noise: f64,
+    /// The factor by which all steps of the next run are slower.
+    contention: f64,
     runs: u64,
 }
 
@@ -24,7 +26,7 @@ impl Machine {
             step.name = format!("shop/step{index}");
             step.metrics.clear();
         }
-        Self { random: SplitMix::new(5), template, noise, runs: 0 }
+        Self { random: SplitMix::new(5), template, noise, contention: 1.0, runs: 0 }
     }
 
     fn noise_factor(&mut self) -> f64 {
@@ -40,7 +42,8 @@ impl Machine {
         run.job = JobId::from_parts(self.runs, 1);
 
         for (index, step) in run.steps.iter_mut().enumerate() {
-            let p50 = 40_000.0 * self.noise_factor() * if index == 0 { slowdown } else { 1.0 };
+            let usual = 40_000.0 * self.contention;
+            let p50 = usual * self.noise_factor() * if index == 0 { slowdown } else { 1.0 };
             let tail = 0.2 * p50 * self.noise_factor().powi(3);
             step.latency_us = Latency {
                 count: 1_000,
@@ -92,6 +95,50 @@ fn a_step_that_is_slower_by_half_is_caught_despite_an_odd_run() {
 
         assert!(caught >= 95, "{odd}: {caught}");
     }
+}
+
+/// Compares a run with a baseline from a machine whose speed varies by a factor of two.
+fn on_shared_machine(contention: f64, slowdown: f64) -> Comparison {
+    let mut machine = Machine::new(2, 0.01);
+    let baseline = [0.7, 0.85, 1.0, 1.2, 1.4].map(|contention| {
+        machine.contention = contention;
+        machine.run(1.0)
+    });
+
+    machine.contention = contention;
+    compared(&baseline, &machine.run(slowdown))
+}
+
+#[test]
+fn steps_that_vary_together_pass() {
+    for contention in [0.7, 1.0, 1.4] {
+        let comparison = on_shared_machine(contention, 1.0);
+
+        assert!(comparison.headline.starts_with("NO CHANGE"), "{}", comparison.headline);
+    }
+}
+
+#[test]
+fn a_step_that_falls_behind_the_others_is_caught_within_the_noise_of_the_machine() {
+    for contention in [0.9, 1.0, 1.4] {
+        let headline = on_shared_machine(contention, 1.5).headline;
+
+        assert!(headline.starts_with("WORSE: p50 of shop/step0"), "{headline}");
+    }
+}
+
+#[test]
+fn a_faster_step_does_not_make_the_other_one_a_regression() {
+    let comparison = on_shared_machine(1.2, 0.5);
+
+    assert!(!comparison.is_worse, "{}", comparison.headline);
+}
+
+#[test]
+fn steps_that_are_all_slower_by_more_than_half_do_not_pass() {
+    let comparison = on_shared_machine(1.6, 1.0);
+
+    assert!(comparison.inconclusive.unwrap().contains("rose from"));
 }
 
 #[test]
