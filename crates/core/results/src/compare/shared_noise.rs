@@ -13,6 +13,8 @@ use crate::statistics::median;
 const REMAINING_NOISE_MAX: f64 = 0.8;
 /// A busy machine does not slow all steps equally, so a ratio may always rise by this fraction.
 const USUAL_RISE: f64 = 0.25;
+/// More steps would hardly improve the estimate, and the time would grow with their square.
+const OTHER_STEPS_MAX: usize = 31;
 
 /// How a step has changed relative to the other steps. Rises are logarithms.
 pub(super) struct RelativeChange {
@@ -29,7 +31,8 @@ impl RelativeChange {
         let mut relative_rises = Vec::new();
         for pair in pairs {
             let others = pair[0].steps.keys().filter(|name| *name != step);
-            let shared_rise = median(others.filter_map(|name| rise_of(name, pair)))?;
+            let other_rises = others.filter_map(|name| rise_of(name, pair));
+            let shared_rise = median(other_rises.take(OTHER_STEPS_MAX))?;
             let own_rise = rise_of(step, pair)?;
             own_rises.push(own_rise);
             relative_rises.push(own_rise - shared_rise);
