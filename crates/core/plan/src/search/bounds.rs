@@ -26,6 +26,12 @@ const FRAGILE_RATIO_MAX: f64 = 1.25;
 const FRAGILE_DEVIATIONS: f64 = 2.5;
 const FRAGILE_IRREGULAR_DEVIATIONS: f64 = 4.0;
 const FRAGILE_MARGIN_MAX: f64 = 0.3;
+/// A shorter trial than this overstates a limit anyway, because a queue needs time to show.
+const DECLINE_TRIAL_SECONDS_MIN: f64 = 20.0;
+/// If the limit declined from short trials to long ones, this fraction of the decline is added to
+/// the margin, up to the maximum.
+const FURTHER_DECLINE: f64 = 1.0 / 3.0;
+const FURTHER_DECLINE_MAX: f64 = 0.08;
 /// The target may have changed if its median latency after an overload exceeds this multiple of
 /// its healthy latency.
 const SLOWDOWN_MAX: f64 = 1.3;
@@ -219,7 +225,19 @@ impl Search {
             };
             margin = margin.max((deviations * noise).min(FRAGILE_MARGIN_MAX));
         }
-        margin
+        margin + self.further_decline(failed)
+    }
+
+    /// Estimates how much lower the limit would be in an even longer run. If rare bursts cause the
+    /// failures, then the longer a run is, the lower the rate that it can pass.
+    fn further_decline(&self, failed: &Trial) -> f64 {
+        let short_passes = self.trials_with(TrialOutcome::Holds).filter(|trial| {
+            trial.is_short() && trial.order.measured_s >= DECLINE_TRIAL_SECONDS_MIN
+        });
+        let Some(highest) = highest_rate_trial(short_passes) else { return 0.0 };
+
+        let decline = highest.rate() / failed.rate() - 1.0;
+        (decline * FURTHER_DECLINE).clamp(0.0, FURTHER_DECLINE_MAX)
     }
 
     /// The lowest failure may have ended before its collapse showed, so nearby failures count too.
