@@ -11,7 +11,6 @@ mod exact {
     use std::os::fd::OwnedFd;
     use std::time::Duration;
 
-    use rustix::io::Errno;
     use rustix::time::{
         Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create,
         timerfd_settime,
@@ -54,21 +53,16 @@ mod exact {
 
         /// Waits until it fires. This is cancel safe.
         ///
+        /// It also returns if an earlier setting has fired unnoticed, so check the clock afterward.
+        ///
         /// # Errors
         ///
         /// If the system refuses.
         pub async fn fired(&mut self) -> io::Result<()> {
-            loop {
-                let mut ready = self.0.readable().await?;
-                let read = rustix::io::read(ready.get_inner(), &mut [0; 8]);
-                ready.clear_ready();
-                match read {
-                    Ok(_) => return Ok(()),
-                    // Stale readiness from an earlier setting.
-                    Err(Errno::AGAIN) => {}
-                    Err(error) => return Err(error.into()),
-                }
-            }
+            // The descriptor is never read, which saves a system call. Tokio is notified of every
+            // expiration regardless, and `set` clears the count that a read would return.
+            self.0.readable().await?.clear_ready();
+            Ok(())
         }
     }
 }

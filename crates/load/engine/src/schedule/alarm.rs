@@ -9,10 +9,13 @@ pub(crate) use plain::Alarm;
 
 mod exact {
     use std::io;
-    use std::time::Instant;
+    use std::time::{Duration, Instant};
 
     use hyperscale_net::clock;
     use hyperscale_system::Timer;
+
+    /// On a busy core, a wait of up to this length is usually over once the other tasks have run.
+    const SHORT_WAIT_MAX: Duration = Duration::from_micros(50);
 
     #[derive(Debug)]
     pub(crate) struct Alarm {
@@ -28,8 +31,15 @@ mod exact {
 
         /// Waits until an instant. This is cancel safe.
         pub(crate) async fn at(&mut self, at: Instant) {
-            while clock::now() < at {
-                let fired = match self.arm(at) {
+            // Arming the timer and handling its interrupt cost about as much as a request does.
+            let mut remaining = time_until(at);
+            if remaining <= SHORT_WAIT_MAX {
+                tokio::task::yield_now().await;
+                remaining = time_until(at);
+            }
+
+            while !remaining.is_zero() {
+                let fired = match self.arm(at, remaining) {
                     Ok(()) => self.fired().await,
                     Err(error) => Err(error),
                 };
@@ -37,14 +47,15 @@ mod exact {
                     tracing::error!(%error, "timer failed, iterations now start with millisecond precision");
                     return clock::sleep_until(at).await;
                 }
+                remaining = time_until(at);
             }
         }
 
-        fn arm(&mut self, at: Instant) -> io::Result<()> {
+        fn arm(&mut self, at: Instant, remaining: Duration) -> io::Result<()> {
             if self.armed_for == Some(at) {
                 return Ok(());
             }
-            self.timer.set(at.saturating_duration_since(clock::now()))?;
+            self.timer.set(remaining)?;
             self.armed_for = Some(at);
             Ok(())
         }
@@ -54,6 +65,10 @@ mod exact {
             self.armed_for = None;
             Ok(())
         }
+    }
+
+    fn time_until(at: Instant) -> Duration {
+        at.saturating_duration_since(clock::now())
     }
 }
 
@@ -99,5 +114,21 @@ mod tests {
             alarm.at(at).await;
             assert!(clock::now() >= at, "rang before {micros} us had passed");
         }
+    }
+
+    #[tokio::test]
+    async fn an_alarm_that_fired_unnoticed_does_not_end_the_next_wait() {
+        let mut alarm = Alarm::new().unwrap();
+        tokio::select! {
+            biased;
+            () = alarm.at(clock::now() + Duration::from_millis(2)) => {}
+            () = std::future::ready(()) => {}
+        }
+        tokio::time::sleep(Duration::from_millis(5)).await;
+        let at = clock::now() + Duration::from_millis(10);
+
+        alarm.at(at).await;
+
+        assert!(clock::now() >= at);
     }
 }

@@ -85,6 +85,7 @@ impl VuPool {
                     }
                 }
                 last_wake_up = Some(clock::now());
+                starts = 0;
                 continue;
             }
 
