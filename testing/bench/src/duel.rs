@@ -55,6 +55,16 @@ pub(crate) fn duel(
     Ok(())
 }
 
+/// Prints the median of the rounds with their range, and returns the median.
+pub(crate) fn print_rounds(name: &str, unit: &str, rounds: &[f64]) -> Option<f64> {
+    let middle = median(rounds.to_vec())?;
+    let lowest = rounds.iter().copied().fold(middle, f64::min);
+    let highest = rounds.iter().copied().fold(middle, f64::max);
+
+    println!("figure {name} {middle:.2} {unit} ({lowest:.2} to {highest:.2})");
+    Some(middle)
+}
+
 pub(crate) fn median(mut values: Vec<f64>) -> Option<f64> {
     values.sort_by(f64::total_cmp);
     values.get(values.len() / 2).copied()

@@ -6,7 +6,7 @@
 //!
 //! ```text
 //! ratio NAME VALUE          above 1 is better for us
-//! figure NAME VALUE UNIT
+//! figure NAME VALUE UNIT    some add the range of their rounds: (LOWEST to HIGHEST)
 //! ```
 
 #![expect(clippy::print_stdout, reason = "a benchmark prints its figures")]
@@ -23,6 +23,7 @@ mod leader;
 mod locust;
 mod memory;
 mod nginx;
+mod paced;
 mod peers;
 mod playground;
 mod process;
@@ -112,6 +113,7 @@ const BENCHES: &[(&str, &str, Bench)] = &[
         instructions::instructions,
     ),
     ("scripts", "CPU and memory of k6 scripts, beside k6", scripts::scripts),
+    ("paced", "CPU of a script at a rate, with think time, and saturated, beside k6", paced::paced),
     ("locust", "CPU, memory, and latency of a locustfile, beside Locust", locust::locust),
     ("overload", "whether a rate beyond the machine is told", accuracy::overload),
 ];

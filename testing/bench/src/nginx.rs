@@ -22,15 +22,27 @@ pub(crate) fn with_tls(directory: &Path) -> anyhow::Result<(Running, String)> {
 /// Starts nginx with the files of a directory, and a tiny response at `/`; returns it and its URL.
 pub(crate) fn with_files(directory: &Path) -> anyhow::Result<(Running, String)> {
     let server = "; root .; open_file_cache max=9; types { application/json json; text/html html; } \
-                  location = / { return 200 ok; }";
+                  location = / { return 200 ok; } location = /status { stub_status; }";
     start(directory, "http", server)
+}
+
+/// The number of requests that a server of `with_files` has received, including this query.
+pub(crate) fn request_count(url: &str) -> anyhow::Result<u32> {
+    let address = url.trim_start_matches("http://").trim_end_matches('/');
+    let body = crate::http::get(address, "/status")?;
+    let status = String::from_utf8_lossy(&body);
+
+    // The third line counts accepted connections, handled connections, and requests.
+    let count = status.lines().nth(2).and_then(|line| line.split_whitespace().nth(2)?.parse().ok());
+    count.with_context(|| format!("no request count in the status of nginx: {status}"))
 }
 
 fn start(directory: &Path, scheme: &str, server: &str) -> anyhow::Result<(Running, String)> {
     let address = TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr());
     let address = address.context("a free port")?;
     let config = format!(
-        "daemon off; master_process off; pid nginx.pid; error_log error.log; events {{}} http {{ \
+        "daemon off; master_process off; pid nginx.pid; error_log error.log; \
+         events {{ worker_connections 2048; }} http {{ \
          access_log off; client_body_temp_path .; proxy_temp_path .; fastcgi_temp_path .; \
          uwsgi_temp_path .; scgi_temp_path .; keepalive_requests 100000000; \
          http2_max_concurrent_streams 16; server {{ listen {address}{server} }} }}"
