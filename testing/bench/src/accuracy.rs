@@ -10,6 +10,11 @@ use crate::peers::read;
 use crate::process::{Core, Target, hyperscale, run, spawn};
 use crate::{Effort, clock};
 
+/// A rate counts as delivered if the target receives this fraction of the planned requests.
+const DELIVERED_MIN: f64 = 0.99;
+/// The upper end of the search, relative to looping VUs. Six bisections narrow it to 0.02.
+const RELATIVE_RATE_MAX: f64 = 1.28;
+
 fn figure(summary: &Value, pointer: &str) -> anyhow::Result<f64> {
     let found = summary.pointer(pointer).and_then(Value::as_f64);
     found.with_context(|| format!("the summary has no {pointer}"))
@@ -46,8 +51,54 @@ fn capacity(target: &Target, effort: Effort) -> anyhow::Result<f64> {
     Ok(figure(&summary, "/totals/requests")? / seconds)
 }
 
+/// Bisects for the highest arrival rate that is delivered, relative to the rate of looping VUs.
+fn print_highest_rate(target: &Target, effort: Effort) -> anyhow::Result<()> {
+    let mut delivered = 0.0;
+    let mut missed = RELATIVE_RATE_MAX;
+    let mut delivered_rate = 0.0;
+
+    for _ in 0..effort.choose(1, 6) {
+        // The machine's speed drifts, so each step measures the looping VUs again.
+        let relative = f64::midpoint(delivered, missed);
+        let rate = (relative * capacity(target, effort)?).round();
+
+        if is_rate_delivered(target, rate, effort)? {
+            delivered = relative;
+            delivered_rate = rate;
+        } else {
+            missed = relative;
+        }
+    }
+
+    println!("figure rate.highest {delivered_rate:.0} requests/s");
+    println!("ratio rate.highest_looping {delivered:.2}");
+    Ok(())
+}
+
+/// A rate gets two attempts, because one pause of the machine would mislead the whole search.
+fn is_rate_delivered(target: &Target, rate: f64, effort: Effort) -> anyhow::Result<bool> {
+    let seconds = effort.choose(1, 3);
+    let rate_flag = format!("--rate={rate}/s");
+    let duration_flag = format!("--duration={seconds}s");
+
+    for _ in 0..2 {
+        let before = target.stats()?.requests;
+        measured(target, &[&rate_flag, &duration_flag], nothing)?;
+        let received = u32::try_from(target.stats()?.requests - before)?;
+
+        let fraction = f64::from(received) / (rate * f64::from(seconds));
+        println!("# {:.2}% of {rate}/s were delivered", 100.0 * fraction);
+        if fraction >= DELIVERED_MIN {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 pub(crate) fn rate(effort: Effort) -> anyhow::Result<()> {
     let target = Target::start(false)?;
+    print_highest_rate(&target, effort)?;
+
     let capacity = capacity(&target, effort)?;
     println!("figure rate.capacity {capacity:.0} requests/s");
     let seconds = if effort == Effort::Quick { 2.0 } else { 30.0 };

@@ -100,7 +100,7 @@ const BENCHES: &[(&str, &str, Bench)] = &[
     ("start", "from exec to the first request", start::start),
     ("memory", "memory of users", memory::users),
     ("growth", "memory after ten times as many requests", memory::growth),
-    ("rate", "whether a rate is met, and how late starts are", accuracy::rate),
+    ("rate", "the highest rate that is met, and how late starts are", accuracy::rate),
     ("stall", "what a stall of the target does to the figures", accuracy::stall),
     ("failover", "how soon a cluster goes on when a node is killed", failover::failover),
     ("leader", "CPU of a leading manager, by its workers", leader::leader),
