@@ -12,6 +12,7 @@
 #![expect(clippy::print_stdout, reason = "a benchmark prints its figures")]
 
 mod accuracy;
+mod added_latency;
 mod browser;
 mod chart;
 mod clock;
@@ -115,6 +116,11 @@ const BENCHES: &[(&str, &str, Bench)] = &[
     ("scripts", "CPU and memory of k6 scripts, beside k6", scripts::scripts),
     ("paced", "CPU of a script at a rate, with think time, and saturated, beside k6", paced::paced),
     ("locust", "CPU, memory, and latency of a locustfile, beside Locust", locust::locust),
+    (
+        "added-latency",
+        "latency that the generator adds, beside k6 and Locust",
+        added_latency::added_latency,
+    ),
     ("overload", "whether a rate beyond the machine is told", accuracy::overload),
 ];
 
@@ -146,7 +152,7 @@ fn run() -> anyhow::Result<()> {
             }
             "--help" | "-h" => {
                 println!("bench/run [--quick | --rounds N] [NAME…]\n");
-                BENCHES.iter().for_each(|(name, what, _)| println!("{name:12} {what}"));
+                BENCHES.iter().for_each(|(name, what, _)| println!("{name:13} {what}"));
                 println!(
                     "\nbench/run conformance PATH…  which k6 scripts run, and why others do not"
                 );
