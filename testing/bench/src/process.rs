@@ -34,10 +34,21 @@ impl CpuTime {
     }
 }
 
-/// The binary under test, which is built into the same directory as this one.
+/// The binary under test: the one that `BENCH_BINARY` names, or else the default binary.
 pub(crate) fn hyperscale() -> anyhow::Result<Command> {
+    match std::env::var_os("BENCH_BINARY") {
+        Some(path) => command_for(std::path::absolute(path).context("BENCH_BINARY")?),
+        None => command_for(default_binary()?),
+    }
+}
+
+/// The binary that is built into the same directory as this one.
+fn default_binary() -> anyhow::Result<PathBuf> {
     let own: PathBuf = std::env::current_exe().context("the path of this program")?;
-    let binary = own.with_file_name("hyperscale");
+    Ok(own.with_file_name("hyperscale"))
+}
+
+fn command_for(binary: PathBuf) -> anyhow::Result<Command> {
     anyhow::ensure!(binary.exists(), "{} is missing: build it first", binary.display());
     let mut command = Command::new(binary);
     // The benchmarks report missing load as a result; it must not make them fail.
@@ -170,7 +181,8 @@ pub(crate) struct Target {
 impl Target {
     /// Starts one on the first core.
     pub(crate) fn start(is_tls: bool) -> anyhow::Result<Self> {
-        let mut command = hyperscale()?;
+        // Binaries that are compared must have the same target.
+        let mut command = command_for(default_binary()?)?;
         command.args(["target", "--listen", "127.0.0.1:0", "--threads", "1", "--any-path"]);
         if is_tls {
             command.arg("--tls");
