@@ -5,6 +5,7 @@
 //! Buckets that arrive in this form keep it until they change, so a manager forwards them without
 //! decoding, and a gate stores them in an eighth of the memory.
 
+use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
 
@@ -62,9 +63,36 @@ impl Buckets {
         let mut bucket = i16::MIN;
         (0..self.len()).map(move |at| match list.get(at) {
             Some(listed) => *listed,
-            // `packed` has read the same bytes, so the default is never used.
-            None => read_bucket(&mut bytes, &mut bucket).unwrap_or_default(),
+            None => read_validated_bucket(&mut bytes, &mut bucket),
         })
+    }
+
+    /// Visits each bucket with its count. This is faster than [`Self::iter`], because each form has
+    /// its own loop.
+    #[inline]
+    pub(crate) fn for_each(&self, mut visit: impl FnMut(i16, u64)) {
+        match self {
+            Self::Listed(list) => list.iter().for_each(|&(bucket, count)| visit(bucket, count)),
+            Self::Packed(bytes, len) => {
+                let mut rest: &[u8] = bytes;
+                let mut previous = i16::MIN;
+                for _ in 0..*len {
+                    let (bucket, count) = read_validated_bucket(&mut rest, &mut previous);
+                    visit(bucket, count);
+                }
+            }
+        }
+    }
+
+    /// Returns the buckets as a list, which is a copy if they are packed.
+    pub(crate) fn to_list(&self) -> Cow<'_, [(i16, u64)]> {
+        if let Self::Listed(list) = self {
+            return Cow::Borrowed(list.as_slice());
+        }
+
+        let mut list = Vec::with_capacity(self.len());
+        self.for_each(|bucket, count| list.push((bucket, count)));
+        Cow::Owned(list)
     }
 
     /// Returns the buckets as a mutable list, after unpacking them if necessary.
@@ -72,7 +100,7 @@ impl Buckets {
         match self {
             Self::Listed(list) => list,
             Self::Packed(..) => {
-                *self = Self::Listed(self.iter().collect());
+                *self = Self::Listed(self.to_list().into_owned());
                 self.list()
             }
         }
@@ -145,8 +173,13 @@ fn pack(list: &[(i16, u64)]) -> Vec<u8> {
     let mut previous = i16::MIN;
 
     for &(bucket, count) in list {
-        write_leb128(&mut bytes, u64::from(bucket.abs_diff(previous)));
-        write_leb128(&mut bytes, count);
+        let distance = u64::from(bucket.abs_diff(previous));
+        if (distance | count) < 0x80 {
+            bytes.extend_from_slice(&[distance.to_le_bytes()[0], count.to_le_bytes()[0]]);
+        } else {
+            write_leb128(&mut bytes, distance);
+            write_leb128(&mut bytes, count);
+        }
         previous = bucket;
     }
     bytes
@@ -161,11 +194,23 @@ fn write_leb128(bytes: &mut Vec<u8>, mut number: u64) {
 }
 
 /// Reads the next bucket and its count. `bucket` holds the previous bucket, and is updated.
-#[inline]
 fn read_bucket(bytes: &mut &[u8], bucket: &mut i16) -> Option<(i16, u64)> {
     let distance = u16::try_from(read_leb128(bytes)?).ok().filter(|distance| *distance > 0)?;
     *bucket = bucket.checked_add_unsigned(distance)?;
     Some((*bucket, read_leb128(bytes)?))
+}
+
+/// Like [`read_bucket`], for bytes that [`Buckets::packed`] has accepted.
+#[inline(always)]
+fn read_validated_bucket(bytes: &mut &[u8], bucket: &mut i16) -> (i16, u64) {
+    if let [distance @ 0..0x80, count @ 0..0x80, rest @ ..] = *bytes {
+        *bytes = rest;
+        *bucket += i16::from(*distance);
+        return (*bucket, u64::from(*count));
+    }
+
+    // The validation has read the same bytes, so the default is never used.
+    read_bucket(bytes, bucket).unwrap_or_default()
 }
 
 #[inline(always)]
@@ -186,7 +231,7 @@ fn read_leb128(bytes: &mut &[u8]) -> Option<u64> {
 impl Serialize for Buckets {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self {
-            _ if serializer.is_human_readable() => serializer.collect_seq(self.iter()),
+            _ if serializer.is_human_readable() => serializer.collect_seq(self.to_list().iter()),
             Self::Listed(list) => serializer.serialize_bytes(&pack(list)),
             Self::Packed(bytes, _) => serializer.serialize_bytes(bytes),
         }

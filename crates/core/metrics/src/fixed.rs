@@ -44,6 +44,18 @@ impl Fixed {
     #[must_use]
     #[expect(clippy::cast_precision_loss, reason = "people look at a few digits")]
     pub fn get(self) -> f64 {
+        match i64::try_from(self.0) {
+            Ok(billionths) => billionths as f64 / BILLION,
+            Err(_) => self.get_large(),
+        }
+    }
+
+    /// A conversion from 128 bits is a library call. If this function were inlined, the compiler
+    /// could make that call for small numbers too.
+    #[cold]
+    #[inline(never)]
+    #[expect(clippy::cast_precision_loss, reason = "people look at a few digits")]
+    fn get_large(self) -> f64 {
         self.0 as f64 / BILLION
     }
 
@@ -113,6 +125,12 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn small_numbers_convert_like_large_ones(number in any::<i128>(), shift in 0u32..128) {
+            let number = Fixed(number >> shift);
+            prop_assert_eq!(number.get().to_bits(), number.get_large().to_bits());
+        }
+
         #[test]
         fn the_serialized_halves_round_trip(number in any::<i128>()) {
             let halves: (i64, u64) = Fixed(number).into();

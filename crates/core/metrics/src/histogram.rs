@@ -5,10 +5,9 @@
 //! ones. Buckets live in pages of one power of two, which are allocated when the first value falls
 //! into them. `benches/histogram.rs` compares it with the `hdrhistogram` crate.
 
-use std::cmp::Ordering;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
 use crate::buckets::{BUCKET_MAX, Buckets};
 use crate::{Aggregate, Fixed};
@@ -36,8 +35,8 @@ pub struct Histogram {
 }
 
 /// A histogram for sending and storage: its non-empty buckets in ascending order.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(try_from = "SparseParts", into = "SparseParts")]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Deserialize)]
+#[serde(try_from = "SparseParts")]
 pub struct SparseHistogram {
     buckets: Buckets,
     sum: Fixed,
@@ -69,9 +68,9 @@ impl TryFrom<SparseParts> for SparseHistogram {
     }
 }
 
-impl From<SparseHistogram> for SparseParts {
-    fn from(histogram: SparseHistogram) -> Self {
-        (histogram.buckets, histogram.sum, histogram.min, histogram.max)
+impl Serialize for SparseHistogram {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        (&self.buckets, self.sum, self.min, self.max).serialize(serializer)
     }
 }
 
@@ -101,13 +100,9 @@ const fn bucket_of(value: i128) -> i16 {
 /// [`bucket_of`] in 64-bit arithmetic, for the hot path that records requests.
 #[expect(clippy::cast_possible_truncation, reason = "there are fewer than 2^15 buckets")]
 const fn bucket_of_ns(ns: u64) -> i16 {
-    let bits = u64::BITS - ns.leading_zeros();
-    if bits <= PAGE_BITS + 1 {
-        ns as i16
-    } else {
-        let shift = bits - PAGE_BITS - 1;
-        ((shift << PAGE_BITS) as u64 + (ns >> shift)) as i16
-    }
+    // The added bit makes the shift zero for small values, without a branch.
+    let shift = (ns | (1_u64 << PAGE_BITS)).ilog2() - PAGE_BITS;
+    ((shift << PAGE_BITS) as u64 + (ns >> shift)) as i16
 }
 
 /// The largest value that falls into the bucket.
@@ -129,6 +124,29 @@ const fn upper_bound(bucket: i16) -> i128 {
 fn runs(page: &[u64; PAGE_LEN], page_start: i16) -> impl Iterator<Item = (&[u64; RUN_LEN], i16)> {
     let (runs, _) = page.as_chunks::<RUN_LEN>();
     runs.iter().zip((page_start..).step_by(RUN_LEN))
+}
+
+/// Writes the non-empty buckets of a page to the front of `found`, and returns their number.
+fn list_buckets(
+    page: &[u64; PAGE_LEN],
+    page_start: i16,
+    found: &mut [(i16, u64); PAGE_LEN],
+) -> usize {
+    let mut len = 0;
+    for (counts, run_start) in runs(page, page_start) {
+        // Most buckets are empty, and vector instructions test a run of them at once.
+        if counts.iter().fold(0, |bits, count| bits | count) == 0 {
+            continue;
+        }
+
+        // A branch on the count would often be mispredicted. So each bucket is written, and the
+        // next one overwrites it if it is empty.
+        for (&count, bucket) in counts.iter().zip(run_start..) {
+            found[len % PAGE_LEN] = (bucket, count);
+            len += usize::from(count > 0);
+        }
+    }
+    len
 }
 
 #[cold]
@@ -178,15 +196,21 @@ impl Histogram {
     /// Returns the counter of a bucket, after allocating its page if necessary.
     #[inline(always)]
     fn counter_mut(&mut self, bucket: i16) -> &mut u64 {
-        let page_number = bucket >> PAGE_BITS;
+        let page = self.page_entry(bucket >> PAGE_BITS).get_or_insert_with(empty_page);
+        &mut page[usize::from(bucket.cast_unsigned()) % PAGE_LEN]
+    }
 
+    /// Returns the entry of a page in the page table, after extending the table if necessary.
+    #[inline(always)]
+    fn page_entry(&mut self, page_number: i16) -> &mut Option<Box<[u64; PAGE_LEN]>> {
         // A negative offset wraps to a large one, so one comparison checks both ends of the table.
         let offset = usize::from((page_number - self.first_page).cast_unsigned());
-        let index =
-            if offset < self.pages.len() { offset } else { self.grow_page_table(page_number) };
+        if offset < self.pages.len() {
+            return &mut self.pages[offset];
+        }
 
-        let page = self.pages[index].get_or_insert_with(empty_page);
-        &mut page[usize::from(bucket.cast_unsigned()) % PAGE_LEN]
+        let index = self.grow_page_table(page_number);
+        &mut self.pages[index]
     }
 
     /// Extends the page table at either end to cover a page. Returns the page's index.
@@ -214,16 +238,32 @@ impl Histogram {
         }
 
         self.update_extremes(other.min, other.max);
-        for (bucket, count) in other.buckets() {
+        other.buckets.for_each(|bucket, count| {
             *self.counter_mut(bucket) += count;
             self.count += count;
-        }
+        });
         self.sum += other.sum;
     }
 
     /// Adds the values of another dense histogram.
     pub fn merge_dense(&mut self, other: &Self) {
-        self.merge(&other.to_sparse());
+        if other.is_empty() {
+            return;
+        }
+
+        for (page_number, added) in (other.first_page..).zip(&other.pages) {
+            let Some(added) = added else { continue };
+            let entry = self.page_entry(page_number);
+            if let Some(page) = entry {
+                page.iter_mut().zip(added.iter()).for_each(|(total, count)| *total += *count);
+            } else {
+                *entry = Some(added.clone());
+            }
+        }
+
+        self.update_extremes(other.min, other.max);
+        self.count += other.count;
+        self.sum += other.sum;
     }
 
     /// The non-empty buckets.
@@ -240,9 +280,7 @@ impl Histogram {
         }
 
         let taken = self.to_sparse();
-        for (bucket, _) in taken.buckets() {
-            *self.counter_mut(bucket) = 0;
-        }
+        taken.buckets.for_each(|bucket, _| *self.counter_mut(bucket) = 0);
         self.count = 0;
         self.sum = Fixed::default();
         self.min = Fixed::default();
@@ -258,15 +296,15 @@ impl Histogram {
 
     /// The non-empty buckets with their counts, in ascending order.
     fn buckets(&self) -> Vec<(i16, u64)> {
+        if self.is_empty() {
+            return Vec::new();
+        }
+
         let mut buckets = Vec::new();
+        let mut found = [(0, 0); PAGE_LEN];
         for (page_start, page) in self.pages() {
-            for (counts, run_start) in runs(page, page_start) {
-                // Most buckets are empty, and vector instructions test a run of them at once.
-                let has_values = counts.iter().fold(0, |bits, count| bits | count) != 0;
-                if has_values {
-                    buckets.extend((run_start..).zip(*counts).filter(|(_, count)| *count > 0));
-                }
-            }
+            let len = list_buckets(page, page_start, &mut found);
+            buckets.extend_from_slice(&found[..len]);
         }
         buckets
     }
@@ -460,7 +498,9 @@ impl SparseHistogram {
     /// Number of recorded values.
     #[must_use]
     pub fn len(&self) -> u64 {
-        self.buckets().map(|(_, count)| count).sum()
+        let mut total = 0;
+        self.buckets.for_each(|_, count| total += count);
+        total
     }
 
     /// Whether nothing was counted.
@@ -479,7 +519,8 @@ impl SparseHistogram {
             return;
         }
 
-        self.buckets = merge_buckets(&self.buckets, &other.buckets);
+        let merged = merge_buckets(&self.buckets.to_list(), &other.buckets.to_list());
+        self.buckets = merged;
         self.sum += other.sum;
         self.min = self.min.min(other.min);
         self.max = self.max.max(other.max);
@@ -494,9 +535,15 @@ impl SparseHistogram {
         let is_first = self.is_empty();
         self.min = if is_first { value } else { self.min.min(value) };
         self.max = if is_first { value } else { self.max.max(value) };
-        self.sum += Fixed::from_billionths(value.billionths().saturating_mul(i128::from(times)));
 
-        let bucket = bucket_of(value.billionths());
+        // The usual call records one duration, which needs no 128-bit multiplication or shift.
+        let billionths = value.billionths();
+        self.sum += match times {
+            1 => value,
+            _ => Fixed::from_billionths(billionths.saturating_mul(i128::from(times))),
+        };
+        let bucket = u64::try_from(billionths).map_or_else(|_| bucket_of(billionths), bucket_of_ns);
+
         let buckets = self.buckets.list();
         match buckets.binary_search_by_key(&bucket, |(known, _)| *known) {
             Ok(at) => buckets[at].1 += times,
@@ -561,27 +608,24 @@ impl SparseHistogram {
 }
 
 /// Merges two ascending lists of buckets, and adds the counts of buckets that are in both.
-fn merge_buckets(left: &Buckets, right: &Buckets) -> Buckets {
-    let mut merged = Vec::with_capacity(left.len().max(right.len()));
-    let mut left = left.iter().peekable();
-    let mut right = right.iter().peekable();
+fn merge_buckets(mut left: &[(i16, u64)], right: &[(i16, u64)]) -> Buckets {
+    let mut merged = Vec::with_capacity(left.len() + right.len());
 
-    while let Some(&(left_bucket, left_count)) = left.peek()
-        && let Some(&(right_bucket, right_count)) = right.peek()
-    {
-        match left_bucket.cmp(&right_bucket) {
-            Ordering::Less => merged.extend(left.next()),
-            Ordering::Greater => merged.extend(right.next()),
-            Ordering::Equal => {
-                merged.push((left_bucket, left_count + right_count));
-                left.next();
-                right.next();
+    for &(bucket, mut count) in right {
+        while let Some((&(left_bucket, left_count), rest)) = left.split_first()
+            && left_bucket <= bucket
+        {
+            if left_bucket == bucket {
+                count += left_count;
+            } else {
+                merged.push((left_bucket, left_count));
             }
+            left = rest;
         }
+        merged.push((bucket, count));
     }
 
-    merged.extend(left);
-    merged.extend(right);
+    merged.extend_from_slice(left);
     Buckets::Listed(merged)
 }
 
@@ -665,6 +709,23 @@ mod tests {
             let found = histogram.interpolated(percent).unwrap();
 
             prop_assert!((found - exact).abs() <= above * 0.01 + 1e-6, "{found}, not {exact}");
+        }
+
+        #[test]
+        fn dense_histograms_record_and_merge_like_sparse_ones(
+            left in proptest::collection::vec(value(), 0..50),
+            right in proptest::collection::vec(prop_oneof![value(), -300i128..300], 0..900),
+        ) {
+            let mut expected = of(&left).to_sparse();
+            let mut added = SparseHistogram::default();
+            right.iter().for_each(|&value| added.record_many(Fixed::from_billionths(value), 1));
+            expected.merge(&added);
+
+            let mut dense = of(&left);
+            dense.merge_dense(&of(&right));
+
+            prop_assert_eq!(dense.len(), expected.len());
+            prop_assert_eq!(dense.to_sparse(), expected);
         }
 
         #[test]

@@ -352,7 +352,13 @@ pub(crate) fn entry<'a, H: Default>(
 
 /// Returns the index of a series, or as an error the index at which to insert it.
 fn search<H>(all: &AllSeries<H>, key: &SeriesKey, kind: MetricKind) -> Result<usize, usize> {
-    all.binary_search_by(|(known, values)| (&**known, values.kind()).cmp(&(key, kind)))
+    all.binary_search_by(|(known, values)| {
+        // Equal keys take longest to compare, and are often the same allocation.
+        if std::ptr::eq(Arc::as_ptr(known), key) {
+            return values.kind().cmp(&kind);
+        }
+        (&**known, values.kind()).cmp(&(key, kind))
+    })
 }
 
 /// Counts the series of a metric on both sides of `index`. Sorting keeps them adjacent.
