@@ -105,6 +105,15 @@ const fn bucket_of_ns(ns: u64) -> i16 {
     ((shift << PAGE_BITS) as u64 + (ns >> shift)) as i16
 }
 
+/// The bucket of a value, in 64-bit arithmetic if the value allows it.
+#[inline]
+fn bucket_of_value(value: Fixed) -> i16 {
+    match u64::try_from(value.billionths()) {
+        Ok(billionths) => bucket_of_ns(billionths),
+        Err(_) => bucket_of(value.billionths()),
+    }
+}
+
 /// The largest value that falls into the bucket.
 const fn upper_bound(bucket: i16) -> i128 {
     let magnitude = bucket.unsigned_abs() as u128;
@@ -173,12 +182,10 @@ impl Histogram {
 
     /// Counts one value of any metric.
     pub fn record_value(&mut self, value: Fixed) {
-        match u64::try_from(value.billionths()) {
-            Ok(billionths) => self.record_ns(billionths),
-            Err(_) => self.count(bucket_of(value.billionths()), value),
-        }
+        self.count(bucket_of_value(value), value);
     }
 
+    #[inline(always)]
     fn count(&mut self, bucket: i16, value: Fixed) {
         *self.counter_mut(bucket) += 1;
         self.update_extremes(value, value);
@@ -189,8 +196,12 @@ impl Histogram {
     /// Updates `min` and `max`. Must be called before `count` is increased.
     fn update_extremes(&mut self, min: Fixed, max: Fixed) {
         let is_first = self.count == 0;
-        self.min = if is_first { min } else { self.min.min(min) };
-        self.max = if is_first { max } else { self.max.max(max) };
+        if is_first || min < self.min {
+            self.min = min;
+        }
+        if is_first || max > self.max {
+            self.max = max;
+        }
     }
 
     /// Returns the counter of a bucket, after allocating its page if necessary.
@@ -535,15 +546,12 @@ impl SparseHistogram {
         let is_first = self.is_empty();
         self.min = if is_first { value } else { self.min.min(value) };
         self.max = if is_first { value } else { self.max.max(value) };
-
-        // The usual call records one duration, which needs no 128-bit multiplication or shift.
-        let billionths = value.billionths();
         self.sum += match times {
             1 => value,
-            _ => Fixed::from_billionths(billionths.saturating_mul(i128::from(times))),
+            _ => Fixed::from_billionths(value.billionths().saturating_mul(i128::from(times))),
         };
-        let bucket = u64::try_from(billionths).map_or_else(|_| bucket_of(billionths), bucket_of_ns);
 
+        let bucket = bucket_of_value(value);
         let buckets = self.buckets.list();
         match buckets.binary_search_by_key(&bucket, |(known, _)| *known) {
             Ok(at) => buckets[at].1 += times,

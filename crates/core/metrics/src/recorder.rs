@@ -6,6 +6,9 @@
 //!
 //! A *part* of a step is a name that a script gives to requests at run time. Such a request is
 //! counted in both its part and its step.
+//!
+//! Most measurements are first appended to a queue, and counted in batches. Counting touches memory
+//! in many places, which has left the CPU's cache by the next request. A batch loads it only once.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,9 +24,27 @@ use crate::{
     Unfinished, WindowStats,
 };
 
+/// Values of series in a batch. A larger batch would keep the core from its responses for longer.
+const QUEUED_VALUES_MAX: usize = 256;
+
 /// Index of a series within its recorder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct SeriesIndex(usize);
+pub struct SeriesIndex {
+    position: u32,
+    /// This is kept here so that a value can be queued without reading its series.
+    is_gauge: bool,
+}
+
+impl SeriesIndex {
+    fn at(position: usize, kind: MetricKind) -> Self {
+        let position = u32::try_from(position).unwrap_or(u32::MAX);
+        Self { position, is_gauge: kind == MetricKind::Gauge }
+    }
+
+    const fn get(self) -> usize {
+        self.position as usize
+    }
+}
 
 /// Index of a part of a step within its recorder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -77,6 +98,14 @@ struct RecordedSeries {
     has_values: bool,
 }
 
+impl RecordedSeries {
+    #[inline(always)]
+    fn record(&mut self, job_time: Duration, value: f64) {
+        self.values.record(job_time, value);
+        self.has_values = true;
+    }
+}
+
 /// The metrics that one core has recorded for one attempt since its last window.
 #[derive(Debug, Default)]
 pub struct Recorder {
@@ -84,6 +113,8 @@ pub struct Recorder {
     parts: Vec<(PartKey, StepStats<Histogram>)>,
     checks: Vec<CheckCounts>,
     series: Vec<RecordedSeries>,
+    /// Values that `series` does not include yet. None of them belongs to a gauge.
+    queued_values: Vec<(SeriesIndex, f64)>,
     iterations: u64,
     iterations_cut: u64,
     iterations_idle: u64,
@@ -281,7 +312,7 @@ impl Recorder {
         self.find_series(&key, kind).unwrap_or_else(|| {
             let values = Values::new(kind);
             self.series.push(RecordedSeries { key: Arc::new(key), values, has_values: false });
-            SeriesIndex(self.series.len() - 1)
+            SeriesIndex::at(self.series.len() - 1, kind)
         })
     }
 
@@ -290,29 +321,50 @@ impl Recorder {
         self.series
             .iter()
             .position(|series| *series.key == *key && series.values.kind() == kind)
-            .map(SeriesIndex)
+            .map(|position| SeriesIndex::at(position, kind))
     }
 
     /// The key and the kind of a series.
     #[must_use]
-    pub fn key(&self, SeriesIndex(index): SeriesIndex) -> (&SeriesKey, MetricKind) {
-        let series = &self.series[index];
+    pub fn key(&self, index: SeriesIndex) -> (&SeriesKey, MetricKind) {
+        let series = &self.series[index.get()];
         (&series.key, series.values.kind())
     }
 
     /// Counts one value of a series, at a time of the job.
-    pub fn record(&mut self, SeriesIndex(index): SeriesIndex, job_time: Duration, value: f64) {
-        let RecordedSeries { key, values, has_values } = &mut self.series[index];
-        values.record(job_time, value);
-        *has_values = true;
-
-        // Moving a value to another window needs a subtraction, which gauges do not support.
-        if let Some(window) = self.due_in
-            && values.kind() != MetricKind::Gauge
-        {
-            let due = entry(&mut self.due_elsewhere, window);
-            series_entry(&mut due.series, key, values.kind()).record(job_time, value);
+    #[inline]
+    pub fn record(&mut self, index: SeriesIndex, job_time: Duration, value: f64) {
+        if index.is_gauge {
+            return self.record_gauge(index, job_time, value);
         }
+
+        self.queued_values.push((index, value));
+        if self.queued_values.len() == QUEUED_VALUES_MAX {
+            self.count_queued_values();
+        }
+        if let Some(window) = self.due_in {
+            self.record_due_in(window, index, value);
+        }
+    }
+
+    /// Only a gauge needs the time of a value. It always counts in the open window, because moving
+    /// a value to another window needs a subtraction, which gauges do not support.
+    fn record_gauge(&mut self, index: SeriesIndex, job_time: Duration, value: f64) {
+        self.series[index.get()].record(job_time, value);
+    }
+
+    /// Adds a value to the subset that was due in another window.
+    fn record_due_in(&mut self, window: u64, index: SeriesIndex, value: f64) {
+        let RecordedSeries { key, values, .. } = &self.series[index.get()];
+        let due = entry(&mut self.due_elsewhere, window);
+        series_entry(&mut due.series, key, values.kind()).record(Duration::ZERO, value);
+    }
+
+    fn count_queued_values(&mut self) {
+        for &(index, value) in &self.queued_values {
+            self.series[index.get()].record(Duration::ZERO, value);
+        }
+        self.queued_values.clear();
     }
 
     /// Counts the age of an interrupted iteration or group, for the series of its duration.
@@ -330,12 +382,12 @@ impl Recorder {
     /// Records a value under the key of a series, in one of the lists of [`Unfinished`].
     fn count_unfinished(
         &mut self,
-        SeriesIndex(index): SeriesIndex,
+        index: SeriesIndex,
         kind: MetricKind,
         value: f64,
         select_list: fn(&mut Unfinished<SparseHistogram>) -> &mut AllSeries<SparseHistogram>,
     ) {
-        let key = &self.series[index].key;
+        let key = &self.series[index.get()].key;
 
         if let Some(window) = self.due_in {
             let due = entry(&mut self.due_elsewhere, window);
@@ -386,6 +438,8 @@ impl Recorder {
     /// Returns the recorded metrics and resets them.
     #[expect(clippy::cast_possible_truncation, reason = "a plan has fewer than 2^16 of each")]
     pub fn take(&mut self) -> Stats<SparseHistogram> {
+        self.count_queued_values();
+
         Stats {
             steps: (self.steps.iter_mut().enumerate())
                 .filter(|(_, step)| !step.is_empty())
@@ -449,3 +503,6 @@ impl Recorder {
         taken
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -180,6 +180,7 @@ impl<H> Values<H> {
 
 impl<H: Merge> Values<H> {
     /// Counts one value, at a time of the job.
+    #[inline(always)]
     pub fn record(&mut self, at: Duration, value: f64) {
         let value = Fixed::new(value);
         match self {
