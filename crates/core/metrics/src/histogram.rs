@@ -180,6 +180,33 @@ impl Histogram {
         self.count(bucket_of_ns(ns), Fixed::from_billionths(i128::from(ns)));
     }
 
+    /// Counts durations given in nanoseconds, and returns their sum.
+    #[inline]
+    pub(crate) fn record_all_ns(&mut self, durations: impl ExactSizeIterator<Item = u64>) -> i128 {
+        let count = durations.len() as u64;
+        if count == 0 {
+            return 0;
+        }
+
+        let mut min = u64::MAX;
+        let mut max = 0_u64;
+        let mut sum = 0_i128;
+        for ns in durations {
+            *self.counter_mut(bucket_of_ns(ns)) += 1;
+            min = min.min(ns);
+            max = max.max(ns);
+            sum += i128::from(ns);
+        }
+
+        self.update_extremes(
+            Fixed::from_billionths(min.into()),
+            Fixed::from_billionths(max.into()),
+        );
+        self.sum += Fixed::from_billionths(sum);
+        self.count += count;
+        sum
+    }
+
     /// Counts one value of any metric.
     pub fn record_value(&mut self, value: Fixed) {
         self.count(bucket_of_value(value), value);

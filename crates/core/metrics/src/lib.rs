@@ -51,6 +51,7 @@ pub mod otlp;
 mod overdue;
 mod pending;
 mod phases;
+mod plain_requests;
 pub mod protobuf;
 mod query;
 mod recorder;

@@ -15,17 +15,20 @@ use std::time::Duration;
 
 use hyperscale_model::Outcome;
 
+use crate::plain_requests::PlainRequest;
 use crate::series::{AllSeries, SERIES_MAX, SeriesKey, Tags, Values, entry as series_entry};
 use crate::stats::{
     AttemptResult, CheckCounts, PartKey, Sample, Stats, StepStats, entry, part_entry,
 };
 use crate::{
-    CheckIndex, Histogram, MetricKind, PhaseTotals, RequestProgress, SparseHistogram, StepIndex,
-    Unfinished, WindowStats,
+    CheckIndex, Histogram, MetricKind, PhaseTotals, Phases, RequestProgress, SparseHistogram,
+    StepIndex, Unfinished, WindowStats,
 };
 
 /// Values of series in a batch. A larger batch would keep the core from its responses for longer.
 const QUEUED_VALUES_MAX: usize = 256;
+/// Requests in a batch. Each has up to six values, so both kinds of batches take a similar time.
+const QUEUED_REQUESTS_MAX: usize = 32;
 
 /// Index of a series within its recorder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -89,6 +92,14 @@ macro_rules! count {
     }};
 }
 
+/// Consecutive requests in the queue are counted together if they have the same key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct BatchKey {
+    step: StepIndex,
+    part: Option<StepPartIndex>,
+    status: Option<u16>,
+}
+
 /// A series with its values in the open window.
 #[derive(Debug)]
 struct RecordedSeries {
@@ -111,6 +122,8 @@ impl RecordedSeries {
 pub struct Recorder {
     steps: Vec<StepStats<Histogram>>,
     parts: Vec<(PartKey, StepStats<Histogram>)>,
+    /// Requests that `steps` and `parts` do not include yet.
+    queued_requests: Vec<(BatchKey, PlainRequest)>,
     checks: Vec<CheckCounts>,
     series: Vec<RecordedSeries>,
     /// Values that `series` does not include yet. None of them belongs to a gauge.
@@ -182,6 +195,58 @@ impl Recorder {
         sample: &Sample,
     ) {
         count!(self, step, part, |stats| stats.record(sample));
+    }
+
+    /// Counts a request that was not cancelled, together with its phases. A request with a status
+    /// counts as one that got a response.
+    ///
+    /// The phases of a successful request on an open connection follow from its sample, so `phases`
+    /// is usually not called.
+    #[inline]
+    pub fn request_with_phases(
+        &mut self,
+        step: StepIndex,
+        part: Option<StepPartIndex>,
+        sample: &Sample,
+        phases: impl FnOnce() -> Phases<Duration>,
+    ) {
+        if self.due_in.is_none()
+            && let Some(request) = PlainRequest::of(sample)
+        {
+            self.queued_requests.push((BatchKey { step, part, status: sample.status }, request));
+            if self.queued_requests.len() == QUEUED_REQUESTS_MAX {
+                self.count_queued_requests();
+            }
+        } else {
+            self.count_request_now(step, part, sample, &phases());
+        }
+    }
+
+    fn count_request_now(
+        &mut self,
+        step: StepIndex,
+        part: Option<StepPartIndex>,
+        sample: &Sample,
+        phases: &Phases<Duration>,
+    ) {
+        count!(self, step, part, |stats| {
+            stats.record(sample);
+            stats.spent.record(phases, sample.status.is_some());
+        });
+    }
+
+    fn count_queued_requests(&mut self) {
+        for batch in self.queued_requests.chunk_by(|(key, _), (next, _)| key == next) {
+            let (BatchKey { step, part, status }, _) = batch[0];
+            let requests = batch.iter().map(|(_, request)| request);
+
+            self.steps[step.get()].record_plain(status, requests.clone());
+            if let Some(part) = part {
+                let (_, stats) = &mut self.parts[part.get()];
+                stats.record_plain(status, requests);
+            }
+        }
+        self.queued_requests.clear();
     }
 
     /// Counts the age of a request that was cancelled.
@@ -438,6 +503,7 @@ impl Recorder {
     /// Returns the recorded metrics and resets them.
     #[expect(clippy::cast_possible_truncation, reason = "a plan has fewer than 2^16 of each")]
     pub fn take(&mut self) -> Stats<SparseHistogram> {
+        self.count_queued_requests();
         self.count_queued_values();
 
         Stats {

@@ -406,7 +406,7 @@ fn sparse_ages(ages: &[(RequestProgress, Histogram)]) -> Vec<(RequestProgress, S
     ages.iter().map(|(progress, ages)| (*progress, ages.to_sparse())).collect()
 }
 
-fn add_status(statuses: &mut Vec<(u16, u64)>, status: u16, count: u64) {
+pub(crate) fn add_status(statuses: &mut Vec<(u16, u64)>, status: u16, count: u64) {
     // A step has only a few statuses, so a linear scan is faster than a map.
     match statuses.iter_mut().find(|(known, _)| *known == status) {
         Some((_, total)) => *total += count,

@@ -15,7 +15,8 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use hyperscale_metrics::{
-    AttemptResult, ErrorGroup, RequestProgress, Sample, StepPartIndex, WaitEnd, WaitSource,
+    AttemptResult, ErrorGroup, Recorder, RequestProgress, Sample, StepPartIndex, WaitEnd,
+    WaitSource,
 };
 use hyperscale_model::Outcome;
 use hyperscale_net::{SlowLink, clock};
@@ -276,7 +277,6 @@ impl InFlight {
         run.in_window_of(self.from, || {
             let mut recorder = run.recorder.borrow_mut();
 
-            recorder.request_of_part(*step, part, sample);
             if trace.is_one_way.get() && sample.outcome == Outcome::Ok {
                 recorder.one_way(*step, part);
             }
@@ -286,6 +286,7 @@ impl InFlight {
 
             // The phases of an interrupted request are incomplete, so only its progress counts.
             if sample.outcome == Outcome::Cancelled {
+                recorder.request_of_part(*step, part, sample);
                 return recorder.interrupted_request(
                     *step,
                     part,
@@ -294,17 +295,25 @@ impl InFlight {
                 );
             }
 
-            // Phases divide the latency, for example into connecting and waiting. A request with a
-            // status counts as one that got a response.
-            let phases = trace.phases(self.from, self.start.min(end), end);
-            recorder
-                .update_phases(*step, part, |spent| spent.record(&phases, sample.status.is_some()));
+            // Phases divide the latency, for example into connecting and waiting.
+            let phases = || trace.phases(self.from, self.start.min(end), end);
+            recorder.request_with_phases(*step, part, sample, phases);
             if let Some(header) = trace.server_timing() {
-                for (name, time) in server_times(&header) {
-                    recorder.update_phases(*step, part, |spent| spent.record_server(name, time));
-                }
+                self.count_server_times(&mut recorder, part, &header);
             }
         });
+    }
+
+    #[cold]
+    fn count_server_times(
+        &self,
+        recorder: &mut Recorder,
+        part: Option<StepPartIndex>,
+        header: &[u8],
+    ) {
+        for (name, time) in server_times(header) {
+            recorder.update_phases(self.step, part, |spent| spent.record_server(name, time));
+        }
     }
 
     /// Counts the attempts that the protocol repeated by itself, for example because the server had
@@ -418,25 +427,7 @@ impl InFlight {
     }
 
     fn sample(&self, outcome: Outcome, end: Instant) -> Sample {
-        let trace = &self.trace;
-        // After a timeout, the end is a lower bound of the time to first byte.
-        let first_byte = trace.final_response_at().or((outcome == Outcome::Timeout).then_some(end));
-        let latency = end.saturating_duration_since(self.from);
-        let is_on_time = self.start == self.from;
-        let service_time =
-            if is_on_time { latency } else { end.saturating_duration_since(self.start) };
-
-        Sample {
-            outcome,
-            status: trace.status.get(),
-            latency,
-            service_time,
-            first_byte: first_byte.map(|at| at.min(end).saturating_duration_since(self.start)),
-            connect: trace.connect.get(),
-            tls: trace.tls.get(),
-            bytes_in: trace.bytes_in.get(),
-            bytes_out: trace.bytes_out.get(),
-        }
+        sample_of(&self.trace, outcome, self.from, self.start, end)
     }
 }
 
@@ -450,3 +441,34 @@ impl Drop for InFlight {
         }
     }
 }
+
+/// Measures a request that was due at `from`, and whose last try lasted from `start` to `end`.
+#[inline(always)]
+fn sample_of(
+    trace: &Trace,
+    outcome: Outcome,
+    from: Instant,
+    start: Instant,
+    end: Instant,
+) -> Sample {
+    // After a timeout, the end is a lower bound of the time to first byte.
+    let first_byte = trace.final_response_at().or((outcome == Outcome::Timeout).then_some(end));
+    let latency = end.saturating_duration_since(from);
+    let is_on_time = start == from;
+    let service_time = if is_on_time { latency } else { end.saturating_duration_since(start) };
+
+    Sample {
+        outcome,
+        status: trace.status.get(),
+        latency,
+        service_time,
+        first_byte: first_byte.map(|at| at.min(end).saturating_duration_since(start)),
+        connect: trace.connect.get(),
+        tls: trace.tls.get(),
+        bytes_in: trace.bytes_in.get(),
+        bytes_out: trace.bytes_out.get(),
+    }
+}
+
+#[cfg(test)]
+mod tests;
