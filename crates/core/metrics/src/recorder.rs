@@ -163,6 +163,7 @@ impl Recorder {
     }
 
     /// Counts the start of a request, also for its part if it has one.
+    #[inline]
     pub fn start(&mut self, step: StepIndex, part: Option<StepPartIndex>) {
         self.steps[step.get()].started += 1;
         if let Some(part) = part {

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use rustix::time::{ClockId, clock_gettime};
 
 /// The runtime's current time: the system's, unless a test has paused it.
+#[inline]
 pub fn now() -> Instant {
     tokio::time::Instant::now().into_std()
 }

@@ -106,6 +106,7 @@ impl std::fmt::Display for TraceId {
 impl Trace {
     /// The trace of a call of this step.
     #[must_use]
+    #[inline]
     pub fn of(step: StepIndex) -> Self {
         Self { step: step.0, ..Self::default() }
     }
@@ -159,6 +160,7 @@ impl Trace {
     }
 
     /// The `server-timing` headers of its responses, a line each.
+    #[inline]
     pub fn server_timing(&self) -> Option<Ref<'_, Vec<u8>>> {
         self.rare.get().map(|rare| rare.server_timing.borrow())
     }
@@ -179,6 +181,7 @@ impl Trace {
     }
 
     /// Counts received bytes, and records the time of the first.
+    #[inline]
     pub fn received(&self, bytes: usize) {
         if self.first_byte.get().is_none() {
             self.first_byte.set(Some(clock::now()));
@@ -286,6 +289,7 @@ impl Trace {
     }
 
     /// Counts sent bytes.
+    #[inline]
     pub fn sent(&self, bytes: usize) {
         self.bytes_out.set(self.bytes_out.get() + bytes as u64);
     }

@@ -24,6 +24,7 @@ struct OpenRequest {
 pub(crate) struct RequestSlot(u32);
 
 impl OpenRequests {
+    #[inline]
     pub(crate) fn begin(&mut self, step: StepIndex, start: Instant) -> RequestSlot {
         let slot = self.free.pop().unwrap_or_else(|| {
             self.slots.push(None);

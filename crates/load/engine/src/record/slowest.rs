@@ -61,13 +61,18 @@ impl Slowest {
         &mut all[at]
     }
 
+    #[inline]
     pub(crate) fn wants(
-        &mut self,
+        &self,
         step: StepIndex,
         part: Option<StepPartIndex>,
         latency: Duration,
     ) -> bool {
-        latency > self.ranking(step, part).floor
+        let ranking = match part {
+            Some(part) => self.parts.get(part.get()),
+            None => self.steps.get(step.get()),
+        };
+        latency > ranking.map_or(Duration::ZERO, |ranking| ranking.floor)
     }
 
     /// Adds a request for which `wants` returned true.

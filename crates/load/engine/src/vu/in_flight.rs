@@ -75,6 +75,7 @@ struct Registration {
 
 impl InFlight {
     /// Counts the start of a request.
+    #[inline]
     pub(crate) fn start(
         run: &Rc<Run>,
         step: StepIndex,
@@ -83,13 +84,16 @@ impl InFlight {
         start: Instant,
     ) -> Self {
         run.recorder.borrow_mut().start(step, part);
-        let mut call = Self::uncounted(run, step, from, start);
         let slot = run.extras.open_requests.borrow_mut().begin(step, start);
+
+        // Nothing can panic from here on, so the compiler can build the call in its final place.
+        let mut call = Self::uncounted(run, step, from, start);
         call.open = Some(Registration { slot, part });
         call
     }
 
     /// A call that never counts as a request.
+    #[inline]
     pub(crate) fn uncounted(run: &Rc<Run>, step: StepIndex, from: Instant, start: Instant) -> Self {
         let run = Rc::clone(run);
         let trace = Trace::of(step);
@@ -393,6 +397,7 @@ impl InFlight {
     }
 
     /// Returns how far an interrupted request has come.
+    #[cold]
     fn progress(&self, now: Instant) -> RequestProgress {
         match self.trace.final_response_at() {
             _ if self.is_held => RequestProgress::Held,
@@ -406,38 +411,58 @@ impl InFlight {
     }
 
     /// Keeps a request that is among the slowest of its step, unless the test keeps no examples.
+    #[inline]
     pub(crate) fn keep_if_slow(&self, ready: &PreparedCall, outcome: Outcome, end: Instant) {
         let Some(Registration { part, .. }) = self.open else { return };
-        let run = &self.run;
-        let mut slowest = run.extras.slowest.borrow_mut();
         let latency = end.saturating_duration_since(self.from);
-        if !slowest.wants(self.step, part, latency) || run.plan().run.samples == 0 {
-            return;
+        let is_slow = self.run.extras.slowest.borrow().wants(self.step, part, latency);
+        if is_slow && self.run.plan().run.samples > 0 {
+            self.keep_as_slow(part, ready, outcome, end);
         }
+    }
 
+    #[cold]
+    fn keep_as_slow(
+        &self,
+        part: Option<StepPartIndex>,
+        ready: &PreparedCall,
+        outcome: Outcome,
+        end: Instant,
+    ) {
+        let run = &self.run;
         let request = FinishedRequest {
             step: self.step,
             part,
             at: run.clock.job_time(self.from).unwrap_or_default(),
-            latency,
+            latency: end.saturating_duration_since(self.from),
             phases: self.trace.phases(self.from, self.start, end),
             outcome,
         };
-        slowest.keep(request, ready, &self.trace);
+        run.extras.slowest.borrow_mut().keep(request, ready, &self.trace);
     }
 
+    /// Counts a request that was dropped while it was open.
+    #[cold]
+    fn finish_as_interrupted(&mut self) {
+        if !self.finish_as_last_try(clock::now()) {
+            self.finish(Outcome::Cancelled, None, clock::now());
+            if let Some(sampler) = &self.run.sampler {
+                sampler.unmeasured(self.step, Unmeasured::Cancelled);
+            }
+        }
+    }
+
+    #[inline(always)]
     fn sample(&self, outcome: Outcome, end: Instant) -> Sample {
         sample_of(&self.trace, outcome, self.from, self.start, end)
     }
 }
 
 impl Drop for InFlight {
+    #[inline]
     fn drop(&mut self) {
-        if self.is_request() && !self.finish_as_last_try(clock::now()) {
-            self.finish(Outcome::Cancelled, None, clock::now());
-            if let Some(sampler) = &self.run.sampler {
-                sampler.unmeasured(self.step, Unmeasured::Cancelled);
-            }
+        if self.is_request() {
+            self.finish_as_interrupted();
         }
     }
 }
