@@ -1,6 +1,7 @@
 //! A gate, a manager and a worker in this process, with an API for this process alone.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -127,7 +128,7 @@ impl LocalCluster {
         }
 
         // The outputs are flushed even if the result cannot be fetched.
-        let mut result = self.api.results(job).await;
+        let mut result = self.result(job).await;
         if let Some(writer) = writer {
             samples::finish_here(writer).await;
         }
@@ -135,6 +136,20 @@ impl LocalCluster {
             streaming.finish(result.as_mut().ok()).await?;
         }
         result.map_err(|error| api_failure(&error))
+    }
+
+    /// Takes the result of an ended job directly from the gate. Over HTTP, its histograms would be
+    /// written and parsed as megabytes of JSON.
+    async fn result(&self, job: JobId) -> Result<JobResult, ApiError> {
+        if let Some(gate) = self.node.gate()
+            && let Ok(Reply::Results(result)) =
+                gate.ask(ClientId::from(LOCAL_CLIENT), Request::Results { job }).await
+        {
+            return Ok(Arc::unwrap_or_clone(result));
+        }
+
+        // The API also searches the history, and explains why there is no result.
+        self.api.results(job).await
     }
 
     /// Submits directly to the gate: over HTTP, the test's files would be in memory several times.
