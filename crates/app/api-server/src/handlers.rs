@@ -227,7 +227,7 @@ pub(crate) async fn results(
     };
 
     // `Json` has its own type of writer, for which all types of a result would be compiled again.
-    let json = serde_json::to_vec(&*result).map_err(|error| {
+    let json = hyperscale_api::result_to_json(&result).map_err(|error| {
         Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "internal", &error.to_string())
     })?;
     Ok(([(axum::http::header::CONTENT_TYPE, "application/json")], json).into_response())

@@ -21,6 +21,7 @@ mod letters;
 mod problem;
 mod refusal;
 mod requests;
+mod result;
 
 pub use blob::Blob;
 pub use cluster::{
@@ -36,3 +37,4 @@ pub use refusal::{RequestError, RequestErrorKind};
 pub use requests::{
     Accepted, Cancellation, Directive, Draft, Login, NodeRef, Note, Resize, Steering, Submission,
 };
+pub use result::result_to_json;

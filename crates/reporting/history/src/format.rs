@@ -83,7 +83,8 @@ impl History {
             match read_result(&path) {
                 Ok(result) => {
                     let test = test_hash(&result)?;
-                    insert_run(&transaction, &result, &test, &serde_json::to_string(&result)?)?;
+                    let json = hyperscale_api::result_to_json(&result)?;
+                    insert_run(&transaction, &result, &test, &json)?;
                     record_import(&transaction, &job)?;
                 }
                 Err(source) => skipped.push(NotImported { path, source }),

@@ -150,7 +150,7 @@ impl History {
     }
 
     fn store(&self, result: &JobResult) -> Result<()> {
-        let json = serde_json::to_string(result)?;
+        let json = hyperscale_api::result_to_json(result)?;
         let test = test_hash(result)?;
         let mut db = self.db();
         let transaction = begin_write(&mut db)?;
