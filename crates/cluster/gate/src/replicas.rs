@@ -27,7 +27,6 @@ use hyperscale_resilience::{PressureConfig, PressureGauge};
 use hyperscale_wire::{
     EncodeError, FenceSubject, GateToGate, Message, ReplicaPosition, decode_value, encode_value,
 };
-use serde::Serialize;
 
 use self::checkpoint::pack;
 pub(crate) use self::checkpoint::{Change, Checkpoint, EVENTS_MAX, keep_event};
@@ -596,12 +595,6 @@ impl Gate {
         self.event(Event::StaleFence { from, fence, held });
         self.send(from, Message::StaleFence { subject: FenceSubject::Job(job), held });
     }
-}
-
-/// Encodes a value, and returns the hash and bytes of the blob.
-pub(crate) fn as_blob<T: Serialize>(value: &T) -> Result<(BlobHash, Bytes), EncodeError> {
-    let bytes: Bytes = Bytes::from(encode_value(value)?);
-    Ok((BlobHash::of(&bytes), bytes))
 }
 
 #[cfg(test)]

@@ -7,13 +7,12 @@ use bytes::Bytes;
 use hyperscale_model::{EndStatus, JobId, PartId, PartIndex, Time, Verdict};
 use hyperscale_plan::Plan;
 use hyperscale_results::JobResult;
-use hyperscale_wire::GateToManager;
+use hyperscale_wire::{GateToManager, encode_value};
 
 use crate::blob_replication::BlobReplication;
 use crate::io::Output;
 use crate::owner::result::Closing;
 use crate::owner::{Ending, OwnedJob};
-use crate::replicas::as_blob;
 use crate::state::{Entry, Job};
 use crate::{Gate, JobChange, ProposalSubject};
 
@@ -222,10 +221,11 @@ impl Gate {
     ) {
         let at = self.wall_time(now);
         let Some(owned) = self.owned_jobs.get_mut(&job) else { return };
-        let (hash, bytes) = match as_blob(result) {
-            Ok(blob) => blob,
+        let bytes = match encode_value(result) {
+            Ok(bytes) => Bytes::from(bytes),
             Err(error) => return self.log_malformed("result", &error),
         };
+        let hash = self.blobs.insert(bytes.clone());
 
         let verdict = result.summary.verdict;
         // Gates before 0.2.0 cannot read an inconclusive verdict, so a separate flag carries it.
@@ -244,7 +244,6 @@ impl Gate {
 
         owned.ending =
             Some(Ending { entry, replication: BlobReplication::new(BTreeSet::from([hash])) });
-        self.blobs.insert(bytes.clone());
         self.outputs.push(Output::StoreBlob { hash, bytes });
         self.propose_end(now, job);
     }
