@@ -94,7 +94,8 @@ impl Outbox {
                 let frames = queue.control.len() + queue.other.len();
                 if frames > 0 {
                     let Queue { control, other, .. } = &mut *queue;
-                    return Some(control.drain(..).chain(other.drain(..)).flatten().collect());
+                    let queued: Vec<Vec<u8>> = control.drain(..).chain(other.drain(..)).collect();
+                    return Some(queued.concat());
                 }
                 if queue.is_closed {
                     return None;
