@@ -138,8 +138,9 @@ impl Api {
 
     /// Encodes a value as a server-sent event with this name.
     pub(crate) fn sse_event<T: Serialize>(&self, job: JobId, name: &str, value: &T) -> Event {
-        match Event::default().event(name).json_data(value) {
-            Ok(event) => event,
+        // `Event::json_data` would search each JSON token for line breaks separately.
+        match serde_json::to_string(value) {
+            Ok(json) => Event::default().event(name).data(json),
             Err(error) => {
                 self.shared.counts.events_dropped.fetch_add(1, Ordering::Relaxed);
                 if let Some(held_back) =

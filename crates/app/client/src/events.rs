@@ -1,5 +1,7 @@
 //! Reads the server-sent events of a job from one response.
 
+use std::io::BufRead as _;
+
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use hyperscale_results::{ChartPlan, ChartWindow, EventRecord, LiveView};
@@ -40,10 +42,10 @@ impl Events {
     /// The next item; `None` if the stream ended before the job.
     pub async fn next(&mut self) -> Result<Option<StreamItem>, ApiError> {
         loop {
-            // An empty line ends each event.
-            while let Some(end) = self.buffer.windows(2).position(|two| two == b"\n\n") {
-                let block: Vec<u8> = self.buffer.drain(..end + 2).collect();
-                if let Some(item) = parse_block(&String::from_utf8_lossy(&block))? {
+            while let Some(length) = first_event_length(&self.buffer) {
+                let parsed = parse_block(&String::from_utf8_lossy(&self.buffer[..length]));
+                self.buffer.drain(..length);
+                if let Some(item) = parsed? {
                     return Ok(Some(item));
                 }
             }
@@ -60,6 +62,19 @@ impl Events {
                     }
                 }
             }
+        }
+    }
+}
+
+/// The length of the first event with the empty line that ends it; `None` if it is incomplete.
+fn first_event_length(bytes: &[u8]) -> Option<usize> {
+    let mut rest = bytes;
+    loop {
+        // The standard library's search is fast even if this crate is not optimized. Reading from
+        // a slice cannot fail.
+        rest.skip_until(b'\n').ok()?;
+        if *rest.first()? == b'\n' {
+            return Some(bytes.len() - rest.len() + 1);
         }
     }
 }
@@ -97,6 +112,23 @@ mod tests {
 
     use super::*;
     use crate::Api;
+
+    #[test]
+    fn an_event_ends_after_the_first_two_consecutive_line_breaks() {
+        for pattern in 0..256_u32 {
+            let byte_at = |bit: u32| if pattern & (1 << bit) == 0 { b'x' } else { b'\n' };
+            let stream: Vec<u8> = (0..8).map(byte_at).collect();
+
+            for received in (0..=stream.len()).map(|length| &stream[..length]) {
+                let breaks_at = received.windows(2).position(|pair| pair == b"\n\n");
+                assert_eq!(
+                    first_event_length(received),
+                    breaks_at.map(|at| at + 2),
+                    "{received:?}"
+                );
+            }
+        }
+    }
 
     #[tokio::test]
     async fn orp_07_a_gate_that_falls_silent_counts_as_lost() {
