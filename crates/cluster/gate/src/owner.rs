@@ -65,9 +65,6 @@ use crate::state::{Entry, Job, Loss};
 use crate::statistics::Statistics;
 use crate::watching::{WatchRequest, Watcher};
 
-/// Windows that a live view shows.
-const RECENT_WINDOWS: u16 = 60;
-
 /// Kind of the event for a workflow's end in one datacenter.
 const WORKFLOW_ENDED: &str = "workflow_ended";
 

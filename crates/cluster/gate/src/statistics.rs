@@ -9,8 +9,10 @@
 
 mod activity;
 mod iteration_waits;
+mod recent;
 mod thresholds;
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -27,6 +29,7 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use self::activity::ReportedRun;
 use self::iteration_waits::IterationWaits;
+pub(crate) use self::recent::WindowSummary;
 pub(crate) use self::thresholds::{Times, threshold_view};
 use crate::rates::CurrentRates;
 
@@ -200,6 +203,9 @@ pub(crate) struct Statistics {
     pub(crate) long_waits: BTreeMap<(PartIndex, WorkflowIndex), LongWaits>,
     #[serde(default, skip_serializing_if = "WorkerStatistics::is_empty")]
     pub(crate) workers: WorkerStatistics,
+    /// Cached summaries of recent windows, by their start. Consecutive live views share most.
+    #[serde(skip)]
+    window_summaries: BTreeMap<Duration, WindowSummary>,
     /// Whether something was counted since the last checkpoint.
     #[serde(skip)]
     pub(crate) is_dirty: bool,
@@ -230,6 +236,7 @@ impl Statistics {
             standstills: BTreeMap::new(),
             long_waits: BTreeMap::new(),
             workers: WorkerStatistics::default(),
+            window_summaries: BTreeMap::new(),
             is_dirty: false,
         }
     }
@@ -331,6 +338,7 @@ impl Statistics {
     }
 
     fn add_to_timelines(&mut self, delta: &Delta) {
+        self.forget_window_summary(delta.window);
         self.series.add_by_due(delta);
         if let Some(by_part) = &mut self.series_by_part {
             let series = by_part.entry(delta.attempt.shard.part).or_insert_with(|| {
@@ -569,12 +577,18 @@ impl Statistics {
     }
 
     /// Totals over all datacenters.
-    pub(crate) fn merged(&self) -> Stats<Histogram> {
-        let mut merged = Stats::default();
+    pub(crate) fn merged(&self) -> Cow<'_, Stats<Histogram>> {
+        if self.totals.len() == 1
+            && let Some(only) = self.totals.values().next()
+        {
+            return Cow::Borrowed(only);
+        }
+
+        let mut merged = Stats::<Histogram>::default();
         for totals in self.totals.values() {
             merged.merge(&totals.to_sparse());
         }
-        merged
+        Cow::Owned(merged)
     }
 
     /// The end of the newest window that all live attempts have passed. One that is further behind
@@ -720,6 +734,28 @@ mod tests {
 
         (5..=9).for_each(|seq| assert!(statistics.add(&delta(seq))));
         assert_eq!(statistics.complete_until(), second * 9, "it is not waited for any longer");
+    }
+
+    #[test]
+    fn cached_summaries_equal_fresh_ones_after_late_deltas() {
+        use hyperscale_metrics::StepStats;
+
+        let mut random = hyperscale_model::SplitMix::new(7);
+        let mut watched = Statistics::new(Duration::from_millis(250));
+        let mut unwatched = watched.clone();
+
+        for seq in 1..=150 {
+            let mut late = delta(seq);
+            late.window = seq.saturating_sub(random.next_u64() % 8);
+            let mut step = StepStats::<Histogram>::default();
+            step.outcomes[Outcome::Ok] = seq;
+            late.stats.stats.steps.push((StepIndex(0), step.to_sparse()));
+
+            assert!(watched.add(&late) && unwatched.add(&late));
+
+            assert_eq!(watched.recent_windows(), unwatched.clone().recent_windows());
+        }
+        assert!((1..=60).contains(&watched.window_summaries.len()));
     }
 
     #[test]

@@ -12,9 +12,9 @@ use hyperscale_wire::WorkflowState;
 
 use crate::Gate;
 use crate::owner::clock::{Clock, pauses};
-use crate::owner::{OwnedJob, RECENT_WINDOWS, millis};
+use crate::owner::{OwnedJob, millis};
 use crate::state::Job;
-use crate::statistics::Statistics;
+use crate::statistics::{Statistics, WindowSummary};
 use crate::watching::{JobUpdate, WatchRequest, Watcher};
 
 /// Period over which the live view assesses generator saturation.
@@ -46,6 +46,7 @@ impl Gate {
             return;
         }
         owned.next_push = now + self.config.push;
+        let recent = owned.statistics.recent_windows();
 
         // Each request gets one update, after which its watcher asks again.
         let watchers = std::mem::take(&mut owned.watchers);
@@ -58,7 +59,7 @@ impl Gate {
             return;
         }
 
-        let view = self.live_view(now, job);
+        let view = self.live_view(now, job, recent);
         let state = self.state.jobs.get(&job);
         let is_over = state.is_none_or(|job| job.ended.is_some());
         let Some(owned) = self.owned_jobs.get(&job) else { return };
@@ -82,7 +83,7 @@ impl Gate {
     }
 
     /// The current progress and metrics of a job, as the terminal and the web UI show them.
-    fn live_view(&self, now: Time, job: JobId) -> Option<LiveView> {
+    fn live_view(&self, now: Time, job: JobId, recent: Vec<WindowSummary>) -> Option<LiveView> {
         let state = self.state.jobs.get(&job)?;
         let owned = self.owned_jobs.get(&job)?;
         let elapsed = self.elapsed(now, job);
@@ -164,7 +165,7 @@ impl Gate {
             iterations: merged.iterations,
             dropped: merged.dropped,
             latency_us: Latency::of(&latency),
-            recent: owned.recent_windows(self.config.window),
+            recent,
             steps: Statistics::live_steps(plan, &merged, &current),
             metrics: MetricSummary::recorded(plan, &merged, clock.now),
             thresholds: owned.thresholds.clone(),
@@ -207,21 +208,6 @@ impl Gate {
 }
 
 impl OwnedJob {
-    /// The requests, failures, and p95 latency of the newest complete windows, oldest first.
-    fn recent_windows(&self, window: Duration) -> Vec<(u64, u64, f64)> {
-        let newest = self.statistics.complete_until();
-        let from = newest.saturating_sub(window * u32::from(RECENT_WINDOWS));
-        let windows = self.statistics.series().recent(from, newest).map(|(_, point)| {
-            let p95 = point.stats.latency().percentile(95.0);
-            let outcomes = point.stats.outcomes();
-            (outcomes.total(), outcomes.failed(), p95.div_duration_f64(Duration::from_micros(1)))
-        });
-
-        let mut recent: Vec<_> = windows.rev().take(usize::from(RECENT_WINDOWS)).collect();
-        recent.reverse();
-        recent
-    }
-
     /// The name of each workflow, with its state in the first datacenter that has reported.
     fn workflow_states(&self) -> Vec<(String, String)> {
         let states = self.plan.workflows.iter().enumerate().map(|(index, workflow)| {

@@ -1,0 +1,40 @@
+//! Summaries of the newest windows, for the charts of the live view.
+
+use std::time::Duration;
+
+use hyperscale_metrics::Point;
+
+use super::Statistics;
+
+/// Maximum number of windows in the live view.
+const RECENT_WINDOWS: u32 = 60;
+
+/// The requests, failures, and p95 latency in microseconds of a window, as the live view has them.
+pub(crate) type WindowSummary = (u64, u64, f64);
+
+impl Statistics {
+    /// Summarizes the newest complete windows, oldest first.
+    pub(crate) fn recent_windows(&mut self) -> Vec<WindowSummary> {
+        let newest = self.complete_until();
+        let from = newest.saturating_sub(self.series.window() * RECENT_WINDOWS);
+        self.window_summaries.retain(|start, _| *start >= from);
+
+        let mut recent = Vec::new();
+        for (start, point) in self.series.recent(from, newest) {
+            recent.push(*self.window_summaries.entry(start).or_insert_with(|| summarize(point)));
+        }
+        recent
+    }
+
+    /// Drops the cached summary of a window whose metrics change.
+    pub(super) fn forget_window_summary(&mut self, window: u64) {
+        let start = self.series.window().saturating_mul(u32::try_from(window).unwrap_or(u32::MAX));
+        self.window_summaries.remove(&start);
+    }
+}
+
+fn summarize(point: &Point) -> WindowSummary {
+    let p95 = point.stats.latency().percentile(95.0);
+    let outcomes = point.stats.outcomes();
+    (outcomes.total(), outcomes.failed(), p95.div_duration_f64(Duration::from_micros(1)))
+}
