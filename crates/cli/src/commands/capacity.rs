@@ -269,7 +269,7 @@ async fn search_locally(
     }
 
     // The local gate does not get the history, because it would store every trial there.
-    let local = LocalCluster::start(cores::of(cores), None, None).await?;
+    let local = LocalCluster::start(cores::of(cores), None, None, None).await?;
     let report = run_trials(searcher, TrialNodes::Local(&local)).await?;
     let page = format!("run.html?run={}", report.result.summary.job);
     let exit = Box::pin(reporter.store_and_show(report, history)).await?;

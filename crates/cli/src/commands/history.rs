@@ -92,7 +92,7 @@ pub(crate) async fn history(args: HistoryArgs) -> Result<Exit, Failure> {
 async fn open_web_ui() -> Result<Exit, Failure> {
     let history = history::open_existing()?
         .ok_or_else(|| Failure::new(Exit::Invalid, "nothing has run here yet"))?;
-    let local = LocalCluster::start(1, Some(history), None).await?;
+    let local = LocalCluster::start(1, Some(history), None, None).await?;
     local.open("index.html");
 
     signals::until_stopped().await?;

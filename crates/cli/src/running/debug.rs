@@ -120,7 +120,7 @@ async fn run(compiled: Compiled, mut printer: Printer) -> Result<(JobResult, Pri
 
     let transcript =
         Transcript { entries, has_requests: true, takes_files: false, has_whole_exchanges };
-    let local = LocalCluster::start(1, None, Some(transcript.clone())).await?;
+    let local = LocalCluster::start(1, None, Some(transcript.clone()), None).await?;
     let result = local.run(compiled, None, ProgressStyle::Quiet, &[], false).await?;
     local.stop()?;
 

@@ -11,6 +11,7 @@ use hyperscale_model::JobId;
 use hyperscale_results::{EventRecord, duration};
 use hyperscale_terminal::{Command, Interrupt, RunContext};
 
+pub(crate) use self::display::LINE_EVERY;
 use self::display::ProgressDisplay;
 use crate::console::print::ProgressStyle;
 use crate::exit::Failure;
@@ -44,6 +45,7 @@ pub(crate) async fn follow(
     let mut signals = Signals::new()?;
     let mut output = ProgressDisplay::open(display, interrupt, context);
     let mut filter = EventFilter { is_local: context.is_local, has_ended: false };
+    let has_screen = matches!(output, ProgressDisplay::Screen { .. });
     let mut redraw = tokio::time::interval(DRAW_EVERY);
     redraw.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     // The follower reads the job's event stream, and reconnects by itself.
@@ -60,7 +62,7 @@ pub(crate) async fn follow(
             // The display counts the signals, and turns each into `Detach` or `Stop`.
             () = signals.next() => Some(output.interrupt()),
             input = output.input() => output.on_input(input),
-            _ = redraw.tick() => {
+            _ = redraw.tick(), if has_screen => {
                 output.redraw();
                 None
             }

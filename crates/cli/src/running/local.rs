@@ -49,11 +49,13 @@ pub(crate) struct LocalCluster {
 
 impl LocalCluster {
     /// Starts the nodes, and waits until all `cores` can take load. The gate stores results in
-    /// `history`, and the worker sends the test's log to `transcript`.
+    /// `history`, and the worker sends the test's log to `transcript`. With a `progress_period`,
+    /// the gate computes live views only that often.
     pub(crate) async fn start(
         cores: u32,
         history: Option<History>,
         transcript: Option<Transcript>,
+        progress_period: Option<Duration>,
     ) -> Result<Self, Failure> {
         // `None` gives the worker no directory for sample files. Instead, `run` opens the sample
         // outputs, and connects them to the worker through the shared `sampling.sink`.
@@ -65,6 +67,7 @@ impl LocalCluster {
             protocols: hyperscale_protocols::ALL,
             history,
             transcript,
+            progress_period,
             sampling: sampling.clone(),
             ..NodeConfig::local(cores)
         };

@@ -25,6 +25,7 @@ use crate::outputs::files::Out;
 use crate::outputs::{baseline, ending, history};
 use crate::running::cores;
 use crate::running::exit_rules::{LocustCommand, conclude_locustfile, conclude_script};
+use crate::running::follow::LINE_EVERY;
 use crate::running::local::LocalCluster;
 use crate::running::platform::{AnyPlatform, prepare_cluster};
 use crate::running::remote::TemporaryCluster;
@@ -236,7 +237,11 @@ impl Run<'_> {
             note_unoptimized_build();
         }
 
-        let local = LocalCluster::start(cores::of(cores), history, self.transcript()).await?;
+        let shows_live_view = self.opens_browser || matches!(display, ProgressStyle::Screen { .. });
+        let progress_period = (!shows_live_view).then_some(LINE_EVERY);
+        let local =
+            LocalCluster::start(cores::of(cores), history, self.transcript(), progress_period)
+                .await?;
         let relay = self.attendant.as_ref().map(Attendant::relay);
         let result = local.run(test, relay, display, self.outs, self.opens_browser).await?;
 

@@ -35,6 +35,9 @@ pub struct GateConfig {
     pub start_margin: Duration,
     /// Interval between updates to watchers.
     pub push: Duration,
+    /// If set, watchers without charts get only one update in each such period of job time, unless
+    /// the job has new events or is waiting.
+    pub progress_period: Option<Duration>,
     /// Interval between threshold evaluations.
     pub evaluation_interval: Duration,
     /// Interval at which metrics are checkpointed and then acknowledged.
@@ -113,6 +116,7 @@ impl GateConfig {
             stale_after: Duration::from_secs(5),
             start_margin: Duration::from_millis(300),
             push: Duration::from_millis(250),
+            progress_period: None,
             evaluation_interval: Duration::from_secs(1),
             checkpoint: Duration::from_secs(1),
             // Longer than most partitions: after a leader's crash, only a disconnected worker may

@@ -91,6 +91,8 @@ pub(crate) struct OwnedJob {
     steers: usize,
     watchers: Vec<(Watcher, WatchRequest)>,
     next_push: Time,
+    /// The job time of the last update to watchers.
+    last_push: Duration,
     next_evaluation: Time,
     next_checkpoint: Time,
     /// The job's clock, as reported by a datacenter.

@@ -22,6 +22,7 @@ use super::*;
 mod directing;
 mod gaps;
 mod iterations;
+mod local_runs;
 mod rate_periods;
 mod workers;
 

@@ -78,6 +78,9 @@ pub struct NodeConfig {
     pub timers: Timers,
     /// Lead time of a part's start command, so that all workers start together.
     pub start_margin: Duration,
+    /// Set if the gate's only client shows a job's progress just once in each such period. The gate
+    /// then skips the live views in between.
+    pub progress_period: Option<Duration>,
     /// Collector for traces.
     pub otlp: Option<OtlpEndpoint>,
     /// Limits for the jobs of each client; only gates use them.
@@ -125,6 +128,7 @@ impl NodeConfig {
             timers: Timers { window: Duration::from_millis(250), ..Timers::DEFAULT },
             // In-process links have no latency.
             start_margin: Duration::from_millis(2),
+            progress_period: None,
             otlp: None,
             quota: Quota::DEFAULT,
             allowances: hyperscale_gate::Allowances::NONE,

@@ -225,6 +225,7 @@ impl RoleOpener<'_> {
         settings.window = timers.window;
         // Clients that watch a job get an update at least once per metrics window.
         settings.push = timers.window.min(settings.push);
+        settings.progress_period = config.progress_period;
         settings.retention = timers.retention;
         settings.quota = config.quota;
         settings.allowances = config.allowances.clone();

@@ -76,6 +76,7 @@ pub(super) fn build(
         plugins: args.allow_plugin.clone(),
         timers,
         start_margin: START_MARGIN,
+        progress_period: None,
         otlp: args.otlp_endpoint.clone(),
         transcript,
         // Without a directory, the worker refuses jobs that write raw samples to files.

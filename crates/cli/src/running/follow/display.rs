@@ -12,7 +12,7 @@ use crate::console::print::{ProgressStyle, say};
 use crate::system::signals::announce_stop;
 
 /// Interval between progress lines when there is no terminal.
-const LINE_EVERY: Duration = Duration::from_secs(5);
+pub(crate) const LINE_EVERY: Duration = Duration::from_secs(5);
 
 /// Where progress is shown. The screen is redrawn only if its state has changed (`is_dirty`).
 pub(super) enum ProgressDisplay {
@@ -170,7 +170,8 @@ impl Lines {
         }
 
         let every = u64::try_from(LINE_EVERY.as_millis()).unwrap_or(u64::MAX);
-        if self.is_quiet || view.elapsed_ms < self.last_ms + every {
+        // A local gate sends a view just after each multiple of the interval.
+        if self.is_quiet || view.elapsed_ms / every <= self.last_ms / every {
             return;
         }
         self.last_ms = view.elapsed_ms;

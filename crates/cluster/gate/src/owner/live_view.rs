@@ -46,6 +46,13 @@ impl Gate {
             return;
         }
         owned.next_push = now + self.config.push;
+        if self.can_skip_update(now, job) {
+            return;
+        }
+
+        let elapsed = self.elapsed(now, job);
+        let Some(owned) = self.owned_jobs.get_mut(&job) else { return };
+        owned.last_push = elapsed;
         let recent = owned.statistics.recent_windows();
 
         // Each request gets one update, after which its watcher asks again.
@@ -80,6 +87,26 @@ impl Gate {
         for (watcher, update) in updates {
             self.respond(watcher, Ok(update));
         }
+    }
+
+    /// Whether all watchers only show progress, and already have that of the current period.
+    fn can_skip_update(&self, now: Time, job: JobId) -> bool {
+        let Some(period) = self.config.progress_period else { return false };
+        let Some(state) = self.state.jobs.get(&job) else { return false };
+        let Some(owned) = self.owned_jobs.get(&job) else { return false };
+
+        let period_number = |at: Duration| at.as_millis().checked_div(period.as_millis());
+        let is_same_period =
+            period_number(self.elapsed(now, job)) == period_number(owned.last_push);
+        let needs_only_progress = owned
+            .watchers
+            .iter()
+            .all(|(_, request)| request.charts.is_none() && request.after >= owned.last_event);
+
+        is_same_period
+            && needs_only_progress
+            && state.ended.is_none()
+            && self.waiting_for(job, state).is_none()
     }
 
     /// The current progress and metrics of a job, as the terminal and the web UI show them.

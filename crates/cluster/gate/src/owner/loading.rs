@@ -91,6 +91,7 @@ impl Gate {
             steers,
             watchers: Vec::new(),
             next_push: now,
+            last_push: Duration::ZERO,
             next_evaluation: now,
             // At once, so that watchers see nothing that a restart would lose.
             next_checkpoint: now,
