@@ -42,6 +42,8 @@ pub struct GateConfig {
     pub evaluation_interval: Duration,
     /// Interval at which metrics are checkpointed and then acknowledged.
     pub checkpoint: Duration,
+    /// Unset if the gate has neither a disk nor peers, so that nothing could read a checkpoint.
+    pub stores_checkpoints: bool,
     /// Maximum wait for the missing metrics of an ended part; restarts whenever some arrive.
     pub statistics_wait: Duration,
     /// Maximum wait for a silent datacenter, after a majority of gates has lost it or after the
@@ -119,6 +121,7 @@ impl GateConfig {
             progress_period: None,
             evaluation_interval: Duration::from_secs(1),
             checkpoint: Duration::from_secs(1),
+            stores_checkpoints: true,
             // Longer than most partitions: after a leader's crash, only a disconnected worker may
             // have the metrics.
             statistics_wait: Duration::from_secs(60),

@@ -556,6 +556,13 @@ impl Gate {
         let every = self.config.checkpoint;
         let Some(owned) = self.owned_jobs.get_mut(&job) else { return };
         let Some(changes) = owned.take_changes(now, every) else { return };
+        if !self.config.stores_checkpoints {
+            let acknowledgments = owned.take_counted();
+            owned.replication.add(Vec::new(), acknowledgments);
+            owned.on_changes_added();
+            return;
+        }
+
         let changes = match pack(changes) {
             Ok(changes) => changes,
             Err(error) => return self.log_malformed("copy", &error),

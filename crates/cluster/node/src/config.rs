@@ -144,6 +144,11 @@ impl NodeConfig {
         self.roles.contains(&role)
     }
 
+    /// Whether the node's state can never reach another process, by the network or by a disk.
+    pub(crate) fn is_self_contained(&self) -> bool {
+        self.data_dir.is_none() && self.listen.is_none() && self.other_nodes().next().is_none()
+    }
+
     pub(crate) fn open_storage(&self) -> Result<Storage, NodeError> {
         match &self.data_dir {
             Some(root) => Storage::at(root),

@@ -226,6 +226,7 @@ impl RoleOpener<'_> {
         // Clients that watch a job get an update at least once per metrics window.
         settings.push = timers.window.min(settings.push);
         settings.progress_period = config.progress_period;
+        settings.stores_checkpoints = !config.is_self_contained();
         settings.retention = timers.retention;
         settings.quota = config.quota;
         settings.allowances = config.allowances.clone();

@@ -55,3 +55,18 @@ fn charts_do_not_wait_for_the_progress_period() {
 
     assert!(has_update(&rig));
 }
+
+#[test]
+fn a_gate_without_checkpoints_still_acknowledges_metrics() {
+    let mut rig = Rig::with(GateConfig { stores_checkpoints: false, ..default_config() });
+    let part = rig.submit(&plan(vec![workflow("a")]));
+    rig.report(part, 1, 1, WorkflowState::Running);
+
+    rig.delta(part, 1);
+    rig.wait(Duration::from_secs(2));
+
+    let is_acknowledgment =
+        |sent: &Message| matches!(sent, Message::DeltaAck { through: DeltaSeq(1), .. });
+    assert!(rig.sent.iter().any(is_acknowledgment));
+    assert!(rig.checkpoints.is_empty());
+}
