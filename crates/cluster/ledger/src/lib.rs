@@ -174,6 +174,13 @@ impl Ledger {
 
     /// Handles an input. [`Self::drain`] returns the resulting outputs.
     pub fn handle(&mut self, now: Time, input: Input) {
+        // Drivers also tick at the deadlines of their roles. Until a leader has been reported, such
+        // a tick may still have to start an election, or to report the state after a start.
+        let has_leader = self.leadership.leader.is_some();
+        if matches!(input, Input::Tick) && has_leader && self.executor.is_idle(now) {
+            return;
+        }
+
         self.executor.drive(now, || self.dispatch(input));
         self.elect_if_alone(now);
         self.report_changes();

@@ -112,6 +112,12 @@ impl Executor {
         result
     }
 
+    /// Whether [`Self::drive`] would find neither a ready task nor a due timer.
+    pub(crate) fn is_idle(&self, now: Time) -> bool {
+        self.0.ready.lock().is_ok_and(|ready| ready.is_empty())
+            && self.next_deadline().is_none_or(|next| next > now + TIMER_SLACK)
+    }
+
     /// Time of the next timer.
     pub(crate) fn next_deadline(&self) -> Option<Time> {
         self.0.timers.borrow().keys().next().map(|timer| timer.deadline)

@@ -20,7 +20,7 @@ use crate::storage::directory::Storage;
 use crate::storage::identity::Identity;
 use crate::telemetry::otlp::OtlpEndpoint;
 use crate::telemetry::span::Source;
-use crate::timers::Timers;
+use crate::timers::{LedgerTimers, Timers};
 
 /// Settings of a node.
 #[derive(Debug, Clone)]
@@ -147,6 +147,10 @@ impl NodeConfig {
     /// Whether the node's state can never reach another process, by the network or by a disk.
     pub(crate) fn is_self_contained(&self) -> bool {
         self.data_dir.is_none() && self.listen.is_none() && self.other_nodes().next().is_none()
+    }
+
+    pub(crate) fn ledger_timers(&self) -> LedgerTimers {
+        if self.is_self_contained() { LedgerTimers::WITHOUT_PEERS } else { self.timers.ledger() }
     }
 
     pub(crate) fn open_storage(&self) -> Result<Storage, NodeError> {

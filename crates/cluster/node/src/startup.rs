@@ -191,7 +191,7 @@ impl RoleOpener<'_> {
         let open_handle = || self.open_gate_handle(commands);
         let mut host = GateHost::open(
             settings,
-            config.timers.ledger(),
+            config.ledger_timers(),
             storage.clone(),
             open_handle,
             Arc::clone(observer),
@@ -278,8 +278,12 @@ impl RoleOpener<'_> {
         // No other worker can join then. The wait lets a shortage of memory pass.
         settings.no_cores_limit = listener.is_none().then_some(ManagerConfig::LOCAL_NO_CORES_LIMIT);
 
-        let mut host =
-            ManagerHost::open(settings, timers.ledger(), storage.clone(), Arc::clone(observer))?;
+        let mut host = ManagerHost::open(
+            settings,
+            config.ledger_timers(),
+            storage.clone(),
+            Arc::clone(observer),
+        )?;
         host.traces = self.traces(Role::Manager, identity);
         // A node may have to find itself in its list of peers before it may create the ledger.
         host.links.founding = peers.founding();

@@ -56,6 +56,18 @@ pub struct Timers {
 pub(crate) struct LedgerTimers {
     pub(crate) election: Duration,
     pub(crate) leader_lease: Duration,
+    pub(crate) heartbeat: Duration,
+}
+
+impl LedgerTimers {
+    /// For a ledger that can never have a second member. Its only voter elects itself at once, and
+    /// commits without waiting, so timers merely wake the process. The consensus library ticks
+    /// about ten times per election timeout.
+    pub(crate) const WITHOUT_PEERS: Self = Self {
+        election: Duration::from_secs(60),
+        leader_lease: Duration::from_secs(120),
+        heartbeat: Duration::from_secs(15),
+    };
 }
 
 impl Timers {
@@ -75,7 +87,11 @@ impl Timers {
     };
 
     pub(crate) const fn ledger(&self) -> LedgerTimers {
-        LedgerTimers { election: self.election, leader_lease: self.leader_lease }
+        LedgerTimers {
+            election: self.election,
+            leader_lease: self.leader_lease,
+            heartbeat: HEARTBEAT,
+        }
     }
 
     /// Checks that the timers are consistent.

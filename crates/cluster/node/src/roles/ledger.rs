@@ -20,6 +20,7 @@ pub(crate) fn open_ledger(
     let store = storage.ledger(name)?;
     let mut config = LedgerConfig::new(node);
     config.election = timers.election;
+    config.heartbeat = timers.heartbeat;
     config.leader_lease = timers.leader_lease;
     Ok(Ledger::open(config, store, random()?, now)?)
 }
