@@ -174,7 +174,7 @@ pub(crate) fn parse(
 ) -> Result<ParsedArgs, ParseError> {
     let line: Vec<OsString> = line.into_iter().collect();
     let mut sources = Sources { file: None, variables };
-    let mut root = with_defaults(with_groups(Args::command()), &sources);
+    let mut root = with_defaults(with_groups(Args::command()), &line, &sources);
     let mut matches = match_line(&mut root, &line, &sources)?;
 
     // The command line names the file, whose values are defaults for the command line. So with a
@@ -182,7 +182,7 @@ pub(crate) fn parse(
     let path = matches.get_one::<PathBuf>("config").cloned();
     if let Some(path) = path.or_else(|| variables("HYPERSCALE_CONFIG").map(PathBuf::from)) {
         sources.file = Some(File::read(&path).map_err(ParseError::Setting)?);
-        root = with_defaults(Args::command(), &sources);
+        root = with_defaults(Args::command(), &line, &sources);
         matches = match_line(&mut root, &line, &sources)?;
     }
 
@@ -265,13 +265,20 @@ fn variable_name(arg: &Arg) -> Option<&str> {
 }
 
 /// Sets the defaults of the command's flags, and of its subcommands' flags, from the sources.
-fn with_defaults(mut command: Command, sources: &Sources<'_>) -> Command {
+/// Skips the subcommands that `line` cannot select, which have hundreds of flags.
+fn with_defaults(mut command: Command, line: &[OsString], sources: &Sources<'_>) -> Command {
     for setting in SETTINGS {
         if find_arg(&command, setting.key).is_some() {
             command = command.mut_arg(setting.key, |arg| with_default(arg, setting.kind, sources));
         }
     }
-    command.mut_subcommands(|command| with_defaults(command, sources))
+
+    let is_in_line = |name: &str| line.iter().any(|word| word == name);
+    command.mut_subcommands(|subcommand| {
+        let is_named =
+            is_in_line(subcommand.get_name()) || subcommand.get_all_aliases().any(is_in_line);
+        if is_named { with_defaults(subcommand, line, sources) } else { subcommand }
+    })
 }
 
 fn with_default(mut arg: Arg, kind: Kind, sources: &Sources<'_>) -> Arg {
