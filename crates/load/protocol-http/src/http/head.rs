@@ -1,6 +1,10 @@
 //! The head of an HTTP/1.1 response (RFC 9112), parsed in place.
+//!
+//! Three parsers are tried in turn, each slower and more tolerant than the one before: `scan`,
+//! httparse, and `lenient`. All of them pass their headers to a [`HeadBuilder`].
 
 mod lenient;
+mod scan;
 
 use std::mem::MaybeUninit;
 
@@ -15,6 +19,7 @@ use crate::http::response::Response;
 const HEADERS_MAX: usize = 256;
 
 /// The status line and the headers of a response.
+#[derive(Debug)]
 pub(super) struct Head {
     pub(super) response: Response,
     pub(super) framing: Framing,
@@ -34,8 +39,19 @@ impl Head {
 
 /// Parses the head at the start of `bytes`; `None` if it is not complete yet. `is_head` says
 /// whether the request had the method `HEAD`.
+#[inline]
 pub(super) fn parse_head(bytes: &[u8], is_head: bool) -> Result<Option<Head>, Failure> {
-    // Uninitialized: most responses have few headers, and this runs for each.
+    match scan::parse_head(bytes, is_head) {
+        Some(head) => Ok(Some(head)),
+        None => parse_any_head(bytes, is_head),
+    }
+}
+
+/// Parses a head that may be incomplete, unusual, or invalid.
+#[cold]
+#[inline(never)]
+fn parse_any_head(bytes: &[u8], is_head: bool) -> Result<Option<Head>, Failure> {
+    // Uninitialized: most responses have few headers.
     let mut headers = [const { MaybeUninit::uninit() }; HEADERS_MAX];
     let mut response = httparse::Response::new(&mut []);
     let parser = httparse::ParserConfig::default();
@@ -46,57 +62,117 @@ pub(super) fn parse_head(bytes: &[u8], is_head: bool) -> Result<Option<Head>, Fa
     }
 }
 
-/// Determines from the headers where the body ends, and whether the connection stays open. `len` is
-/// the size of the head on the wire, and `is_head` says that the request's method was `HEAD`.
 fn interpret(
     parsed: &httparse::Response<'_, '_>,
     len: usize,
     is_head: bool,
 ) -> Result<Head, Failure> {
-    let status = parsed.code.unwrap_or(0);
-    let mut response = Response { status, ..Response::default() };
-    // HTTP/1.1 keeps connections open by default, and HTTP/1.0 only if a header says so.
-    let mut is_keep_alive = parsed.version == Some(1);
-    let mut is_close = false;
-    let mut length = None;
-    let mut coding = TransferCoding::Identity;
+    let mut builder = HeadBuilder::new(parsed.code.unwrap_or(0), parsed.version.unwrap_or(0));
+    for header in parsed.headers.iter() {
+        builder.add_header(header.name.as_bytes(), header.value)?;
+    }
+    Ok(builder.finish(len, is_head))
+}
 
-    for httparse::Header { name, value } in parsed.headers.iter() {
-        if name.eq_ignore_ascii_case("content-length") {
-            length = match (length, short_number(value)) {
-                (None, Some(number)) => Some(number),
-                _ => merge_lengths(length, value)?,
-            };
-        } else if name.eq_ignore_ascii_case("transfer-encoding") {
-            coding = TransferCoding::last_of(value);
-        } else if name.eq_ignore_ascii_case("connection") {
-            // The usual value needs no parsing.
-            if *value == b"keep-alive" {
-                is_keep_alive = true;
-                continue;
-            }
-            is_keep_alive |= has_word(value, b"keep-alive");
-            is_close |= has_word(value, b"close");
-        } else {
-            // This keeps only the headers that the client acts on, such as `location`.
-            response.add_header(name.as_bytes(), value);
+/// Determines from the headers where the body ends, and whether the connection stays open.
+struct HeadBuilder {
+    response: Response,
+    is_keep_alive: bool,
+    is_close: bool,
+    length: Option<u64>,
+    coding: TransferCoding,
+}
+
+impl HeadBuilder {
+    /// The headers that [`Self::add_header`] handles itself. The scanner skips unlisted headers.
+    const HEADER_NAMES: &[&str] = &["content-length", "transfer-encoding", "connection"];
+
+    #[inline]
+    fn new(status: u16, minor_version: u8) -> Self {
+        Self {
+            response: Response { status, ..Response::default() },
+            // HTTP/1.1 keeps connections open by default, and HTTP/1.0 only if a header says so.
+            is_keep_alive: minor_version == 1,
+            is_close: false,
+            length: None,
+            coding: TransferCoding::Identity,
         }
     }
 
-    let framing = if status == 101 {
-        // All further bytes belong to the protocol that the server has switched to.
-        Framing::UntilClose
-    } else if is_head || status < 200 || matches!(status, 204 | 304) {
-        // These responses have no body, whatever their headers say (section 6.3).
-        Framing::Length(0)
-    } else {
-        match coding {
-            TransferCoding::Chunked => Framing::Chunked(Chunk::START),
-            TransferCoding::Other => Framing::UntilClose,
-            TransferCoding::Identity => length.map_or(Framing::UntilClose, Framing::Length),
+    #[inline(always)]
+    fn add_header(&mut self, name: &[u8], value: &[u8]) -> Result<(), Failure> {
+        if is_name(name, b"content-length") {
+            self.length = match (self.length, short_number(value)) {
+                (None, Some(number)) => Some(number),
+                _ => merge_lengths(self.length, value)?,
+            };
+        } else if is_name(name, b"transfer-encoding") {
+            self.coding = TransferCoding::last_of(value);
+        } else if is_name(name, b"connection") {
+            // The usual value needs no parsing.
+            if value == b"keep-alive" {
+                self.is_keep_alive = true;
+            } else {
+                self.add_connection_options(value);
+            }
+        } else {
+            self.add_response_header(name, value);
         }
+        Ok(())
+    }
+
+    #[inline(never)]
+    fn add_connection_options(&mut self, value: &[u8]) {
+        self.is_keep_alive |= has_word(value, b"keep-alive");
+        self.is_close |= has_word(value, b"close");
+    }
+
+    /// Keeps a header if the client acts on it, such as `location`. Few headers get here, so this
+    /// stays out of the scanner's loop.
+    #[inline(never)]
+    fn add_response_header(&mut self, name: &[u8], value: &[u8]) {
+        self.response.add_header(name, value);
+    }
+
+    /// `len` is the size of the head on the wire, and `is_head` says that the request's method was
+    /// `HEAD`.
+    #[inline(always)]
+    fn finish(self, len: usize, is_head: bool) -> Head {
+        let status = self.response.status;
+        let framing = if status == 101 {
+            // All further bytes belong to the protocol that the server has switched to.
+            Framing::UntilClose
+        } else if is_head || status < 200 || matches!(status, 204 | 304) {
+            // These responses have no body, whatever their headers say (section 6.3).
+            Framing::Length(0)
+        } else {
+            match self.coding {
+                TransferCoding::Chunked => Framing::Chunked(Chunk::START),
+                TransferCoding::Other => Framing::UntilClose,
+                TransferCoding::Identity => {
+                    self.length.map_or(Framing::UntilClose, Framing::Length)
+                }
+            }
+        };
+
+        let is_keep_alive = self.is_keep_alive && !self.is_close;
+        Head { response: self.response, framing, is_keep_alive, len, unfolded: None }
+    }
+}
+
+/// Compares a header's name with one of lowercase letters and hyphens, ignoring case. It compares
+/// eight bytes at a time, and would mistake a CR for a hyphen, but no parser allows CR in a name.
+#[inline(always)]
+fn is_name<const LEN: usize>(name: &[u8], wanted: &[u8; LEN]) -> bool {
+    const LOWERCASE_BITS: u64 = u64::from_ne_bytes([0x20; 8]);
+    const { assert!(LEN >= 8 && LEN <= 24) };
+
+    let is_equal_at = |offset: usize| {
+        let found = name[offset..].first_chunk::<8>().copied().map(u64::from_ne_bytes);
+        let expected = wanted[offset..].first_chunk::<8>().copied().map(u64::from_ne_bytes);
+        found.map(|word| word | LOWERCASE_BITS) == expected
     };
-    Ok(Head { response, framing, is_keep_alive: is_keep_alive && !is_close, len, unfolded: None })
+    name.len() == LEN && is_equal_at(0) && is_equal_at(LEN - 8) && (LEN <= 16 || is_equal_at(8))
 }
 
 /// The last coding in `transfer-encoding`. Any but `Identity` overrides `content-length`.
@@ -107,7 +183,13 @@ enum TransferCoding {
 }
 
 impl TransferCoding {
+    #[inline(never)]
     fn last_of(header: &[u8]) -> Self {
+        // The usual value needs no parsing.
+        if header == b"chunked" {
+            return Self::Chunked;
+        }
+
         match words(header).last() {
             Some(word) if word.eq_ignore_ascii_case(b"chunked") => Self::Chunked,
             Some(word) if !word.eq_ignore_ascii_case(b"identity") => Self::Other,
@@ -118,6 +200,7 @@ impl TransferCoding {
 
 /// Parses a `content-length` header that is repeated or unusual. A proxy may merge several headers
 /// into a list (RFC 9110, section 8.6), but all values must agree.
+#[cold]
 fn merge_lengths(mut length: Option<u64>, header: &[u8]) -> Result<Option<u64>, Failure> {
     for word in words(header) {
         match str::from_utf8(word).unwrap_or_default().parse::<u64>() {
@@ -131,6 +214,7 @@ fn merge_lengths(mut length: Option<u64>, header: &[u8]) -> Result<Option<u64>, 
 }
 
 /// Parses up to 18 digits, which need no check for overflow. Returns `None` for any other text.
+#[inline]
 fn short_number(text: &[u8]) -> Option<u64> {
     if !(1..=18).contains(&text.len()) {
         return None;
@@ -213,6 +297,19 @@ mod tests {
         assert_eq!((head.len, head.framing), (bytes.len(), Framing::Length(5)));
         assert_eq!(head.response.cookies(), [b"a=b; Path=/"]);
         assert_eq!(values(&head.unfolded.unwrap(), "X-A").collect::<Vec<_>>(), [b"one two"]);
+    }
+
+    #[test]
+    fn every_byte_of_a_name_is_compared_without_case() {
+        let wanted = b"transfer-encoding";
+        for offset in 0..wanted.len() {
+            for byte in (0..=u8::MAX).filter(|&byte| byte != b'\r') {
+                let mut name = *wanted;
+                name[offset] = byte;
+
+                assert_eq!(is_name(&name, wanted), name.eq_ignore_ascii_case(wanted));
+            }
+        }
     }
 
     #[test]

@@ -46,6 +46,10 @@ impl Response {
         self.rare.as_ref().map_or(&[], |rare| &rare.server_timing)
     }
 
+    /// The headers that [`Self::add_header`] records. The HTTP/1.1 scanner skips unlisted headers.
+    pub(super) const HEADER_NAMES: &[&str] =
+        &["location", "set-cookie", "www-authenticate", "content-encoding", "server-timing"];
+
     /// Records a header of any HTTP version; false if the client does not act on it.
     #[inline(always)]
     pub(crate) fn add_header(&mut self, name: &[u8], value: &[u8]) -> bool {
