@@ -59,6 +59,7 @@ pub enum Keep {
 
 impl Keep {
     /// The body limit for a response with this status; `None` if it is not kept.
+    #[inline]
     pub fn limit(self, status: u16) -> Option<usize> {
         match self {
             Self::All(limit @ 1..) | Self::Failed(limit @ 1..) if status >= 400 => {
@@ -117,6 +118,7 @@ impl KeptResponse {
 
     /// Call when the headers of the final response have arrived. Partial content (206) is not
     /// verified, because a range of a compressed body cannot be decoded.
+    #[inline]
     pub fn begin_body(&mut self, status: u16, codings: Codings) {
         if self.verifies && status != 206 {
             self.verifier = Verifier::of(codings);
@@ -174,6 +176,7 @@ impl KeptResponse {
     }
 
     /// Clears the response. Small buffers keep their capacity.
+    #[inline]
     pub fn clear(&mut self) {
         self.free_large();
         self.head.clear();
@@ -192,6 +195,7 @@ impl KeptResponse {
     }
 
     /// Frees a large body and releases its reservation.
+    #[inline]
     pub fn free_large(&mut self) {
         if self.reservation.bytes > 0 {
             self.body = Vec::new();

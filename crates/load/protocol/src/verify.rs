@@ -70,6 +70,7 @@ impl fmt::Debug for Verifier {
 
 impl Verifier {
     /// `None` if the body is not compressed, or not in a supported way.
+    #[inline]
     pub(crate) fn of(codings: Codings) -> Option<Box<Self>> {
         if codings.known[0].is_none() || codings.has_unsupported {
             return None;

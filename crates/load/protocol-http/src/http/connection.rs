@@ -3,8 +3,8 @@
 //! Bytes are read into a buffer that all connections of a core share; only a head that arrives in
 //! pieces needs memory of its own. Bodies are counted and dropped unless the step keeps them.
 //!
-//! The steps of an exchange are synchronous and inlined, because a nested future would make every
-//! VU's task larger.
+//! An [`Exchange`] is a state machine instead of an async function. It is smaller in every VU's
+//! task, builds the response in place, and is compiled once instead of in each runtime.
 
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -98,6 +98,7 @@ impl Connection {
     /// Whether the connection is reusable, and within the test's limits on requests, age, and idle
     /// time.
     #[must_use]
+    #[inline]
     pub fn is_usable(&self, settings: &HttpSettings) -> bool {
         self.is_reusable
             && settings.max_requests.is_none_or(|max| self.requests < max)
@@ -106,6 +107,7 @@ impl Connection {
     }
 
     /// Starts the idle time after an exchange. The clock is read only if the test limits that time.
+    #[inline]
     pub(crate) fn start_idle_time(&mut self, settings: &HttpSettings) {
         if settings.idle.is_some() {
             self.last_used = clock::now();
@@ -122,100 +124,116 @@ impl Connection {
     /// # Errors
     ///
     /// With the outcome `reset` or `protocol`.
-    pub async fn exchange(
+    #[inline(always)]
+    pub fn exchange<'a>(
         &mut self,
-        request: &[u8],
-        deferred_body: DeferredBody<'_>,
+        request: &'a [u8],
+        deferred_body: DeferredBody<'a>,
         is_head: bool,
         scratch: &RefCell<Box<[u8]>>,
         answer: &mut Answer<'_>,
-    ) -> Result<Response, Failure> {
-        // If a reused connection fails before any response, the server has probably closed it while
-        // it was idle. Such a failure is marked as stale, so that the caller can resend the
-        // request.
-        let mut is_stale = self.requests > 0;
+    ) -> impl Future<Output = Result<Response, Failure>> {
+        let mut exchange = Exchange::new(request, deferred_body, is_head);
+        poll_fn(move |cx| self.poll_exchange(cx, &mut exchange, scratch, answer))
+    }
+
+    /// Takes an exchange through as many of its phases as is possible without waiting.
+    fn poll_exchange(
+        &mut self,
+        cx: &mut Context<'_>,
+        exchange: &mut Exchange<'_>,
+        scratch: &RefCell<Box<[u8]>>,
+        answer: &mut Answer<'_>,
+    ) -> Poll<Result<Response, Failure>> {
+        if exchange.phase == Phase::Unsent {
+            self.start_exchange(cx, exchange, answer)?;
+        }
+
+        while exchange.phase == Phase::Head {
+            let read = ready!(upload::poll_read(
+                &mut exchange.upload,
+                &mut self.stream,
+                cx,
+                scratch,
+                answer.trace
+            ));
+            let length = match read {
+                Ok(length @ 1..) => length,
+                ended => return Poll::Ready(Err(exchange.failure_in_head(ended.err()))),
+            };
+            answer.trace.received(length);
+            exchange.is_stale = false;
+            exchange.read_head(&scratch.borrow()[..length], answer)?;
+        }
+
+        if exchange.phase == Phase::Body {
+            if !is_done(exchange.framing) {
+                ready!(self.poll_rest_of_body(cx, exchange, scratch, answer))?;
+            }
+            exchange.phase = Phase::Received;
+        }
+
+        // Another request can follow only if both the response and this request are complete.
+        self.is_reusable = exchange.leaves_connection_open(answer.kept)
+            && match &mut exchange.upload {
+                None => true,
+                // This finishes the upload, and gives false if it was stopped or has failed.
+                Some(upload) => ready!(upload.poll_send(&mut self.stream, cx, answer.trace)),
+            };
+        Poll::Ready(Ok(std::mem::take(&mut exchange.response)))
+    }
+
+    #[inline]
+    fn start_exchange(
+        &mut self,
+        cx: &mut Context<'_>,
+        exchange: &mut Exchange<'_>,
+        answer: &mut Answer<'_>,
+    ) -> Result<(), Failure> {
+        exchange.is_stale = self.requests > 0;
         self.requests += 1;
         // After an error or a cancellation, a response may still arrive.
         self.is_reusable = false;
 
-        // `upload` is the part of the request that is not written yet. It is sent while the
-        // response is awaited, whenever there is nothing to read.
-        let mut upload =
-            poll_fn(|cx| Poll::Ready(self.start_request(cx, request, deferred_body, answer)))
-                .await
-                .map_err(|error| failure_before_response(&error, is_stale))?;
+        exchange.upload = self
+            .start_request(cx, exchange.request, exchange.deferred_body, answer)
+            .map_err(|error| failure_before_response(&error, exchange.is_stale))?;
+
         // This drops the previous response, but leaves the event parser and the feed in place.
         answer.kept.clear();
+        exchange.phase = Phase::Head;
+        Ok(())
+    }
 
-        // Read until the head of the final response is complete.
-        let mut partial_head = Vec::new();
-        let StartedResponse { response, is_keep_alive, mut framing, mut excess_bytes, limit } = loop {
-            let length = poll_fn(|cx| {
-                upload::poll_read(&mut upload, &mut self.stream, cx, scratch, answer.trace)
-            })
-            .await
-            .map_err(|error| {
-                if partial_head.is_empty() {
-                    failure_before_response(&error, is_stale)
-                } else {
-                    Failure::of_io(&error)
-                }
-            })?;
-            if length == 0 {
-                let message = "the connection was closed before the response";
-                return Err(Failure { is_stale, ..Failure::new(Outcome::Reset, message) });
-            }
-            answer.trace.received(length);
-            is_stale = false;
-
-            let bytes = &scratch.borrow()[..length];
-            if let Some(started) =
-                read_head(bytes, &mut partial_head, is_head, &mut upload, answer)?
-            {
-                break started;
-            }
-        };
-        if let Some(upload) = &mut upload {
-            // Sending stops after a status of 300 or above, or if the body still awaits status 100.
-            upload.on_response(response.status);
-        }
-
-        // Read the rest of the body. An event stream is over once the step has all the events that
-        // it wants. After status 101, the bytes belong to another protocol.
-        while !is_done(framing) && !answer.kept.has_reached_event_limit() && response.status != 101
+    /// Reads the part of the body that did not arrive together with the head.
+    #[inline(never)]
+    fn poll_rest_of_body(
+        &mut self,
+        cx: &mut Context<'_>,
+        exchange: &mut Exchange<'_>,
+        scratch: &RefCell<Box<[u8]>>,
+        answer: &mut Answer<'_>,
+    ) -> Poll<Result<(), Failure>> {
+        // An event stream is over once the step has all the events that it wants. After status 101,
+        // the bytes belong to another protocol.
+        while !is_done(exchange.framing)
+            && !answer.kept.has_reached_event_limit()
+            && exchange.response.status != 101
         {
-            match poll_fn(|cx| self.poll_body(cx, &mut upload, scratch, answer)).await? {
+            match ready!(self.poll_body(cx, &mut exchange.upload, scratch, answer))? {
                 None => break,
-                Some(0) if framing == Framing::UntilClose => break,
+                Some(0) if exchange.framing == Framing::UntilClose => break,
                 Some(0) => {
                     let message = "the connection was closed before the end of the response";
-                    return Err(Failure::new(Outcome::Reset, message));
+                    return Poll::Ready(Err(Failure::new(Outcome::Reset, message)));
                 }
                 Some(length) => {
                     answer.trace.received(length);
-                    // `consume` passes the body to `kept`, advances `framing`, and returns the
-                    // number of bytes that follow the end of the body.
-                    excess_bytes =
-                        consume(&mut framing, &scratch.borrow()[..length], answer.kept, limit)?;
+                    exchange.read_body(&scratch.borrow()[..length], answer)?;
                 }
             }
         }
-
-        // Another request can follow only if both the response and this request are complete.
-        // After excess bytes, it is unknown where the next response would start.
-        let stays_open = is_keep_alive
-            && excess_bytes == 0
-            && is_done(framing)
-            && (answer.kept.events.is_none() || !closes_after_streams(&answer.kept.head));
-        self.is_reusable = stays_open
-            && match upload {
-                None => true,
-                // This finishes the upload, and gives false if it was stopped or has failed.
-                Some(mut upload) => {
-                    poll_fn(|cx| upload.poll_send(&mut self.stream, cx, answer.trace)).await
-                }
-            };
-        Ok(response)
+        Poll::Ready(Ok(()))
     }
 
     /// Writes as much of `request` as the kernel accepts at once, which is nearly always all of it.
@@ -281,98 +299,179 @@ fn failure_before_response(error: &io::Error, is_stale: bool) -> Failure {
     Failure { is_stale, ..failure }
 }
 
-/// A response whose head has arrived, with the progress of its body.
-struct StartedResponse {
+/// The progress of one request and its response.
+struct Exchange<'a> {
+    phase: Phase,
+    request: &'a [u8],
+    deferred_body: DeferredBody<'a>,
+    is_head: bool,
+    /// If a reused connection fails before any response, the server has probably closed it while it
+    /// was idle. Such a failure is marked as stale, so that the caller can resend the request.
+    is_stale: bool,
+    /// The part of the request that is not written yet. It is sent while the response is awaited,
+    /// whenever there is nothing to read.
+    upload: Option<Box<Upload<'a>>>,
+    /// The start of a head that arrives in pieces.
+    partial_head: Vec<u8>,
+
+    // The head of the final response sets the remaining fields.
     response: Response,
     is_keep_alive: bool,
     framing: Framing,
-    /// Bytes that followed the end of the body.
-    excess_bytes: usize,
-    /// The number of body bytes to store; `None` if the step does not keep this response.
-    limit: Option<usize>,
+    /// Whether bytes followed the end of the body.
+    has_excess_bytes: bool,
 }
 
-/// Looks for the head of the final response in newly received bytes, and consumes any body bytes
-/// after it. If the head is incomplete, returns `None` and saves its start in `partial_head`.
-#[inline]
-fn read_head(
-    received: &[u8],
-    partial_head: &mut Vec<u8>,
-    is_head: bool,
-    upload: &mut Option<Box<Upload<'_>>>,
-    answer: &mut Answer<'_>,
-) -> Result<Option<StartedResponse>, Failure> {
-    let bytes = if partial_head.is_empty() {
-        received
-    } else {
-        partial_head.extend_from_slice(received);
-        partial_head.as_slice()
-    };
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    Unsent,
+    /// The head of the final response is not complete yet.
+    Head,
+    Body,
+    /// The response has ended, but the upload may still go on.
+    Received,
+}
 
-    // Interim (1xx) responses are skipped. The final one may follow in the same bytes.
-    let mut start = 0;
-    loop {
-        let unparsed = &bytes[start..];
-        match parse_head(unparsed, is_head) {
-            Ok(Some(head)) if head.is_interim() => {
-                if let Some(upload) = upload
-                    && head.response.status == 100
-                {
-                    // A body that has waited for `100 Continue` may now be sent.
-                    upload.release(answer.trace);
-                }
-                start += head.len;
+impl<'a> Exchange<'a> {
+    #[inline(always)]
+    fn new(request: &'a [u8], deferred_body: DeferredBody<'a>, is_head: bool) -> Self {
+        Self {
+            phase: Phase::Unsent,
+            request,
+            deferred_body,
+            is_head,
+            is_stale: false,
+            upload: None,
+            partial_head: Vec::new(),
+            response: Response::default(),
+            is_keep_alive: false,
+            framing: Framing::UntilClose,
+            has_excess_bytes: false,
+        }
+    }
+
+    /// Looks for the head of the final response in newly received bytes, and consumes any body bytes
+    /// after it. The start of an incomplete head is saved.
+    #[inline]
+    fn read_head(&mut self, received: &[u8], answer: &mut Answer<'_>) -> Result<(), Failure> {
+        if self.partial_head.is_empty() {
+            let used = self.parse_heads(received, answer)?;
+            if used < received.len() {
+                self.partial_head.extend_from_slice(&received[used..]);
             }
-            Ok(Some(head)) => return start_response(head, unparsed, answer).map(Some),
-            Ok(None) => break,
-            Err(failure) => {
-                // The bytes are stored like an error page, so that the report can show them. They
-                // have no status, so 400 selects the size limit for error responses.
-                answer.kept.add(answer.keep.limit(400), unparsed);
-                return Err(failure);
+        } else {
+            let mut joined = std::mem::take(&mut self.partial_head);
+            joined.extend_from_slice(received);
+            let used = self.parse_heads(&joined, answer)?;
+            joined.drain(..used);
+            self.partial_head = joined;
+        }
+
+        if self.partial_head.len() > HEAD_BYTES_MAX {
+            let message = format!("the response headers have more than {HEAD_BYTES_MAX} bytes");
+            return Err(Failure::new(Outcome::Protocol, message));
+        }
+        Ok(())
+    }
+
+    /// Skips interim (1xx) responses, and starts the final one if it follows in the same bytes.
+    /// Returns the number of bytes that it has used.
+    fn parse_heads(&mut self, bytes: &[u8], answer: &mut Answer<'_>) -> Result<usize, Failure> {
+        let mut used = 0;
+        loop {
+            let unparsed = &bytes[used..];
+            match parse_head(unparsed, self.is_head) {
+                Ok(Some(head)) if head.is_interim() => {
+                    if let Some(upload) = &mut self.upload
+                        && head.response.status == 100
+                    {
+                        // A body that has waited for `100 Continue` may now be sent.
+                        upload.release(answer.trace);
+                    }
+                    used += head.len;
+                }
+                Ok(Some(head)) => {
+                    self.start_response(head, unparsed, answer)?;
+                    return Ok(bytes.len());
+                }
+                Ok(None) => return Ok(used),
+                Err(failure) => {
+                    // The bytes are stored like an error page, so that the report can show them.
+                    // They have no status, so 400 selects the size limit for error responses.
+                    answer.kept.add(answer.keep.limit(400), unparsed);
+                    return Err(failure);
+                }
             }
         }
     }
 
-    if partial_head.is_empty() {
-        partial_head.extend_from_slice(&received[start..]);
-    } else {
-        partial_head.drain(..start);
-    }
-    if partial_head.len() > HEAD_BYTES_MAX {
-        let message = format!("the response headers have more than {HEAD_BYTES_MAX} bytes");
-        return Err(Failure::new(Outcome::Protocol, message));
-    }
-    Ok(None)
-}
+    /// Records the head with which `bytes` start, and consumes the rest of them as its body.
+    #[inline]
+    fn start_response(
+        &mut self,
+        head: Head,
+        bytes: &[u8],
+        answer: &mut Answer<'_>,
+    ) -> Result<(), Failure> {
+        let Head { response, framing, is_keep_alive, len, unfolded } = head;
+        let (raw_head, body) = bytes.split_at(len);
+        answer.trace.status.set(Some(response.status));
 
-/// Records the head with which `bytes` start, and consumes the rest of them as its body.
-#[inline]
-fn start_response(
-    head: Head,
-    bytes: &[u8],
-    answer: &mut Answer<'_>,
-) -> Result<StartedResponse, Failure> {
-    let Head { response, mut framing, is_keep_alive, len, unfolded } = head;
-    let (raw_head, body) = bytes.split_at(len);
-    answer.trace.status.set(Some(response.status));
+        if answer.keep.limit(response.status).is_some() {
+            answer.kept.head.extend_from_slice(unfolded.as_deref().unwrap_or(raw_head));
+        }
+        if let Some(feed) = &answer.kept.feed {
+            feed.on_head(response.status);
+        }
+        if let Some(upload) = &mut self.upload {
+            // Sending stops after a status of 300 or above, or if the body still awaits status 100.
+            upload.on_response(response.status);
+        }
+        answer.kept.begin_body(response.status, response.codings);
 
-    let kept = &mut *answer.kept;
-    let limit = answer.keep.limit(response.status);
-    if limit.is_some() {
-        kept.head.extend_from_slice(unfolded.as_deref().unwrap_or(raw_head));
-    }
-    if let Some(feed) = &kept.feed {
-        feed.on_head(response.status);
+        self.phase = Phase::Body;
+        self.response = response;
+        self.is_keep_alive = is_keep_alive;
+        self.framing = framing;
+        self.read_body(body, answer)
     }
 
-    kept.begin_body(response.status, response.codings);
-    let excess_bytes = consume(&mut framing, body, kept, limit)?;
-    Ok(StartedResponse { response, is_keep_alive, framing, excess_bytes, limit })
+    /// Passes bytes of the body to `answer`, and advances the framing.
+    #[inline(always)]
+    fn read_body(&mut self, bytes: &[u8], answer: &mut Answer<'_>) -> Result<(), Failure> {
+        let limit = answer.keep.limit(self.response.status);
+        self.has_excess_bytes = consume(&mut self.framing, bytes, answer.kept, limit)? > 0;
+        Ok(())
+    }
+
+    /// After excess bytes, it is unknown where the next response would start.
+    #[inline]
+    fn leaves_connection_open(&self, kept: &KeptResponse) -> bool {
+        self.is_keep_alive
+            && !self.has_excess_bytes
+            && is_done(self.framing)
+            && (kept.events.is_none() || !closes_after_streams(&kept.head))
+    }
+
+    /// The failure of a connection that ended before the head did. A regular close has no `error`.
+    #[cold]
+    fn failure_in_head(&self, error: Option<io::Error>) -> Failure {
+        match error {
+            Some(error) if self.partial_head.is_empty() => {
+                failure_before_response(&error, self.is_stale)
+            }
+            Some(error) => Failure::of_io(&error),
+            None => {
+                let message = "the connection was closed before the response";
+                Failure { is_stale: self.is_stale, ..Failure::new(Outcome::Reset, message) }
+            }
+        }
+    }
 }
 
 /// llama.cpp announces keep-alive, but closes the connection after a stream, often while the next
 /// request is in transit.
+#[cold]
 fn closes_after_streams(head: &[u8]) -> bool {
     crate::http::head::values(head, "server").any(|name| name == b"llama.cpp")
 }
