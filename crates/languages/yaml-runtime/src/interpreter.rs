@@ -9,6 +9,7 @@
 
 use hyperscale_engine::{FailedBy, Flow};
 use hyperscale_expr::Evaluate as _;
+use hyperscale_protocol::cold_future;
 use tokio::task::coop::consume_budget;
 
 use crate::request::StepOutcome;
@@ -34,7 +35,7 @@ impl StepVu {
                         Ok(false) => continue,
                         Err(error) => {
                             let error = format!("`when`: {error}");
-                            let flow = Box::pin(self.fail_evaluation(op, error)).await;
+                            let flow = cold_future(|| self.fail_evaluation(op, error)).await;
                             // This step is skipped too.
                             self.keep_think_time(flow, std::slice::from_ref(op), 1);
                             self.keep_think_time(flow, rest.as_slice(), 1);
@@ -62,12 +63,13 @@ impl StepVu {
                         self.pause(pause).await;
                         Flow::Next
                     }
-                    OpKind::Script(function) => match Box::pin(self.call_script(&**function)).await
-                    {
-                        Ok(flow) => flow,
-                        Err(error) => Box::pin(self.fail_evaluation(op, error.0)).await,
-                    },
-                    _ => Box::pin(self.run_cold_step(op)).await,
+                    OpKind::Script(function) => {
+                        match cold_future(|| self.call_script(&**function)).await {
+                            Ok(flow) => flow,
+                            Err(error) => cold_future(|| self.fail_evaluation(op, error.0)).await,
+                        }
+                    }
+                    _ => cold_future(|| self.run_cold_step(op)).await,
                 };
 
                 if flow != Flow::Next {

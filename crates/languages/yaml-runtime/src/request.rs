@@ -10,7 +10,7 @@ use hyperscale_engine::{
 use hyperscale_model::Outcome;
 use hyperscale_net::clock;
 use hyperscale_plan::Retry;
-use hyperscale_protocol::{Answer, Trace};
+use hyperscale_protocol::{Answer, Trace, cold_future};
 use hyperscale_protocol_http::{ClientRules, PlannedCall, PreparedCall};
 use hyperscale_runtime_support::sample_step;
 use tokio::task::yield_now;
@@ -61,27 +61,27 @@ impl StepVu {
                             &rendered
                         }
                         Err(error) => {
-                            return Box::pin(self.on_render_error(request, error.0)).await;
+                            return cold_future(|| self.on_render_error(request, error.0)).await;
                         }
                     }
                 }
                 (PlannedCall::FromPage(call), None) => {
-                    return Box::pin(self.send_from_page(request, call)).await;
+                    return cold_future(|| self.send_from_page(request, call)).await;
                 }
             };
 
             if let (Some(browsing), None) = (request.browsing, prebuilt) {
-                return Box::pin(self.send_as_browser(request, prepared, browsing)).await;
+                return cold_future(|| self.send_as_browser(request, prepared, browsing)).await;
             }
             if let Some(oauth) = &request.oauth
-                && !Box::pin(self.authorize(request, oauth, TokenNeed::AnyValid)).await
+                && !cold_future(|| self.authorize(request, oauth, TokenNeed::AnyValid)).await
             {
                 return StepOutcome::MissingValue;
             }
             if let PreparedCall::Other(call, _) = prepared
                 && self.state.visit.is_some()
                 && let Some(token) = call.reopening_token(&self.net.sessions.others)
-                && !Box::pin(self.authorize_stream(request, token)).await
+                && !cold_future(|| self.authorize_stream(request, token)).await
             {
                 return StepOutcome::MissingValue;
             }

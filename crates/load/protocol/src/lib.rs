@@ -21,6 +21,7 @@
 mod answer;
 mod budget;
 mod charset;
+mod cold;
 mod context;
 pub mod contract;
 pub mod decode;
@@ -57,6 +58,7 @@ pub mod wire;
 pub use crate::answer::Answer;
 pub use crate::budget::{BodyBudget, KEPT_BYTES_MAX, Reservation};
 pub use crate::charset::body_text;
+pub use crate::cold::cold_future;
 pub use crate::context::{Context, PluginRule, check_plugin};
 pub use crate::feed::{Feed, FeedPart};
 pub use crate::html::page_text;

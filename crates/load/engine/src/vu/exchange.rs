@@ -28,7 +28,7 @@ use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, clock};
 use hyperscale_plan::{Check, StepIndex};
 use hyperscale_protocol::contract::Effect;
-use hyperscale_protocol::{Answer, KEPT_BYTES_MAX, Keep, Trace};
+use hyperscale_protocol::{Answer, KEPT_BYTES_MAX, Keep, Trace, cold_future};
 use hyperscale_protocol_http::PreparedCall;
 
 use crate::record::examples::{Diagnosis, Disposition};
@@ -129,7 +129,7 @@ pub fn exchange<C: Caller>(
             tries += u32::from(!is_refused);
             is_renewed |= is_refused;
             // Retries are rare: they must not make every VU's task larger.
-            Box::pin(wait_for_retry(vu, caller, &mut call, retry_at, is_refused)).await;
+            cold_future(|| wait_for_retry(vu, caller, &mut call, retry_at, is_refused)).await;
             start = call.start;
         }
     }

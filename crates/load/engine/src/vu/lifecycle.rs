@@ -20,6 +20,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use hyperscale_metrics::LoadCause;
+use hyperscale_protocol::cold_future;
 use hyperscale_protocol::contract::Ending;
 use hyperscale_protocol_http::Sessions;
 use tokio::task::JoinSet;
@@ -100,7 +101,7 @@ fn run_vu(mut vu: impl Behavior, quota: Quota) -> impl Future<Output = VuExit> {
         let mut cause = None;
         if run.lifecycle.has_start {
             // Boxed because it runs once, and must not make every VU's task larger.
-            if let Err(failed) = Box::pin(setup::set_up(&mut vu, quota)).await {
+            if let Err(failed) = cold_future(|| setup::set_up(&mut vu, quota)).await {
                 // There is no cause if the first try was interrupted, so `leave` ends the VU.
                 cause = failed;
                 control.leave();
@@ -138,7 +139,7 @@ fn run_vu(mut vu: impl Behavior, quota: Quota) -> impl Future<Output = VuExit> {
 
             if control.wants_restart.get()
                 && ended.is_some_and(|flow| flow != Flow::EndVu)
-                && let Err(failed) = Box::pin(restart::restart(&mut vu, quota)).await
+                && let Err(failed) = cold_future(|| restart::restart(&mut vu, quota)).await
             {
                 cause = failed;
                 control.leave();

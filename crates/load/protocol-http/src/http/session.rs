@@ -15,7 +15,7 @@ use std::rc::Rc;
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, FailureKind, ProxyServer, Traffic, VuNetwork};
 use hyperscale_protocol::sse::Events;
-use hyperscale_protocol::{Answer, Keep, SERVER_TIMING_BYTES_MAX, Trace};
+use hyperscale_protocol::{Answer, Keep, SERVER_TIMING_BYTES_MAX, Trace, cold_future};
 
 pub(crate) use crate::http::client::HttpClient;
 use crate::http::connection::Connection;
@@ -97,7 +97,8 @@ impl Session {
         let mut response = exchange(http, self, prepared, answer).await?;
         let is_followed = prepared.redirects > 0 && is_redirect(&response, prepared);
         if is_followed || is_challenge(&response, prepared) {
-            response = Box::pin(follow_up(http, self, prepared.clone(), response, answer)).await?;
+            response =
+                cold_future(|| follow_up(http, self, prepared.clone(), response, answer)).await?;
         }
 
         // A verifier exists only if `verifies` is set and the final response is compressed.
@@ -257,7 +258,8 @@ async fn exchange(
 ) -> Result<Response, Failure> {
     #[cfg(feature = "ntlm")]
     if let Some(credentials) = prepared.ntlm() {
-        return Box::pin(ntlm_login::exchange(http, session, prepared, credentials, answer)).await;
+        return cold_future(|| ntlm_login::exchange(http, session, prepared, credentials, answer))
+            .await;
     }
     #[cfg(not(feature = "ntlm"))]
     if prepared.ntlm().is_some() {
