@@ -20,8 +20,12 @@ impl Payload {
         }
     }
 
+    #[inline]
     pub(crate) fn len(&self) -> usize {
-        self.parts().iter().map(Bytes::len).sum()
+        match self {
+            Self::Whole(bytes) => bytes.len(),
+            Self::Parts(parts) => parts.iter().map(Bytes::len).sum(),
+        }
     }
 
     pub(crate) fn is_empty(&self) -> bool {

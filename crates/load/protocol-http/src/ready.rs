@@ -99,42 +99,47 @@ impl PreparedCall {
     ///
     /// # Errors
     /// If no complete response arrives.
-    pub async fn call(
+    #[expect(clippy::manual_async_fn, reason = "an async function would store its arguments twice")]
+    #[inline(always)]
+    pub fn call(
         &self,
         protocols: &Protocols,
         sessions: &mut Sessions,
         answer: &mut Answer<'_>,
-    ) -> Result<Outcome, Failure> {
-        match self {
-            Self::Http(request) => {
-                let response = sessions.http.send(&protocols.http, request, answer).await?;
+    ) -> impl Future<Output = Result<Outcome, Failure>> {
+        async move {
+            match self {
+                Self::Http(request) => {
+                    let response = sessions.http.send(&protocols.http, request, answer).await?;
 
-                // `send` follows redirects, so it returns one only if that has no location. This is
-                // a failure, unless the step has turned redirects off or its rules exclude this
-                // redirect: JMeter follows a 307 only for GET and HEAD.
-                if request.redirects > 0 && request.rules.follows(request.method(), response.status)
-                {
-                    answer.reason =
-                        format!("status {} without a `location` header", response.status);
-                    return Ok(Outcome::HttpOther);
+                    // `send` follows redirects, so it returns one only if that has no location.
+                    // This is a failure, unless the step has turned redirects off or its rules
+                    // exclude this redirect: JMeter follows a 307 only for GET and HEAD.
+                    if request.redirects > 0
+                        && request.rules.follows(request.method(), response.status)
+                    {
+                        answer.reason =
+                            format!("status {} without a `location` header", response.status);
+                        return Ok(Outcome::HttpOther);
+                    }
+                    // Any status from 200 to 399 is a success.
+                    Ok(outcome_of(response.status))
                 }
-                // Any status from 200 to 399 is a success.
-                Ok(outcome_of(response.status))
-            }
-            Self::Other(call, keys) => {
-                // A debug run records a transcript. For HTTP, the session adds each request to it.
-                if let Some(notes) = &mut answer.notes {
-                    // The keys take the place of the request. `kept` still has the response to any
-                    // earlier request, which completes that entry.
-                    notes.on_request(
-                        &protocols.secrets,
-                        without_passwords(keys).as_bytes(),
-                        answer.kept,
-                    );
-                }
+                Self::Other(call, keys) => {
+                    // In a debug run, the HTTP session adds its requests to the transcript itself.
+                    if let Some(notes) = &mut answer.notes {
+                        // The keys take the place of the request. `kept` still has the response to
+                        // any earlier request, which completes that entry.
+                        notes.on_request(
+                            &protocols.secrets,
+                            without_passwords(keys).as_bytes(),
+                            answer.kept,
+                        );
+                    }
 
-                // This future is boxed, so other protocols do not make every VU's task larger.
-                protocols.call(&**call, sessions, answer).await
+                    // This future is boxed, so other protocols do not make every VU's task larger.
+                    protocols.call(&**call, sessions, answer).await
+                }
             }
         }
     }

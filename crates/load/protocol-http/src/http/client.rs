@@ -66,12 +66,21 @@ impl HttpClient {
 
     /// Returns the `traceparent` header to add to a request, and records its trace ID in `trace`.
     /// Redirects keep that ID. Returns `None` if tracing is off or the step sets the header itself.
+    #[inline]
     pub(super) fn traceparent(
         &self,
         prepared: &PreparedRequest,
         trace: &Trace,
     ) -> Option<Box<str>> {
-        let tracer = self.tracer.as_ref()?;
+        Self::traceparent_of(self.tracer.as_ref()?, prepared, trace)
+    }
+
+    #[inline(never)]
+    fn traceparent_of(
+        tracer: &Tracer,
+        prepared: &PreparedRequest,
+        trace: &Trace,
+    ) -> Option<Box<str>> {
         if let Some(own) = prepared.header(traceparent::NAME) {
             trace.rare().id.set(traceparent::parse(own));
             return None;

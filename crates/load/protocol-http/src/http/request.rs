@@ -109,6 +109,7 @@ impl PreparedRequest {
         self.body.parts()
     }
 
+    #[inline]
     pub(crate) fn is_head(&self) -> bool {
         self.method == "HEAD"
     }
@@ -140,6 +141,7 @@ impl PreparedRequest {
     }
 
     /// Whether the request has no side effects, so that it may be sent twice.
+    #[inline]
     pub(crate) fn is_safe(&self) -> bool {
         self.is_repeatable
             || (!self.is_verbatim && matches!(&*self.method, "GET" | "HEAD" | "OPTIONS" | "TRACE"))

@@ -6,6 +6,7 @@
 //!
 //! These futures are part of every VU's task, so rare paths are boxed to keep the tasks small.
 
+mod http1;
 #[cfg(feature = "ntlm")]
 mod ntlm_login;
 
@@ -13,8 +14,8 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use hyperscale_model::Outcome;
-use hyperscale_net::{Failure, FailureKind, ProxyServer, Traffic, VuNetwork};
-use hyperscale_protocol::sse::Events;
+use hyperscale_net::{Failure, FailureKind, ProxyServer, VuNetwork};
+use hyperscale_protocol::sse::{EventLimit, Events};
 use hyperscale_protocol::{Answer, Keep, SERVER_TIMING_BYTES_MAX, Trace, cold_future};
 
 pub(crate) use crate::http::client::HttpClient;
@@ -27,7 +28,8 @@ use crate::http::pool::Permit;
 use crate::http::request::PreparedRequest;
 use crate::http::resend::Resend;
 use crate::http::response::Response;
-use crate::http::settings::{Connections, Cookies, HttpSettings, HttpVersion};
+use crate::http::session::http1::{Resends, exchange_http1, exchange_on_open, find_usable};
+use crate::http::settings::{Connections, Cookies, HttpVersion};
 use crate::http::vu_headers::VuHeaders;
 use crate::http2::HTTP_1_1_REQUIRED;
 
@@ -58,62 +60,95 @@ impl Session {
     ///
     /// # Errors
     /// If no complete response arrives.
+    #[inline(always)] // A call would copy the whole future twice.
     pub(crate) fn send(
         &mut self,
         http: &HttpClient,
         prepared: &PreparedRequest,
         answer: &mut Answer<'_>,
     ) -> impl Future<Output = Result<Response, Failure>> {
-        let events = prepared.events.as_ref().map(|limit| Events::new(limit));
-        answer.kept.events = events.map(|events| Rc::new(RefCell::new(events)));
+        answer.kept.events = prepared.events.as_deref().map(new_event_parser);
         self.send_with_parser(http, prepared, answer)
     }
 
     /// Like [`Self::send`], but leaves `answer.kept.events` as the caller has set it. If that has a
     /// parser, a successful response must be a stream of server-sent events.
-    pub(crate) async fn send_with_parser(
+    #[expect(clippy::manual_async_fn, reason = "an async function would store its arguments twice")]
+    #[inline(always)]
+    pub(crate) fn send_with_parser(
         &mut self,
         http: &HttpClient,
         prepared: &PreparedRequest,
         answer: &mut Answer<'_>,
-    ) -> Result<Response, Failure> {
-        // The content type of an event stream is checked below, so the head must be stored even
-        // if none of the body is. The number in `Keep` limits only the bytes of the body.
-        answer.keep = match answer.keep {
-            Keep::Nothing if answer.kept.events.is_some() => Keep::All(0),
-            Keep::Failed(limit) if answer.kept.events.is_some() => Keep::All(limit),
-            keep => keep,
-        };
-        if let Some(events) = &answer.kept.events {
-            // The pace records when events arrive, to detect a stalled stream.
-            events.borrow_mut().pace = Some(Rc::clone(answer.trace.pace()));
-        }
+    ) -> impl Future<Output = Result<Response, Failure>> {
+        async move {
+            if answer.kept.events.is_some() {
+                begin_event_stream(answer);
+            }
+            // A compressed body is checked for damage while it arrives, even if it is not stored.
+            // This does not apply to scripts, or to event streams, which must not be compressed.
+            answer.kept.verifies = http.settings.compression
+                && !prepared.is_from_script
+                && answer.kept.events.is_none();
 
-        // A compressed body is checked for damage while it arrives, even if it is not stored. This
-        // does not apply to scripts, or to event streams, which must not be compressed.
-        answer.kept.verifies =
-            http.settings.compression && !prepared.is_from_script && answer.kept.events.is_none();
+            let mut response = match self.open_http1_connection(http, prepared) {
+                Some(index) => exchange_on_open(http, self, index, prepared, answer).await?,
+                None => exchange(http, self, prepared, answer).await?,
+            };
+            let is_followed = prepared.redirects > 0 && is_redirect(&response, prepared);
+            if is_followed || is_challenge(&response, prepared) {
+                response =
+                    cold_future(|| follow_up(http, self, prepared.clone(), response, answer))
+                        .await?;
+            }
 
-        let mut response = exchange(http, self, prepared, answer).await?;
-        let is_followed = prepared.redirects > 0 && is_redirect(&response, prepared);
-        if is_followed || is_challenge(&response, prepared) {
-            response =
-                cold_future(|| follow_up(http, self, prepared.clone(), response, answer)).await?;
+            if answer.kept.verifier.is_some() || answer.kept.events.is_some() {
+                check_streamed_body(response.status, answer)?;
+            }
+            Ok(response)
         }
+    }
 
-        // A verifier exists only if `verifies` is set and the final response is compressed.
-        if let Some(mut verifier) = answer.kept.verifier.take() {
-            verifier.finish()?;
+    /// Returns the index of the VU's own HTTP/1.1 connection, if the request can go out on it now.
+    fn open_http1_connection(
+        &mut self,
+        http: &HttpClient,
+        prepared: &PreparedRequest,
+    ) -> Option<usize> {
+        let is_pooled = matches!(http.settings.connections, Connections::Pool { .. });
+        if is_pooled || http.may_multiplex(&prepared.origin) || prepared.ntlm().is_some() {
+            return None;
         }
-        if let Some(events) = &answer.kept.events
-            && outcome_of(response.status) == Outcome::Ok
-        {
-            check_event_stream(response.status, &answer.kept.head)?;
-            // The step fails if the stream ended before `count` or `until` was reached, if it had
-            // an `error` event or an oversized event, or if no event matched `having`.
-            events.borrow().check()?;
+        find_usable(&mut self.connections, prepared, &http.settings)
+    }
+
+    /// Calls [`rewrite_request`] with all headers that the VU adds.
+    fn rewrite_for_http1(
+        &mut self,
+        http: &HttpClient,
+        prepared: &PreparedRequest,
+        answer: &mut Answer<'_>,
+    ) -> Option<Vec<u8>> {
+        let mut vu_headers = self.vu_headers(prepared);
+        vu_headers.traceparent = http.traceparent(prepared, answer.trace);
+        rewrite_request(http, prepared, &vu_headers, answer)
+    }
+
+    /// Records a response in the VU's state and in `answer`.
+    #[inline(always)]
+    fn end_exchange(
+        &mut self,
+        http: &HttpClient,
+        prepared: &PreparedRequest,
+        response: &Response,
+        answer: &mut Answer<'_>,
+    ) {
+        self.on_response(http, prepared, response);
+        record_server_timing(response, answer.trace);
+        // Checks, the cache, and steps that use the page need the URL after any redirects.
+        if let Keep::All(_) = answer.keep {
+            prepared.url().clone_into(&mut answer.kept.url);
         }
-        Ok(response)
     }
 
     /// Drops connections that cannot be reused.
@@ -179,6 +214,44 @@ pub(crate) const fn outcome_of(status: u16) -> Outcome {
     }
 }
 
+#[cold]
+fn new_event_parser(limit: &EventLimit) -> Rc<RefCell<Events>> {
+    Rc::new(RefCell::new(Events::new(limit)))
+}
+
+#[cold]
+fn begin_event_stream(answer: &mut Answer<'_>) {
+    // The content type is checked at the end, so the head must be stored even if none of the body
+    // is. The number in `Keep` limits only the bytes of the body.
+    answer.keep = match answer.keep {
+        Keep::Nothing => Keep::All(0),
+        Keep::Failed(limit) | Keep::All(limit) => Keep::All(limit),
+    };
+
+    if let Some(events) = &answer.kept.events {
+        // The pace records when events arrive, to detect a stalled stream.
+        events.borrow_mut().pace = Some(Rc::clone(answer.trace.pace()));
+    }
+}
+
+/// Returns any error that the verifier or the event parser has found in the final response.
+fn check_streamed_body(status: u16, answer: &mut Answer<'_>) -> Result<(), Failure> {
+    // A verifier exists only if `verifies` is set and the final response is compressed.
+    if let Some(mut verifier) = answer.kept.verifier.take() {
+        verifier.finish()?;
+    }
+
+    if let Some(events) = &answer.kept.events
+        && outcome_of(status) == Outcome::Ok
+    {
+        check_event_stream(status, &answer.kept.head)?;
+        // The step fails if the stream ended before `count` or `until` was reached, if it had an
+        // `error` event or an oversized event, or if no event matched `having`.
+        events.borrow().check()?;
+    }
+    Ok(())
+}
+
 /// Follows redirects and responds to digest challenges, starting from a first `response`, and
 /// returns the final response.
 async fn follow_up(
@@ -241,10 +314,12 @@ fn discard_events(answer: &Answer<'_>) {
     }
 }
 
+#[inline]
 fn is_redirect(response: &Response, prepared: &PreparedRequest) -> bool {
     response.location().is_some() && prepared.rules.follows(prepared.method(), response.status)
 }
 
+#[inline]
 fn is_challenge(response: &Response, prepared: &PreparedRequest) -> bool {
     response.status == 401 && prepared.digest().is_some()
 }
@@ -291,6 +366,7 @@ async fn exchange(
                     &session.network,
                     prepared,
                     bytes,
+                    Resends::default(),
                     answer,
                 )
                 .await?
@@ -308,6 +384,7 @@ async fn exchange(
                     &session.network,
                     prepared,
                     bytes,
+                    Resends::default(),
                     answer,
                 )
                 .await;
@@ -323,12 +400,7 @@ async fn exchange(
         }
     };
 
-    session.on_response(http, prepared, &response);
-    record_server_timing(&response, answer.trace);
-    // Checks, the cache, and steps that use the page need the URL after any redirects.
-    if let Keep::All(_) = answer.keep {
-        prepared.url().clone_into(&mut answer.kept.url);
-    }
+    session.end_exchange(http, prepared, &response, answer);
     Ok(response)
 }
 
@@ -383,115 +455,15 @@ fn rewrite_for_proxy(bytes: &[u8], prepared: &PreparedRequest, proxy: &ProxyServ
     [method, b"http://", authority, target_and_version, credentials.as_bytes(), rest].concat()
 }
 
-/// Sends one request over an open or new HTTP/1.1 connection. If the server has closed an idle
-/// connection, the target has not failed: a safe request is resent once on a new one. Other
-/// requests never are, because the server may have processed them before it closed.
-///
-/// Any request is resent once if the server has held it back for a TLS feature that needs OpenSSL.
-async fn exchange_http1(
-    http: &HttpClient,
-    connections: &mut Vec<Connection>,
-    network: &VuNetwork,
-    prepared: &PreparedRequest,
-    bytes: &[u8],
-    answer: &mut Answer<'_>,
-) -> Result<Response, Failure> {
-    let mut was_resent = false;
-    let mut has_changed_tls = false;
-    loop {
-        let index = match find_usable(connections, prepared, &http.settings) {
-            Some(index) => index,
-            None => {
-                // `Traffic::Http1` lets a proxy forward plain requests without a tunnel. The empty
-                // list offers no protocols in the TLS handshake (ALPN).
-                let (stream, timings) = Box::pin(http.dialer.dial_for(
-                    &prepared.origin,
-                    Traffic::Http1,
-                    &[],
-                    Some(network),
-                ))
-                .await?;
-                answer.trace.opened(timings);
-                connections.reserve_exact(1); // Most VUs never have a second one.
-                connections.push(Connection::new(stream, &prepared.origin));
-                connections.len() - 1
-            }
-        };
-
-        let connection = &mut connections[index];
-        let is_head = prepared.is_head();
-        let result = connection
-            .exchange(bytes, prepared.deferred_body(), is_head, &http.scratch, answer)
-            .await;
-        connection.start_idle_time(&http.settings);
-
-        let needs_openssl = match &result {
-            Ok(response) => response.status == 403 && connection.fall_back_after_403(answer.kept),
-            Err(failure) => failure.is_stale && failure.kind == FailureKind::Renegotiation,
-        };
-        if needs_openssl && !has_changed_tls {
-            has_changed_tls = true;
-            connections.retain(|connection| connection.origin != prepared.origin);
-            discard_events(answer);
-            record_resend(result, answer.trace);
-            continue;
-        }
-
-        // A server can also announce with status 408 that it has closed an idle connection.
-        let is_stale = match &result {
-            Ok(response) => connection.has_timed_out(response.status),
-            Err(failure) => failure.is_stale,
-        };
-        if prepared.closes_connection {
-            connections.swap_remove(index);
-        }
-
-        // Safe requests are GET, HEAD, OPTIONS, and TRACE, unless another client has serialized
-        // them, and those that the `llm` step marks as repeatable.
-        if !is_stale || !prepared.is_safe() || was_resent {
-            return result;
-        }
-        was_resent = true;
-        record_resend(result, answer.trace);
-    }
-}
-
-/// Returns the index of the connection to the request's origin. If that connection cannot be used
-/// any more, removes it and returns `None`.
-#[inline]
-fn find_usable(
-    connections: &mut Vec<Connection>,
-    prepared: &PreparedRequest,
-    settings: &HttpSettings,
-) -> Option<usize> {
-    let index = connections.iter().position(|connection| {
-        Rc::ptr_eq(&connection.origin, &prepared.origin) || connection.origin == prepared.origin
-    })?;
-
-    let connection = &connections[index];
-    if connection.is_usable(settings) {
-        // Unsolicited bytes are not a response (RFC 9112, section 9.2), and count as a close. Only
-        // a request that cannot be resent is worth a system call to detect either.
-        let is_closed =
-            if prepared.is_safe() { connection.is_known_closed() } else { connection.is_closed() };
-        if !is_closed {
-            return Some(index);
-        }
-    }
-
-    connections.swap_remove(index);
-    None
-}
-
 /// Counts a failed attempt, and clears its response from the trace.
-fn record_resend(attempt: Result<Response, Failure>, trace: &Trace) {
+fn record_resend(attempt: &Result<Response, Failure>, trace: &Trace) {
     // Only the last request of a redirect chain is resent, so the redirect still counts.
     let was_redirected = trace.redirected.get();
     trace.restart();
     trace.redirected.set(was_redirected);
 
     match attempt {
-        Ok(Response { status, .. }) => trace.count_resend_after(outcome_of(status), Some(status)),
+        Ok(Response { status, .. }) => trace.count_resend_after(outcome_of(*status), Some(*status)),
         Err(failure) => trace.count_resend_after(failure.outcome, None),
     }
 }
@@ -565,7 +537,7 @@ async fn exchange_multiplexed(
                     && http.settings.version == HttpVersion::Auto =>
             {
                 pool.fall_back_to_http1();
-                record_resend(Err(failure), answer.trace);
+                record_resend(&Err(failure), answer.trace);
                 return Ok(None);
             }
             Err(failure) => resend.after(&failure, answer.trace).ok_or(failure)?,

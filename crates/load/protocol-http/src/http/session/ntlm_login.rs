@@ -8,9 +8,8 @@ use base64::engine::general_purpose::STANDARD;
 use hyperscale_net::Failure;
 use hyperscale_protocol::{Answer, Keep};
 
-use super::{
-    HttpClient, Session, discard_events, exchange_http1, record_server_timing, rewrite_request,
-};
+use super::http1::{Resends, exchange_http1};
+use super::{HttpClient, Session, discard_events, record_server_timing, rewrite_request};
 use crate::http::auth::Credentials;
 use crate::http::connection::Connection;
 use crate::http::digest::split_list;
@@ -96,9 +95,16 @@ impl Login<'_> {
     ) -> Result<Response, Failure> {
         let bytes = self.begin_request(prepared, authorization, answer);
         let network = &self.session.network;
-        let response =
-            exchange_http1(self.http, &mut self.connections, network, prepared, &bytes, answer)
-                .await?;
+        let response = exchange_http1(
+            self.http,
+            &mut self.connections,
+            network,
+            prepared,
+            &bytes,
+            Resends::default(),
+            answer,
+        )
+        .await?;
 
         self.session.on_response(self.http, prepared, &response);
         Ok(response)

@@ -1,5 +1,6 @@
 use std::io::{self, Read as _, Write as _};
 use std::net::TcpStream;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use hyperscale_mock_server::{MockServer, Request};
@@ -9,6 +10,7 @@ use hyperscale_protocol::KeptResponse;
 use super::*;
 use crate::client::Protocols;
 use crate::http::request::{Address, PlainRequest};
+use crate::http::settings::HttpSettings;
 
 const IDLE_LIMIT: Duration = Duration::from_secs(1);
 const DOWNLOAD_TIME: Duration = Duration::from_millis(1_200);
@@ -49,18 +51,22 @@ fn serve_http2_slowly(mut stream: TcpStream) -> io::Result<()> {
     }
 }
 
-async fn download_twice(server: &MockServer, version: HttpVersion) {
-    let settings = HttpSettings { version, idle: Some(IDLE_LIMIT), ..HttpSettings::default() };
-    let protocols = Protocols::of_client(&NetSettings::default(), &settings, &Secrets::default());
+fn request_to(server: &MockServer, method: &str) -> PreparedRequest {
     let plain = PlainRequest {
-        method: "GET",
+        method,
         headers: Vec::new(),
         body: Vec::new(),
         url_auth: crate::http::auth::UrlAuth::Basic,
         replaced_cookies: Vec::new(),
         uses_go_cookies: false,
     };
-    let request = PreparedRequest::plain(&Address::parse(&server.url()).unwrap(), plain).unwrap();
+    PreparedRequest::plain(&Address::parse(&server.url()).unwrap(), plain).unwrap()
+}
+
+async fn download_twice(server: &MockServer, version: HttpVersion) {
+    let settings = HttpSettings { version, idle: Some(IDLE_LIMIT), ..HttpSettings::default() };
+    let protocols = Protocols::of_client(&NetSettings::default(), &settings, &Secrets::default());
+    let request = request_to(server, "GET");
 
     let mut session = Session::default();
     for _ in 0..2 {
@@ -87,4 +93,80 @@ async fn an_http2_download_is_not_idle_time() {
     download_twice(&server, HttpVersion::V2).await;
 
     assert_eq!(server.connection_count(), 1);
+}
+
+/// Responds at random, and sometimes closes the connection instead.
+fn unreliable_server(seed: u64) -> MockServer {
+    const RESPONSES: [&str; 6] = [
+        "HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok",
+        "HTTP/1.1 200 OK\r\nset-cookie: a=b\r\ncontent-length: 0\r\n\r\n",
+        "HTTP/1.1 200 OK\r\nset-cookie: a=; Max-Age=0\r\ncontent-length: 0\r\n\r\n",
+        "HTTP/1.1 403 Forbidden\r\ntransfer-encoding: chunked\r\n\r\n2\r\nno\r\n0\r\n\r\n",
+        "HTTP/1.1 408 Timeout\r\nconnection: close\r\ncontent-length: 0\r\n\r\n",
+        "HTTP/1.1 200 OK\r\ncontent-length: invalid\r\n\r\n",
+    ];
+
+    let random = Arc::new(Mutex::new(fastrand::Rng::with_seed(seed)));
+    MockServer::raw(move |mut stream: TcpStream| -> io::Result<()> {
+        while Request::read_head(&mut stream)?.is_some() {
+            let choice = random.lock().unwrap().usize(..=RESPONSES.len());
+            let Some(response) = RESPONSES.get(choice) else { break };
+            stream.write_all(response.as_bytes())?;
+        }
+        Ok(())
+    })
+}
+
+#[derive(Debug, PartialEq)]
+struct Observation {
+    status: Result<u16, Outcome>,
+    body: Vec<u8>,
+    resends: u32,
+    bytes_out: u64,
+    has_connected: bool,
+}
+
+async fn observe_random_requests(uses_general_path: bool) -> Vec<Observation> {
+    let server = unreliable_server(1);
+    let protocols = Protocols::of_client(
+        &NetSettings::default(),
+        &HttpSettings::default(),
+        &Secrets::default(),
+    );
+    let mut random = fastrand::Rng::with_seed(2);
+    let mut session = Session::default();
+
+    let mut observations = Vec::new();
+    for _ in 0..200 {
+        let request = request_to(&server, if random.bool() { "GET" } else { "POST" });
+        let trace = Trace::default();
+        let mut kept = KeptResponse::default();
+        let mut answer = Answer::new(&trace, Keep::All(100), &mut kept, None);
+
+        let result = if uses_general_path {
+            exchange(&protocols.http, &mut session, &request, &mut answer).await
+        } else {
+            session.send(&protocols.http, &request, &mut answer).await
+        };
+
+        observations.push(Observation {
+            status: result.map(|response| response.status).map_err(|failure| failure.outcome),
+            body: answer.kept.body.clone(),
+            resends: trace.resent.get(),
+            bytes_out: trace.bytes_out.get(),
+            has_connected: trace.connect.get().is_some(),
+        });
+    }
+    observations
+}
+
+#[tokio::test(flavor = "local")]
+async fn requests_on_an_open_connection_end_as_on_the_general_path() {
+    let expected = observe_random_requests(true).await;
+
+    let observed = observe_random_requests(false).await;
+
+    assert_eq!(observed, expected);
+    assert!(observed.iter().any(|request| request.resends > 0));
+    assert!(observed.iter().any(|request| !request.has_connected));
 }
