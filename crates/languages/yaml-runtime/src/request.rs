@@ -122,6 +122,65 @@ impl StepVu {
 }
 
 impl Request {
+    /// Combines the outcome of the exchange with the checks and captures. The engine counts the
+    /// request under `evaluation.outcome`, and the interpreter acts on `evaluation.output`.
+    #[inline(never)]
+    fn evaluate_result(
+        &self,
+        vu: &mut StepVu,
+        call: &InFlight,
+        try_result: TryResult,
+    ) -> Evaluation<RequestEnd> {
+        let has_response = try_result.result.is_ok();
+        // If the load generator itself could not send the request, for example for lack of ports,
+        // there is nothing to measure or check.
+        let is_unsent = try_result.unsent().is_some();
+
+        if !is_unsent {
+            if let Err(failure) = &try_result.result
+                && matches!(failure.outcome, Outcome::Timeout | Outcome::Reset)
+            {
+                // `values` are the protocol's own metrics. Those that the interrupted call could
+                // not measure are counted as unrecorded.
+                let TryResult { values, silence, .. } = &try_result;
+                streams::count_unfinished(&vu.run, &self.series, values, *silence);
+            }
+            self.record_values(&vu.run, try_result.values, try_result.silence);
+        }
+        self.track_open_results(vu, call);
+
+        let (outcome, message) =
+            try_result.result.unwrap_or_else(|failure| (failure.outcome, failure.message));
+        // `Rejected` is an error at the level of the protocol, such as a gRPC status.
+        let is_unwritten = is_unsent
+            || (matches!(outcome, Outcome::Reset | Outcome::Rejected)
+                && call.trace.bytes_out.get() == 0);
+        let end = RequestEnd { outcome: StepOutcome::Ok, is_unwritten };
+        let mut evaluation = Evaluation::new(outcome, message, end);
+
+        if self.inspects_response() && !is_unsent {
+            let findings = if has_response {
+                vu.check_response(self, call, try_result.end)
+            } else {
+                // All checks count as failed. Captures fall back on their defaults, except those
+                // from a truncated body (unless the request imitates JMeter).
+                vu.check_without_response(self, call, outcome)
+            };
+            self.apply_findings(&mut evaluation, findings, has_response);
+        }
+
+        if evaluation.outcome != Outcome::Ok {
+            evaluation.output.outcome = evaluation.output.outcome.max(StepOutcome::Failed);
+            self.back_off_if_disconnected(vu, outcome);
+        }
+        evaluation
+    }
+
+    #[inline]
+    fn inspects_response(&self) -> bool {
+        !self.step.checks.is_empty() || !self.captures.is_empty()
+    }
+
     /// The VU's next iteration would connect again at once, so a failed connection delays it.
     fn back_off_if_disconnected(&self, vu: &StepVu, outcome: Outcome) {
         let is_http = self.step.call.protocol == "http";
@@ -227,6 +286,7 @@ impl Caller for Request {
         sample_step(sampler, call, ready, ended, which);
     }
 
+    #[inline]
     fn options(&self) -> CallOptions {
         CallOptions {
             step: self.step.step,
@@ -245,6 +305,7 @@ impl Caller for Request {
         true
     }
 
+    #[inline]
     fn credentials_refusal(
         &self,
         vu: &mut StepVu,
@@ -274,56 +335,21 @@ impl Caller for Request {
         call.run.in_window_of(call.from, || self.record_values(&call.run, values, silence));
     }
 
-    /// Combines the outcome of the exchange with the checks and captures. The engine counts the
-    /// request under `evaluation.outcome`, and the interpreter acts on `evaluation.output`.
+    #[inline(always)]
     fn evaluate_try(
         &self,
         vu: &mut StepVu,
         call: &InFlight,
         try_result: TryResult,
     ) -> Evaluation<RequestEnd> {
-        let has_response = try_result.result.is_ok();
-        // If the load generator itself could not send the request, for example for lack of ports,
-        // there is nothing to measure or check.
-        let is_unsent = try_result.unsent().is_some();
-
-        if !is_unsent {
-            if let Err(failure) = &try_result.result
-                && matches!(failure.outcome, Outcome::Timeout | Outcome::Reset)
-            {
-                // `values` are the protocol's own metrics. Those that the interrupted call could
-                // not measure are counted as unrecorded.
-                let TryResult { values, silence, .. } = &try_result;
-                streams::count_unfinished(&vu.run, &self.series, values, *silence);
-            }
-            self.record_values(&vu.run, try_result.values, try_result.silence);
+        let is_plain_success = try_result.values.is_empty()
+            && matches!(&try_result.result, Ok((Outcome::Ok, reason)) if reason.is_empty());
+        if !is_plain_success || self.inspects_response() {
+            return self.evaluate_result(vu, call, try_result);
         }
+
         self.track_open_results(vu, call);
-
-        let (outcome, message) =
-            try_result.result.unwrap_or_else(|failure| (failure.outcome, failure.message));
-        // `Rejected` is an error at the level of the protocol, such as a gRPC status.
-        let is_unwritten = is_unsent
-            || (matches!(outcome, Outcome::Reset | Outcome::Rejected)
-                && call.trace.bytes_out.get() == 0);
-        let end = RequestEnd { outcome: StepOutcome::Ok, is_unwritten };
-        let mut evaluation = Evaluation::new(outcome, message, end);
-
-        if (!self.step.checks.is_empty() || !self.captures.is_empty()) && !is_unsent {
-            let findings = if has_response {
-                vu.check_response(self, call, try_result.end)
-            } else {
-                // All checks count as failed. Captures fall back on their defaults, except those
-                // from a truncated body (unless the request imitates JMeter).
-                vu.check_without_response(self, call, outcome)
-            };
-            self.apply_findings(&mut evaluation, findings, has_response);
-        }
-
-        if evaluation.outcome != Outcome::Ok {
-            evaluation.output.outcome = evaluation.output.outcome.max(StepOutcome::Failed);
-            self.back_off_if_disconnected(vu, outcome);
-        }
-        evaluation
+        let end = RequestEnd { outcome: StepOutcome::Ok, is_unwritten: false };
+        Evaluation::new(Outcome::Ok, String::new(), end)
     }
 }

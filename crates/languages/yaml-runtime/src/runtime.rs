@@ -73,6 +73,7 @@ impl Program for CompiledWorkflow {
 
 impl StepVu {
     #[expect(clippy::manual_async_fn, reason = "an async function would store its arguments twice")]
+    #[inline(always)]
     fn run_phase(
         &mut self,
         steps_of: impl Fn(&CompiledWorkflow) -> &[Op],
@@ -91,6 +92,7 @@ impl Behavior for StepVu {
         self.run_phase(|program| &program.setup)
     }
 
+    #[inline(always)] // A call would copy the whole future twice.
     fn iterate(&mut self) -> impl Future<Output = Flow> {
         self.state.captured.update(&self.vu.locals);
         if let Some(visit) = &mut self.state.visit

@@ -221,10 +221,12 @@ impl Control {
         }
     }
 
+    #[inline]
     fn register_waker(&self, cx: &Context<'_>) {
-        let mut waker = self.waker.borrow_mut();
-        if waker.as_ref().is_none_or(|known| !known.will_wake(cx.waker())) {
-            *waker = Some(cx.waker().clone());
+        let is_known =
+            self.waker.borrow().as_ref().is_some_and(|known| known.will_wake(cx.waker()));
+        if !is_known {
+            self.waker.replace(Some(cx.waker().clone()));
         }
     }
 

@@ -24,6 +24,7 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
+use hyperscale_metrics::{LoadCause, OwnLimit};
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, clock};
 use hyperscale_plan::{Check, StepIndex};
@@ -55,6 +56,14 @@ impl<C: Caller> Drop for PendingAnswer<'_, C> {
             self.caller.on_interrupted(self.call, &mut self.answer);
         }
     }
+}
+
+/// A try that its caller has evaluated.
+struct EndedTry<T> {
+    evaluation: Evaluation<T>,
+    /// The cause, if the generator itself could not send it.
+    unsent: Option<LoadCause>,
+    end: Instant,
 }
 
 /// The result of a call's last try.
@@ -92,13 +101,18 @@ pub fn exchange<C: Caller>(
             let try_result = {
                 let answer = Answer::new(&call.trace, keep, kept, notes.as_deref_mut());
                 let mut pending = PendingAnswer { answer, caller, call: &call };
-                let sending = ready.call(&call.run.protocols, sessions, &mut pending.answer);
                 let timeout = caller.options().timeout;
                 let first_byte_limit = first_byte_limit_of(caller.options(), &call);
+                // The future is pinned where it is created, because a move would copy all of it.
                 let result = watchdog
-                    .run_with_timeout(start, timeout, first_byte_limit, pin!(sending))
+                    .run_with_timeout(
+                        start,
+                        timeout,
+                        first_byte_limit,
+                        pin!(ready.call(&call.run.protocols, sessions, &mut pending.answer)),
+                    )
                     .await;
-                end_try(result, &mut pending.answer, caller.options(), &call)
+                end_try(result, &mut pending.answer, caller, &call)
             };
 
             // If the server demands new credentials, the caller asks for one more try with them.
@@ -118,7 +132,11 @@ pub fn exchange<C: Caller>(
                     None => match conclude_try(vu, ready, caller, &mut call, try_result, tries) {
                         ControlFlow::Break(EndedCall { outcome, diagnosis, end, output }) => {
                             let role = caller.options().role;
-                            vu.as_mut().finish_call(role, call, outcome, diagnosis.as_deref(), end);
+                            if vu.as_mut().keeps_call_open(role, outcome) {
+                                vu.as_mut().hold_call(role, call);
+                            } else {
+                                call.finish(outcome, diagnosis.as_deref(), end);
+                            }
                             return output;
                         }
                         ControlFlow::Continue(retry_at) => (retry_at, false),
@@ -136,6 +154,8 @@ pub fn exchange<C: Caller>(
 }
 
 /// Records a try whose credentials were refused as a repeated one, and returns its end.
+#[cold]
+#[inline(never)]
 fn note_refused_credentials(
     vu: &mut Vu,
     ready: &PreparedCall,
@@ -197,12 +217,38 @@ fn conclude_try<C: Caller>(
 ) -> ControlFlow<EndedCall<C::Output>, Instant> {
     let end = try_result.end;
     let unsent = try_result.unsent();
-    let Evaluation { mut outcome, mut message, cause, has_failed_check, limit, output } =
-        call.run.in_window_of(call.from, || caller.evaluate_try(vu, call, try_result));
+    let evaluation = call.run.in_window_of(call.from, || caller.evaluate_try(vu, call, try_result));
     let vu = vu.as_mut();
     if vu.net.notes.is_some() && call.is_request() {
-        vu.transcribe(call, tries, outcome, &message, end);
+        vu.transcribe(call, tries, evaluation.outcome, &evaluation.message, end);
     }
+
+    if evaluation.outcome != Outcome::Ok || unsent.is_some() {
+        let ended = EndedTry { evaluation, unsent, end };
+        return conclude_failed_try(vu, ready, caller, call, ended, tries);
+    }
+
+    let Evaluation { outcome, limit, output, .. } = evaluation;
+    if caller.retries_group() {
+        vu.note_success_in_group(call);
+    }
+    note_last_try(vu, ready, caller, call, outcome, limit, end);
+    ControlFlow::Break(EndedCall { outcome, diagnosis: None, end, output })
+}
+
+/// Diagnoses a failed try, and decides whether the call or its group is retried.
+#[cold]
+#[inline(never)]
+fn conclude_failed_try<C: Caller>(
+    vu: &mut Vu,
+    ready: &PreparedCall,
+    caller: &C,
+    call: &mut InFlight,
+    EndedTry { evaluation, unsent, end }: EndedTry<C::Output>,
+    tries: u32,
+) -> ControlFlow<EndedCall<C::Output>, Instant> {
+    let Evaluation { mut outcome, mut message, cause, has_failed_check, limit, output } =
+        evaluation;
 
     // A try that the generator could not send says nothing about the target. The request counts
     // with its previous try, or not at all.
@@ -216,10 +262,8 @@ fn conclude_try<C: Caller>(
         return ControlFlow::Break(EndedCall { outcome, diagnosis: None, end, output });
     }
 
-    if outcome != Outcome::Ok {
-        // A connect or TLS timeout is recorded as a lower bound of that phase's duration.
-        call.note_unconnected(outcome, end);
-    }
+    // A connect or TLS timeout is recorded as a lower bound of that phase's duration.
+    call.note_unconnected(outcome, end);
     let sample = |outcome, which| {
         if let Some(sampler) = &call.run.sampler {
             caller.sample(sampler, call, ready, (outcome, end), which);
@@ -228,7 +272,7 @@ fn conclude_try<C: Caller>(
 
     let mut diagnosis = None;
     // Other calls, such as messages on an open stream, get neither retries nor examples here.
-    if outcome != Outcome::Ok && call.is_request() {
+    if call.is_request() {
         vu.net.sessions.drop_broken();
         // The response may repeat the VU's OAuth token, which must not appear in a report.
         if let Some(header) = &vu.net.sessions.authorization() {
@@ -255,7 +299,7 @@ fn conclude_try<C: Caller>(
             return ControlFlow::Continue(end + delay);
         }
 
-        // The runtime repeats a group, so the call ends here. `finish_call` keeps its request open.
+        // The runtime repeats a group, so the call ends here. `hold_call` keeps its request open.
         if let Some(group) = &mut vu.group
             && caller.retries_group()
             && delay_or_remark(group.next_try_after(failed), &mut message).is_some()
@@ -277,14 +321,30 @@ fn conclude_try<C: Caller>(
         vu.note_success_in_group(call);
     }
 
-    sample(outcome, Try::Last);
+    note_last_try(vu, ready, caller, call, outcome, limit, end);
+    ControlFlow::Break(EndedCall { outcome, diagnosis, end, output })
+}
+
+/// Samples and ranks the try with which a call ends.
+#[inline(always)]
+fn note_last_try(
+    vu: &mut Vu,
+    ready: &PreparedCall,
+    caller: &impl Caller,
+    call: &InFlight,
+    outcome: Outcome,
+    limit: Option<OwnLimit>,
+    end: Instant,
+) {
+    if let Some(sampler) = &call.run.sampler {
+        caller.sample(sampler, call, ready, (outcome, end), Try::Last);
+    }
     // Only plain requests are ranked among the slowest, not streams or their messages.
     if matches!(caller.options().role, Role::Request(_)) {
         call.keep_if_slow(ready, outcome, end);
     }
     // The iteration remembers the first limit of Hyperscale that it hit, such as the body size.
     vu.iteration.limit = vu.iteration.limit.or(limit);
-    ControlFlow::Break(EndedCall { outcome, diagnosis, end, output })
 }
 
 impl Vu {
@@ -345,6 +405,7 @@ impl Vu {
     }
 
     /// Notes the start of a request, and returns the time at which it was due.
+    #[inline]
     fn next_request(&mut self, start: Instant) -> Instant {
         let from = self.iteration.intended.take().unwrap_or_else(|| self.due_time(start));
         self.iteration.has_requested = true;
@@ -352,31 +413,25 @@ impl Vu {
         from
     }
 
-    /// Counts a call that has ended, unless its request stays open for a stream or a group's retry.
-    fn finish_call(
-        &mut self,
-        role: Role,
-        mut call: InFlight,
-        outcome: Outcome,
-        diagnosis: Option<&Diagnosis>,
-        end: Instant,
-    ) {
+    /// Whether the request of a call that has ended stays open, for a stream or a group's retry.
+    #[inline]
+    fn keeps_call_open(&self, role: Role, outcome: Outcome) -> bool {
         match role {
-            Role::Opens(stream, _) if outcome == Outcome::Ok => {
-                call.is_held = true;
-                call.note_answered();
-                self.streams.get_or_insert_default().insert(stream, call);
-            }
-            Role::Request(_)
-                if let Some(group) = &mut self.group
-                    && group.is_due() =>
-            {
-                call.note_answered();
-                group.hold(call);
-            }
-            Role::Request(_) | Role::Opens(..) | Role::Closes(_) | Role::Message => {
-                call.finish(outcome, diagnosis, end);
-            }
+            Role::Opens(..) => outcome == Outcome::Ok,
+            Role::Request(_) => self.group.as_ref().is_some_and(|group| group.is_due()),
+            Role::Closes(_) | Role::Message => false,
+        }
+    }
+
+    /// Stores a call for which [`Self::keeps_call_open`] is true.
+    #[cold]
+    fn hold_call(&mut self, role: Role, mut call: InFlight) {
+        call.note_answered();
+        if let Role::Opens(stream, _) = role {
+            call.is_held = true;
+            self.streams.get_or_insert_default().insert(stream, call);
+        } else if let Some(group) = &mut self.group {
+            group.hold(call);
         }
     }
 
@@ -412,13 +467,39 @@ const fn keep_for_transcript(keep: Keep, is_transcribed: bool) -> Keep {
 }
 
 /// Returns the first-byte timeout if it applies, with the trace that shows when that byte arrives.
+#[inline]
 fn first_byte_limit_of(options: CallOptions, call: &InFlight) -> Option<(Duration, &Trace)> {
     let limit = call.run.plan().net.first_byte_timeout.filter(|_| options.limits_first_byte);
     limit.map(|limit| (limit, &call.trace))
 }
 
 /// Builds the result of a try that has just ended; `result` is `None` after a timeout.
+#[inline(always)]
 fn end_try(
+    result: Option<Result<Outcome, Failure>>,
+    answer: &mut Answer<'_>,
+    caller: &impl Caller,
+    call: &InFlight,
+) -> TryResult {
+    let has_measurements =
+        answer.has_values() || answer.late.is_some() || !answer.own_time.is_zero();
+    let outcome = match result {
+        Some(Ok(outcome)) if !has_measurements => outcome,
+        result => return end_failed_or_measured_try(result, answer, caller.options(), call),
+    };
+
+    // A message can arrive before the call that reads it starts.
+    let end = clock::now().max(call.start);
+    if call.trace.first_byte.get().is_some_and(|first_byte| first_byte < call.start) {
+        call.trace.first_byte.set(Some(call.start));
+    }
+
+    let result = Ok((outcome, std::mem::take(&mut answer.reason)));
+    TryResult { result, has_timed_out: false, end, values: Vec::new(), silence: None }
+}
+
+/// Ends a try that has no response, or whose protocol reports measurements of its own.
+fn end_failed_or_measured_try(
     result: Option<Result<Outcome, Failure>>,
     answer: &mut Answer<'_>,
     options: CallOptions,
