@@ -18,7 +18,11 @@ use crate::sse::{CONTENT_TYPE as EVENT_STREAM, as_json as events_as_json};
 /// other lines are not decoded.
 fn headers<'a>(head: &'a [u8], wanted: &str) -> impl DoubleEndedIterator<Item = Cow<'a, str>> {
     // Every header follows a line feed, because the first line is the status line.
-    memchr::memchr_iter(b'\n', head).filter_map(move |line_feed| {
+    // The position of the colon rules out most lines, without a call to compare their names.
+    let candidates = memchr::memchr_iter(b'\n', head)
+        .filter(move |&line_feed| head.get(line_feed + 1 + wanted.len()) == Some(&b':'));
+
+    candidates.filter_map(move |line_feed| {
         let (name, rest) = head[line_feed + 1..].split_at_checked(wanted.len())?;
         let rest = rest.strip_prefix(b":")?;
         if !name.eq_ignore_ascii_case(wanted.as_bytes()) {
