@@ -56,21 +56,7 @@ impl PreparedRequest {
             .iter()
             .any(|(name, value)| is_connection(name) && has_word(value.as_bytes(), b"close"));
 
-        // Credentials in the URL are used for authentication, but never replace an explicit header.
-        let mut auth = None;
-        if !url.username().is_empty() || url.password().is_some() {
-            let credentials = take_credentials(&mut url)?;
-            match url_auth {
-                _ if contains_header(&headers, "authorization") => {}
-                UrlAuth::Digest => auth = Some(Rc::new(RequestAuth::Digest(credentials))),
-                UrlAuth::Ntlm => auth = Some(Rc::new(RequestAuth::Ntlm(credentials))),
-                UrlAuth::Basic => {
-                    let pair =
-                        STANDARD.encode(format!("{}:{}", credentials.user, credentials.password));
-                    headers.push(("Authorization".to_owned(), format!("Basic {pair}")));
-                }
-            }
-        }
+        let auth = apply_url_credentials(&mut url, url_auth, &mut headers)?;
 
         let mut prepared = Self {
             origin,
@@ -79,6 +65,7 @@ impl PreparedRequest {
             headers,
             body: body.into(),
             bytes: Vec::new(),
+
             // The k6 runtime follows redirects itself, and records each one as a request.
             redirects: 0,
             events: None,
@@ -87,6 +74,7 @@ impl PreparedRequest {
             // The `llm` step sets this afterwards, so that its POST requests may be resent.
             is_repeatable: false,
             is_verbatim: false,
+
             // This selects k6's behavior, such as Go's rules for redirects, no default `accept`
             // header, and no wait for `100 Continue`.
             is_from_script: true,
@@ -94,12 +82,14 @@ impl PreparedRequest {
             // HTTP/2 connections cache the encoded headers only of constant requests.
             is_constant: false,
             http2: OnceCell::new(),
+
             auth,
             wants_token: false,
             rules: ClientRules::Browser,
             ignores_cookies: false,
             has_page_referer: false,
         };
+
         // The two `None`s are the VU's cookies and authorization, which are added when it sends.
         prepared.bytes = prepared.to_bytes(None, None);
         Ok(prepared)
@@ -164,6 +154,33 @@ fn check_method_and_headers(
         }
     }
     Ok(())
+}
+
+/// Moves any credentials out of a URL, but never replaces an explicit `authorization` header. Adds
+/// the header for basic authentication, and returns the credentials for digest and NTLM.
+fn apply_url_credentials(
+    url: &mut Url,
+    scheme: UrlAuth,
+    headers: &mut Vec<(String, String)>,
+) -> Result<Option<Rc<RequestAuth>>, RequestError> {
+    if url.username().is_empty() && url.password().is_none() {
+        return Ok(None);
+    }
+
+    let credentials = take_credentials(url)?;
+    if contains_header(headers, "authorization") {
+        return Ok(None);
+    }
+
+    Ok(match scheme {
+        UrlAuth::Digest => Some(Rc::new(RequestAuth::Digest(credentials))),
+        UrlAuth::Ntlm => Some(Rc::new(RequestAuth::Ntlm(credentials))),
+        UrlAuth::Basic => {
+            let pair = STANDARD.encode(format!("{}:{}", credentials.user, credentials.password));
+            headers.push(("Authorization".to_owned(), format!("Basic {pair}")));
+            None
+        }
+    })
 }
 
 /// Removes the user and the password from a URL, and returns them decoded.

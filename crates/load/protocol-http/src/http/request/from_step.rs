@@ -90,6 +90,7 @@ impl PreparedRequest {
             let signer = credentials::rendered_signer(keys, scope)?;
             // Reading the time from the scope also keeps the request from counting as constant.
             let now = scope.variable(&Var::Now)?.to_string().parse().unwrap_or_default();
+
             // The URL is rewritten with the escaping that the signature uses. `sign` then adds its
             // headers, with `now` in milliseconds since the Unix epoch.
             signer.normalize(&mut url);
@@ -100,6 +101,7 @@ impl PreparedRequest {
         }
 
         let closes_connection = headers.iter().any(|(name, value)| is_close(name, Some(value)));
+
         let mut prepared = Self {
             origin,
             url,
@@ -107,6 +109,7 @@ impl PreparedRequest {
             headers,
             body,
             bytes: Vec::new(),
+
             redirects: step.redirects,
             events: step.events.clone().map(Rc::new),
             replaced_cookies: Box::default(),
@@ -118,12 +121,14 @@ impl PreparedRequest {
             uses_go_cookies: false,
             is_constant: false,
             http2: OnceCell::new(),
+
             auth,
             wants_token: matches!(step.auth, Some(Auth::OAuth2(_))),
             rules: step.options.like,
             ignores_cookies: step.options.ignores_cookies,
             has_page_referer: false,
         };
+
         // The two `None`s are the VU's cookies and its digest or OAuth token, which are added when
         // the request is sent.
         prepared.bytes = prepared.to_bytes(None, None);
