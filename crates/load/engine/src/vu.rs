@@ -177,7 +177,7 @@ impl Vu {
 
     /// Resets the per-iteration state. `row` is the iteration's number within the whole load.
     pub(crate) fn prepare_iteration(&mut self, row: u64, draw: Option<u64>) {
-        let run = Rc::clone(&self.run);
+        let run = &*self.run;
         self.iteration.has_requested = false;
         self.iteration.failed_by = None;
         self.iteration.first_due = None;
@@ -258,8 +258,16 @@ impl Vu {
 
     /// Notifies the protocols of the end of an iteration and records provisional values, also for
     /// its helpers.
+    #[inline]
     pub(crate) fn end_iteration(&mut self, is_complete: bool) {
         self.net.sessions.others.end_iteration(is_complete);
+        if self.net.provisional.is_some() || !self.helpers.is_empty() {
+            self.record_provisional_and_notify_helpers(is_complete);
+        }
+    }
+
+    #[inline(never)]
+    fn record_provisional_and_notify_helpers(&mut self, is_complete: bool) {
         if let Some(values) = self.net.provisional.take() {
             values.values().for_each(|&(series, value)| self.run.record_now(series, value));
         }

@@ -74,7 +74,16 @@ impl Vu {
     }
 
     /// Returns the start of the next iteration, if the last one has failed in a way that delays it.
+    #[inline]
     pub(super) fn take_delayed_start(&self) -> Option<Instant> {
+        let has_never_failed =
+            self.control.healthy_since.get().is_some() && self.control.pacing.borrow().is_none();
+        if has_never_failed { None } else { self.update_pacing() }
+    }
+
+    /// Implements [`Self::take_delayed_start`] for a VU that is new or has had a failure.
+    #[cold]
+    fn update_pacing(&self) -> Option<Instant> {
         // `healthy_since` is the start of the VU's first iteration, or of the one after its last
         // failed connection. If it is not set, the first iteration is about to begin.
         let Some(healthy_since) = self.control.healthy_since.get() else {

@@ -55,6 +55,7 @@ impl Vu {
     }
 
     /// Returns false if the VU must leave, or has used up its quota.
+    #[inline]
     pub(super) fn may_iterate_again(&self, quota: Quota) -> bool {
         let run = &self.run;
         let has_more = match quota {
@@ -108,6 +109,7 @@ impl Vu {
 
     /// The number, within the whole load, of the iteration that begins; `None` if another core took
     /// the last one.
+    #[inline]
     fn take_number(&self, run: &Run, quota: Quota, draw: Option<u64>) -> Option<u64> {
         match quota {
             Quota::Shared if run.rows.has_iterations() => run.rows.iteration(draw?),
