@@ -13,7 +13,6 @@ use corosensei::{Coroutine, CoroutineResult};
 use rquickjs::{Ctx, qjs};
 
 use crate::ask::{Ask, Reply};
-use crate::clock::now;
 use crate::handles::Realm;
 use crate::realm::RealmError;
 use crate::running::{RUNNING, Termination, VuControl};
@@ -145,12 +144,15 @@ impl<R> Task<R> {
         // time adds up the slices since its last wait, and ends the call at `compute_time_max`.
         // `may_continue` in `running.rs`, which QuickJS calls regularly, enforces both limits.
         if self.gets_new_slice {
-            vu.control.slice_started_at.set(now());
+            vu.control.slice_started_at.set(vu.realm.ticker.start_slice());
+        } else {
+            vu.realm.ticker.continue_slice(vu.control.slice_started_at.get());
         }
         let outcome = {
             let _entered = EnteredVu::new(vu, self.stack_limit);
             coroutine.resume(reply)
         };
+        vu.realm.ticker.pause_slice();
 
         match outcome {
             CoroutineResult::Yield(ask) => {

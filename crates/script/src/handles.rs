@@ -1,6 +1,6 @@
 //! Handles that keep a realm and its values alive.
 
-use std::sync::Arc;
+use std::rc::Rc;
 
 use rquickjs::{Context, Ctx, Function, Object, Persistent};
 
@@ -10,7 +10,7 @@ use crate::ticker::Ticker;
 #[derive(Clone)]
 pub(crate) struct Realm {
     pub(crate) context: Context,
-    pub(crate) _ticker: Arc<Ticker>,
+    pub(crate) ticker: Rc<Ticker>,
 }
 
 /// A JavaScript value that outlives its `Ctx`. The order of the fields drops it before its realm.

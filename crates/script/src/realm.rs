@@ -19,7 +19,7 @@ pub enum RealmError {
     /// Its private layout is not the one that was found when this program was built.
     #[error("this script engine was built with an unexpected memory layout")]
     Layout,
-    /// The system refuses another thread.
+    /// The system refuses another thread, or its timer.
     #[error("cannot start the timer thread of the script engine")]
     Ticker(#[source] std::io::Error),
     /// There is no memory for another VU.
@@ -44,7 +44,7 @@ impl Realm {
         if !unsafe { swap::has_expected_layout(raw) } {
             return Err(RealmError::Layout);
         }
-        Ok(Self { context, _ticker: Ticker::shared().map_err(RealmError::Ticker)? })
+        Ok(Self { context, ticker: Ticker::of_this_thread().map_err(RealmError::Ticker)? })
     }
 
     /// Accesses what all VUs share: host functions and the script's code. Nothing in `f` may wait,

@@ -14,12 +14,11 @@ use rquickjs::{Ctx, Exception, Function, Value, qjs};
 use crate::ask::{Ask, Reply};
 use crate::clock::{now, thread_cpu_time};
 use crate::state::{Rejection, VuState};
+use crate::ticker::TIME_SLICE;
 use crate::{native, swap};
 
 /// Maximum number of unhandled rejections that are recorded per iteration.
 const REJECTIONS_MAX: usize = 10;
-/// Compute time after which a VU yields to others.
-const TIME_SLICE: Duration = Duration::from_millis(5);
 
 thread_local! {
     /// The running VU, or null. Only `coroutine.rs` sets it, for the duration of one resumption.
