@@ -49,3 +49,95 @@ fn short_cuts_for_plain_data_agree_with_quickjs() {
         assert_eq!(finish(&mut vu).unwrap().unwrap(), "[]");
     }
 }
+
+/// The conditions also change their object, throw, and have names that are indexes.
+#[test]
+fn check_agrees_with_a_loop_over_the_keys() {
+    let cases = r"
+        k6.randomSeed(7);
+        const pick = (all) => all[Math.floor(Math.random() * all.length)];
+        const names = ['a', 'b', 'é', '😀', '', '7', '2', '4294967294', 'a::b', Symbol()];
+        const results = [];
+        for (let round = 0; round < 2000; round++) {
+          const sets = pick([{}, {}, {}, Object.create({ a: true }), Object.create(null)]);
+          for (let left = round % 5; left > 0; left--) {
+            const value = pick([
+              1, '', null, (given) => given % 2, async () => true, () => { throw round; },
+              () => delete sets[pick(names)], () => (sets.added = true), () => sleep(0),
+            ]);
+            const member = { ...pick([{ value }, { get: () => value }]), enumerable: pick([1, 1, 0]) };
+            Object.defineProperty(sets, pick(names), { ...member, configurable: true });
+          }
+          try {
+            results.push(evaluate(round, pick([sets, sets, sets, new Proxy(sets, {}), 'ab', 5, null])));
+          } catch (error) {
+            results.push(error.name ?? error);
+          }
+        }
+        return results";
+    let reference = r"
+        const evaluate = (value, sets) => Object.keys(sets).map((name) => {
+          const condition = sets[name];
+          if (condition?.constructor.name === 'AsyncFunction') throw new TypeError();
+          let passed = false;
+          try {
+            return (passed = !!(typeof condition === 'function' ? condition(value) : condition));
+          } finally {
+            check(value, { [name]: passed });
+          }
+        }).every(Boolean);";
+
+    let (results, recorded) = run(&format!("const evaluate = check; {cases}"));
+    let (expected_results, expected) = run(&format!("{reference} {cases}"));
+
+    assert_eq!(results.unwrap(), expected_results.unwrap());
+    assert_eq!(recorded, expected);
+    assert!(recorded.iter().any(|line| line == "::é true"));
+}
+
+#[test]
+fn a_response_is_unaffected_by_changes_to_earlier_ones() {
+    let code = r"
+        k6.randomSeed(7);
+        const pick = (all) => all[Math.floor(Math.random() * all.length)];
+        const changes = [
+          () => {}, Object.freeze, (response) => response.json(),
+          (response, name) => (response[name] = response),
+          (response, name) => delete response[name],
+          (response, name) => Object.defineProperty(response, name, { get: () => name }),
+          (response) => (response.headers.cycle = response),
+        ];
+        const send = () => http.post('http://shop.test/', '[1]');
+        const expected = JSON.stringify(send());
+        const kept = [];
+        for (let round = 0; round < 500; round++) {
+          const response = (kept[pick([0, 1, 2])] = send());
+          pick(changes)(response, pick(Object.keys(response)));
+          if (JSON.stringify(send()) !== expected) return round;
+        }
+        return true";
+
+    assert_eq!(value(code), "true");
+}
+
+#[test]
+fn each_call_gets_its_iteration_and_its_group() {
+    let code = "
+        const { check, group } = require('k6');
+        exports.setup = exports.default = () => group('g', () => check(0, { [__ITER]: true }));";
+    let program = program(code, Limits::default()).unwrap();
+    let host = Rc::new(RecordingHost::default());
+    let mut vu = program.vu(Rc::<RecordingHost>::clone(&host)).unwrap();
+    vu.load("{}".into()).unwrap();
+    finish(&mut vu).unwrap();
+
+    for (iteration, name) in (0..).zip(["default", "default", "setup", "default", "default"]) {
+        host.iteration.set(iteration);
+        vu.call(name, None, false).unwrap();
+        finish(&mut vu).unwrap();
+    }
+
+    let lines = host.lines.borrow();
+    let checks: Vec<_> = lines.iter().filter_map(|line| line.strip_suffix(" true")).collect();
+    assert_eq!(checks, ["::g::0", "::g::1", "::setup::g::2", "::g::3", "::g::4"]);
+}
