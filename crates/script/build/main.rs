@@ -57,6 +57,7 @@ fn patched_source(upstream: &Path, file: &str) -> String {
             group.add_supporting_code(&mut source);
         }
         source += include_str!("model.c");
+        source += include_str!("check.c");
         source += &layout::probe();
     }
 

@@ -11,6 +11,11 @@ unsafe extern "C" {
     fn hyperscale_copy_model(ctx: *mut JSContext, object: JSValue, status: i32) -> c_int;
     fn hyperscale_guard_arrays(ctx: *mut JSContext) -> c_int;
     fn hyperscale_call_shared(ctx: *mut JSContext, function: JSValue) -> JSValue;
+    fn hyperscale_new_check(
+        ctx: *mut JSContext,
+        record: JSValue,
+        async_function: JSValue,
+    ) -> JSValue;
     safe fn hyperscale_take_out_of_memory() -> c_int;
 }
 
@@ -52,6 +57,24 @@ pub(crate) fn call_shared<'js>(function: &Function<'js>) -> Result<Value<'js>> {
     // SAFETY: a function of this context. We own the returned value.
     unsafe {
         let value = hyperscale_call_shared(ctx.as_raw().as_ptr(), function.as_raw());
+        match qjs::JS_VALUE_GET_TAG(value) {
+            qjs::JS_TAG_EXCEPTION => Err(Error::Exception),
+            _ => Ok(Value::from_raw(ctx.clone(), value)),
+        }
+    }
+}
+
+/// Creates k6's `check()`. It passes each result to `record`, and rejects the conditions whose
+/// constructor is `async_function`.
+pub(crate) fn new_check<'js>(
+    record: Function<'js>,
+    async_function: Function<'js>,
+) -> Result<Value<'js>> {
+    let ctx = record.ctx();
+    // SAFETY: both are functions of this context. We own the returned value.
+    unsafe {
+        let value =
+            hyperscale_new_check(ctx.as_raw().as_ptr(), record.as_raw(), async_function.as_raw());
         match qjs::JS_VALUE_GET_TAG(value) {
             qjs::JS_TAG_EXCEPTION => Err(Error::Exception),
             _ => Ok(Value::from_raw(ctx.clone(), value)),

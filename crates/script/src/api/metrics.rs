@@ -1,10 +1,12 @@
 //! The host functions for checks, custom metrics, groups, and the tags of a VU.
 
+use rquickjs::function::Opt;
 use rquickjs::{Ctx, Exception, Result, Value};
 
 use crate::differences::Difference;
 use crate::host::Kind;
 use crate::host_object::{HostObject, or_throw};
+use crate::native::new_check;
 use crate::params::read_tags;
 use crate::running::vu_state;
 
@@ -16,6 +18,7 @@ const METRIC_NAME_BYTES_MAX: usize = 129;
 
 pub(super) fn register(host: &HostObject<'_, '_>) -> Result<()> {
     host.add("check", record_check)?;
+    host.add("newCheck", new_check)?;
     host.add("metric", define_metric)?;
     host.add("record", record_sample)?;
     host.add("checkTags", validate_tags)?;
@@ -27,7 +30,12 @@ pub(super) fn register(host: &HostObject<'_, '_>) -> Result<()> {
     host.add("setTag", set_tag)
 }
 
-fn record_check<'js>(ctx: Ctx<'js>, name: String, passed: bool, tags: Value<'js>) -> Result<()> {
+fn record_check<'js>(
+    ctx: Ctx<'js>,
+    name: String,
+    passed: bool,
+    tags: Opt<Value<'js>>,
+) -> Result<()> {
     if name.as_bytes().windows(2).any(|pair| pair == b"::") {
         let message = format!("invalid check name \"{name}\": \"::\" separates nested groups");
         return Err(Exception::throw_message(&ctx, &message));
@@ -37,7 +45,10 @@ fn record_check<'js>(ctx: Ctx<'js>, name: String, passed: bool, tags: Value<'js>
         return Err(Exception::throw_message(&ctx, "check() is not available in the init context"));
     }
 
-    let own_tags = read_tags(&tags, &state).map_err(|error| error.throw(&ctx))?;
+    let own_tags = match &tags.0 {
+        Some(tags) => read_tags(tags, &state).map_err(|error| error.throw(&ctx))?,
+        None => Vec::new(),
+    };
     state.with_tags(&own_tags, |tags| state.host.check(&name, passed, tags));
     Ok(())
 }

@@ -143,7 +143,12 @@ declare const host: {
   nextPart(id: number, goesOn: boolean): HostEnd;
 
   // Metrics
-  check(name: string, passed: boolean, tags: HostTags): void;
+  check(name: string, passed: boolean, tags?: HostTags): void;
+  /** Creates k6's `check()`, which passes each result to `record`. */
+  newCheck(
+    record: (name: string, passed: boolean, tags?: HostTags) => void,
+    asyncFunction: Function,
+  ): (value: unknown, sets: Record<string, unknown>, tags?: HostTags) => boolean;
   /** The kinds are counter, gauge, rate, and trend. Returns the number for `record()`. */
   metric(name: string, kind: 0 | 1 | 2 | 3, isTime: boolean): number;
   record(metric: number, value: number, tags: HostTags): void;

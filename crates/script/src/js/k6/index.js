@@ -3,38 +3,8 @@
 const { my, strictlyInRun } = require('../vu.js');
 const { AsyncFunction, isAsync, text, warnOnce } = require('../values.js');
 
-const { check: count } = host;
-const { keys } = Object;
-
-/**
- * @param {unknown} value
- * @param {Record<string, unknown>} sets
- * @param {HostTags} [tags]
- */
-function check(value, sets, tags) {
-  if (sets === null || sets === undefined) throw new TypeError('check() needs an object with conditions');
-  let all = true;
-  // `for … in` would look at every prototype as well, which takes longer than the check.
-  const names = keys(sets);
-  for (let at = 0; at < names.length; at++) {
-    const name = names[at];
-    let passed = sets[name];
-    if (typeof passed === 'function') {
-      if (passed.constructor === AsyncFunction) {
-        throw new TypeError('check() does not support async functions: await the value first');
-      }
-      try {
-        passed = passed(value);
-      } catch (error) {
-        count(name, false, tags);
-        throw error;
-      }
-    }
-    count(name, !!passed, tags);
-    if (!passed) all = false;
-  }
-  return all;
-}
+// `build/check.c` implements it.
+const check = host.newCheck(host.check, AsyncFunction);
 
 /**
  * @template T
