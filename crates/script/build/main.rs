@@ -58,6 +58,7 @@ fn patched_source(upstream: &Path, file: &str) -> String {
         }
         source += include_str!("model.c");
         source += include_str!("check.c");
+        source += include_str!("strings.c");
         source += &layout::probe();
     }
 

@@ -1,6 +1,7 @@
 //! Safe wrappers for the functions that `build/` adds to QuickJS, and for raw access to its values.
 #![expect(unsafe_code, reason = "calls C")]
 
+use std::borrow::Cow;
 use std::ffi::{c_char, c_int};
 
 use rquickjs::qjs::{self, JSContext, JSValue};
@@ -16,7 +17,24 @@ unsafe extern "C" {
         record: JSValue,
         async_function: JSValue,
     ) -> JSValue;
+    fn hyperscale_latin1(value: JSValue, length: *mut usize) -> *const u8;
     safe fn hyperscale_take_out_of_memory() -> c_int;
+}
+
+/// As `value.get::<String>()`, but borrows most strings that are ASCII.
+pub(crate) fn read_str<'a>(value: &'a Value<'_>) -> Result<Cow<'a, str>> {
+    let mut length = 0;
+    // SAFETY: the value is alive, and the function writes only the length.
+    let start = unsafe { hyperscale_latin1(value.as_raw(), &raw mut length) };
+    if !start.is_null() {
+        // SAFETY: QuickJS neither frees nor changes a string to which `value` holds a reference.
+        let bytes = unsafe { std::slice::from_raw_parts(start, length) };
+        if bytes.is_ascii() {
+            // SAFETY: ASCII is valid UTF-8.
+            return Ok(Cow::Borrowed(unsafe { std::str::from_utf8_unchecked(bytes) }));
+        }
+    }
+    value.get::<String>().map(Cow::Owned)
 }
 
 /// As `JSON.parse()`, without a copy of the text.

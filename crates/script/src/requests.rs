@@ -1,10 +1,12 @@
 //! The host functions that send HTTP requests and wait for their responses.
 
+use rquickjs::function::Opt;
 use rquickjs::{Array, Ctx, Exception, Object, Result, Value};
 
 use crate::ask::{Ask, BodyAs, HttpRequest, HttpResponse, Reply};
 use crate::host::Level;
 use crate::host_object::HostObject;
+use crate::native::read_str;
 use crate::params::{ArgumentError, ArgumentResult, read_request, read_status_ranges};
 use crate::response;
 use crate::running::{ask, vu_state};
@@ -21,20 +23,29 @@ pub(crate) fn register(host: &HostObject<'_, '_>) -> Result<()> {
 
 /// Sends one request.
 fn fetch<'js>(
-    ctx: Ctx<'js>,
-    method: String,
-    url: String,
+    method: Value<'js>,
+    url: Value<'js>,
     body: Value<'js>,
     params: Value<'js>,
-    extras: Option<Object<'js>>,
+    extras: Opt<Object<'js>>,
 ) -> Result<Value<'js>> {
-    let request = match read_request(&ctx, &*vu_state(&ctx)?, method, url, &body, params, extras) {
+    let ctx = body.ctx();
+    let method = read_str(&method)?.into_owned();
+    let url = read_str(&url)?.into_owned();
+    let request = match read_request(ctx, &*vu_state(ctx)?, method, url, &body, params, extras.0) {
         Ok(request) => request,
-        Err(error) => return unsent_response(&ctx, error),
+        Err(error) => return unsent_response(ctx, error),
     };
 
-    let response = responses_to_js(&ctx, ask(&ctx, Ask::Http(vec![request]))?)?.pop();
-    response.ok_or_else(|| Exception::throw_message(&ctx, "the request has no response"))
+    let response = match ask(ctx, Ask::Http(vec![request]))? {
+        Reply::Http(mut responses) => responses.pop(),
+        Reply::Refused(reason) => return Err(Exception::throw_message(ctx, &reason)),
+        _ => None,
+    };
+    match response {
+        Some(response) => response::create(ctx, response),
+        None => Err(Exception::throw_message(ctx, "the request has no response")),
+    }
 }
 
 /// Sends requests concurrently. As in k6, one invalid request keeps all from being sent.

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use rquickjs::{ArrayBuffer, Coerced, Ctx, Exception, Object, Result, Value};
 
-use crate::native::buffer_bytes;
+use crate::native::{buffer_bytes, read_str};
 use crate::running::{check_time_limit, vu_state};
 
 /// Maximum nesting of arrays in [`to_bytes`]. An array can contain itself.
@@ -30,7 +30,7 @@ pub(crate) fn to_string(value: &Value<'_>) -> Result<String> {
 
 /// Lone surrogates, which UTF-8 cannot represent, are replaced.
 fn copy_string(text: &rquickjs::String<'_>) -> Result<String> {
-    text.to_string().or_else(|_lone_surrogate| text.to_string_lossy())
+    read_str(text.as_value()).map(Cow::into_owned).or_else(|_lone_surrogate| text.to_string_lossy())
 }
 
 /// Calls `JSON.stringify()`. Returns `None` for values without a JSON form, such as `undefined`.

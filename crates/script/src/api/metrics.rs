@@ -6,7 +6,7 @@ use rquickjs::{Ctx, Exception, Result, Value};
 use crate::differences::Difference;
 use crate::host::Kind;
 use crate::host_object::{HostObject, or_throw};
-use crate::native::new_check;
+use crate::native::{new_check, read_str};
 use crate::params::read_tags;
 use crate::running::vu_state;
 
@@ -30,23 +30,20 @@ pub(super) fn register(host: &HostObject<'_, '_>) -> Result<()> {
     host.add("setTag", set_tag)
 }
 
-fn record_check<'js>(
-    ctx: Ctx<'js>,
-    name: String,
-    passed: bool,
-    tags: Opt<Value<'js>>,
-) -> Result<()> {
+fn record_check<'js>(name: Value<'js>, passed: bool, tags: Opt<Value<'js>>) -> Result<()> {
+    let ctx = name.ctx();
+    let name = read_str(&name)?;
     if name.as_bytes().windows(2).any(|pair| pair == b"::") {
         let message = format!("invalid check name \"{name}\": \"::\" separates nested groups");
-        return Err(Exception::throw_message(&ctx, &message));
+        return Err(Exception::throw_message(ctx, &message));
     }
-    let state = vu_state(&ctx)?;
-    if !state.is_past_init.get() && state.follows_k6(&ctx, Difference::RunContext) {
-        return Err(Exception::throw_message(&ctx, "check() is not available in the init context"));
+    let state = vu_state(ctx)?;
+    if !state.is_past_init.get() && state.follows_k6(ctx, Difference::RunContext) {
+        return Err(Exception::throw_message(ctx, "check() is not available in the init context"));
     }
 
     let own_tags = match &tags.0 {
-        Some(tags) => read_tags(tags, &state).map_err(|error| error.throw(&ctx))?,
+        Some(tags) => read_tags(tags, &state).map_err(|error| error.throw(ctx))?,
         None => Vec::new(),
     };
     state.with_tags(&own_tags, |tags| state.host.check(&name, passed, tags));

@@ -118,6 +118,7 @@ declare const host: {
     jsonOfText(text: string, path?: string): unknown;
     timings(response: object, make: (...times: number[]) => unknown): unknown;
   };
+  fetch(method: string, url: string, body: unknown, params: unknown): object;
   fetch(...request: HostRequest): object;
   batch(requests: HostRequest[]): object[];
   /** Names and values in turn, as the body of a form. */

@@ -59,13 +59,13 @@ const request = (method, target, body, params) => fetch(...prepared(method, targ
 /** @type {(method: string) => Verb} Most requests need no preparation. */
 const verb = (method) => (target, body, params) =>
   typeof target === 'string' && (body === undefined || typeof body === 'string')
-    ? fetch(method, target, body, params, undefined)
+    ? fetch(method, target, body, params)
     : request(method, target, body, params);
 
 /** @type {(method: string) => (url: unknown, params?: unknown) => any} */
 const verbWithoutBody = (method) => (target, params) =>
   typeof target === 'string'
-    ? fetch(method, target, undefined, params, undefined)
+    ? fetch(method, target, undefined, params)
     : request(method, target, undefined, params);
 
 /** @type {(method: unknown, url: unknown, body?: unknown, params?: unknown) => Promise<any>} */
