@@ -4,7 +4,7 @@
 //! the [`Reply`] arrives. Meanwhile, other VUs run in the same QuickJS runtime, the *realm*.
 #![expect(unsafe_code, reason = "switches QuickJS between VUs")]
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ const STACK_BYTES: usize = 1 << 20;
 /// Stack reserved for host functions and QuickJS' own C code below the deepest frame of a script.
 const MARGIN_BYTES: usize = 64 << 10;
 
-type ScriptCoroutine = Coroutine<Reply, Ask, (), DefaultStack>;
+type ScriptCoroutine<R> = Coroutine<Reply, Ask, R, DefaultStack>;
 
 thread_local! {
     /// The stacks of finished tasks. Reusing one saves mapping a new one for each iteration.
@@ -92,16 +92,14 @@ impl VuContext {
         control.compute_time_max.set(compute_time_max);
 
         let context = self.realm.context.as_raw();
-        let result = Rc::new(Cell::new(None));
-        let result_slot = Rc::clone(&result);
-        let coroutine = ScriptCoroutine::with_stack(stack, move |yielder, _first_reply| {
+        let coroutine = ScriptCoroutine::<R>::with_stack(stack, move |yielder, _first_reply| {
             // Host functions suspend the VU through this pointer.
             control.yielder.set(yielder);
             // SAFETY: `Task::resume` made this VU current, and the realm outlives the coroutine.
             let ctx = unsafe { Ctx::from_raw(context) };
-            result_slot.set(Some(work(&ctx)));
+            work(&ctx)
         });
-        Ok(Task { stack_limit, coroutine: Some(coroutine), gets_new_slice: true, result })
+        Ok(Task { stack_limit, coroutine: Some(coroutine), gets_new_slice: true })
     }
 }
 
@@ -117,18 +115,17 @@ pub(crate) struct Task<R> {
     /// The lowest address that the script may reach. The stack grows downward.
     stack_limit: usize,
     /// `None` once the task has finished.
-    coroutine: Option<ScriptCoroutine>,
+    coroutine: Option<ScriptCoroutine<R>>,
     /// Whether the next resumption starts a new time slice, the time that a VU may run before it
     /// must yield to others.
     gets_new_slice: bool,
-    result: Rc<Cell<Option<R>>>,
 }
 
 /// The result of resuming a task.
 pub(crate) enum TaskStatus<R> {
     /// The task waits for a reply.
     Suspended(Ask),
-    /// The task has finished. There is no result if a host function panicked.
+    /// The task has finished. There is no result if it had ended before.
     Finished(Option<R>),
 }
 
@@ -137,7 +134,7 @@ impl<R> Task<R> {
     /// was suspended. The first call ignores it.
     pub(crate) fn resume(&mut self, vu: &mut VuContext, reply: Reply) -> TaskStatus<R> {
         let Some(coroutine) = self.coroutine.as_mut() else {
-            return TaskStatus::Finished(self.result.take());
+            return TaskStatus::Finished(None);
         };
 
         // A time slice is how long a VU may run before it must yield to the others. The compute
@@ -166,11 +163,11 @@ impl<R> Task<R> {
                 }
                 TaskStatus::Suspended(ask)
             }
-            CoroutineResult::Return(()) => {
+            CoroutineResult::Return(result) => {
                 if let Some(coroutine) = self.coroutine.take() {
                     FREE_STACKS.with_borrow_mut(|stacks| stacks.push(coroutine.into_stack()));
                 }
-                TaskStatus::Finished(self.result.take())
+                TaskStatus::Finished(Some(result))
             }
         }
     }

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use rquickjs::context::EvalOptions;
-use rquickjs::{Ctx, Function, Object, Result, Value};
+use rquickjs::{Atom, Ctx, Function, Object, Persistent, Result, Value};
 use url::Url;
 
 use crate::api::{self, files};
@@ -14,10 +14,12 @@ use crate::{event_loop, library};
 
 /// The functions of `js/realm.js` and `js/link.js` through which Rust drives a VU.
 pub(crate) struct EntryPoints {
+    /// The name `__ITER`. It must drop before the other fields, which keep the realm alive.
+    pub(crate) iteration_name: Persistent<Atom<'static>>,
     /// Defines the globals of a new VU, such as `__VU` and `__ENV`.
     pub(crate) define_globals: PersistentValue<Function<'static>>,
-    /// Calls a function that the script exports.
-    pub(crate) call_export: PersistentValue<Function<'static>>,
+    /// Prepares the VU for calls of the functions that the script exports.
+    pub(crate) prepare_calls: PersistentValue<Function<'static>>,
     /// Waits for one event of the VU and handles it. Returns false if there is none to wait for.
     pub(crate) handle_event: PersistentValue<Function<'static>>,
     /// Runs the script's init code for the VU, and returns the script's exports.
@@ -36,8 +38,9 @@ impl EntryPoints {
         guard_shared_arrays(ctx)?;
 
         Ok(Self {
+            iteration_name: Persistent::save(ctx, Atom::from_str(ctx.clone(), "__ITER")?),
             define_globals: realm.persist(runtime.get("enter")?),
-            call_export: realm.persist(runtime.get("call")?),
+            prepare_calls: realm.persist(runtime.get("prepareCalls")?),
             handle_event: realm.persist(runtime.get("pump")?),
             instantiate: realm.persist(instantiate),
             result_as_json: realm.persist(runtime.get("resultAsJson")?),

@@ -34,6 +34,8 @@ pub(crate) struct VuState {
     pub(crate) behavior: Rc<Behavior>,
     /// False in the init context, true once an exported function has been called.
     pub(crate) is_past_init: Cell<bool>,
+    /// Whether our JavaScript modules know that the VU is past its init code and in no group.
+    pub(crate) is_prepared_for_iterations: Cell<bool>,
     /// The ranges that `http.setResponseCallback()` has made the default for the VU's requests.
     pub(crate) expected_statuses: RefCell<Option<Vec<(u16, u16)>>>,
     /// Whether the VU may have timers, connections, or operations for its event loop to handle.
@@ -101,6 +103,7 @@ impl VuState {
             unhandled_rejections: RefCell::default(),
             behavior,
             is_past_init: Cell::new(false),
+            is_prepared_for_iterations: Cell::new(false),
             expected_statuses: RefCell::default(),
             needs_event_loop: Cell::new(false),
 

@@ -1,10 +1,12 @@
 //! A virtual user: starts calls into its script, and runs them step by step.
 
+use std::borrow::Cow;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rquickjs::{CatchResultExt as _, Ctx, Exception, Function, IntoJs as _, Object, Value};
+use rquickjs::atom::PredefinedAtom;
+use rquickjs::{Atom, CatchResultExt as _, Ctx, Exception, Function, IntoJs as _, Object, Value};
 
 use crate::ask::{Ask, Reply};
 use crate::coroutine::{Task, TaskStatus, VuContext};
@@ -159,7 +161,7 @@ impl Vu {
         wants_result: bool,
     ) -> std::io::Result<()> {
         let digits = ExactDigits::from_json(argument.as_deref().unwrap_or_default());
-        self.start_export_call(function, argument, wants_result, Some(digits))
+        self.start_export_call(function, argument, wants_result, Some(Box::new(digits)))
     }
 
     fn start_export_call(
@@ -167,7 +169,7 @@ impl Vu {
         function: &str,
         argument: Option<Arc<str>>,
         wants_result: bool,
-        digits: Option<ExactDigits>,
+        digits: Option<Box<ExactDigits>>,
     ) -> std::io::Result<()> {
         let compute_time_max = match function {
             "setup" | "teardown" | "handleSummary" => self.compute_time_max.max(LOADING_MAX),
@@ -176,7 +178,10 @@ impl Vu {
         let call = ExportCall {
             entry_points: Rc::clone(&self.entry_points),
             state: Rc::clone(self.context.state()),
-            function: function.to_owned(),
+            function: match function {
+                "default" => Cow::Borrowed("default"),
+                name => Cow::Owned(name.to_owned()),
+            },
             digits,
             wants_result,
         };
@@ -276,9 +281,9 @@ impl Vu {
 struct ExportCall {
     entry_points: Rc<EntryPoints>,
     state: Rc<VuState>,
-    function: String,
+    function: Cow<'static, str>,
     /// Present if numbers must keep their digits, as in [`Vu::call_exactly`].
-    digits: Option<ExactDigits>,
+    digits: Option<Box<ExactDigits>>,
     wants_result: bool,
 }
 
@@ -290,13 +295,16 @@ impl ExportCall {
         let iteration = state.host.position().iteration as f64;
 
         // As in k6, these two functions record their metrics in groups named after them.
-        let group = match self.function.as_str() {
+        let group = match &*self.function {
             "setup" | "teardown" => format!("::{}", self.function),
             _ => String::new(),
         };
         state.group.borrow_mut().clone_from(&group);
 
-        let function: Function<'_> = exports(ctx, state)?.get(self.function.as_str())?;
+        let function: Function<'_> = match &*self.function {
+            "default" => exports(ctx, state)?.get(PredefinedAtom::Default)?,
+            name => exports(ctx, state)?.get(name)?,
+        };
         let argument = match argument {
             Some(json) => self.parse_argument(ctx, json)?,
             None => Value::new_undefined(ctx.clone()),
@@ -308,12 +316,17 @@ impl ExportCall {
         // Host functions read this flag to reject what init code must not do, such as requests.
         state.is_past_init.set(true);
 
-        // `call_export` is our JavaScript wrapper, which prepares the VU and calls the function.
-        // `settle` runs the event loop, and replaces a promise with its result.
-        // The wrapper sets `__ITER` to `iteration`; the script's function gets only `argument`.
         // JavaScript keeps its own copy of `group`, for nested groups and the tags of connections.
-        let arguments = (function, argument, iteration, group, resets_event_loop);
-        let result: Value<'_> = self.entry_points.call_export.get(ctx)?.call(arguments)?;
+        // An iteration that succeeds leaves that copy as the next iteration needs it.
+        let was_prepared = state.is_prepared_for_iterations.replace(group.is_empty());
+        if !was_prepared || !group.is_empty() || resets_event_loop {
+            self.entry_points.prepare_calls.get(ctx)?.call::<_, ()>((group, resets_event_loop))?;
+        }
+        let iteration_name: Atom<'_> = self.entry_points.iteration_name.clone().restore(ctx)?;
+        ctx.globals().set(iteration_name, iteration)?;
+
+        // `settle` runs the event loop, and replaces a promise with its result.
+        let result: Value<'_> = function.call((argument,))?;
         let result = settle(ctx.clone(), result, self.entry_points.handle_event.get(ctx)?)?;
         if self.wants_result { self.serialize_result(ctx, result) } else { Ok(None) }
     }
@@ -334,7 +347,7 @@ impl ExportCall {
         let holder = Object::new(ctx.clone())?;
         let value = parse_json(ctx, &json)?;
         holder.set("value", value.clone())?;
-        let holder = self.entry_points.call_export.persist_in_same_realm(holder);
+        let holder = self.entry_points.prepare_calls.persist_in_same_realm(holder);
         *self.state.last_argument.borrow_mut() = Some(CachedArgument { json, holder });
         Ok(value)
     }
@@ -347,7 +360,7 @@ impl ExportCall {
         if let Some(digits) = &self.digits {
             return digits.serialize_result(ctx, result);
         }
-        match self.function.as_str() {
+        match &*self.function {
             // k6 converts these results by its own rules, which `js/results.js` implements.
             name @ ("setup" | "handleSummary") => {
                 self.entry_points.result_as_json.get(ctx)?.call((name, result))

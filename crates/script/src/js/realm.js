@@ -24,21 +24,16 @@ function builtin(name) {
 }
 
 /**
- * Calls a function that the script exports.
- * @param {(argument: unknown) => unknown} called
- * @param {unknown} argument
- * @param {number} iteration
+ * Prepares the VU for calls of the functions that the script exports.
  * @param {string} group
  * @param {boolean} hasLeftovers Whether the call before may have left timers or connections.
  */
-function call(called, argument, iteration, group, hasLeftovers) {
+function prepareCalls(group, hasLeftovers) {
   const vu = my();
   if (!vu.runs) enterScenario();
   vu.runs = true;
   vu.group = group;
   if (hasLeftovers) reset();
-  /** @type {any} */ (globalThis).__ITER = iteration;
-  return called(argument);
 }
 
 /** @type {(name: 'setup' | 'handleSummary', result: unknown) => string | undefined} */
@@ -46,4 +41,4 @@ const resultAsJson = (name, result) => load('results.js')[name](result);
 
 const checkRequire = () => strictlyInInit('require()');
 
-module.exports = { builtin, checkRequire, enter, call, pump, resultAsJson };
+module.exports = { builtin, checkRequire, enter, prepareCalls, pump, resultAsJson };

@@ -19,8 +19,9 @@ function group(name, work) {
   if (own.includes('::')) throw new Error(`invalid group name "${own}": "::" separates nested groups`);
   const vu = my();
   const outer = vu.group;
-  vu.group = `${outer}::${own}`;
-  const since = host.enter(vu.group);
+  const path = `${outer}::${own}`;
+  const since = host.enter(path);
+  vu.group = path;
   try {
     return work();
   } finally {
