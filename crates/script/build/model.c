@@ -16,18 +16,21 @@ int hyperscale_copy_model(JSContext *ctx, JSValueConst value, int32_t status)
     JSProperty *copies = js_realloc(ctx, object->prop, shape->prop_size * sizeof *copies);
     if (!copies)
         return -1;
-    JSShapeProperty *known = get_shape_prop(shape);
-    for (int i = 0; i < shape->prop_count; i++) {
-        copies[i] = model->prop[i];
-        if ((known[i].flags & JS_PROP_TMASK) != JS_PROP_GETSET) {
-            copies[i].u.value = known[i].atom == JS_ATOM_status ? js_int32(status) : js_dup(copies[i].u.value);
-            continue;
+    if (!hyperscale_take_accessors(ctx->rt, model, copies, status)) {
+        JSShapeProperty *known = get_shape_prop(shape);
+        for (int i = 0; i < shape->prop_count; i++) {
+            copies[i] = model->prop[i];
+            if (known[i].atom == JS_ATOM_status && (known[i].flags & JS_PROP_TMASK) == JS_PROP_NORMAL)
+                copies[i].u.value = js_int32(status);
+            else
+                dup_property(&copies[i], known[i].flags);
         }
-        if (copies[i].u.getset.getter)
-            js_dup(JS_MKPTR(JS_TAG_OBJECT, copies[i].u.getset.getter));
-        if (copies[i].u.getset.setter)
-            js_dup(JS_MKPTR(JS_TAG_OBJECT, copies[i].u.getset.setter));
     }
+#ifdef HAS_SPARE_ACCESSORS
+    /* A model that is not shared has the changes of one VU. */
+    if (!ctx->rt->model && model->is_shared && object->shape->is_hashed)
+        hyperscale_remember_model(ctx->rt, model, object->shape);
+#endif
     js_free_shape(ctx->rt, object->shape);
     object->shape = js_dup_shape(shape);
     object->prop = copies;

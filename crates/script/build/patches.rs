@@ -20,6 +20,7 @@ pub(crate) const GROUPS: &[Group] = &[
     speed::REGEX_PREFIX,
     isolation::COPY_ON_WRITE,
     isolation::MEMORY_LIMITS,
+    speed::SPARE_ACCESSORS,
     compatibility::METHOD_NAMES,
     compatibility::MANY_ARGUMENTS,
     interrupts::TIMED_POLLS,

@@ -134,3 +134,27 @@ pub(super) const REGEX_PREFIX: Group = Group {
     ],
     ..Group::EMPTY
 };
+
+/// A new response takes over the references to the accessors of one that was freed.
+///
+/// Test: `a_response_is_unaffected_by_changes_to_earlier_ones`.
+pub(super) const SPARE_ACCESSORS: Group = Group {
+    name: "spare-accessors",
+    runtime_fields: "JSShape *model_shape; struct HyperscaleModel *model;",
+    declarations: "
+        static bool hyperscale_leave_accessors(JSRuntime *, JSObject *);
+        static void hyperscale_forget_model(JSRuntime *);",
+    definitions: include_str!("../accessors.c"),
+    patches: &[
+        // The macro lets `model.c` take the snapshot that this call frees.
+        in_function("JS_FreeRuntime").insert_after(
+            "rt->in_free = true;",
+            "hyperscale_forget_model(rt);\n#define HAS_SPARE_ACCESSORS\n",
+        ),
+        in_function("free_object").insert_before(
+            "for(i = 0; i < sh->prop_count; i++)",
+            "if (sh != rt->model_shape || !hyperscale_leave_accessors(rt, p))",
+        ),
+    ],
+    ..Group::EMPTY
+};
