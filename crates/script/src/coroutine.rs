@@ -4,7 +4,7 @@
 //! the [`Reply`] arrives. Meanwhile, other VUs run in the same QuickJS runtime, the *realm*.
 #![expect(unsafe_code, reason = "switches QuickJS between VUs")]
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -24,11 +24,16 @@ const STACK_BYTES: usize = 1 << 20;
 /// Stack reserved for host functions and QuickJS' own C code below the deepest frame of a script.
 const MARGIN_BYTES: usize = 64 << 10;
 
+/// The heap grows in steps of this size, which is enough for [`VUS_PER_HEAP_STEP`] small VUs.
+const HEAP_STEP_BYTES: usize = 1 << 20;
+const VUS_PER_HEAP_STEP: u64 = 64;
+
 type ScriptCoroutine<R> = Coroutine<Reply, Ask, R, DefaultStack>;
 
 thread_local! {
     /// The stacks of finished tasks. Reusing one saves mapping a new one for each iteration.
     static FREE_STACKS: RefCell<Vec<DefaultStack>> = const { RefCell::new(Vec::new()) };
+    static CREATED_VUS: Cell<u64> = const { Cell::new(0) };
 }
 
 /// What a VU keeps in its realm from one call to the next.
@@ -48,6 +53,8 @@ impl VuContext {
         memory_limit: usize,
         state: Rc<VuState>,
     ) -> Result<Self, RealmError> {
+        grow_heap_ahead();
+
         // SAFETY: the realm's context is valid, and the VU keeps that realm for all later calls.
         let engine_state =
             unsafe { ExecutionState::new(realm.context.as_raw().as_ptr(), memory_limit) };
@@ -107,6 +114,15 @@ impl Drop for VuContext {
     fn drop(&mut self) {
         // SAFETY: the owner has ended this VU's task, so it is neither running nor suspended.
         unsafe { self.engine_state.free(self.realm.context.as_raw().as_ptr()) };
+    }
+}
+
+/// Makes room for the next VUs. glibc extends the heap of a thread only as far as one allocation
+/// needs, which takes a system call for each page. Pages that stay untouched cost no memory.
+fn grow_heap_ahead() {
+    CREATED_VUS.set(CREATED_VUS.get() + 1);
+    if CREATED_VUS.get().is_multiple_of(VUS_PER_HEAP_STEP) {
+        drop(std::hint::black_box(Vec::<u8>::with_capacity(HEAP_STEP_BYTES)));
     }
 }
 
