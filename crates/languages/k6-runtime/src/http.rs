@@ -4,6 +4,7 @@
 //! and counts each response in its chain of redirects.
 
 mod hop;
+mod plain_body;
 mod prepare;
 
 use std::cell::RefCell;

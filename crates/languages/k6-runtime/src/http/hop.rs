@@ -19,6 +19,7 @@ use hyperscale_script::{
     BodyAs, CallTags, Difference, Host as _, HttpOptions, HttpResponse, Level, Tags, Vu as JsVu,
 };
 
+use super::plain_body::is_plain;
 use crate::host::VuHost;
 use crate::http_metrics::{Hop, TransferredBytes, is_expected, k6_error};
 
@@ -130,6 +131,9 @@ impl<'a> HopCaller<'a> {
     fn read_body(&self, kept: &KeptResponse) -> Result<Body, Failure> {
         if !self.reads_body {
             return Ok(Body::Discarded);
+        }
+        if is_plain(kept) {
+            return Ok(Body::InBuffer);
         }
 
         let error = match whole_body(kept) {
