@@ -74,3 +74,19 @@ static int hyperscale_add_member(JSContext *ctx, JSValueConst target, JSAtom nam
     js_free_shape(ctx->rt, from);
     return true;
 }
+
+/* Names a new anonymous function in place. Returns false for any other value. */
+static bool hyperscale_name_function(JSContext *ctx, JSValueConst value, JSAtom name, int flags)
+{
+    JSObject *object = JS_IsObject(value) ? JS_VALUE_GET_OBJ(value) : NULL;
+    if (!object || object->class_id != JS_CLASS_BYTECODE_FUNCTION || object->is_shared || name == JS_ATOM_NULL)
+        return false;
+
+    JSProperty *place;
+    JSShapeProperty *found = find_own_property(&place, object, JS_ATOM_name);
+    if (!found || found->flags != flags || JS_VALUE_GET_TAG(place->u.value) != JS_TAG_STRING ||
+        JS_VALUE_GET_STRING(place->u.value)->len > 0 || __JS_AtomIsTaggedInt(name))
+        return false;
+    set_value(ctx, &place->u.value, JS_AtomToString(ctx, name));
+    return true;
+}

@@ -53,6 +53,7 @@ pub(super) const SHAPE_CACHE: Group = Group {
     runtime_fields: "bool had_vu; struct HyperscaleStep *steps;",
     declarations: "
         static int hyperscale_add_member(JSContext *, JSValueConst, JSAtom, JSValue, int);
+        static bool hyperscale_name_function(JSContext *, JSValueConst, JSAtom, int);
         static void hyperscale_forget_steps(JSRuntime *);",
     definitions: include_str!("../literals.c"),
     patches: &[
@@ -61,6 +62,10 @@ pub(super) const SHAPE_CACHE: Group = Group {
         in_function("JS_CallInternal").replace(
             "JS_DefinePropertyValue(ctx, sp[-2], atom, sp[-1],",
             "hyperscale_add_member(ctx, sp[-2], atom, sp[-1],",
+        ),
+        in_function("JS_DefineObjectName").insert_before(
+            "if (name != JS_ATOM_NULL",
+            "if (hyperscale_name_function(ctx, obj, name, flags)) return 0;",
         ),
         // A new function gets two members, `length` and `name`, with one call each.
         in_function("js_function_set_properties")

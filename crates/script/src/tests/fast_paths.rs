@@ -141,3 +141,17 @@ fn each_call_gets_its_iteration_and_its_group() {
     let checks: Vec<_> = lines.iter().filter_map(|line| line.strip_suffix(" true")).collect();
     assert_eq!(checks, ["::g::0", "::g::1", "::setup::g::2", "::g::3", "::g::4"]);
 }
+
+/// A computed key takes the general path.
+#[test]
+fn a_function_gets_the_same_name_from_a_literal_key_as_from_a_computed_one() {
+    for function in ["() => 1", "function own() {}", "class {}", "class { static name = '' }"] {
+        let describe = |key: &str| {
+            value(&format!(
+                "return Object.getOwnPropertyDescriptor({{ {key}: {function} }}.ok, 'name')"
+            ))
+        };
+
+        assert_eq!(describe("ok"), describe("['ok']"), "{function}");
+    }
+}
