@@ -40,6 +40,11 @@ function fail(why) {
 
 /** @param {unknown} seconds */
 function sleep(seconds) {
+  if (typeof seconds === 'number') {
+    host.sleep(seconds || 0);
+    return;
+  }
+
   if (typeof seconds === 'string' && Number.isNaN(Number(seconds))) {
     warnOnce(`sleep('${seconds}') does not wait: pass a number of seconds, as in sleep(1)`);
   }
