@@ -20,6 +20,7 @@ use tokio::task::spawn_local;
 
 use crate::error::LaunchError;
 use crate::host::{Phase, PythonHost};
+use crate::link::LinkSocket;
 use crate::supervisor::supervise;
 
 /// A longer line of Python's output is split.
@@ -70,8 +71,7 @@ fn start_host(run: &Rc<Run>, task: &LocustStep) -> Result<Rc<PythonHost>, Launch
         spawn_python(run, task, launch)?
     };
 
-    socket.set_nonblocking(true).map_err(LaunchError::Connect)?;
-    let socket = tokio::net::UnixStream::from_std(socket).map_err(LaunchError::Connect)?;
+    let socket = LinkSocket::new(socket).map_err(LaunchError::Connect)?;
     let host = Rc::new(PythonHost::new(process, place));
     spawn_local(supervise(Rc::clone(&host), socket));
     Ok(host)

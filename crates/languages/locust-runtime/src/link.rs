@@ -1,9 +1,11 @@
 //! The frames on their way to Python. Those of one turn of the core go in one write.
 
 use std::cell::RefCell;
+use std::io::{self, Write as _};
+use std::os::unix::net::UnixStream;
 
 use tokio::io::AsyncWriteExt as _;
-use tokio::net::unix::OwnedWriteHalf;
+use tokio::net::unix::pipe;
 use tokio::sync::Notify;
 
 use crate::frames::{self, ToPython};
@@ -25,13 +27,87 @@ impl Link {
     }
 
     /// Writes until the process has ended, which the supervisor reports.
-    pub(crate) async fn write_to(&self, mut socket: OwnedWriteHalf) {
+    ///
+    /// # Errors
+    /// If the event loop cannot watch the socket.
+    pub(crate) async fn write_to(&self, mut socket: UnixStream) -> io::Result<()> {
         let mut bytes = Vec::new();
-        while socket.write_all(&bytes).await.is_ok() {
-            bytes.clear();
-            bytes.shrink_to(BUFFER_BYTES);
+        loop {
             self.has_unsent.notified().await;
             std::mem::swap(&mut bytes, &mut self.unsent.borrow_mut());
+            if bytes.is_empty() {
+                continue;
+            }
+
+            let written = match socket.write(&bytes) {
+                Ok(written) => written,
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => 0,
+                Err(_) => return Ok(()),
+            };
+            // The event loop watches for free space only while the socket is full.
+            if written < bytes.len() {
+                let mut watched = tokio::net::UnixStream::from_std(socket)?;
+                if watched.write_all(&bytes[written..]).await.is_err() {
+                    return Ok(());
+                }
+                socket = watched.into_std()?;
+            }
+
+            bytes.clear();
+            bytes.shrink_to(BUFFER_BYTES);
+        }
+    }
+}
+
+/// The engine's end of the socket to Python.
+///
+/// A Unix socket reports free space whenever its peer has read from it. Tokio's `UnixStream`
+/// always subscribes to that event, so each frame to Python would wake the core again for nothing.
+/// A pipe's receiver subscribes only to incoming data.
+pub(crate) struct LinkSocket {
+    pub(crate) reader: pipe::Receiver,
+    pub(crate) writer: UnixStream,
+}
+
+impl LinkSocket {
+    pub(crate) fn new(socket: UnixStream) -> io::Result<Self> {
+        socket.set_nonblocking(true)?;
+        let reader = pipe::Receiver::from_owned_fd_unchecked(socket.try_clone()?.into())?;
+        Ok(Self { reader, writer: socket })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::AsyncReadExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn frames_pass_in_both_directions_after_the_socket_was_full() {
+        let (ours, pythons) = UnixStream::pair().unwrap();
+        let LinkSocket { mut reader, writer } = LinkSocket::new(ours).unwrap();
+        let mut python = LinkSocket::new(pythons).unwrap();
+        let link = Link::default();
+
+        let exchanges = async {
+            for size in [10, 4 << 20, 10, 4 << 20, 10] {
+                let payload: Vec<u8> = (0..251).cycle().take(size).collect();
+                let mut expected = Vec::new();
+                frames::write(&mut expected, ToPython::Response, 1, &[&payload]);
+
+                link.send(ToPython::Response, 1, &[&payload]);
+                let mut received = vec![0; expected.len()];
+                python.reader.read_exact(&mut received).await.unwrap();
+                python.writer.write_all(&[7]).unwrap();
+
+                assert!(received == expected, "a frame of {size} bytes has changed");
+                assert_eq!(reader.read_u8().await.unwrap(), 7);
+            }
+        };
+        tokio::select! {
+            result = link.write_to(writer) => panic!("the writer has ended: {result:?}"),
+            () = exchanges => {}
         }
     }
 }

@@ -5,6 +5,7 @@
 //! has lapsed, another worker may take over the load.
 
 use std::cell::Cell;
+use std::os::unix::net::UnixStream;
 use std::os::unix::process::ExitStatusExt as _;
 use std::process::ExitStatus;
 use std::rc::Rc;
@@ -14,14 +15,13 @@ use hyperscale_locust::Place;
 use hyperscale_net::clock;
 use hyperscale_system::memory::CountedChild;
 use tokio::io::AsyncReadExt as _;
-use tokio::net::UnixStream;
-use tokio::net::unix::OwnedReadHalf;
+use tokio::net::unix::pipe;
 use tokio::task::spawn_local;
 
 use crate::class::UserClass;
 use crate::frames;
 use crate::host::{Phase, PythonHost};
-use crate::link::BUFFER_BYTES;
+use crate::link::{BUFFER_BYTES, LinkSocket};
 
 /// The interval at which the process is checked and pinged.
 const TICK: Duration = Duration::from_millis(100);
@@ -34,13 +34,12 @@ const HUNG_TICKS_WHILE_CLOSING: u32 = 50;
 const SIGKILL: i32 = 9;
 
 /// Exchanges frames with a process and watches it, until it has ended.
-pub(crate) async fn supervise(host: Rc<PythonHost>, socket: UnixStream) {
+pub(crate) async fn supervise(host: Rc<PythonHost>, socket: LinkSocket) {
     let _memory = CountedChild::new(host.process.id());
-    let (read_half, write_half) = socket.into_split();
-    let requests = Rc::clone(&host.requests);
     let silent_ticks = Rc::new(Cell::new(0));
-    let writer = spawn_local(async move { requests.link.write_to(write_half).await });
-    let reader = spawn_local(read_frames(Rc::clone(&host), read_half, Rc::clone(&silent_ticks)));
+    let writer = spawn_local(write_frames(Rc::clone(&host), socket.writer));
+    let reader =
+        spawn_local(read_frames(Rc::clone(&host), socket.reader, Rc::clone(&silent_ticks)));
 
     let mut watchdog =
         Watchdog { host: &host, silent_ticks, lapsed_at_start: None, blocked_at: String::new() };
@@ -54,7 +53,17 @@ pub(crate) async fn supervise(host: Rc<PythonHost>, socket: UnixStream) {
     writer.abort();
 }
 
-async fn read_frames(host: Rc<PythonHost>, mut socket: OwnedReadHalf, silent_ticks: Rc<Cell<u32>>) {
+async fn write_frames(host: Rc<PythonHost>, socket: UnixStream) {
+    if let Err(error) = host.requests.link.write_to(socket).await {
+        host.fail(&format!("cannot write to the Python process: {error}"));
+    }
+}
+
+async fn read_frames(
+    host: Rc<PythonHost>,
+    mut socket: pipe::Receiver,
+    silent_ticks: Rc<Cell<u32>>,
+) {
     let mut bytes = Vec::with_capacity(BUFFER_BYTES);
     // If the socket closes, the process has ended or stays silent. The watchdog notices both.
     while let Ok(1..) = socket.read_buf(&mut bytes).await {
