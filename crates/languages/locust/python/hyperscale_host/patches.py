@@ -60,6 +60,10 @@ class Snapshot:
         if isinstance(self.live, list):
             return [] if self.live == self.original else [self.name]
 
+        # This comparison runs in C, and settles the usual case.
+        if [*self.live] == [*self.original] and all(map(is_, [*self.live.values()], self.original.values())):
+            return []
+
         names = self.original if self.allows_additions else {**self.original, **self.live}
         changed = [name for name in names if self.live.get(name, MISSING) is not self.original.get(name, MISSING)]
         return [f"{self.name}.{name}" for name in changed if name not in HARMLESS_NAMES]
