@@ -4,28 +4,29 @@
 //! is first prepared, in a round trip of its own, and its rows arrive in a binary format. Packets
 //! have sequence numbers, which restart with each command.
 
+mod execution;
 mod login;
 mod values;
 
 use std::rc::Rc;
 use std::sync::Arc;
 
-use bytes::BytesMut;
+use bytes::{Buf as _, BytesMut};
 use hyperscale_model::Outcome;
 use hyperscale_net::Failure;
 use hyperscale_protocol::contract::Status;
 use hyperscale_protocol::wire::{Wire, protocol_violation, refused, wrong_protocol};
 use hyperscale_protocol::{KEPT_BYTES_MAX, Trace};
-use mysql_common::constants::{CapabilityFlags, Command, StatusFlags};
+use mysql_common::constants::{CapabilityFlags, Command, MAX_PAYLOAD_LEN, StatusFlags};
 use mysql_common::io::ParseBuf;
 use mysql_common::packets::{
-    Column, ComStmtClose, ComStmtExecuteRequestBuilder, CommonOkPacket, HandshakePacket,
-    OkPacketDeserializer, OldEofPacket, StmtPacket,
+    Column, ComStmtClose, CommonOkPacket, HandshakePacket, OkPacketDeserializer, OldEofPacket,
+    StmtPacket,
 };
 use mysql_common::proto::codec::PacketCodec;
 use mysql_common::proto::{Binary, MyDeserialize, MySerialize, Text};
 use mysql_common::row::RowDeserializer;
-use mysql_common::value::{ServerSide, Value};
+use mysql_common::value::ServerSide;
 
 use crate::sql::mysql::login::{BASE_CAPABILITIES, Login, PACKET_BYTES_MAX};
 use crate::sql::query::{PREPARED_MAX, Param, Prepare, Query, SqlError};
@@ -171,8 +172,9 @@ impl Connection {
         trace: &Trace,
     ) -> Result<(), Failure> {
         self.codec.reset_seq_id();
-        let packet = [&[command as u8], text.as_bytes()].concat();
-        self.codec.encode(&mut &packet[..], &mut self.out).map_err(protocol_violation)?;
+        let command = [command as u8];
+        let mut packet = command.as_slice().chain(text.as_bytes());
+        self.codec.encode(&mut packet, &mut self.out).map_err(protocol_violation)?;
         self.flush(trace).await
     }
 
@@ -336,20 +338,15 @@ impl Connection {
             return Ok(Some(SqlError::client_side(message)));
         }
 
-        let values: Vec<Value> = params.iter().map(values::from_param).collect();
-        let (request, is_too_long) =
-            ComStmtExecuteRequestBuilder::new(statement.statement_id()).build(&values);
+        execution::write_command(statement.statement_id(), params, &mut self.packet);
         // Such values would need separate "long data" packets, which this client does not send.
-        if is_too_long {
+        if self.packet.len() > MAX_PAYLOAD_LEN {
+            self.packet = Vec::new();
             let message = format!("`params` has more than {PACKET_BYTES_MAX} bytes");
             return Ok(Some(SqlError::client_side(message)));
         }
 
         self.codec.reset_seq_id();
-        self.packet.clear();
-        request.serialize(&mut self.packet);
-        // The library encodes decimals as strings, which the server would compare as text.
-        values::mark_decimals(&mut self.packet, params);
         self.queue_payload()?;
         Ok(None)
     }

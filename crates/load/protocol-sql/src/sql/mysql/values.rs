@@ -1,48 +1,13 @@
-//! Converts parameters to MySQL's values, and MySQL's values to the fields of a row.
+//! Converts MySQL's values to the fields of a row.
 
 use mysql_common::constants::ColumnType;
 use mysql_common::packets::Column;
 use mysql_common::value::Value;
 
-use crate::sql::query::Param;
 use crate::sql::rows::{Rows, Shape};
 
-/// An execute packet begins with the command, the statement's ID, flags, and an iteration count.
-const EXECUTE_HEADER_BYTES: usize = 1 + 4 + 1 + 4;
 /// Times have a resolution of one microsecond.
 const FRACTION_DIGITS_MAX: u8 = 6;
-
-pub(super) fn from_param(param: &Param) -> Value {
-    match param {
-        Param::Null => Value::NULL,
-        Param::Bool(is_true) => Value::Int((*is_true).into()),
-        Param::Number(text) => parse_number(text).unwrap_or_else(|| text.into()),
-        Param::Text(text) | Param::List(text) => Value::Bytes(text.clone().into_bytes()),
-    }
-}
-
-/// As in SQL, only a number with an exponent is a floating-point number. Returns `None` for a
-/// decimal, which is sent as its digits so that it stays exact.
-fn parse_number(text: &str) -> Option<Value> {
-    if text.contains(['e', 'E']) {
-        return text.parse().map(Value::Double).ok();
-    }
-    text.parse().map(Value::Int).or_else(|_| text.parse().map(Value::UInt)).ok()
-}
-
-/// Corrects the types of decimals in an encoded execute packet. The library can send them only as
-/// strings, and as a string, 10.5 would be less than 9.5.
-pub(super) fn mark_decimals(execute: &mut [u8], params: &[Param]) {
-    // The header is followed by a bitmap of nulls, a flag, and then two bytes for each type.
-    let types_start = EXECUTE_HEADER_BYTES + params.len().div_ceil(8) + 1;
-    let types = execute.iter_mut().skip(types_start).step_by(2);
-
-    for (kind, param) in types.zip(params) {
-        if matches!(param, Param::Number(_)) && *kind == ColumnType::MYSQL_TYPE_VAR_STRING as u8 {
-            *kind = ColumnType::MYSQL_TYPE_NEWDECIMAL as u8;
-        }
-    }
-}
 
 pub(super) fn add_value(rows: &mut Rows<'_>, column: &Column, value: Value) {
     let shape = match column.column_type() {
