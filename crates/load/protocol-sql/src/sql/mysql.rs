@@ -20,8 +20,7 @@ use hyperscale_protocol::{KEPT_BYTES_MAX, Trace};
 use mysql_common::constants::{CapabilityFlags, Command, MAX_PAYLOAD_LEN, StatusFlags};
 use mysql_common::io::ParseBuf;
 use mysql_common::packets::{
-    Column, ComStmtClose, CommonOkPacket, HandshakePacket, OkPacketDeserializer, OldEofPacket,
-    StmtPacket,
+    Column, ComStmtClose, CommonOkPacket, HandshakePacket, OkPacketDeserializer, StmtPacket,
 };
 use mysql_common::proto::codec::PacketCodec;
 use mysql_common::proto::{Binary, MyDeserialize, MySerialize, Text};
@@ -375,10 +374,7 @@ impl Connection {
                             Ok(_) => self.add_row(columns.as_ref(), format, rows)?,
                         }
                     }
-                    // The format is the old one, as the login does not set `CLIENT_DEPRECATE_EOF`.
-                    let end: OkPacketDeserializer<'_, OldEofPacket> =
-                        self.parse(BASE_CAPABILITIES)?;
-                    end.into_inner().status_flags()
+                    self.parse_end_status()?
                 }
             };
             rows.completed_results += 1;
@@ -411,6 +407,16 @@ impl Connection {
         rows.last_id = packet.last_insert_id().or(rows.last_id);
         self.has_changes |= changed_rows > 0;
         Ok(status)
+    }
+
+    /// The packet that ends the rows has a count of warnings, and the status. That is the old
+    /// format, as the login does not set `CLIENT_DEPRECATE_EOF`.
+    fn parse_end_status(&self) -> Result<StatusFlags, Failure> {
+        let [END, _, _, low, high, ..] = self.packet[..] else {
+            return Err(protocol_violation("a result ended without a status"));
+        };
+        StatusFlags::from_bits(u16::from_le_bytes([low, high]))
+            .ok_or_else(|| protocol_violation("a result ended with unknown status flags"))
     }
 
     fn parse_column_count(&self) -> Result<u64, Failure> {
