@@ -9,6 +9,7 @@
 
 mod login;
 mod messages;
+mod plain_response;
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io;
@@ -27,6 +28,7 @@ use postgres_protocol::message::frontend;
 use crate::sql::arrays;
 use crate::sql::postgres::login::{Backend, Login, negotiate_tls};
 use crate::sql::postgres::messages::{Column, ServerError};
+use crate::sql::postgres::plain_response::PlainResponse;
 use crate::sql::query::{PREPARED_MAX, Param, Prepare, Query, SqlError};
 use crate::sql::rows::Rows;
 use crate::sql::server::Server;
@@ -345,6 +347,19 @@ impl Connection {
         rows: &mut Rows<'_>,
         trace: &Trace,
     ) -> Result<Option<SqlError>, Failure> {
+        if self.wire.input.is_empty() {
+            self.wire.fill(trace).await?;
+        }
+        if !rows.needs_values()
+            && let Some(response) = PlainResponse::parse(&self.wire.input)
+        {
+            self.wire.input.clear();
+            rows.count = rows.count.saturating_add(response.row_count);
+            rows.completed_results += 1;
+            self.status = response.status;
+            return Ok(None);
+        }
+
         let mut uncached_columns = Vec::new();
         let mut statement_rows = 0;
         let mut has_committed = false;
@@ -375,10 +390,10 @@ impl Connection {
                         messages::add_row(&body, columns, rows)?;
                     }
                 }
-                // One statement has ended. Most tags end with a row count, as in `INSERT 0 3`.
+                // One statement has ended.
                 Message::CommandComplete(body) => {
                     let tag = body.tag().map_err(protocol_violation)?;
-                    let tag_count = tag.rsplit(' ').next().and_then(|count| count.parse().ok());
+                    let tag_count = messages::row_count(tag.as_bytes());
                     rows.count = rows.count.saturating_add(tag_count.unwrap_or(statement_rows));
                     rows.completed_results += 1;
                     statement_rows = 0;
@@ -408,7 +423,7 @@ impl Connection {
                 }
 
                 Message::ReadyForQuery(body) => {
-                    self.status = messages::transaction_status(&body);
+                    self.status = messages::transaction_status(body.status());
                     return Ok(sql_error);
                 }
                 _ => {}

@@ -9,9 +9,7 @@ use hyperscale_protocol::KEPT_BYTES_MAX;
 use hyperscale_protocol::contract::Status;
 use hyperscale_protocol::wire::{protocol_violation, too_large, wrong_protocol};
 use postgres_protocol::IsNull;
-use postgres_protocol::message::backend::{
-    DataRowBody, ErrorResponseBody, ReadyForQueryBody, RowDescriptionBody,
-};
+use postgres_protocol::message::backend::{DataRowBody, ErrorResponseBody, RowDescriptionBody};
 use postgres_protocol::message::frontend;
 
 use crate::sql::query::{Param, SqlError};
@@ -109,8 +107,15 @@ pub(super) fn add_row(
     Ok(())
 }
 
-pub(super) fn transaction_status(body: &ReadyForQueryBody) -> Status {
-    match body.status() {
+/// Most tags of completed statements end with a row count, as in `INSERT 0 3`.
+pub(super) fn row_count(tag: &[u8]) -> Option<u64> {
+    let last_word = tag.rsplit(|byte| *byte == b' ').next()?;
+    str::from_utf8(last_word).ok()?.parse().ok()
+}
+
+/// Reads the only byte of a `ReadyForQuery` message.
+pub(super) const fn transaction_status(indicator: u8) -> Status {
+    match indicator {
         b'T' => Status::Open,
         b'E' => Status::Failed,
         _ => Status::None,
