@@ -195,6 +195,34 @@ async fn close_least_recent(databases: &mut Vec<Database>, server: &Rc<Server>) 
 }
 
 fn read_params(json: &str) -> Result<Vec<Param>, PrepareError> {
+    read_id_params(json).map_or_else(|| read_any_params(json), Ok)
+}
+
+/// Reads a list of unsigned integers, such as `[7,42]`. These common lists need no JSON parser.
+fn read_id_params(json: &str) -> Option<Vec<Param>> {
+    let mut rest = json.strip_prefix('[')?;
+    // Other lists must not pay for an allocation here.
+    if !rest.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b',' | b']')) {
+        return None;
+    }
+
+    let mut params = Vec::new();
+    loop {
+        let (digits, tail) = rest.split_at(rest.bytes().take_while(u8::is_ascii_digit).count());
+        // JSON allows no leading zeros.
+        if matches!(digits.as_bytes(), [] | [b'0', _, ..]) {
+            return None;
+        }
+
+        params.push(Param::Number(digits.to_owned()));
+        if tail == "]" {
+            return Some(params);
+        }
+        rest = tail.strip_prefix(',')?;
+    }
+}
+
+fn read_any_params(json: &str) -> Result<Vec<Param>, PrepareError> {
     let Ok(values) = serde_json::from_str::<Vec<&RawValue>>(json) else {
         return Err(PrepareError::must_be("params", "a list, such as `[ 7, ann ]`"));
     };
@@ -229,4 +257,29 @@ fn record_result(error: Option<SqlError>, row_count: u64, answer: &mut Answer<'_
     answer.trace.rare().error_code.replace(error.state);
     answer.reason = error.message;
     Outcome::Rejected
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lists_of_ids_are_read_as_the_json_parser_reads_them() {
+        let mut random = fastrand::Rng::with_seed(1);
+        let pieces = ["0", "7", "42", ",", ",1", "]", "[", "-", ".", " ", "é"];
+        let mut accepted = 0;
+
+        for _ in 0..10_000 {
+            let count = random.usize(..6);
+            let items: String = (0..count).map(|_| random.choice(pieces).unwrap()).collect();
+            let json = format!("[{items}]");
+            let Some(params) = read_id_params(&json) else { continue };
+
+            let expected = read_any_params(&json).unwrap();
+            assert_eq!(format!("{params:?}"), format!("{expected:?}"));
+            accepted += 1;
+        }
+
+        assert!(accepted > 300, "only {accepted} lists took the fast path");
+    }
 }
