@@ -19,6 +19,7 @@ import gc
 import os
 import sys
 from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from operator import attrgetter, is_
@@ -84,8 +85,19 @@ class ClassProbes:
 
     def __init__(self, classes: list[type]) -> None:
         bases = {base for kind in classes for base in kind.__mro__[1:]}
-        self.probes = [type("Probe", (kind,), {}) for kind in classes if kind not in bases]
+        self.probes: list[type] = []
+        for kind in classes:
+            if kind not in bases:
+                self.watch_class(kind)
         self.reset()
+
+    def watch_class(self, kind: type) -> None:
+        """Each request reads all probes, so a probe inherits from as many classes as it can."""
+        for index, probe in enumerate(self.probes):
+            with suppress(TypeError):  # Classes with different layouts in C cannot have a common subclass.
+                self.probes[index] = type("Probe", (probe, kind), {})
+                return
+        self.probes.append(type("Probe", (kind,), {}))
 
     def reset(self) -> None:
         for probe in self.probes:
@@ -147,7 +159,7 @@ class PatchDetector:
         """Returns the qualified name of one changed attribute, or None if everything is stock."""
         values = gc.get_referents(*self.polled)  # This is the fastest way to list the values of many dictionaries.
         is_unchanged = values == self.scanned_values
-        if is_unchanged and "wrapt" in sys.modules:
+        if is_unchanged and values and "wrapt" in sys.modules:
             # Tracing libraries patch with the proxies of `wrapt`, which equal the function that they wrap.
             is_unchanged = all(map(is_, values, self.scanned_values))
 
