@@ -5,8 +5,6 @@
 //! scripts run often and briefly.
 #![expect(unsafe_code, reason = "declares a variable of C")]
 
-mod alarm;
-
 use std::cell::{Cell, RefCell};
 use std::io;
 use std::rc::{Rc, Weak};
@@ -14,7 +12,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 use std::time::{Duration, Instant};
 
-use self::alarm::Alarm;
+use hyperscale_system::ThreadAlarm;
+
 use crate::clock::now;
 
 /// Compute time after which a VU yields to others.
@@ -39,7 +38,7 @@ pub(crate) struct Ticker {
 
 /// What the thread of the scripts tells the thread of the ticker.
 struct TickerSignals {
-    alarm: Alarm,
+    alarm: ThreadAlarm,
     is_script_running: AtomicBool,
     is_closed: AtomicBool,
 }
@@ -52,7 +51,7 @@ impl Ticker {
         }
 
         let signals = Arc::new(TickerSignals {
-            alarm: Alarm::new()?,
+            alarm: ThreadAlarm::new()?,
             is_script_running: AtomicBool::new(false),
             is_closed: AtomicBool::new(false),
         });

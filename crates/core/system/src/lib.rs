@@ -19,6 +19,7 @@ pub mod memory;
 mod ports;
 pub mod session;
 mod signals;
+mod thread_alarm;
 mod timer;
 pub mod usage;
 
@@ -30,6 +31,7 @@ pub use crate::interfaces::interface_addresses;
 pub use crate::liveness_lock::LivenessLock;
 pub use crate::ports::{ephemeral_ports, take_next_free_port};
 pub use crate::signals::is_signal_ignored;
+pub use crate::thread_alarm::ThreadAlarm;
 pub use crate::timer::Timer;
 
 /// The program that opens an address in the user's browser.

@@ -11,19 +11,26 @@ use rustix::time::{
     timerfd_settime,
 };
 
-pub(super) struct Alarm {
+/// An alarm for a thread that blocks.
+#[derive(Debug)]
+pub struct ThreadAlarm {
     #[cfg(target_os = "linux")]
     timer: std::os::fd::OwnedFd,
 }
 
 #[cfg(target_os = "linux")]
-impl Alarm {
-    pub(super) fn new() -> io::Result<Self> {
+impl ThreadAlarm {
+    /// Creates an alarm that is not set.
+    ///
+    /// # Errors
+    ///
+    /// If the system refuses another timer.
+    pub fn new() -> io::Result<Self> {
         Ok(Self { timer: timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::CLOEXEC)? })
     }
 
     /// Replaces the time of the alarm. The delay must be above zero and below a second.
-    pub(super) fn set(&self, delay: Duration) {
+    pub fn set(&self, delay: Duration) {
         let once = Itimerspec {
             it_interval: Timespec { tv_sec: 0, tv_nsec: 0 },
             it_value: Timespec { tv_sec: 0, tv_nsec: delay.subsec_nanos().into() },
@@ -33,21 +40,28 @@ impl Alarm {
     }
 
     /// Waits for the alarm. Returns false if it could not wait, for example because of a signal.
-    pub(super) fn wait(&self) -> bool {
+    pub fn wait(&self) -> bool {
         let mut expirations = [0_u8; 8];
         rustix::io::read(&self.timer, &mut expirations[..]).is_ok()
     }
 }
 
 #[cfg(not(target_os = "linux"))]
-impl Alarm {
-    pub(super) fn new() -> io::Result<Self> {
+impl ThreadAlarm {
+    /// Creates an alarm that is not set.
+    ///
+    /// # Errors
+    ///
+    /// If the system refuses another timer.
+    pub fn new() -> io::Result<Self> {
         Ok(Self {})
     }
 
-    pub(super) fn set(&self, _delay: Duration) {}
+    /// Does nothing on this system.
+    pub fn set(&self, _delay: Duration) {}
 
-    pub(super) fn wait(&self) -> bool {
+    /// Returns false, because this system cannot wait.
+    pub fn wait(&self) -> bool {
         false
     }
 }
