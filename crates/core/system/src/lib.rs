@@ -5,12 +5,14 @@
 //! - [`limits`] and [`take_next_free_port`] set resource limits, and allow many connections.
 //! - [`Timer`] is the most precise timer of the system.
 //! - [`LivenessLock`] lets a process prove that another one on the same machine has ended.
+//! - [`BlockCache`] makes small allocations cheaper. For that, this crate sets the global allocator.
 //! - [`session`] ends a child process together with all that it has started.
 //!
 //! Most measurements come from `/proc` and `/sys`. Where these are missing, as on macOS and in some
 //! sandboxes, a value is `None`, never 0, so that a report can say what was not measured. This crate
 //! knows nothing about tests or clusters.
 
+mod block_cache;
 mod cpu_quota;
 mod interfaces;
 pub mod limits;
@@ -26,6 +28,7 @@ pub mod usage;
 use std::io;
 use std::path::PathBuf;
 
+pub use crate::block_cache::BlockCache;
 pub use crate::cpu_quota::{CpuQuota, Throttling};
 pub use crate::interfaces::interface_addresses;
 pub use crate::liveness_lock::LivenessLock;

@@ -82,6 +82,7 @@ pub(crate) fn spawn(
         drop(error_sender);
         // The allocator keeps freed memory, so that responses do not cause new page faults.
         hyperscale_system::memory::keep_some_freed();
+        let _block_cache = hyperscale_system::BlockCache::enable();
 
         // Commands and heartbeats run in the main future. A spawned task could wait behind
         // thousands of VUs on a busy core.
