@@ -228,13 +228,16 @@ impl Search {
         margin + self.further_decline(failed)
     }
 
-    /// Estimates how much lower the limit would be in an even longer run. If rare bursts cause the
-    /// failures, then the longer a run is, the lower the rate that it can pass.
+    /// Estimates how much lower the limit would be in an even longer run. If rare bursts make the
+    /// target collapse, then the longer a run is, the lower the rate that it can pass.
     fn further_decline(&self, failed: &Trial) -> f64 {
         let short_passes = self.trials_with(TrialOutcome::Holds).filter(|trial| {
             trial.is_short() && trial.order.measured_s >= DECLINE_TRIAL_SECONDS_MIN
         });
         let Some(highest) = highest_rate_trial(short_passes) else { return 0.0 };
+        if !self.is_fragile_above(highest) {
+            return 0.0;
+        }
 
         let decline = highest.rate() / failed.rate() - 1.0;
         (decline * FURTHER_DECLINE).clamp(0.0, FURTHER_DECLINE_MAX)
