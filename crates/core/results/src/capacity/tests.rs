@@ -297,8 +297,8 @@ fn the_answer_keeps_a_margin_that_is_wider_if_few_requests_come_at_random() {
     }
 
     assert!((0.029..0.031).contains(&usual), "{usual}");
-    // This is 2.5 standard deviations of the 300 requests in a confirmation run.
-    assert!((0.143..0.146).contains(&margin(&search)), "{}", margin(&search));
+    // This is three standard deviations of the 300 requests in a confirmation run.
+    assert!((0.172..0.175).contains(&margin(&search)), "{}", margin(&search));
 }
 
 #[test]
