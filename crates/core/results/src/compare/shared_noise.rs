@@ -18,9 +18,10 @@ const OTHER_STEPS_MAX: usize = 31;
 
 /// How a step has changed relative to the other steps. Rises are logarithms.
 pub(super) struct RelativeChange {
-    own_rise: f64,
-    relative_rise: f64,
-    prediction: Prediction,
+    /// The step's own rise, whose mean is taken over the runs of the baseline.
+    own: Prediction,
+    /// The same, minus the median rise of the other steps.
+    relative: Prediction,
 }
 
 impl RelativeChange {
@@ -40,27 +41,29 @@ impl RelativeChange {
 
         // The new run is the same in all pairs, so the rises vary only as the baseline's runs do.
         let own = Prediction::of(&own_rises)?;
-        let prediction = Prediction::of(&relative_rises)?;
-        let shares_noise = prediction.standard_error < REMAINING_NOISE_MAX * own.standard_error;
-        shares_noise.then_some(Self {
-            own_rise: own.mean,
-            relative_rise: prediction.mean,
-            prediction,
-        })
+        let relative = Prediction::of(&relative_rises)?;
+        let shares_noise = relative.standard_error < REMAINING_NOISE_MAX * own.standard_error;
+        shares_noise.then_some(Self { own, relative })
     }
 
     /// The relative rise that an unchanged step exceeds with at most this probability.
     pub(super) fn margin(&self, probability: f64) -> f64 {
-        self.prediction.margin(probability).max(USUAL_RISE.ln_1p())
+        self.relative.margin(probability).max(USUAL_RISE.ln_1p())
     }
 
     pub(super) fn exceeds_noise(&self, probability: f64) -> bool {
-        self.relative_rise > self.margin(probability)
+        self.relative.mean > self.margin(probability)
     }
 
     /// A ratio also rises if the other steps have become faster, which is not a regression.
     pub(super) fn is_mostly_own(&self) -> bool {
-        self.own_rise > self.relative_rise / 2.0
+        self.own.mean > self.relative.mean / 2.0
+    }
+
+    /// Whether all steps rose alike, and no more than they vary in the baseline. No run is left out
+    /// as an outlier here, because the machine may be as busy again.
+    pub(super) fn may_be_busy_machine(&self, probability: f64) -> bool {
+        self.relative.mean <= USUAL_RISE.ln_1p() && self.own.mean <= self.own.margin(probability)
     }
 }
 

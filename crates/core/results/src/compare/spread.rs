@@ -10,7 +10,7 @@ use std::f64::consts::LN_2;
 
 use crate::compare::interval::Prediction;
 use crate::compare::measured::RunLatencies;
-use crate::compare::noise::Percentile;
+use crate::compare::noise::{Percentile, REQUESTS_MIN};
 use crate::compare::percentiles::PercentileResult;
 use crate::compare::shared_noise::RelativeChange;
 use crate::compare::tolerance::ToleranceRange;
@@ -23,9 +23,11 @@ const MEDIANS: ErrorBudget = ErrorBudget { real: 0.012, suspect: 0.04 };
 const OTHERS: ErrorBudget = ErrorBudget { real: 0.002, suspect: 0.005 };
 /// The budget for the ratios between steps. It can be larger, because a change must also pass the
 /// other conditions of [`RelativeChange`].
-const RATIOS: ErrorBudget = ErrorBudget { real: 0.04, suspect: 0.2 };
+const RATIOS: ErrorBudget = ErrorBudget { real: 0.03, suspect: 0.2 };
 /// However noisy the baseline is, a median that has risen by more than this fraction is suspect.
 const UNSUSPECTED_RISE_MAX: f64 = 0.5;
+/// A machine counts as busy if a median usually varies by more than this fraction.
+const BUSY_FROM: f64 = 0.25;
 /// A run can be an outlier if it differs from the others by more than this fraction.
 const OUTLIER_FROM: f64 = 0.4;
 /// A median is too noisy to pass if it could double without being suspect.
@@ -76,14 +78,20 @@ impl Spread<'_> {
                 let noise = prediction.margin(other_budget.real).exp_m1();
                 result.change.noise = result.change.noise.max(noise).min(Change::NOISE_UNKNOWN);
                 discount_noise(&mut result.change, distance, &prediction, other_budget);
+                if result.change.is_regression() && self.may_be_one_stall(result) {
+                    demote_to_suspect(&mut result.change);
+                }
                 continue;
             }
 
             revise_median(result, &prediction, median_budget, range);
-            if !result.change.is_real
-                && let Some(relative) = RelativeChange::of(&result.step, self.pairs)
-            {
-                revise_by_ratio(result, &relative, ratio_budget, range);
+            if let Some(relative) = RelativeChange::of(&result.step, self.pairs) {
+                if !result.change.is_real {
+                    revise_by_ratio(result, &relative, ratio_budget, range);
+                } else if result.change.is_worse && relative.may_be_busy_machine(median_budget.real)
+                {
+                    demote_to_suspect(&mut result.change);
+                }
             }
 
             let usual = prediction.margin(median_budget.suspect).exp_m1().min(UNSUSPECTED_RISE_MAX);
@@ -99,11 +107,27 @@ impl Spread<'_> {
         clause
     }
 
+    /// Whether a high percentile rests on a few requests, which one stall of a busy machine delays.
+    fn may_be_one_stall(self, result: &PercentileResult) -> bool {
+        let latency = self.pairs.first().and_then(|[_, after]| after.steps.get(&result.step));
+        let has_short_tail = result.percentile != Percentile::P50
+            && latency
+                .is_some_and(|latency| result.percentile.requests_beyond(latency) < REQUESTS_MIN);
+
+        let median = Prediction::of(&self.logarithms(&result.step, Percentile::P50));
+        let is_busy =
+            median.is_some_and(|median| median.margin(MEDIANS.suspect) > BUSY_FROM.ln_1p());
+        has_short_tail && is_busy
+    }
+
     /// Predicts the logarithm of a percentile, because noise multiplies latencies.
     fn predict_latency(self, step: &str, percentile: Percentile) -> Option<Prediction> {
+        Prediction::without_outlier(&self.logarithms(step, percentile), OUTLIER_FROM.ln_1p())
+    }
+
+    fn logarithms(self, step: &str, percentile: Percentile) -> Vec<f64> {
         let latencies = self.pairs.iter().filter_map(|[before, _]| before.steps.get(step));
-        let logarithms: Vec<f64> = latencies.map(|latency| percentile.of(latency).ln()).collect();
-        Prediction::without_outlier(&logarithms, OUTLIER_FROM.ln_1p())
+        latencies.map(|latency| percentile.of(latency).ln()).collect()
     }
 
     /// The changes between `runs`, which count only if they also exceed the noise between runs.
@@ -196,6 +220,13 @@ fn revise_by_ratio(
     let is_too_noisy = change.is_uncertain && relative.margin(budget.real) > NOISE_MAX;
     change.is_suspect |= rise > allowed && relative.exceeds_noise(budget.suspect);
     change.is_uncertain = change.is_suspect || is_too_noisy;
+}
+
+/// A suspect change still keeps the comparison from passing, but does not blame the target.
+const fn demote_to_suspect(change: &mut Change) {
+    change.is_real = false;
+    change.is_suspect = true;
+    change.is_uncertain = true;
 }
 
 /// The logarithm of the ratio that the tolerance allows.

@@ -142,6 +142,22 @@ fn steps_that_are_all_slower_by_more_than_half_do_not_pass() {
 }
 
 #[test]
+fn a_run_that_resembles_the_one_busy_run_of_the_baseline_is_inconclusive() {
+    let mut machine = Machine::new(2, 0.01);
+    let [baseline @ .., mut after] = [1.0, 1.0, 1.0, 1.0, 1.6, 1.5].map(|contention| {
+        machine.contention = contention;
+        machine.run(1.0)
+    });
+    for step in &mut after.steps {
+        step.latency_us.count = 100;
+    }
+
+    let headline = compared(&baseline, &after).headline;
+
+    assert!(headline.starts_with("INCONCLUSIVE"), "{headline}");
+}
+
+#[test]
 fn a_baseline_that_could_hide_a_doubling_is_inconclusive() {
     let comparison = Machine::new(2, 0.0).comparison([0.5, 0.7, 1.0, 1.4, 2.0], 1.0);
 
