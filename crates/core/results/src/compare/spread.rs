@@ -18,7 +18,7 @@ use crate::statistics::median;
 use crate::{Change, short_percent};
 
 /// The medians of steps get most of the budget, because they show most regressions.
-const MEDIANS: ErrorBudget = ErrorBudget { real: 0.012, suspect: 0.04 };
+const MEDIANS: ErrorBudget = ErrorBudget { real: 0.008, suspect: 0.04 };
 /// The budget of each other group: high percentiles, failures, iterations, and custom metrics.
 const OTHERS: ErrorBudget = ErrorBudget { real: 0.002, suspect: 0.005 };
 /// The budget for the ratios between steps. It can be larger, because a change must also pass the
@@ -187,7 +187,9 @@ fn revise_median(
     let allowed = allowed_rise(change, range);
     let usual = prediction.margin(budget.suspect);
     let suspect_from = usual.min(UNSUSPECTED_RISE_MAX.ln_1p()).max(allowed);
-    let real_from = prediction.margin(budget.real).max(allowed).max(result.artifact);
+    // Noise alone can carry a harmless change just past the tolerance.
+    let clearly_intolerable = allowed + 2.0 * prediction.standard_error;
+    let real_from = prediction.margin(budget.real).max(clearly_intolerable).max(result.artifact);
     let is_too_noisy = usual > NOISE_MAX.max(allowed);
 
     change.noise = real_from.exp_m1().min(Change::NOISE_UNKNOWN);
