@@ -160,6 +160,7 @@ pub(crate) fn run(
                     time_us,
                     has_failed_threshold: failed * 100 > ended,
                 };
+
                 let is_loaded = now < plan.planned_duration().as_secs_f64();
                 if is_loaded && log.stopped.is_none() && stops(progress) {
                     log.stopped = Some(now);
@@ -173,7 +174,8 @@ pub(crate) fn run(
             }
             Event::Next { workflow, began, step } => {
                 let Some(step) = next_step(target, workflow, step) else {
-                    let (start, end) = (began as f64 / 1e9, now + target.think);
+                    let start = began as f64 / 1e9;
+                    let end = now + target.think;
                     let custom = target.custom * target.noise();
                     log.iterations.push(Iteration { workflow, start, end, custom });
                     log.end = log.end.max(end);
@@ -181,7 +183,8 @@ pub(crate) fn run(
                 };
 
                 let request = Request { step, start: now, response: target.serve(step) };
-                let (end, has_failed) = (at + nanos(request.seconds()), request.has_failed());
+                let end = at + nanos(request.seconds());
+                let has_failed = request.has_failed();
                 events.push(Reverse((end, Event::Ended { has_failed, after: end - at })));
                 let resumed = end + nanos(pause_after(step, &plan.workflows[workflow], target));
                 events.push(Reverse((resumed, Event::Next { workflow, began, step: step + 1 })));

@@ -105,12 +105,15 @@ pub(crate) fn rate(effort: Effort) -> anyhow::Result<()> {
     for percent in [20.0, 50.0, 80.0] {
         let rate = (capacity * percent / 100.0).round();
         let seconds = if percent > 20.0 { f64::min(seconds, 5.0) } else { seconds };
-        let (rate_text, time) = (format!("{rate}/s"), format!("{seconds}s"));
+        let rate_text = format!("{rate}/s");
+        let time = format!("{seconds}s");
+
         let before = target.stats()?.requests;
         let load = ["--rate", &rate_text, "--duration", &time];
         let summary = measured(&target, &load, nothing)?;
         #[expect(clippy::cast_precision_loss, reason = "a figure for people")]
         let counted = (target.stats()?.requests - before) as f64;
+
         let name = format!("rate.{percent}_percent");
         println!("figure {name}.planned {:.0} requests", rate * seconds);
         println!("figure {name}.at_target {counted:.0} requests");
@@ -123,7 +126,12 @@ pub(crate) fn rate(effort: Effort) -> anyhow::Result<()> {
             }
         }
     }
-    // Compare CPU time at a fixed rate with a tool that corrects for coordinated omission.
+
+    compare_with_oha(&target, effort)
+}
+
+/// Compares CPU time at a fixed rate with a tool that corrects for coordinated omission.
+fn compare_with_oha(target: &Target, effort: Effort) -> anyhow::Result<()> {
     let url = format!("{}/", target.url);
     for (tool, args) in [
         ("oha", vec!["--no-tui", "--output-format", "json", "-q", "2000", "--latency-correction"]),
@@ -137,6 +145,7 @@ pub(crate) fn rate(effort: Effort) -> anyhow::Result<()> {
         if !is_ours {
             command.args(["-c", "64"]);
         }
+
         match run(&mut command, Core::Last) {
             Ok((_, used)) => {
                 let seconds = used.total().as_secs_f64();
@@ -157,10 +166,13 @@ pub(crate) fn stall(effort: Effort) -> anyhow::Result<()> {
             clock::sleep(Duration::from_secs(at));
             target.freeze(freeze)
         })?;
+
     let planned = 2_000.0 * f64::from(seconds);
-    let (requests, dropped) =
-        (figure(&summary, "/totals/requests")?, figure(&summary, "/totals/dropped")?);
-    let (p99, max) = (figure(&summary, "/latency_us/p99")?, figure(&summary, "/latency_us/max")?);
+    let requests = figure(&summary, "/totals/requests")?;
+    let dropped = figure(&summary, "/totals/dropped")?;
+    let p99 = figure(&summary, "/latency_us/p99")?;
+    let max = figure(&summary, "/latency_us/max")?;
+
     // Requests start evenly, so those during the stall wait between zero and its full length.
     let true_p99 = 1e6 * (1.0 - planned * 0.01 / 2_000.0);
     println!("figure stall.planned {planned:.0} requests");

@@ -42,14 +42,18 @@ pub(crate) fn draw(output: &Path, chart: &Path) -> anyhow::Result<()> {
 fn svg(output: &str) -> Result<String, &'static str> {
     let ratio = |name: &'static str| {
         let lines = output.lines().filter_map(|line| line.strip_prefix("ratio ")?.split_once(' '));
-        let found = lines.filter(|(known, _)| *known == name).find_map(|(_, it)| it.parse().ok());
+        let found =
+            lines.filter(|(known, _)| *known == name).find_map(|(_, text)| text.parse().ok());
         found.ok_or(name)
     };
     let ratios = BARS.iter().map(|(name, _)| ratio(name)).collect::<Result<Vec<f64>, _>>()?;
     let unit = LONGEST / ratios.iter().copied().fold(1.0, f64::max);
-    let (mut rows, mut y) = (String::new(), TOP);
+
+    let mut rows = String::new();
+    let mut y = TOP;
     for ((_, label), ratio) in BARS.iter().zip(ratios) {
-        let (length, color) = (ratio * unit, if ratio < 1.0 { "#8c959f" } else { "#0969da" });
+        let length = ratio * unit;
+        let color = if ratio < 1.0 { "#8c959f" } else { "#0969da" };
         rows += &format!(
             "<g transform=\"translate({LEFT} {y})\"><text x=\"-8\" y=\"14\" text-anchor=\"end\">{label}</text>\
              <rect width=\"{length:.1}\" height=\"18\" fill=\"{color}\"/>\
@@ -59,7 +63,10 @@ fn svg(output: &str) -> Result<String, &'static str> {
         );
         y += ROW;
     }
-    let (level, width, height) = (LEFT + unit, LEFT + LONGEST + 60.0, y + 26.0);
+
+    let level = LEFT + unit;
+    let width = LEFT + LONGEST + 60.0;
+    let height = y + 26.0;
     Ok(format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{width}\" height=\"{height}\" \
          viewBox=\"0 0 {width} {height}\" font-family=\"sans-serif\" font-size=\"13\" fill=\"#1f2328\">\n\

@@ -34,16 +34,20 @@ pub(crate) fn duel(
 ) -> anyhow::Result<()> {
     let program = theirs.command.get_program().display().to_string();
     let peer = program.rsplit('/').next().unwrap_or_default();
-    let (mut our_costs, mut their_costs) = (Vec::new(), Vec::new());
+
+    let mut our_costs = Vec::new();
+    let mut their_costs = Vec::new();
     for _ in 0..effort.rounds() {
         our_costs.push(ours.round()?);
         if is_installed(&program) {
             their_costs.push(theirs.round()?);
         }
     }
+
     let report = |tool: &str, costs: Vec<(f64, f64)>| {
         let (totals, users) = costs.into_iter().unzip();
-        let (total, user) = (median(totals)?, median(users)?);
+        let total = median(totals)?;
+        let user = median(users)?;
         println!("figure {name}.{tool}.cpu {total:.2} us");
         println!("figure {name}.{tool}.user {user:.2} us");
         Some(total)

@@ -134,15 +134,23 @@ fn main() -> ExitCode {
     }
 }
 
+fn print_help() {
+    println!("bench/run [--quick | --rounds N] [NAME…]\n");
+    BENCHES.iter().for_each(|(name, what, _)| println!("{name:13} {what}"));
+    println!("\nbench/run conformance PATH…  which k6 scripts run, and why others do not");
+}
+
 fn run() -> anyhow::Result<()> {
     let mut effort = Effort::Full(15);
     let mut names = Vec::new();
     let mut args = std::env::args().skip(1);
+
     while let Some(arg) = args.next() {
         match arg.as_str() {
             "--quick" => effort = Effort::Quick,
             "--rounds" => {
-                let rounds = args.next().and_then(|it| it.parse().ok()).filter(|it| *it > 0);
+                let rounds =
+                    args.next().and_then(|text| text.parse().ok()).filter(|rounds| *rounds > 0);
                 effort = Effort::Full(rounds.context("--rounds needs a number from 1")?);
             }
             "conformance" => return scripts::conformance(&args.collect::<Vec<_>>()),
@@ -151,17 +159,14 @@ fn run() -> anyhow::Result<()> {
                 return chart::draw(output.as_ref(), chart.as_ref());
             }
             "--help" | "-h" => {
-                println!("bench/run [--quick | --rounds N] [NAME…]\n");
-                BENCHES.iter().for_each(|(name, what, _)| println!("{name:13} {what}"));
-                println!(
-                    "\nbench/run conformance PATH…  which k6 scripts run, and why others do not"
-                );
+                print_help();
                 return Ok(());
             }
             name if BENCHES.iter().any(|(known, ..)| *known == name) => names.push(arg),
             other => anyhow::bail!("there is no benchmark `{other}`; --help lists them"),
         }
     }
+
     let load = std::fs::read_to_string("/proc/loadavg").context("the load average")?;
     println!("# load average {}", load.trim());
     for (name, _, bench) in BENCHES {
