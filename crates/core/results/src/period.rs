@@ -7,7 +7,7 @@ use hyperscale_metrics::{
     StepIndex, StepStats, Threshold, ThresholdResult, evaluate, read_metric,
 };
 use hyperscale_model::Outcome;
-use hyperscale_plan::{Load, Plan};
+use hyperscale_plan::{Action, Load, Plan, Step};
 
 use crate::result::{JobResult, SeriesPoint};
 use crate::saturation::GeneratorSaturation;
@@ -192,8 +192,19 @@ fn repeating_workflows(plan: &Plan) -> Filter {
 
 /// The mean duration of a job's iterations, without the workflows that run only once.
 pub(crate) fn mean_iteration_seconds(result: &JobResult) -> Option<f64> {
-    let filter = repeating_workflows(&result.plan);
     let whole_job = PeriodStats::of(&result.series);
+
+    // Iterations that consist of one request have no metric of their own.
+    let are_single_requests =
+        result.plan.workflows.iter().all(|workflow| {
+            matches!(workflow.steps[..], [Step { action: Action::Request(_), .. }])
+        });
+    if are_single_requests && !result.plan.policies().records_own_metrics {
+        let latency = crate::Latency::of(&whole_job.latency);
+        return (latency.count > 0).then_some(latency.mean / 1e6);
+    }
+
+    let filter = repeating_workflows(&result.plan);
     let scopes = [DatacenterMetrics { datacenter: "", stats: &whole_job.stats, vus: 0 }];
     read_metric(FlowMetric::IterationDuration.name(), &filter, result.plan.names(), &scopes)?
         .aggregate(Aggregate::Mean, Duration::ZERO)
