@@ -148,7 +148,7 @@ declare const host: {
   /** Creates k6's `check()`, which passes each result to `record`. */
   newCheck(
     record: (name: string, passed: boolean, tags?: HostTags) => void,
-    asyncFunction: Function,
+    asyncFunction: object,
   ): (value: unknown, sets: Record<string, unknown>, tags?: HostTags) => boolean;
   /** The kinds are counter, gauge, rate, and trend. Returns the number for `record()`. */
   metric(name: string, kind: 0 | 1 | 2 | 3, isTime: boolean): number;
