@@ -9,10 +9,11 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use corosensei::Yielder;
+use hyperscale_system::clock::thread_cpu_time;
 use rquickjs::{Ctx, Exception, Function, Value, qjs};
 
 use crate::ask::{Ask, Reply};
-use crate::clock::{now, thread_cpu_time};
+use crate::clock::now;
 use crate::state::{Rejection, VuState};
 use crate::ticker::TIME_SLICE;
 use crate::{native, swap};

@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 use std::time::{Duration, Instant};
 
 use hyperscale_system::ThreadAlarm;
+use hyperscale_system::clock::wake_thread_promptly;
 
 use crate::clock::now;
 
@@ -109,6 +110,7 @@ fn tick() {
 
 #[expect(clippy::disallowed_methods, reason = "this thread is a clock")]
 fn tick_until_closed(signals: &TickerSignals) {
+    wake_thread_promptly();
     while !signals.is_closed.load(Ordering::SeqCst) {
         // One tick may not be enough: a script cannot yield while it creates shared objects, and a
         // regular expression misses the ticks before its start.

@@ -4,8 +4,6 @@
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use rustix::time::{ClockId, clock_gettime};
-
 /// The runtime's current time: the system's, unless a test has paused it.
 #[inline]
 pub fn now() -> Instant {
@@ -14,10 +12,7 @@ pub fn now() -> Instant {
 
 /// CPU time consumed by this thread.
 pub fn thread_busy() -> Duration {
-    let time = clock_gettime(ClockId::ThreadCPUTime);
-    let secs = u64::try_from(time.tv_sec).unwrap_or(0);
-    let nanos = u64::try_from(time.tv_nsec).unwrap_or(0);
-    Duration::from_secs(secs) + Duration::from_nanos(nanos)
+    hyperscale_system::clock::thread_cpu_time()
 }
 
 /// Waits until an instant.

@@ -1,9 +1,14 @@
 //! The most precise timer of the system.
 
+#[cfg(windows)]
+mod windows;
+
 #[cfg(target_os = "linux")]
 pub use exact::Timer;
-#[cfg(not(target_os = "linux"))]
+#[cfg(not(any(target_os = "linux", windows)))]
 pub use plain::Timer;
+#[cfg(windows)]
+pub use windows::Timer;
 
 #[cfg(target_os = "linux")]
 mod exact {
@@ -67,8 +72,8 @@ mod exact {
     }
 }
 
-#[cfg(not(target_os = "linux"))]
-#[expect(clippy::missing_errors_doc, reason = "only the timer of Linux can fail")]
+#[cfg(not(any(target_os = "linux", windows)))]
+#[expect(clippy::missing_errors_doc, reason = "only the timers of other systems can fail")]
 mod plain {
     use std::io;
     use std::time::Duration;
@@ -95,6 +100,31 @@ mod plain {
         pub async fn fired(&mut self) -> io::Result<()> {
             tokio::time::sleep_until(self.0).await;
             Ok(())
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use tokio::time::{Instant, timeout};
+
+    use super::Timer;
+
+    #[tokio::test]
+    async fn a_new_time_replaces_the_previous_one() {
+        let mut timer = Timer::new().unwrap();
+
+        for delay in [50, 0, 50].map(Duration::from_millis) {
+            timer.set(Duration::from_secs(3_600)).unwrap();
+            let set_at = Instant::now();
+
+            timer.set(delay).unwrap();
+            timeout(Duration::from_secs(60), timer.fired()).await.unwrap().unwrap();
+
+            // The timers of Windows follow a coarser clock than `Instant`, so they can be early.
+            assert!(set_at.elapsed() >= delay / 2);
         }
     }
 }

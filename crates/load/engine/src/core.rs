@@ -63,6 +63,8 @@ pub(crate) fn spawn(
     bodies: &Arc<BodyBudget>,
     events: mpsc::Sender<CoreEvent>,
 ) -> Result<Core, CoreError> {
+    hyperscale_system::clock::use_precise_timers();
+
     let config = config.clone();
     let bodies = Arc::clone(bodies);
     let (commands, receiver) = mpsc::channel(COMMANDS_MAX);
