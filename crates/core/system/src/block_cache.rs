@@ -63,6 +63,12 @@ struct SizeClass(usize);
 impl SizeClass {
     #[inline(always)]
     fn of(layout: Layout) -> Option<Self> {
+        // Nothing is cached on Windows. With MinGW, a thread-local variable is itself allocated, and
+        // is destroyed before its thread has freed the last block.
+        if cfg!(windows) {
+            return None;
+        }
+
         // `System` uses a slower function for a size below the alignment.
         let steps = (layout.size().max(STEP_BYTES) + HEADER_BYTES).div_ceil(STEP_BYTES);
         (steps < CLASSES && layout.align() <= STEP_BYTES).then_some(Self(steps))
@@ -197,6 +203,7 @@ unsafe impl GlobalAlloc for CachingAllocator {
 
 #[cfg(test)]
 mod tests {
+    #[cfg(unix)]
     use std::hint::black_box;
 
     use proptest::collection::vec as vec_of;
@@ -204,10 +211,12 @@ mod tests {
 
     use super::*;
 
+    #[cfg(unix)]
     fn cached_bytes() -> usize {
         CACHE.with(|cache| cache.bytes.get())
     }
 
+    #[cfg(unix)]
     #[test]
     fn the_cache_is_bounded_and_ends_with_its_guard() {
         let guard = BlockCache::enable();

@@ -9,6 +9,8 @@ use std::path::{Component, Path, PathBuf};
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use crate::proc_file;
+
 /// The groups that limit the CPU time of a process.
 #[derive(Debug, Clone, Default)]
 pub struct CpuQuota {
@@ -54,10 +56,7 @@ impl CpuQuota {
     #[must_use]
     pub fn of_this_process() -> Self {
         static MOUNTS: OnceLock<Vec<Mount>> = OnceLock::new();
-        // Other mounts may have names that are not UTF-8.
-        let text = |path: &str| {
-            String::from_utf8_lossy(&std::fs::read(path).unwrap_or_default()).into_owned()
-        };
+        let text = |path: &str| proc_file::read(path).unwrap_or_default();
         let mounts = MOUNTS.get_or_init(|| mounts(&text("/proc/self/mountinfo")));
         Self::find(&text("/proc/self/cgroup"), mounts)
     }
@@ -221,7 +220,8 @@ mod tests {
     impl System {
         fn new(kind: &str, root: &str, files: &[(&str, &str)]) -> Self {
             let directory = tempfile::Builder::new().prefix("c group").tempdir().unwrap();
-            let location = directory.path().display().to_string().replace(' ', "\\040");
+            let location = directory.path().display().to_string();
+            let location = location.replace('\\', "\\134").replace(' ', "\\040");
             let mountinfo = format!(
                 "30 1 8:1 / / rw - ext4 /dev/sda1 rw\n\
                  35 30 0:31 / /nowhere rw - cgroup cgroup rw,cpuset\n\

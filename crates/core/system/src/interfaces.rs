@@ -8,6 +8,7 @@ use std::net::Ipv4Addr;
 /// # Errors
 ///
 /// If the system does not list its interfaces, as in some sandboxes.
+#[cfg(unix)]
 #[expect(unsafe_code, reason = "the standard library does not list interfaces")]
 pub fn interface_addresses() -> io::Result<Vec<Ipv4Addr>> {
     let mut list: *mut libc::ifaddrs = std::ptr::null_mut();
@@ -39,7 +40,18 @@ pub fn interface_addresses() -> io::Result<Vec<Ipv4Addr>> {
     Ok(addresses)
 }
 
+/// The IPv4 addresses of the interfaces.
+///
+/// # Errors
+///
+/// Always. Only the nodes of a cluster need the addresses, and they do not run on Windows.
+#[cfg(windows)]
+pub fn interface_addresses() -> io::Result<Vec<Ipv4Addr>> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
 #[cfg(test)]
+#[cfg(unix)]
 mod tests {
     use super::*;
 

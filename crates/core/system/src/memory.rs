@@ -2,13 +2,18 @@
 //!
 //! In a container, this is the limit of the container, including all of its processes, because
 //! exceeding it kills the process. Otherwise, it is the memory of the machine, and only this
-//! process counts, with each [`CountedChild`].
+//! process counts, on Linux with each [`CountedChild`].
 
 mod children;
+#[cfg(windows)]
+pub(crate) mod windows;
 
 use std::path::{Path, PathBuf};
 
 pub use self::children::CountedChild;
+#[cfg(windows)]
+use self::windows::{machine_memory, own_memory};
+use crate::proc_file;
 
 /// Usage and limit, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -80,13 +85,12 @@ impl MemoryGauge {
             return container.read();
         }
 
-        let status = std::fs::read_to_string("/proc/self/status").ok()?;
         let limit = match self.limit {
             Some(limit) => limit,
             None => machine_memory()?,
         };
 
-        let used = private_bytes(&status)? + children::used_bytes();
+        let used = own_memory()? + children::used_bytes();
         Some(Memory { used, limit })
     }
 }
@@ -112,7 +116,7 @@ pub fn keep_some_freed() {
 
 impl Container {
     fn of_this_process() -> Option<Self> {
-        let groups = std::fs::read_to_string("/proc/self/cgroup").ok()?;
+        let groups = proc_file::read("/proc/self/cgroup")?;
         Self::find(&groups, Path::new("/sys/fs/cgroup"))
     }
 
@@ -164,9 +168,16 @@ impl Container {
     }
 }
 
+/// The private memory of this process, in bytes.
+#[cfg(unix)]
+fn own_memory() -> Option<u64> {
+    private_bytes(&proc_file::read("/proc/self/status")?)
+}
+
 /// Total memory of the machine, in bytes.
+#[cfg(unix)]
 fn machine_memory() -> Option<u64> {
-    Some(read_field(&std::fs::read_to_string("/proc/meminfo").ok()?, "MemTotal:")? << 10)
+    Some(read_field(&proc_file::read("/proc/meminfo")?, "MemTotal:")? << 10)
 }
 
 /// Anonymous and shared memory in `/proc/self/status`, in bytes. Mapped files, such as plans, do
@@ -243,12 +254,12 @@ mod tests {
         assert_eq!(private_bytes(status), Some(33_000 << 10));
     }
 
-    #[cfg(target_os = "linux")]
+    #[cfg(any(target_os = "linux", windows))]
     #[test]
     fn this_process_has_a_part_of_the_memory() {
         for gauge in [MemoryGauge::new(None), MemoryGauge::new(Some(1 << 40))] {
             let memory = gauge.read().unwrap();
-            assert!((0.0..1.0).contains(&memory.share()), "{memory:?}");
+            assert!((1..memory.limit).contains(&memory.used), "{memory:?}");
         }
     }
 }

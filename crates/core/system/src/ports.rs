@@ -1,16 +1,19 @@
 //! The local ports of outgoing connections.
 
 use std::io;
+#[cfg(target_os = "linux")]
 use std::os::fd::AsRawFd as _;
 
 use tokio::net::TcpSocket;
 
+use crate::proc_file;
+
 /// The first and the last port that outgoing connections get. If the system does not report them,
-/// the range covers the defaults of both Linux and macOS.
+/// the range covers the defaults of Linux, macOS, and Windows.
 #[must_use]
 pub fn ephemeral_ports() -> (u16, u16) {
-    let text = std::fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range");
-    let read = text.ok().and_then(|text| {
+    let text = proc_file::read("/proc/sys/net/ipv4/ip_local_port_range");
+    let read = text.and_then(|text| {
         let mut ports = text.split_whitespace().map(str::parse);
         Some((ports.next()?.ok()?, ports.next()?.ok()?))
     });
@@ -25,13 +28,11 @@ pub fn ephemeral_ports() -> (u16, u16) {
 ///
 /// # Errors
 ///
-/// On macOS and before Linux 6.3, which lack the option.
+/// Before Linux 6.3, which added the option.
+#[cfg(target_os = "linux")]
 pub fn take_next_free_port(socket: &TcpSocket) -> io::Result<()> {
     /// From `linux/in.h`; `libc` lacks it.
     const IP_LOCAL_PORT_RANGE: libc::c_int = 51;
-    if !cfg!(target_os = "linux") {
-        return Err(io::ErrorKind::Unsupported.into());
-    }
 
     // The upper half is the last port, and the lower the first. The system's range still applies.
     let range: u32 = 0xffff_0000;
@@ -43,4 +44,14 @@ pub fn take_next_free_port(socket: &TcpSocket) -> io::Result<()> {
         libc::setsockopt(socket.as_raw_fd(), libc::IPPROTO_IP, IP_LOCAL_PORT_RANGE, value, bytes)
     };
     if status == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+}
+
+/// Asks the system to find a local port quickly.
+///
+/// # Errors
+///
+/// Always, because only Linux has the option.
+#[cfg(not(target_os = "linux"))]
+pub fn take_next_free_port(_socket: &TcpSocket) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs::{read_dir, read_to_string};
 use std::time::Duration;
 
-use crate::memory::read_field;
+use crate::{memory, proc_file};
 
 /// The unit of times in `/proc`, the same on all architectures that Linux supports today.
 const TICK_MS: u64 = 10;
@@ -24,15 +24,28 @@ pub struct ProcessUsage {
 
 impl ProcessUsage {
     /// Reads the current values.
+    #[cfg(unix)]
     #[must_use]
     pub fn read() -> Self {
-        let status = read_to_string("/proc/self/status").unwrap_or_default();
-        let stat = read_to_string("/proc/self/stat").unwrap_or_default();
+        let status = proc_file::read("/proc/self/status").unwrap_or_default();
+        let stat = proc_file::read("/proc/self/stat").unwrap_or_default();
         Self {
             cpu: Stat::parse(&stat).map(|stat| stat.own),
-            resident: read_field(&status, "VmRSS:").map(|kib| kib << 10),
-            threads: read_field(&status, "Threads:"),
+            resident: memory::read_field(&status, "VmRSS:").map(|kib| kib << 10),
+            threads: memory::read_field(&status, "Threads:"),
             descriptors: read_dir("/proc/self/fd").ok().map(|entries| entries.count() as u64),
+        }
+    }
+
+    /// Reads the current values.
+    #[cfg(windows)]
+    #[must_use]
+    pub fn read() -> Self {
+        Self {
+            cpu: crate::clock::windows::process_cpu_time().ok(),
+            resident: memory::windows::resident_bytes(),
+            threads: None,
+            descriptors: None,
         }
     }
 }
@@ -40,7 +53,7 @@ impl ProcessUsage {
 /// The time for which this thread was ready to run, and waited for a core.
 #[must_use]
 pub fn thread_waiting() -> Option<Duration> {
-    time_waiting(&read_to_string("/proc/thread-self/schedstat").ok()?)
+    time_waiting(&proc_file::read("/proc/thread-self/schedstat")?)
 }
 
 /// `schedstat` has the nanoseconds on a CPU, those spent waiting for one, and the number of time
@@ -62,7 +75,7 @@ impl MachineUsage {
     #[must_use]
     pub fn read() -> Option<Self> {
         // The first line reads `cpu USER NICE SYSTEM IDLE IOWAIT …`.
-        let stat = read_to_string("/proc/stat").ok()?;
+        let stat = proc_file::read("/proc/stat")?;
         let idle = stat.split_whitespace().skip(4).take(2).map(ticks).sum::<Option<_>>()?;
 
         // A process can end at any moment, so unreadable entries are skipped.
@@ -117,6 +130,14 @@ fn ticks(text: &str) -> Option<Duration> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[cfg(any(target_os = "linux", windows))]
+    #[test]
+    fn the_cpu_time_and_the_memory_of_this_process_are_known() {
+        let usage = ProcessUsage::read();
+
+        assert!(usage.cpu.is_some() && usage.resident > Some(0), "{usage:?}");
+    }
 
     #[test]
     fn the_name_of_the_program_shifts_no_field() {

@@ -11,6 +11,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use super::{private_bytes, read_field};
+use crate::proc_file;
 
 const SURVEY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -150,7 +151,7 @@ fn part_of_others(rollup: &str) -> Option<u64> {
 
 /// Returns `None` if the process has ended.
 fn read_proc(id: u32, file: &str) -> Option<String> {
-    std::fs::read_to_string(format!("/proc/{id}/{file}")).ok()
+    proc_file::read(&format!("/proc/{id}/{file}"))
 }
 
 #[cfg(test)]
