@@ -1,7 +1,6 @@
 //! This machine's browser, and the web page of a gate in it.
 
 use std::path::PathBuf;
-use std::process::Command;
 
 use crate::console::print::say;
 
@@ -32,8 +31,7 @@ pub(crate) fn open(origin: &str, page: &str, token: &str) -> String {
 
 /// Opens an address, if there is a browser.
 pub(crate) fn show(address: String) {
-    let mut program = Command::new(hyperscale_system::OPENER);
-    program.arg(address);
+    let mut program = hyperscale_system::url_opener(&address);
     std::thread::spawn(move || match program.output() {
         Ok(output) => tracing::debug!(status = %output.status, "browser asked"),
         Err(error) => tracing::debug!(%error, "no browser to open"),

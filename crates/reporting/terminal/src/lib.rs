@@ -19,6 +19,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::RecvTimeoutError;
 use std::time::Duration;
 
+use hyperscale_system::console::{IgnoredMouse, supports_full_screen};
 use ratatui_core::style::Color;
 use ratatui_core::terminal::Terminal;
 use ratatui_crossterm::CrosstermBackend;
@@ -42,8 +43,8 @@ const KEYS_MAX: usize = 64;
 /// Whether the process runs in an interactive terminal that supports the live display.
 pub fn is_interactive() -> bool {
     let is_set = |name: &str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
-    let is_dumb = std::env::var_os("TERM").is_none_or(|term| term == "dumb" || term.is_empty());
-    !is_dumb && !is_set("CI") && std::io::stderr().is_terminal() && std::io::stdout().is_terminal()
+    let is_terminal = std::io::stderr().is_terminal() && std::io::stdout().is_terminal();
+    is_terminal && supports_full_screen() && !is_set("CI")
 }
 
 /// An input from the terminal.
@@ -66,6 +67,7 @@ pub struct Screen {
     stop: Arc<AtomicBool>,
     /// Disconnects when the keyboard thread ends; nothing is ever sent.
     ended: std::sync::mpsc::Receiver<()>,
+    _mouse: IgnoredMouse,
 }
 
 impl Screen {
@@ -103,7 +105,7 @@ impl Screen {
             read_keys(&sender, &thread_stop);
             drop(alive);
         })?;
-        Ok(Self { terminal, has_colors, keys, stop, ended })
+        Ok(Self { terminal, has_colors, keys, stop, ended, _mouse: IgnoredMouse::start() })
     }
 
     /// Waits for the next input. Never returns once the keyboard thread has ended.
