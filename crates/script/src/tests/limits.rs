@@ -83,6 +83,18 @@ fn what_the_host_allocates_counts_until_the_script_drops_it() {
     }
 }
 
+#[cfg(windows)]
+#[test]
+fn ordinary_recursion_fits_despite_the_larger_frames_of_windows() {
+    let code = "const depth = (n) => n && depth(n - 1) + 1; exports.default = () => depth(300)";
+    let program = program(code, Limits::default()).unwrap();
+    let mut vu = vu(&program, 1, &Rc::default());
+
+    vu.call("default", None, true).unwrap();
+
+    assert_eq!(finish(&mut vu).unwrap().unwrap(), "300");
+}
+
 #[test]
 fn recursion_and_memory_have_limits_of_each_vu() {
     // Under a sanitizer, these take longer than a script may compute by default.
