@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use corosensei::stack::{DefaultStack, Stack as _};
 use corosensei::{Coroutine, CoroutineResult};
+use hyperscale_system::C_STACK_FACTOR;
 use rquickjs::{Ctx, qjs};
 
 use crate::ask::{Ask, Reply};
@@ -20,9 +21,9 @@ use crate::state::VuState;
 use crate::swap::ExecutionState;
 
 /// Address space of one stack. Only the pages that were touched cost memory.
-const STACK_BYTES: usize = 1 << 20;
+const STACK_BYTES: usize = C_STACK_FACTOR * (1 << 20);
 /// Stack reserved for host functions and QuickJS' own C code below the deepest frame of a script.
-const MARGIN_BYTES: usize = 64 << 10;
+const MARGIN_BYTES: usize = C_STACK_FACTOR * (60 << 10);
 
 /// The heap grows in steps of this size, which is enough for [`VUS_PER_HEAP_STEP`] small VUs.
 const HEAP_STEP_BYTES: usize = 1 << 20;
@@ -90,7 +91,8 @@ impl VuContext {
             Some(stack) => stack,
             None => DefaultStack::new(STACK_BYTES)?,
         };
-        let stack_limit = stack.limit().get() + MARGIN_BYTES;
+        // `stack.limit()` includes the guard pages, and on Arm, one page can exceed the margin.
+        let stack_limit = stack.base().get() - (STACK_BYTES - MARGIN_BYTES);
 
         // All tasks of a VU use this state, so the caller cancels the previous task first.
         let control = Rc::clone(&self.control);
