@@ -39,7 +39,7 @@ static inline uint8_t fast_peek(FastJson *s)
 /* The first quote, backslash, control character, or byte beyond ASCII. */
 static inline const uint8_t *fast_plain_end(const uint8_t *at, const uint8_t *end)
 {
-#if __BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__
+#if defined(_WIN32) || __BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__
     const uint64_t ones = 0x0101010101010101;
     for (; end - at >= 8; at += 8) {
         uint64_t word = get_u64(at);

@@ -39,6 +39,7 @@ fn main() {
     }
     compiler.compile("hyperscale_quickjs");
 
+    // `cc` writes a file of this name for MSVC too.
     let library = fs::read(out_dir.join("libhyperscale_quickjs.a")).unwrap();
     fs::write(out_dir.join("layout.rs"), layout::rust_constants(&library)).unwrap();
 }
@@ -80,12 +81,21 @@ fn c_compiler(upstream: &Path) -> cc::Build {
         .define("NDEBUG", None)
         .debug(false)
         .flag("-w")
-        // Without it, GCC cannot inline the small public functions that QuickJS calls all the time.
-        .flag_if_supported("-fno-semantic-interposition")
-        // The layout is read from machine code.
-        .flag_if_supported("-fno-lto")
         // This defines every symbol before the linker reaches the unchanged copy in rquickjs-sys.
         .link_lib_modifier("+whole-archive");
+
+    // `cfg!` would describe the machine that builds, and not the target.
+    if env::var("CARGO_CFG_TARGET_OS").unwrap() == "windows" {
+        compiler.define("WIN32_LEAN_AND_MEAN", None);
+    }
+    if compiler.get_compiler().is_like_msvc() {
+        compiler.flag("/std:c11").flag("/experimental:c11atomics");
+    } else {
+        // Without it, GCC cannot inline the small public functions that QuickJS calls all the time.
+        compiler.flag_if_supported("-fno-semantic-interposition");
+        // The layout is read from machine code.
+        compiler.flag_if_supported("-fno-lto");
+    }
 
     // Tests would wait longer for an unoptimized interpreter than its optimization takes. Clippy
     // runs no script, so it can do without.

@@ -1,3 +1,18 @@
+/* Returns the first occurrence of a text that is not empty, or NULL. */
+static inline const uint8_t *find_text(const uint8_t *from, const uint8_t *end, const uint8_t *text, size_t length)
+{
+#ifdef _WIN32 /* It has no `memmem`. */
+    for (; (size_t)(end - from) >= length; from++) {
+        from = memchr(from, text[0], end - from - length + 1);
+        if (!from || !memcmp(from, text, length))
+            return from;
+    }
+    return NULL;
+#else
+    return memmem(from, end - from, text, length);
+#endif
+}
+
 /* Skips to where a match can start, or returns NULL if there is none.
 
    Scripts search whole pages with patterns such as /name="csrf" value="(.*?)"/, and QuickJS runs its
@@ -34,7 +49,7 @@ static const uint8_t *first_start(REExecContext *s, const uint8_t *pc, const uin
     if (length == 0)
         return from;
 
-    const uint8_t *at = memmem(from, s->cbuf_end - from, text, length);
+    const uint8_t *at = find_text(from, s->cbuf_end, text, length);
     if (!at)
         return NULL;
     if ((at - from) % width != 0)

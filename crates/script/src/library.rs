@@ -218,8 +218,9 @@ mod tests {
         let names = files.iter().map(|file| file.strip_prefix(&folder).unwrap().to_str().unwrap());
 
         let wanted = names.chain(MODULES.iter().map(|(_, file)| *file));
-        let mut missing: Vec<_> =
-            wanted.filter(|file| FILES.iter().all(|(name, _)| name != file)).collect();
+        let mut missing: Vec<_> = wanted
+            .filter(|file| FILES.iter().all(|(name, _)| Path::new(name) != Path::new(file)))
+            .collect();
 
         missing.sort_unstable();
         assert_eq!(missing, ["errors.js", "host.d.ts", "link.js"]);

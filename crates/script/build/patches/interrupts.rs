@@ -14,11 +14,16 @@ use crate::patch::{Group, in_function};
 pub(super) const TIMED_POLLS: Group = Group {
     name: "timed-polls",
     macros: "
-__attribute__((weak)) int hyperscale_quickjs_tick;
+extern int hyperscale_quickjs_tick;
+#ifdef _MSC_VER
+#define TICK (*(volatile int *)&hyperscale_quickjs_tick) /* MSVC reads this atomically. */
+#else
 #define TICK __atomic_load_n(&hyperscale_quickjs_tick, __ATOMIC_RELAXED)
+#endif
 #define IS_POLL_DUE (ctx->interrupt_counter != TICK)
 #define POLL(on_interrupt) do { if (js_poll_interrupts(ctx)) on_interrupt; } while (0)
 ",
+    definitions: "int hyperscale_quickjs_tick = 0;\n",
     patches: &[
         in_function("js_poll_interrupts").replace("--ctx->interrupt_counter <= 0", "IS_POLL_DUE"),
         in_function("__js_poll_interrupts").replace("JS_INTERRUPT_COUNTER_INIT", "TICK"),

@@ -38,8 +38,15 @@ pub(super) const COPY_ON_WRITE: Group = Group {
 /// Test: `cycles_are_collected_before_a_vu_runs_out_of_memory`.
 pub(super) const MEMORY_LIMITS: Group = Group {
     name: "memory-limits",
+    macros: "
+#ifdef _MSC_VER
+#define PER_THREAD __declspec(thread)
+#else
+#define PER_THREAD _Thread_local
+#endif
+",
     runtime_fields: "size_t least_since_collection;",
-    declarations: "static _Thread_local int hyperscale_out_of_memory;",
+    declarations: "static PER_THREAD int hyperscale_out_of_memory;",
     patches: &[
         in_function("JS_ThrowOutOfMemory").insert_before("if (", "hyperscale_out_of_memory = 1;"),
         in_file().insert_before("\nstatic void js_trigger_gc(", include_str!("../garbage.c")),
