@@ -92,6 +92,51 @@ fn files_without_a_test_are_refused() {
     }
 }
 
+#[cfg(windows)]
+#[test]
+fn windows_refuses_to_start_nodes_and_browsers() {
+    assert_invalid(&["serve"], &["nodes of a cluster", "WSL"]);
+    assert_invalid(&["playground", "list"], &["the playground", "WSL"]);
+    assert_invalid(&["browser", "setup"], &["browser tests", "WSL"]);
+    assert_invalid(&["run", URL, "--on", "ssh"], &["`--on ssh`", "WSL"]);
+    assert_invalid(&["run", URL, "--on", "kubernetes", "--dry-run"], &["`--on kubernetes`", "WSL"]);
+}
+
+#[cfg(windows)]
+#[test]
+fn windows_compiles_browser_and_plugin_steps_but_refuses_to_run_them() {
+    let directory = tempdir().unwrap();
+    write(&directory, "echo.py", "#!/usr/bin/env python3\n");
+
+    for (step, feature) in [
+        ("browser: { open: 'http://127.0.0.1:1/' }", "browser tests"),
+        ("plugin: { run: echo.py }", "plug-ins"),
+    ] {
+        let test = format!(
+            "
+workflows:
+  main:
+    load: {{ vus: 1, iterations: 1 }}
+    steps:
+      - {step}
+"
+        );
+        let file = write(&directory, "test.yaml", test);
+
+        assert_invalid(&["run", &file], &[feature, "WSL"]);
+    }
+}
+
+#[cfg(windows)]
+#[test]
+fn windows_refuses_to_run_a_script_that_imports_plugins() {
+    let directory = tempdir().unwrap();
+    let file = write(&directory, "test.js", "import 'hyperscale/plugin'; export default () => {};");
+
+    assert_invalid(&["run", &file], &["plug-ins", "WSL"]);
+}
+
+#[cfg(unix)]
 #[test]
 fn a_playground_refuses_invalid_sizes_and_occupied_directories() {
     let directory = tempdir().unwrap();
