@@ -1,83 +1,34 @@
 //! Unix sessions, by which a program can be ended with all that it has started. Unlike a process
 //! group, a session also includes the children that have groups of their own.
 
-use std::collections::BTreeSet;
+#[cfg(unix)]
+mod unix;
+#[cfg(windows)]
+mod windows;
+
 use std::io;
-use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 
-use rustix::io::Errno;
-use rustix::process::{Pid, Signal, kill_process, setsid};
+#[cfg(unix)]
+use self::unix as platform;
+#[cfg(windows)]
+use self::windows as platform;
 
 /// Makes the command start a session, whose ID is that of its process. The session has no terminal,
 /// so it can neither prompt the user nor receive Ctrl-C.
-#[expect(unsafe_code, reason = "the standard library has no stable way to start a session")]
-pub fn start_new(command: &mut Command) {
-    let start_session = || setsid().map(drop).map_err(io::Error::from);
-    // SAFETY: the closure makes one async-signal-safe system call, and does not allocate.
-    unsafe { command.pre_exec(start_session) };
+///
+/// # Errors
+///
+/// On Windows.
+pub fn start_new(command: &mut Command) -> io::Result<()> {
+    platform::start_new(command)
 }
 
 /// Kills all processes of a session, even if its first process has ended.
 ///
 /// # Errors
 ///
-/// If the processes cannot be listed, or one of them belongs to another user.
-pub fn kill_all(session: Pid) -> io::Result<()> {
-    let mut killed = BTreeSet::new();
-    let mut outcome = Ok(());
-
-    // A process can start another one between the listing and its death.
-    loop {
-        let killed_before = killed.len();
-        for process in list_processes()? {
-            if is_member(process, session) && killed.insert(process.as_raw_nonzero()) {
-                match kill_process(process, Signal::KILL) {
-                    Ok(()) | Err(Errno::SRCH) => {}
-                    Err(error) => outcome = Err(error.into()),
-                }
-            }
-        }
-        if killed.len() == killed_before {
-            return outcome;
-        }
-    }
-}
-
-#[expect(unsafe_code, reason = "rustix cannot represent the session 0 of kernel threads")]
-fn is_member(process: Pid, session: Pid) -> bool {
-    // SAFETY: the call takes an integer, and accesses no memory.
-    let found = unsafe { libc::getsid(process.as_raw_nonzero().get()) };
-    found == session.as_raw_nonzero().get()
-}
-
-fn list_processes() -> io::Result<Vec<Pid>> {
-    let parse = |text: &str| Pid::from_raw(text.parse().ok()?);
-    if cfg!(target_os = "linux") {
-        let entries = std::fs::read_dir("/proc")?.flatten();
-        return Ok(entries.filter_map(|entry| parse(entry.file_name().to_str()?)).collect());
-    }
-
-    let listing = Command::new("/bin/ps").args(["-A", "-o", "pid="]).output()?;
-    Ok(String::from_utf8_lossy(&listing.stdout).split_whitespace().filter_map(parse).collect())
-}
-
-#[cfg(test)]
-mod tests {
-    use std::process::Stdio;
-
-    use super::*;
-
-    #[test]
-    fn an_orphan_in_another_process_group_is_killed() {
-        let mut command = Command::new("bash");
-        command.args(["-c", "set -m; (sleep 20 && echo survived) & echo started"]);
-        start_new(&mut command);
-        let mut shell = command.stdout(Stdio::piped()).spawn().unwrap();
-        shell.wait().unwrap();
-
-        kill_all(Pid::from_child(&shell)).unwrap();
-
-        assert_eq!(io::read_to_string(shell.stdout.take().unwrap()).unwrap(), "started\n");
-    }
+/// If the processes cannot be listed, or one of them belongs to another user, and on Windows.
+pub fn kill_all(session: u32) -> io::Result<()> {
+    platform::kill_all(session)
 }
