@@ -4,9 +4,9 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use hyperscale_system::local_socket::{AsyncLocalListener, AsyncLocalStream};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
-use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::mpsc;
 
 use crate::state::{PlaygroundState, state_file};
@@ -48,7 +48,7 @@ pub enum ControlError {
     NotConnected { names: Vec<String> },
     /// A node cannot be suspended or resumed.
     #[error(transparent)]
-    Signal(rustix::io::Errno),
+    Signal(std::io::Error),
     /// A node cannot be started, or the state file cannot be written.
     #[error(transparent)]
     Failed(#[from] Error),
@@ -77,7 +77,7 @@ impl ControlServer {
     /// Listens in the directory of a playground.
     pub fn listen(directory: &Path) -> Result<Self, Error> {
         let path = socket_path(directory);
-        let listener = UnixListener::bind(&path).map_err(|error| path_error(&path, error))?;
+        let listener = AsyncLocalListener::bind(&path).map_err(|error| path_error(&path, error))?;
         let (sender, requests) = mpsc::channel(REQUESTS_MAX);
         tokio::spawn(accept(listener, sender));
         Ok(Self(requests))
@@ -90,7 +90,7 @@ impl ControlServer {
 }
 
 /// Reads one request from each connection, and queues it.
-async fn accept(listener: UnixListener, requests: mpsc::Sender<(ControlRequest, Responder)>) {
+async fn accept(listener: AsyncLocalListener, requests: mpsc::Sender<(ControlRequest, Responder)>) {
     loop {
         let (stream, _) = match listener.accept().await {
             Ok(accepted) => accepted,
@@ -117,7 +117,7 @@ async fn accept(listener: UnixListener, requests: mpsc::Sender<(ControlRequest, 
 
 /// The connection of a client that waits for a response.
 #[derive(Debug)]
-pub struct Responder(BufReader<UnixStream>);
+pub struct Responder(BufReader<AsyncLocalStream>);
 
 impl Responder {
     /// Sends the response, and closes the connection.
@@ -158,7 +158,7 @@ pub async fn send_request(
         );
         Error::caused(ErrorKind::Unreachable, &message, error)
     };
-    let stream = UnixStream::connect(socket_path(directory)).await.map_err(not_running)?;
+    let stream = AsyncLocalStream::connect(socket_path(directory)).await.map_err(not_running)?;
 
     match tokio::time::timeout(RESPONSE_TIMEOUT, exchange(stream, request)).await {
         Ok(Ok(ControlResponse::Executed(description, state))) => Ok((description, state)),
@@ -171,7 +171,7 @@ pub async fn send_request(
 }
 
 async fn exchange(
-    mut stream: UnixStream,
+    mut stream: AsyncLocalStream,
     request: &ControlRequest,
 ) -> std::io::Result<ControlResponse> {
     let text = serde_json::to_string(request)?;
@@ -184,7 +184,7 @@ async fn exchange(
 
 /// Whether a playground runs in a directory.
 pub(super) async fn is_running(directory: &Path) -> bool {
-    UnixStream::connect(socket_path(directory)).await.is_ok()
+    AsyncLocalStream::connect(socket_path(directory)).await.is_ok()
 }
 
 /// Removes the control socket and the state file.
@@ -196,13 +196,14 @@ pub fn remove_runtime_files(directory: &Path) {
     }
 }
 
+#[cfg(unix)]
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[tokio::test]
     async fn a_rejection_includes_its_cause() {
-        let (server, client) = UnixStream::pair().unwrap();
+        let (server, client) = AsyncLocalStream::pair().unwrap();
         let error =
             Error::caused(ErrorKind::Io, "cannot start gate", std::io::Error::other("no file"));
 

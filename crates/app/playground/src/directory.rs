@@ -1,12 +1,11 @@
 //! The directory of a playground, and the certificates in it.
 
-use std::fs::DirBuilder;
-use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 use std::time::Duration;
 
 use hyperscale_certs::{make_authority, make_node};
 use hyperscale_model::Role;
+use hyperscale_system::files::create_private_directory;
 
 use crate::layout::{CLUSTER, NodeSpec};
 use crate::{Error, ErrorKind, control, path_error, state};
@@ -30,11 +29,7 @@ pub async fn prepare_directory(directory: &Path, is_default: bool) -> Result<(),
         std::fs::remove_dir_all(directory).map_err(|error| path_error(directory, error))?;
     }
 
-    DirBuilder::new()
-        .mode(0o700)
-        .recursive(true)
-        .create(directory)
-        .map_err(|error| path_error(directory, error))
+    create_private_directory(directory).map_err(|error| path_error(directory, error))
 }
 
 /// Fails if a playground, or one of its nodes, still runs in the directory.

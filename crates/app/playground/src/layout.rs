@@ -203,6 +203,7 @@ pub(super) fn free_ports(count: usize, seed: u64) -> std::io::Result<Vec<TcpList
     Ok(found)
 }
 
+#[cfg(unix)]
 #[cfg(test)]
 mod tests {
     use super::*;

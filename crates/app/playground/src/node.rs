@@ -2,12 +2,11 @@
 
 use std::fs::{File, OpenOptions};
 use std::net::SocketAddr;
-use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 
 use hyperscale_model::NodeId;
-use rustix::process::{Pid, Signal, kill_process};
+use hyperscale_system::process::{Signal, send_signal, start_own_group};
 use serde::Deserialize;
 
 use crate::control::ControlError;
@@ -59,7 +58,8 @@ impl Node {
         }
         // A node exits when its standard input closes, which happens when this process ends. It has
         // its own process group, so that Ctrl-C reaches only the playground.
-        command.args(arguments).env(OWNED_VARIABLE, "1").process_group(0);
+        command.args(arguments).env(OWNED_VARIABLE, "1");
+        start_own_group(&mut command);
         command.stdin(Stdio::piped()).stdout(self.open_log()?).stderr(self.open_log()?);
 
         let child = command.spawn().map_err(|error| {
@@ -78,8 +78,8 @@ impl Node {
     /// Suspends or resumes the node's process.
     pub(crate) fn set_frozen(&mut self, is_frozen: bool) -> Result<(), ControlError> {
         let process = self.running_process()?;
-        let signal = if is_frozen { Signal::STOP } else { Signal::CONT };
-        kill_process(Pid::from_child(&process.child), signal).map_err(ControlError::Signal)?;
+        let signal = if is_frozen { Signal::Stop } else { Signal::Continue };
+        send_signal(process.child.id(), signal).map_err(ControlError::Signal)?;
         process.is_frozen = is_frozen;
         Ok(())
     }

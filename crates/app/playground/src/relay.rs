@@ -283,5 +283,6 @@ async fn relay_direction(
     tokio::join!(reading, writing);
 }
 
+#[cfg(unix)]
 #[cfg(test)]
 mod tests;

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use hyperscale_model::{NodeId, Role};
-use rustix::process::{Pid, test_kill_process};
+use hyperscale_system::process::is_alive;
 use serde::{Deserialize, Serialize};
 
 /// The state of a playground, as sent to clients and written to its state file.
@@ -114,9 +114,4 @@ fn read_state(path: &Path) -> Option<PlaygroundState> {
             None
         }
     }
-}
-
-fn is_alive(pid: u32) -> bool {
-    let pid = i32::try_from(pid).ok().and_then(Pid::from_raw);
-    pid.is_some_and(|pid| test_kill_process(pid).is_ok())
 }

@@ -420,6 +420,7 @@ fn random_seed() -> Result<u64, Error> {
     Ok(u64::from_le_bytes(seed))
 }
 
+#[cfg(unix)]
 #[cfg(test)]
 mod tests {
     use super::*;

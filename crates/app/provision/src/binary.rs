@@ -2,10 +2,10 @@
 
 use std::fs::File;
 use std::io::{self, Read};
-use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use hyperscale_system::files::read_exact_at;
 use ring::digest;
 
 use crate::Error;
@@ -30,9 +30,10 @@ impl Binary {
         let name = path.display();
         let unreadable = |error| Error::Invalid(format!("cannot read the binary {name}: {error}"));
         let file = Arc::new(File::open(path).map_err(unreadable)?);
+        let size = file.metadata().map_err(unreadable)?.len();
 
         let mut header = Vec::new();
-        let mut start = FileReader::new(&file).take(System::HEADER_BYTES);
+        let mut start = FileReader::new(&file, size).take(System::HEADER_BYTES);
         start.read_to_end(&mut header).map_err(unreadable)?;
         let system = System::of_executable(&header).ok_or_else(|| {
             Error::Invalid(format!(
@@ -41,8 +42,7 @@ impl Binary {
             ))
         })?;
 
-        let size = file.metadata().map_err(unreadable)?.len();
-        let sha256 = sha256_of(FileReader::new(&file)).map_err(unreadable)?;
+        let sha256 = sha256_of(FileReader::new(&file, size)).map_err(unreadable)?;
         Ok(Self { path: path.to_owned(), file, size, sha256, system })
     }
 
@@ -68,7 +68,7 @@ impl Binary {
 
     /// Reads the file from its start. Any number of readers can be in use at once.
     pub fn reader(&self) -> impl Read + Send + use<> {
-        FileReader::new(&self.file)
+        FileReader::new(&self.file, self.size)
     }
 }
 
@@ -131,18 +131,22 @@ impl Binaries {
 /// Reads a shared file with a position of its own.
 struct FileReader {
     file: Arc<File>,
+    size: u64,
     position: u64,
 }
 
 impl FileReader {
-    fn new(file: &Arc<File>) -> Self {
-        Self { file: Arc::clone(file), position: 0 }
+    fn new(file: &Arc<File>, size: u64) -> Self {
+        Self { file: Arc::clone(file), size, position: 0 }
     }
 }
 
 impl Read for FileReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let length = self.file.read_at(buffer, self.position)?;
+        let remaining = usize::try_from(self.size - self.position).unwrap_or(usize::MAX);
+        let length = buffer.len().min(remaining);
+
+        read_exact_at(&self.file, &mut buffer[..length], self.position)?;
         self.position += length as u64;
         Ok(length)
     }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::time::Duration;
 
@@ -10,6 +9,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use hyperscale_certs::{CURRENT_GOSSIP_KEY, make_authority, make_node};
 use hyperscale_model::Role;
+use hyperscale_system::files::private_temp_directory;
 use tempfile::TempDir;
 
 use crate::{Error, NodeKind};
@@ -104,8 +104,7 @@ impl Keys {
 }
 
 fn write_private_files(files: &BTreeMap<String, String>) -> io::Result<TempDir> {
-    let private = std::fs::Permissions::from_mode(0o700);
-    let directory = tempfile::Builder::new().permissions(private).tempdir()?;
+    let directory = private_temp_directory(".tmp")?;
     for (name, content) in files {
         std::fs::write(directory.path().join(name), content)?;
     }

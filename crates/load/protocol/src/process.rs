@@ -12,6 +12,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::{LocalBoxFuture, Shared};
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, clock};
+use hyperscale_system::pipe::ChildPipes;
 use tokio::io::BufReader;
 use tokio::sync::oneshot;
 
@@ -121,9 +122,11 @@ impl<A> Process<A> {
     /// If the process exits before its first line, or `parse` fails.
     pub async fn handshake<E>(
         name: &str,
-        SpawnedProcess { group, stdin, stdout, stderr }: SpawnedProcess,
+        SpawnedProcess { group, pipes }: SpawnedProcess,
         parse: impl FnOnce(&[u8], u32) -> Result<A, E>,
     ) -> Result<Self, HandshakeError<E>> {
+        let ChildPipes { stdin, stdout, stderr } = pipes;
+
         // The process lives as long as `group`, and each task as long as its `BackgroundTask`. An
         // early return therefore ends them all.
         let group = Rc::new(group);

@@ -6,7 +6,6 @@
 
 use std::collections::BTreeSet;
 use std::io::{self, BufWriter, Read as _, Write};
-use std::os::unix::process::ExitStatusExt as _;
 use std::process::{ChildStdin, ChildStdout, Command, Output, Stdio};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::Duration;
@@ -14,9 +13,9 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use hyperscale_api::{Blob, Draft, Mistake, Problem};
 use hyperscale_plan::{Plan, Secrets};
+use hyperscale_system::process::{ExhaustedResource, clear_environment, exhausted_resource};
 use hyperscale_system::{limits, own_program};
 use hyperscale_yaml::{Compiled, Diagnostic, Diagnostics, Severity};
-use rustix::process::Signal;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 
@@ -200,9 +199,10 @@ fn compile_in_subprocess(
     woken: &Receiver<()>,
 ) -> io::Result<Outcome> {
     // On Linux, this starts the gate's own version, even after an upgrade has replaced its file.
-    let mut child = Command::new(own_program()?)
+    let mut command = Command::new(own_program()?);
+    clear_environment(&mut command);
+    let mut child = command
         .arg(COMPILE_DRAFT)
-        .env_clear()
         .current_dir("/")
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -231,15 +231,15 @@ fn compile_in_subprocess(
 
 /// Blames the draft if the process has exceeded a limit. Any other failure is an internal error.
 fn explain_missing_response(error: &io::Error, process: &Output) -> io::Result<Outcome> {
-    let ended_by = |signal: Signal| process.status.signal() == Some(signal.as_raw());
-    if ended_by(Signal::XCPU) {
+    let exhausted = exhausted_resource(process.status);
+    if exhausted == Some(ExhaustedResource::CpuTime) {
         return Ok(Outcome::too_slow());
     }
 
-    // A failed allocation aborts, a full stack faults, and the kernel kills for lack of memory.
-    // These cut the response short. After a malformed response, the signal may be the gate's own.
+    // A lack of memory cuts the response short. After a malformed response, it may be the gate that
+    // has killed the process.
     let is_malformed = error.kind() == io::ErrorKind::InvalidData;
-    if !is_malformed && [Signal::ABORT, Signal::SEGV, Signal::KILL].into_iter().any(ended_by) {
+    if !is_malformed && exhausted == Some(ExhaustedResource::Memory) {
         return Ok(Outcome::too_large());
     }
 

@@ -31,6 +31,7 @@ fn a_binary_can_be_read_repeatedly_after_its_file_is_deleted() {
     assert_eq!(binary.sha256(), "9425d9f94859981a80191ddc0cd0d4946e647060617489d881d2ef6800289e43");
 }
 
+#[cfg(unix)]
 #[test]
 fn the_default_binary_is_for_the_system_that_uname_prints() {
     let uname = std::process::Command::new("uname").arg("-sm").output().unwrap();

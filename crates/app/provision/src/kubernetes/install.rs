@@ -5,10 +5,10 @@
 //! volume of the pod, so a restarted container needs no second upload.
 
 use std::io;
-use std::os::unix::process::CommandExt as _;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 
+use hyperscale_system::process::start_own_group;
 use tokio::sync::{OnceCell, oneshot};
 
 use super::kubectl::{Output, error_message};
@@ -119,7 +119,8 @@ impl Payload {
 /// binaries are the largest.
 fn compress(binary: &Binary) -> io::Result<Vec<u8>> {
     let mut command = Command::new("gzip");
-    command.arg("-1").stdin(Stdio::piped()).stdout(Stdio::piped()).process_group(0);
+    command.arg("-1").stdin(Stdio::piped()).stdout(Stdio::piped());
+    start_own_group(&mut command);
     let mut gzip = command.spawn()?;
 
     let stdin = gzip.stdin.take();

@@ -4,11 +4,11 @@
 //! request to stop the load.
 
 use std::io::{self, BufRead as _, BufReader, Read, Write as _};
-use std::os::unix::process::CommandExt as _;
 use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
+use hyperscale_system::process::start_own_group;
 use serde_json::Value;
 use tokio::sync::{oneshot, watch};
 
@@ -196,7 +196,8 @@ impl Kubectl {
 }
 
 fn spawn(command: &mut Command) -> Result<ChildGuard, Error> {
-    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0);
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    start_own_group(command);
     command.spawn().map(ChildGuard).map_err(|error| {
         Error::Platform(match error.kind() {
             io::ErrorKind::NotFound => {

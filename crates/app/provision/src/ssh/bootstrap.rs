@@ -10,8 +10,8 @@
 use std::io::Read as _;
 use std::time::Duration;
 
+use hyperscale_system::pipe::{Receiver, Sender};
 use tokio::io::{AsyncWriteExt as _, BufReader};
-use tokio::net::unix::pipe::{Receiver, Sender};
 use tokio::time::timeout;
 
 use super::failure::SessionError;
@@ -115,5 +115,6 @@ impl Bootstrap {
     }
 }
 
+#[cfg(unix)]
 #[cfg(test)]
 mod tests;

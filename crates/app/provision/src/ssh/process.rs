@@ -1,12 +1,11 @@
 //! Child processes that leave nothing behind.
 
 use std::io;
-use std::process::{Child, Command, ExitStatus};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
+use hyperscale_system::pipe::ChildPipes;
 use hyperscale_system::session;
-use rustix::process::Pid;
-use tokio::net::unix::pipe::{Receiver, Sender};
 
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -14,31 +13,19 @@ const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Dropping it kills the whole session.
 pub(super) struct Process(Child);
 
-pub(super) struct Pipes {
-    pub(super) stdin: Sender,
-    pub(super) stdout: Receiver,
-    pub(super) stderr: Receiver,
-}
-
 impl Process {
-    pub(super) fn spawn(mut command: Command) -> io::Result<(Self, Pipes)> {
-        let (their_stdin, stdin) = io::pipe()?;
-        let (stdout, their_stdout) = io::pipe()?;
-        let (stderr, their_stderr) = io::pipe()?;
-        let pipes = Pipes {
-            stdin: Sender::from_owned_fd(stdin.into())?,
-            stdout: Receiver::from_owned_fd(stdout.into())?,
-            stderr: Receiver::from_owned_fd(stderr.into())?,
-        };
+    pub(super) fn spawn(mut command: Command) -> io::Result<(Self, ChildPipes)> {
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        session::start_new(&mut command)?;
 
-        command.stdin(their_stdin).stdout(their_stdout).stderr(their_stderr);
-        session::start_new(&mut command);
-        Ok((Self(command.spawn()?), pipes))
+        let mut process = Self(command.spawn()?);
+        let pipes = ChildPipes::take_from(&mut process.0)?;
+        Ok((process, pipes))
     }
 
     /// The ID of the process, and of its session.
-    pub(super) fn id(&self) -> Pid {
-        Pid::from_child(&self.0)
+    pub(super) fn id(&self) -> u32 {
+        self.0.id()
     }
 
     /// Waits for the exit. The end of the output does not show it, because children share the pipes.

@@ -5,8 +5,6 @@ use std::convert::Infallible;
 use std::ffi::OsStr;
 use std::io;
 use std::net::SocketAddr;
-use std::os::fd::{AsFd, OwnedFd};
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
 use std::sync::Arc;
@@ -14,15 +12,16 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use rustix::process::{Signal, kill_process};
+use hyperscale_system::files::private_temp_directory;
+use hyperscale_system::pipe::{ChildPipes, Receiver, standard_streams};
+use hyperscale_system::process::{Signal, send_signal};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, ReadHalf, WriteHalf};
 use tokio::net::TcpListener;
-use tokio::net::unix::pipe::{Receiver, Sender};
 use tokio::sync::{Mutex, Notify, Semaphore};
 use tokio::time::{Instant, sleep};
 
 use super::lines::{DATA_BYTES_MAX, Lines};
-use super::process::{Pipes, Process};
+use super::process::Process;
 use super::protocol::{Event, MARKER, Request, VERSION, WorkerSettings, receive, send};
 use super::tunnel::{Driver, Purpose, Tunnel, relay_link};
 use super::watchdog::{DIRECTORY_PREFIX, Watchdog};
@@ -70,16 +69,11 @@ pub enum SupervisorError {
 /// removes the worker, its children, and its files.
 pub async fn supervise(support: WorkerSupport) -> Result<(), SupervisorError> {
     // Depending on the SSH server, these are pipes or sockets, which behave alike.
-    let input = Receiver::from_owned_fd_unchecked(nonblocking_copy(io::stdin())?)?;
-    let mut output = Sender::from_owned_fd_unchecked(nonblocking_copy(io::stdout())?)?;
+    let (input, mut output) = standard_streams()?;
     output.write_all(format!("\n{MARKER}ready {VERSION}\n").as_bytes()).await?;
 
     let program = std::env::current_exe()?;
-    let directory = tempfile::Builder::new()
-        .prefix(DIRECTORY_PREFIX)
-        .permissions(std::fs::Permissions::from_mode(0o700))
-        .tempdir()
-        .map_err(SupervisorError::Keys)?;
+    let directory = private_temp_directory(DIRECTORY_PREFIX).map_err(SupervisorError::Keys)?;
     let mut watchdog = Watchdog::start(&program, directory.path())?;
 
     let (driver, _) = Driver::new();
@@ -194,7 +188,7 @@ impl Supervisor {
         let end = tokio::select! {
             status = worker.wait() => WorkerEnd::Exited(status?),
             () = self.stop.notified() => {
-                kill_process(worker.id(), Signal::TERM)?;
+                send_signal(worker.id(), Signal::Terminate)?;
                 worker.wait().await?;
                 WorkerEnd::Stopped
             }
@@ -248,7 +242,7 @@ impl Supervisor {
     }
 
     async fn execute(&self, name: &str, input: Vec<u8>) -> io::Result<Event> {
-        let (mut process, Pipes { mut stdin, stdout, stderr }) =
+        let (mut process, ChildPipes { mut stdin, stdout, stderr }) =
             Process::spawn(self.command(name))?;
         self.forward_output(stderr, Purpose::Warnings).await;
         // If the command fails before it has read its input, the exit code shows that.
@@ -312,10 +306,4 @@ fn expand_home(path: &str) -> PathBuf {
         (Some(relative), Some(home)) => Path::new(&home).join(relative),
         _ => PathBuf::from(path),
     }
-}
-
-fn nonblocking_copy(stream: impl AsFd) -> io::Result<OwnedFd> {
-    let copy = stream.as_fd().try_clone_to_owned()?;
-    rustix::io::ioctl_fionbio(&copy, true)?;
-    Ok(copy)
 }

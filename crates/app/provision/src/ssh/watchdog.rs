@@ -8,10 +8,9 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
+use hyperscale_system::pipe::Sender;
 use hyperscale_system::session;
-use rustix::process::Pid;
 use tokio::io::AsyncWriteExt as _;
-use tokio::net::unix::pipe::Sender;
 
 use super::process::Process;
 
@@ -35,8 +34,8 @@ impl Watchdog {
     }
 
     /// Names the current worker. An old ID must be withdrawn, because the system reuses it.
-    pub(super) async fn set_worker(&mut self, worker: Option<Pid>) -> io::Result<()> {
-        let id = worker.map(|id| id.as_raw_nonzero().to_string()).unwrap_or_default();
+    pub(super) async fn set_worker(&mut self, worker: Option<u32>) -> io::Result<()> {
+        let id = worker.map(|id| id.to_string()).unwrap_or_default();
         self.input.write_all((id + "\n").as_bytes()).await
     }
 
@@ -62,7 +61,7 @@ pub fn clean_up_after_supervisor(input: impl BufRead, directory: &Path) -> io::R
     }
 
     let last_line = input.lines().map_while(Result::ok).last().unwrap_or_default();
-    let worker = last_line.parse::<i32>().ok().filter(|id| *id > 1).and_then(Pid::from_raw);
+    let worker = last_line.parse::<u32>().ok().filter(|id| *id > 1);
     let killed = worker.map_or(Ok(()), session::kill_all);
 
     if std::fs::remove_dir_all(directory).is_err() {
@@ -76,12 +75,13 @@ pub fn clean_up_after_supervisor(input: impl BufRead, directory: &Path) -> io::R
 mod tests {
     use super::*;
 
+    #[cfg(unix)]
     #[tokio::test]
     async fn the_end_of_the_input_removes_the_worker_and_its_keys() {
         let directory = tempfile::Builder::new().prefix(DIRECTORY_PREFIX).tempdir().unwrap();
         std::fs::write(directory.path().join("node.key"), "key").unwrap();
         let (mut worker, pipes) = Process::spawn(Command::new("cat")).unwrap();
-        let input = format!("\n{}\n", worker.id().as_raw_nonzero());
+        let input = format!("\n{}\n", worker.id());
 
         clean_up_after_supervisor(input.as_bytes(), directory.path()).unwrap();
 

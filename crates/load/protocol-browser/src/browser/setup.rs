@@ -6,6 +6,7 @@ use std::process::{Command, ExitStatus, Stdio};
 use std::rc::Rc;
 
 use hyperscale_protocol::process::{HandshakeError, Process, spawn};
+use hyperscale_system::{UnixOnly, is_root, paths, require_unix};
 use serde::{Deserialize, Serialize};
 
 use crate::browser::cpu::TrackedDriver;
@@ -47,6 +48,14 @@ pub struct Setup {
 }
 
 impl Setup {
+    /// Checks that browsers can be set up on this operating system.
+    ///
+    /// # Errors
+    /// On Windows.
+    pub fn check_system() -> Result<(), UnixOnly> {
+        require_unix("browser tests")
+    }
+
     /// Returns whether this machine has a valid setup.
     #[must_use]
     pub fn exists() -> bool {
@@ -131,7 +140,7 @@ pub async fn set_up(executable: Option<PathBuf>) -> Result<Setup, SetupError> {
         directory: directory.clone(),
         executable,
         // Chromium refuses to run as root with its sandbox.
-        sandbox: !rustix::process::getuid().is_root(),
+        sandbox: !is_root(),
         version: String::new(),
         packages: PACKAGES.map(str::to_owned).to_vec(),
     };
@@ -155,12 +164,12 @@ pub async fn set_up(executable: Option<PathBuf>) -> Result<Setup, SetupError> {
 }
 
 fn setup_directory() -> Result<PathBuf, SetupError> {
+    Setup::check_system()?;
+
     let directory = if let Some(directory) = path_from_env("HYPERSCALE_BROWSER_DIR") {
         directory
-    } else if let Some(data_home) = path_from_env("XDG_DATA_HOME") {
-        data_home.join("hyperscale/browser")
     } else {
-        path_from_env("HOME").ok_or(SetupError::NoHome)?.join(".local/share/hyperscale/browser")
+        paths::data_directory().ok_or(SetupError::NoHome)?.join("hyperscale/browser")
     };
     std::path::absolute(&directory)
         .map_err(|cause| SetupError::InvalidDirectory { directory, cause })
@@ -191,6 +200,8 @@ fn run_installer(command: &mut Command) -> Result<(), SetupError> {
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages explain the variants")]
 pub enum SetupError {
+    #[error(transparent)]
+    Unsupported(#[from] UnixOnly),
     #[error("there is no home directory for browsers; set HYPERSCALE_BROWSER_DIR")]
     NoHome,
     #[error("{directory}: {cause}")]

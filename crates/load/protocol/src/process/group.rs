@@ -4,17 +4,15 @@ use std::cell::RefCell;
 use std::ffi::OsStr;
 use std::io;
 use std::io::ErrorKind;
-use std::os::fd::OwnedFd;
-use std::os::unix::fs::PermissionsExt as _;
-use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
 use hyperscale_net::clock;
-use rustix::process::{Pid, Signal, kill_process_group};
+use hyperscale_system::pipe::ChildPipes;
+use hyperscale_system::process::{Signal, make_executable, signal_group, start_own_group};
+use hyperscale_system::require_unix;
 use tempfile::TempDir;
-use tokio::net::unix::pipe::{Receiver, Sender};
 
 /// Grace period between SIGTERM and SIGKILL.
 const KILL_AFTER: Duration = Duration::from_secs(2);
@@ -22,19 +20,20 @@ const KILL_AFTER: Duration = Duration::from_secs(2);
 /// A process whose greeting has not been read yet.
 pub struct SpawnedProcess {
     pub(super) group: ProcessGroup,
-    pub(super) stdin: Sender,
-    pub(super) stdout: Receiver,
-    pub(super) stderr: Receiver,
+    pub(super) pipes: ChildPipes,
 }
 
 /// Starts a process in a new directory with these files. `command` gets the path of the first.
 ///
 /// # Errors
-/// If there are no files, they cannot be written, or the process cannot be started.
+/// If there are no files, they cannot be written, or the process cannot be started, and on Windows.
 pub fn spawn<'a>(
     files: impl Iterator<Item = (&'a str, &'a [u8])>,
     command: impl FnOnce(&Path) -> Command,
 ) -> io::Result<SpawnedProcess> {
+    // Windows can neither start a program by its `#!` line, nor ask it to terminate.
+    require_unix("plug-ins")?;
+
     let directory = tempfile::Builder::new().prefix("hyperscale-plugin-").tempdir()?;
     let mut program = None;
     for (name, bytes) in files {
@@ -51,30 +50,24 @@ fn write_executable(directory: &Path, name: &str, bytes: &[u8]) -> io::Result<Pa
     let name = Path::new(name).file_name().unwrap_or(OsStr::new("program"));
     let path = directory.join(name);
     std::fs::write(&path, bytes)?;
-    std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o700))?;
+    make_executable(&path)?;
     Ok(path)
 }
 
 fn spawn_in(directory: TempDir, mut command: Command) -> io::Result<SpawnedProcess> {
     // In a new process group, one signal also reaches the program's own children.
-    command.current_dir(directory.path()).process_group(0);
+    start_own_group(&mut command);
+    command.current_dir(directory.path());
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     hide_worker_variables(&mut command);
 
     let mut child = spawn_with_retries(&mut command)?;
-    let stdin = child.stdin.take();
-    let stdout = child.stdout.take();
-    let stderr = child.stderr.take();
+    let pipes = ChildPipes::take_from(&mut child);
 
-    // The group is created first, so that it ends the process if a pipe cannot be set up.
+    // The group is created in any case, so that it ends the process if a pipe cannot be set up.
     let group =
         ProcessGroup { id: child.id(), child: RefCell::new(Some(child)), _directory: directory };
-    Ok(SpawnedProcess {
-        group,
-        stdin: Sender::from_owned_fd(pipe_of(stdin)?)?,
-        stdout: Receiver::from_owned_fd(pipe_of(stdout)?)?,
-        stderr: Receiver::from_owned_fd(pipe_of(stderr)?)?,
-    })
+    Ok(SpawnedProcess { group, pipes: pipes? })
 }
 
 /// Removes inherited `HYPERSCALE_` variables, which can contain the worker's tokens and keys.
@@ -104,10 +97,6 @@ fn spawn_with_retries(command: &mut Command) -> io::Result<Child> {
     command.spawn()
 }
 
-fn pipe_of<T: Into<OwnedFd>>(end: Option<T>) -> io::Result<OwnedFd> {
-    end.map(Into::into).ok_or_else(|| io::Error::other("a pipe is missing"))
-}
-
 /// A process group and its working directory. Both are removed on drop.
 pub(super) struct ProcessGroup {
     pub(super) id: u32,
@@ -124,11 +113,11 @@ impl ProcessGroup {
 impl Drop for ProcessGroup {
     fn drop(&mut self) {
         let Some(mut child) = self.child.take() else { return };
-        let Ok(Some(group)) = i32::try_from(child.id()).map(Pid::from_raw) else { return };
+        let group = self.id;
 
         // The group may be gone already. A separate thread waits out the grace period, so that no
         // core blocks.
-        let _gone = kill_process_group(group, Signal::TERM);
+        let _gone = signal_group(group, Signal::Terminate);
         std::thread::spawn(move || {
             let deadline = clock::now() + KILL_AFTER;
             while clock::now() < deadline && matches!(child.try_wait(), Ok(None)) {
@@ -136,7 +125,7 @@ impl Drop for ProcessGroup {
             }
 
             // Even if the program has exited, its children may still be running.
-            let _gone = kill_process_group(group, Signal::KILL);
+            let _gone = signal_group(group, Signal::Kill);
             if let Err(error) = child.wait() {
                 tracing::warn!(%error, "lost a plug-in's process");
             }

@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 
 use hyperscale_model::Outcome;
 use hyperscale_net::clock;
+use hyperscale_system::pipe::{Receiver, Sender};
 use serde::Deserialize;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
-use tokio::net::unix::pipe::{Receiver, Sender};
 use tokio::sync::{Notify, oneshot};
 
 use crate::budget::KEPT_BYTES_MAX;
