@@ -34,10 +34,11 @@ mod validate;
 mod watch;
 
 use std::ffi::OsString;
-use std::os::unix::net::UnixStream;
 
 use clap::{CommandFactory as _, Parser, Subcommand};
 use hyperscale_model::Role;
+use hyperscale_system::signals::check_runtime_descriptors;
+use hyperscale_system::{UnixOnly, require_unix};
 
 use crate::console::ignored_gate::IgnoredBy;
 use crate::exit::{EXIT_CODES, Exit, Failure};
@@ -183,8 +184,27 @@ impl Command {
         }
     }
 
+    /// Refuses a command that this operating system cannot run.
+    fn check_system(&self) -> Result<(), UnixOnly> {
+        match self {
+            Self::Serve(_)
+            | Self::Gate(_)
+            | Self::Manager(_)
+            | Self::Worker(_)
+            | Self::SshHost
+            | Self::SshWatchdog(_) => require_unix("running the nodes of a cluster"),
+            Self::Playground(_) => require_unix("the playground"),
+            Self::Browser(_) => hyperscale_protocol_browser::Setup::check_system(),
+            Self::Run(args) => args.platform.check_system(),
+            Self::Capacity(args) => args.platform.check_system(),
+            _ => Ok(()),
+        }
+    }
+
     /// Runs the command to its end. Asynchronous commands get a runtime on the current thread.
     pub(crate) fn run(self) -> Result<Exit, Failure> {
+        self.check_system().map_err(Failure::invalid)?;
+
         match self {
             Self::Run(run) => block_on(run::run(run)),
             Self::Capacity(args) => block_on(capacity::capacity(args)),
@@ -256,10 +276,6 @@ fn block_on<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Fail
 }
 
 fn start_runtime() -> std::io::Result<tokio::runtime::Runtime> {
-    // Tokio panics if it lacks the descriptors for signals, which are its fourth and fifth. Opening
-    // six descriptors first turns that panic into an error.
-    let descriptors = [UnixStream::pair()?, UnixStream::pair()?, UnixStream::pair()?];
-    drop(descriptors);
-
+    check_runtime_descriptors()?;
     tokio::runtime::Builder::new_current_thread().enable_all().build()
 }

@@ -3,12 +3,13 @@
 //! The browser reports its requests over the Chrome DevTools Protocol. A [`Recorder`] turns these
 //! messages into a HAR file, which is then imported like any other.
 
-use std::io::{BufRead as _, BufReader, Write as _};
+use std::io::{BufRead as _, BufReader, PipeReader, PipeWriter, Write as _};
 use std::path::{Path, PathBuf};
-use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::process::Child;
 use std::time::SystemTime;
 
 use hyperscale_import::Recorder;
+use hyperscale_system::devtools::{self, DevToolsPipes};
 use tokio::sync::mpsc;
 
 use crate::console::print::say;
@@ -82,11 +83,11 @@ async fn record_har(
     signals: &mut Signals,
 ) -> Result<Vec<u8>, Failure> {
     let log = profile.join("stderr");
-    let mut child = start_browser(browser, profile, &log).map_err(cannot_run)?;
+    let (mut child, pipes) = start_browser(browser, profile, &log).map_err(cannot_run)?;
     say("recording; close the browser or press Ctrl-C to write the test");
 
     let mut recorder = Recorder::new(url);
-    let outcome = relay_messages(&mut child, &mut recorder, signals).await;
+    let outcome = relay_messages(pipes, &mut recorder, signals).await;
     if outcome.is_err() {
         child.kill().map_err(cannot_run)?;
     }
@@ -110,35 +111,35 @@ fn did_not_start(browser: &Path, log: &[u8]) -> Failure {
     Failure::new(Exit::Io, message)
 }
 
-/// Starts a browser that reads DevTools commands from descriptor 3 and responds on descriptor 4, so
-/// that it opens no port. The shell only moves the child's two pipes to these descriptors.
-fn start_browser(browser: &Path, profile: &Path, log: &Path) -> std::io::Result<Child> {
-    Command::new("/bin/sh")
-        .args(["-c", r#"exec "$0" "$@" 3<&0 4>&1 </dev/null >/dev/null"#])
-        .arg(browser)
-        .arg(format!("--user-data-dir={}", profile.display()))
-        .args(["--remote-debugging-pipe", "--no-first-run", "--no-default-browser-check"])
-        .args(["--disable-background-networking", "--disable-component-update", "about:blank"])
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(std::fs::File::create(log)?)
-        .spawn()
+fn start_browser(
+    browser: &Path,
+    profile: &Path,
+    log: &Path,
+) -> std::io::Result<(Child, DevToolsPipes)> {
+    let profile_flag = format!("--user-data-dir={}", profile.display());
+    let arguments = [
+        profile_flag.as_str(),
+        "--remote-debugging-pipe",
+        "--no-first-run",
+        "--no-default-browser-check",
+        "--disable-background-networking",
+        "--disable-component-update",
+        "about:blank",
+    ];
+    devtools::start_browser(browser, &arguments, std::fs::File::create(log)?)
 }
 
 /// Passes messages both ways until the browser has ended. Each message is JSON that ends with a zero
 /// byte. A signal makes the recorder close the browser.
 async fn relay_messages(
-    child: &mut Child,
+    mut pipes: DevToolsPipes,
     recorder: &mut Recorder,
     signals: &mut Signals,
 ) -> Result<(), Failure> {
-    let (Some(mut input), Some(output)) = (child.stdin.take(), child.stdout.take()) else {
-        return Err(Failure::new(Exit::Internal, "the browser has no pipes"));
-    };
-    let mut messages = read_in_background(output);
+    let mut messages = read_in_background(pipes.messages);
 
     loop {
-        send_commands(recorder, &mut input)?;
+        send_commands(recorder, &mut pipes.commands)?;
         let received = tokio::select! {
             () = signals.next() => {
                 // This only queues a command, which the next iteration sends.
@@ -165,7 +166,7 @@ async fn relay_messages(
 }
 
 /// Reads the browser's messages on a thread, because the pipe blocks.
-fn read_in_background(output: ChildStdout) -> mpsc::Receiver<std::io::Result<Vec<u8>>> {
+fn read_in_background(output: PipeReader) -> mpsc::Receiver<std::io::Result<Vec<u8>>> {
     let (sender, messages) = mpsc::channel(QUEUED_MESSAGES_MAX);
     std::thread::spawn(move || {
         BufReader::new(output).split(0).try_for_each(|message| sender.blocking_send(message))
@@ -173,7 +174,7 @@ fn read_in_background(output: ChildStdout) -> mpsc::Receiver<std::io::Result<Vec
     messages
 }
 
-fn send_commands(recorder: &mut Recorder, input: &mut ChildStdin) -> Result<(), Failure> {
+fn send_commands(recorder: &mut Recorder, input: &mut PipeWriter) -> Result<(), Failure> {
     for command in recorder.commands() {
         // After a broken pipe, the browser has closed, but its last messages must still be read.
         if let Err(error) = input.write_all(format!("{command}\0").as_bytes())

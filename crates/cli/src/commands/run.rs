@@ -18,7 +18,7 @@ use crate::outputs::row_paths;
 use crate::running::reach::Checker;
 use crate::running::runner::RunLocation;
 use crate::running::suite::{self, NextTest, SuiteArgs, SuiteLocation};
-use crate::running::{reach, runner};
+use crate::running::{local, reach, runner};
 use crate::system::signals::Signals;
 
 /// Flags of `run`.
@@ -172,8 +172,13 @@ async fn prepare_location(
     let location = RunLocation::of(&args.platform, args.load.cores, args.force, compiled).await?;
     let Some(location) = location else { return Ok(None) };
 
+    let is_local = matches!(location, RunLocation::Local { .. });
+    if is_local {
+        local::check_system(compiled)?;
+    }
+
     files::clear(stale)?;
-    if !args.force && matches!(location, RunLocation::Local { .. }) {
+    if is_local && !args.force {
         reach::check(&compiled.plan, &compiled.secrets, Checker::Client).await?;
     }
     Ok(Some(location))

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use hyperscale_demo_server::{Target, acceptor};
-use tokio::signal::unix::SignalKind;
+use hyperscale_system::process::Signal;
 
 use crate::exit::{Exit, Failure};
 use crate::flags::values;
@@ -70,7 +70,7 @@ async fn listen(args: TargetArgs) -> Result<Exit, Failure> {
 
     // The handlers are installed first, because a script may stop the server right after the
     // announcement. Unlike `Signals::new`, this installs no handler for SIGHUP.
-    let mut signals = Signals::of(&[SignalKind::interrupt(), SignalKind::terminate()])?;
+    let mut signals = Signals::of(&[Signal::Interrupt, Signal::Terminate])?;
     // Scripts wait for this line.
     drop(writeln!(std::io::stdout(), "listening on {scheme}://{address}"));
 

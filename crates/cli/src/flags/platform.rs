@@ -10,6 +10,7 @@ use std::time::Duration;
 use hyperscale_provision::kubernetes::{Cpu, Settings as KubernetesSettings};
 use hyperscale_provision::ssh::Settings as SshSettings;
 use hyperscale_provision::{ClusterSpec, DatacenterSpec};
+use hyperscale_system::{UnixOnly, require_unix};
 use hyperscale_yaml::Compiled;
 
 use self::kubernetes::{CommonSettings, KubernetesArgs};
@@ -85,12 +86,21 @@ impl PlatformArgs {
         self.refuse_flags_of_other_platform()
     }
 
+    /// Refuses `--on` where this operating system cannot start the workers.
+    pub(crate) fn check_system(&self) -> Result<(), UnixOnly> {
+        if self.on.is_none() {
+            return Ok(());
+        }
+        require_unix(if self.is_on_ssh() { "`--on ssh`" } else { "`--on kubernetes`" })
+    }
+
     /// Returns how to start the nodes for a test, and which nodes to wait for. A test that does not
     /// choose its datacenters is changed to use all.
     pub(crate) fn settings(
         &self,
         test: &mut Compiled,
     ) -> Result<(PlatformSettings, ClusterSpec), Failure> {
+        self.check_system().map_err(Failure::invalid)?;
         self.refuse_flags_of_other_platform()?;
         if self.is_on_ssh() { self.ssh_settings(test) } else { self.kubernetes_settings(test) }
     }

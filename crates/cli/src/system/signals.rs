@@ -1,13 +1,10 @@
-//! Signals that ask this process to stop.
+//! Signals that ask this process to stop. On Windows, these are console events.
 //!
 //! A signal that was ignored at startup, as under `nohup`, gets no handler. It therefore stays
 //! ignored, also in child processes. All handlers are installed here, so that no command forgets.
 
-use std::task::Poll;
-
-use hyperscale_system::is_signal_ignored;
-use rustix::process;
-use tokio::signal::unix::{Signal, SignalKind, signal};
+use hyperscale_system::process::Signal;
+use hyperscale_system::signals::SignalListener;
 
 use crate::console::print::say;
 use crate::exit::Failure;
@@ -22,7 +19,7 @@ pub(crate) async fn until_stopped() -> Result<(), Failure> {
 
 /// Waits for Ctrl-C. Never returns if that signal is ignored.
 pub(crate) async fn until_interrupted() {
-    match Signals::of(&[SignalKind::interrupt()]) {
+    match Signals::of(&[Signal::Interrupt]) {
         Ok(mut signals) => signals.next().await,
         // Without a handler, Ctrl-C ends the process, which also ends the wait.
         Err(_unhandled) => std::future::pending().await,
@@ -35,19 +32,19 @@ pub(crate) fn announce_stop(now: bool) {
 }
 
 /// Listens for signals. One that arrives while nothing waits is kept for the next wait.
-pub(crate) struct Signals(Vec<Signal>);
+pub(crate) struct Signals(SignalListener);
 
 impl Signals {
     /// Listens for all signals that ask to stop.
     pub(crate) fn new() -> Result<Self, Failure> {
-        Self::of(&[SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()])
+        Self::of(&[Signal::Interrupt, Signal::Terminate, Signal::Hangup])
     }
 
     /// Listens for those of `kinds` that are not ignored.
-    pub(crate) fn of(kinds: &[SignalKind]) -> Result<Self, Failure> {
-        let wanted = kinds.iter().filter(|kind| !is_signal_ignored(kind.as_raw_value()));
-        let listeners: Result<_, _> = wanted.copied().map(signal).collect();
-        listeners.map(Self).map_err(|error| Failure::internal("cannot handle signals", &error))
+    pub(crate) fn of(kinds: &[Signal]) -> Result<Self, Failure> {
+        SignalListener::new(kinds)
+            .map(Self)
+            .map_err(|error| Failure::internal("cannot handle signals", &error))
     }
 
     /// Takes a pending signal without waiting, and returns whether there was one.
@@ -58,11 +55,7 @@ impl Signals {
 
     /// Waits for a signal that asks to stop.
     pub(crate) async fn next(&mut self) {
-        std::future::poll_fn(|context| {
-            let has_arrived = self.0.iter_mut().any(|signal| signal.poll_recv(context).is_ready());
-            if has_arrived { Poll::Ready(()) } else { Poll::Pending }
-        })
-        .await;
+        self.0.receive().await;
     }
 }
 
@@ -75,16 +68,16 @@ pub(crate) struct ForwardedSignals {
 impl ForwardedSignals {
     pub(crate) fn new() -> Result<Self, Failure> {
         Ok(Self {
-            interrupts: Signals::of(&[SignalKind::interrupt()])?,
-            terminations: Signals::of(&[SignalKind::terminate(), SignalKind::hangup()])?,
+            interrupts: Signals::of(&[Signal::Interrupt])?,
+            terminations: Signals::of(&[Signal::Terminate, Signal::Hangup])?,
         })
     }
 
     /// Waits for a signal, and returns the one for the child.
-    pub(crate) async fn next(&mut self) -> process::Signal {
+    pub(crate) async fn next(&mut self) -> Signal {
         tokio::select! {
-            () = self.interrupts.next() => process::Signal::INT,
-            () = self.terminations.next() => process::Signal::TERM,
+            () = self.interrupts.next() => Signal::Interrupt,
+            () = self.terminations.next() => Signal::Terminate,
         }
     }
 }

@@ -94,7 +94,7 @@ pub(super) fn node_name(args: &NodeArgs) -> String {
 
 /// The host's name without its domain.
 fn host_name() -> String {
-    let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
+    let name = hyperscale_system::host_name();
     name.split('.').next().unwrap_or_default().to_owned()
 }
 
