@@ -52,8 +52,7 @@ impl LivenessLock {
     /// The same text for all processes of one running kernel.
     #[must_use]
     pub fn host() -> String {
-        crate::boot_id()
-            .unwrap_or_else(|| rustix::system::uname().nodename().to_string_lossy().into_owned())
+        crate::boot_id().unwrap_or_else(crate::host_name)
     }
 }
 
