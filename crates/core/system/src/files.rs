@@ -47,8 +47,8 @@ pub fn create_private(path: &Path) -> io::Result<File> {
     platform::create_private(path)
 }
 
-/// Creates a file that others may read, and opens it for writing. On Unix, only its owner may change
-/// it. On Windows, it has the permissions of its directory.
+/// Creates a file that others may read, and opens it for writing. On Unix, only its owner may
+/// change it. On Windows, it has the permissions of its directory.
 ///
 /// # Errors
 ///
@@ -169,8 +169,8 @@ pub fn sync_file(path: &Path) -> io::Result<()> {
 
 /// Makes the renames and removals in a directory durable, as far as the system allows.
 ///
-/// Windows has no documented way to do so. The journal of NTFS keeps each rename atomic, but a power
-/// failure may undo the most recent ones.
+/// Windows has no documented way to do so. The journal of NTFS keeps each rename atomic, but a
+/// power failure may undo the most recent ones.
 ///
 /// # Errors
 ///

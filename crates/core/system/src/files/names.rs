@@ -8,10 +8,9 @@ use std::ffi::OsStr;
 use std::io;
 use std::path::{Component, Path};
 
-const DEVICES: [&str; 6] = ["CON", "PRN", "AUX", "NUL", "CONIN$", "CONOUT$"];
-const NUMBERED_DEVICES: [&str; 2] = ["COM", "LPT"];
+use crate::paths::is_plain_name;
 
-/// Checks that this system allows a name for a file or directory. A drive, such as `C:`, is invalid.
+/// Checks that this system allows a name for a file or directory. A drive (`C:`) is invalid.
 ///
 /// # Errors
 ///
@@ -44,31 +43,19 @@ pub fn check_names(path: &Path) -> io::Result<()> {
 /// Returns the name of a file or directory, with underscores where this system requires a change.
 #[must_use]
 pub fn to_valid_name(name: &str) -> Cow<'_, str> {
-    if cfg!(windows) { to_windows_name(name).into() } else { name.into() }
-}
+    if !cfg!(windows) || is_plain_name(name) {
+        return name.into();
+    }
 
-fn to_windows_name(name: &str) -> String {
     let mut valid = name.replace(|c: char| c < ' ' || r#"<>:"/\|?*"#.contains(c), "_");
-
-    // Windows would drop these characters, and so open another file.
     if valid.ends_with(['.', ' ']) {
         valid.push('_');
     }
-    if is_reserved(&valid) {
+    // Only the name of a device can still be invalid.
+    if !is_plain_name(&valid) {
         valid.insert(0, '_');
     }
-    valid
-}
-
-/// Whether a name belongs to a device. Its extensions make no difference.
-fn is_reserved(name: &str) -> bool {
-    let stem = name.split('.').next().unwrap_or_default();
-    let stem = stem.trim_end_matches(' ').to_ascii_uppercase();
-
-    match stem.strip_suffix(|c: char| matches!(c, '1'..='9' | '¹' | '²' | '³')) {
-        Some(device) => NUMBERED_DEVICES.contains(&device),
-        None => DEVICES.contains(&stem.as_str()),
-    }
+    valid.into()
 }
 
 #[cfg(test)]
@@ -76,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn streams_drives_and_devices_get_other_names_on_windows() {
+    fn streams_drives_and_devices_get_other_names_only_on_windows() {
         for (name, valid) in [
             ("run-12:30.html", "run-12_30.html"),
             ("C:", "C_"),
@@ -87,14 +74,14 @@ mod tests {
             ("Aux .json.gz", "_Aux .json.gz"),
             ("com1", "_com1"),
         ] {
-            assert_eq!(to_windows_name(name), valid);
+            assert_eq!(to_valid_name(name), if cfg!(windows) { valid } else { name });
         }
     }
 
     #[test]
-    fn ordinary_names_are_valid_on_windows() {
+    fn ordinary_names_stay_as_they_are() {
         for name in ["my report.html", ".gitignore", "null.csv", "com.json", "com10", "größe"] {
-            assert_eq!(to_windows_name(name), name);
+            assert_eq!(to_valid_name(name), name);
         }
     }
 }
