@@ -9,6 +9,7 @@ use std::{fs, io};
 
 use hyperscale_charset::hex;
 use hyperscale_model::Role;
+use hyperscale_system::files::{create_private, rename};
 use rcgen::{
     BasicConstraints, Certificate, CertificateParams, DistinguishedName, DnType,
     ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose, PublicKeyData, SanType,
@@ -19,7 +20,7 @@ use sha2::{Digest as _, Sha256};
 use time::OffsetDateTime;
 
 use crate::error::{CertError, disk};
-use crate::files::{create_private, read_text, remove_if_exists, write_text};
+use crate::files::{read_text, remove_if_exists, write_text};
 use crate::keys::{self, random_key};
 
 /// DNS name in every node's certificate. Nodes are identified by their URI, not by their address.
@@ -216,7 +217,7 @@ pub(crate) fn write_secret(path: &Path, text: &str) -> Result<(), CertError> {
         let mut file = create_private(&temporary)?;
         file.write_all(text.as_bytes())?;
         file.sync_all()?;
-        fs::rename(&temporary, path)
+        rename(&temporary, path)
     };
     write().map_err(disk(path, "cannot write the key"))
 }

@@ -1,9 +1,10 @@
 //! File operations for certificates and keys.
 
-use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::fs;
 use std::io::{self, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, lchown};
 use std::path::{Path, PathBuf};
+
+use hyperscale_system::files;
 
 use crate::error::{CertError, disk};
 
@@ -38,12 +39,6 @@ pub(crate) fn write_text(path: &Path, text: &str) -> Result<(), CertError> {
     fs::write(path, text).map_err(disk(path, "cannot write the file"))
 }
 
-/// Creates a file that only its owner can read. Fails if the file exists, because an existing file
-/// would keep its permissions.
-pub(crate) fn create_private(path: &Path) -> io::Result<File> {
-    OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)
-}
-
 pub(crate) fn remove_if_exists(path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -57,8 +52,7 @@ pub(crate) fn remove_file(path: &Path) -> Result<(), CertError> {
 
 /// Creates a directory that only its owner can enter, unless it exists.
 pub(crate) fn create_private_directory(path: &Path) -> Result<(), CertError> {
-    let created = DirBuilder::new().recursive(true).mode(0o700).create(path);
-    created.map_err(disk(path, "cannot create the directory"))
+    files::create_private_directory(path).map_err(disk(path, "cannot create the directory"))
 }
 
 /// Atomically and durably writes a file that contains no secret, while nodes may be reading it.
@@ -67,8 +61,7 @@ pub(crate) fn replace_text(path: &Path, text: &str) -> Result<(), CertError> {
         let temporary = path.with_extension(format!("{}.part", std::process::id()));
         remove_if_exists(&temporary)?;
 
-        let mut file =
-            OpenOptions::new().write(true).create_new(true).mode(0o644).open(&temporary)?;
+        let mut file = files::create_public(&temporary)?;
         file.write_all(text.as_bytes())?;
         inherit_owner(&temporary);
         file.sync_all()?;
@@ -78,23 +71,15 @@ pub(crate) fn replace_text(path: &Path, text: &str) -> Result<(), CertError> {
 }
 
 pub(crate) fn rename_durably(from: &Path, to: &Path) -> io::Result<()> {
-    fs::rename(from, to)?;
-    File::open(directory_of(to))?.sync_all()
+    files::rename(from, to)?;
+    files::sync_directory(directory_of(to))
 }
 
 /// Gives what root has created to the owner of its directory. An operator may use `sudo` on the
 /// directory of a node that runs as another user.
 pub(crate) fn inherit_owner(path: &Path) {
-    let inherit = || -> io::Result<()> {
-        let directory = fs::metadata(directory_of(path))?;
-        if fs::symlink_metadata(path)?.uid() == 0 && directory.uid() != 0 {
-            lchown(path, Some(directory.uid()), Some(directory.gid()))?;
-        }
-        Ok(())
-    };
-
     // Root may lack this permission in a container, where the node has the same user anyway.
-    if let Err(error) = inherit() {
+    if let Err(error) = files::replace_root_owner(path, directory_of(path)) {
         tracing::warn!(path = %path.display(), %error, "cannot change the owner");
     }
 }

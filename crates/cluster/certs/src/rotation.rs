@@ -13,15 +13,15 @@
 //! before the next one.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
 use std::io::{self, Write as _};
-use std::os::unix::fs::{MetadataExt as _, fchown};
 use std::path::{Path, PathBuf};
 
 use hyperscale_charset::hex;
+use hyperscale_system::files::{copy_owner, create_private, rename, sync_directory};
+use hyperscale_system::paths::canonicalize;
 
 use crate::error::{CertError, disk};
-use crate::files::{create_private, remove_if_exists};
+use crate::files::remove_if_exists;
 use crate::keys::{CURRENT, GossipKeys, NEXT, PREVIOUS, Secret, id, random_key};
 
 /// A step of a key rotation.
@@ -59,7 +59,7 @@ pub fn change_keys(directories: &[PathBuf], step: KeyStep) -> Result<Vec<GossipK
     for (DirectoryKeys { directory, keys }, new_keys) in before.iter().zip(&after) {
         // The user may have named a directory twice, under different paths.
         let canonical =
-            fs::canonicalize(directory).map_err(disk(directory, "cannot read the directory"))?;
+            canonicalize(directory).map_err(disk(directory, "cannot read the directory"))?;
         if visited.insert(canonical) {
             updates.push(StagedUpdate::new(directory, keys, new_keys)?);
         }
@@ -274,9 +274,7 @@ impl<'a> StagedUpdate<'a> {
         }
 
         // Syncing the directory makes the renames and deletions durable.
-        File::open(directory)
-            .and_then(|directory| directory.sync_all())
-            .map_err(disk(directory, "cannot write to the directory"))
+        sync_directory(directory).map_err(disk(directory, "cannot write to the directory"))
     }
 }
 
@@ -300,18 +298,14 @@ impl StagedKey {
         let mut file = create_private(&self.temporary)?;
 
         // The node may run as another user than this command, so keep the current key's owner.
-        let created = file.metadata()?;
-        let current = fs::metadata(directory.join(CURRENT))?;
-        if created.uid() != current.uid() || created.gid() != current.gid() {
-            fchown(&file, Some(current.uid()), Some(current.gid()))?;
-        }
+        copy_owner(&file, &directory.join(CURRENT))?;
 
         file.write_all(hex::encode(secret).as_bytes())?;
         file.sync_all()
     }
 
     fn install(self) -> Result<(), CertError> {
-        fs::rename(&self.temporary, &self.path).map_err(disk(&self.path, "cannot write the key"))
+        rename(&self.temporary, &self.path).map_err(disk(&self.path, "cannot write the key"))
     }
 }
 
@@ -325,7 +319,10 @@ impl Drop for StagedKey {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::PermissionsExt as _;
+    use std::fs;
+    use std::path::MAIN_SEPARATOR;
+
+    use hyperscale_system::files::is_private;
 
     use super::*;
 
@@ -382,8 +379,7 @@ mod tests {
         change_keys(&nodes.all, KeyStep::Next).unwrap();
         let next = nodes.held()[0].1.unwrap();
         assert_eq!(nodes.held(), [(A, Some(next), None); 2], "the same everywhere");
-        let mode = fs::metadata(nodes.all[0].join(NEXT)).unwrap().permissions().mode();
-        assert_eq!(mode & 0o777, 0o600, "others may read a key");
+        assert!(is_private(&nodes.all[0].join(NEXT)).unwrap(), "others may read a key");
         change_keys(&nodes.all, KeyStep::Use).unwrap();
         assert_eq!(nodes.held(), [(next, None, Some(A)); 2]);
         change_keys(&nodes.all, KeyStep::Drop).unwrap();
@@ -424,7 +420,8 @@ mod tests {
         let mut nodes = Directories::new(&[(A, None, None), (A, None, None)]);
         fs::write(nodes.all[1].join(CURRENT), "0123").unwrap();
         let refused = change_keys(&nodes.all, KeyStep::Next).unwrap_err().to_string();
-        assert!(refused.contains("n1/gossip.key: it does not contain a key of 64"), "{refused}");
+        let expected = format!("n1{MAIN_SEPARATOR}gossip.key: it does not contain a key of 64");
+        assert!(refused.contains(&expected), "{refused}");
         assert!(!nodes.all[0].join(NEXT).exists(), "the first was changed all the same");
 
         fs::remove_file(nodes.all[1].join(CURRENT)).unwrap();
@@ -433,7 +430,7 @@ mod tests {
 
         fs::write(nodes.all[1].join(NEXT), hex::encode(&B)).unwrap();
         let refused = GossipKeys::read(&nodes.all[1]).unwrap_err().to_string();
-        assert!(refused.contains("n1/gossip.key is missing"), "{refused}");
+        assert!(refused.contains(&format!("n1{MAIN_SEPARATOR}gossip.key is missing")), "{refused}");
 
         nodes.all.push(nodes.root.path().join("nowhere"));
         nodes.all.remove(1);
@@ -473,7 +470,8 @@ mod tests {
 
         let error = change_keys(&nodes.all, KeyStep::Use).unwrap_err();
 
-        assert!(error.to_string().contains("n1/gossip.key.previous"), "{error}");
+        let file = format!("n1{MAIN_SEPARATOR}gossip.key.previous");
+        assert!(error.to_string().contains(&file), "{error}");
         assert_eq!(nodes.held(), [(A, Some(B), None); 2]);
         let left = fs::read_dir(&nodes.all[0]).unwrap().count();
         assert_eq!(left, 2, "something was left behind");

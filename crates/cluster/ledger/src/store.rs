@@ -1,10 +1,11 @@
 //! Storage of a ledger's log: the [`Store`] trait, with implementations in memory and on disk.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use hyperscale_model::{NewerFormat, NodeId, RELEASE};
+use hyperscale_system::files::{rename, sync_directory};
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition, TableError};
 
 use crate::LEDGER_FORMAT;
@@ -176,9 +177,9 @@ impl DiskStore {
         }
 
         // The rename is atomic, but only durable once the directory is synced.
-        fs::rename(&temporary, path)?;
+        rename(&temporary, path)?;
         if let Some(directory) = path.parent() {
-            File::open(directory)?.sync_all()?;
+            sync_directory(directory)?;
         }
         Ok(store)
     }

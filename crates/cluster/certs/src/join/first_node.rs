@@ -1,9 +1,10 @@
 //! The CA and the certificate that the first node of a cluster creates in its data directory.
 
-use std::fs::{self, File};
+use std::fs;
 use std::path::{Path, PathBuf};
 
 use hyperscale_model::Role;
+use hyperscale_system::files::{open_lock_file, sync_directory, sync_file};
 
 use super::CERTIFICATE_VALIDITY;
 use crate::authority::{make_authority, make_node};
@@ -39,7 +40,8 @@ impl FirstNode {
     pub fn create_missing(&self, cluster: &str, datacenter: &str) -> Result<(), CertError> {
         create_private_directory(&self.data_directory)?;
         let lock_path = self.data_directory.join("init.lock");
-        let lock = File::create(&lock_path).map_err(disk(&lock_path, "cannot create the file"))?;
+        let lock =
+            open_lock_file(&lock_path).map_err(disk(&lock_path, "cannot create the file"))?;
         lock.lock().map_err(disk(&lock_path, "cannot lock the file"))?;
 
         // A new CA would lock out all workers of the existing cluster.
@@ -76,9 +78,9 @@ fn create_atomically(
     create_private_directory(&staged)?;
     fill(&staged)?;
 
-    for path in list_directory(&staged)?.iter().chain([&staged]) {
-        let synced = File::open(path).and_then(|file| file.sync_all());
-        synced.map_err(disk(path, "cannot write the file"))?;
+    for path in list_directory(&staged)? {
+        sync_file(&path).map_err(disk(&path, "cannot write the file"))?;
     }
+    sync_directory(&staged).map_err(disk(&staged, "cannot write to the directory"))?;
     rename_durably(&staged, directory).map_err(disk(directory, "cannot create the directory"))
 }

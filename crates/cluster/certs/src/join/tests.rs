@@ -1,9 +1,9 @@
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr};
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use hyperscale_model::WallTime;
+use hyperscale_system::files::is_private;
 use proptest::prelude::{ProptestConfig, any, prop_assert, prop_assert_eq, proptest};
 use proptest::sample::Index;
 use proptest::test_runner::RngSeed;
@@ -69,10 +69,6 @@ fn golden_request() -> JoinRequest {
     serde_json::from_slice(&fs::read(golden("request.json")).unwrap()).unwrap()
 }
 
-fn mode(path: &Path) -> u32 {
-    fs::metadata(path).unwrap().permissions().mode() & 0o777
-}
-
 #[test]
 fn a_token_admits_workers_until_it_expires() {
     let cluster = Cluster::new();
@@ -133,8 +129,16 @@ fn a_token_admits_a_limited_number_of_workers() {
     let request = cluster.request();
     let directory = cluster.path(&format!("ca/joined/{}", request.token.id()));
     fs::create_dir_all(&directory).unwrap();
+    // Links are faster than copies, but NTFS allows only 1,023 for each file.
+    let mut original = cluster.path("ca/ca.pem");
     for number in 1..registry::WORKERS_PER_TOKEN_MAX {
-        fs::hard_link(cluster.path("ca/ca.pem"), directory.join(format!("{number}.pem"))).unwrap();
+        let path = directory.join(format!("{number}.pem"));
+        if number.is_multiple_of(1_000) {
+            fs::copy(&original, &path).unwrap();
+            original = path;
+        } else {
+            fs::hard_link(&original, path).unwrap();
+        }
     }
 
     cluster.admit(&request, NOW).unwrap();
@@ -168,7 +172,7 @@ fn a_worker_stores_all_gossip_keys_but_not_the_cluster_key() {
 
     assert_eq!(GossipKeys::read(&path).unwrap().as_ref(), keys.first());
     assert!(!path.join(CLUSTER_KEY_FILE).exists());
-    assert_eq!(mode(&path.join("node.key")), 0o600);
+    assert!(is_private(&path.join("node.key")).unwrap());
     assert!(Enrollment::read(&path).unwrap().unwrap().has_used(&request.token));
     assert!(WorkerDirectory::try_lock(&path).unwrap().is_none(), "it is still locked");
 }
@@ -201,7 +205,7 @@ fn a_token_file_is_renewed_at_half_of_its_lifetime_and_after_a_revocation() {
     assert_eq!(unchanged, first);
     assert_ne!(second, first);
     assert_ne!(token_at(NOW + TOKEN_TTL / 2), second);
-    assert_eq!(mode(&path), 0o600);
+    assert!(is_private(&path).unwrap());
 }
 
 #[test]
@@ -229,7 +233,7 @@ fn the_first_node_completes_an_interrupted_start_and_never_replaces_its_ca() {
     node.create_missing("blue", "eu").unwrap();
 
     assert_eq!(fs::read(node.ca.join("ca.key")).unwrap(), key);
-    assert_eq!(mode(&node.ca), 0o700);
+    assert!(is_private(&node.ca).unwrap());
     fs::remove_dir_all(&node.ca).unwrap();
     assert!(node.create_missing("blue", "eu").unwrap_err().to_string().contains("restore it"));
 }

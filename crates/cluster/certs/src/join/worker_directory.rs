@@ -4,6 +4,7 @@ use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
 
 use hyperscale_charset::hex;
+use hyperscale_system::files::open_lock_file;
 use rcgen::KeyPair;
 use serde::{Deserialize, Serialize};
 
@@ -91,7 +92,8 @@ impl WorkerDirectory {
         }
 
         create_private_directory(path)?;
-        let lock = File::create(&lock_path).map_err(disk(&lock_path, "cannot create the file"))?;
+        let lock =
+            open_lock_file(&lock_path).map_err(disk(&lock_path, "cannot create the file"))?;
         match lock.try_lock() {
             Ok(()) => Ok(Some(Self { path: path.to_owned(), _lock: lock })),
             Err(TryLockError::WouldBlock) => Ok(None),

@@ -301,7 +301,14 @@ mod tests {
         let port = Port { socket: Arc::clone(&socket), tag: 7, datagrams };
         tokio::task::spawn_local(async move {
             let mut buffer = [0; 2_000];
-            while let Ok((len, _)) = socket.recv_from(&mut buffer).await {
+            loop {
+                let len = match socket.recv_from(&mut buffer).await {
+                    Ok((len, _)) => len,
+                    Err(error) if hyperscale_system::socket::is_undelivered_datagram(&error) => {
+                        continue;
+                    }
+                    Err(_) => return,
+                };
                 if route.send(buffer[1.min(len)..len].to_vec()).await.is_err() {
                     return;
                 }

@@ -5,13 +5,13 @@
 //! higher index than the last line are written. Entries that a node received as part of a snapshot
 //! are missing from its audit trail, but present in those of other nodes.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{File, OpenOptions};
 use std::io::{self, BufRead as _, BufReader, Write as _};
-use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use hyperscale_model::{Decision, WallTime};
+use hyperscale_system::files::{read_exact_at, rename};
 use serde::Serialize;
 
 use crate::telemetry::observe::{Component, Observer};
@@ -78,7 +78,7 @@ impl Trail {
         let bytes = file.metadata()?.len();
         let mut last_byte = [b'\n'];
         if let Some(offset) = bytes.checked_sub(1) {
-            File::open(&path)?.read_exact_at(&mut last_byte, offset)?;
+            read_exact_at(&File::open(&path)?, &mut last_byte, offset)?;
         }
         Ok(Self { path, file, bytes, last, has_torn_line: last_byte != [b'\n'] })
     }
@@ -90,7 +90,7 @@ impl Trail {
         }
 
         if self.bytes >= FILE_BYTES_MAX {
-            fs::rename(&self.path, rotated(&self.path))?;
+            rename(&self.path, rotated(&self.path))?;
             self.file = OpenOptions::new().create(true).append(true).open(&self.path)?;
             self.bytes = 0;
             self.has_torn_line = false;
@@ -132,6 +132,8 @@ fn last_index(path: &Path) -> io::Result<u64> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     fn lines(path: &Path) -> Vec<u64> {

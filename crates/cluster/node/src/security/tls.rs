@@ -601,14 +601,11 @@ mod tests {
         // Even root cannot read a directory as a file.
         fs::remove_file(&path).unwrap();
         fs::create_dir(&path).unwrap();
+        let unreadable = fs::read(&path).unwrap_err().kind();
 
         assert_eq!((is_revoked("stolen", now), is_revoked("good", now)), (Ok(true), Ok(false)));
         let later = now + REVOCATION_LIST_TTL;
-        assert_eq!(
-            is_revoked("good", later),
-            Err(io::ErrorKind::IsADirectory),
-            "the list has expired"
-        );
+        assert_eq!(is_revoked("good", later), Err(unreadable), "the list has expired");
         fs::remove_dir(&path).unwrap();
         assert_eq!(is_revoked("stolen", later), Ok(false), "without a file none is revoked");
     }

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use hyperscale_certs::Seal;
 use hyperscale_gate::StoredMetrics;
 use hyperscale_model::{Fence, Format, JobId, NewerFormat, RELEASE};
+use hyperscale_system::files::{rename, sync_directory};
 use hyperscale_wire::ReplicaPosition;
 use redb::{Database, DatabaseError, ReadableDatabase, ReadableTable, TableDefinition};
 
@@ -172,9 +173,9 @@ fn create(path: &Path) -> Result<(), redb::Error> {
     // Truncates any file left by an earlier start.
     std::fs::File::create(&temporary)?;
     drop(Database::create(&temporary)?);
-    std::fs::rename(&temporary, path)?;
+    rename(&temporary, path)?;
     match path.parent() {
-        Some(directory) => Ok(std::fs::File::open(directory)?.sync_all()?),
+        Some(directory) => Ok(sync_directory(directory)?),
         None => Ok(()),
     }
 }

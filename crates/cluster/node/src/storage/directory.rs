@@ -333,6 +333,7 @@ mod tests {
     use std::time::Duration;
 
     use hyperscale_model::{NodeId, Time};
+    use hyperscale_system::files::is_private;
 
     use super::*;
 
@@ -487,12 +488,10 @@ mod tests {
 
     #[test]
     fn only_its_owner_can_read_the_secret_key() {
-        use std::os::unix::fs::MetadataExt as _;
         let directory = tempfile::tempdir().unwrap();
 
         Storage::at(directory.path()).unwrap().secret_key().unwrap();
 
-        let mode = fs::metadata(directory.path().join("secret.key")).unwrap().mode();
-        assert_eq!(mode & 0o777, 0o600);
+        assert!(is_private(&directory.path().join("secret.key")).unwrap());
     }
 }

@@ -2,35 +2,48 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
+
+use hyperscale_system::files::{create_private, rename, sync_directory};
 
 use crate::error::{NodeError, disk};
 
 /// Creates or replaces a file atomically, and returns once the new content is durable.
 pub(crate) fn put(path: &Path, bytes: &[u8]) -> Result<(), NodeError> {
-    write_and_rename(path, bytes, 0o666).map_err(disk(path, "cannot write the file"))
+    write_and_rename(path, bytes, |temporary| File::create(temporary))
+        .map_err(disk(path, "cannot write the file"))
 }
 
 /// Like [`put`], for a file that only its owner may read.
 pub(crate) fn put_secret(path: &Path, bytes: &[u8]) -> Result<(), NodeError> {
-    write_and_rename(path, bytes, 0o600).map_err(disk(path, "cannot write the file"))
+    write_and_rename(path, bytes, recreate_private).map_err(disk(path, "cannot write the file"))
 }
 
-fn write_and_rename(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
+/// Creates a private file in the place of any that a crash has left behind.
+fn recreate_private(path: &Path) -> io::Result<File> {
+    if path.exists() {
+        fs::remove_file(path)?;
+    }
+    create_private(path)
+}
+
+fn write_and_rename(
+    path: &Path,
+    bytes: &[u8],
+    create: fn(&Path) -> io::Result<File>,
+) -> io::Result<()> {
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(".new");
     let temporary = PathBuf::from(temporary);
 
-    let mut file =
-        File::options().write(true).create(true).truncate(true).mode(mode).open(&temporary)?;
+    let mut file = create(&temporary)?;
     file.write_all(bytes)?;
     file.sync_all()?;
 
     // The rename is durable only once the directory is synced.
-    fs::rename(&temporary, path)?;
+    rename(&temporary, path)?;
     match path.parent() {
-        Some(directory) => File::open(directory)?.sync_all(),
+        Some(directory) => sync_directory(directory),
         None => Ok(()),
     }
 }

@@ -7,10 +7,16 @@ use std::io;
 use std::path::Path;
 
 use bytes::Bytes;
+use hyperscale_system::files::CAN_REMOVE_MAPPED_FILES;
 use memmap2::Mmap;
 
 /// The content of a file that is never changed, only removed.
 pub(crate) fn map(path: &Path) -> io::Result<Bytes> {
+    // A blob may be removed while a job still uses its bytes.
+    if !CAN_REMOVE_MAPPED_FILES {
+        return std::fs::read(path).map(Bytes::from);
+    }
+
     let file = File::open(path)?;
     if file.metadata()?.len() == 0 {
         return Ok(Bytes::new()); // An empty file cannot be mapped.

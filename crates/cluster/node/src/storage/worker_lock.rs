@@ -1,10 +1,10 @@
 //! The lock that ties a worker's node ID to one process.
 
 use std::fs::{File, TryLockError};
-use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::time::Duration;
 
+use hyperscale_system::files::{identity, open_lock_file};
 use hyperscale_worker::LockId;
 
 use crate::error::{NodeError, disk};
@@ -26,8 +26,7 @@ impl WorkerLock {
     /// file system without locks, the result has no ID, so the worker cannot keep its node ID.
     pub(crate) async fn acquire(root: &Path) -> Result<Self, NodeError> {
         let path = root.join("worker.lock");
-        let file = File::create(&path).map_err(disk(&path, "cannot create the file"))?;
-        let metadata = file.metadata().map_err(disk(&path, "cannot read the file"))?;
+        let file = open_lock_file(&path).map_err(disk(&path, "cannot create the file"))?;
 
         let deadline = tokio::time::Instant::now() + RELEASED_WITHIN;
         let boot_id = loop {
@@ -51,9 +50,12 @@ impl WorkerLock {
             }
         };
 
+        let Some(boot_id) = boot_id else { return Ok(Self { id: None, _file: file }) };
+
         // The ID names this very file under the running kernel. A copy of the directory has another
         // ID, because locking the copy does not prove that the original worker has ended.
-        let id = boot_id.map(|boot_id| LockId::new(&boot_id, metadata.dev(), metadata.ino()));
-        Ok(Self { id, _file: file })
+        let identity = identity(&file).map_err(disk(&path, "cannot read the file"))?;
+        let id = LockId::new(&boot_id, identity.device, identity.inode);
+        Ok(Self { id: Some(id), _file: file })
     }
 }

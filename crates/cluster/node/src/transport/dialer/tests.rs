@@ -118,6 +118,8 @@ async fn an_address_that_leads_to_no_node_is_explained() {
     });
     let mistakes = [
         ("127.0.0.1".to_owned(), "has no port"),
+        // Windows retries a refused connection for longer than a node waits.
+        #[cfg(unix)]
         ("127.0.0.1:1".to_owned(), "nothing listens"),
         (closing.address().to_string(), "did not complete the TLS handshake"),
         (plain.address().to_string(), "a service without TLS"),
