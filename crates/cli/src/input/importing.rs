@@ -4,7 +4,8 @@ mod deletions;
 mod verifying;
 
 use std::collections::BTreeSet;
-use std::io::Write as _;
+use std::fs::File;
+use std::io::{ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 
 use hyperscale_import::{
@@ -13,6 +14,11 @@ use hyperscale_import::{
 };
 use hyperscale_plan::Plan;
 use hyperscale_results::{count, plain, pluralize};
+use hyperscale_system::files::{
+    check_names, create_output, create_private, is_device, restrict_to_owner,
+};
+use hyperscale_system::paths::{canonicalize, is_share_or_device, with_slashes};
+use hyperscale_system::shell;
 
 use self::verifying::Mode;
 use crate::console::print::say;
@@ -107,8 +113,10 @@ impl ImportFlags {
         if is_written { self.may_write(&self.test_file) } else { Ok(()) }
     }
 
-    /// Fails if `path` exists, even as a broken link, unless `--force` is given.
+    /// Fails if `path` is invalid. Without `--force`, it must not exist, even as a broken link.
     pub(crate) fn may_write(&self, path: &Path) -> Result<(), Failure> {
+        check_names(path).map_err(|error| Failure::cannot_write(path, &error))?;
+
         if self.force || path.symlink_metadata().is_err() {
             return Ok(());
         }
@@ -160,7 +168,10 @@ fn print_next_steps(imported: &Imported, test_file: &Path) -> Result<(), Failure
     if imported.report.format == Format::Har {
         say("the captures are a guess from one session; --verify finds those that are missing");
     }
-    say(&format!("nothing was sent; try it with `hyperscale run {shown} --debug`"));
+    say(&format!(
+        "nothing was sent; try it with `hyperscale run {} --debug`",
+        shell::quote(&shown)
+    ));
     Ok(())
 }
 
@@ -177,15 +188,20 @@ fn read_accounts(flags: &ImportFlags) -> Result<Option<AccountsFile>, Failure> {
 
     let path = relative_path(directory_of(&flags.test_file), file).map_err(unreadable)?;
     let bytes = std::fs::read(file).map_err(unreadable)?;
-    Ok(Some(AccountsFile { path: path.display().to_string(), bytes }))
+    Ok(Some(AccountsFile { path: with_slashes(&path), bytes }))
 }
 
-/// Returns the path that leads from `directory` to `file`. Both must exist.
+/// Returns the path that leads from `directory` to `file`. Both must exist. If they are on
+/// different drives, the path is absolute.
 fn relative_path(directory: &Path, file: &Path) -> std::io::Result<PathBuf> {
-    let directory = directory.canonicalize()?;
-    let file = file.canonicalize()?;
+    let directory = canonicalize(directory)?;
+    let file = canonicalize(file)?;
 
     let shared = directory.iter().zip(&file).take_while(|(left, right)| left == right).count();
+    if shared == 0 {
+        return Ok(file);
+    }
+
     let parents = directory.iter().skip(shared).map(|_| "..".as_ref());
     Ok(parents.chain(file.iter().skip(shared)).collect())
 }
@@ -261,8 +277,13 @@ fn shared_step_count(plan: &Plan, imported: &Imported) -> usize {
 /// Reads a file only if it is below `directory` and not hidden: untrusted input must not copy
 /// arbitrary local files into a test. The import report names the files that are not read.
 fn read_below(directory: &Path, path: &str) -> Option<Vec<u8>> {
-    let root = directory.canonicalize().ok()?;
-    let file = directory.join(path).canonicalize().ok()?;
+    // Merely resolving such a path would make Windows log in to another machine.
+    if is_share_or_device(Path::new(path)) {
+        return None;
+    }
+
+    let root = canonicalize(directory).ok()?;
+    let file = canonicalize(directory.join(path)).ok()?;
     let relative = file.strip_prefix(root).ok()?;
 
     let is_hidden = relative.iter().any(|part| part.as_encoded_bytes().starts_with(b"."));
@@ -350,15 +371,27 @@ pub(crate) fn write_schema_beside(test: &Path) -> Result<(), Failure> {
 /// Writes a file, and creates its directory. Only the owner can read a private file.
 pub(crate) fn write_file(path: &Path, content: &[u8], is_private: bool) -> Result<(), Failure> {
     let write = || {
-        std::fs::create_dir_all(directory_of(path))?;
-        let mut file = std::fs::File::create(path)?;
-        #[cfg(unix)]
-        if is_private {
-            file.set_permissions(std::os::unix::fs::PermissionsExt::from_mode(0o600))?;
+        if is_device(path) {
+            return create_output(path)?.write_all(content);
         }
+
+        std::fs::create_dir_all(directory_of(path))?;
+        let mut file = if is_private { overwrite_private(path)? } else { create_output(path)? };
         file.write_all(content)
     };
     write().map_err(|error| Failure::cannot_write(path, &error))
+}
+
+/// Creates or truncates a file, which is private before anything is written to it.
+fn overwrite_private(path: &Path) -> std::io::Result<File> {
+    match create_private(path) {
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => {
+            let file = create_output(path)?;
+            restrict_to_owner(path)?;
+            Ok(file)
+        }
+        created => created,
+    }
 }
 
 fn print_report(imported: &Imported, shown: &str) {

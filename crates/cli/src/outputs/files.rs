@@ -12,6 +12,11 @@ use hyperscale_page::html;
 use hyperscale_plan::SavedFile;
 use hyperscale_report::{Suite, csv, errors_csv, junit, markdown, steps_csv};
 use hyperscale_results::{JobResult, Summary};
+use hyperscale_system::files::{
+    check_directory_writable, check_names, check_not_in_use, create_output, is_device,
+    is_reader_gone, rename,
+};
+use hyperscale_system::paths::canonicalize;
 
 pub(crate) use self::parsing::{check_requests, parse, parse_for_test, without_baseline};
 pub(crate) use self::summary::SummaryView;
@@ -153,7 +158,9 @@ pub(crate) enum RowOutput {
 
 /// Removes existing output files, so that an earlier result cannot be mistaken for this run's.
 pub(crate) fn clear(outs: &[Out]) -> Result<(), Failure> {
-    let files = outs.iter().filter(|out| !out.is_streaming() && out.path.is_file());
+    let files = outs
+        .iter()
+        .filter(|out| !out.is_streaming() && !is_device(&out.path) && out.path.is_file());
     // Saved values may be the only record of what an earlier run has created on the target.
     let files = files.filter(|out| !out.is_saved_file());
 
@@ -168,6 +175,17 @@ pub(crate) fn clear(outs: &[Out]) -> Result<(), Failure> {
 /// Checks a path before the test, so that it does not fail after an hour of load. Each message
 /// begins with `subject`.
 pub(super) fn check_writable(path: &Path, subject: &str) -> Result<(), Failure> {
+    // Standard output and devices are written in place, so their directory need not be writable.
+    if path.as_os_str() == "-" || is_device(path) {
+        return Ok(());
+    }
+
+    check_names(path).map_err(|error| Failure::caused(Exit::Io, subject, &error))?;
+    if path.is_dir() {
+        let message = format!("{subject} names a directory; name a file in it");
+        return Err(Failure::new(Exit::Io, message));
+    }
+
     let directory = path.parent().filter(|directory| !directory.as_os_str().is_empty());
     if let Some(directory) = directory.filter(|directory| !directory.is_dir()) {
         let message = format!(
@@ -177,23 +195,15 @@ pub(super) fn check_writable(path: &Path, subject: &str) -> Result<(), Failure> 
         return Err(Failure::new(Exit::Io, message));
     }
 
-    let destination = directory.unwrap_or(Path::new("."));
-    // Standard output and devices are written in place, so their directory need not be writable.
     // Even an existing file needs a writable directory, because `write_atomically` creates a
     // temporary file there.
-    let needs_directory = path.as_os_str() != "-" && (path.is_file() || !path.exists());
-    if needs_directory
-        && let Err(error) = rustix::fs::access(destination, rustix::fs::Access::WRITE_OK)
-    {
+    let destination = directory.unwrap_or(Path::new("."));
+    if let Err(error) = check_directory_writable(destination) {
         let what = format!("{subject}: cannot write to {}", destination.display());
         return Err(Failure::caused(Exit::Io, &what, &error));
     }
 
-    if path.is_dir() {
-        let message = format!("{subject} names a directory; name a file in it");
-        return Err(Failure::new(Exit::Io, message));
-    }
-    Ok(())
+    check_not_in_use(path).map_err(|error| Failure::caused(Exit::Io, subject, &error))
 }
 
 /// Writes the reports among `outs`.
@@ -249,15 +259,15 @@ pub(crate) fn write_suite(outs: &[Out], suite: &Suite) -> Result<(), Failure> {
     })
 }
 
-/// Replaces a file atomically, through a temporary file and a rename. Anything but a regular file
-/// (`/dev/stdout`, a pipe) is written in place.
+/// Replaces a file atomically, through a temporary file and a rename. A device or a pipe, such as
+/// `/dev/stdout`, is written in place.
 fn write_atomically(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
-    if std::fs::metadata(path).is_ok_and(|known| !known.is_file()) {
-        return std::fs::write(path, bytes);
+    if is_device(path) {
+        return create_output(path)?.write_all(bytes);
     }
 
     // Keep a symbolic link, and replace its target.
-    let destination = std::fs::canonicalize(path).unwrap_or_else(|_new| path.to_owned());
+    let destination = canonicalize(path).unwrap_or_else(|_new| path.to_owned());
     let Some(name) = destination.file_name() else {
         return Err(std::io::Error::new(std::io::ErrorKind::InvalidInput, "it names no file"));
     };
@@ -268,7 +278,7 @@ fn write_atomically(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
 
     let written = std::fs::File::create(&temporary)
         .and_then(|mut file| file.write_all(bytes).and_then(|()| file.sync_all()))
-        .and_then(|()| std::fs::rename(&temporary, &destination));
+        .and_then(|()| rename(&temporary, &destination));
     if written.is_err() {
         // Best-effort cleanup: the first error is the one to report.
         drop(std::fs::remove_file(&temporary));
@@ -334,12 +344,6 @@ const fn exit_of_script(abort: Abort) -> Option<Exit> {
     })
 }
 
-/// Whether the reader is gone: a closed pipe, or a terminal that hung up.
-fn is_reader_gone(error: &std::io::Error) -> bool {
-    const EIO: i32 = 5;
-    error.kind() == std::io::ErrorKind::BrokenPipe || error.raw_os_error() == Some(EIO)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -383,6 +387,43 @@ mod tests {
 
         assert_eq!(written.unwrap_err().exit(), Exit::Io);
         assert!(kept.path().join("suite.xml").is_file());
+    }
+
+    #[test]
+    fn reports_go_to_a_path_with_spaces_and_to_the_null_device() {
+        let directory = tempfile::Builder::new().prefix("my reports").tempdir().unwrap();
+        let path = directory.path().join("last run.xml");
+        let flags = [format!("junit={}", path.display()), "json=/dev/null".to_owned()];
+
+        let outs = parse(&flags).unwrap();
+        assert!(is_device(outs[1].path()), "it would be replaced");
+        write_suite(&outs, &Suite { tests: Vec::new(), skipped: Vec::new() }).unwrap();
+
+        assert!(path.is_file());
+        assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 1);
+    }
+
+    #[cfg(windows)]
+    #[test]
+    fn a_file_that_windows_would_not_write_is_refused_before_the_test() {
+        use std::os::windows::fs::OpenOptionsExt as _;
+
+        let directory = tempfile::tempdir().unwrap();
+        let open = directory.path().join("open.csv");
+        let _spreadsheet =
+            std::fs::File::options().write(true).create_new(true).share_mode(0).open(open).unwrap();
+
+        for (name, reason) in [
+            ("open.csv", "open in another program"),
+            ("run-12:30.csv", "does not allow the file name"),
+            ("nul.csv", "does not allow the file name"),
+        ] {
+            let flag = format!("csv={}", directory.path().join(name).display());
+
+            let failure = parse(&[flag]).unwrap_err();
+
+            assert!(failure.message().contains(reason), "{failure}");
+        }
     }
 
     #[test]

@@ -7,6 +7,7 @@ use hyperscale_client::Api;
 use hyperscale_history::{History, HistoryError, Retention};
 use hyperscale_model::{JobId, WallTime};
 use hyperscale_results::{JobResult, notes_as_events};
+use hyperscale_system::paths::state_directory;
 
 use crate::console::print::say;
 use crate::exit::{Exit, Failure};
@@ -14,12 +15,9 @@ use crate::flags::gate::GateArgs;
 use crate::gate;
 use crate::gate::api_failure;
 
-/// The path of the local history by the XDG rules, if the environment defines a base directory.
+/// The path of the local history, if the environment defines a base directory.
 fn database_path() -> Option<PathBuf> {
-    let base = std::env::var_os("XDG_STATE_HOME").map(PathBuf::from).or_else(|| {
-        std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".local").join("state"))
-    })?;
-    Some(base.join("hyperscale").join("history.db"))
+    Some(state_directory()?.join("hyperscale").join("history.db"))
 }
 
 /// Opens or creates the local history. On failure, the run continues without it, because many

@@ -3,6 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use hyperscale_plan::{Capabilities, SavedFile, SavedFormat};
+use hyperscale_system::files::{check_name, is_device};
+use hyperscale_system::paths::{canonicalize, comparison_key};
 use hyperscale_yaml::Compiled;
 
 use crate::exit::{Exit, Failure};
@@ -47,6 +49,8 @@ pub(crate) fn saved_output(folder: &Path, file: &SavedFile) -> Result<Out, Failu
 
     let mut path = folder.to_owned();
     for part in Path::new(&file.name) {
+        // On Windows, a part such as `C:ids.csv` would replace the whole path.
+        check_name(part).map_err(|error| Failure::caused(Exit::Invalid, &subject, &error))?;
         path.push(part);
         if path.is_symlink() {
             let message = format!(
@@ -92,14 +96,19 @@ fn folder_of(source: &str) -> &Path {
 
 /// Returns a path that is equal for all spellings of a file, even if the file does not exist yet.
 fn resolved(path: &Path) -> PathBuf {
-    let path = Path::new(".").join(path);
-    if let Ok(existing) = path.canonicalize() {
-        return existing;
+    // On Windows, resolving a pipe would connect to its reader.
+    if is_device(path) {
+        return comparison_key(path);
     }
 
-    let folder = path.parent().and_then(|folder| folder.canonicalize().ok());
+    let path = Path::new(".").join(path);
+    if let Ok(existing) = canonicalize(&path) {
+        return comparison_key(&existing);
+    }
+
+    let folder = path.parent().and_then(|folder| canonicalize(folder).ok());
     let new_file = folder.zip(path.file_name()).map(|(folder, name)| folder.join(name));
-    new_file.unwrap_or(path)
+    comparison_key(&new_file.unwrap_or(path))
 }
 
 #[cfg(test)]
@@ -137,6 +146,7 @@ workflows:
         let temporary = tempfile::tempdir().unwrap();
         let folder = temporary.path();
         std::fs::write(folder.join("users.csv"), "id\n1\n").unwrap();
+        #[cfg(unix)]
         std::os::unix::fs::symlink("..", folder.join("link")).unwrap();
         let source = folder.join("test.yaml").display().to_string();
         let flags = [format!("csv={}/./series.csv", folder.display())];
@@ -145,7 +155,14 @@ workflows:
             ("users.csv", "the test reads this file"),
             ("series.csv", "two outputs"),
             ("missing/ids.csv", "does not exist"),
+            #[cfg(unix)]
             ("link/ids.csv", "symbolic link"),
+            #[cfg(windows)]
+            ("SERIES.csv", "two outputs"),
+            #[cfg(windows)]
+            ("'C:ids.csv'", "does not allow the file name"),
+            #[cfg(windows)]
+            ("'a/C:ids.csv'", "does not allow the file name"),
         ] {
             let failure = outputs_for(&flags, &mut test_that_saves_to(name), &source).unwrap_err();
 

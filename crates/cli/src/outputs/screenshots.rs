@@ -1,16 +1,18 @@
 //! Writes the screenshots that a script has saved.
 
+use std::io::Write as _;
 use std::path::{Component, Path, PathBuf};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use hyperscale_results::JobResult;
+use hyperscale_system::files::{create_output, to_valid_name};
 
 use crate::console::print::say;
 
 /// As in k6, a file that cannot be written does not change the exit code.
 pub(crate) fn write(path: &Path, content: &[u8]) {
     let folder = path.parent().map_or(Ok(()), std::fs::create_dir_all);
-    if let Err(error) = folder.and_then(|()| std::fs::write(path, content)) {
+    if let Err(error) = folder.and_then(|()| create_output(path)?.write_all(content)) {
         say(&format!("error: cannot write {path:?}: {error}"));
     }
 }
@@ -36,7 +38,8 @@ fn confined(given: &str) -> PathBuf {
     let mut path = PathBuf::new();
     for part in Path::new(given).components() {
         match part {
-            Component::Normal(name) => path.push(name),
+            // On Windows, a name such as `C:a.png` would replace the whole path.
+            Component::Normal(name) => path.push(&*to_valid_name(&name.to_string_lossy())),
             Component::ParentDir => _ = path.pop(),
             Component::CurDir | Component::RootDir | Component::Prefix(_) => {}
         }
@@ -59,6 +62,10 @@ mod tests {
             ("a/../../b.png", "b.png"),
             ("Makefile", "Makefile.png"),
             ("..", ".png"),
+            #[cfg(windows)]
+            (r"C:\a\D:b.png", "a/D_b.png"),
+            #[cfg(windows)]
+            ("nul", "_nul.png"),
         ] {
             assert_eq!(confined(given), Path::new(written));
         }

@@ -25,13 +25,13 @@ mod request;
 mod run_tables;
 mod sql;
 
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use hyperscale_model::{JobId, WallTime};
 use hyperscale_results::JobResult;
+use hyperscale_system::files::create_private;
 use rusqlite::{Connection, OpenFlags, OptionalExtension as _};
 
 pub use crate::archive::{Archive, BACKUP_FORMAT, Merged};
@@ -57,9 +57,8 @@ impl History {
     ///
     /// If the file is not a history, or cannot be written.
     pub fn open(path: &Path) -> Result<Self> {
-        // Tests may be confidential, hence the mode. If the file cannot be created, SQLite reports
-        // why.
-        drop(std::fs::OpenOptions::new().create_new(true).write(true).mode(0o600).open(path));
+        // Tests may be confidential. If the file cannot be created, SQLite reports why.
+        drop(create_private(path));
         let db = Connection::open(path)?;
         db.busy_timeout(BUSY_MAX)?;
         db.execute_batch("PRAGMA journal_size_limit = 1048576")?;

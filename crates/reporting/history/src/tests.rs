@@ -299,6 +299,16 @@ fn notes_are_stored_once_and_the_latest_baseline_wins() {
 }
 
 #[test]
+fn only_its_owner_can_read_a_new_history() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("history.db");
+
+    History::open(&path).unwrap();
+
+    assert!(hyperscale_system::files::is_private(&path).unwrap());
+}
+
+#[test]
 fn processes_share_the_file() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("history.db");
@@ -320,7 +330,8 @@ fn processes_share_the_file() {
 #[test]
 fn a_read_only_history_can_be_listed_and_a_corrupt_file_is_reported() {
     let directory = tempfile::tempdir().unwrap();
-    let path = directory.path().join("history 50%?.db");
+    let path =
+        directory.path().join(if cfg!(windows) { "history 50%#.db" } else { "history 50%?.db" });
     History::open(&path).unwrap().put(&run("shop", 1, Verdict::Passed)).unwrap();
 
     let history = History::open_read_only(&path).unwrap();

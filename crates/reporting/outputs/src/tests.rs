@@ -217,7 +217,9 @@ fn what_a_dead_receiver_does_not_get_is_counted() {
     exporter.set_plan(&plan());
     (0..5).for_each(|second| exporter.add_window(&window(second, 10)));
 
-    let delivery = exporter.finish(None, Duration::from_millis(100)).remove(0);
+    // Windows can take two seconds to refuse a connection.
+    let limit = Duration::from_millis(if cfg!(windows) { 3_000 } else { 100 });
+    let delivery = exporter.finish(None, limit).remove(0);
 
     assert_eq!((delivery.sent, delivery.dropped), (0, 5));
     assert!(delivery.error.unwrap().contains("refused"));

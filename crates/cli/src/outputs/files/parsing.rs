@@ -4,6 +4,8 @@
 use std::path::{Path, PathBuf};
 
 use hyperscale_outputs::{Output, SampleOutput, Variables, redact_credentials};
+use hyperscale_system::files::is_device;
+use hyperscale_system::paths::{canonicalize, comparison_key};
 use hyperscale_yaml::Compiled;
 
 use super::{Kind, Out, RowOutput, check_writable};
@@ -23,7 +25,9 @@ pub(crate) fn parse(outs: &[String]) -> Result<Vec<Out>, Failure> {
         }
     }
 
-    let is_shared = |file: &&Path| parsed.iter().filter(|out| out.path == **file).count() > 1;
+    let is_shared = |file: &&Path| {
+        parsed.iter().filter(|out| comparison_key(&out.path) == comparison_key(file)).count() > 1
+    };
     if let Some(file) = Out::sampling(&parsed).filter_map(SampleOutput::file).find(is_shared) {
         let message = format!("only one --out can go to `{}`", file.display());
         return Err(Failure::invalid(message));
@@ -102,9 +106,12 @@ fn is_in_baseline(file: &Path, baseline: &[PathBuf]) -> bool {
         .any(|path| is_same_file(file, path) || (is_json && is_same_file(file, &path.join(name))))
 }
 
-/// Whether both paths lead to the same existing file. A URL or a new file equals nothing.
+/// Whether both paths lead to the same existing file. URLs, devices, and new files equal nothing.
 fn is_same_file(left: &Path, right: &Path) -> bool {
-    matches!((left.canonicalize(), right.canonicalize()), (Ok(left), Ok(right)) if left == right)
+    if is_device(left) {
+        return false;
+    }
+    matches!((canonicalize(left), canonicalize(right)), (Ok(left), Ok(right)) if left == right)
 }
 
 /// Parses an output that also reads k6's environment variables: a sample output, or the dashboard,

@@ -5,8 +5,9 @@ use std::io::{IsTerminal as _, Write as _};
 use hyperscale_model::Verdict;
 use hyperscale_report::{summary_text, wrapped_summary_text};
 use hyperscale_results::{JobResult, Summary};
+use hyperscale_system::files::is_reader_gone;
 
-use super::{Kind, Out, is_reader_gone};
+use super::{Kind, Out};
 use crate::console::style::{BOLD, GREEN, RED, YELLOW, paint};
 use crate::exit::{Exit, Failure};
 

@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use hyperscale_net::Dialer;
 use hyperscale_net::control::ReusableConnection;
+use hyperscale_system::files::append_to_output;
+use hyperscale_system::socket;
 use tokio::fs::File;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
@@ -233,7 +235,7 @@ async fn write_to_stream(
 
     let stream = match cached {
         Some(stream) => stream,
-        None => cached.insert(TcpStream::connect(address).await?),
+        None => cached.insert(socket::connect(address).await?),
     };
     stream.write_all(message).await
 }
@@ -241,7 +243,12 @@ async fn write_to_stream(
 async fn append_to_file(cached: &mut Option<File>, path: &Path, message: &[u8]) -> io::Result<()> {
     let file = match cached {
         Some(file) => file,
-        None => cached.insert(File::options().create(true).append(true).open(path).await?),
+        None => {
+            // Opening a pipe blocks until it has a reader.
+            let path = path.to_owned();
+            let opened = tokio::task::spawn_blocking(move || append_to_output(&path)).await?;
+            cached.insert(File::from_std(opened?))
+        }
     };
     file.write_all(message).await?;
     file.flush().await

@@ -4,6 +4,7 @@ use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use hyperscale_system::socket::take_datagram_error;
 use tokio::net::{UdpSocket, lookup_host};
 use tokio::time::Instant;
 
@@ -73,5 +74,5 @@ async fn send_to(address: SocketAddr, message: &[u8]) -> io::Result<UdpSocket> {
 
 /// Only a closed port on this machine is reported right after its datagram.
 fn check_refusal(socket: &UdpSocket) -> io::Result<()> {
-    socket.take_error()?.map_or(Ok(()), Err)
+    take_datagram_error(socket)?.map_or(Ok(()), Err)
 }

@@ -2,8 +2,10 @@
 
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Read as _};
+use std::path::Path;
 
 use hyperscale_report::csv_field;
+use hyperscale_system::files::is_device;
 use serde_json::Value;
 
 use crate::delivery::transport::Transport;
@@ -50,7 +52,8 @@ struct UnreadableFile {
 
 fn open(path: &str) -> Result<OutputParts, UnreadableFile> {
     // An earlier test may have written the header already.
-    let has_header = std::fs::metadata(path).is_ok_and(|metadata| metadata.len() > 0);
+    let has_header = !is_device(Path::new(path))
+        && std::fs::metadata(path).is_ok_and(|metadata| metadata.len() > 0);
     let layout = if has_header {
         read_layout(path).map_err(|source| UnreadableFile { path: path.to_owned(), source })?
     } else {

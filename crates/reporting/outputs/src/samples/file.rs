@@ -6,6 +6,7 @@ use std::path::Path;
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use hyperscale_system::files::create_output;
 
 use crate::delivery::stats::DeliveryStats;
 
@@ -24,7 +25,7 @@ impl SampleFile {
             return Ok(Self::Plain(Box::new(io::stdout())));
         }
 
-        let file = File::create(path)?;
+        let file = create_output(path)?;
         if is_gzip(path) {
             Ok(Self::Gzip(Box::new(GzEncoder::new(file, Compression::fast()))))
         } else {

@@ -123,7 +123,7 @@ impl Variables {
     /// Reads the file that a variable names.
     pub(super) fn file(&mut self, variable: &'static str) -> Result<Option<String>, SettingsError> {
         let Some(path) = self.text(variable) else { return Ok(None) };
-        match std::fs::read_to_string(&path) {
+        match hyperscale_charset::read(&path) {
             Ok(contents) => Ok(Some(contents)),
             Err(source) => Err(SettingsError::UnreadableFile { variable, path, source }),
         }

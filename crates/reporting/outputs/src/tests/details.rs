@@ -160,6 +160,8 @@ fn a_live_csv_of_an_earlier_release_gets_no_longer_rows() {
 fn statsd_on_localhost_is_found_on_either_address() {
     // A machine may lack IPv6, or have `localhost` without it.
     let addresses = std::net::ToSocketAddrs::to_socket_addrs("localhost:0").unwrap();
+    // Windows may report the closed IPv4 port too late for the output to try IPv6.
+    let addresses = addresses.filter(|address| cfg!(unix) || address.is_ipv4());
     let agents: Vec<UdpSocket> =
         addresses.filter_map(|address| UdpSocket::bind(address).ok()).collect();
     assert!(!agents.is_empty());
