@@ -35,6 +35,8 @@ mod form;
 mod inspect;
 mod loaded;
 mod machine_readable;
+#[cfg(test)]
+mod path_tests;
 mod policies;
 mod requirements;
 mod scenario;

@@ -309,3 +309,22 @@ fn the_times_of_a_replay_have_the_usual_forms_or_a_message() {
         );
     }
 }
+
+#[test]
+fn a_backslash_that_has_become_a_control_character_is_explained() {
+    let test = format!(r#"include: "lib\new.yaml"{WORKFLOWS}"#);
+
+    refused(&[("t.yaml", &test)], &["in double quotes, a backslash starts an escape sequence"]);
+}
+
+#[test]
+fn a_backslash_separates_folders_on_windows_and_is_explained_elsewhere() {
+    let test = format!(r"include: lib\a.yaml{WORKFLOWS}");
+    let files = [("t.yaml", test.as_str()), ("lib/a.yaml", "defaults: { timeout: 2s }")];
+
+    if cfg!(windows) {
+        compiled(&files, &[]).unwrap();
+    } else {
+        refused(&files, &["only Windows separates folders with"]);
+    }
+}

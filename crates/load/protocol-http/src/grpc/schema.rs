@@ -214,6 +214,20 @@ mod tests {
     use super::*;
 
     #[test]
+    fn an_import_finds_a_file_whose_path_was_written_on_windows() {
+        let source = |path: &str, text: &str| {
+            let text = format!("syntax = 'proto3'; {text}");
+            ProtoSource::decode(path.to_owned(), text.as_bytes()).unwrap()
+        };
+        let calls = source(r"C:\api\calls.proto", "import 'types/id.proto';");
+        let id = source(r"C:\api\types\id.proto", "message Id {}");
+
+        let files = compile(vec![calls, id]).unwrap();
+
+        assert_eq!(files.file.len(), 2);
+    }
+
+    #[test]
     fn a_proto_file_can_be_in_any_directory() {
         for directory in ["..", ".", "/schemas", "a/../b"] {
             let source = |name: &str, text: &str| ProtoSource {
