@@ -54,7 +54,7 @@ pub fn canonicalize(path: impl AsRef<Path>) -> io::Result<PathBuf> {
 
 /// Returns a path with `/` as its separator, for text that must be the same on every system.
 ///
-/// A verbatim path, which starts with `\\?\`, stays as it is, because `/` is no separator in it.
+/// A verbatim path, which starts with `\\?\`, stays as it is, because its only separator is `\`.
 #[must_use]
 pub fn with_slashes(path: &Path) -> String {
     let text = path.to_string_lossy();

@@ -5,15 +5,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read as _};
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 
+use hyperscale_system::paths::{canonicalize, is_plain_name};
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tar::{EntryType, Header};
 use tempfile::TempDir;
-use url::Url;
 
+use crate::file_url;
 use crate::standalone_http::FetchError;
 use crate::table::Values;
 
@@ -22,6 +23,8 @@ pub const K6_VERSION: &str = "1.2.3";
 
 const METADATA: &str = "metadata.json";
 const SCRIPT: &str = "data";
+/// What k6 writes in place of the name of a user or a file server.
+const ANONYMOUS: &str = "nobody";
 
 #[derive(Debug, Deserialize)]
 struct Metadata {
@@ -58,7 +61,8 @@ impl Unpacked {
         let folder = tempfile::tempdir()?;
         // The bundler makes the script's path canonical, and `open()` strips `root` from such
         // paths.
-        let root = folder.path().canonicalize()?;
+        let root = canonicalize(folder.path())?;
+        let mut writer = FileWriter { root: &root, written: BTreeSet::new() };
 
         let mut in_memory = BTreeMap::new();
         for entry in tar::Archive::new(bytes).entries()? {
@@ -71,7 +75,7 @@ impl Unpacked {
             let mut content = Vec::new();
             entry.read_to_end(&mut content)?;
             match name.strip_prefix("file/") {
-                Some(path) => drop(write_within(&root, Path::new(path), &content)?),
+                Some(path) => drop(writer.write(path, &content)?),
                 None => drop(in_memory.insert(name, content)),
             }
         }
@@ -84,7 +88,7 @@ impl Unpacked {
         let path = filename
             .strip_prefix("file://")
             .ok_or_else(|| io::Error::other(format!("its script is not a file, but {filename}")))?;
-        let entry = write_within(&root, Path::new(&decoded(path)), &take(SCRIPT)?)?;
+        let entry = writer.write(&decoded(path), &take(SCRIPT)?)?;
 
         let env = env.unwrap_or_default();
         Ok(Self { options, env, entry, root, remote: in_memory, _folder: folder })
@@ -98,32 +102,80 @@ impl Unpacked {
     }
 }
 
-/// Writes a file to its place under `root`, and returns that place.
-fn write_within(root: &Path, path: &Path, bytes: &[u8]) -> io::Result<PathBuf> {
-    let path = within(root, path);
-    std::fs::create_dir_all(path.parent().unwrap_or(root))?;
-    std::fs::write(&path, bytes)?;
-    Ok(path)
+/// Why a file of an archive from another system cannot be unpacked.
+#[derive(Debug, thiserror::Error)]
+enum NameError {
+    #[error("this system does not allow the path {0:?}; rename that file")]
+    Reserved(String),
+    #[error("{0:?} differs from another path only in case, which this system ignores; rename one")]
+    Ambiguous(String),
 }
 
-/// Maps an absolute path into `root`, which `..` cannot escape. Like k6, anonymizes the user name
-/// in home directories.
-pub(crate) fn within(root: &Path, path: &Path) -> PathBuf {
-    let mut parts = Vec::new();
-    for part in path.components() {
-        match part {
-            Component::Normal(name) => parts.push(name),
-            Component::ParentDir => drop(parts.pop()),
-            Component::Prefix(_) | Component::RootDir | Component::CurDir => {}
+/// Writes the files of an archive below a folder.
+struct FileWriter<'a> {
+    root: &'a Path,
+    written: BTreeSet<PathBuf>,
+}
+
+impl FileWriter<'_> {
+    /// Writes a file to its place, and returns that place.
+    fn write(&mut self, path: &str, bytes: &[u8]) -> io::Result<PathBuf> {
+        let place = within(self.root, path)
+            .ok_or_else(|| io::Error::other(NameError::Reserved(path.to_owned())))?;
+
+        let is_new_name = self.written.insert(place.clone());
+        if is_new_name && place.is_file() && std::fs::read(&place)? != bytes {
+            return Err(io::Error::other(NameError::Ambiguous(path.to_owned())));
+        }
+
+        std::fs::create_dir_all(place.parent().unwrap_or(self.root))?;
+        std::fs::write(&place, bytes)?;
+        Ok(place)
+    }
+}
+
+/// Maps an absolute path into `root`, which `..` cannot escape. Returns `None` if this system would
+/// take a part of the path for a drive or a device.
+pub(crate) fn within(root: &Path, path: &str) -> Option<PathBuf> {
+    let mut place = root.to_owned();
+    for name in archived_names(path) {
+        if !is_plain_name(name) {
+            return None;
+        }
+        place.push(name);
+    }
+    Some(place)
+}
+
+/// Splits an absolute path of any system into the names that it has in an archive. As in k6, a
+/// drive becomes a folder, and users and file servers become anonymous.
+fn archived_names(path: &str) -> Vec<&str> {
+    let mut names = Vec::new();
+    for name in path.split(['/', '\\']) {
+        match name {
+            "" | "." => {}
+            ".." => drop(names.pop()),
+            _ => names.push(name),
         }
     }
 
-    if let [homes, user, _, ..] = &mut parts[..]
+    let Some(&first) = names.first() else { return names };
+    let has_drive =
+        matches!(first.as_bytes(), [letter] | [letter, b':'] if letter.is_ascii_alphabetic());
+    if path.starts_with(r"\\") {
+        names[0] = ANONYMOUS;
+        return names;
+    }
+    if has_drive {
+        names[0] = &first[..1];
+    }
+
+    if let [homes, user, _, ..] = &mut names[usize::from(has_drive)..]
         && ["home", "users"].iter().any(|name| homes.eq_ignore_ascii_case(name))
     {
-        *user = "nobody".as_ref();
+        *user = ANONYMOUS;
     }
-    parts.into_iter().fold(root.to_owned(), |path, part| path.join(part))
+    names
 }
 
 fn decoded(text: &str) -> String {
@@ -179,13 +231,15 @@ impl Contents<'_> {
     }
 
     fn metadata(&self) -> Value {
-        let entry = within(Path::new("/"), self.entry);
-        let file_url = |path: &Path| Url::from_file_path(path).ok().map(String::from);
+        let entry = self.entry.to_string_lossy();
+        let script = archived_names(&entry);
+        let folder = &script[..script.len().saturating_sub(1)];
+
         json!({
             "type": "js",
             "options": self.options,
-            "filename": file_url(&entry),
-            "pwd": file_url(entry.parent().unwrap_or(&entry)),
+            "filename": file_url::of_names(&script),
+            "pwd": file_url::of_names(folder),
             "env": self.env,
             "compatibilityMode": "extended",
             "k6version": K6_VERSION,
@@ -207,7 +261,7 @@ impl Contents<'_> {
 }
 
 fn name_of_file(path: &Path) -> PathBuf {
-    within(Path::new("file"), path)
+    format!("file/{}", archived_names(&path.to_string_lossy()).join("/")).into()
 }
 
 fn append_file(tar: &mut tar::Builder<Vec<u8>>, name: &Path, bytes: &[u8]) -> io::Result<()> {
@@ -230,9 +284,25 @@ mod tests {
 
     #[test]
     fn no_path_leaves_the_folder_or_names_a_user() {
-        let place = |path| within(Path::new("/tmp/x"), Path::new(path));
+        let place = |path| within(Path::new("/tmp/x"), path).unwrap();
 
         assert_eq!(place("../../etc/./a/../b"), Path::new("/tmp/x/etc/b"));
         assert_eq!(place("/home/ann/a.js"), Path::new("/tmp/x/home/nobody/a.js"));
+        assert_eq!(place(r"a\..\..\b"), Path::new("/tmp/x/b"));
+    }
+
+    #[test]
+    fn drives_and_shares_have_the_same_names_as_in_k6() {
+        for path in [r"C:\Users\ann\a.js", "/C:/Users/ann/a.js", "C/Users/ann/a.js"] {
+            assert_eq!(archived_names(path), ["C", "Users", "nobody", "a.js"], "{path}");
+        }
+        assert_eq!(archived_names(r"\\host\share\a.js"), ["nobody", "share", "a.js"]);
+    }
+
+    #[test]
+    fn a_drive_or_a_device_inside_a_path_has_no_place_on_windows() {
+        for path in ["tests/D:a.js", "tests/D:/a.js", "tests/nul.js", "tests/.. /a.js"] {
+            assert_eq!(within(Path::new("root"), path).is_none(), cfg!(windows), "{path}");
+        }
     }
 }

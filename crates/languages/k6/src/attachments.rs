@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use hyperscale_model::BlobHash;
 use hyperscale_plan::limits::DATA_BYTES_MAX;
 use hyperscale_script::{Bundle, SharedArrayError};
+use hyperscale_system::paths::with_slashes;
 use hyperscale_yaml::Compiled;
 
 use crate::file_limits::{FileLimitError, check_upload};
@@ -116,7 +117,7 @@ pub fn bundled_files(test: &Compiled) -> serde_json::Result<BTreeMap<String, usi
             let path: PathBuf =
                 Path::new(module).with_file_name("").join(path).components().collect();
             sizes.insert(
-                path.display().to_string(),
+                with_slashes(&path),
                 chunks.iter().map(|hash| blob(hash).len()).sum::<usize>(),
             );
         }

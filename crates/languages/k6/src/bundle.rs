@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path, PathBuf};
 
 use hyperscale_script::Bundle;
-use url::Url;
+use hyperscale_system::paths::with_slashes;
 
 use self::analysis::{Import, ModuleAnalysis};
 pub(crate) use self::error::BundleError;
@@ -22,6 +22,7 @@ use self::error::Position;
 use self::resolve::{Location, Resolver, Target};
 use self::transform::compile_module;
 use crate::environment::Usage;
+use crate::file_url;
 use crate::files::Files;
 use crate::standalone_http::Fetch;
 
@@ -180,7 +181,7 @@ impl Bundler<'_> {
         }
         // Workers compute `import.meta.url` from the script's folder and the module's name.
         if analysis.reads_import_meta {
-            self.output.bundle.folder = Url::from_directory_path(&self.root).ok().map(String::from);
+            self.output.bundle.folder = file_url::of_folder(&self.root);
         }
         self.add_variable_usage(analysis, &module.code);
         self.output.bundle.modules.insert(source.name, module);
@@ -236,18 +237,18 @@ impl Bundler<'_> {
 
 /// Returns the path relative to `root`, with `/` on every platform.
 fn relative_path(root: &Path, path: &Path) -> String {
-    let root = path_parts(root);
-    let path = path_parts(path);
-    let common = root.iter().zip(&path).take_while(|(a, b)| a == b).count();
+    let common = root.components().zip(path.components()).take_while(|(a, b)| a == b).count();
 
-    let mut parts = vec!["..".to_owned(); root.len() - common];
-    parts.extend_from_slice(&path[common..]);
-    parts.join("/")
-}
+    // No relative path leads to another drive or share. A name such as `/D:/lib.js` replaces the
+    // drive when it is joined to the URL of `root`.
+    if common == 0 && path.has_root() {
+        let name = with_slashes(path);
+        return if name.starts_with('/') { name } else { format!("/{name}") };
+    }
 
-fn path_parts(path: &Path) -> Vec<String> {
-    let parts = path.components().filter(|part| !matches!(part, Component::RootDir));
-    parts.map(|part| part.as_os_str().to_string_lossy().into_owned()).collect()
+    let parents = root.components().skip(common).map(|_| Component::ParentDir);
+    let relative: PathBuf = parents.chain(path.components().skip(common)).collect();
+    with_slashes(&relative)
 }
 
 /// Decodes a module. As in k6, invalid bytes, for example in a comment, are tolerated.
@@ -255,5 +256,29 @@ fn decode_source(bytes: &[u8]) -> String {
     match hyperscale_charset::decode_or_guess(bytes) {
         Ok(text) => text.with_line_feeds().into_owned(),
         Err(_not_unicode) => String::from_utf8_lossy(bytes).into_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_name_of_a_module_leads_from_the_folder_of_the_script_to_its_url() {
+        let mut cases = vec![("/shop/tests", "/shop/lib/a.js", "file:///shop/lib/a.js")];
+        if cfg!(windows) {
+            cases.extend([
+                (r"C:\tests", r"c:\lib\a.js", "file:///C:/lib/a.js"),
+                (r"C:\tests", r"D:\lib\a.js", "file:///D:/lib/a.js"),
+                (r"C:\tests", r"\\host\share\a.js", "file://host/share/a.js"),
+            ]);
+        }
+
+        for (root, path, expected) in cases {
+            let name = relative_path(Path::new(root), Path::new(path));
+
+            let folder: url::Url = file_url::of_folder(Path::new(root)).unwrap().parse().unwrap();
+            assert_eq!(folder.join(&name).unwrap().as_str(), expected);
+        }
     }
 }

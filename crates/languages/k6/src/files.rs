@@ -79,7 +79,7 @@ impl Files {
     /// The path of a file without `..` and links.
     pub(crate) fn canonical(&self, path: &Path) -> io::Result<PathBuf> {
         match &self.sent {
-            None => std::fs::canonicalize(path),
+            None => hyperscale_system::paths::canonicalize(path),
             Some(_) => self.metadata(path).map(|_| absolute(path)),
         }
     }

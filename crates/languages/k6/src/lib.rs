@@ -30,6 +30,7 @@ mod environment;
 mod error;
 mod features;
 mod file_limits;
+mod file_url;
 mod files;
 mod form;
 mod inspect;

@@ -194,7 +194,8 @@ impl Loaded {
         for (specifier, target) in self.bundle.modules.values().flat_map(|module| &module.imports) {
             let is_url = specifier.contains("://");
             let is_built_in = !self.bundle.modules.contains_key(target);
-            let is_package = !is_built_in && !is_url && !specifier.starts_with(['.', '/']);
+            let is_path = specifier.starts_with('.') || Path::new(specifier).has_root();
+            let is_package = !is_built_in && !is_url && !is_path;
             // A package that is not installed throws when it is required, in k6 as well.
             if is_package && !target.starts_with(MISSING) {
                 return Err(SourceError::PackageInArchive(specifier.clone()));
@@ -278,7 +279,10 @@ impl Input {
 
         // A pipe that has a path, such as /dev/stdin, cannot be read again either.
         let is_pipe = is_piped || !files.is_file(path);
-        let piped_text = is_pipe.then(|| String::from_utf8_lossy(&bytes).into_owned());
+        let piped_text = is_pipe.then(|| match hyperscale_charset::decode(&bytes) {
+            Ok(decoded) => decoded.text.into_owned(),
+            Err(_not_unicode) => String::from_utf8_lossy(&bytes).into_owned(),
+        });
         Ok(Self { entry: path.to_owned(), piped_text, archive: None })
     }
 

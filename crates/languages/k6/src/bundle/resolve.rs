@@ -9,6 +9,7 @@ use url::Url;
 
 use super::error::ImportError;
 use super::generated::{extension_module, protocol_module};
+use crate::file_url;
 use crate::files::Files;
 
 /// Built-in libraries that need no network, by URL prefix.
@@ -49,7 +50,7 @@ impl Location {
         match url.scheme() {
             "http" | "https" => Ok(Self::Remote(url)),
             "file" => {
-                url.to_file_path().map(Self::File).map_err(|()| ImportError::FileUrlWithoutPath)
+                file_url::path_of(&url).map(Self::File).ok_or(ImportError::FileUrlWithoutPath)
             }
             other => Err(ImportError::UnknownScheme(other.to_owned())),
         }
@@ -126,6 +127,10 @@ impl Resolver {
         };
         match self.node.resolve(folder, specifier) {
             Ok(found) => Ok(Location::File(found.full_path())),
+            // The script may have been written on Windows.
+            Err(_) if specifier.contains('\\') => {
+                self.locate_source(&specifier.replace('\\', "/"), importer)
+            }
             Err(_) if specifier.starts_with('.') => Err(ImportError::MissingFile),
             Err(cause) => Err(ImportError::MissingPackage(Box::new(cause))),
         }

@@ -14,11 +14,13 @@ fn a_large_file_is_refused_by_name_before_it_is_read() {
     let folder = tempfile::tempdir().unwrap();
     let script = folder.path().join("upload.js");
 
-    // The files are sparse, and the second would not fit into memory.
-    for (bytes, code) in [
-        (200_u64 << 20, "try { open('video.mp4', 'b'); } catch {}"),
-        (1 << 40, "open('video.mp4', 'b');"),
-    ] {
+    // The files are sparse, and the second would not fit into memory. Windows would allocate it.
+    let mut cases = vec![(200_u64 << 20, "try { open('video.mp4', 'b'); } catch {}")];
+    if cfg!(unix) {
+        cases.push((1 << 40, "open('video.mp4', 'b');"));
+    }
+
+    for (bytes, code) in cases {
         std::fs::write(&script, format!("{code} export default () => {{}}")).unwrap();
         File::create(folder.path().join("video.mp4")).unwrap().set_len(bytes).unwrap();
 

@@ -2,17 +2,19 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 use std::rc::Rc;
 
 use hyperscale_script::{
     Bundle, Host, HostError, HttpRequest, HttpResponse, InstanceInfo, Kind, Level, Limits,
     ScenarioInfo, Tags, VuPosition,
 };
+use url::Url;
 
 use crate::archive::within;
 use crate::bundle::{ComputedImport, ComputedImports};
 use crate::file_limits::{FileLimitError, check_total, check_upload};
+use crate::file_url;
 use crate::files::Files;
 
 /// Maximum number of lines that the functions of `SharedArray`s can log.
@@ -48,14 +50,41 @@ pub(crate) struct Disk {
 }
 
 impl Disk {
-    /// Joins a folder and a path. In an archive, the result stays within the unpacked files.
-    fn resolve(&self, folder: &Path, path: &str) -> PathBuf {
-        let path = folder.join(path);
+    /// Joins a folder and a path. In an archive, the result stays within the unpacked files, and is
+    /// `None` if none of them can have this path.
+    fn resolve(&self, folder: &Path, path: &Path) -> Option<PathBuf> {
+        // On Windows, `join` would give `/a` the drive of the folder, which k6 does not do.
+        let path = if path.has_root() { path.to_owned() } else { folder.join(path) };
         match &self.root {
-            Some(root) => within(root, path.strip_prefix(root).unwrap_or(&path)),
-            None => path,
+            Some(root) => within(root, &path.strip_prefix(root).unwrap_or(&path).to_string_lossy()),
+            None => Some(path),
         }
     }
+}
+
+/// Returns the paths that the argument of `open()` can mean, with the most literal one first.
+fn paths_in(argument: &str) -> Vec<PathBuf> {
+    let after_scheme = argument.strip_prefix("file://");
+    let literal = without_slash_before_drive(after_scheme.unwrap_or(argument));
+
+    // The script may have been written on Windows.
+    let mut paths = vec![PathBuf::from(literal), PathBuf::from(literal.replace('\\', "/"))];
+    // `import.meta.resolve()` returns a URL, in which a space is `%20`.
+    if after_scheme.is_some()
+        && let Ok(url) = Url::parse(argument)
+    {
+        paths.extend(file_url::path_of(&url));
+    }
+
+    paths.dedup();
+    paths
+}
+
+/// On Windows, the path of a URL is like `/C:/a.csv`, and k6 accepts that too.
+fn without_slash_before_drive(path: &str) -> &str {
+    let has_drive =
+        |rest: &&str| matches!(Path::new(rest).components().next(), Some(Component::Prefix(_)));
+    path.strip_prefix('/').filter(has_drive).unwrap_or(path)
 }
 
 /// The services available to a script that runs outside of any load.
@@ -105,11 +134,14 @@ impl Inspector {
 
     /// Returns the files that a path can mean: it is relative to the module, or else to the script.
     fn candidates(&self, module: &str, path: &str) -> Vec<PathBuf> {
-        let path = path.strip_prefix("file://").unwrap_or(path);
-        let folders =
-            [module, &self.entry].into_iter().filter_map(|name| self.disk.folders.get(name));
-        let mut candidates: Vec<PathBuf> =
-            folders.map(|folder| self.disk.resolve(folder, path)).collect();
+        let folders = [module, &self.entry].map(|name| self.disk.folders.get(name));
+
+        let mut candidates = Vec::new();
+        for path in paths_in(path) {
+            for folder in folders.into_iter().flatten() {
+                candidates.extend(self.disk.resolve(folder, &path));
+            }
+        }
         candidates.dedup();
         candidates
     }

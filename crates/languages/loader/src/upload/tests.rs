@@ -80,20 +80,22 @@ fn a_script_gives_the_same_plan_as_from_the_disk() {
 fn no_file_of_this_machine_is_read() {
     let files: [(&str, &[u8]); 2] = [("a.json", b"{}"), ("a.csv", b"name\nann\n")];
     let folder = on_disk(&upload("a.js", "export default () => {}", &files));
-    let at = folder.path().display();
+    let at = folder.path().display().to_string().replace(std::path::MAIN_SEPARATOR, "/");
+    let root = folder.path().ancestors().last().unwrap();
+    let without_drive = &at[at.find('/').unwrap()..];
     let scripts = [
         format!("open('{at}/a.csv')"),
-        format!("open('../../..{at}/a.csv')"),
+        format!("open('../../..{without_drive}/a.csv')"),
         format!("open('file://{at}/a.csv')"),
         format!("import '{at}/a.js'"),
-        format!("import '../..{at}/a.js'"),
+        format!("import '../..{without_drive}/a.js'"),
         format!("import 'file://{at}/a.js'"),
         format!("require('{at}/a' + ['.json'][0])"),
     ];
     for line in scripts {
         let text = format!("{line}; export default () => {{}}");
         let here = Loaded::new(
-            Path::new("/x.js"),
+            &root.join("x.js"),
             Some(text.clone().into()),
             Settings::default(),
             &no_fetch,
