@@ -113,5 +113,15 @@ pub(super) fn decode_source<'t>(
 }
 
 pub(super) fn cannot_read(node: &Node, path: &str, error: impl std::fmt::Display) -> Draft {
-    Draft::error(node.span, format!("cannot read the file `{}`: {error}", shorten(path)))
+    let message = format!("cannot read the file `{}`: {error}", shorten(path));
+    let draft = Draft::error(node.span, message);
+
+    // Text with a final line break comes from a block scalar, which has no escape sequences.
+    if path.contains(char::is_control) && !path.ends_with('\n') {
+        draft.note("in double quotes, a backslash starts an escape sequence; write `/` in paths")
+    } else if path.contains('\\') && !std::path::is_separator('\\') {
+        draft.note(r"only Windows separates folders with `\`; `/` works on every system")
+    } else {
+        draft
+    }
 }

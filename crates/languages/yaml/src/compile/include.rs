@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path, PathBuf};
 
 use hyperscale_plan::units::shorten;
+use hyperscale_system::paths::with_slashes;
 
 use super::fields::{Fields, items_or_one};
 use super::files::{cannot_read, decode_source};
@@ -189,7 +190,7 @@ impl Loader<'_> {
             return Err(Draft::error(node.span, message).link("limits"));
         }
 
-        let path = path.display().to_string();
+        let path = with_slashes(path);
         (self.read_file)(&path, FILE_BYTES_MAX).map_err(|error| cannot_read(node, &path, error))
     }
 
@@ -320,5 +321,5 @@ fn without_dots(path: &Path) -> String {
             _ => kept.push(part),
         }
     }
-    kept.display().to_string()
+    with_slashes(&kept)
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use hyperscale_expr::{Note, nearest};
 use hyperscale_plan::expr::Value;
+use hyperscale_system::paths::with_slashes;
 
 use super::Compiler;
 use super::fields::Fields;
@@ -135,7 +136,7 @@ impl<'n> Compiler<'n> {
     /// Makes a path, which is relative to the file that has it, relative to the test.
     pub(super) fn path_in_test(&self, node: &Node, path: &str) -> String {
         match self.includes.get(&self.origin(node)) {
-            Some(file) => file.folder.join(path).display().to_string(),
+            Some(file) => with_slashes(&file.folder.join(path)),
             None => path.to_owned(),
         }
     }

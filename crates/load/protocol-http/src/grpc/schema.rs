@@ -175,6 +175,8 @@ pub(super) struct ProtoSource {
 
 impl ProtoSource {
     fn decode(path: String, bytes: &[u8]) -> Result<Self, SchemaError> {
+        // The plan may come from Windows, but imports always have slashes.
+        let path = path.replace('\\', "/");
         match hyperscale_charset::decode_or_guess(bytes) {
             Ok(text) => Ok(Self { path, text: text.with_line_feeds().into_owned() }),
             Err(cause) => Err(SchemaError::InvalidEncoding { path, cause }),
