@@ -171,7 +171,8 @@ pub(crate) fn environment() -> BTreeMap<String, String> {
     let text = |(name, value): (std::ffi::OsString, std::ffi::OsString)| {
         Some((name.into_string().ok()?, value.into_string().ok()?))
     };
-    std::env::vars_os().filter_map(text).collect()
+    // On Windows, cmd keeps its own state in hidden variables such as `=C:`.
+    std::env::vars_os().filter_map(text).filter(|(name, _)| !name.starts_with('=')).collect()
 }
 
 /// Splits the `NAME=VALUE` arguments of a flag.

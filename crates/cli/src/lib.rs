@@ -35,7 +35,10 @@ mod running;
 mod system;
 
 use std::ffi::OsString;
+use std::path::Path;
 use std::process::ExitCode;
+
+use hyperscale_system::paths::without_program_extension;
 
 use crate::commands::Command;
 use crate::config::ParseError;
@@ -50,7 +53,12 @@ pub fn main() -> ExitCode {
 }
 
 /// Chooses the parser for a command line, and runs its command.
-fn dispatch(line: Vec<OsString>) -> Result<ExitCode, Failure> {
+fn dispatch(mut line: Vec<OsString>) -> Result<ExitCode, Failure> {
+    // The program's name selects the parser, and appears in the usage, from which hints are chosen.
+    if let Some(program) = line.first_mut() {
+        *program = without_program_extension(Path::new(program.as_os_str())).into();
+    }
+
     // A gate starts this program as a child process to compile the draft of a test.
     if let Some(outcome) = input::drafts::compile_for_gate(&line) {
         return outcome.map(|()| ExitCode::SUCCESS);

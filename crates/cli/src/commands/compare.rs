@@ -1,6 +1,6 @@
 //! `hyperscale compare`: two runs, and what changed between them.
 
-use std::path::Path;
+use std::path::{MAIN_SEPARATOR, Path};
 
 use hyperscale_api::{Page, Query, Run};
 use hyperscale_model::JobId;
@@ -198,7 +198,7 @@ fn runs_before(job: JobId, test: &str) -> Query {
 /// An argument that neither exists nor looks like a path is treated as a job ID, even if mistyped.
 fn is_file(argument: &str) -> bool {
     let is_job = argument == "last" || argument.parse::<JobId>().is_ok();
-    !is_job && (argument.contains(['.', '/']) || Path::new(argument).exists())
+    !is_job && (argument.contains(['.', '/', MAIN_SEPARATOR]) || Path::new(argument).exists())
 }
 
 /// A run from a file, the history of this machine, or a gate.

@@ -1,4 +1,4 @@
-//! `hyperscale k6`: k6's command line. A symbolic link named `k6` to this program accepts it too.
+//! `hyperscale k6`: k6's command line. A link or a copy of this program named `k6` accepts it too.
 
 mod line;
 mod outs;
@@ -153,13 +153,7 @@ fn settings_failure(error: SettingsError) -> Failure {
 }
 
 fn default_config_file() -> Option<PathBuf> {
-    let variable =
-        |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-    let folder = match variable("XDG_CONFIG_HOME") {
-        Some(folder) => folder,
-        None => variable("HOME")?.join(".config"),
-    };
-    Some(folder.join("k6/config.json"))
+    Some(hyperscale_system::paths::config_directory()?.join("k6").join("config.json"))
 }
 
 /// Starts the log in k6's format, and Hyperscale's diagnostic log with matching settings.

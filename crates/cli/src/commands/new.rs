@@ -4,6 +4,7 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use hyperscale_locust::is_locustfile;
+use hyperscale_system::shell;
 use hyperscale_yaml::{TEMPLATES, Template, nearest};
 use serde_json::json;
 
@@ -78,7 +79,7 @@ fn create_test_file(text: &str, path: &Path) -> Result<Exit, Failure> {
     if !is_locustfile(&path.to_string_lossy()) {
         write_schema_beside(path)?;
     }
-    say(&format!("created {shown}; try it with `hyperscale run {shown} --debug`"));
+    say(&format!("created {shown}; try it with `hyperscale run {} --debug`", shell::quote(&shown)));
     Ok(Exit::Passed)
 }
 

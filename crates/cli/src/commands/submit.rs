@@ -67,6 +67,8 @@ pub(crate) async fn submit(mut args: Box<SubmitArgs>) -> Result<Exit, Failure> {
     args.load.usage = if args.watch { LocustfileMode::Attended } else { LocustfileMode::Detached };
     let api = gate::api(&args.gate);
     if args.watch && is_locustfile(source) && args.load.live_control != LiveControl::Unavailable {
+        locust::require_supported_system()?;
+
         // Ctrl-C only stops the watching, so the job should not depend on this client.
         args.load.live_control = match locust::live_control_on(&api).await {
             LiveControl::Unavailable => LiveControl::Unavailable,

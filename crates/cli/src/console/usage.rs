@@ -8,6 +8,7 @@ use clap::error::{ContextKind, ContextValue};
 use hyperscale_k6::{Form, Setting};
 use hyperscale_loader::is_script;
 use hyperscale_locust::is_locustfile;
+use hyperscale_system::shell;
 
 use crate::exit::{Exit, for_terminal};
 use crate::flags::values;
@@ -123,7 +124,8 @@ pub(crate) fn usage_hint(error: &clap::Error) -> Option<String> {
         _ => None,
     };
     if let Some(word) = text(ContextKind::InvalidSubcommand) {
-        return is_test(word).then(|| format!("did you mean `hyperscale run {word}`?"));
+        let argument = shell::quote(word);
+        return is_test(word).then(|| format!("did you mean `hyperscale run {argument}`?"));
     }
 
     // Only the usage line of the error shows which command it is about.

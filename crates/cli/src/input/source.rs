@@ -152,12 +152,21 @@ pub(crate) fn load_file(source: &str, args: &LoadArgs) -> Result<Test, Failure> 
     compile_yaml(source, &file, args).map(Test::from)
 }
 
-/// Explains a missing file that is really a URL of another protocol, or has the wrong extension.
+/// Explains a missing file that is really a URL of another protocol, is a pattern, or has the wrong
+/// extension.
 fn missing_file_hint(source: &str) -> Option<String> {
     if let Some((scheme, _)) = source.split_once("://") {
         return Some(format!(
             "only http:// and https:// URLs run without a test file; for {scheme}://, write one, \
              such as with `hyperscale new`"
+        ));
+    }
+
+    // The shells of Windows expand no patterns, and others keep a pattern that matches nothing.
+    if source.contains('*') && (source.ends_with(".yaml") || source.ends_with(".yml")) {
+        return Some(format!(
+            "there is no file {source}, and the shell has not expanded this pattern; name each \
+             test, or their folder"
         ));
     }
 

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use hyperscale_locust::is_locustfile;
 use hyperscale_report::SkippedTest;
+use hyperscale_system::paths::{comparison_key, with_slashes};
 use hyperscale_yaml::FileRole;
 
 use super::source::{TestFile, as_url};
@@ -60,7 +61,7 @@ impl SuiteFiles {
 
         let tests_before = self.tests.len();
         for path in paths {
-            let name = path.display().to_string();
+            let name = with_slashes(&path);
             if is_yaml(&path) {
                 match TestFile::read(&name)?.role(environment) {
                     FileRole::Test => self.tests.push(name),
@@ -99,9 +100,9 @@ impl SuiteFiles {
 /// Returns whether a path is or contains a test that is not among the `sources`. A path that cannot
 /// be read counts as one, so that the suite mentions it.
 fn may_have_unnamed_test(path: &Path, sources: &[String], depth: usize) -> bool {
-    let Ok(absolute) = std::path::absolute(path) else { return true };
-    if sources.iter().any(|source| std::path::absolute(source).is_ok_and(|named| named == absolute))
-    {
+    let key_of = |path: &Path| std::path::absolute(path).map(|absolute| comparison_key(&absolute));
+    let Ok(key) = key_of(path) else { return true };
+    if sources.iter().any(|source| key_of(Path::new(source)).is_ok_and(|named| named == key)) {
         return false;
     }
 
@@ -157,7 +158,7 @@ mod tests {
             std::fs::create_dir_all(path.parent().unwrap()).unwrap();
             std::fs::write(path, text).unwrap();
         }
-        let root = format!("{}/", folder.path().display());
+        let root = format!("{}/", with_slashes(folder.path()));
         let sources: Vec<String> = sources.iter().map(|name| format!("{root}{name}")).collect();
         let args = LoadArgs { environment: environment.map(str::to_owned), ..LoadArgs::default() };
 

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use hyperscale_loader::Test;
 use hyperscale_report::{Suite, SuiteTest};
 use hyperscale_results::JobResult;
+use hyperscale_system::paths::comparison_key;
 
 use crate::console::print::{print, say};
 use crate::exit::{Exit, Failure};
@@ -339,7 +340,7 @@ fn out_flag_for_test(out: &str, test: &str) -> String {
 /// Refuses outputs that would replace each other, or a test.
 fn refuse_shared_files(suite_outs: &[Out], members: &[Member]) -> Result<(), Failure> {
     let absolute =
-        |path: &Path| std::path::absolute(path).unwrap_or_else(|_unknown| path.to_owned());
+        |path: &Path| comparison_key(std::path::absolute(path).as_deref().unwrap_or(path));
     let mut owners: BTreeMap<PathBuf, &str> =
         members.iter().map(|member| (absolute(Path::new(&member.file)), "a test")).collect();
 

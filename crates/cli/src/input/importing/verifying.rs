@@ -7,6 +7,7 @@
 use hyperscale_import::{Format, Imported, PLACEHOLDER, Replayed, Report};
 use hyperscale_plan::{Action, Plan, Step};
 use hyperscale_results::plain;
+use hyperscale_system::shell;
 use hyperscale_yaml::Compiled;
 
 use super::deletions::{HeldBack, hold_back_deletions};
@@ -216,7 +217,7 @@ fn locate_in_input(requests: Vec<Replayed>, mut places: &[(String, String)]) -> 
 
 pub(super) fn compile_test_file(flags: &ImportFlags) -> Result<Compiled, Failure> {
     let shown = flags.test_file.display().to_string();
-    let text = std::fs::read_to_string(&flags.test_file)
+    let text = hyperscale_charset::read(&flags.test_file)
         .map_err(|error| Failure::cannot_read(&flags.test_file, &error))?;
     source::compile_text(&text, &shown, directory_of(&flags.test_file))
 }
@@ -226,7 +227,7 @@ fn prepare_test(flags: &ImportFlags, format: Format) -> Result<(Compiled, HeldBa
     let mut test = compile_test_file(flags)?;
 
     if has_placeholder(&test) {
-        let shown = flags.test_file.display();
+        let shown = shell::quote(flags.test_file.display());
         return Err(Failure::invalid(format!(
             "nothing was sent, because the input lacks values; fill in each {PLACEHOLDER}, also in \
              the secrets, and try it with `hyperscale run {shown} --debug`"

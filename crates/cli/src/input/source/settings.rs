@@ -1,6 +1,7 @@
 //! Converts flags such as `--header` and `--insecure` into the settings of a test file, and refuses
 //! the flags that only k6 scripts support.
 
+use hyperscale_system::shell::{DISCARD_OUTPUT, SET_VARIABLE};
 use serde_json::{Value, json};
 
 use crate::exit::Failure;
@@ -172,20 +173,20 @@ fn refuse_script_flags(kind: TestKind, script: &ScriptArgs) -> Result<(), Failur
     const BLOCK: &str = "a test reaches only the hosts in its URLs";
     const BATCH: &str = "in a test file, `parallel` sends requests at the same time";
 
+    let use_variable = format!(
+        "set an environment variable: `{SET_VARIABLE} hyperscale run …`, or choose with --environment"
+    );
+
     // Each row has a flag, whether it is given, and what to do instead.
     // A locustfile accepts `--env`, because `load_locustfile` passes those variables to Locust.
     let script_flags = [
-        (
-            "--env",
-            !env.is_empty() && kind != TestKind::Locustfile,
-            "set an environment variable: `NAME=VALUE hyperscale run …`, or choose with --environment",
-        ),
+        ("--env", !env.is_empty() && kind != TestKind::Locustfile, use_variable.as_str()),
         ("--like-k6", behavior.like_k6, "a test file has only one behavior"),
         ("--not-secret", !behavior.not_secret.is_empty(), "a test file declares its `secrets`"),
         ("--no-setup", *no_setup, "for a test file, use --set 'setup=[]'"),
         ("--no-teardown", *no_teardown, "for a test file, use --set 'teardown=[]'"),
         ("--summary-mode", summary_mode.is_some(), SUMMARY),
-        ("--no-summary", *no_summary, "add `> /dev/null`"),
+        ("--no-summary", *no_summary, DISCARD_OUTPUT),
         ("--summary-export", summary_export.is_some(), "use --out json=PATH"),
         ("--summary-trend-stats", trend_stats.is_some(), SUMMARY),
         ("--summary-time-unit", time_unit.is_some(), SUMMARY),

@@ -121,7 +121,11 @@ fn flags_of_k6_wrk_hey_and_oha_mean_the_same() {
 }
 
 fn of_line(line: &str) -> Result<Compiled, Failure> {
-    let words = ["hyperscale", "run"].into_iter().chain(line.split(' '));
+    of_words(&Vec::from_iter(line.split(' ')))
+}
+
+fn of_words(words: &[&str]) -> Result<Compiled, Failure> {
+    let words = ["hyperscale", "run"].iter().chain(words);
     let args = Args::try_parse_from(words).unwrap_or_else(|error| panic!("{error}"));
     let Command::Run(args) = args.command else { panic!("not run") };
     let test = load_test(&args.sources[0], &args.load);
@@ -213,7 +217,7 @@ fn max_missing_applies_to_urls_files_and_scripts() {
     let directory = tempfile::tempdir().unwrap();
     let script = directory.path().join("test.js");
     std::fs::write(&script, "export default function () {}").unwrap();
-    let of_script = of_line(&format!("{} --max-missing 0", script.display()));
+    let of_script = of_words(&[script.to_str().unwrap(), "--max-missing", "0"]);
     let share = |test: Result<Compiled, Failure>| test.unwrap().plan.run.max_missing;
 
     assert_eq!(share(of_line("http://a/ --max-missing 25%")), Some(0.25));
@@ -258,12 +262,26 @@ fn headers_and_insecure_go_into_the_defaults() {
 fn a_body_file_without_a_content_type_gets_a_warning() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), "[1]").unwrap();
-    let line = format!("http://a/ --body @{}", file.path().display());
-    let is_warned = |line: &str| {
-        let warnings = of_line(line).unwrap().warnings;
+    let body = format!("@{}", file.path().display());
+    let is_warned = |words: &[&str]| {
+        let warnings = of_words(words).unwrap().warnings;
         warnings.iter().any(|warning| warning.message.contains("without a content type"))
     };
 
-    assert!(is_warned(&line));
-    assert!(!is_warned(&format!("{line} -H Content-Type:text/plain")));
+    assert!(is_warned(&["http://a/", "--body", &body]));
+    assert!(!is_warned(&["http://a/", "--body", &body, "-H", "Content-Type:text/plain"]));
+}
+
+#[test]
+fn a_windows_path_is_not_taken_for_a_url() {
+    for path in [r"C:\load tests\a.yaml", "C:/8080", r"C:\8080", "C:a.yaml", r".\localhost"] {
+        assert_eq!(as_url(path), None, "{path}");
+    }
+}
+
+#[test]
+fn a_pattern_that_the_shell_has_not_expanded_is_explained() {
+    let error = of_line("tests/*.yaml").unwrap_err().to_string();
+
+    assert!(error.contains("name each test, or their folder"), "{error}");
 }
