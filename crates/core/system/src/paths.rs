@@ -83,6 +83,16 @@ pub fn is_plain_name(name: &str) -> bool {
     }
 }
 
+/// Like [`is_plain_name`], with the rules of Windows on every system.
+#[must_use]
+pub fn is_plain_name_on_windows(name: &str) -> bool {
+    let is_reserved = |character: char| character < ' ' || r#"<>:"/\|?*"#.contains(character);
+    // Windows drops the dots and spaces at the end of a name.
+    let is_shortened = name.ends_with(['.', ' ']);
+
+    !(name.is_empty() || name.contains(is_reserved) || is_shortened || is_device_name(name))
+}
+
 /// Whether a path starts with a network share or a device, such as `\\host\share` or `\\.\pipe`.
 ///
 /// Merely looking up such a path makes Windows log in to the host as the user, so an untrusted path
@@ -147,14 +157,6 @@ fn without_verbatim_prefix(path: &str) -> Option<String> {
         [_drive, b':'] => Some(path.to_owned()),
         _volume_id => None,
     }
-}
-
-fn is_plain_name_on_windows(name: &str) -> bool {
-    let is_reserved = |character: char| character < ' ' || r#"<>:"/\|?*"#.contains(character);
-    // Windows drops the dots and spaces at the end of a name.
-    let is_shortened = name.ends_with(['.', ' ']);
-
-    !(name.is_empty() || name.contains(is_reserved) || is_shortened || is_device_name(name))
 }
 
 /// Before Windows 11, these names mean a device in every directory, and with any extension.
