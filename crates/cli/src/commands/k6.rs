@@ -6,7 +6,7 @@ mod run;
 
 use std::env::consts::{ARCH, OS};
 use std::ffi::OsString;
-use std::io::Read as _;
+use std::io::{Read as _, Write as _};
 use std::path::{Path, PathBuf};
 
 use clap::ArgMatches;
@@ -106,7 +106,8 @@ fn archive(matches: &ArgMatches) -> Result<(), Failure> {
     k6::warn(&loaded.notices);
 
     match file_argument(matches, "archive-out") {
-        Some(path) => std::fs::write(path, bytes)
+        Some(path) => hyperscale_system::files::create_output(path)
+            .and_then(|mut file| file.write_all(&bytes))
             .map_err(|error| usage(format!("cannot write {}: {error}", path.display()))),
         None => print_bytes(&bytes),
     }

@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, Write as _};
+use std::path::Path;
 use std::sync::OnceLock;
 
 use hyperscale_results::{plain, utc};
@@ -84,7 +85,7 @@ impl Sink {
             other => return Err(LogOutputError::UnknownLevel(other.to_owned())),
         };
 
-        match File::options().create(true).append(true).open(path) {
+        match hyperscale_system::files::append_to_output(Path::new(path)) {
             Ok(file) => Ok(Self::File(file, level)),
             Err(source) => Err(LogOutputError::Open { path: path.to_owned(), source }),
         }

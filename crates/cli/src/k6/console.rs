@@ -2,10 +2,12 @@
 
 use std::fs::File;
 use std::io::Write as _;
+use std::path::Path;
 
 use hyperscale_k6::{Dialect, HttpDebug, Script};
 use hyperscale_plan::Secrets;
 use hyperscale_results::plain;
+use hyperscale_system::files::{append_to_output, create_output};
 use hyperscale_terminal::Log;
 
 use crate::console::k6_log::{K6Log, Level};
@@ -27,8 +29,8 @@ impl Console {
     pub(crate) fn of(script: &Script) -> Result<Self, Failure> {
         let open = |path: &str| {
             let (file, exit) = match script.settings.dialect {
-                Dialect::Own => (File::create(path), Exit::Io),
-                Dialect::K6 => (File::options().create(true).append(true).open(path), Exit::Usage),
+                Dialect::Own => (create_output(Path::new(path)), Exit::Io),
+                Dialect::K6 => (append_to_output(Path::new(path)), Exit::Usage),
             };
             file.map_err(|error| Failure::caused(exit, &format!("cannot write {path}"), &error))
         };
@@ -38,10 +40,8 @@ impl Console {
 
     /// Opens the file of `--console-output` again, for lines that are logged after the load.
     pub(super) fn appending_to(path: &str) -> Result<Self, Failure> {
-        let file =
-            File::options().create(true).append(true).open(path).map_err(|error| {
-                Failure::caused(Exit::Io, &format!("cannot write {path}"), &error)
-            })?;
+        let file = append_to_output(Path::new(path))
+            .map_err(|error| Failure::caused(Exit::Io, &format!("cannot write {path}"), &error))?;
         Ok(Self { file: Some(file), ..Self::default() })
     }
 

@@ -8,6 +8,7 @@ use hyperscale_k6::{
     Dialect, HttpRequest, HttpResponse, Script, ScriptFailures, ScriptIo, SummaryOptions,
 };
 use hyperscale_results::{JobResult, plain};
+use hyperscale_system::files::create_output;
 
 use super::console::Console;
 use crate::console::k6_log::{K6Log, Level};
@@ -151,7 +152,9 @@ pub(crate) fn report_marked_failures(result: &JobResult) -> bool {
 }
 
 fn write(path: &str, bytes: &[u8]) -> Result<(), Failure> {
-    std::fs::write(path, bytes).map_err(|error| Failure::cannot_write(Path::new(path), &error))
+    let path = Path::new(path);
+    let written = create_output(path).and_then(|mut file| file.write_all(bytes));
+    written.map_err(|error| Failure::cannot_write(path, &error))
 }
 
 #[cfg(test)]

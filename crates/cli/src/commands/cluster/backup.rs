@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use hyperscale_history::{Archive, BACKUP_FORMAT};
 use hyperscale_model::RELEASE;
 use hyperscale_results::pluralize;
+use hyperscale_system::files::create_private;
 use serde::{Deserialize, Serialize};
 use tempfile::NamedTempFile;
 
@@ -71,7 +72,8 @@ pub(super) async fn backup(BackupArgs { file, gate }: BackupArgs) -> Result<Exit
 /// Writes the header to a temporary file. That is beside `destination`, so that it can be renamed.
 fn begin_file(destination: &Path) -> io::Result<BufWriter<NamedTempFile>> {
     let parent = destination.parent().filter(|parent| !parent.as_os_str().is_empty());
-    let mut writer = BufWriter::new(NamedTempFile::new_in(parent.unwrap_or(Path::new(".")))?);
+    let directory = parent.unwrap_or(Path::new("."));
+    let mut writer = BufWriter::new(tempfile::Builder::new().make_in(directory, create_private)?);
 
     let header =
         Header { hyperscale_backup: BACKUP_FORMAT.version, written_by: RELEASE.to_owned() };
