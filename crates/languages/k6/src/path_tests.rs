@@ -66,7 +66,8 @@ fn paths_with_backslashes_give_the_same_names_on_every_system() {
 #[test]
 fn a_resolved_url_with_spaces_names_a_file_on_disk_and_in_an_upload() {
     let script = "require(import.meta.resolve('./lib/shop.js'));
-                  open(import.meta.resolve('./data/all users.csv'));";
+                  open(import.meta.resolve('./data/all users.csv'));
+                  export default () => {};";
     let sent = project(script).map(|(name, text)| (name.to_owned(), text.as_bytes().to_vec()));
     let mut settings = Settings::default();
     settings.files = Files::in_memory(Registry::default(), sent).unwrap();
