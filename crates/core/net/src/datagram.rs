@@ -4,27 +4,21 @@ use std::cell::RefCell;
 use std::io::{self, ErrorKind};
 use std::net::UdpSocket;
 
-use tokio::io::Interest;
-use tokio::io::unix::AsyncFd;
+use hyperscale_system::socket::ConnectedUdpSocket;
 use tokio::task::coop::consume_budget;
 
-/// A closed port shows up as an error, without anything to read.
-const ARRIVAL: Interest = Interest::READABLE.add(Interest::ERROR);
-
-/// Unlike Tokio's socket, it asks for room to write only when there is none. Linux reports room
-/// after each datagram that has left, which would wake the core once more for each request.
+/// Exchanges datagrams with one target.
 #[derive(Debug)]
-pub struct DatagramSocket(AsyncFd<UdpSocket>);
+pub struct DatagramSocket(ConnectedUdpSocket);
 
 impl DatagramSocket {
     pub(crate) fn new(socket: UdpSocket) -> io::Result<Self> {
-        socket.set_nonblocking(true)?;
-        register(socket, ARRIVAL).map(Self)
+        ConnectedUdpSocket::new(socket).map(Self)
     }
 
     /// Sends a datagram, unless the kernel has no room for it.
     pub(crate) fn try_send(&self, bytes: &[u8]) -> io::Result<()> {
-        self.0.get_ref().send(bytes).map(drop)
+        self.0.try_send(bytes)
     }
 
     /// Sends a datagram.
@@ -36,16 +30,10 @@ impl DatagramSocket {
         consume_budget().await;
         match self.try_send(bytes) {
             Err(error) if error.kind() == ErrorKind::WouldBlock => {
-                Box::pin(self.send_later(bytes)).await
+                Box::pin(self.0.send_later(bytes)).await
             }
             sent => sent,
         }
-    }
-
-    async fn send_later(&self, bytes: &[u8]) -> io::Result<()> {
-        // A descriptor can be registered only once.
-        let writer = register(self.0.get_ref().try_clone()?, Interest::WRITABLE)?;
-        writer.async_io(Interest::WRITABLE, |_| self.try_send(bytes)).await
     }
 
     /// Reads a datagram that the runtime has seen arrive.
@@ -54,7 +42,7 @@ impl DatagramSocket {
     ///
     /// With `WouldBlock` if there is none.
     pub fn try_read(&self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.0.try_io(Interest::READABLE, |socket| socket.recv(buffer))
+        self.0.try_read(buffer)
     }
 
     /// Reads the next datagram into the buffer that the VUs of a core share.
@@ -63,18 +51,14 @@ impl DatagramSocket {
     ///
     /// If the port is closed.
     pub async fn read(&self, scratch: &RefCell<Box<[u8]>>) -> io::Result<usize> {
-        self.0.async_io(ARRIVAL, |socket| socket.recv(&mut scratch.borrow_mut())).await
+        self.0.read(scratch).await
     }
-}
-
-#[expect(unsafe_code, reason = "registers a raw descriptor with Tokio")]
-fn register(socket: UdpSocket, interest: Interest) -> io::Result<AsyncFd<UdpSocket>> {
-    // SAFETY: the socket owns its descriptor, and this module never takes it out or replaces it.
-    Ok(unsafe { AsyncFd::register_with_interest(socket, interest) }?)
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     #[tokio::test]
@@ -82,11 +66,18 @@ mod tests {
         let [socket, other] = [(); 2].map(|()| UdpSocket::bind("127.0.0.1:0").unwrap());
         // It keeps the port, but takes datagrams only from itself.
         other.connect(other.local_addr().unwrap()).unwrap();
-        socket.connect(other.local_addr().unwrap()).unwrap();
+        let mut closed = other.local_addr().unwrap();
+        // Windows may drop other datagrams silently, but the port is closed at the next address.
+        if cfg!(windows) {
+            closed.set_ip([127, 0, 0, 2].into());
+        }
+        socket.connect(closed).unwrap();
         let socket = DatagramSocket::new(socket).unwrap();
+        let scratch = RefCell::new([0; 8].into());
 
         socket.send(b"ping").await.unwrap();
-        let error = socket.read(&RefCell::new([0; 8].into())).await.unwrap_err();
+        let reply = tokio::time::timeout(Duration::from_secs(60), socket.read(&scratch));
+        let error = reply.await.unwrap().unwrap_err();
 
         assert_eq!(error.kind(), ErrorKind::ConnectionRefused);
     }

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use hyperscale_model::Outcome;
 use hyperscale_plan::{NetSettings, ProxyKind, Secrets, Tls};
+use hyperscale_system::socket::{describe_error, destination};
 
 use crate::datagram::DatagramSocket;
 use crate::failure::{Failure, FailureKind};
@@ -452,13 +453,13 @@ impl Dialer {
     }
 
     fn open_udp(&self, address: SocketAddr) -> Result<DatagramSocket, Failure> {
+        let address = destination(address);
         let source = self.resolver.source(address).unwrap_or_else(|| any_address(address));
-        let socket = UdpSocket::bind((source, 0)).map_err(|error| {
-            Failure::unconnected(Unsent::of_binding(&error, source), error.to_string())
+        let socket =
+            UdpSocket::bind((source, 0)).map_err(|error| Failure::of_binding(&error, source))?;
+        socket.connect(address).map_err(|error| {
+            Failure::unconnected(Unsent::of_routing(&error), describe_error(&error))
         })?;
-        let connected = socket.connect(address);
-        connected
-            .map_err(|error| Failure::unconnected(Unsent::of_routing(&error), error.to_string()))?;
         DatagramSocket::new(socket).map_err(|error| Failure::of_opening(&error))
     }
 

@@ -1,8 +1,10 @@
 //! Why an exchange with a target failed.
 
 use std::io;
+use std::net::IpAddr;
 
 use hyperscale_model::Outcome;
+use hyperscale_system::socket::describe_error;
 
 use crate::backend_choice::HAS_OPENSSL;
 use crate::unsent::Unsent;
@@ -113,7 +115,7 @@ impl Failure {
             let advice = "check the client certificate that the test has for this host";
             return Self::new(Outcome::Tls, format!("{error}; {advice}"));
         }
-        Self::new(Outcome::Reset, error.to_string())
+        Self::new(Outcome::Reset, describe_error(error))
     }
 
     /// A failure of the kind [`FailureKind::Other`].
@@ -141,8 +143,13 @@ impl Failure {
         if was_untried || self.kind == NO_ROUTE { earlier } else { self }
     }
 
-    /// A socket could not be created, or bound to a free port.
+    /// A socket could not be created.
     pub(crate) fn of_opening(error: &io::Error) -> Self {
-        Self::unconnected(Unsent::of_opening(error), error.to_string())
+        Self::unconnected(Unsent::of_opening(error), describe_error(error))
+    }
+
+    /// A UDP socket could not be created, or bound to a free port of `source`.
+    pub(crate) fn of_binding(error: &io::Error, source: IpAddr) -> Self {
+        Self::unconnected(Unsent::of_binding(error, source), describe_error(error))
     }
 }

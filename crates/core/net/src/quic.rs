@@ -73,8 +73,8 @@ impl Dialer {
         config: ClientConfig,
     ) -> Result<Connection, Failure> {
         let connect_failure = |why: String| Failure::new(Outcome::Connect, why);
-        let connecting = (self.endpoint(address))
-            .map_err(|error| Failure::of_opening(&error))?
+        let connecting = self
+            .endpoint(address)?
             .connect_with(config, address, name)
             .map_err(|error| connect_failure(error.to_string()))?;
         connecting.await.map_err(|error| match error {
@@ -83,13 +83,14 @@ impl Dialer {
         })
     }
 
-    fn endpoint(&self, to: SocketAddr) -> std::io::Result<Endpoint> {
+    fn endpoint(&self, to: SocketAddr) -> Result<Endpoint, Failure> {
         let source = self.resolver.source(to).unwrap_or_else(|| any_address(to));
         let mut endpoints = self.endpoints.borrow_mut();
         if let Some((_, known)) = endpoints.iter().find(|(known, _)| *known == source) {
             return Ok(known.clone());
         }
-        let endpoint = Endpoint::client((source, 0).into())?;
+        let endpoint = Endpoint::client((source, 0).into())
+            .map_err(|error| Failure::of_binding(&error, source))?;
         endpoints.push((source, endpoint.clone()));
         Ok(endpoint)
     }

@@ -9,6 +9,9 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use hyperscale_model::Outcome;
+use hyperscale_system::socket::{
+    client_socket, connect_unix, describe_error, destination, next_write, take_stream_error,
+};
 use rustix::io::Errno;
 use rustix::net::{RecvFlags, recv};
 use rustls_pki_types::ServerName;
@@ -93,13 +96,9 @@ pub(crate) async fn connect_with_buffer(
     source: Option<IpAddr>,
     receive_buffer_bytes: Option<u32>,
 ) -> Result<TcpStream, Failure> {
-    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() };
-    let socket = socket.map_err(|error| Failure::of_opening(&error))?;
-    // Options are set before connecting, because macOS refuses them with `EINVAL` after a reset.
-    socket.set_nodelay(true).map_err(|error| Failure::of_opening(&error))?;
-    if let Some(bytes) = receive_buffer_bytes {
-        socket.set_recv_buffer_size(bytes).map_err(|error| Failure::of_opening(&error))?;
-    }
+    let address = destination(address);
+    let socket = configured_socket(address, receive_buffer_bytes)
+        .map_err(|error| Failure::of_opening(&error))?;
 
     // With many connections to one address, Linux's default search for a free port becomes slow.
     // Some systems lack the option that avoids it, so an error is not fatal.
@@ -109,7 +108,7 @@ pub(crate) async fn connect_with_buffer(
     }
     if let Some(source) = source {
         socket.bind(SocketAddr::new(source, 0)).map_err(|error| {
-            let message = format!("cannot connect from {source}: {error}");
+            let message = format!("cannot connect from {source}: {}", describe_error(&error));
             Failure::unconnected(Unsent::of_binding(&error, source), message)
         })?;
     }
@@ -121,7 +120,8 @@ pub(crate) async fn connect_with_buffer(
             _ => Unsent::of_connecting(&error, address)
                 .map_or(FailureKind::Other, FailureKind::Unsent),
         };
-        Failure { kind, ..Failure::new(Outcome::Connect, format!("{address}: {error}")) }
+        let message = format!("{address}: {}", describe_error(&error));
+        Failure { kind, ..Failure::new(Outcome::Connect, message) }
     })?;
 
     if !has_many_connections {
@@ -130,11 +130,23 @@ pub(crate) async fn connect_with_buffer(
     Ok(stream)
 }
 
+/// Options are set before connecting, because macOS refuses them with `EINVAL` after a reset.
+#[inline]
+fn configured_socket(to: SocketAddr, receive_buffer_bytes: Option<u32>) -> io::Result<TcpSocket> {
+    let socket = client_socket(to)?;
+    socket.set_nodelay(true)?;
+    if let Some(bytes) = receive_buffer_bytes {
+        socket.set_recv_buffer_size(bytes)?;
+    }
+    Ok(socket)
+}
+
 /// If a local port is closed and the socket happens to get the same one, TCP connects it to itself.
 /// It would then take what it sends for the response.
 async fn connect_unless_self(socket: TcpSocket, address: SocketAddr) -> io::Result<TcpStream> {
     let stream = socket.connect(address).await?;
-    if address.port() >= EPHEMERAL_PORT_MIN && stream.local_addr()? == address {
+    // After a reset, a socket may have no address. The first read or write then reports the reset.
+    if address.port() >= EPHEMERAL_PORT_MIN && stream.local_addr().is_ok_and(|own| own == address) {
         // A reset frees the port at once, for a server that is about to start.
         stream.set_zero_linger()?;
         return Err(Errno::CONNREFUSED.into());
@@ -204,12 +216,9 @@ impl Stream {
     ///
     /// # Errors
     ///
-    /// If nothing listens there.
+    /// If nothing listens there, and always on Windows.
     pub async fn open_unix(path: &std::path::Path) -> io::Result<Self> {
-        // Reads and writes are the same system calls as for TCP, so the hot path needs no variant.
-        let socket =
-            std::os::fd::OwnedFd::from(tokio::net::UnixStream::connect(path).await?.into_std()?);
-        TcpStream::from_std(socket.into()).map(Self::Tcp)
+        connect_unix(path).await.map(Self::Tcp)
     }
 
     /// Performs the TLS handshake if a connector is given. `start` is when connecting began.
@@ -336,11 +345,11 @@ impl Stream {
         !matches!(self.peek(), Ok(1..) | Err(Errno::AGAIN))
     }
 
-    /// The error with which the connection was lost, as after a reset; it is returned only once.
+    /// The error with which the connection was lost, as after a reset; it may be returned only once.
     /// There is no system call unless the runtime has seen something arrive.
     #[must_use]
     pub fn take_error(&self) -> Option<io::Error> {
-        let taken = self.tcp().try_io(Interest::READABLE, || self.tcp().take_error());
+        let taken = self.tcp().try_io(Interest::READABLE, || take_stream_error(self.tcp()));
         taken.unwrap_or_else(|error| (error.kind() != io::ErrorKind::WouldBlock).then_some(error))
     }
 
@@ -463,7 +472,7 @@ impl AsyncWrite for Stream {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         match self.get_mut() {
-            Self::Tcp(stream) => Pin::new(stream).poll_write(cx, bytes),
+            Self::Tcp(stream) => Pin::new(stream).poll_write(cx, next_write(bytes)),
             Self::Tls(stream) => Pin::new(stream).poll_write(cx, bytes),
             Self::Layered(stream) => stream.writer().poll_write(cx, bytes),
         }
@@ -493,10 +502,51 @@ mod tests {
     use super::*;
 
     fn has_ranges_for_sockets() -> bool {
-        let system = rustix::system::uname();
-        let release = system.release().to_string_lossy();
+        // Only Linux has this file.
+        let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
         let version = release.split(['.', '-']).map_while(|it| it.parse::<u32>().ok());
-        system.sysname() == c"Linux" && version.ge([6, 8])
+        version.ge([6, 8])
+    }
+
+    #[test]
+    fn options_are_set_before_a_reset_can_arrive() {
+        let socket = configured_socket(([127, 0, 0, 1], 9).into(), None).unwrap();
+
+        assert!(socket.nodelay().unwrap());
+    }
+
+    #[tokio::test]
+    async fn a_reset_right_after_the_handshake_is_reported_as_a_reset() {
+        let server = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let scratch = RefCell::new([0; 8].into());
+        let exchange = async {
+            let mut stream = Stream::Tcp(connect(server.local_addr().unwrap(), None).await?);
+            stream.read(&scratch).await.map_err(|error| Failure::of_io(&error))
+        };
+        let reset = async { server.accept().await.unwrap().0.set_zero_linger().unwrap() };
+
+        let ((), result) = tokio::join!(reset, exchange);
+
+        let message = result.unwrap_err().message;
+        assert!(message.contains("Connection reset by peer"), "{message}");
+    }
+
+    #[tokio::test]
+    async fn data_still_arrives_after_the_checks_of_an_idle_connection() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut stream = Stream::Tcp(connect(listener.local_addr().unwrap(), None).await.unwrap());
+        let (mut server, _) = listener.accept().await.unwrap();
+        let scratch = RefCell::new([0; 8].into());
+
+        for _ in 0..3 {
+            assert!(stream.take_error().is_none());
+            assert!(!stream.is_closed() && !stream.is_known_closed() && !stream.has_ended());
+
+            server.write_all(b"a").await.unwrap();
+            let read = tokio::time::timeout(Duration::from_secs(60), stream.read(&scratch)).await;
+
+            assert_eq!(read.unwrap().unwrap(), 1);
+        }
     }
 
     #[cfg(target_os = "linux")]

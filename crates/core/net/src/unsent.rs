@@ -3,6 +3,7 @@
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
+use hyperscale_system::socket::{is_out_of_descriptors, is_out_of_ports, may_be_out_of_ports};
 use rustix::io::Errno;
 use tokio::net::TcpSocket;
 
@@ -26,17 +27,16 @@ impl Unsent {
     /// `EADDRNOTAVAIL` does not count here: it can mean that the machine lacks the local address.
     #[must_use]
     pub fn of_opening(error: &io::Error) -> Option<Self> {
-        match Errno::from_io_error(error)? {
-            Errno::MFILE | Errno::NFILE => Some(Self::NoDescriptors),
-            Errno::ADDRINUSE => Some(Self::NoPorts),
-            _ => None,
+        if is_out_of_descriptors(error) {
+            return Some(Self::NoDescriptors);
         }
+        is_out_of_ports(error).then_some(Self::NoPorts)
     }
 
     /// Like [`Self::of_opening`], for binding to `source`. Without a free port, macOS reports the
     /// same error as for an address that the machine lacks.
     pub(crate) fn of_binding(error: &io::Error, source: IpAddr) -> Option<Self> {
-        if Errno::from_io_error(error) == Some(Errno::ADDRNOTAVAIL) {
+        if may_be_out_of_ports(error) {
             return is_local_address(source).then_some(Self::NoPorts);
         }
         Self::of_opening(error)
@@ -57,7 +57,7 @@ impl Unsent {
             return (local_error.raw_os_error() == error.raw_os_error()).then_some(Self::NoRoute);
         }
 
-        if Errno::from_io_error(error) != Some(Errno::ADDRNOTAVAIL) {
+        if !may_be_out_of_ports(error) {
             return Self::of_opening(error);
         }
         // The error is the same if no local address fits, as for `::1` without IPv6. Connecting a
@@ -100,6 +100,7 @@ pub(crate) fn any_address(to: SocketAddr) -> IpAddr {
 mod tests {
     use super::*;
 
+    #[cfg(unix)]
     #[test]
     fn an_unavailable_source_lacks_ports_only_if_the_machine_has_the_address() {
         let error = Errno::ADDRNOTAVAIL.into();
@@ -116,9 +117,15 @@ mod tests {
         let (descriptors, ports) = (Some(Unsent::NoDescriptors), Some(Unsent::NoPorts));
         for (errno, opening, connecting) in [
             (Errno::MFILE, descriptors, descriptors),
+            #[cfg(unix)]
             (Errno::NFILE, descriptors, descriptors),
             (Errno::ADDRINUSE, ports, ports),
+            #[cfg(unix)]
             (Errno::ADDRNOTAVAIL, None, ports),
+            #[cfg(windows)]
+            (Errno::ADDRNOTAVAIL, None, None),
+            #[cfg(windows)]
+            (Errno::NOBUFS, ports, ports),
             (Errno::CONNREFUSED, None, None),
             // The address has a route, so these errors must have come from the network.
             (Errno::NETUNREACH, None, None),

@@ -1,7 +1,7 @@
 //! Classifies the errors of TLS handshakes, and explains them to the user.
 
 use std::io;
-use std::io::ErrorKind::{ConnectionReset, UnexpectedEof};
+use std::io::ErrorKind::{ConnectionAborted, ConnectionReset, UnexpectedEof};
 
 use rustls::{AlertDescription, CertificateError, PeerMisbehaved};
 
@@ -27,7 +27,8 @@ pub(crate) fn kind_of(error: &io::Error) -> FailureKind {
         )) => FailureKind::UnknownAuthority,
         Some(error) if is_unsupported(error) => FailureKind::UnsupportedTls,
         Some(rustls::Error::InvalidCertificate(_)) => FailureKind::InvalidCertificate,
-        None if matches!(error.kind(), UnexpectedEof | ConnectionReset) => {
+        // Windows reports an abort if the server had closed before our data arrived.
+        None if matches!(error.kind(), UnexpectedEof | ConnectionReset | ConnectionAborted) => {
             FailureKind::ClosedInHandshake
         }
         _ => FailureKind::Other,
