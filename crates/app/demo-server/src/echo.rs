@@ -8,6 +8,7 @@ use bytes::Bytes;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{SinkExt as _, StreamExt as _};
 use http::header::{CONTENT_TYPE, HeaderName, HeaderValue};
+use hyperscale_system::socket::is_undelivered_datagram;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::UdpSocket;
 use tokio_tungstenite::WebSocketStream;
@@ -158,6 +159,8 @@ pub(crate) async fn datagrams(socket: Option<&UdpSocket>, counters: &Counters) {
                 // Like any datagram, the echo may get lost.
                 drop(socket.send_to(&buffer[..read], from).await);
             }
+            // A client that has left must not delay the others.
+            Err(error) if is_undelivered_datagram(&error) => {}
             Err(_) => tokio::time::sleep(Duration::from_millis(10)).await,
         }
     }

@@ -44,7 +44,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::net::{TcpListener, TcpSocket, UdpSocket};
+use tokio::net::{TcpListener, UdpSocket};
 use tokio_rustls::TlsAcceptor;
 
 pub use crate::count::Stats;
@@ -54,7 +54,7 @@ use crate::count::Counters;
 
 /// Listen backlog: thousands of VUs connect at once, and one that finds the queue full retries only
 /// after a second. The system may allow fewer.
-const BACKLOG: u32 = 16 << 10;
+const BACKLOG: u16 = 16 << 10;
 /// Minimum free space in a buffer before each read.
 const READ_BYTES: usize = 16 << 10;
 
@@ -88,13 +88,7 @@ impl Target {
     ///
     /// If the address cannot be bound.
     pub async fn bind(address: SocketAddr, tls: Option<TlsAcceptor>) -> io::Result<Self> {
-        let socket = match address {
-            SocketAddr::V4(_) => TcpSocket::new_v4()?,
-            SocketAddr::V6(_) => TcpSocket::new_v6()?,
-        };
-        socket.set_reuseaddr(true)?;
-        socket.bind(address)?;
-        let listener = socket.listen(BACKLOG)?;
+        let listener = hyperscale_system::socket::listen(address, BACKLOG)?;
         let datagrams = UdpSocket::bind(listener.local_addr()?).await.ok();
         Ok(Self { listener, datagrams, counters: Arc::new(Counters::new()), tls, any_path: false })
     }
