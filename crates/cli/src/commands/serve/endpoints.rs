@@ -21,7 +21,7 @@ const TOKEN_LENGTH_MIN: usize = 8;
 
 /// Length of the accept queue. When it is full, clients retry after 1, 3, and 7 seconds, which is
 /// too slow for a burst of connections.
-const BACKLOG: i32 = 4096;
+const BACKLOG: u16 = 4096;
 
 /// The sockets of a node's HTTP servers, which are bound but not served yet.
 pub(super) struct Endpoints {
@@ -140,14 +140,9 @@ async fn bind_protected(
 }
 
 async fn bind(purpose: &str, address: SocketAddr) -> Result<Socket, Failure> {
-    let bound = async {
-        let listener = TcpListener::bind(address).await?;
-        // On a listening socket, this only lengthens the queue.
-        rustix::net::listen(&listener, BACKLOG)?;
-        let address = listener.local_addr()?;
-        Ok(Socket { listener, address })
-    };
-    bound.await.map_err(|error: std::io::Error| {
+    let bound = hyperscale_system::socket::listen(address, BACKLOG)
+        .and_then(|listener| Ok(Socket { address: listener.local_addr()?, listener }));
+    bound.map_err(|error| {
         Failure::caused(
             Exit::ApiFailed,
             &format!("cannot listen on {address} for {purpose}"),
