@@ -5,11 +5,11 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::num::ParseIntError;
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use hyperscale_net::{Origin, TlsOverride, Verify, system_roots_pem};
 use hyperscale_protocol::server_url::ServerUrl;
+use hyperscale_system::psql;
 use percent_encoding::percent_decode_str;
 use url::Url;
 
@@ -36,7 +36,6 @@ const SETTINGS: [(&str, &[&str], &str); 13] = [
 const IGNORED: [&str; 3] = ["charset", "collation", "statement-cache-capacity"];
 /// Where PostgreSQL's socket is looked for if no host is named.
 const SOCKET_DIRECTORIES: [&str; 3] = ["/var/run/postgresql", "/private/tmp", "/tmp"];
-const GROUP_AND_OTHER_PERMISSIONS: u32 = 0o077;
 
 /// Values by the first name in [`SETTINGS`].
 type SettingValues = BTreeMap<&'static str, String>;
@@ -158,7 +157,7 @@ fn take_login(
     origin: Origin,
     variable: Variables<'_>,
 ) -> ServerUrl {
-    let system_user = variable("USER").or_else(|| variable("LOGNAME"));
+    let system_user = psql::default_user(variable);
     let user = settings.remove("user").or(system_user).unwrap_or_else(|| "root".to_owned());
     let path = settings.remove("dbname").unwrap_or_default();
 
@@ -230,8 +229,8 @@ fn append_option(settings: &mut SettingValues, option: &str) {
 
 /// Like `psql`, this ignores a file that others may read.
 fn password_file(variable: Variables<'_>) -> Option<String> {
-    let path = variable("PGPASSFILE").or_else(|| Some(variable("HOME")? + "/.pgpass"))?;
-    if std::fs::metadata(&path).ok()?.permissions().mode() & GROUP_AND_OTHER_PERMISSIONS != 0 {
+    let path = variable("PGPASSFILE").or_else(|| psql::default_password_file(variable))?;
+    if !psql::accepts_password_file(&path).ok()? {
         tracing::warn!(path, "ignoring this password file, because others may read it");
         return None;
     }
