@@ -3,6 +3,7 @@
 use std::io;
 use std::io::ErrorKind::{ConnectionAborted, ConnectionReset, UnexpectedEof};
 
+use hyperscale_system::socket::describe_error;
 use rustls::{AlertDescription, CertificateError, PeerMisbehaved};
 
 use super::unsupported_key::UnsupportedKey;
@@ -74,7 +75,7 @@ pub(crate) fn explain(error: &io::Error) -> String {
         ),
         Some(rustls::Error::InvalidMessage(_)) => NOT_TLS.to_owned(),
         Some(error) => error.to_string(),
-        None => format!("the TLS handshake failed: {error}"),
+        None => format!("the TLS handshake failed: {}", describe_error(error)),
     }
 }
 

@@ -27,7 +27,10 @@ pub(super) async fn start(files: Vec<PluginFile>) -> Result<Process<Greeting>, R
         command.env("HYPERSCALE_PLUGIN_PROTOCOL", VERSION.to_string());
         command
     });
-    let spawned = spawned.map_err(|cause| StartError::Spawn { name: name.to_owned(), cause })?;
+    let spawned = spawned.map_err(|cause| match cause.kind() {
+        io::ErrorKind::Unsupported => StartError::Unsupported(cause),
+        _ => StartError::Spawn { name: name.to_owned(), cause },
+    })?;
 
     let process = Process::handshake(name, spawned, |line, _| Greeting::read(name, line)).await;
     process.map_err(|error| Rc::new(StartError::Handshake(error)))
@@ -67,6 +70,9 @@ pub(super) enum StartError {
          `#!/usr/bin/env python3`"
     )]
     Spawn { name: String, cause: io::Error },
+    /// This system runs no plug-ins, so advice about the program would mislead.
+    #[error(transparent)]
+    Unsupported(io::Error),
     #[error(transparent)]
     Handshake(HandshakeError<GreetingError>),
 }
