@@ -151,7 +151,8 @@ fn an_early_response_ends_an_upload_whether_the_server_closes_or_stops_reading()
     let held = Mutex::new(Vec::new());
     let server = Server::new(move |head, stream| {
         stream.write_all(b"HTTP/1.1 413 Too Large\r\ncontent-length: 2\r\n\r\nno")?;
-        if path(head) == "/stops" {
+        // Closing causes a reset, on which Windows discards a response that is still unread.
+        if path(head) == "/stops" || cfg!(windows) {
             held.lock().unwrap().push(stream.try_clone()?);
         }
         Ok(false)

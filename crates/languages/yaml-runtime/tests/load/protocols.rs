@@ -266,6 +266,7 @@ fn plugin(world: &World, script: &str, call: &str) -> Work {
 }
 
 #[cfg(feature = "slow-tests")]
+#[cfg(unix)]
 #[test]
 fn a_plug_in_that_fails_says_how_and_is_started_again() {
     let mut world = World::new();
@@ -309,6 +310,7 @@ fn a_plug_in_that_fails_says_how_and_is_started_again() {
     }
 }
 
+#[cfg(unix)]
 #[test]
 fn a_plug_in_runs_with_the_version_that_it_is_offered_or_without_any() {
     let mut world = World::new();
@@ -325,6 +327,7 @@ fn a_plug_in_runs_with_the_version_that_it_is_offered_or_without_any() {
     }
 }
 
+#[cfg(unix)]
 #[test]
 fn the_latency_that_a_plug_in_reports_is_recorded() {
     let mut world = World::new();

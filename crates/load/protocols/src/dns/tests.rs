@@ -2,7 +2,7 @@
 //! the fallback from UDP to TCP, are in `testing/e2e/tests/e2e/stack/dns.rs`.
 
 use std::io::{self, Read as _, Write as _};
-use std::net::TcpStream;
+use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 
 use hickory_proto::op::MessageType;
@@ -185,9 +185,9 @@ async fn a_datagram_with_another_id_is_ignored() {
 
 #[tokio::test]
 async fn a_refused_query_goes_to_the_next_address_which_is_then_kept() {
-    let closed = closed_port().await;
+    let (_reserved, closed) = closed_port().await;
     let healthy = UdpSocket::bind("127.0.0.1:0").await.unwrap();
-    let mut vu = TestVu::with_addresses(&[&closed, &healthy]);
+    let mut vu = TestVu::with_addresses(&[closed, healthy.local_addr().unwrap()]);
     tokio::spawn(serve_udp(healthy));
 
     for resends in [1, 0] {
@@ -199,9 +199,9 @@ async fn a_refused_query_goes_to_the_next_address_which_is_then_kept() {
 
 #[tokio::test]
 async fn a_query_fails_once_every_address_has_refused_it() {
-    let first = closed_port().await;
-    let second = closed_port().await;
-    let mut vu = TestVu::with_addresses(&[&first, &second]);
+    let (_first_reserved, first) = closed_port().await;
+    let (_second_reserved, second) = closed_port().await;
+    let mut vu = TestVu::with_addresses(&[first, second]);
 
     let failure = vu.look_up("shop.test").await.unwrap_err();
 
@@ -212,7 +212,8 @@ async fn a_query_fails_once_every_address_has_refused_it() {
 async fn the_query_after_a_timeout_goes_to_the_next_address() {
     let silent = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let healthy = UdpSocket::bind("127.0.0.1:0").await.unwrap();
-    let mut vu = TestVu::with_addresses(&[&silent, &healthy]);
+    let mut vu =
+        TestVu::with_addresses(&[silent.local_addr().unwrap(), healthy.local_addr().unwrap()]);
     tokio::spawn(serve_udp(healthy));
     let mut buffer = [0; 512];
 
@@ -226,11 +227,18 @@ async fn the_query_after_a_timeout_goes_to_the_next_address() {
     }
 }
 
-/// The socket keeps its port, but takes datagrams only from itself.
-async fn closed_port() -> UdpSocket {
+/// Returns a socket that reserves a port, and an address that refuses datagrams.
+async fn closed_port() -> (UdpSocket, SocketAddr) {
     let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
-    socket.connect(socket.local_addr().unwrap()).await.unwrap();
-    socket
+    let mut address = socket.local_addr().unwrap();
+
+    // The socket takes datagrams only from itself. Windows may drop the others silently, but the
+    // port is closed at the next address.
+    socket.connect(address).await.unwrap();
+    if cfg!(windows) {
+        address.set_ip([127, 0, 0, 2].into());
+    }
+    (socket, address)
 }
 
 async fn serve_udp(socket: UdpSocket) {
@@ -260,10 +268,9 @@ impl TestVu {
         }
     }
 
-    /// The server's name resolves to these sockets, always in this order.
-    fn with_addresses(sockets: &[&UdpSocket]) -> Self {
-        let addresses =
-            sockets.iter().map(|socket| socket.local_addr().unwrap().to_string().parse().unwrap());
+    /// The server's name resolves to these addresses, always in this order.
+    fn with_addresses(addresses: &[SocketAddr]) -> Self {
+        let addresses = addresses.iter().map(|address| address.to_string().parse().unwrap());
         let mut settings = NetSettings::default();
         settings.dns.select = DnsSelect::First;
         settings.resolve.insert("localhost".to_owned(), addresses.collect());
