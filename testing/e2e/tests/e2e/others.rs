@@ -37,6 +37,50 @@ pub(crate) fn lines(world: &World, log: &str) -> usize {
     std::fs::read_to_string(world.path(log)).unwrap_or_default().lines().count()
 }
 
+/// A pipe plays the slow Keychain of macOS. It has one writer, so a second read would never end.
+#[needs("nginx", "openssl")]
+#[test]
+fn a_slow_trust_store_is_read_once_and_before_the_first_request() {
+    let world = World::new();
+    certify(&world);
+    let address = free_addresses(1).remove(0);
+    let server = format!(
+        "server {{ listen {address} ssl; ssl_certificate cert.pem; ssl_certificate_key key.pem; \
+         location / {{ return 200 ok; }} }}"
+    );
+    let _nginx = nginx(&world, &server, &address);
+    Process::start(world.of("mkfifo").arg("store")).end(WITHIN).expect(0);
+
+    let steps = "
+target: https://ADDRESS
+thresholds: [ latency.max < 2s, failed < 1% ]
+workflows:
+  browse: { load: { vus: 2, iterations: 3 }, steps: [ { get: / } ] }
+  order: { load: { vus: 2, iterations: 3 }, steps: [ { get: / } ] }
+";
+    let script = "
+import http from 'k6/http';
+export const options = {
+  vus: 2,
+  iterations: 6,
+  thresholds: { iteration_duration: ['max<2000'], http_req_failed: ['rate==0'] },
+};
+export default () => { http.get('https://ADDRESS/'); };
+";
+    for (name, test) in [("test.yaml", steps), ("test.js", script)] {
+        world.write(name, test.replace("ADDRESS", &address));
+        let store = Process::start(&mut world.shell("exec > store; sleep 4; cat cert.pem"));
+
+        // `--force` skips the probe request, which would read the store on behalf of the engine.
+        let mut command = world.command();
+        command.args(["run", "--force", name]).env("SSL_CERT_FILE", "store");
+        let ended = Process::start(&mut command).end(WITHIN);
+
+        ended.expect(0);
+        store.end(WITHIN).expect(0);
+    }
+}
+
 #[needs("nginx", "openssl")]
 #[test]
 fn nginx_gets_the_negotiated_or_the_configured_http_version() {

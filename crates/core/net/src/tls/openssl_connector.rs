@@ -241,3 +241,15 @@ fn handshake_failure(error: &ssl::Error) -> Failure {
     };
     Failure { kind, ..Failure::new(Outcome::Tls, message) }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_handshake_does_not_have_to_parse_the_trust_store() {
+        crate::load_trust_store(&Tls::default());
+
+        assert!(LazyLock::get(&SYSTEM_ROOTS).is_some());
+    }
+}
