@@ -41,7 +41,7 @@ const LEGACY_SERVER_CONNECT: SslOptions = SslOptions::from_bits_retain(1 << 2);
 const IGNORE_UNEXPECTED_EOF: SslOptions = SslOptions::from_bits_retain(1 << 7);
 
 /// As for rustls, a malformed certificate is left out.
-static SYSTEM_ROOTS: LazyLock<Vec<X509>> = LazyLock::new(|| {
+pub(super) static SYSTEM_ROOTS: LazyLock<Vec<X509>> = LazyLock::new(|| {
     system_certificates().iter().filter_map(|der| X509::from_der(der).ok()).collect()
 });
 

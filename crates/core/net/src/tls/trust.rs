@@ -37,6 +37,8 @@ impl SystemRoots {
 pub fn load_trust_store(settings: &Tls) {
     if !settings.insecure && settings.ca.is_none() {
         LazyLock::force(&SYSTEM);
+        #[cfg(feature = "openssl")]
+        LazyLock::force(&super::openssl_connector::SYSTEM_ROOTS);
     }
 }
 
