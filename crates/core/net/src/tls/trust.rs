@@ -1,5 +1,6 @@
 //! The CAs that a test trusts.
 
+use std::ffi::OsString;
 use std::sync::{Arc, LazyLock};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -25,11 +26,29 @@ impl SystemRoots {
             tracing::debug!(%error, "cannot read a part of the trust store");
         }
 
+        let mut certificates = found.certs;
+        add_public_roots(&mut certificates, &|name| std::env::var_os(name));
+
         // Trust stores often contain a few malformed certificates, which must not spoil the rest.
         let mut store = RootCertStore::empty();
-        let mut certificates = found.certs;
         certificates.retain(|certificate| store.add(certificate.as_ref().into()).is_ok());
         Self { certificates, store: Arc::new(store) }
+    }
+}
+
+/// Completes the system's store, unless the user has replaced it through an environment variable.
+fn add_public_roots(
+    certificates: &mut Vec<CertificateDer<'static>>,
+    variable: &dyn Fn(&str) -> Option<OsString>,
+) {
+    if variable("SSL_CERT_FILE").is_some() || variable("SSL_CERT_DIR").is_some() {
+        return;
+    }
+
+    for root in hyperscale_system::additional_roots().into_iter().map(CertificateDer::from) {
+        if !certificates.contains(&root) {
+            certificates.push(root);
+        }
     }
 }
 
@@ -66,4 +85,22 @@ pub fn system_roots_pem() -> String {
         format!("-----BEGIN CERTIFICATE-----\n{text}\n-----END CERTIFICATE-----\n")
     });
     pem.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn public_cas_are_added_only_to_the_store_of_windows() {
+        for (set, are_added) in
+            [("PATH", cfg!(windows)), ("SSL_CERT_FILE", false), ("SSL_CERT_DIR", false)]
+        {
+            let mut certificates = Vec::new();
+
+            add_public_roots(&mut certificates, &|name| (name == set).then(|| "own".into()));
+
+            assert_eq!(!certificates.is_empty(), are_added, "{set}");
+        }
+    }
 }
