@@ -79,6 +79,17 @@ export default () => { http.get('https://ADDRESS/'); };
         ended.expect(0);
         store.end(WITHIN).expect(0);
     }
+
+    let store = Process::start(&mut world.shell("exec > store; sleep 4; cat cert.pem"));
+    let mut ping = world.command();
+    ping.args(["ping", "--output=json", &format!("https://{address}/")])
+        .env("SSL_CERT_FILE", "store");
+    let ended = Process::start(&mut ping).end(WITHIN);
+
+    ended.expect(0);
+    store.end(WITHIN).expect(0);
+    let report: Value = serde_json::from_str(&ended.stdout).unwrap();
+    assert!(report[0]["total_us"].as_u64().unwrap() < 2_000_000, "{report}");
 }
 
 #[needs("nginx", "openssl")]
