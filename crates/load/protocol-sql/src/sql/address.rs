@@ -234,7 +234,7 @@ fn password_file(variable: Variables<'_>) -> Option<String> {
         tracing::warn!(path, "ignoring this password file, because others may read it");
         return None;
     }
-    let text = std::fs::read_to_string(&path);
+    let text = hyperscale_charset::read(&path);
     text.inspect_err(|error| tracing::warn!(path, %error, "cannot read the password file")).ok()
 }
 
@@ -271,7 +271,7 @@ fn read_pem(path_or_pem: &str) -> Result<String, SqlAddressError> {
     if path_or_pem.trim_start().starts_with("-----BEGIN") {
         return Ok(path_or_pem.to_owned());
     }
-    std::fs::read_to_string(path_or_pem)
+    hyperscale_charset::read(path_or_pem)
         .map_err(|cause| SqlAddressError::UnreadableFile { path: path_or_pem.to_owned(), cause })
 }
 
