@@ -6,7 +6,9 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use hyperscale_model::Outcome;
-use hyperscale_net::{Failure as NetFailure, Origin, SCRATCH_BYTES, Stream, probe};
+use hyperscale_net::{
+    Failure as NetFailure, Origin, SCRATCH_BYTES, Stream, load_trust_store, probe,
+};
 use hyperscale_plan::Tls;
 use hyperscale_protocol::{Answer, Keep, KeptResponse, Trace};
 use hyperscale_protocol_http::{Connection, DeferredBody};
@@ -45,7 +47,6 @@ async fn run_phases(
     args: &PingArgs,
     hop: &mut Hop,
 ) -> Result<(), PhaseError> {
-    let started = now();
     let origin = Rc::new(Origin {
         is_tls: request.url.scheme() == "https",
         // A URL has brackets around an IPv6 address.
@@ -53,6 +54,12 @@ async fn run_phases(
         port: request.url.port_or_known_default().unwrap_or(80),
     });
 
+    // Reading the system's CAs is not part of the request.
+    if origin.is_tls {
+        load_trust_store(&Tls { insecure: args.insecure, ..Tls::default() });
+    }
+
+    let started = now();
     let addresses = resolve(&origin.host, origin.port, args.timeout).await?;
     hop.resolve_us = Some(started.elapsed().as_micros());
     hop.addresses = addresses.iter().map(|address| address.ip().to_string()).collect();

@@ -57,6 +57,8 @@ async fn exchange(
     // With `None`, no transcript of the exchange is recorded.
     let mut sink = Answer::new(&trace, Keep::All(SHOWN_BYTES), &mut kept, None);
 
+    // Reading the system's CAs is not part of the call, and any protocol may upgrade to TLS.
+    hyperscale_net::load_trust_store(&settings.tls);
     let started = now();
     let result =
         tokio::time::timeout(args.timeout, protocols.call(call, &mut sessions, &mut sink)).await;
