@@ -42,12 +42,18 @@ impl From<LoadError> for Failure {
     }
 }
 
+/// Refuses locustfiles on Windows, even for a cluster, because the client always imports the file.
+pub(crate) fn require_supported_system() -> Result<(), Failure> {
+    hyperscale_locust::check_system().map_err(Failure::invalid)
+}
+
 /// Compiles a locustfile for the commands that take any test. `sets` are `PATH=VALUE` overrides.
 pub(crate) fn load_locustfile(
     source: &str,
     args: &LoadArgs,
     sets: &[String],
 ) -> Result<Test, Failure> {
+    require_supported_system()?;
     refuse_unsupported_flags(args)?;
     let pace = choose_pace(args)?;
 

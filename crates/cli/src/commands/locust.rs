@@ -103,6 +103,13 @@ pub(crate) async fn locust(words: &[OsString]) -> Result<u8, Failure> {
     load_and_run(words, LiveControl::ForKeyboard).await
 }
 
+/// Responds to `--help` on a machine where Locust cannot start.
+fn print_help_without_locust(cause: &dyn std::error::Error) -> Result<u8, Failure> {
+    let own_help = LocustArgs::command().render_help();
+    print(&format!("{own_help}\nLocust's flags are not shown: {cause}"))?;
+    Ok(0)
+}
+
 async fn load_and_run(words: &[OsString], mut live_control: LiveControl) -> Result<u8, Failure> {
     let mut command = LocustArgs::command();
     let invocation = invocation(&command, words);
@@ -113,6 +120,14 @@ async fn load_and_run(words: &[OsString], mut live_control: LiveControl) -> Resu
     if !wants_full_help && words.iter().any(|word| word == "-h") {
         print(&own_help.to_string())?;
         return Ok(0);
+    }
+
+    if let Err(error) = hyperscale_locust::check_system() {
+        return if wants_full_help {
+            print_help_without_locust(&error)
+        } else {
+            Err(Failure::invalid(error))
+        };
     }
 
     // This saves an import. Options from a file or a variable are known only after one.
@@ -131,10 +146,7 @@ async fn load_and_run(words: &[OsString], mut live_control: LiveControl) -> Resu
         }
         // Locust has printed its own message, such as its version, and has exited.
         Err(LoadError::Ended(code)) => return Ok(code),
-        Err(error) if wants_full_help => {
-            print(&format!("{own_help}\nLocust's flags are not shown: {error}"))?;
-            return Ok(0);
-        }
+        Err(error) if wants_full_help => return print_help_without_locust(&error),
         opened => opened?,
     };
 

@@ -3,11 +3,11 @@
 //! That process either runs all users itself, or is the coordinator, which corresponds to Locust's
 //! master. In both cases, a [`Relay`] connects it to the job.
 
-use std::os::unix::net::UnixStream;
 use std::process::ExitStatus;
 use std::time::Duration;
 
 use hyperscale_locust::{EXIT_CODE_OF_FAILURES, Locustfile, ShapeEnd, StatisticsGap};
+use hyperscale_system::local_socket::{AsyncLocalStream, LocalStream};
 use hyperscale_system::memory::CountedChild;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::time::timeout;
@@ -23,7 +23,7 @@ const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Attends to the Python process of a locustfile until it has concluded a run.
 pub(crate) struct Attendant {
     file: Locustfile,
-    dialog: UnixStream,
+    dialog: LocalStream,
     relay: Relay,
     /// A coordinator and its fork server use the local worker's memory, but belong to no core.
     _memory: Option<CountedChild>,
@@ -46,7 +46,7 @@ impl Attendant {
     fn open(mut file: Locustfile) -> std::io::Result<Self> {
         let dialog = file.begin()?;
         dialog.set_nonblocking(true)?;
-        let socket = tokio::net::UnixStream::from_std(dialog.try_clone()?)?;
+        let socket = AsyncLocalStream::from_std(dialog.try_clone()?)?;
         let relay = Relay::new(socket, &file);
         let memory = (!file.runs_users()).then(|| CountedChild::new(file.process().id()));
         Ok(Self { file, dialog, relay, _memory: memory })
@@ -121,7 +121,7 @@ async fn until_exit(file: &Locustfile) -> Result<ExitStatus, Failure> {
 }
 
 /// Waits for the listeners of `test_stop`. One Ctrl-C only asks Locust to quit after them.
-async fn until_run_ends(file: &Locustfile, dialog: UnixStream) -> Result<Option<u8>, Failure> {
+async fn until_run_ends(file: &Locustfile, dialog: LocalStream) -> Result<Option<u8>, Failure> {
     let mut signals = Signals::new()?;
     let two_signals = async {
         signals.next().await;
@@ -137,8 +137,8 @@ async fn until_run_ends(file: &Locustfile, dialog: UnixStream) -> Result<Option<
 }
 
 /// Returns the exit code that the file has set so far, or `None` if its process has ended.
-async fn read_code_of_run(dialog: UnixStream) -> Option<u8> {
-    let mut lines = BufReader::new(tokio::net::UnixStream::from_std(dialog).ok()?).lines();
+async fn read_code_of_run(dialog: LocalStream) -> Option<u8> {
+    let mut lines = BufReader::new(AsyncLocalStream::from_std(dialog).ok()?).lines();
     loop {
         // Late messages come first, and the relay may have read a part of one.
         let line = lines.next_line().await.ok()??;

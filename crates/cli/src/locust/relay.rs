@@ -12,11 +12,10 @@ use hyperscale_api::{Directive, Letter, Letters};
 use hyperscale_client::{Api, ApiError, PROPAGATION_TIMEOUT};
 use hyperscale_locust::{Direction, Locustfile};
 use hyperscale_model::JobId;
+use hyperscale_system::local_socket::{AsyncLocalStream, LocalReadHalf, LocalWriteHalf};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
-use tokio::net::UnixStream;
-use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::{Mutex, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
@@ -47,14 +46,14 @@ pub(super) enum FromRunner {
 /// Connects the first process to its job.
 pub(crate) struct Relay {
     /// `None` once `task` has taken the socket.
-    socket: RefCell<Option<UnixStream>>,
+    socket: RefCell<Option<AsyncLocalStream>>,
     task: RefCell<Option<JoinHandle<()>>>,
     direction: Direction,
     is_coordinator: bool,
 }
 
 impl Relay {
-    pub(super) fn new(socket: UnixStream, file: &Locustfile) -> Self {
+    pub(super) fn new(socket: AsyncLocalStream, file: &Locustfile) -> Self {
         Self {
             socket: RefCell::new(Some(socket)),
             task: RefCell::default(),
@@ -95,14 +94,14 @@ impl Drop for Relay {
 struct JobConnection {
     api: Api,
     job: JobId,
-    writer: Mutex<OwnedWriteHalf>,
+    writer: Mutex<LocalWriteHalf>,
     direction: Direction,
     is_coordinator: bool,
 }
 
 impl JobConnection {
     /// Runs until Python ends.
-    async fn run(self, reader: OwnedReadHalf) {
+    async fn run(self, reader: LocalReadHalf) {
         // While the gate is slow or away, a newer decision replaces the one that is waiting.
         let (decisions, latest_decision) = watch::channel(Directive::default());
         tokio::select! {
@@ -125,7 +124,7 @@ impl JobConnection {
         }
     }
 
-    async fn read_lines(&self, reader: OwnedReadHalf, decisions: &watch::Sender<Directive>) {
+    async fn read_lines(&self, reader: LocalReadHalf, decisions: &watch::Sender<Directive>) {
         let mut lines = BufReader::new(reader).lines();
         while let Ok(Some(line)) = lines.next_line().await
             && let Ok(message) = serde_json::from_str(&line)

@@ -3,7 +3,6 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io::{self, PipeReader};
-use std::os::unix::net::UnixStream;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
@@ -13,9 +12,9 @@ use hyperscale_locust::{
 };
 use hyperscale_model::{BlobHash, JobId};
 use hyperscale_plan::LocustStep;
+use hyperscale_system::local_socket::{LocalStream, pipe_receiver};
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
-use tokio::net::unix::pipe;
 use tokio::task::spawn_local;
 
 use crate::error::LaunchError;
@@ -82,7 +81,7 @@ fn spawn_python(
     run: &Rc<Run>,
     task: &LocustStep,
     launch: Launch,
-) -> Result<(Arc<Process>, UnixStream), LaunchError> {
+) -> Result<(Arc<Process>, LocalStream), LaunchError> {
     // The settings that must not be stored with the plan arrive as a secret.
     let private = run.work.secrets.0.get(PRIVATE_SETTINGS).map_or("", String::as_str);
     let private: Value = serde_json::from_str(private).map_err(LaunchError::InvalidSettings)?;
@@ -123,7 +122,7 @@ fn uploaded_file(run: &Run, hash: BlobHash) -> Result<&[u8], LaunchError> {
 }
 
 fn copy_to_log(run: Rc<Run>, output: PipeReader) -> io::Result<()> {
-    let mut output = BufReader::new(pipe::Receiver::from_owned_fd(output.into())?);
+    let mut output = BufReader::new(pipe_receiver(output)?);
     spawn_local(async move {
         let mut line = Vec::new();
         while let Ok(1..) =

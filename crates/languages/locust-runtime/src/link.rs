@@ -2,10 +2,11 @@
 
 use std::cell::RefCell;
 use std::io::{self, Write as _};
-use std::os::unix::net::UnixStream;
 
+use hyperscale_system::local_socket::{
+    AsyncLocalStream, AsyncReceiver, LocalStream, socket_receiver,
+};
 use tokio::io::AsyncWriteExt as _;
-use tokio::net::unix::pipe;
 use tokio::sync::Notify;
 
 use crate::frames::{self, ToPython};
@@ -30,7 +31,7 @@ impl Link {
     ///
     /// # Errors
     /// If the event loop cannot watch the socket.
-    pub(crate) async fn write_to(&self, mut socket: UnixStream) -> io::Result<()> {
+    pub(crate) async fn write_to(&self, mut socket: LocalStream) -> io::Result<()> {
         let mut bytes = Vec::new();
         loop {
             self.has_unsent.notified().await;
@@ -46,7 +47,7 @@ impl Link {
             };
             // The event loop watches for free space only while the socket is full.
             if written < bytes.len() {
-                let mut watched = tokio::net::UnixStream::from_std(socket)?;
+                let mut watched = AsyncLocalStream::from_std(socket)?;
                 if watched.write_all(&bytes[written..]).await.is_err() {
                     return Ok(());
                 }
@@ -61,22 +62,22 @@ impl Link {
 
 /// The engine's end of the socket to Python.
 ///
-/// A Unix socket reports free space whenever its peer has read from it. Tokio's `UnixStream`
-/// always subscribes to that event, so each frame to Python would wake the core again for nothing.
-/// A pipe's receiver subscribes only to incoming data.
+/// Its reader subscribes only to incoming data. With an [`AsyncLocalStream`], each frame that Python
+/// reads would wake the core again for nothing.
 pub(crate) struct LinkSocket {
-    pub(crate) reader: pipe::Receiver,
-    pub(crate) writer: UnixStream,
+    pub(crate) reader: AsyncReceiver,
+    pub(crate) writer: LocalStream,
 }
 
 impl LinkSocket {
-    pub(crate) fn new(socket: UnixStream) -> io::Result<Self> {
+    pub(crate) fn new(socket: LocalStream) -> io::Result<Self> {
         socket.set_nonblocking(true)?;
-        let reader = pipe::Receiver::from_owned_fd_unchecked(socket.try_clone()?.into())?;
+        let reader = socket_receiver(socket.try_clone()?)?;
         Ok(Self { reader, writer: socket })
     }
 }
 
+#[cfg(unix)]
 #[cfg(test)]
 mod tests {
     use tokio::io::AsyncReadExt as _;
@@ -85,7 +86,7 @@ mod tests {
 
     #[tokio::test]
     async fn frames_pass_in_both_directions_after_the_socket_was_full() {
-        let (ours, pythons) = UnixStream::pair().unwrap();
+        let (ours, pythons) = LocalStream::pair().unwrap();
         let LinkSocket { mut reader, writer } = LinkSocket::new(ours).unwrap();
         let mut python = LinkSocket::new(pythons).unwrap();
         let link = Link::default();

@@ -5,17 +5,16 @@
 //! has lapsed, another worker may take over the load.
 
 use std::cell::Cell;
-use std::os::unix::net::UnixStream;
-use std::os::unix::process::ExitStatusExt as _;
 use std::process::ExitStatus;
 use std::rc::Rc;
 use std::time::Duration;
 
 use hyperscale_locust::Place;
 use hyperscale_net::clock;
+use hyperscale_system::local_socket::{AsyncReceiver, LocalStream};
 use hyperscale_system::memory::CountedChild;
+use hyperscale_system::process::{Signal, ending_signal};
 use tokio::io::AsyncReadExt as _;
-use tokio::net::unix::pipe;
 use tokio::task::spawn_local;
 
 use crate::class::UserClass;
@@ -31,7 +30,6 @@ const BLOCKED_TICKS: u32 = 10;
 const HUNG_TICKS: u32 = 300;
 /// The same limit once the load has ended.
 const HUNG_TICKS_WHILE_CLOSING: u32 = 50;
-const SIGKILL: i32 = 9;
 
 /// Exchanges frames with a process and watches it, until it has ended.
 pub(crate) async fn supervise(host: Rc<PythonHost>, socket: LinkSocket) {
@@ -53,17 +51,13 @@ pub(crate) async fn supervise(host: Rc<PythonHost>, socket: LinkSocket) {
     writer.abort();
 }
 
-async fn write_frames(host: Rc<PythonHost>, socket: UnixStream) {
+async fn write_frames(host: Rc<PythonHost>, socket: LocalStream) {
     if let Err(error) = host.requests.link.write_to(socket).await {
         host.fail(&format!("cannot write to the Python process: {error}"));
     }
 }
 
-async fn read_frames(
-    host: Rc<PythonHost>,
-    mut socket: pipe::Receiver,
-    silent_ticks: Rc<Cell<u32>>,
-) {
+async fn read_frames(host: Rc<PythonHost>, mut socket: AsyncReceiver, silent_ticks: Rc<Cell<u32>>) {
     let mut bytes = Vec::with_capacity(BUFFER_BYTES);
     // If the socket closes, the process has ended or stays silent. The watchdog notices both.
     while let Ok(1..) = socket.read_buf(&mut bytes).await {
@@ -171,7 +165,7 @@ impl Watchdog<'_> {
         let message = format!("Python ended{} ({status})", host.process.take_stack_location());
         // If it was killed from outside, as for lack of memory, another process may succeed. Only
         // the client's own process cannot be replaced.
-        let can_retry = status.signal() == Some(SIGKILL)
+        let can_retry = ending_signal(status) == Some(Signal::Kill.number())
             && host.place != Place::FirstProcess
             && host.phase() == Phase::Running;
         if !can_retry {

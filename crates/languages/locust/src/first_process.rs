@@ -5,12 +5,13 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead as _, BufReader, Write as _};
-use std::os::unix::net::UnixStream;
 use std::process::ExitStatus;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use hyperscale_system::TerminalModes;
+use hyperscale_system::local_socket::LocalStream;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
@@ -18,7 +19,6 @@ use serde_json::json;
 use crate::description::RunSettings;
 use crate::fork_server::ForkServer;
 use crate::process::{Process, Spawn, SpawnError};
-use crate::terminal_modes::TerminalModes;
 
 /// How often, and at what interval, the client checks that the last output has been logged.
 const LOGGER_POLLS_MAX: u32 = 100;
@@ -101,15 +101,16 @@ pub enum LoadError {
 pub struct FirstProcess {
     pub(crate) process: Arc<Process>,
     /// Carries the sockets of each job to the process.
-    pub(crate) job_sockets: UnixStream,
+    pub(crate) job_sockets: LocalStream,
     /// Python starts the server only if the test has forked workers.
     pub(crate) fork_server: Arc<ForkServer>,
     pub(crate) mode: Mode,
     /// The socket for the lines of JSON.
-    control: Mutex<BufReader<UnixStream>>,
+    control: Mutex<BufReader<LocalStream>>,
     /// The thread that forwards what the process prints.
     logger: Option<JoinHandle<()>>,
-    _terminal_modes: Option<TerminalModes>,
+    /// Python cannot restore these if it is killed while it reads keys or a password.
+    terminal_modes: Option<TerminalModes>,
 }
 
 impl From<io::Error> for LoadError {
@@ -147,7 +148,7 @@ impl FirstProcess {
             mode: Mode::Headless,
             control: Mutex::new(BufReader::new(control)),
             logger,
-            _terminal_modes: terminal_modes,
+            terminal_modes,
         };
 
         let options: Options = first.read()?;
@@ -164,7 +165,7 @@ impl FirstProcess {
         Ok(self.control().get_mut().write_all(format!("{}\n", json!(settings)).as_bytes())?)
     }
 
-    fn control(&self) -> MutexGuard<'_, BufReader<UnixStream>> {
+    fn control(&self) -> MutexGuard<'_, BufReader<LocalStream>> {
         self.control.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -189,6 +190,11 @@ impl FirstProcess {
 impl Drop for FirstProcess {
     fn drop(&mut self) {
         self.process.end();
+        if let Some(modes) = &self.terminal_modes
+            && let Err(error) = modes.restore()
+        {
+            tracing::debug!(%error, "terminal modes not restored");
+        }
 
         // The last lines of the process belong before ours. The wait is limited, because a daemon
         // that the file has started may keep the pipe open.

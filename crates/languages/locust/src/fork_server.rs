@@ -4,31 +4,26 @@
 //! *status socket*, from which the server reads a line with the settings. The server responds there
 //! with the process ID, and later with the exit status, because only a parent can wait for that.
 
-use std::io::{self, IoSlice, Read as _, Write as _};
-use std::mem::MaybeUninit;
-use std::os::fd::{AsFd as _, BorrowedFd};
-use std::os::unix::net::UnixStream;
-use std::os::unix::process::ExitStatusExt as _;
+use std::io::{self, Read as _, Write as _};
 use std::process::ExitStatus;
 use std::time::Duration;
 
-use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg};
-use rustix::process::{Pid, Signal, kill_process_group};
+use hyperscale_system::exit_status_from_raw;
+use hyperscale_system::local_socket::{Descriptor, LocalStream, send_descriptors};
+use hyperscale_system::process::{Signal, signal_group};
 use serde_json::Value;
 
-/// The status socket, the guard's socket, the link, and the output.
-const DESCRIPTORS_MAX: usize = 4;
 /// A fork takes milliseconds. This limit keeps a frozen server from blocking a core forever.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A copy of the first process from just after the import. It serves any number of cores and jobs.
 #[derive(Debug)]
 pub struct ForkServer {
-    requests: UnixStream,
+    requests: LocalStream,
 }
 
 impl ForkServer {
-    pub(crate) const fn new(requests: UnixStream) -> Self {
+    pub(crate) const fn new(requests: LocalStream) -> Self {
         Self { requests }
     }
 
@@ -36,46 +31,32 @@ impl ForkServer {
     pub(crate) fn fork(
         &self,
         settings: &Value,
-        descriptors: &[BorrowedFd<'_>],
+        descriptors: &[Descriptor<'_>],
     ) -> io::Result<ForkedChild> {
-        let (mut status_socket, servers_end) = UnixStream::pair()?;
+        let (mut status_socket, servers_end) = LocalStream::pair()?;
         status_socket.set_read_timeout(Some(REPLY_TIMEOUT))?;
         status_socket.set_write_timeout(Some(REPLY_TIMEOUT))?;
 
         // Our copy of the server's end stays open until the reply, because macOS may discard a
         // socket that exists only within a message.
-        let mut all_descriptors = vec![servers_end.as_fd()];
+        let mut all_descriptors = vec![Descriptor::Socket(&servers_end)];
         all_descriptors.extend_from_slice(descriptors);
         send_descriptors(&self.requests, &all_descriptors)?;
         status_socket.write_all(format!("{settings}\n").as_bytes())?;
 
         let reply = read_reply(&status_socket)?;
-        let pid = Pid::from_raw(reply.max(0)).ok_or(io::ErrorKind::InvalidData)?;
+        let id =
+            u32::try_from(reply).ok().filter(|id| *id > 0).ok_or(io::ErrorKind::InvalidData)?;
         status_socket.set_nonblocking(true)?;
-        Ok(ForkedChild { pid, status_socket, status: None })
+        Ok(ForkedChild { id, status_socket, status: None })
     }
-}
-
-/// Sends one byte with descriptors. This needs no lock, because a byte cannot be interleaved.
-pub(crate) fn send_descriptors(
-    socket: &UnixStream,
-    descriptors: &[BorrowedFd<'_>],
-) -> io::Result<()> {
-    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(DESCRIPTORS_MAX))];
-    let mut ancillary = SendAncillaryBuffer::new(&mut space);
-    if !ancillary.push(SendAncillaryMessage::ScmRights(descriptors)) {
-        return Err(io::Error::other("the request has too many descriptors"));
-    }
-
-    sendmsg(socket, &[IoSlice::new(&[0])], &mut ancillary, SendFlags::empty())?;
-    Ok(())
 }
 
 /// A child of the fork server.
 #[derive(Debug)]
 pub(crate) struct ForkedChild {
-    pub(crate) pid: Pid,
-    status_socket: UnixStream,
+    pub(crate) id: u32,
+    status_socket: LocalStream,
     status: Option<ExitStatus>,
 }
 
@@ -92,11 +73,11 @@ impl ForkedChild {
             Err(error) => {
                 // Without the server, a crash of the process would go unnoticed.
                 tracing::debug!(%error, "Python's fork server has ended before its child");
-                let _ended = kill_process_group(self.pid, Signal::KILL);
-                Signal::KILL.as_raw()
+                let _ended = signal_group(self.id, Signal::Kill);
+                Signal::Kill.number()
             }
         };
-        self.status = Some(ExitStatus::from_raw(raw_status));
+        self.status = Some(exit_status_from_raw(raw_status));
         self.status
     }
 
@@ -110,7 +91,7 @@ impl ForkedChild {
 }
 
 /// The server writes each number at once, so a read never gets only a part of it.
-fn read_reply(mut socket: &UnixStream) -> io::Result<i32> {
+fn read_reply(mut socket: &LocalStream) -> io::Result<i32> {
     let mut bytes = [0; 4];
     socket.read_exact(&mut bytes)?;
     Ok(i32::from_le_bytes(bytes))

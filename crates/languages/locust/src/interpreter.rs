@@ -1,8 +1,9 @@
 //! Finds the Python of this machine. Any will do: `install.py` changes to one that has Locust.
 
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+
+use hyperscale_system::files::is_executable;
 
 /// Exits with 0 if `install.py` would find Locust, or a tool with which to install it.
 const FINDS_LOCUST: &str = "\
@@ -49,10 +50,10 @@ pub fn check_interpreter(chosen: Option<&Path>) -> Result<(), InterpreterError> 
 }
 
 /// Returns whether this machine has the Python that it would start, or uv to get one. This starts
-/// no process, so a worker can ask while it runs load.
+/// no process, so a worker can ask while it runs load. A Python on Windows does not count.
 #[must_use]
 pub fn has_interpreter() -> bool {
-    Locations::from_environment().has_interpreter()
+    crate::check_system().is_ok() && Locations::from_environment().has_interpreter()
 }
 
 /// Returns the interpreter to start. If uv has to provide it, that can take a download.
@@ -99,10 +100,6 @@ fn path_variable(name: &str) -> Option<PathBuf> {
     std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from)
 }
 
-fn is_executable(path: &Path) -> bool {
-    path.metadata().is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
-}
-
 fn interpreter_from_uv(uv: &Path) -> Option<PathBuf> {
     let mut uv = Command::new(uv);
     uv.args(["run", "--no-project", "python", "-c", "import sys; print(sys.executable)"]);
@@ -113,8 +110,11 @@ fn interpreter_from_uv(uv: &Path) -> Option<PathBuf> {
     Some(PathBuf::from(String::from_utf8_lossy(&output.stdout).trim()))
 }
 
+#[cfg(unix)]
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::PermissionsExt as _;
+
     use super::*;
 
     /// Whether Python is found if the PATH has only one file.

@@ -1,9 +1,9 @@
 //! What a core needs to get the Python process of a job.
 
-use std::os::unix::net::UnixStream;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use hyperscale_plan::Action;
+use hyperscale_system::local_socket::LocalStream;
 use hyperscale_yaml::Compiled;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -16,7 +16,7 @@ use crate::process::Process;
 pub const PRIVATE_SETTINGS: &str = "locust.settings";
 
 /// A local worker runs one job at a time, so there is one offer at most.
-static OFFERED: Mutex<Option<(Arc<Process>, UnixStream)>> = Mutex::new(None);
+static OFFERED: Mutex<Option<(Arc<Process>, LocalStream)>> = Mutex::new(None);
 /// The fork server of the locustfile that has begun last. The offer ends with that locustfile.
 static FORK_SERVER: Mutex<Weak<ForkServer>> = Mutex::new(Weak::new());
 
@@ -69,11 +69,11 @@ pub fn offered_fork_server() -> Option<Arc<ForkServer>> {
 }
 
 /// Leaves the first process for the local worker to take. `None` withdraws the offer.
-pub(crate) fn offer(process: Option<(Arc<Process>, UnixStream)>) {
+pub(crate) fn offer(process: Option<(Arc<Process>, LocalStream)>) {
     *OFFERED.lock().unwrap_or_else(PoisonError::into_inner) = process;
 }
 
 /// The process for [`Place::FirstProcess`] with its link, if the client runs in this process.
-pub fn take_offered() -> Option<(Arc<Process>, UnixStream)> {
+pub fn take_offered() -> Option<(Arc<Process>, LocalStream)> {
     OFFERED.lock().unwrap_or_else(PoisonError::into_inner).take()
 }

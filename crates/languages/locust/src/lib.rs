@@ -9,6 +9,8 @@
 //! [`Description`] of the user classes and their load. [`compile`] turns the description into a
 //! plan. On workers, `hyperscale-locust-runtime` reads the plan's [`Launch`] settings to get a
 //! [`Process`].
+//!
+//! The Python modules need Unix sockets, signals, and `fork`, so they do not run on Windows.
 
 mod description;
 mod first_process;
@@ -21,7 +23,8 @@ mod plan;
 mod process;
 mod shape_end;
 mod statistics_gap;
-mod terminal_modes;
+
+use hyperscale_system::{UnixOnly, require_unix};
 
 pub use crate::description::{Description, EXIT_CODE_OF_FAILURES, LiveControl, Pace, RunSettings};
 pub use crate::first_process::{FirstProcess, Invocation, LoadError, Mode, Options};
@@ -38,6 +41,15 @@ pub use crate::statistics_gap::StatisticsGap;
 
 /// The file that `hyperscale new locustfile.py` writes.
 pub const TEMPLATE: &str = include_str!("../../../../examples/locust/locustfile.py");
+
+/// Checks that this operating system can run locustfiles. Call this before you start Python.
+///
+/// # Errors
+///
+/// On Windows.
+pub fn check_system() -> Result<(), UnixOnly> {
+    require_unix("locustfiles")
+}
 
 /// Whether an argument names a locustfile.
 #[must_use]

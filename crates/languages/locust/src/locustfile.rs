@@ -5,15 +5,13 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Read as _};
-use std::os::fd::AsFd as _;
-use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 
 use hyperscale_plan::Plan;
+use hyperscale_system::local_socket::{Descriptor, LocalStream, send_descriptors};
 
 use crate::description::Description;
 use crate::first_process::{FirstProcess, LoadError, Mode};
-use crate::fork_server::send_descriptors;
 use crate::launch::{Place, offer, offer_fork_server};
 use crate::process::{ARCHIVE_FILE, Process};
 
@@ -22,9 +20,9 @@ use crate::process::{ARCHIVE_FILE, Process};
 pub struct Locustfile {
     first: Arc<FirstProcess>,
     /// The socket for the engine, until it is handed to the local worker.
-    link: Option<UnixStream>,
+    link: Option<LocalStream>,
     /// The socket for the runner's commands and the coordinator's messages.
-    dialog: UnixStream,
+    dialog: LocalStream,
     place: Place,
     has_own_verdict: bool,
     may_prompt: bool,
@@ -52,9 +50,10 @@ impl Locustfile {
             test.archive = Some(std::fs::read(first.process.file(ARCHIVE_FILE))?);
         }
 
-        let (link, pythons_link) = UnixStream::pair()?;
-        let (dialog, pythons_dialog) = UnixStream::pair()?;
-        send_descriptors(&first.job_sockets, &[pythons_link.as_fd(), pythons_dialog.as_fd()])?;
+        let (link, pythons_link) = LocalStream::pair()?;
+        let (dialog, pythons_dialog) = LocalStream::pair()?;
+        let pythons_ends = [&pythons_link, &pythons_dialog].map(Descriptor::Socket);
+        send_descriptors(&first.job_sockets, &pythons_ends)?;
         // macOS may discard a socket that exists only within a message, so Python confirms them.
         (&first.job_sockets).read_exact(&mut [0])?;
 
@@ -115,7 +114,7 @@ impl Locustfile {
     /// # Errors
     ///
     /// If there is no descriptor left.
-    pub fn begin(&mut self) -> io::Result<UnixStream> {
+    pub fn begin(&mut self) -> io::Result<LocalStream> {
         if self.runs_users() {
             offer(self.link.take().map(|link| (Arc::clone(&self.first.process), link)));
         }

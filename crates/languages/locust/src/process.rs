@@ -2,16 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, PipeWriter, Write as _};
-use std::os::fd::{AsFd as _, AsRawFd as _, OwnedFd};
-use std::os::unix::fs::PermissionsExt as _;
-use std::os::unix::net::UnixStream;
-use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process, kill_process_group};
+use hyperscale_system::files::private_temp_directory;
+use hyperscale_system::local_socket::{Descriptor, InheritableSocket, LocalStream};
+use hyperscale_system::process::{Signal, send_signal, signal_group, start_own_group};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -24,6 +22,7 @@ macro_rules! modules {
     };
 }
 
+const DIRECTORY_PREFIX: &str = "hyperscale-python-";
 const PACKAGE: &str = "hyperscale_host";
 const MODULES: &[(&str, &str)] = modules!(
     "__init__" "boot" "client" "config_files" "coordinator" "dependencies" "description" "direct"
@@ -85,7 +84,7 @@ pub enum SpawnError {
 pub struct Process {
     child: Mutex<Handle>,
     /// The socket to the watchdog in `guard.py`, which kills the group when this socket closes.
-    guard: UnixStream,
+    guard: LocalStream,
     directory: TempDir,
 }
 
@@ -101,7 +100,7 @@ impl Process {
     /// # Errors
     ///
     /// If there is no Python, or it cannot be started.
-    pub fn spawn<const N: usize>(spawn: Spawn<'_>) -> Result<(Self, [UnixStream; N]), SpawnError> {
+    pub fn spawn<const N: usize>(spawn: Spawn<'_>) -> Result<(Self, [LocalStream; N]), SpawnError> {
         let interpreter = match spawn.interpreter {
             Some(path) => PathBuf::from(path),
             None => find_interpreter().ok_or(SpawnError::NoInterpreter)?,
@@ -113,7 +112,7 @@ impl Process {
     fn start<const N: usize>(
         interpreter: &Path,
         Spawn { mut settings, archive, variables, output, has_input, .. }: Spawn<'_>,
-    ) -> io::Result<(Self, [UnixStream; N])> {
+    ) -> io::Result<(Self, [LocalStream; N])> {
         let directory = write_package()?;
         if let Some(archive) = archive {
             std::fs::write(directory.path().join(ARCHIVE_FILE), archive)?;
@@ -134,7 +133,7 @@ impl Process {
         let sockets = sockets.try_into().map_err(|_few| io::Error::other("a socket is missing"))?;
 
         // Python finds its ends by their descriptor numbers. The first belongs to the watchdog.
-        settings["sockets"] = inherited.iter().map(|socket| json!(socket.as_raw_fd())).collect();
+        settings["sockets"] = inherited.iter().map(|socket| json!(socket.number())).collect();
         std::fs::write(directory.path().join("settings.json"), settings.to_string())?;
         let child = Mutex::new(Handle::Spawned(command.envs(variables).spawn()?));
         Ok((Self { child, guard, directory }, sockets))
@@ -150,25 +149,19 @@ impl Process {
         server: &ForkServer,
         mut settings: Value,
         output: Option<PipeWriter>,
-    ) -> Result<(Self, UnixStream), SpawnError> {
-        let directory = private_directory().map_err(SpawnError::Fork)?;
+    ) -> Result<(Self, LocalStream), SpawnError> {
+        let directory = private_temp_directory(DIRECTORY_PREFIX).map_err(SpawnError::Fork)?;
         settings["directory"] = json!(directory.path().to_string_lossy());
 
-        let (guard, childs_guard) = UnixStream::pair().map_err(SpawnError::Fork)?;
+        let (guard, childs_guard) = LocalStream::pair().map_err(SpawnError::Fork)?;
         guard.set_nonblocking(true).map_err(SpawnError::Fork)?;
-        let (link, childs_link) = UnixStream::pair().map_err(SpawnError::Fork)?;
-        let mut descriptors = vec![childs_guard.as_fd(), childs_link.as_fd()];
-        descriptors.extend(output.as_ref().map(PipeWriter::as_fd));
+        let (link, childs_link) = LocalStream::pair().map_err(SpawnError::Fork)?;
+        let mut descriptors =
+            vec![Descriptor::Socket(&childs_guard), Descriptor::Socket(&childs_link)];
+        descriptors.extend(output.as_ref().map(Descriptor::Pipe));
 
         let child = server.fork(&settings, &descriptors).map_err(SpawnError::Fork)?;
         Ok((Self { child: Mutex::new(Handle::Forked(child)), guard, directory }, link))
-    }
-
-    fn pid(&self) -> Pid {
-        match &*self.child() {
-            Handle::Spawned(child) => Pid::from_child(child),
-            Handle::Forked(child) => child.pid,
-        }
     }
 
     fn child(&self) -> MutexGuard<'_, Handle> {
@@ -189,7 +182,10 @@ impl Process {
 
     /// Its process ID.
     pub fn id(&self) -> u32 {
-        self.pid().as_raw_nonzero().get().unsigned_abs()
+        match &*self.child() {
+            Handle::Spawned(child) => child.id(),
+            Handle::Forked(child) => child.id,
+        }
     }
 
     /// The exit status, once the process has ended.
@@ -209,7 +205,7 @@ impl Process {
 
     /// Makes the process write its stack, for [`Self::take_stack_location`], even if it is blocked.
     pub fn ask_for_stack(&self) {
-        self.signal(Signal::USR2);
+        self.signal(Signal::User2);
     }
 
     /// Reads and clears the stack that the process has written. Returns the innermost line of the
@@ -232,12 +228,12 @@ impl Process {
 
     /// Sends a signal to the process, unless it has ended.
     pub fn signal(&self, signal: Signal) {
-        let _ended = kill_process(self.pid(), signal);
+        let _ended = send_signal(self.id(), signal);
     }
 
     /// Kills the process and all that it has started.
     pub fn kill(&self) {
-        let _ended = kill_process_group(self.pid(), Signal::KILL);
+        let _ended = signal_group(self.id(), Signal::Kill);
     }
 
     /// Kills it, and removes its files. The last owner may be a thread that the program does not
@@ -265,7 +261,8 @@ fn python_command(
     output: Option<PipeWriter>,
 ) -> io::Result<Command> {
     let mut command = Command::new(interpreter);
-    command.arg(directory).process_group(0);
+    command.arg(directory);
+    start_own_group(&mut command);
     // Because of the guard's thread, macOS would abort a fork that uses a system framework.
     // Other systems ignore this variable.
     command.env("OBJC_DISABLE_INITIALIZE_FORK_SAFETY", "YES");
@@ -283,21 +280,15 @@ fn python_command(
 }
 
 /// Returns our end of a new socket pair, and adds the end for the child to `inherited`.
-fn socket_to_child(inherited: &mut Vec<OwnedFd>) -> io::Result<UnixStream> {
-    let (ours, theirs) = UnixStream::pair()?;
-    // Unlike the original, a duplicate stays open across `exec`.
-    inherited.push(rustix::io::dup(theirs)?);
+fn socket_to_child(inherited: &mut Vec<InheritableSocket>) -> io::Result<LocalStream> {
+    let (ours, theirs) = LocalStream::pair()?;
+    inherited.push(InheritableSocket::new(theirs)?);
     Ok(ours)
-}
-
-fn private_directory() -> io::Result<TempDir> {
-    let private = std::fs::Permissions::from_mode(0o700);
-    tempfile::Builder::new().prefix("hyperscale-python-").permissions(private).tempdir()
 }
 
 /// Writes our Python modules and a `__main__.py` into a private temporary directory.
 fn write_package() -> io::Result<TempDir> {
-    let directory = private_directory()?;
+    let directory = private_temp_directory(DIRECTORY_PREFIX)?;
     let package = directory.path().join(PACKAGE);
     std::fs::create_dir(&package)?;
     for (name, code) in MODULES {

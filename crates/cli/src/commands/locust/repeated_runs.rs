@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use hyperscale_locust::{Description, FirstProcess, LoadError, Locustfile, Mode, Pace, ShapeEnd};
-use rustix::process::Signal;
+use hyperscale_system::process::Signal;
 use tokio::task::spawn_blocking;
 
 use super::{LocustArgs, exit_code, run};
@@ -39,7 +39,7 @@ pub(super) async fn serve(
             tokio::select! {
                 next_run = &mut next_run => break next_run,
                 signal = signals.next() => {
-                    first.process().signal(if is_quitting { Signal::KILL } else { signal });
+                    first.process().signal(if is_quitting { Signal::Kill } else { signal });
                     is_quitting = true;
                 }
             }
@@ -53,7 +53,7 @@ pub(super) async fn serve(
 
                 // A master must not keep counting on a worker that has lost its job.
                 if signal.is_some() || (mode == Mode::Worker && !ended.is_completed()) {
-                    first.process().signal(signal.unwrap_or(Signal::TERM));
+                    first.process().signal(signal.unwrap_or(Signal::Terminate));
                     is_quitting = true;
                 }
                 last_run = Some(ended);
@@ -87,7 +87,7 @@ async fn stop_on_signal(
     };
 
     // A job that is not submitted yet would miss the signal. On SIGHUP, the runner cancels it.
-    first.process().signal(Signal::HUP);
+    first.process().signal(Signal::Hangup);
     loop {
         tokio::select! {
             ended = &mut running => return (ended, Some(signal)),

@@ -2,12 +2,11 @@
 
 use std::ffi::OsString;
 use std::io;
-use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use hyperscale_locust::Invocation;
-use rustix::process::{Pid, Signal, kill_process};
+use hyperscale_system::process::{Signal, send_signal, start_own_group};
 use tokio::time::timeout;
 
 use crate::exit::{Exit, Failure};
@@ -34,7 +33,7 @@ pub(super) async fn run(words: &[OsString], count: u32) -> Result<u8, Failure> {
     let mut workers = Vec::new();
 
     supervise(&mut workers, words, count, &mut signals).await.map_err(|error| {
-        signal_all(&workers, Signal::TERM);
+        signal_all(&workers, Signal::Terminate);
         Failure::caused(Exit::Io, "cannot run the worker processes", &error)
     })
 }
@@ -48,7 +47,7 @@ async fn supervise(
     let mut command = Command::new(std::env::current_exe()?);
     command.arg("locust").args(with_one_process(words)).stdin(Stdio::null());
     // In our group, a worker would get Ctrl-C twice, and then skip its graceful stop.
-    command.process_group(0);
+    start_own_group(&mut command);
     for _ in 0..count {
         workers.push(command.spawn()?);
     }
@@ -75,6 +74,6 @@ fn with_one_process(words: &[OsString]) -> Vec<OsString> {
 
 fn signal_all(workers: &[Child], signal: Signal) {
     for worker in workers {
-        let _ended = kill_process(Pid::from_child(worker), signal);
+        let _ended = send_signal(worker.id(), signal);
     }
 }
