@@ -1,5 +1,6 @@
 //! The listener and the threads that serve its connections.
 
+use std::io::ErrorKind::{ConnectionAborted, ConnectionReset};
 use std::io::{self, BufReader};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex, Weak};
@@ -124,7 +125,8 @@ type Handler = dyn Fn(TcpStream) -> io::Result<()> + Send + Sync;
 fn accept_connections(listener: &TcpListener, state: &Mutex<State>, serve: &Arc<Handler>) {
     loop {
         let (stream, client) = match listener.accept() {
-            Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => continue,
+            // The client has left the backlog, which Windows reports as a reset.
+            Err(error) if matches!(error.kind(), ConnectionAborted | ConnectionReset) => continue,
             accepted => accepted.expect("the mock server cannot accept a connection"),
         };
 

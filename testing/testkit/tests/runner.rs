@@ -1,5 +1,6 @@
 //! Tests of `.cargo/test-runner`, with shell scripts instead of test binaries.
 
+#![cfg(unix)]
 #![expect(clippy::unwrap_used, reason = "a test may fail")]
 
 use hyperscale_testkit::{Ended, Process, WITHIN, World};

@@ -4,11 +4,9 @@
 //! each of the others once. All are below Linux's ephemeral range, so they stay free while a node
 //! restarts.
 
-use std::net::{Ipv4Addr, SocketAddrV4, TcpListener};
+use std::net::{Ipv4Addr, TcpListener};
 use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
-
-use rustix::net::{AddressFamily, SocketType, bind, socket, sockopt};
 
 const PORTS: Range<u16> = 21_000..32_000;
 const BLOCK: u16 = 50;
@@ -45,11 +43,22 @@ impl Ports {
 
 /// Whether no other program listens there. The probe itself does not listen, because a child that
 /// another test is just starting holds a copy of it for a moment.
+#[cfg(unix)]
 fn is_free(port: u16) -> bool {
+    use std::net::SocketAddrV4;
+
+    use rustix::net::{AddressFamily, SocketType, bind, socket, sockopt};
+
     let probe = socket(AddressFamily::INET, SocketType::STREAM, None).unwrap();
     rustix::io::fcntl_setfd(&probe, rustix::io::FdFlags::CLOEXEC).unwrap();
     sockopt::set_socket_reuseaddr(&probe, true).unwrap();
     bind(&probe, &SocketAddrV4::new(Ipv4Addr::LOCALHOST, port)).is_ok()
+}
+
+/// On Windows, children get no copy of a socket, and `SO_REUSEADDR` would take a port that is in use.
+#[cfg(windows)]
+fn is_free(port: u16) -> bool {
+    TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok()
 }
 
 #[cfg(test)]

@@ -2,12 +2,11 @@
 
 use std::io::{BufRead, BufReader, Read};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::{Arc, Condvar, Mutex, Once};
+use std::sync::{Arc, Condvar, Mutex};
 use std::time::{Duration, Instant};
 
-use hyperscale_system::is_signal_ignored;
+#[cfg(unix)]
 use rustix::process::{Pid, Signal, kill_process};
-use tokio::signal::unix::{SignalKind, signal};
 
 /// Default timeout: anything that takes longer is considered hung.
 pub const WITHIN: Duration = Duration::from_secs(60);
@@ -79,8 +78,14 @@ impl Ended {
 impl Process {
     #[track_caller]
     pub fn start(command: &mut Command) -> Self {
+        Self::start_with_input(command, Stdio::null())
+    }
+
+    #[track_caller]
+    pub fn start_with_input(command: &mut Command, input: Stdio) -> Self {
+        #[cfg(unix)]
         let_children_receive_signals();
-        let command = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let command = command.stdin(input).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = match command.spawn() {
             Ok(child) => child,
             Err(error) => panic!("cannot start {}: {error}", command.get_program().display()),
@@ -93,6 +98,7 @@ impl Process {
     /// Starts a command without capturing its output.
     #[track_caller]
     pub fn start_as_it_is(command: &mut Command) -> Self {
+        #[cfg(unix)]
         let_children_receive_signals();
         Self { child: command.spawn().unwrap(), stdout: Lines::none(), stderr: Lines::none() }
     }
@@ -114,12 +120,13 @@ impl Process {
         line.trim_start_matches(prefix).trim().to_owned()
     }
 
+    #[cfg(unix)]
     #[track_caller]
     pub fn signal(&self, signal: Signal) {
         kill_process(Pid::from_child(&self.child), signal).unwrap();
     }
 
-    /// Kills the process with SIGKILL.
+    /// Kills the process with SIGKILL, or terminates it on Windows.
     pub fn kill(&mut self) {
         // The process may have exited already.
         drop(self.child.kill());
@@ -281,7 +288,13 @@ impl Lines {
 
 /// Tests may run under `nohup` or in the background, and their children would then ignore the signals
 /// that they send. A handler that does nothing has the same effect here, but is not inherited.
+#[cfg(unix)]
 fn let_children_receive_signals() {
+    use std::sync::Once;
+
+    use hyperscale_system::is_signal_ignored;
+    use tokio::signal::unix::{SignalKind, signal};
+
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build().unwrap();

@@ -96,6 +96,7 @@ impl World {
     }
 
     /// Runs `script` in a shell, with the binary as `$0` and further arguments as `$@`.
+    #[cfg(unix)]
     pub fn shell(&self, script: &str) -> Command {
         let mut command = self.of("sh");
         command.args(["-c", script]).arg(binary());
