@@ -13,6 +13,8 @@ mod failover;
 mod importing;
 mod k6_results;
 mod lifecycle;
+#[cfg(unix)]
+mod node_commands;
 mod releases;
 mod reports;
 mod script_steps;
