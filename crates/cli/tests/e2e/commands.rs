@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
+use std::fs::File;
 
 use hyperscale_testkit::{Process, WITHIN, World, free_addresses};
-use rustix::process::Signal;
 use serde_json::Value;
 
 /// The commands whose happy path is tested here or in another module.
@@ -173,9 +173,10 @@ fn a_test_can_come_from_standard_input() {
         "target: {}\nworkflows: {{ main: {{ load: once, steps: [ {{ get: / }} ] }} }}\n",
         target.url("")
     );
-    world.write("test.yaml", text);
+    let input = File::open(world.write("test.yaml", text)).unwrap();
 
-    let run = Process::start(&mut world.shell("\"$0\" run - < test.yaml")).end(WITHIN);
+    let run =
+        Process::start_with_input(world.command().args(["run", "-"]), input.into()).end(WITHIN);
 
     run.expect(0);
     assert_eq!(target.counted().requests, 1);
@@ -206,7 +207,20 @@ fn a_target_with_tls_is_trusted_by_its_certificate() {
         forced.stdout.contains("unknown authority") && forced.stdout.contains(" 3  100.0 %"),
         "{forced}"
     );
-    target.signal(Signal::TERM);
+}
+
+#[cfg(unix)]
+#[test]
+fn a_target_ends_with_0_on_sigterm() {
+    use hyperscale_system::process::{Signal, send_signal};
+
+    let world = World::new();
+    let target = world.start(["target", "--tls", "--tls-ca", "ca.pem", "--listen", "127.0.0.1:0"]);
+    let url = format!("https://{}/", target.announced("listening on https://"));
+    world.run(["run", &url, "-n", "1", "--insecure"]).expect(0);
+
+    send_signal(target.id(), Signal::Terminate).unwrap();
+
     target.end(WITHIN).expect(0);
 }
 
@@ -271,16 +285,17 @@ fn a_new_test_is_valid_planned_and_never_overwritten() {
 fn a_ping_shows_one_request_in_every_detail() {
     let world = World::new();
     let target = world.target();
+    let unused_address = free_addresses(1).remove(0);
 
     let answered = world.run(["ping", &target.url("/json")]);
-    let refused = world.run(["ping", "http://127.0.0.1:9/"]);
+    let refused = world.run(["ping", &format!("http://{unused_address}/")]);
 
     answered.expect(0);
     for shown in ["127.0.0.1", "200", "content-type"] {
         assert!(answered.stdout.contains(shown), "{shown}: {answered}");
     }
     assert_eq!(target.counted().requests, 1);
-    refused.refuses(114, &["127.0.0.1:9"]);
+    refused.refuses(114, &[&unused_address]);
 }
 
 #[test]

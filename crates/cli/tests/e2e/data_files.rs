@@ -42,7 +42,7 @@ fn files_as_powershell_saves_them_give_the_same_requests() {
 }
 
 #[test]
-fn a_script_its_files_and_the_configuration_can_be_utf_16() {
+fn a_script_and_its_files_can_be_utf_16() {
     let (world, target) = (World::new(), Recorder::start());
     world.write("name.js", utf_16("// A name\nexport const name = 'ann';\n"));
     world.write("id.json", utf_16("{ \"id\": 7 }\n"));
@@ -52,12 +52,20 @@ fn a_script_its_files_and_the_configuration_can_be_utf_16() {
         target.url
     );
     world.write("test.js", utf_16(&script));
-    world.write("node.toml", utf_16("# Ours\nnot_a_setting = 1\n"));
 
     world.run(["run", "test.js"]).expect(0);
-    let node = world.run(["serve", "--config", "node.toml"]);
 
     assert_eq!(target.paths(), ["/ann/7"]);
+}
+
+#[cfg(unix)]
+#[test]
+fn the_configuration_of_a_node_can_be_utf_16() {
+    let world = World::new();
+    world.write("node.toml", utf_16("# Ours\nnot_a_setting = 1\n"));
+
+    let node = world.run(["serve", "--config", "node.toml"]);
+
     assert!(node.stderr.contains("not_a_setting") && node.stderr.contains("node.toml:2"), "{node}");
 }
 

@@ -19,6 +19,7 @@ teardown:
   - get: /remove/${tenant}
 ";
 
+#[cfg(unix)]
 #[test]
 fn setup_and_teardown_run_once_on_two_workers() {
     let world = World::new();

@@ -1,7 +1,7 @@
 //! End-to-end tests of the main jobs, with real processes, sockets, and files.
 //!
 //! They are part of `cargo test`, so they must be quick and need no other software. All other
-//! end-to-end tests are in `testing/e2e`.
+//! end-to-end tests are in `testing/e2e`. Tests that start the nodes of a cluster run only on Unix.
 
 #![expect(clippy::unwrap_used, reason = "a test may fail")]
 
@@ -9,6 +9,7 @@ mod baselines;
 mod commands;
 mod data_files;
 mod demo;
+#[cfg(unix)]
 mod failover;
 mod importing;
 mod k6_results;
@@ -16,6 +17,9 @@ mod lifecycle;
 #[cfg(unix)]
 mod node_commands;
 mod releases;
+#[cfg(unix)]
 mod reports;
 mod script_steps;
 mod smoke;
+#[cfg(windows)]
+mod windows;

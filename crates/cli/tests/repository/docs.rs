@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use hyperscale_system::paths::canonicalize;
+
 use crate::tree::{files, read, root, rust_files, shown};
 
 /// The lines of a page outside of fenced blocks.
@@ -49,7 +51,7 @@ fn resolve(page: &Path, link: &str) -> Option<PathBuf> {
     let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
     let path = match file {
         "" => page.to_owned(),
-        file => page.parent()?.join(file).canonicalize().ok()?,
+        file => canonicalize(page.parent()?.join(file)).ok()?,
     };
     let has_anchor = || path.is_file() && anchors(&read(&path)).contains(anchor);
     (anchor.is_empty() || has_anchor()).then_some(path)

@@ -64,7 +64,7 @@ fn without_comment(line: &str) -> &str {
 
 fn complain(path: &Path, shown: fn(&str) -> &str, complaints: &mut Vec<String>) {
     let text = fs::read_to_string(path).unwrap();
-    let text = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+    let text = text.split("\nmod tests {").next().unwrap_or_default();
     for (line, number) in text.lines().zip(1..) {
         if let Some((phrase, instead)) = phrase_in(shown(line)) {
             let path = path.strip_prefix(root()).unwrap_or(path).display();

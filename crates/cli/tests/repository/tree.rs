@@ -4,11 +4,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
+use hyperscale_system::paths::{canonicalize, with_slashes};
+
 /// The folders that contain crates.
 const CODE_FOLDERS: [&str; 3] = ["crates", "patches", "testing"];
 
 pub(crate) fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().unwrap()
+    canonicalize(Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")).unwrap()
 }
 
 pub(crate) fn read(path: &Path) -> String {
@@ -16,7 +18,7 @@ pub(crate) fn read(path: &Path) -> String {
 }
 
 pub(crate) fn shown(path: &Path) -> String {
-    path.strip_prefix(root()).unwrap().display().to_string()
+    with_slashes(path.strip_prefix(root()).unwrap())
 }
 
 /// Files with this extension, without those that builds and installs leave behind.

@@ -1,12 +1,13 @@
 //! Test files and requests that worked in an earlier release.
 
-use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
-
 use hyperscale_testkit::World;
 
+#[cfg(unix)]
 #[test]
 fn a_post_without_a_body_needs_no_content_type_unless_a_browser_sends_it() {
+    use std::io::{Read as _, Write as _};
+    use std::net::TcpStream;
+
     let world = World::new();
     let (target, (gate, _workers)) = (world.target(), world.system(1));
     let test = "workflows: { w: { load: { rate: 5/s, duration: 1m }, steps: [ { get: / } ] } }";

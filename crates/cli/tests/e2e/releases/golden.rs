@@ -1,8 +1,10 @@
 //! The files that earlier releases wrote (`tests/golden`), and how they are compared.
 
+use std::fs::File;
 use std::path::{Path, PathBuf};
 
-use hyperscale_testkit::{Process, WITHIN, World, assert_kept, read_json};
+use flate2::read::GzDecoder;
+use hyperscale_testkit::{World, assert_kept, read_json};
 use serde_json::Value;
 
 /// Data format 1.
@@ -21,8 +23,8 @@ pub(super) fn file(release: &str, name: &str) -> PathBuf {
 
 /// Unpacks the files of a release into a world, and returns that release's responses about them.
 pub(super) fn unpack(world: &World, release: &str) -> Value {
-    let mut tar = world.of("tar");
-    Process::start(tar.arg("-xzf").arg(file(release, "files.tar.gz"))).end(WITHIN).expect(0);
+    let archive = File::open(file(release, "files.tar.gz")).unwrap();
+    tar::Archive::new(GzDecoder::new(archive)).unpack(world.path("")).unwrap();
     std::fs::copy(file(release, "hyperscale.toml"), world.path("hyperscale.toml")).unwrap();
     read_json(&file(release, "answers.json"))
 }

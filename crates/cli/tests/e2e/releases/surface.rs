@@ -175,10 +175,13 @@ fn broken(current: &BTreeSet<String>) -> Vec<String> {
 /// `HYPERSCALE_SURFACE_OF=BINARY:DOCS` examines another binary instead.
 #[test]
 fn nothing_that_a_release_offered_disappears_or_changes_its_type() {
-    let own =
-        concat!(env!("CARGO_BIN_EXE_hyperscale"), ":", env!("CARGO_MANIFEST_DIR"), "/../../docs");
-    let examined = std::env::var("HYPERSCALE_SURFACE_OF").unwrap_or_else(|_| own.to_owned());
-    let (binary, docs) = examined.split_once(':').unwrap();
+    let other = std::env::var("HYPERSCALE_SURFACE_OF");
+    let (binary, docs) = match &other {
+        Ok(paths) => paths.split_once(':').unwrap(),
+        Err(_) => {
+            (env!("CARGO_BIN_EXE_hyperscale"), concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs"))
+        }
+    };
 
     let mut current = surface(Path::new(binary), Path::new(docs));
 
