@@ -309,17 +309,70 @@ fn no_command_uses_another() {
     }
 }
 
+/// Texts that show that code works on only some systems. Windows has `rustix::net` and `Errno`.
+const SYSTEM_SPECIFIC: &str = "target_os target_family \"/proc/ \"/sys/ std::os:: libc:: \
+    windows_sys io::unix net::unix net::windows signal::unix signal::windows UnixDatagram \
+    UnixListener UnixStream rustix::fs rustix::mm rustix::param rustix::pipe rustix::process \
+    rustix::pty rustix::stdio rustix::system rustix::termios rustix::thread rustix::time";
+
+/// Removes the attributes of test modules, because a test may be for one system.
+fn without_test_attributes(code: &str) -> String {
+    let is_for_tests =
+        |line: &&str| line.starts_with("#[cfg(test)") || line.starts_with("#[cfg(all(test,");
+
+    let lines: Vec<&str> = code.lines().map(str::trim_start).collect();
+    let groups = lines.chunk_by(|line, next| line.starts_with("#[") && next.starts_with("#["));
+    let kept = groups.filter(|group| !group.iter().any(is_for_tests));
+    Vec::from_iter(kept.flatten().copied()).join("\n")
+}
+
+/// Returns an API, a path, or a condition with which the code depends on the operating system.
+fn find_system_difference(code: &str) -> Option<&'static str> {
+    let code = without_test_attributes(code);
+
+    for opening in ["cfg(", "cfg!(", "cfg_attr("] {
+        for rest in code.split(opening).skip(1) {
+            let condition = rest.split([']', '{', ';']).next().unwrap();
+            if let Some(system) = find_word(condition, &["unix", "windows"]) {
+                return Some(system);
+            }
+        }
+    }
+    SYSTEM_SPECIFIC.split(' ').find(|text| code.contains(text))
+}
+
 #[test]
 fn one_crate_knows_how_systems_differ() {
-    let others = ["system", "bench", "testkit"];
+    let exempt = ["system", "bench", "testkit"];
+    let mut differences = Vec::new();
 
-    for name in dependencies().keys().filter(|name| !others.contains(&name.as_str())) {
+    for name in dependencies().keys().filter(|name| !exempt.contains(&name.as_str())) {
         for (module, code) in modules(name) {
-            let code = code.replace("(test, target_os", "");
-            let found =
-                ["target_os", "\"/proc/", "\"/sys/"].into_iter().find(|it| code.contains(it));
-
-            assert_eq!(found, None, "in {module} of `{name}`; move it to `system`");
+            if let Some(difference) = find_system_difference(&code) {
+                differences.push(format!("`{difference}` in {module} of `{name}`"));
+            }
         }
+    }
+
+    assert!(differences.is_empty(), "move these to `system`:\n{}", differences.join("\n"));
+}
+
+#[test]
+fn system_differences_are_found_except_on_test_modules() {
+    let cases = [
+        ("#[cfg(unix)]\nfn open() {}", Some("unix")),
+        ("if cfg!(all(not(debug_assertions), windows)) {}", Some("windows")),
+        ("#[cfg_attr(\n    windows,\n    inline\n)]", Some("windows")),
+        ("#[cfg(test)]\nmod tests;\n#[cfg(unix)]\nmod pipe;", Some("unix")),
+        ("use std::os::fd::AsFd;", Some("std::os::")),
+        ("use tokio::net::{TcpStream, UnixStream};", Some("UnixStream")),
+        ("#[cfg(unix)]\n#[cfg(test)]\nmod tests;", None),
+        ("#[cfg(all(test, target_os = \"linux\"))]\nmod tests;", None),
+        ("#[cfg(fuzzing)]\nmod windows;", None),
+        ("use rustix::io::Errno;", None),
+    ];
+
+    for (code, expected) in cases {
+        assert_eq!(find_system_difference(code), expected, "{code}");
     }
 }
