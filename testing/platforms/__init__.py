@@ -1,0 +1,1 @@
+"""Uses a build of Hyperscale as a user would, on any system, and compares its counts with the target's."""
