@@ -87,7 +87,7 @@ async fn run_node(
 
     // Bind before the node starts, so that a port in use leaves nothing behind. The worker learns
     // the ports, because tests must not send load to the cluster itself.
-    let endpoints = Endpoints::bind(args, is_gate, tokens, api_tls).await?;
+    let endpoints = Endpoints::bind(args, is_gate, tokens, api_tls)?;
     config.targets.own_ports.extend(endpoints.ports());
 
     let node = Node::start(config).map_err(|error| start_failure(&error))?;

@@ -41,25 +41,25 @@ struct Socket {
 
 impl Endpoints {
     /// Binds the API if the node is a gate, and the other endpoints if their flags are given.
-    pub(super) async fn bind(
+    pub(super) fn bind(
         args: &NodeArgs,
         is_gate: bool,
         tokens: Tokens,
         api_tls: Option<ApiCertificate>,
     ) -> Result<Self, Failure> {
         let api = if is_gate {
-            Some(bind_protected("the API", args.api.unwrap_or(DEFAULT_API_ADDRESS), &tokens).await?)
+            Some(bind_protected("the API", args.api.unwrap_or(DEFAULT_API_ADDRESS), &tokens)?)
         } else {
             None
         };
         let metrics = match args.metrics {
-            Some(address) => Some(bind_protected("metrics", address, &tokens).await?),
+            Some(address) => Some(bind_protected("metrics", address, &tokens)?),
             None => None,
         };
 
         // Probes only say whether the node is alive and ready, so they need no token.
         let health = match args.health {
-            Some(address) => Some(bind("probes", address).await?),
+            Some(address) => Some(bind("probes", address)?),
             None => None,
         };
         Ok(Self { api, metrics, health, api_tls, tokens, limits: limits(args) })
@@ -125,21 +125,17 @@ fn spawn_api(
 }
 
 /// Listens for clients. Any address other than loopback requires tokens.
-async fn bind_protected(
-    purpose: &str,
-    address: SocketAddr,
-    tokens: &Tokens,
-) -> Result<Socket, Failure> {
+fn bind_protected(purpose: &str, address: SocketAddr, tokens: &Tokens) -> Result<Socket, Failure> {
     if tokens.0.is_empty() && !address.ip().is_loopback() {
         let message = format!(
             "{purpose} on {address} is reachable from other machines and needs a token: --token NAME:ROLE:TOKEN"
         );
         return Err(Failure::new(Exit::Invalid, message));
     }
-    bind(purpose, address).await
+    bind(purpose, address)
 }
 
-async fn bind(purpose: &str, address: SocketAddr) -> Result<Socket, Failure> {
+fn bind(purpose: &str, address: SocketAddr) -> Result<Socket, Failure> {
     let bound = hyperscale_system::socket::listen(address, BACKLOG)
         .and_then(|listener| Ok(Socket { address: listener.local_addr()?, listener }));
     bound.map_err(|error| {
