@@ -360,6 +360,38 @@ mod tests {
         assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 1);
     }
 
+    #[cfg(unix)]
+    #[test]
+    fn a_link_is_kept_while_its_target_is_cleared_and_written() {
+        let directory = tempfile::tempdir().unwrap();
+        let link = directory.path().join("link.json");
+        let target = directory.path().join("target.json");
+        std::fs::write(&target, "old").unwrap();
+        std::os::unix::fs::symlink("target.json", &link).unwrap();
+        let outs = parse(&[format!("json={}", link.display())]).unwrap();
+
+        clear(&outs).unwrap();
+        assert!(!link.exists(), "the earlier result can still be read");
+        outs[0].write("new").unwrap();
+
+        assert!(link.is_symlink());
+        assert_eq!(std::fs::read_to_string(target).unwrap(), "new");
+    }
+
+    #[cfg(unix)]
+    #[test]
+    fn a_link_whose_target_cannot_be_created_is_refused_before_the_test() {
+        for target in ["missing/target.json", "link.json"] {
+            let directory = tempfile::tempdir().unwrap();
+            let link = directory.path().join("link.json");
+            std::os::unix::fs::symlink(target, &link).unwrap();
+
+            let failure = parse(&[format!("json={}", link.display())]).unwrap_err();
+
+            assert_eq!(failure.exit(), Exit::Io, "{target}");
+        }
+    }
+
     #[test]
     fn requests_of_a_test_are_found_beside_it() {
         let directory = tempfile::tempdir().unwrap();

@@ -16,6 +16,8 @@ mod k6_results;
 mod lifecycle;
 #[cfg(unix)]
 mod node_commands;
+#[cfg(unix)]
+mod redirection;
 mod releases;
 #[cfg(unix)]
 mod reports;

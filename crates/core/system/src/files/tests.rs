@@ -130,3 +130,17 @@ fn a_file_that_a_spreadsheet_has_open_is_reported_as_in_use() {
     rename(&staged, &path).unwrap();
     assert_eq!(fs::read(&path).unwrap(), b"new");
 }
+
+#[cfg(unix)]
+#[test]
+fn a_descriptor_that_this_process_has_opened_is_not_an_output() {
+    use std::os::fd::AsRawFd as _;
+
+    let mut database = tempfile::NamedTempFile::new().unwrap();
+    database.write_all(b"history").unwrap();
+    let path = format!("/dev/fd/{}", database.as_raw_fd());
+
+    create_output(Path::new(&path)).unwrap_err();
+
+    assert_eq!(fs::read(database.path()).unwrap(), b"history");
+}
