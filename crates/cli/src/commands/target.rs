@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use hyperscale_demo_server::{Target, acceptor};
+use hyperscale_system::files::create_output;
 use hyperscale_system::process::Signal;
 
 use crate::exit::{Exit, Failure};
@@ -53,9 +54,11 @@ async fn listen(args: TargetArgs) -> Result<Exit, Failure> {
         let (acceptor, pem) = acceptor(names)
             .map_err(|error| Failure::internal("cannot create a certificate", &error))?;
         if let Some(path) = &args.tls_ca {
-            std::fs::write(path, pem).map_err(|error| {
-                Failure::caused(Exit::Io, &format!("cannot write {}", path.display()), &error)
-            })?;
+            create_output(path).and_then(|mut file| file.write_all(pem.as_bytes())).map_err(
+                |error| {
+                    Failure::caused(Exit::Io, &format!("cannot write {}", path.display()), &error)
+                },
+            )?;
         }
         Some(acceptor)
     } else {

@@ -13,10 +13,9 @@ use hyperscale_plan::SavedFile;
 use hyperscale_report::{Suite, csv, errors_csv, junit, markdown, steps_csv};
 use hyperscale_results::{JobResult, Summary};
 use hyperscale_system::files::{
-    check_directory_writable, check_names, check_not_in_use, create_output, is_device,
-    is_reader_gone, rename,
+    check_device, check_directory_writable, check_names, check_not_in_use, create_output,
+    follow_links, is_device, is_reader_gone, rename,
 };
-use hyperscale_system::paths::canonicalize;
 
 pub(crate) use self::parsing::{check_requests, parse, parse_for_test, without_baseline};
 pub(crate) use self::summary::SummaryView;
@@ -88,6 +87,11 @@ impl Out {
         replaces.then_some(&self.path)
     }
 
+    /// Whether its file is replaced at the end of the test, and not written in place.
+    fn is_written_atomically(&self) -> bool {
+        !self.is_streaming() && !self.is_stdout() && !is_device(&self.path)
+    }
+
     pub(super) fn write(&self, text: &str) -> Result<(), Failure> {
         let written = if self.is_stdout() {
             std::io::stdout().write_all(text.as_bytes())
@@ -157,15 +161,14 @@ pub(crate) enum RowOutput {
 }
 
 /// Removes existing output files, so that an earlier result cannot be mistaken for this run's.
+/// A symbolic link is kept, and its target is removed.
 pub(crate) fn clear(outs: &[Out]) -> Result<(), Failure> {
-    let files = outs
-        .iter()
-        .filter(|out| !out.is_streaming() && !is_device(&out.path) && out.path.is_file());
+    let files = outs.iter().filter(|out| out.is_written_atomically() && out.path.is_file());
     // Saved values may be the only record of what an earlier run has created on the target.
     let files = files.filter(|out| !out.is_saved_file());
 
     for Out { path, .. } in files {
-        std::fs::remove_file(path).map_err(|error| {
+        follow_links(path).and_then(std::fs::remove_file).map_err(|error| {
             Failure::caused(Exit::Io, &format!("cannot replace {}", path.display()), &error)
         })?;
     }
@@ -176,8 +179,11 @@ pub(crate) fn clear(outs: &[Out]) -> Result<(), Failure> {
 /// begins with `subject`.
 pub(super) fn check_writable(path: &Path, subject: &str) -> Result<(), Failure> {
     // Standard output and devices are written in place, so their directory need not be writable.
-    if path.as_os_str() == "-" || is_device(path) {
+    if path.as_os_str() == "-" {
         return Ok(());
+    }
+    if is_device(path) {
+        return check_device(path).map_err(|error| Failure::caused(Exit::Io, subject, &error));
     }
 
     check_names(path).map_err(|error| Failure::caused(Exit::Io, subject, &error))?;
@@ -259,15 +265,15 @@ pub(crate) fn write_suite(outs: &[Out], suite: &Suite) -> Result<(), Failure> {
     })
 }
 
-/// Replaces a file atomically, through a temporary file and a rename. A device or a pipe, such as
-/// `/dev/stdout`, is written in place.
+/// Replaces a file atomically, through a temporary file and a rename. A device, a pipe, or a
+/// descriptor such as `/dev/stdout` is written in place.
 fn write_atomically(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
     if is_device(path) {
         return create_output(path)?.write_all(bytes);
     }
 
     // Keep a symbolic link, and replace its target.
-    let destination = canonicalize(path).unwrap_or_else(|_new| path.to_owned());
+    let destination = follow_links(path)?;
     let Some(name) = destination.file_name() else {
         return Err(std::io::Error::new(std::io::ErrorKind::InvalidInput, "it names no file"));
     };

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use hyperscale_plan::{Capabilities, SavedFile, SavedFormat};
-use hyperscale_system::files::{check_name, is_device};
+use hyperscale_system::files::{check_name, follow_links, is_device};
 use hyperscale_system::paths::{canonicalize, comparison_key};
 use hyperscale_yaml::Compiled;
 
@@ -101,7 +101,7 @@ fn resolved(path: &Path) -> PathBuf {
         return comparison_key(path);
     }
 
-    let path = Path::new(".").join(path);
+    let path = Path::new(".").join(follow_links(path).as_deref().unwrap_or(path));
     if let Ok(existing) = canonicalize(&path) {
         return comparison_key(&existing);
     }

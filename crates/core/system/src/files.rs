@@ -6,6 +6,7 @@
 //! A file system without permissions, such as FAT, ignores this on both systems. Creating a private
 //! file there succeeds, because a USB drive is a reasonable place for the key of a CA.
 
+mod links;
 mod names;
 #[cfg(test)]
 mod tests;
@@ -20,6 +21,7 @@ use std::path::Path;
 
 use tempfile::TempDir;
 
+pub use self::links::follow_links;
 pub use self::names::{check_name, check_names, to_valid_name};
 #[cfg(unix)]
 use self::unix as platform;
@@ -197,13 +199,23 @@ pub fn check_not_in_use(path: &Path) -> io::Result<()> {
     platform::check_not_in_use(path)
 }
 
-/// Whether a path names a device or a pipe, which can be written but not replaced.
+/// Whether a path names a device, a pipe, or a descriptor, which can be written but not replaced.
+/// A descriptor, such as `/dev/stdout`, counts even if it is redirected to a regular file.
 ///
 /// On Windows, these are `NUL`, `CON`, and paths such as `\\.\pipe\name`. So that commands work
 /// unchanged, `/dev/null`, `/dev/stdout`, and `/dev/stderr` have their Unix meaning there, too.
 #[must_use]
 pub fn is_device(path: &Path) -> bool {
     platform::is_device(path)
+}
+
+/// Checks a [device](is_device) without opening it, which the reader of a pipe would notice.
+///
+/// # Errors
+///
+/// If the path names a descriptor that is not open for writing.
+pub fn check_device(path: &Path) -> io::Result<()> {
+    platform::check_device(path)
 }
 
 /// Creates or truncates a file that a user has named, or opens a [device](is_device).

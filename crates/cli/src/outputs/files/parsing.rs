@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use hyperscale_outputs::{Output, SampleOutput, Variables, redact_credentials};
-use hyperscale_system::files::is_device;
+use hyperscale_system::files::{follow_links, is_device};
 use hyperscale_system::paths::{canonicalize, comparison_key};
 use hyperscale_yaml::Compiled;
 
@@ -227,6 +227,11 @@ fn check_path(out: &Out, subject: &str) -> Result<(), Failure> {
         }
         // A missing folder is created once its files are known.
         Some(RowOutput::Folder) => Ok(()),
+        _ if out.is_written_atomically() => {
+            let file =
+                follow_links(path).map_err(|error| Failure::caused(Exit::Io, subject, &error))?;
+            check_writable(&file, subject)
+        }
         _ => check_writable(path, subject),
     }
 }

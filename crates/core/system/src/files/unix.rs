@@ -1,5 +1,7 @@
 //! Files on Linux and macOS.
 
+mod descriptor;
+
 use std::fs::{self, DirBuilder, File, Metadata, OpenOptions, Permissions};
 use std::io;
 use std::os::unix::fs::{
@@ -10,6 +12,7 @@ use std::path::Path;
 
 use tempfile::TempDir;
 
+use self::descriptor::{Descriptor, duplicate_inherited};
 use super::FileIdentity;
 
 /// The error of a write to a terminal that has hung up.
@@ -94,10 +97,24 @@ pub(super) const fn check_not_in_use(_path: &Path) -> io::Result<()> {
 
 pub(super) fn is_device(path: &Path) -> bool {
     path.metadata().is_ok_and(|metadata| !metadata.is_file() && !metadata.is_dir())
+        || Descriptor::named_by(path).is_some()
+}
+
+pub(super) fn check_device(path: &Path) -> io::Result<()> {
+    match Descriptor::named_by(path) {
+        Some(Descriptor::Own(number)) => duplicate_inherited(number).map(drop),
+        Some(Descriptor::OfOtherProcess) => {
+            Ok(rustix::fs::access(path, rustix::fs::Access::WRITE_OK)?)
+        }
+        None => Ok(()),
+    }
 }
 
 pub(super) fn open_output(path: &Path, options: &OpenOptions) -> io::Result<File> {
-    options.open(path)
+    match Descriptor::named_by(path) {
+        Some(descriptor) => descriptor.open(path, options),
+        None => options.open(path),
+    }
 }
 
 #[cfg(test)]

@@ -173,6 +173,11 @@ pub(super) fn is_device(path: &Path) -> bool {
     DEVICES.iter().any(|device| path.as_os_str().eq_ignore_ascii_case(device))
 }
 
+/// Any query about a pipe would connect to its reader.
+pub(super) const fn check_device(_path: &Path) -> io::Result<()> {
+    Ok(())
+}
+
 pub(super) fn open_output(path: &Path, options: &OpenOptions) -> io::Result<File> {
     if is_device(path) {
         return open_device(path);
