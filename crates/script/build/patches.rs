@@ -23,6 +23,7 @@ pub(crate) const GROUPS: &[Group] = &[
     speed::SPARE_ACCESSORS,
     compatibility::METHOD_NAMES,
     compatibility::MANY_ARGUMENTS,
+    compatibility::TIME_ZONE,
     interrupts::TIMED_POLLS,
     interrupts::ARRAY_POLLS,
     interrupts::STRING_POLLS,

@@ -32,3 +32,15 @@ pub(super) const MANY_ARGUMENTS: Group = Group {
     ],
     ..Group::EMPTY
 };
+
+/// On Windows, a `Date` has the offset from UTC that applies at that date, and not today's.
+///
+/// Test: `testing/platforms/test_dates.py`.
+pub(super) const TIME_ZONE: Group = Group {
+    name: "time-zone",
+    declarations: "\n#ifdef _WIN32\nstatic int hyperscale_zone_offset(int64_t);\n#endif\n",
+    definitions: include_str!("../time_zone.c"),
+    patches: &[in_function("getTimezoneOffset")
+        .insert_after("#if defined(_WIN32)\n", "return hyperscale_zone_offset(time);")],
+    ..Group::EMPTY
+};
