@@ -1,8 +1,6 @@
 //! The metrics that a plan records of iterations, groups and loops.
 
-use crate::ir::{
-    Action, BuiltIn, Comparison, FlowMetric, OnMax, Plan, Step, StepName, Threshold, Workflow,
-};
+use crate::ir::{Action, BuiltIn, Comparison, FlowMetric, OnMax, Plan, Step, StepName, Threshold};
 use crate::walk;
 
 /// Counts the iterations that failed because a step could not be evaluated. It has the tags
@@ -73,6 +71,14 @@ impl Plan {
         can_fail
     }
 
+    /// Whether each workflow consists of one request, and nothing else.
+    #[must_use]
+    pub fn has_only_single_requests(&self) -> bool {
+        self.workflows
+            .iter()
+            .all(|workflow| matches!(workflow.steps[..], [Step { action: Action::Request(_), .. }]))
+    }
+
     /// Whether the plan records this metric, and no script or custom metric uses its name.
     #[must_use]
     pub fn records(&self, metric: FlowMetric) -> bool {
@@ -84,14 +90,9 @@ impl Plan {
 
         let has_threshold =
             self.thresholds.iter().any(|threshold| threshold.metric == metric.name());
-        let is_one_request = |workflow: &Workflow| {
-            matches!(workflow.steps[..], [Step { action: Action::Request(_), .. }])
-        };
         match metric {
             // For single requests it would repeat `service_time` and slow the fastest tests.
-            FlowMetric::IterationDuration => {
-                has_threshold || !self.workflows.iter().all(is_one_request)
-            }
+            FlowMetric::IterationDuration => has_threshold || !self.has_only_single_requests(),
             FlowMetric::FailedIterations => has_threshold || self.can_fail_iterations(),
             FlowMetric::GroupDuration | FlowMetric::IterationFailures | FlowMetric::LoopsAtMax => {
                 true

@@ -7,7 +7,7 @@ use hyperscale_metrics::{
     StepIndex, StepStats, Threshold, ThresholdResult, evaluate, read_metric,
 };
 use hyperscale_model::Outcome;
-use hyperscale_plan::{Action, Load, Plan, Step};
+use hyperscale_plan::{Load, Plan};
 
 use crate::result::{JobResult, SeriesPoint};
 use crate::saturation::GeneratorSaturation;
@@ -195,11 +195,7 @@ pub(crate) fn mean_iteration_seconds(result: &JobResult) -> Option<f64> {
     let whole_job = PeriodStats::of(&result.series);
 
     // Iterations that consist of one request have no metric of their own.
-    let are_single_requests =
-        result.plan.workflows.iter().all(|workflow| {
-            matches!(workflow.steps[..], [Step { action: Action::Request(_), .. }])
-        });
-    if are_single_requests && !result.plan.policies().records_own_metrics {
+    if result.plan.has_only_single_requests() && !result.plan.policies().records_own_metrics {
         let latency = crate::Latency::of(&whole_job.latency);
         return (latency.count > 0).then_some(latency.mean / 1e6);
     }
