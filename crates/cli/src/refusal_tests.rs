@@ -136,6 +136,29 @@ fn windows_refuses_to_run_a_script_that_imports_plugins() {
     assert_invalid(&["run", &file], &["plug-ins", "WSL"]);
 }
 
+#[cfg(windows)]
+#[test]
+fn windows_refuses_a_search_with_plugins_before_it_probes_or_removes_anything() {
+    let directory = tempdir().unwrap();
+    write(&directory, "echo.py", "#!/usr/bin/env python3\n");
+    let test = "
+workflows:
+  main:
+    load: { rate: 1/s, duration: 1s }
+    steps:
+      - get: http://127.0.0.1:1/
+      - plugin: { run: echo.py }
+thresholds: failed < 1%
+";
+    let file = write(&directory, "test.yaml", test);
+    let report = write(&directory, "report.json", "earlier");
+    let out = format!("json={report}");
+
+    assert_invalid(&["capacity", &file, "--max-rate", "9", "--out", &out], &["plug-ins", "WSL"]);
+
+    assert_eq!(fs::read_to_string(report).unwrap(), "earlier");
+}
+
 #[cfg(unix)]
 #[test]
 fn a_playground_refuses_invalid_sizes_and_occupied_directories() {

@@ -303,3 +303,30 @@ async fn until_ready(api: &Api, cores: u32) -> Result<(), Failure> {
 fn gate_of(node: &Node) -> Result<GateHandle, Failure> {
     node.gate().ok_or_else(|| Failure::new(Exit::Internal, "the node has no gate"))
 }
+
+#[cfg(windows)]
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn the_web_ui_starts_no_job_for_a_browser_test() {
+        let local = LocalCluster::start(1, None, None, None).await.unwrap();
+        let test = "
+workflows:
+  main:
+    load: { vus: 1, iterations: 1 }
+    steps:
+      - browser: { open: 'http://127.0.0.1:1/' }
+";
+        let draft = json!({ "key": "first", "text": test });
+
+        let response = local.api().post::<Value>("/tests/run", &draft).await;
+        local.stop().unwrap();
+
+        let error = response.unwrap_err();
+        assert!(error.to_string().contains("does not support browser tests"), "{error}");
+    }
+}

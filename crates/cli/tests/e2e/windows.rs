@@ -1,6 +1,10 @@
 //! Features that need Unix are refused by name, with a pointer to WSL.
 
-use hyperscale_testkit::{Receiver, World};
+use std::fs::File;
+
+use hyperscale_api_server::COMPILE_DRAFT;
+use hyperscale_testkit::{Process, Receiver, WITHIN, World};
+use serde_json::{Value, json};
 
 const REFUSAL: &str = "does not support locustfiles";
 
@@ -60,4 +64,20 @@ fn nodes_and_the_playground_are_refused() {
     for command in ["serve", "gate", "manager", "worker", "playground"] {
         world.run([command]).refuses(104, &["does not support", "WSL"]);
     }
+}
+
+/// The gate of the web UI starts this process for each script that a user wants to run.
+#[test]
+fn the_web_ui_refuses_a_script_that_imports_plugins() {
+    let world = World::new();
+    let script = "import 'hyperscale/plugin'; export default () => {};";
+    let draft = json!({ "name": "test.js", "text": script });
+    let input = File::open(world.write("draft.json", draft.to_string())).unwrap();
+
+    let compiler = Process::start_with_input(world.command().arg(COMPILE_DRAFT), input.into());
+    let ended = compiler.end(WITHIN);
+
+    ended.expect(0);
+    let outcome: Value = serde_json::from_str(&ended.stdout).unwrap();
+    assert!(outcome["test"]["Err"].to_string().contains("does not support plug-ins"), "{ended}");
 }
