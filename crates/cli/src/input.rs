@@ -8,4 +8,5 @@ pub(crate) mod result_file;
 pub(crate) mod smoke;
 pub(crate) mod source;
 pub(crate) mod suite_files;
+pub(crate) mod system_support;
 pub(crate) mod uploads;

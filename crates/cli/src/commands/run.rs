@@ -11,6 +11,7 @@ use crate::flags::outputs::OutputArgs;
 use crate::flags::platform::PlatformArgs;
 use crate::input::smoke::refuse_comparison;
 use crate::input::source;
+use crate::input::system_support::check_system;
 use crate::k6;
 use crate::outputs::baseline::Baseline;
 use crate::outputs::files::{self, Out};
@@ -18,7 +19,7 @@ use crate::outputs::row_paths;
 use crate::running::reach::Checker;
 use crate::running::runner::RunLocation;
 use crate::running::suite::{self, NextTest, SuiteArgs, SuiteLocation};
-use crate::running::{local, reach, runner};
+use crate::running::{reach, runner};
 use crate::system::signals::Signals;
 
 /// Flags of `run`.
@@ -174,7 +175,7 @@ async fn prepare_location(
 
     let is_local = matches!(location, RunLocation::Local { .. });
     if is_local {
-        local::check_system(compiled)?;
+        check_system(compiled).map_err(Failure::invalid)?;
     }
 
     files::clear(stale)?;

@@ -13,9 +13,8 @@ use hyperscale_gate::{Reply, Request};
 use hyperscale_history::History;
 use hyperscale_model::{ClientId, JobId};
 use hyperscale_node::{GateHandle, Node, NodeConfig, Sampling};
-use hyperscale_plan::{Action, Capabilities, Plan, Transcript, walk};
+use hyperscale_plan::Transcript;
 use hyperscale_results::JobResult;
-use hyperscale_system::require_unix;
 use hyperscale_terminal::{Interrupt, RunContext};
 use hyperscale_yaml::Compiled;
 use tokio::net::TcpListener;
@@ -25,6 +24,7 @@ use crate::exit::{Exit, Failure};
 use crate::gate::{self, api_failure};
 use crate::input::drafts::COMPILER;
 use crate::input::source;
+use crate::input::system_support::check_system;
 use crate::locust::Relay;
 use crate::nodes::{RUNTIMES, local_capabilities};
 use crate::outputs::files::Out;
@@ -158,7 +158,7 @@ impl LocalCluster {
 
     /// Submits directly to the gate: over HTTP, the test's files would be in memory several times.
     pub(crate) async fn submit(&self, compiled: Compiled) -> Result<JobId, Failure> {
-        check_system(&compiled)?;
+        check_system(&compiled).map_err(Failure::invalid)?;
 
         let Compiled { plan, secrets, blobs, .. } = compiled;
         // The HTTP API, which is bypassed here, would apply this check.
@@ -202,46 +202,6 @@ impl LocalCluster {
     pub(crate) fn stop(self) -> Result<(), Failure> {
         self.node.stop().map_err(|error| Failure::internal("the local system failed", &error))
     }
-}
-
-/// Refuses a test that this operating system cannot run, although it can submit it to a cluster.
-pub(crate) fn check_system(test: &Compiled) -> Result<(), Failure> {
-    if test.plan.needs.contains(Capabilities::BROWSER) {
-        hyperscale_protocol_browser::Setup::check_system().map_err(Failure::invalid)?;
-    }
-
-    match require_unix("plug-ins") {
-        Err(refusal) if has_plugin_steps(&test.plan) || imports_plugin_module(test) => {
-            Err(Failure::invalid(refusal))
-        }
-        _ => Ok(()),
-    }
-}
-
-/// The needs of a plan do not list plug-ins, because workers of all releases support them.
-fn has_plugin_steps(plan: &Plan) -> bool {
-    let mut has_plugin = false;
-    for workflow in &plan.workflows {
-        walk::steps(workflow, &mut |step| {
-            if let Action::Request(request) = &step.action
-                && let Some(protocol) = hyperscale_protocols::ALL.find(&request.call.protocol)
-            {
-                has_plugin |= protocol.spec.runs_programs;
-            }
-        });
-    }
-    has_plugin
-}
-
-fn imports_plugin_module(test: &Compiled) -> bool {
-    let scripts = &test.plan.scripts;
-    let mut bundles =
-        test.blobs.iter().filter(|(hash, _)| scripts.iter().any(|script| script.bundle == *hash));
-    bundles.any(|(_, json)| {
-        // The bundler has just written this JSON, so it is valid.
-        let bundle: serde_json::Value = serde_json::from_slice(json).unwrap_or_default();
-        bundle["modules"].get("hyperscale/plugin").is_some()
-    })
 }
 
 /// Serves the node's API on a loopback port. Returns the address and the only token that it
