@@ -27,6 +27,7 @@ const COMPILER: DraftCompiler = DraftCompiler {
         let upload = hyperscale_loader::Upload { name, text, variables, ..Default::default() };
         upload.compile(hyperscale_protocol::Registry(&[]))
     },
+    check_system: |_| Ok(()),
 };
 
 fn node_config() -> NodeConfig {

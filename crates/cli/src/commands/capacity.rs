@@ -28,6 +28,7 @@ use crate::flags::platform::PlatformArgs;
 use crate::flags::values::{self, ValueError};
 use crate::gate;
 use crate::input::source;
+use crate::input::system_support::check_system;
 use crate::outputs::baseline::{self, Baseline, BaselineOutcome, HistoryLocation};
 use crate::outputs::files::Out;
 use crate::outputs::{files, history};
@@ -206,6 +207,10 @@ pub(crate) async fn capacity(mut args: Box<CapacityArgs>) -> Result<Exit, Failur
     else {
         return Ok(Exit::Passed); // `--dry-run` has printed the Kubernetes objects.
     };
+
+    if !uses_gate && matches!(location, RunLocation::Local { .. }) {
+        check_system(&test).map_err(Failure::invalid)?;
+    }
 
     let searcher = args.searcher(test, load)?;
     // This only builds the first trial's test, so that it can be checked before nodes start.

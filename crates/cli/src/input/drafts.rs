@@ -7,10 +7,12 @@ use hyperscale_api_server::{COMPILE_DRAFT, DraftCompiler, compile_draft};
 use hyperscale_loader::Upload;
 
 use crate::exit::{Exit, Failure};
+use crate::input::system_support::check_system;
 
 pub(crate) const COMPILER: DraftCompiler = DraftCompiler {
     is_plain: |draft| draft.files.is_empty() && upload(draft.clone()).is_plain(),
     compile: |draft| upload(draft).compile(hyperscale_protocols::ALL),
+    check_system,
 };
 
 /// Compiles the draft on standard input, if a gate has started this process for that.

@@ -14,7 +14,7 @@ use axum::http::StatusCode;
 use hyperscale_api::{Blob, Draft, Mistake, Problem};
 use hyperscale_plan::{Plan, Secrets};
 use hyperscale_system::process::{ExhaustedResource, clear_environment, exhausted_resource};
-use hyperscale_system::{limits, own_program};
+use hyperscale_system::{UnixOnly, limits, own_program};
 use hyperscale_yaml::{Compiled, Diagnostic, Diagnostics, Severity};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
@@ -40,6 +40,9 @@ pub struct DraftCompiler {
     pub is_plain: fn(&Draft) -> bool,
     /// Compiles a draft, and names the variables that it reads, even if it is invalid.
     pub compile: fn(Draft) -> CompiledDraft,
+    /// Refuses a test that this operating system cannot run. On Windows, a gate's only worker is in
+    /// its own process.
+    pub check_system: fn(&Compiled) -> Result<(), UnixOnly>,
 }
 
 /// A test or its errors, and the names of its variables.
@@ -76,6 +79,13 @@ impl Outcome {
     fn compile(draft: Draft, compiler: DraftCompiler) -> Self {
         let (compiled, variables) = (compiler.compile)(draft);
         let variables = variables.into_iter().collect();
+
+        if let Ok(test) = &compiled
+            && let Err(refusal) = (compiler.check_system)(test)
+        {
+            return Self { variables, ..Self::refused(&refusal.to_string(), &[]) };
+        }
+
         match compiled {
             Err(errors) => {
                 let problems = errors.items.iter().map(mistake_of).collect();
