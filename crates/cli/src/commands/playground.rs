@@ -8,6 +8,7 @@ use hyperscale_playground::{
     ControlRequest, ControlServer, ErrorKind, Fault, Playground, PlaygroundState, Topology,
     WorkerOptions, prepare_directory, send_request,
 };
+use hyperscale_system::{paths, shell};
 
 use crate::console::print::{print, print_json, say};
 use crate::exit::{Exit, Failure};
@@ -317,11 +318,7 @@ fn directory(place: &PlaceArgs) -> Result<PathBuf, Failure> {
 }
 
 fn default_directory() -> Option<PathBuf> {
-    let state_home = match std::env::var_os("XDG_STATE_HOME") {
-        Some(path) => PathBuf::from(path),
-        None => PathBuf::from(std::env::var_os("HOME")?).join(".local/state"),
-    };
-    Some(state_home.join("hyperscale").join("playground"))
+    Some(paths::state_directory()?.join("hyperscale").join("playground"))
 }
 
 /// A summary of the cluster, with commands to try. `directory` is the value of `--dir`, which the
@@ -350,7 +347,8 @@ fn introduction(playground: &PlaygroundState, shape: Topology, directory: Option
     }
 
     let gates = apis.join(",");
-    let dir_flag = directory.map_or(String::new(), |path| format!(" --dir {}", path.display()));
+    let dir_flag =
+        directory.map_or(String::new(), |path| format!(" --dir {}", shell::quote(path.display())));
     text.push_str(&format!(
         "\nin another terminal:\n  hyperscale target\n  hyperscale submit http://127.0.0.1:8080 \
          --rate 100/s --duration 1m --watch --gate {gates}\n  hyperscale cluster status --gate {gates}\n"

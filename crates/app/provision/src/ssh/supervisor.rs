@@ -13,6 +13,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hyperscale_system::files::private_temp_directory;
+use hyperscale_system::paths::home_directory;
 use hyperscale_system::pipe::{ChildPipes, Receiver, standard_streams};
 use hyperscale_system::process::{Signal, send_signal};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, ReadHalf, WriteHalf};
@@ -302,8 +303,8 @@ fn is_inherited(variable: &OsStr) -> bool {
 
 /// Expands `~/`, because no shell reads the path.
 fn expand_home(path: &str) -> PathBuf {
-    match (path.strip_prefix("~/"), std::env::var_os("HOME")) {
-        (Some(relative), Some(home)) => Path::new(&home).join(relative),
+    match (path.strip_prefix("~/"), home_directory()) {
+        (Some(relative), Some(home)) => home.join(relative),
         _ => PathBuf::from(path),
     }
 }
