@@ -22,6 +22,7 @@ main() {
         Linux-x86_64) name=hyperscale-$version-x86_64-unknown-linux-gnu ;;
         Linux-aarch64) name=hyperscale-$version-aarch64-unknown-linux-gnu ;;
         Darwin-arm64) name=hyperscale-$version-aarch64-apple-darwin ;;
+        MINGW* | MSYS* | CYGWIN*) fail "on Windows, unpack $release/hyperscale-$version-x86_64-pc-windows-msvc.zip" ;;
         *) fail "there is no package for $(uname -s) on $(uname -m); build Hyperscale from its source" ;;
     esac
     folder=$(mktemp -d)

@@ -101,7 +101,7 @@ def notices(package: Package, everything: list[Package]) -> Iterator[tuple[str, 
         if all(origin) and (other["repository"], other["license"]) == origin:
             files |= top_level(files) or top_level(notice_files(other))
     for path, text in files.items():
-        yield f"{title}: {path}", text
+        yield f"{title}: {path.as_posix()}", text
     if not top_level(files):
         yield standard_notice(package, title)
     if package["name"] == "libsqlite3-sys":
