@@ -20,47 +20,18 @@ jobs:
       - name: Check that `cargo binstall` will find this release
         run: grep --fixed-strings --line-regexp "repository = \"$GITHUB_SERVER_URL/$GITHUB_REPOSITORY\"" crates/cli/Cargo.toml
 
+  test:
+    needs: version
+    permissions: { contents: read }
+    uses: ./.github/workflows/systems.yml
+
   build:
     needs: version
-    strategy:
-      matrix:
-        runner: [ ubuntu-24.04, ubuntu-24.04-arm, macos-15 ]
-    runs-on: ${{ matrix.runner }}
-    permissions: { contents: read, id-token: write, attestations: write }
-    # With it, each binary knows its own image.
-    env: { HYPERSCALE_IMAGE_REPOSITORY: "${{ needs.version.outputs.repository }}" }
-    steps:
-      - uses: actions/checkout@v5
-      # Maturin finds zig only through the Python of its environment, which pipx would keep out of PATH.
-      - run: |
-          python3 -m venv "$RUNNER_TEMP/maturin"
-          "$RUNNER_TEMP/maturin/bin/pip" install --requirement packaging/requirements.txt
-          echo "$RUNNER_TEMP/maturin/bin" >> "$GITHUB_PATH"
-      - run: packaging/build wheel
-      - run: packaging/build archive
-      - run: packaging/check
-      - uses: mamba-org/setup-micromamba@v2
-        if: runner.os == 'Linux'
-      - name: Build the packages that only Linux has
-        if: runner.os == 'Linux'
-        run: |
-          sudo apt-get update && sudo apt-get install --yes ca-certificates tzdata
-          cargo install --locked 'cargo-deb@^3'
-          packaging/build deb
-          IMAGE=$HYPERSCALE_IMAGE_REPOSITORY:$GITHUB_REF_NAME packaging/build image
-          IMAGE=$HYPERSCALE_IMAGE_REPOSITORY:$GITHUB_REF_NAME packaging/build python-image
-      - name: Install the Debian package on Debian 12
-        if: runner.os == 'Linux'
-        run: |
-          docker run --rm --volume "$PWD/target/packages:/packages:ro" debian:12 \
-            sh -c 'apt-get update && apt-get install --yes /packages/*.deb && hyperscale demo --duration 3s'
-      - uses: actions/attest-build-provenance@v2
-        with: { subject-path: target/packages/* }
-      - uses: actions/upload-artifact@v6
-        with: { name: "packages-${{ matrix.runner }}", path: target/packages/* }
+    permissions: { contents: read }
+    uses: ./.github/workflows/packages.yml
 
   image:
-    needs: [ version, build ]
+    needs: [ version, test, build ]
     strategy:
       matrix:
         include: [ { suffix: "", files: oci }, { suffix: -python, files: python-oci } ]
@@ -95,7 +66,7 @@ jobs:
   chart:
     needs: [ version, image ]
     runs-on: ubuntu-24.04
-    permissions: { contents: read, packages: write, id-token: write, attestations: write }
+    permissions: { contents: read, packages: write }
     env: { HYPERSCALE_IMAGE_REPOSITORY: "${{ needs.version.outputs.repository }}" }
     steps:
       - uses: actions/checkout@v5
@@ -106,19 +77,19 @@ jobs:
           helm registry login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<< "$TOKEN"
           helm push target/packages/*.tgz "oci://${HYPERSCALE_IMAGE_REPOSITORY%/*}/charts"
         env: { TOKEN: "${{ secrets.GITHUB_TOKEN }}" }
-      - uses: actions/attest-build-provenance@v2
-        with: { subject-path: target/packages/* }
       - uses: actions/upload-artifact@v6
         with: { name: packages-chart, path: target/packages/* }
 
   publish:
     needs: [ build, chart ]
     runs-on: ubuntu-24.04
-    permissions: { contents: write }
+    permissions: { contents: write, id-token: write, attestations: write }
     steps:
       - uses: actions/checkout@v5
       - uses: actions/download-artifact@v7
         with: { pattern: packages-*, path: packages, merge-multiple: true }
       - run: packaging/build installer packages "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/releases/download/$GITHUB_REF_NAME"
+      - uses: actions/attest-build-provenance@v2
+        with: { subject-path: packages/* }
       - run: gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --generate-notes packages/*
         env: { GH_TOKEN: "${{ github.token }}" }
