@@ -82,3 +82,24 @@ class Dates(Case):
     def test_the_latest_rules_apply_to_a_distant_year(self) -> None:
         self.use_zone(NEW_YORK)
         self.assert_offsets_match_python(years_ahead=500)
+
+    def test_local_times_around_a_change_of_the_clocks_are_converted_as_ecmascript_says(self) -> None:
+        self.use_zone(NEW_YORK)
+        script = self.write(
+            "local.js",
+            f"""
+            import http from 'k6/http';
+
+            export default function () {{
+              for (const day of ['2026-03-08', '2026-11-01']) {{
+                const hours = [0, 1, 2, 3, 4].map((hour) => new Date(day + 'T0' + hour + ':30').getUTCHours());
+                http.post(['{self.target.url}', ...hours].join('/'), '');
+              }}
+            }}
+            """,
+        )
+
+        self.hyperscale("k6", "run", script)
+
+        # The first day skips 2:30, and the second repeats 1:30. Both get the offset from before the change.
+        self.assertEqual(self.target.paths, ["/5/6/7/7/8", "/4/5/7/8/9"])
