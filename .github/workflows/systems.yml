@@ -30,6 +30,9 @@ jobs:
         run: |
           $directories = $env:PATH -split ';' | Where-Object { -not [IO.File]::Exists("$_\sh.exe") }
           "PATH=$($directories -join ';')" >> $env:GITHUB_ENV
+      - name: Choose a time zone with daylight saving time, for the test of dates
+        if: runner.os == 'Windows'
+        run: tzutil /s "Eastern Standard Time"
       - id: demo
         run: cargo run --locked -- demo
       - run: python testing/platforms/run.py --hyperscale target/debug/hyperscale${{ runner.os == 'Windows' && '.exe' || '' }}

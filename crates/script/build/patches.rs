@@ -24,6 +24,7 @@ pub(crate) const GROUPS: &[Group] = &[
     compatibility::METHOD_NAMES,
     compatibility::MANY_ARGUMENTS,
     compatibility::TIME_ZONE,
+    compatibility::LOCAL_TIME,
     interrupts::TIMED_POLLS,
     interrupts::ARRAY_POLLS,
     interrupts::STRING_POLLS,

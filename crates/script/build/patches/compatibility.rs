@@ -44,3 +44,15 @@ pub(super) const TIME_ZONE: Group = Group {
         .insert_after("#if defined(_WIN32)\n", "return hyperscale_zone_offset(time);")],
     ..Group::EMPTY
 };
+
+/// A local time is converted to UTC correctly in the hours around a change of the clocks.
+///
+/// Test: `testing/platforms/test_dates.py`.
+pub(super) const LOCAL_TIME: Group = Group {
+    name: "local-time",
+    declarations: "static int hyperscale_local_offset(int64_t);",
+    definitions: include_str!("../local_time.c"),
+    patches: &[in_function("set_date_fields")
+        .replace("getTimezoneOffset(ti)", "hyperscale_local_offset(ti)")],
+    ..Group::EMPTY
+};
