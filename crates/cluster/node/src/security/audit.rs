@@ -90,7 +90,7 @@ impl Trail {
         }
 
         if self.bytes >= FILE_BYTES_MAX {
-            rename(&self.path, rotated(&self.path))?;
+            rename(&self.path, &rotated(&self.path))?;
             self.file = OpenOptions::new().create(true).append(true).open(&self.path)?;
             self.bytes = 0;
             self.has_torn_line = false;
