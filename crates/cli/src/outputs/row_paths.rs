@@ -190,4 +190,15 @@ workflows:
         assert!(folder.is_dir());
         assert_eq!(outs[0].path(), folder.join("ids.csv"));
     }
+
+    #[test]
+    fn subfolders_of_the_chosen_folder_are_created() {
+        let temporary = tempfile::tempdir().unwrap();
+        let folder = temporary.path().join("new");
+        let flags = [format!("saved={}", folder.display())];
+
+        outputs_for(&flags, &mut test_that_saves_to("a/b/ids.csv"), "test.yaml").unwrap();
+
+        assert!(folder.join("a/b").is_dir());
+    }
 }

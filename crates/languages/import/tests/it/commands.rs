@@ -25,6 +25,26 @@ fn the_escapes_of_each_shell_are_removed() {
 }
 
 #[test]
+fn a_windows_path_without_quotes_keeps_its_backslashes() {
+    for (option, written, path) in [
+        ("-T ", r"out\x.csv", r"out\x.csv"),
+        ("-T ", r"..\..\x.csv", r"..\..\x.csv"),
+        ("-T ", r".\body", r".\body"),
+        ("-F f=@", r"Z:\tmp\body", r"Z:\tmp\body"),
+        ("-T ", r"my\ file.csv", "my file.csv"),
+        ("-T ", r"x\.tar.gz", "x.tar.gz"),
+    ] {
+        let command = format!("curl http://a.example/a {option}{written}");
+        let read_file = |name: &str| (name == path).then(|| vec![0xff]);
+
+        let found =
+            import(command.as_bytes(), &Options { read_file: &read_file, ..OPTIONS }).unwrap();
+
+        assert!(found.files.values().any(|content| *content == [0xff]), "{command}");
+    }
+}
+
+#[test]
 fn the_value_of_an_option_is_never_a_url() {
     let found = check(
         "curl --retry 3 --retry-max-time 30 --tls-max 1.2 http://a.example/a",

@@ -259,3 +259,26 @@ impl Host for Inspector {
 
     fn fail(&self, _: &str) {}
 }
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+
+    #[test]
+    fn an_archive_resolves_windows_paths_on_every_system() {
+        let root = std::env::temp_dir();
+        let disk = Disk { root: Some(root.clone()), ..Disk::default() };
+
+        for (written, archived) in [
+            (r"D:\data\a.csv", "D/data/a.csv"),
+            ("C:/Users/ann/a.csv", "C/Users/nobody/a.csv"),
+            (r"\\host\share\a.csv", "nobody/share/a.csv"),
+            (r"data\a.csv", "C/tests/data/a.csv"),
+        ] {
+            let found = disk.resolve(&root.join("C/tests"), Path::new(written));
+
+            assert_eq!(found, Some(root.join(archived)), "{written}");
+        }
+    }
+}

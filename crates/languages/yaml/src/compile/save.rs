@@ -169,4 +169,14 @@ workflows:
             assert!(errors.to_string().contains(advice), "{errors}");
         }
     }
+
+    #[cfg(windows)]
+    #[test]
+    fn a_plan_from_windows_names_its_files_with_slashes() {
+        for name in [r"out\ids.csv", r".\out\ids.csv"] {
+            let compiled = compile_steps(&[&format!("save: {{ file: {name}, values: id }}")]);
+
+            assert_eq!(compiled.unwrap().plan.saved_files()[0].name, "out/ids.csv");
+        }
+    }
 }

@@ -78,3 +78,23 @@ fn indentation_error(span: Span, reason: &str, before: &str) -> Option<Draft> {
         "align the keys of one mapping with each other, and the `-` of one list with each other";
     Some(Draft::error(span, message).note(columns).note(rule))
 }
+
+#[cfg(test)]
+mod tests {
+
+    use saphyr_parser::Parser;
+
+    use super::*;
+
+    #[test]
+    fn a_windows_path_in_double_quotes_gets_advice() {
+        for path in [r"C:\Users\a.yaml", r"C:\data\a.yaml", r"C:\ud800.yaml"] {
+            let text = format!("include: \"{path}\"");
+            let error = Parser::new_from_str(&text).find_map(Result::err).unwrap();
+
+            let advice = advice_for(error.info(), "include: ");
+
+            assert!(advice.is_some_and(|advice| advice.contains("single quotes")), "{error}");
+        }
+    }
+}
