@@ -1,8 +1,11 @@
 //! The `save` step, which adds a row to a file on the client.
 
+use std::path::Path;
+
 use hyperscale_plan::expr::Expr;
 use hyperscale_plan::limits::COLUMNS_MAX;
 use hyperscale_plan::{Action, SaveStep, SavedFile, SavedFormat};
+use hyperscale_system::paths::with_slashes;
 
 use super::Compiler;
 use super::fields::{Fields, items_or_one};
@@ -36,7 +39,9 @@ impl Compiler<'_> {
 
     fn saved_name(&mut self, node: &Node) -> Option<String> {
         let written = self.read(Some(node), Consts::text)?;
-        let name = written.trim_start_matches("./");
+        // A client on another system may download the file.
+        let portable = with_slashes(Path::new(&written));
+        let name = portable.trim_start_matches("./");
         if let Err(error) = SavedFormat::of(name) {
             self.refuse_save(node.span, error.to_string());
             return None;

@@ -31,6 +31,8 @@ pub(super) fn explain_syntax_error(error: &ScanError, source: &SourceMap<'_>) ->
 fn advice_for(reason: &str, before: &str) -> Option<&'static str> {
     let advice = if before.ends_with('$') {
         "inside `[…]` and `{…}`, put text that contains `${…}` in quotes"
+    } else if reason.contains("escape") || reason.contains("hexadecimal number") {
+        r"in double quotes, `\` starts an escape; use single quotes, or write a path with `/`"
     } else if reason.contains("tab") {
         "indent with spaces"
     } else if reason.contains("mapping values") || reason.contains("simple key") {

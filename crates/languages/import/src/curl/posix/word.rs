@@ -19,11 +19,33 @@ pub(super) fn ends_word(c: char) -> bool {
     " \t\n;&|<>".contains(c)
 }
 
+/// Whether a word is like `out\a.csv` or `file=@C:\data`. As escapes, its backslashes would be
+/// pointless, because none precedes a character that is special to the shell.
+fn ends_with_windows_path(word: &str) -> bool {
+    let is_plain = word.chars().all(|c| c.is_alphanumeric() || r"\._-+~:=@".contains(c));
+    let path = word.rsplit(['=', '@']).next().unwrap_or(word);
+    let Some((first, rest)) = path.trim_start_matches('\\').split_once('\\') else { return false };
+
+    let has_drive = matches!(first.as_bytes(), [drive, b':'] if drive.is_ascii_alphabetic());
+    let has_extension = rest.contains('.');
+    let has_only_names = rest
+        .split('\\')
+        .all(|name| name == ".." || name.starts_with(|c: char| c.is_alphanumeric() || c == '_'));
+
+    is_plain && has_only_names && (has_drive || has_extension || matches!(first, "." | ".."))
+}
+
 impl Scanner<'_, '_> {
     /// Reads one word of the script. The shell splits an unquoted expansion at its spaces, so the
     /// result can be several words, or none. `nesting.closer`, the `)` or backtick of an enclosing
     /// construct, also ends the word.
     pub(super) fn read_word(&mut self, nesting: Nesting) -> Result<Vec<Text>, CurlError> {
+        // A one-line command for Windows may have no other sign of its shell.
+        let length = self.rest.find(ends_word).unwrap_or(self.rest.len());
+        if ends_with_windows_path(&self.rest[..length]) {
+            return Ok(vec![self.take(length).into()]);
+        }
+
         let line = self.line;
         let is_assignment = self.rest.trim_start_matches(is_name_char).starts_with('=');
         let mut word = WordBuilder { is_assignment, ..WordBuilder::default() };
