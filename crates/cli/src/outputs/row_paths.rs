@@ -23,9 +23,11 @@ pub(crate) fn outputs_for(
     // The paths are fixed here, so that nothing in the result can choose one.
     let chosen: Vec<Out> =
         outs.extract_if(.., |out| out.rows() == Some(&RowOutput::Folder)).collect();
-    let folder = chosen.last().map_or(folder_of(source), Out::path);
     for file in test.plan.saved_files() {
-        outs.push(saved_output(folder, file)?);
+        outs.push(match chosen.last() {
+            Some(folder) => saved_output(folder.path(), file)?,
+            None => writable_output(saved_path(folder_of(source), file)?, file)?,
+        });
     }
     refuse_overwrites(&outs, test, source)?;
 
@@ -37,15 +39,22 @@ pub(crate) fn outputs_for(
 }
 
 /// Returns the output for a saved file, if it stays within `folder` and can be written. Creates
-/// `folder` if it is missing.
+/// `folder` and the subfolders in the name of the file.
 pub(crate) fn saved_output(folder: &Path, file: &SavedFile) -> Result<Out, Failure> {
-    let subject = format!("`save` to {:?}", file.name);
+    let path = saved_path(folder, file)?;
+
+    let parent = path.parent().unwrap_or(folder);
+    std::fs::create_dir_all(parent).map_err(|error| {
+        Failure::caused(Exit::Io, &format!("cannot create {}", parent.display()), &error)
+    })?;
+    writable_output(path, file)
+}
+
+/// Returns the path of a saved file, if it stays within `folder`.
+fn saved_path(folder: &Path, file: &SavedFile) -> Result<PathBuf, Failure> {
+    let subject = subject_of(file);
     SavedFormat::of(&file.name)
         .map_err(|error| Failure::caused(Exit::Invalid, &subject, &error))?;
-
-    std::fs::create_dir_all(folder).map_err(|error| {
-        Failure::caused(Exit::Io, &format!("cannot create {}", folder.display()), &error)
-    })?;
 
     let mut path = folder.to_owned();
     for part in Path::new(&file.name) {
@@ -61,7 +70,15 @@ pub(crate) fn saved_output(folder: &Path, file: &SavedFile) -> Result<Out, Failu
         }
     }
 
-    files::check_writable(&path, &subject)?;
+    Ok(path)
+}
+
+fn subject_of(file: &SavedFile) -> String {
+    format!("`save` to {:?}", file.name)
+}
+
+fn writable_output(path: PathBuf, file: &SavedFile) -> Result<Out, Failure> {
+    files::check_writable(&path, &subject_of(file))?;
     Ok(Out::of_saved_file(file.clone(), path))
 }
 
