@@ -31,7 +31,7 @@ use crate::input::source;
 use crate::input::system_support::check_system;
 use crate::outputs::baseline::{self, Baseline, BaselineOutcome, HistoryLocation};
 use crate::outputs::files::Out;
-use crate::outputs::{files, history};
+use crate::outputs::{files, history, row_paths};
 use crate::running::local::LocalCluster;
 use crate::running::platform::prepare_cluster;
 use crate::running::reach::Checker;
@@ -220,6 +220,7 @@ pub(crate) async fn capacity(mut args: Box<CapacityArgs>) -> Result<Exit, Failur
     let baseline = Baseline::of(&args.outputs, Some(&first_trial.plan))?;
 
     // Remove the files of an earlier run, except for one that is this search's baseline.
+    row_paths::warn_of_shared_files(&outs);
     files::clear(&files::without_baseline(&outs, &args.outputs, &first_trial)?)?;
     let reporter = Reporter { baseline, outs, is_colorless: args.outputs.is_colorless() };
 

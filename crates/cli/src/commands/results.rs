@@ -5,7 +5,7 @@ use crate::flags::gate::WatchArgs;
 use crate::gate;
 use crate::gate::api_failure;
 use crate::outputs::baseline::{Baseline, HistoryLocation};
-use crate::outputs::{baseline, files, history, row_files};
+use crate::outputs::{baseline, files, history, row_files, row_paths};
 use crate::running::watching;
 
 /// Shows a result again: that of a local run, or else that of a gate.
@@ -16,6 +16,7 @@ pub(crate) async fn results(args: WatchArgs) -> Result<Exit, Failure> {
                        json, csv, steps, errors, html, junit, or markdown";
         return Err(Failure::new(Exit::Invalid, message));
     }
+    row_paths::warn_of_shared_files(&outs);
 
     let job = history::resolve_job(&args.job, &args.gate).await?;
     let baseline = Baseline::of(&args.outputs, None)?;

@@ -6,12 +6,13 @@ use crate::exit::{Exit, Failure};
 use crate::flags::gate::WatchArgs;
 use crate::gate;
 use crate::outputs::baseline::Baseline;
-use crate::outputs::{files, samples};
+use crate::outputs::{files, row_paths, samples};
 use crate::running::watching;
 
 pub(crate) async fn watch(args: WatchArgs) -> Result<Exit, Failure> {
     let outs = files::parse(&args.outputs.outs)?;
     samples::refuse_late(&outs)?;
+    row_paths::warn_of_shared_files(&outs);
     let job = gate::job_id(&args.job)?;
     let baseline = Baseline::of(&args.outputs, None)?;
 

@@ -39,6 +39,10 @@ impl Out {
         &self.path
     }
 
+    pub(super) fn has_kind_of(&self, other: &Self) -> bool {
+        self.kind == other.kind
+    }
+
     /// The rows that it receives, if any.
     pub(crate) const fn rows(&self) -> Option<&RowOutput> {
         match &self.kind {

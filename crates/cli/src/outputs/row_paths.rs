@@ -1,5 +1,6 @@
 //! Chooses and checks the paths for saved values and failed requests, before any load starts.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use hyperscale_plan::{Capabilities, SavedFile, SavedFormat};
@@ -7,6 +8,7 @@ use hyperscale_system::files::{check_name, follow_links, is_device};
 use hyperscale_system::paths::{canonicalize, comparison_key};
 use hyperscale_yaml::Compiled;
 
+use crate::console::print::say;
 use crate::exit::{Exit, Failure};
 use crate::input::uploads::uploads_of;
 use crate::outputs::files::{self, Out, RowOutput};
@@ -30,6 +32,7 @@ pub(crate) fn outputs_for(
         });
     }
     refuse_overwrites(&outs, test, source)?;
+    warn_of_shared_files(&outs);
 
     if outs.iter().any(|out| out.rows() == Some(&RowOutput::Failures)) {
         test.plan.run.logs_failures = true;
@@ -105,6 +108,33 @@ fn refuse_overwrites(outs: &[Out], test: &Compiled, source: &str) -> Result<(), 
         return Err(Failure::invalid(message));
     }
     Ok(())
+}
+
+/// Warns of outputs that overwrite each other. A refusal would break commands that pass.
+pub(crate) fn warn_of_shared_files(outs: &[Out]) {
+    for path in shared_files(outs) {
+        say(&format!(
+            "warning: several outputs write to {}, and will overwrite each other; give each \
+             output its own file",
+            path.display()
+        ));
+    }
+}
+
+/// Returns each file that outputs of different kinds write.
+fn shared_files(outs: &[Out]) -> Vec<&Path> {
+    let mut writers: BTreeMap<PathBuf, Vec<&Out>> = BTreeMap::new();
+    for out in outs {
+        if let Some(file) = out.file()
+            && !out.is_stdout()
+            && !is_device(file)
+        {
+            writers.entry(resolved(file)).or_default().push(out);
+        }
+    }
+
+    writers.retain(|_, group| group.iter().any(|out| !out.has_kind_of(group[0])));
+    writers.into_values().map(|group| group[0].path()).collect()
 }
 
 fn folder_of(source: &str) -> &Path {
@@ -217,5 +247,23 @@ workflows:
         outputs_for(&flags, &mut test_that_saves_to("a/b/ids.csv"), "test.yaml").unwrap();
 
         assert!(folder.join("a/b").is_dir());
+    }
+
+    #[test]
+    fn only_different_outputs_to_one_file_get_a_warning() {
+        let temporary = tempfile::tempdir().unwrap();
+        let folder = temporary.path().display().to_string();
+
+        for (flags, is_shared) in [
+            (["json=DIR/a", "html=DIR/./a"], true),
+            (["json=DIR/a", "html=DIR/A"], cfg!(windows)),
+            (["json=DIR/a", "html=DIR/b"], false),
+            (["json=DIR/a", "json=DIR/./a"], false),
+            (["json=/dev/null", "html=/dev/null"], false),
+        ] {
+            let outs = files::parse(&flags.map(|flag| flag.replace("DIR", &folder))).unwrap();
+
+            assert_eq!(shared_files(&outs).len(), usize::from(is_shared), "{flags:?}");
+        }
     }
 }
