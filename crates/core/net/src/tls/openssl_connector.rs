@@ -5,7 +5,6 @@
 
 use std::net::IpAddr;
 use std::pin::Pin;
-use std::sync::LazyLock;
 
 use hyperscale_model::Outcome;
 use hyperscale_plan::{Secrets, Tls, TlsVersion};
@@ -23,7 +22,7 @@ use super::config_error::TlsConfigError;
 use super::handshake_error::{NOT_TLS, UNKNOWN_AUTHORITY};
 use super::identity_pem::identities;
 use super::openssl_identity::{Identity, offer_identities};
-use super::trust::system_certificates;
+use super::trust::OPENSSL_ROOTS;
 use super::verifier::Verification;
 use crate::failure::{Failure, FailureKind, openssl_reason};
 
@@ -39,11 +38,6 @@ const SECURITY_LEVEL: u8 = 1;
 /// rustls does. With the second, all OpenSSL versions report a closed socket as the end of data.
 const LEGACY_SERVER_CONNECT: SslOptions = SslOptions::from_bits_retain(1 << 2);
 const IGNORE_UNEXPECTED_EOF: SslOptions = SslOptions::from_bits_retain(1 << 7);
-
-/// As for rustls, a malformed certificate is left out.
-pub(super) static SYSTEM_ROOTS: LazyLock<Vec<X509>> = LazyLock::new(|| {
-    system_certificates().iter().filter_map(|der| X509::from_der(der).ok()).collect()
-});
 
 /// Performs handshakes with one set of settings.
 #[derive(Clone)]
@@ -188,7 +182,7 @@ fn require_trusted_issuer(
 ) -> Result<(), ErrorStack> {
     let roots = match &settings.ca {
         Some(pem) => X509::stack_from_pem(pem.as_bytes())?,
-        None => SYSTEM_ROOTS.clone(),
+        None => OPENSSL_ROOTS.clone(),
     };
     for root in roots {
         builder.cert_store_mut().add_cert(root)?;
@@ -240,16 +234,4 @@ fn handshake_failure(error: &ssl::Error) -> Failure {
         ),
     };
     Failure { kind, ..Failure::new(Outcome::Tls, message) }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_first_handshake_does_not_have_to_parse_the_trust_store() {
-        crate::load_trust_store(&Tls::default());
-
-        assert!(LazyLock::get(&SYSTEM_ROOTS).is_some());
-    }
 }

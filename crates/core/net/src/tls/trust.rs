@@ -5,6 +5,8 @@ use std::sync::{Arc, LazyLock};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use hyperscale_plan::Tls;
+#[cfg(feature = "openssl")]
+use openssl::x509::X509;
 use rustls::RootCertStore;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
@@ -13,6 +15,12 @@ use super::config_error::TlsConfigError;
 
 /// The system's CAs. Reading them blocks the thread, on macOS for hundreds of milliseconds.
 static SYSTEM: LazyLock<SystemRoots> = LazyLock::new(SystemRoots::read);
+
+/// The system's CAs, parsed for OpenSSL. As for rustls, a malformed certificate is left out.
+#[cfg(feature = "openssl")]
+pub(super) static OPENSSL_ROOTS: LazyLock<Vec<X509>> = LazyLock::new(|| {
+    system_certificates().iter().filter_map(|der| X509::from_der(der).ok()).collect()
+});
 
 struct SystemRoots {
     certificates: Vec<CertificateDer<'static>>,
@@ -57,7 +65,7 @@ pub fn load_trust_store(settings: &Tls) {
     if !settings.insecure && settings.ca.is_none() {
         LazyLock::force(&SYSTEM);
         #[cfg(feature = "openssl")]
-        LazyLock::force(&super::openssl_connector::SYSTEM_ROOTS);
+        LazyLock::force(&OPENSSL_ROOTS);
     }
 }
 
@@ -73,7 +81,7 @@ pub(crate) fn roots(settings: &Tls) -> Result<Arc<RootCertStore>, TlsConfigError
     Ok(Arc::new(roots))
 }
 
-pub(super) fn system_certificates() -> &'static [CertificateDer<'static>] {
+fn system_certificates() -> &'static [CertificateDer<'static>] {
     &SYSTEM.certificates
 }
 
@@ -102,5 +110,13 @@ mod tests {
 
             assert_eq!(!certificates.is_empty(), are_added, "{set}");
         }
+    }
+
+    #[cfg(feature = "openssl")]
+    #[test]
+    fn the_first_handshake_does_not_have_to_parse_the_trust_store() {
+        load_trust_store(&Tls::default());
+
+        assert!(LazyLock::get(&OPENSSL_ROOTS).is_some());
     }
 }
