@@ -1,6 +1,7 @@
 //! The CAs that a test trusts.
 
 use std::ffi::OsString;
+use std::path::PathBuf;
 use std::sync::{Arc, LazyLock};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -35,12 +36,50 @@ impl SystemRoots {
         }
 
         let mut certificates = found.certs;
+        let own_file = std::env::var_os("SSL_CERT_FILE").map(PathBuf::from);
+        // The library has read the file already, and a pipe cannot be read twice.
+        if let Some(file) = &own_file
+            && file.is_file()
+        {
+            match std::fs::read(file) {
+                Ok(bytes) => add_unicode_pem(&mut certificates, &bytes),
+                Err(error) => tracing::warn!(%error, "cannot read SSL_CERT_FILE"),
+            }
+        }
         add_public_roots(&mut certificates, &|name| std::env::var_os(name));
 
         // Trust stores often contain a few malformed certificates, which must not spoil the rest.
         let mut store = RootCertStore::empty();
         certificates.retain(|certificate| store.add(certificate.as_ref().into()).is_ok());
+        if let Some(file) = own_file
+            && certificates.is_empty()
+        {
+            tracing::warn!(file = %file.display(), "found no PEM certificate in SSL_CERT_FILE");
+        }
+
         Self { certificates, store: Arc::new(store) }
+    }
+}
+
+/// Adds the certificates that `rustls_native_certs` misses after a byte order mark, or in UTF-16.
+fn add_unicode_pem(certificates: &mut Vec<CertificateDer<'static>>, bytes: &[u8]) {
+    // The library can read a file with comments in a legacy encoding.
+    let Ok(decoded) = hyperscale_charset::decode(bytes) else { return };
+    // Concatenated files have a byte order mark each.
+    let pem = decoded.text.replace('\u{feff}', "");
+    if pem.as_bytes() == bytes {
+        return;
+    }
+
+    for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
+        match certificate {
+            Ok(known) if certificates.contains(&known) => {}
+            Ok(certificate) => certificates.push(certificate),
+            Err(error) => {
+                tracing::warn!(%error, "cannot read the rest of SSL_CERT_FILE");
+                break;
+            }
+        }
     }
 }
 
@@ -118,5 +157,19 @@ mod tests {
         load_trust_store(&Tls::default());
 
         assert!(LazyLock::get(&OPENSSL_ROOTS).is_some());
+    }
+
+    #[test]
+    fn a_ca_file_can_have_a_byte_order_mark_or_be_in_utf_16() {
+        let pem = "\u{feff}-----BEGIN CERTIFICATE-----\r\nAQID\r\n-----END CERTIFICATE-----\r\n";
+        let utf_16: Vec<u8> = pem.encode_utf16().flat_map(u16::to_le_bytes).collect();
+
+        for bytes in [pem.as_bytes(), utf_16.as_slice()] {
+            let mut certificates = Vec::new();
+
+            add_unicode_pem(&mut certificates, bytes);
+
+            assert_eq!(certificates, [CertificateDer::from(vec![1_u8, 2, 3])]);
+        }
     }
 }
