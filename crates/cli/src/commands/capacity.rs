@@ -218,9 +218,9 @@ pub(crate) async fn capacity(mut args: Box<CapacityArgs>) -> Result<Exit, Failur
     source::check_protocols(&first_trial.plan)?;
     // The baseline is the earlier run to compare the result with, if the flags ask for one.
     let baseline = Baseline::of(&args.outputs, Some(&first_trial.plan))?;
+    row_paths::warn_of_shared_files(&outs);
 
     // Remove the files of an earlier run, except for one that is this search's baseline.
-    row_paths::warn_of_shared_files(&outs);
     files::clear(&files::without_baseline(&outs, &args.outputs, &first_trial)?)?;
     let reporter = Reporter { baseline, outs, is_colorless: args.outputs.is_colorless() };
 
