@@ -219,6 +219,7 @@ fn a_user_whose_gate_is_down_is_told_to_check_it() {
     assert_refused(&["jobs", "--gate", URL], Exit::Refused, &["check that the gate is running"]);
 }
 
+#[cfg(unix)]
 #[test]
 fn host_in_place_of_hosts_gets_a_hint() {
     assert_invalid(&["run", URL, "--on", "ssh", "--host", "alpha"], &["--hosts"]);

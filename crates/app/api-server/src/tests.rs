@@ -447,8 +447,10 @@ fn met_02_the_page_of_metrics_is_current() {
 
     let committed = std::fs::read_to_string(path).unwrap_or_default();
 
+    // Only Linux provides all metrics of the process.
+    let is_provided = |row: &&str| cfg!(target_os = "linux") || !row.starts_with("| `process_");
     assert!(
-        committed == current,
+        committed.lines().filter(is_provided).eq(current.lines().filter(is_provided)),
         "docs/reference/node-metrics.md is outdated; run HYPERSCALE_WRITE_DOCS=1 cargo test -p hyperscale-api-server \
          met_02"
     );

@@ -1,7 +1,7 @@
 //! Outputs whose path names a descriptor that the shell has redirected to a file.
 //!
 //! These tests use their own link in place of `/dev/stdout`, which a bug could remove if they run
-//! as root. Nobody can remove the entries of `/dev/fd`.
+//! as root. The entries of `/dev/fd` cannot be removed.
 
 use std::fs;
 use std::os::unix::fs::symlink;

@@ -18,8 +18,8 @@ fn world_with_locustfile() -> World {
 fn each_local_command_refuses_a_locustfile() {
     let world = world_with_locustfile();
 
-    for command in ["run", "validate", "plan", "capacity"] {
-        world.run([command, "locustfile.py"]).refuses(104, &[REFUSAL, "WSL"]);
+    for command in ["run", "validate", "plan", "capacity --max-rate 10/s"] {
+        world.run(command.split(' ').chain(["locustfile.py"])).refuses(104, &[REFUSAL, "WSL"]);
     }
 }
 

@@ -81,6 +81,14 @@ pub fn assert_kept(old: &Value, new: &Value, path: &str) {
                 assert_kept(old, new, &format!("{path}[{index}]"));
             }
         }
+        // The noise is computed again, and the math libraries of other systems round differently.
+        (Value::Number(old), Value::Number(new))
+            if path.ends_with(".noise")
+                && !cfg!(all(target_os = "linux", target_arch = "x86_64")) =>
+        {
+            let difference = old.as_f64().unwrap() - new.as_f64().unwrap();
+            assert!(difference.abs() < 1e-15, "{path}: {old} has become {new}");
+        }
         _ => assert_eq!(old, new, "{path}"),
     }
 }

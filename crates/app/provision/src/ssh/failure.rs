@@ -74,7 +74,7 @@ impl SessionFailure {
     /// Returns a host name that `ssh` could not resolve, if a local file has that name.
     fn file_taken_for_host(&self) -> Option<&str> {
         let (_, rest) = self.messages.split_once("Could not resolve hostname ")?;
-        let (name, _) = rest.split_once(':')?;
+        let (name, _) = rest.split_once(": ")?;
         Path::new(name).is_file().then_some(name)
     }
 

@@ -72,6 +72,8 @@ fn flags_keep_the_distribution_or_say_that_it_is_left_out() {
 #[test]
 fn a_key_of_another_certificate_is_found_before_anything_runs() {
     let data = concat!(env!("CARGO_MANIFEST_DIR"), "/../core/net/tests/data");
+    // A test that was cross-compiled for Windows has no drive in this path.
+    let data = std::path::absolute(data).unwrap().display().to_string();
     let test = |key: &str| {
         let tls = format!("{{ cert: {data}/client-ec.pem, key: {data}/{key} }}");
         compiled(&format!("defaults: {{ tls: {tls} }}\n{TWO}"), &[])

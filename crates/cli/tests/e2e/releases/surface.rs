@@ -53,6 +53,9 @@ fn surface(binary: &Path, docs: &Path) -> BTreeSet<String> {
     let (world, mut found) = (World::new(), BTreeSet::new());
     commands::surface(&world, binary, &mut found);
     outputs::surface(&world, binary, &mut found);
+    // This field appears only on systems that lack a measurement, so it is not in the recordings.
+    found.remove("output json .generator.unmeasured: string");
+
     let rows = |page: &str| -> Vec<Vec<String>> {
         let page = fs::read_to_string(reference_page(docs, page)).unwrap();
         let rows = page.lines().filter(|line| line.starts_with("| "));
