@@ -36,6 +36,9 @@ class Pseudoterminal:
 @unittest.skipIf(sys.platform == "win32", "Python has no pseudoterminals on Windows")
 class Terminal(Case):
     def stop_with_keys(self, keys: bytes) -> None:
+        if self.program.emulator and not self.program.is_for_windows:
+            self.skipTest("QEMU 7.2 lacks the TCGETS2 request, so the program prints lines instead of the view")
+
         terminal = Pseudoterminal(rows=30, columns=100)
         self.addCleanup(terminal.close)
         self.variables["TERM"] = "xterm-256color"
