@@ -134,9 +134,23 @@ impl FileWriter<'_> {
     }
 }
 
+/// Whether a path is absolute on any system, because an archive can come from any of them.
+pub(crate) fn is_absolute_anywhere(path: &Path) -> bool {
+    match path.as_os_str().as_encoded_bytes() {
+        [drive, b':', b'/' | b'\\', ..] => drive.is_ascii_alphabetic(),
+        bytes => path.has_root() || bytes.starts_with(br"\\"),
+    }
+}
+
+/// Finds the unpacked file for an absolute path that a script uses. A path that the script has
+/// derived from its own is within `root` already.
+pub(crate) fn locate(root: &Path, path: &Path) -> Option<PathBuf> {
+    within(root, &path.strip_prefix(root).unwrap_or(path).to_string_lossy())
+}
+
 /// Maps an absolute path into `root`, which `..` cannot escape. Returns `None` if this system would
 /// take a part of the path for a drive or a device.
-pub(crate) fn within(root: &Path, path: &str) -> Option<PathBuf> {
+fn within(root: &Path, path: &str) -> Option<PathBuf> {
     let mut place = root.to_owned();
     for name in archived_names(path) {
         if !is_plain_name(name) {

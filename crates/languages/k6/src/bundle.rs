@@ -54,20 +54,36 @@ pub(crate) type ComputedImports = BTreeSet<ComputedImport>;
 /// be read has none; loading it gives the reason.
 #[must_use]
 pub fn variable_names(path: &Path, files: &Files, fetch: Fetch<'_>) -> BTreeSet<String> {
-    let bundled = bundle(path, None, files, fetch, &ComputedImports::new());
+    let bundled = bundle(path, Origin::File, files, fetch, &ComputedImports::new());
     bundled.map_or_else(|_unreadable| BTreeSet::new(), |bundled| bundled.usage.names)
 }
 
-/// Compiles the script at `entry` and every module that it imports, directly or not. `piped_source`
-/// is the code of a script that is not in a file. `fetch` gets the modules that are imported by
-/// URL, and `computed` has the imports that earlier runs of the init code have revealed.
+/// Where a script comes from.
+#[derive(Clone, Copy)]
+pub(crate) enum Origin<'a> {
+    File,
+    /// Standard input, with this code.
+    Pipe(&'a str),
+    /// An archive that is unpacked in this folder.
+    Archive(&'a Path),
+}
+
+/// Compiles the script at `entry` and every module that it imports, directly or not. `fetch` gets
+/// the modules that are imported by URL, and `computed` has the imports that earlier runs of the
+/// init code have revealed.
 pub(crate) fn bundle(
     entry: &Path,
-    piped_source: Option<&str>,
+    origin: Origin<'_>,
     files: &Files,
     fetch: Fetch<'_>,
     computed: &ComputedImports,
 ) -> Result<Bundled, BundleError> {
+    let (piped_source, archive_root) = match origin {
+        Origin::File => (None, None),
+        Origin::Pipe(code) => (Some(code), None),
+        Origin::Archive(root) => (None, Some(root)),
+    };
+
     let entry = match piped_source {
         // A script from standard input is treated as a file in the current folder.
         Some(_) => std::env::current_dir().unwrap_or_default().join(entry),
@@ -85,7 +101,7 @@ pub(crate) fn bundle(
         files,
         fetch,
         computed,
-        resolver: Resolver::new(files),
+        resolver: Resolver::new(files, archive_root),
         pending: vec![Location::File(entry)],
         output,
     };

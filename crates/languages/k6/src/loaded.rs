@@ -10,7 +10,7 @@ use hyperscale_script::Bundle;
 use serde_json::{Value, json};
 
 use crate::archive::{Contents, Unpacked, is_archive};
-use crate::bundle::{Bundled, MISSING, bundle};
+use crate::bundle::{Bundled, MISSING, Origin, bundle};
 use crate::computed_imports::with_computed_imports;
 use crate::duration::parse_duration_option;
 use crate::environment::Variables;
@@ -306,10 +306,14 @@ impl Input {
             Ok(code)
         };
 
-        let piped_text = self.piped_text.as_deref();
+        let origin = match (&self.archive, &self.piped_text) {
+            (Some(archive), _) => Origin::Archive(&archive.root),
+            (None, Some(code)) => Origin::Pipe(code),
+            (None, None) => Origin::File,
+        };
         let (bundled, variables, inspected) = with_computed_imports(|computed| {
             let mut bundled =
-                bundle(&self.entry, piped_text, &settings.files, &fetch_and_keep, computed)
+                bundle(&self.entry, origin, &settings.files, &fetch_and_keep, computed)
                     .map_err(SourceError::Bundle)?;
 
             let archived =
@@ -364,6 +368,30 @@ fn declares_options(code: &str) -> bool {
 mod tests {
     use super::*;
     use crate::standalone_http::no_fetch;
+
+    #[test]
+    fn an_absolute_import_in_an_archive_gets_the_archived_module() {
+        let folder = tempfile::tempdir().unwrap();
+        let module = hyperscale_system::paths::canonicalize(folder.path()).unwrap().join("lib.js");
+        let url = url::Url::from_file_path(&module).unwrap();
+        let load = |bytes| {
+            Loaded::new(Path::new("x.js"), Some(bytes), Settings::default(), &no_fetch).unwrap()
+        };
+
+        for specifier in [module.to_str().unwrap(), url.as_str()] {
+            std::fs::write(&module, "export default () => 'as archived'").unwrap();
+            let code = format!("export {{ default }} from {specifier:?};");
+            let archive = load(code.into_bytes()).archive(true, &no_fetch).unwrap();
+            std::fs::write(&module, "export default () => 'changed'").unwrap();
+
+            let modules = load(archive).bundle.modules;
+
+            assert!(
+                modules.values().any(|module| module.code.contains("as archived")),
+                "{specifier}"
+            );
+        }
+    }
 
     #[test]
     fn an_archive_has_the_modules_of_urls_and_needs_no_network() {

@@ -9,7 +9,7 @@ use hyperscale_yaml::ScriptCode;
 use serde_json::json;
 
 use crate::attachments::Attachments;
-use crate::bundle::{Bundled, bundle};
+use crate::bundle::{Bundled, Origin, bundle};
 use crate::capabilities::needs_of;
 use crate::computed_imports::with_computed_imports;
 use crate::error::{CompileError, OptionsError, SourceError};
@@ -31,7 +31,7 @@ pub fn compile_step_script(
     let (mut bundle, variables, inspected) = with_computed_imports(|computed| {
         // `None` means that the script is read from its file, and not from a pipe.
         let Bundled { bundle, usage, folders } =
-            bundle(path, None, files, fetch, computed).map_err(SourceError::Bundle)?;
+            bundle(path, Origin::File, files, fetch, computed).map_err(SourceError::Bundle)?;
 
         // The init code gets only the environment variables that the script's source names.
         let mut variables = BTreeMap::new();

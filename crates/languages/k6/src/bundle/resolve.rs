@@ -9,6 +9,7 @@ use url::Url;
 
 use super::error::ImportError;
 use super::generated::{extension_module, protocol_module};
+use crate::archive::{is_absolute_anywhere, locate};
 use crate::file_url;
 use crate::files::Files;
 
@@ -71,10 +72,12 @@ pub(super) struct Resolver {
     /// Finds files and npm packages by the rules of Node.js.
     node: ResolverGeneric<Files>,
     protocols: Registry,
+    /// The folder that corresponds to `/`, if the script is in an archive.
+    archive_root: Option<PathBuf>,
 }
 
 impl Resolver {
-    pub(super) fn new(files: &Files) -> Self {
+    pub(super) fn new(files: &Files, archive_root: Option<&Path>) -> Self {
         let options = ResolveOptions {
             extensions: [".ts", ".js", ".mjs", ".cjs", ".json"].map(str::to_owned).to_vec(),
             extension_alias: vec![(".js".into(), vec![".js".into(), ".ts".into()])],
@@ -86,7 +89,7 @@ impl Resolver {
             ..ResolveOptions::default()
         };
         let node = ResolverGeneric::new_with_file_system(files.clone(), options);
-        Self { node, protocols: files.protocols }
+        Self { node, protocols: files.protocols, archive_root: archive_root.map(Path::to_owned) }
     }
 
     /// Resolves a specifier. Modules that Hyperscale provides take precedence over files and URLs.
@@ -118,14 +121,19 @@ impl Resolver {
 
     fn locate_source(&self, specifier: &str, importer: &Location) -> Result<Location, ImportError> {
         if specifier.contains("://") {
-            return Location::parse_url(specifier);
+            return match Location::parse_url(specifier)? {
+                Location::File(path) => self.redirect_to_archive(&path).map(Location::File),
+                remote => Ok(remote),
+            };
         }
 
         let folder = match importer {
             Location::Remote(url) => return Ok(Location::Remote(url.join(specifier)?)),
             Location::File(path) => path.parent().unwrap_or(Path::new("/")),
         };
-        match self.node.resolve(folder, specifier) {
+
+        let request = self.redirect_to_archive(Path::new(specifier))?;
+        match self.node.resolve(folder, &request.to_string_lossy()) {
             Ok(found) => Ok(Location::File(found.full_path())),
             // The script may have been written on Windows.
             Err(_) if specifier.contains('\\') => {
@@ -133,6 +141,16 @@ impl Resolver {
             }
             Err(_) if specifier.starts_with('.') => Err(ImportError::MissingFile),
             Err(cause) => Err(ImportError::MissingPackage(Box::new(cause))),
+        }
+    }
+
+    /// In an archive, an absolute path means the archived file, and not the file on this machine.
+    fn redirect_to_archive(&self, path: &Path) -> Result<PathBuf, ImportError> {
+        match &self.archive_root {
+            Some(root) if is_absolute_anywhere(path) => {
+                locate(root, path).ok_or(ImportError::MissingFile)
+            }
+            _ => Ok(path.to_owned()),
         }
     }
 }

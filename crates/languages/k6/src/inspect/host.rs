@@ -11,7 +11,7 @@ use hyperscale_script::{
 };
 use url::Url;
 
-use crate::archive::within;
+use crate::archive::{is_absolute_anywhere, locate};
 use crate::bundle::{ComputedImport, ComputedImports};
 use crate::file_limits::{FileLimitError, check_total, check_upload};
 use crate::file_url;
@@ -53,21 +53,13 @@ impl Disk {
     /// Joins a folder and a path. In an archive, the result stays within the unpacked files, and is
     /// `None` if none of them can have this path.
     fn resolve(&self, folder: &Path, path: &Path) -> Option<PathBuf> {
-        let is_absolute = path.has_root() || (self.root.is_some() && has_windows_root(path));
-        // On Windows, `join` would give `/a` the drive of the folder, which k6 does not do.
-        let path = if is_absolute { path.to_owned() } else { folder.join(path) };
         match &self.root {
-            Some(root) => within(root, &path.strip_prefix(root).unwrap_or(&path).to_string_lossy()),
-            None => Some(path),
+            Some(root) if is_absolute_anywhere(path) => locate(root, path),
+            Some(root) => locate(root, &folder.join(path)),
+            // On Windows, `join` would give `/a` the drive of the folder, which k6 does not do.
+            None if path.has_root() => Some(path.to_owned()),
+            None => Some(folder.join(path)),
         }
-    }
-}
-
-/// Whether a path starts with a drive or a share. An archive can have such paths on every system.
-fn has_windows_root(path: &Path) -> bool {
-    match path.as_os_str().as_encoded_bytes() {
-        [drive, b':', b'/' | b'\\', ..] => drive.is_ascii_alphabetic(),
-        bytes => bytes.starts_with(br"\\"),
     }
 }
 
