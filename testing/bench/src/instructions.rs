@@ -1,6 +1,7 @@
 //! Instructions per operation, counted by valgrind. Unlike times, they hardly depend on the machine
 //! and its load, so CI can compare them with recorded ones.
 
+use std::fs::DirEntry;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -93,6 +94,12 @@ fn run_under_valgrind(side: &Side, counts: &Path) -> anyhow::Result<()> {
         Ok(http::get(&api, "/api/v1/datacenters").is_ok_and(|body| has_free_core(&body)))
     })?;
 
+    // A job that arrives earlier may parse the CAs on its core, which costs as much as 6,000 requests.
+    until("the worker has read the trust store", START_TIMEOUT, || {
+        sleep(POLL_INTERVAL);
+        Ok(!has_thread(worker.0.id(), "trust-store")?)
+    })?;
+
     let mut submit = command(&format!("submit --watch --gate {api}"))?;
     submit.args(side.command.get_args().skip_while(|word| *word == "run"));
     run(&mut submit, Core::Any)?;
@@ -107,6 +114,15 @@ fn run_under_valgrind(side: &Side, counts: &Path) -> anyhow::Result<()> {
 fn has_free_core(datacenters_json: &[u8]) -> bool {
     serde_json::from_slice::<serde_json::Value>(datacenters_json)
         .is_ok_and(|datacenters| datacenters[0]["free_cores"] == 1)
+}
+
+fn has_thread(process: u32, name: &str) -> anyhow::Result<bool> {
+    let mut threads = std::fs::read_dir(format!("/proc/{process}/task"))
+        .context("listing the worker's threads")?;
+
+    // A thread can end at any moment, so unreadable entries are skipped.
+    let name_of = |thread: DirEntry| std::fs::read_to_string(thread.path().join("comm")).ok();
+    Ok(threads.any(|thread| thread.ok().and_then(name_of).is_some_and(|own| own.trim() == name)))
 }
 
 /// Counts the thread that sends the load, which makes the most system calls. The work of the others
