@@ -15,6 +15,7 @@ use hyperscale_wire::{Assignment, DrawOrder, DrawReport};
 
 use crate::Worker;
 use crate::attempt::Attempt;
+use crate::grant_delay::GrantDelay;
 use crate::io::{EngineCommand, Output};
 
 /// An attempt wants unique rows for this long, at the rate of its last window. Leased rows are lost
@@ -39,6 +40,7 @@ pub(crate) struct Draws {
     limit: u64,
     /// Set if its number of iterations is fixed. It then leases few, since a failure loses them.
     has_fixed_iterations: bool,
+    grant_delay: GrantDelay,
     /// Until then, it keeps a draw for the VU that has waited for its last batch.
     reserved_until: Time,
     /// The state to report to the leader, if the attempt draws from work pools.
@@ -120,8 +122,7 @@ impl Attempt {
         let next = self.record_draws(self.draws.made);
 
         if self.draws.has_fixed_iterations {
-            // Leased iterations are lost with the worker, so lease them for only 1.5 windows.
-            return self.request_draws_until(next.saturating_add(drawn + drawn / 2 + 1));
+            return self.request_draws_until(next.saturating_add(self.iterations_ahead(drawn)));
         }
 
         let window = self.assignment.window.as_nanos().max(1);
@@ -129,6 +130,18 @@ impl Attempt {
         let ahead = drawn.saturating_mul(windows);
         let is_short = self.assignment.rows.until < next.saturating_add(ahead / 2);
         is_short && self.request_draws_until(next.saturating_add(ahead))
+    }
+
+    /// The number of iterations to hold, after a window that has drawn `drawn` of them.
+    ///
+    /// They must last until the next window's request is granted. The reserve for that delay is
+    /// only half a window unless the leader is slow, because they are lost with the worker.
+    fn iterations_ahead(&self, drawn: u64) -> u64 {
+        let window = self.assignment.window;
+        let reserve_time = (self.draws.grant_delay.estimate() * 2).max(window / 2);
+        let reserve = u128::from(drawn) * reserve_time.as_nanos() / window.as_nanos().max(1);
+
+        u64::try_from(u128::from(drawn) + reserve + 1).unwrap_or(u64::MAX)
     }
 
     /// Requests more for waiting VUs, doubling the lease within limits. Returns whether to report
@@ -188,7 +201,7 @@ impl Attempt {
     }
 
     /// Asks for the draws before `until`, within the attempt's limit. Returns whether that opens a
-    /// new request. A pending request needs no extra report, because each renewal repeats it.
+    /// new request. While one is pending, the next renewal or the next grant causes a report.
     fn request_draws_until(&mut self, until: u64) -> bool {
         // The limit was computed for the planned load, so a job that was scaled up needs more.
         let amount = self.assignment.steering.amount;
@@ -204,21 +217,36 @@ impl Attempt {
     const fn has_pending_request(&self) -> bool {
         self.draws.wanted > self.assignment.rows.until
     }
+
+    /// Starts to measure the leader's delay, if the attempt wants more draws than it has.
+    pub(crate) fn time_pending_request(&mut self, now: Time) {
+        if self.has_pending_request() {
+            self.draws.grant_delay.on_request(now);
+        }
+    }
+
+    fn extend_lease(&mut self, now: Time, until: u64) {
+        self.assignment.rows.until = until;
+        self.draws.grant_delay.on_grant(now);
+        self.time_pending_request(now); // It may have asked for more in the meantime.
+    }
 }
 
 impl Worker {
     /// Extends the lease on a fixed share. A lease only grows, so a late message has no effect.
-    pub(super) fn lease_rows(&mut self, id: AttemptId, until: u64) {
+    pub(super) fn lease_rows(&mut self, now: Time, id: AttemptId, until: u64) {
         let Some(attempt) = self.attempts.get_mut(&id) else { return };
         if until <= attempt.assignment.rows.until {
             return;
         }
 
-        attempt.assignment.rows.until = until;
-        // Otherwise the preparation will include it, or it is too late.
-        if attempt.is_known_to_engine() {
-            self.outputs.push(Output::Engine(EngineCommand::LeaseRows { attempt: id, until }));
+        attempt.extend_lease(now, until);
+        if !attempt.is_known_to_engine() {
+            return; // The preparation will include the lease, or it is too late.
         }
+
+        self.outputs.push(Output::Engine(EngineCommand::LeaseRows { attempt: id, until }));
+        self.report_remaining_request(now, id);
     }
 
     /// Applies the leader's order for an attempt that draws from work pools: passes new batches to
@@ -239,26 +267,40 @@ impl Worker {
         report.supply = supply;
         lease.supply = supply;
 
+        if !is_known_to_engine {
+            // Either the attempt is still fetching its files, and the engine will get these batches
+            // with the assignment, or it has ended.
+            initial_batches.extend(batches.iter().cloned());
+        }
         if let Some(last) = batches.last() {
             if report.is_waiting {
                 attempt.draws.reserved_until = now + DRAW_RESERVED_FOR;
             }
-            lease.until = last.draws.end;
             report.is_waiting = false;
+            attempt.extend_lease(now, last.draws.end);
         }
 
         if !is_known_to_engine {
-            // Either the attempt is still fetching its files, and the engine will get these batches
-            // with the assignment, or it has ended.
-            initial_batches.extend(batches);
             return;
         }
+        let has_new_draws = !batches.is_empty();
         if has_changed {
             let command = EngineCommand::Supply { attempt: id, batches, supply };
             self.outputs.push(Output::Engine(command));
         }
+        if has_new_draws {
+            self.report_remaining_request(now, id);
+        }
         if let Some(last_returned) = order.recall {
             self.recall_draws(now, id, last_returned);
+        }
+    }
+
+    /// Reports at once if a new lease ends before the draws that the attempt wants by now. The
+    /// leader would otherwise hear of them only with the next renewal.
+    fn report_remaining_request(&mut self, now: Time, id: AttemptId) {
+        if self.attempts.get(&id).is_some_and(Attempt::has_pending_request) {
+            self.report_to_leader(now);
         }
     }
 
@@ -293,6 +335,7 @@ impl Worker {
             attempt.draws.made += skipped;
             attempt.draws.limit = attempt.draws.limit.saturating_add(skipped);
             attempt.draws.wanted = attempt.assignment.rows.until;
+            attempt.draws.grant_delay.on_request_withdrawn();
         }
 
         self.report_to_leader(now);

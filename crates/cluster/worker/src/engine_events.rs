@@ -52,6 +52,7 @@ impl Worker {
                 // VUs are waiting for draws. Only a new request is urgent, because each lease
                 // renewal repeats a pending one.
                 let is_urgent = state.on_rows_wanted(draws_made);
+                state.time_pending_request(now);
                 if is_urgent {
                     self.report_to_leader(now);
                 }
@@ -117,6 +118,7 @@ impl Worker {
         attempt.monitor.on_window(now, &stats, length);
         attempt.outbox.push(id, window, stats, span_max);
         let needs_draws = attempt.on_drawn(draws_made);
+        attempt.time_pending_request(now);
 
         self.send_due_results(now, id);
         if needs_draws {

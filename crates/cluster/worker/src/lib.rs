@@ -38,6 +38,7 @@ mod config;
 mod drain;
 mod draws;
 mod engine_events;
+mod grant_delay;
 mod health;
 mod identity;
 mod io;

@@ -122,7 +122,9 @@ impl Worker {
             }
             // Both lease more unique rows or iterations: the first from the shard's fixed share,
             // the second from pools that all attempts share.
-            ManagerToWorker::LeaseRows { attempt, until, .. } => self.lease_rows(attempt, until),
+            ManagerToWorker::LeaseRows { attempt, until, .. } => {
+                self.lease_rows(now, attempt, until)
+            }
             ManagerToWorker::SupplyAttempt { attempt, order, .. } => {
                 self.apply_draw_order(now, attempt, order)
             }

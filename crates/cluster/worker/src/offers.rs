@@ -79,7 +79,7 @@ impl Worker {
             Some(batches) => {
                 self.apply_draw_order(now, id, DrawOrder { batches, supply, recall: None })
             }
-            None => self.lease_rows(id, until),
+            None => self.lease_rows(now, id, until),
         }
 
         let Some(attempt) = self.attempts.get(&id) else { return };

@@ -15,6 +15,7 @@ use hyperscale_wire::{
 use super::*;
 
 mod cores;
+mod iterations;
 mod leases;
 mod resources;
 mod standbys;
@@ -127,10 +128,16 @@ impl Bench {
     }
 
     fn run(&mut self, cores: u32) -> AttemptId {
-        let assignment = assignment(1, cores);
-        let (id, hash) = (assignment.attempt, assignment.plan);
+        self.run_plan(&plan(), cores)
+    }
+
+    fn run_plan(&mut self, plan: &Plan, cores: u32) -> AttemptId {
+        let bytes = plan.to_bytes();
+        let hash = hyperscale_model::BlobHash::of(&bytes);
+        let assignment = Assignment { plan: hash, ..assignment(1, cores) };
+        let id = assignment.attempt;
+
         self.receive(Message::ManagerToWorker(ManagerToWorker::OfferAttempt(Box::new(assignment))));
-        let bytes = plan().to_bytes();
         self.receive(Message::BlobTransfer(BlobTransfer::BlobChunk {
             hash,
             offset: 0,
