@@ -6,6 +6,7 @@
 
 mod accounting;
 mod external_process;
+mod lease_waits;
 pub(crate) mod load_clock;
 mod recording;
 mod saving;
@@ -285,6 +286,8 @@ impl Run {
     /// Requests more rows from the worker, once per shortage.
     pub(crate) fn request_rows(&self) {
         self.rows.report(|| {
+            // If this wait turns out to count, the time before it must not.
+            self.count_load_until_now();
             self.core_state.events.try_send(self.event(CoreMessage::RowsWanted)).is_ok()
         });
     }

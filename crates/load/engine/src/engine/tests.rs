@@ -3,6 +3,7 @@
 //! machine is.
 
 mod moves;
+mod slow_leases;
 
 use std::cell::RefCell;
 use std::ops::{Deref, DerefMut};
@@ -54,6 +55,8 @@ enum Event {
     /// At this load time.
     HandOver(Duration),
     Lease,
+    /// Extends the lease of iterations by this many.
+    MoreIterations(u64),
     /// The whole process is suspended for this long.
     Suspend(Duration),
 }
@@ -68,6 +71,8 @@ struct Case {
     policies: Policies,
     /// Passed to [`Engine::continue_after`] once the attempt is prepared.
     promotion: Option<EarlierLoad>,
+    /// The response to each request for rows, with its delay.
+    grant: Option<(Duration, Event)>,
 }
 
 struct Observed {
@@ -94,6 +99,7 @@ impl Case {
             event: None,
             policies: Policies::default(),
             promotion: None,
+            grant: None,
         }
     }
 
@@ -155,6 +161,7 @@ impl Case {
         let load_sent = self.promotion.as_ref().map_or(work.load_sent, |earlier| earlier.until);
         let elapsed = load_sent + self.late;
         let rows = work.rows.clone();
+        let mut lease_end = rows.until;
         let mut counts = None;
         let (attempt, late, mut windows) = (work.attempt, self.late, Vec::new());
         engine.lease(begin + self.lease);
@@ -166,6 +173,10 @@ impl Case {
                     Event::Stop(stop) => assert!(engine.stop(attempt, stop, 2 * SECOND)),
                     Event::HandOver(at) => assert!(engine.hand_over(attempt, at, HOUR)),
                     Event::Lease => engine.lease(next + HOUR),
+                    Event::MoreIterations(count) => {
+                        lease_end += count;
+                        assert!(engine.lease_rows(attempt, lease_end));
+                    }
                     Event::Suspend(time) => tokio::time::advance(time).await,
                 }
                 continue;
@@ -191,9 +202,11 @@ impl Case {
                             counts,
                         };
                     }
-                    AttemptUpdate::Unprepared(_)
-                    | AttemptUpdate::RowsWanted
-                    | AttemptUpdate::CoordinatorMessage { .. } => {
+                    AttemptUpdate::RowsWanted => {
+                        let (delay, grant) = self.grant.expect("no request for rows");
+                        self.event.get_or_insert((clock::now() - begin + delay, grant));
+                    }
+                    AttemptUpdate::Unprepared(_) | AttemptUpdate::CoordinatorMessage { .. } => {
                         panic!("{update:?}")
                     }
                 }

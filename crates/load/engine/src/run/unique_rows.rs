@@ -11,17 +11,15 @@
 
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use hyperscale_metrics::LoadCause;
 use hyperscale_net::clock;
 use hyperscale_plan::{Batch, DataIndex, LeasedWork, Supply};
 
+use super::lease_waits::LeaseWaits;
 use crate::schedule::draws::{Draws, NoRows};
 use crate::work::Work;
-
-/// VUs that have waited this long for a lease count as missing.
-const LONG_WAIT: Duration = Duration::from_secs(1);
 
 /// Draws unique rows, and tracks whether more must be leased.
 #[derive(Debug, Default)]
@@ -31,8 +29,8 @@ pub struct RowDraws {
     holding: Option<RefCell<LeasedWork>>,
     supply: Cell<Supply>,
     shortage: Cell<Option<Shortage>>,
-    /// The start of the wait for rows. An update without a batch from a work pool does not end it.
-    short_since: Cell<Option<Instant>>,
+    /// An update without a batch from a work pool does not end a wait.
+    waits: RefCell<LeaseWaits>,
     /// VUs that wait for a lease.
     pub(crate) waiting: Cell<u64>,
     /// More rows were leased since VUs were last woken.
@@ -84,9 +82,9 @@ impl RowDraws {
         }
     }
 
-    /// The VUs that have waited for long, with the cause.
+    /// The VUs that have waited for long or often, with the cause.
     pub(crate) fn starved(&self, now: Instant) -> Option<(LoadCause, u64)> {
-        let is_long = now.saturating_duration_since(self.short_since.get()?) >= LONG_WAIT;
+        let is_long = self.waits.borrow().is_long(now);
         is_long.then(|| (self.cause_of_shortage(), self.waiting.get()))
     }
 
@@ -119,7 +117,7 @@ impl RowDraws {
 
         if drawn == Err(NoRows::NotLeased) && !self.are_awaited() {
             self.shortage.set(Some(Shortage::Unreported));
-            self.short_since.set(self.short_since.get().or(Some(clock::now())));
+            self.waits.borrow_mut().begin(clock::now());
             on_shortage();
         }
         drawn.map(Some)
@@ -137,7 +135,7 @@ impl RowDraws {
             holding.borrow_mut().add(batches);
         }
         if self.holding.is_none() || !batches.is_empty() {
-            self.short_since.set(None);
+            self.waits.borrow_mut().end(clock::now());
         }
 
         self.supply.set(supply);
