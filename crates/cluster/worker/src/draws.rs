@@ -26,6 +26,9 @@ const ROWS_AHEAD: Duration = Duration::from_secs(5);
 const ROWS_STEP_MIN: u64 = 8;
 /// Maximum number of rows that are requested when VUs wait.
 const ROWS_STEP_MAX: u64 = 1_000;
+/// VUs that have each begun this many iterations within a window are fast. Fewer iterations could
+/// be a burst of slow VUs that run in step.
+const FAST_ITERATIONS_PER_VU: u64 = 4;
 /// Time for a waiting VU to use the batch that it got.
 const DRAW_RESERVED_FOR: Duration = Duration::from_secs(1);
 
@@ -40,6 +43,7 @@ pub(crate) struct Draws {
     limit: u64,
     /// Set if its number of iterations is fixed. It then leases few, since a failure loses them.
     has_fixed_iterations: bool,
+    vus: u64,
     grant_delay: GrantDelay,
     /// Until then, it keeps a draw for the VU that has waited for its last batch.
     reserved_until: Time,
@@ -59,6 +63,8 @@ impl Draws {
 impl Attempt {
     /// Sets the limits of its requests, once its plan is known.
     pub(crate) fn plan_draws(&mut self, plan: &Plan, load: &Load) {
+        self.draws.vus = self.assignment.slice.count(load.vus_max().into());
+
         if self.draws.pool_report.is_some() {
             self.plan_pool_draws(load);
         } else {
@@ -173,12 +179,16 @@ impl Attempt {
         let rows = &self.assignment.rows;
         let leased = rows.until.saturating_sub(rows.from);
 
-        if self.draws.has_fixed_iterations {
-            let started_since_window = leased.saturating_sub(self.draws.made);
-            (started_since_window / 2).max(ROWS_STEP_MIN)
-        } else {
-            leased.clamp(ROWS_STEP_MIN, ROWS_STEP_MAX)
+        if !self.draws.has_fixed_iterations {
+            return leased.clamp(ROWS_STEP_MIN, ROWS_STEP_MAX);
         }
+
+        // VUs wait for each extension, so fast ones must reach their speed in a few steps.
+        let started_since_window = leased.saturating_sub(self.draws.made);
+        let is_fast = started_since_window >= FAST_ITERATIONS_PER_VU * self.draws.vus;
+        let extension =
+            if is_fast { started_since_window.saturating_mul(2) } else { started_since_window / 2 };
+        extension.max(ROWS_STEP_MIN)
     }
 
     /// The state of its draws for the leader, if it draws from work pools.

@@ -23,10 +23,10 @@ struct Observed {
 }
 
 impl IterationBench {
-    fn start() -> Self {
+    fn with_vus(vus: u32) -> Self {
         let mut plan = plan();
         plan.workflows[0].load = Load::PerVuIterations {
-            vus: 4,
+            vus,
             iterations: 1_000_000,
             max_duration: Duration::from_secs(600),
         };
@@ -67,6 +67,20 @@ impl IterationBench {
         observed
     }
 
+    /// Uses up each lease at once. Returns the number of grants that `iterations` have needed.
+    fn grants_for_burst(&mut self, iterations: u64) -> u32 {
+        let mut grants = 0;
+        while self.lease_end < FIRST_DRAW + iterations {
+            let draws_made = self.lease_end - FIRST_DRAW;
+            let wanted = EngineEvent::RowsWanted { attempt: attempt(1), draws_made };
+            (_, self.lease_end) = rows_reported(&self.bench.input(Input::Engine(wanted))).unwrap();
+
+            self.bench.receive(lease_rows(self.lease_end));
+            grants += 1;
+        }
+        grants
+    }
+
     fn grant_committed_lease(&mut self) -> Vec<Output> {
         let committed = self.pending_commit.take_if(|(at, _)| *at <= self.elapsed_ms);
         let Some((_, until)) = committed else { return Vec::new() };
@@ -83,19 +97,21 @@ const fn iterations_in(millis: u64) -> u64 {
 
 #[test]
 fn vus_do_not_keep_waiting_for_a_slow_leader() {
-    for commit_ms in [10, 200, 400, 600, 800, 1_000, 1_500, 2_000] {
-        let mut bench = IterationBench::start();
-        bench.run(20, commit_ms);
+    for vus in [4, 40] {
+        for commit_ms in [10, 200, 400, 600, 800, 1_000, 1_500, 2_000] {
+            let mut bench = IterationBench::with_vus(vus);
+            bench.run(20, commit_ms);
 
-        let observed = bench.run(30, commit_ms);
+            let observed = bench.run(30, commit_ms);
 
-        assert_eq!(observed.waited_ms, 0, "with commits of {commit_ms} ms");
+            assert_eq!(observed.waited_ms, 0, "{vus} VUs, and commits of {commit_ms} ms");
+        }
     }
 }
 
 #[test]
 fn a_quick_leader_leases_iterations_for_only_one_and_a_half_windows() {
-    let mut bench = IterationBench::start();
+    let mut bench = IterationBench::with_vus(40);
     bench.run(5, 200);
 
     let observed = bench.run(10, 200);
@@ -104,8 +120,24 @@ fn a_quick_leader_leases_iterations_for_only_one_and_a_half_windows() {
 }
 
 #[test]
+fn a_fast_load_reaches_its_speed_with_few_grants() {
+    let grants = IterationBench::with_vus(8).grants_for_burst(3_000);
+
+    assert!(grants <= 8, "{grants} grants");
+}
+
+#[test]
+fn vus_that_start_together_do_not_lease_many_iterations_each() {
+    let mut bench = IterationBench::with_vus(1_000);
+
+    bench.grants_for_burst(1_000);
+
+    assert!(bench.lease_end - FIRST_DRAW <= 1_500, "{}", bench.lease_end);
+}
+
+#[test]
 fn leases_stay_bounded_after_an_outage_and_then_shrink_again() {
-    let mut bench = IterationBench::start();
+    let mut bench = IterationBench::with_vus(40);
     bench.run(5, 10);
     bench.run(1, 30_000);
     bench.run(29, 10);
