@@ -70,12 +70,17 @@ def account_problems(case: Case, seen: Observation) -> Iterator[str]:
         if phase.name not in accounts:
             yield f"{phase.name}: the report has no account"
             continue
+        account = accounts[phase.name]
+        # An account in VU-seconds does not count interrupted iterations, so only the totals have them.
+        interrupted = seen.summary["totals"]["iterations_cut"] if phase.load == Load.LOOPING else account["cut"]
         entries = entries_of(seen.log, phase.name)
-        for problem in load_problems(phase, accounts[phase.name], entries, case.fault.kills_worker):
+        for problem in load_problems(phase, account, entries, interrupted, case.fault.kills_worker):
             yield f"{phase.name}: {problem}"
 
 
-def load_problems(phase: Phase, account: Json, entries: Sequence[Entry], may_lose_metrics: bool) -> Iterator[str]:
+def load_problems(
+    phase: Phase, account: Json, entries: Sequence[Entry], interrupted: int, may_lose_metrics: bool
+) -> Iterator[str]:
     planned = VUS * phase.seconds if phase.load == Load.LOOPING else phase.iterations
     if abs(account["planned"] - planned) > ROUNDING:
         yield f"the test plans {planned} {account['unit']}, but the account {account['planned']}"
@@ -91,7 +96,7 @@ def load_problems(phase: Phase, account: Json, entries: Sequence[Entry], may_los
         yield f"{peak_vus} VUs sent at the same time, but the plan has {VUS}"
 
     # An interrupted iteration may not have sent its request.
-    has_too_many = account["iterations"] - account["cut"] > len(entries)
+    has_too_many = account["iterations"] - interrupted > len(entries)
     has_too_few = account["iterations"] < len(entries) and not may_lose_metrics
     if has_too_many or has_too_few:
         yield f"the target got {len(entries)} requests, but the account has {account['iterations']} iterations"

@@ -146,6 +146,14 @@ class Rules(TestCase):
 
         self.assertIn("the plan allows 160", next(account_problems(CASE, seen)))
 
+    def test_a_looping_vu_may_lack_only_the_request_of_an_interrupted_iteration(self):
+        case = replace(DRAINED, phases=(Phase("first", Load.LOOPING, 8),))
+        log = vus((0, 8))
+        looping = account(unit="vu_seconds", planned=VUS * 8, done=VUS * 8, iterations=len(log) + 1)
+
+        self.assertFalse(list(account_problems(case, observation(log, account=looping, totals={"iterations_cut": 1}))))
+        self.assertTrue(list(account_problems(case, observation(log, account=looping, totals={"iterations_cut": 0}))))
+
     def test_only_a_killed_worker_may_repeat_an_iteration(self):
         seen = observation([Entry(at, "first", at, "a", {"vu": "1", "iteration": "0"}) for at in (1, 3)])
 
