@@ -3,7 +3,7 @@
 #![expect(unsafe_code, reason = "the standard library cannot open a process by its ID")]
 
 use std::io;
-use std::os::windows::io::{AsRawHandle as _, FromRawHandle as _, OwnedHandle};
+use std::os::windows::io::{AsRawHandle as _, OwnedHandle};
 use std::os::windows::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Command, ExitStatus};
@@ -19,6 +19,7 @@ use windows_sys::Win32::System::Threading::{
 
 use super::{ExhaustedResource, Signal};
 use crate::unix_only::UnixOnly;
+use crate::win32::{check, own_handle};
 
 /// The exit code that `Child::kill` gives, too.
 const KILLED: u32 = 1;
@@ -45,10 +46,7 @@ pub(super) fn send_signal(id: u32, signal: Signal) -> io::Result<()> {
 
     let process = open_process(id)?;
     // SAFETY: the handle stays open during the call, which accesses no memory.
-    if unsafe { TerminateProcess(process.as_raw_handle(), KILLED) } == FALSE {
-        return Err(io::Error::last_os_error());
-    }
-    Ok(())
+    check(unsafe { TerminateProcess(process.as_raw_handle(), KILLED) })
 }
 
 pub(super) fn signal_group(_id: u32, _signal: Signal) -> io::Result<()> {
@@ -90,11 +88,6 @@ pub(super) fn make_executable(_path: &Path) -> io::Result<()> {
 }
 
 fn open_process(id: u32) -> io::Result<OwnedHandle> {
-    // SAFETY: the call takes integers, and accesses no memory.
-    let handle = unsafe { OpenProcess(PROCESS_TERMINATE | PROCESS_SYNCHRONIZE, FALSE, id) };
-    if handle.is_null() {
-        return Err(io::Error::last_os_error());
-    }
-    // SAFETY: the handle was just opened, and has no other owner.
-    Ok(unsafe { OwnedHandle::from_raw_handle(handle) })
+    // SAFETY: the call accesses no memory, and returns null or a new handle.
+    unsafe { own_handle(OpenProcess(PROCESS_TERMINATE | PROCESS_SYNCHRONIZE, FALSE, id)) }
 }

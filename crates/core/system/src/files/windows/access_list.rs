@@ -27,7 +27,8 @@ use windows_sys::Win32::Storage::FileSystem::{
 };
 use windows_sys::Win32::System::SystemServices::{ACCESS_ALLOWED_ACE_TYPE, ACCESS_DENIED_ACE_TYPE};
 use windows_sys::Win32::System::Threading::{GetCurrentProcess, OpenProcessToken};
-use windows_sys::core::BOOL;
+
+use crate::win32::{check, structure_bytes};
 
 /// A list that gives one account full access, and all others none.
 pub(super) struct AccessList {
@@ -105,11 +106,10 @@ impl AccessList {
     }
 
     fn attributes(&self) -> SECURITY_ATTRIBUTES {
-        SECURITY_ATTRIBUTES {
-            nLength: byte_size::<SECURITY_ATTRIBUTES>(),
-            lpSecurityDescriptor: self.descriptor.0,
-            bInheritHandle: 0,
-        }
+        let mut attributes =
+            SECURITY_ATTRIBUTES { lpSecurityDescriptor: self.descriptor.0, ..Default::default() };
+        attributes.nLength = structure_bytes(&attributes);
+        attributes
     }
 }
 
@@ -129,6 +129,7 @@ pub(super) fn current_user() -> io::Result<String> {
     let token = unsafe { OwnedHandle::from_raw_handle(token) };
 
     let mut buffer = Buffer { user: TOKEN_USER::default(), _sid: [0; _] };
+    let buffer_bytes = structure_bytes(&buffer);
     let mut length = 0;
     // SAFETY: the token is open, and the buffer has the given size and the right alignment.
     check(unsafe {
@@ -136,7 +137,7 @@ pub(super) fn current_user() -> io::Result<String> {
             token.as_raw_handle(),
             TokenUser,
             (&raw mut buffer).cast(),
-            byte_size::<Buffer>(),
+            buffer_bytes,
             &raw mut length,
         )
     })?;
@@ -227,15 +228,6 @@ fn wide_path(path: &Path) -> io::Result<Vec<u16>> {
 
     let rest = path.as_os_str().encode_wide().skip(replaced.len());
     Ok(prefix.encode_utf16().chain(rest).chain([0]).collect())
-}
-
-fn check(succeeded: BOOL) -> io::Result<()> {
-    if succeeded == 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
-}
-
-#[expect(clippy::cast_possible_truncation, reason = "the structures have under 100 bytes")]
-const fn byte_size<T>() -> u32 {
-    size_of::<T>() as u32
 }
 
 /// Memory that Windows has allocated for a result.
