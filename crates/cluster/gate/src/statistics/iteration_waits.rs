@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use super::STALLS_MAX;
 
-/// A worker reports a wait once it has lasted a second. With windows of a second, the wait began
-/// about this long before the first window that has it.
+/// A worker reports its waits once they add up to a second. With windows of a second, they began
+/// about this long before the first window that has one.
 const REPORT_DELAY: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
