@@ -83,7 +83,8 @@ export default async function () { http.get(`TARGET/?key=${await secrets.get('ke
 
 #[test]
 fn a_blocked_output_never_slows_the_load_and_its_loss_is_counted_exactly() {
-    let world = World::new();
+    // A debug build needs most of the test's time limit to fill the output's buffer.
+    let world = World::quiet();
     let target = world.target();
     let script = "
 import http from 'k6/http'; import { Counter } from 'k6/metrics';
