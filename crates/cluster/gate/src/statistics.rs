@@ -198,6 +198,9 @@ pub(crate) struct Statistics {
     /// Periods in which VUs with a fixed number of iterations were stalled.
     #[serde(default)]
     standstills: BTreeMap<(PartIndex, WorkflowIndex), Shortfalls>,
+    /// Periods in which such VUs waited for their iterations, too briefly for a gap.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    brief_waits: BTreeMap<(PartIndex, WorkflowIndex), Shortfalls>,
     /// The long waits of VUs, in job time.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) long_waits: BTreeMap<(PartIndex, WorkflowIndex), LongWaits>,
@@ -234,6 +237,7 @@ impl Statistics {
             busiest_core: 0,
             shortfalls: BTreeMap::new(),
             standstills: BTreeMap::new(),
+            brief_waits: BTreeMap::new(),
             long_waits: BTreeMap::new(),
             workers: WorkerStatistics::default(),
             window_summaries: BTreeMap::new(),
@@ -385,6 +389,11 @@ impl Statistics {
             }
         }
 
+        if counts.brief_wait_vu_time > 0 {
+            let amount = counts.brief_wait_vu_time;
+            let wait = Shortfall { from: begin, to, cause: LoadCause::RowsLate, amount };
+            self.brief_waits.entry(key).or_default().add(wait);
+        }
         if !delta.stats.long_waits.is_empty() {
             self.long_waits.entry(key).or_default().merge(&delta.stats.long_waits);
         }
@@ -417,6 +426,15 @@ impl Statistics {
         workflow: WorkflowIndex,
     ) -> impl Iterator<Item = Shortfall> {
         self.standstills.get(&(part, workflow)).into_iter().flat_map(Shortfalls::iter)
+    }
+
+    /// Reported periods in which a workflow's VUs waited briefly for their iterations.
+    pub(crate) fn brief_waits(
+        &self,
+        part: PartIndex,
+        workflow: WorkflowIndex,
+    ) -> impl Iterator<Item = Shortfall> {
+        self.brief_waits.get(&(part, workflow)).into_iter().flat_map(Shortfalls::iter)
     }
 
     /// The newest window of an attempt, and whether it was its last; `None` if it has reported

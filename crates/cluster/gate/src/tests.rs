@@ -19,6 +19,7 @@ use hyperscale_wire::{
 
 use super::*;
 
+mod brief_waits;
 mod directing;
 mod gaps;
 mod iterations;
@@ -284,6 +285,13 @@ impl Rig {
     }
 
     fn delta_in(&mut self, part: PartId, seq: u64, window: u64) -> AttemptId {
+        let delta = self.delta_with_request(part, seq, window);
+        let attempt = delta.attempt;
+        self.message(Message::Delta(delta.into()));
+        attempt
+    }
+
+    fn delta_with_request(&self, part: PartId, seq: u64, window: u64) -> Delta {
         let (job, part) = (part.job, part.part);
         let shard = ShardId { job, part, workflow: Default::default(), shard: Default::default() };
         let attempt = AttemptId { shard, number: AttemptNumber(1) };
@@ -303,15 +311,7 @@ impl Rig {
         recorder.request(StepIndex(0), &sample);
         recorder.iteration(false);
         let figures = WindowStats { stats: recorder.take(), vus: 1, ..Default::default() };
-        let seq = DeltaSeq(seq);
-        self.message(Message::Delta(Box::new(Delta {
-            attempt,
-            seq,
-            window,
-            span: 1,
-            stats: figures,
-        })));
-        attempt
+        Delta { attempt, seq: DeltaSeq(seq), window, span: 1, stats: figures }
     }
 
     fn ended(&self, part: PartId) -> bool {

@@ -40,6 +40,10 @@ pub struct LoadCounts {
     /// iterations run later, so they are not missing, but the target had less load.
     #[serde(rename = "stood_still", skip_serializing_if = "Vec::is_empty")]
     pub paused_vu_time: Vec<(LoadCause, u64)>,
+    /// VU-microseconds for which such VUs waited for their iterations, too briefly for a gap in the
+    /// report. `paused_vu_time` does not include this time.
+    #[serde(skip_serializing_if = "crate::stats::is_zero")]
+    pub brief_wait_vu_time: u64,
     /// Set in the last window of an attempt that drew shared iterations and left some to others.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leftover: Option<Box<Leftover>>,
@@ -62,7 +66,12 @@ impl LoadCounts {
 
     /// Records a pause of VUs that have a fixed number of iterations.
     pub fn record_pause(&mut self, cause: LoadCause, vus: u64, time: Duration) {
-        add_to(&mut self.paused_vu_time, cause, vu_micros(vus, time));
+        self.count_paused(cause, vu_micros(vus, time));
+    }
+
+    /// Records a pause in VU-microseconds, for VUs that did not all pause equally long.
+    pub fn count_paused(&mut self, cause: LoadCause, vu_time: u64) {
+        add_to(&mut self.paused_vu_time, cause, vu_time);
     }
 
     /// Notes that missing load was due at this time of the job.
@@ -88,6 +97,7 @@ impl LoadCounts {
         self.surplus += other.surplus;
         self.vu_time += other.vu_time;
         self.stopped_vu_time += other.stopped_vu_time;
+        self.brief_wait_vu_time += other.brief_wait_vu_time;
 
         for &(cause, amount) in &other.missing {
             self.count_missing(cause, amount);
@@ -96,7 +106,7 @@ impl LoadCounts {
             add_to(&mut self.limited, limit, iterations);
         }
         for &(cause, vu_time) in &other.paused_vu_time {
-            add_to(&mut self.paused_vu_time, cause, vu_time);
+            self.count_paused(cause, vu_time);
         }
 
         if let Some(due) = other.missing_since {

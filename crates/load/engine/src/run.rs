@@ -13,6 +13,7 @@ mod saving;
 pub(crate) mod stop;
 pub(crate) mod unique_rows;
 pub(crate) mod vu_counts;
+mod waiting_vus;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -292,9 +293,9 @@ impl Run {
         });
     }
 
-    /// Adds newly leased rows. A long wait for them is counted first, because the lease ends it.
+    /// Adds newly leased rows. The wait for them is counted first, because the lease ends it.
     pub(crate) fn on_rows(&self, batches: &[Batch], supply: Supply) {
-        if self.rows.starved(clock::now()).is_some() {
+        if self.rows.are_awaited() || self.rows.starved(clock::now()).is_some() {
             self.count_load_until_now();
         }
         self.rows.on_lease(batches, supply);

@@ -27,6 +27,10 @@ use crate::owner::account::{Accounts, LoadAccount, left_out};
 use crate::owner::clock::{Clock, SKEW_MIN};
 use crate::state::Job;
 
+/// Brief waits for iterations count once the average VU has been stalled for this long in total.
+/// Every fast load waits while its first leases grow, which can take up much of a very short test.
+const BRIEF_WAITS_COUNT_FROM: Duration = Duration::from_secs(1);
+
 /// The metrics of a job whose parts have all ended.
 pub(super) struct FinalMetrics {
     /// Decides which interrupted requests were old enough for their ages to count as timings.
@@ -377,7 +381,20 @@ impl OwnedJob {
             let amount = vu_micros(gap.range?.vus?, to.saturating_sub(from));
             Some(Shortfall { from, to, cause: gap.cause, amount })
         });
-        Some(VuStalls { vus: load.cores_max(run.slice), times: reported.chain(in_gaps).collect() })
+        let mut times: Vec<Shortfall> = reported.chain(in_gaps).collect();
+
+        let brief_waits: Vec<Shortfall> = self
+            .statistics
+            .brief_waits(run.part, run.workflow)
+            .map(|wait| in_test_time(wait, clock))
+            .collect();
+        let vus = load.cores_max(run.slice);
+        let stalled_vu_time: u64 = times.iter().chain(&brief_waits).map(|stall| stall.amount).sum();
+        if stalled_vu_time >= vu_micros(vus, BRIEF_WAITS_COUNT_FROM) {
+            times.extend(brief_waits);
+        }
+
+        Some(VuStalls { vus, times })
     }
 
     /// Upper bound of the requests that an attempt sent without reporting them: those in flight in

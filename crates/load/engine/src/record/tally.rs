@@ -32,6 +32,9 @@ pub(crate) struct Tally {
     pub(crate) failure_cause: Option<LoadCause>,
     /// VUs that have waited long for unique rows or shared iterations, with the cause.
     pub(crate) starved: Option<(LoadCause, u64)>,
+    /// VU-microseconds since the last count in which VUs waited for late rows or iterations,
+    /// however briefly.
+    pub(crate) late_vu_time: u64,
     /// After a stop, the VUs that still finish an iteration. The gate accounts for the others.
     pub(crate) finishing: Option<u64>,
 }
@@ -149,9 +152,15 @@ impl Tally {
         self.counts.record_pause(LoadCause::NoLeader, vus, without_lease);
         self.counts.record_pause(LoadCause::GeneratorLate, vus, frozen.min(to - from));
 
-        if let Some((LoadCause::RowsLate, waiting_vus)) = self.starved {
-            let time = (to - from).saturating_sub(without_lease + frozen);
-            self.counts.record_pause(LoadCause::RowsLate, waiting_vus, time);
+        // A wait during those two pauses has been counted already.
+        let running = (to - from).saturating_sub(without_lease + frozen);
+        let waiting_vus_max = self.starved.map_or(vus, |(_, waiting_vus)| waiting_vus);
+        let waited = self.late_vu_time.min(vu_micros(waiting_vus_max, running));
+
+        if self.starved.is_some() {
+            self.counts.count_paused(LoadCause::RowsLate, waited);
+        } else {
+            self.counts.brief_wait_vu_time += waited;
         }
     }
 
@@ -308,13 +317,15 @@ mod tests {
     #[test]
     fn vus_that_wait_for_shared_iterations_stand_still() {
         let load = Load::SharedIterations { vus: 10, total: 500, max_duration: 60 * SECOND };
-        let mut tally = Tally { starved: Some((LoadCause::RowsLate, 3)), ..Tally::default() };
+        let starved = Some((LoadCause::RowsLate, 3));
+        // One of the three VUs began to wait a second after the others.
+        let mut tally = Tally { starved, late_vu_time: 5_000_000, ..Tally::default() };
         tally.begin(0, Duration::ZERO, Duration::ZERO);
 
         let share = Share { load: &load, slice: &Slice::whole(), amount: None };
         tally.advance(share, 2 * SECOND, Duration::ZERO);
 
-        assert_eq!(tally.take().paused_vu_time, [(LoadCause::RowsLate, 6_000_000)]);
+        assert_eq!(tally.take().paused_vu_time, [(LoadCause::RowsLate, 5_000_000)]);
     }
 
     #[test]

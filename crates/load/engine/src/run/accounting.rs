@@ -84,6 +84,7 @@ impl Run {
         let now = clock::now();
         let mut tally = self.tally.borrow_mut();
         tally.starved = self.rows.starved(now);
+        tally.late_vu_time = self.rows.take_late_vu_time(now);
         tally.advance(self.share(), self.clock.load_time(now), self.lease.lapsed(now));
         change(&mut tally);
     }

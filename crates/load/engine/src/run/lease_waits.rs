@@ -1,7 +1,9 @@
-//! Decides which waits for a row lease count against the load.
+//! Decides which waits for a row lease count as long, so that the report shows them.
 //!
 //! A brief wait is normal, for example while a load starts. But many brief waits slow the VUs down
 //! as much as a long one, so recent waits are added up.
+//!
+//! VUs with a fixed number of iterations report their brief waits too, but only for the verdict.
 
 use std::time::{Duration, Instant};
 

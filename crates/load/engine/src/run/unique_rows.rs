@@ -18,6 +18,7 @@ use hyperscale_net::clock;
 use hyperscale_plan::{Batch, DataIndex, LeasedWork, Supply};
 
 use super::lease_waits::LeaseWaits;
+use super::waiting_vus::WaitingVus;
 use crate::schedule::draws::{Draws, NoRows};
 use crate::work::Work;
 
@@ -32,7 +33,7 @@ pub struct RowDraws {
     /// An update without a batch from a work pool does not end a wait.
     waits: RefCell<LeaseWaits>,
     /// VUs that wait for a lease.
-    pub(crate) waiting: Cell<u64>,
+    pub(crate) waiting: RefCell<WaitingVus>,
     /// More rows were leased since VUs were last woken.
     pub(crate) has_new: Cell<bool>,
 }
@@ -85,7 +86,16 @@ impl RowDraws {
     /// The VUs that have waited for long or often, with the cause.
     pub(crate) fn starved(&self, now: Instant) -> Option<(LoadCause, u64)> {
         let is_long = self.waits.borrow().is_long(now);
-        is_long.then(|| (self.cause_of_shortage(), self.waiting.get()))
+        is_long.then(|| (self.cause_of_shortage(), self.waiting.borrow().count()))
+    }
+
+    /// Returns the VU-microseconds since the last call in which VUs waited for a late lease.
+    pub(crate) fn take_late_vu_time(&self, now: Instant) -> u64 {
+        let vu_time = self.waiting.borrow_mut().take_vu_time(now);
+
+        // Once the lease has arrived, VUs only wait for their turn on the core.
+        let is_late = self.are_awaited() && self.cause_of_shortage() == LoadCause::RowsLate;
+        if is_late { vu_time } else { 0 }
     }
 
     /// Returns whether iterations read unique rows.

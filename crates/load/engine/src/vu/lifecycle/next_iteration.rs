@@ -98,10 +98,9 @@ impl Vu {
                 Err(NoRows::UsedUp) => return None,
                 Err(NoRows::NotLeased) => {
                     waits_since.get_or_insert_with(clock::now);
-                    // If the wait is long, this number of VUs is reported as unable to run.
-                    run.rows.waiting.update(|vus| vus + 1);
+                    run.rows.waiting.borrow_mut().add_vu(clock::now());
                     self.control.wait_while(|| run.rows.are_awaited()).await;
-                    run.rows.waiting.update(|vus| vus - 1);
+                    run.rows.waiting.borrow_mut().remove_vu(clock::now());
                 }
             }
         }
