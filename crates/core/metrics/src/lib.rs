@@ -79,7 +79,7 @@ pub use exchange::Exchange;
 pub use fixed::Fixed;
 pub use histogram::{Histogram, InvalidHistogram, SparseHistogram};
 pub use job_errors::JobErrors;
-pub use load_counts::{Leftover, LoadCounts, vu_micros};
+pub use load_counts::{BRIEF_WAITS_COUNT_FROM, Leftover, LoadCounts, vu_micros};
 pub use long_waits::{IntervalWaits, LongWaits, WaitEnd, WaitKind, WaitSource};
 pub use merge::Merge;
 pub use metric::{BuiltIn, Definition, FlowMetric, MetricKind, Source, Unit};

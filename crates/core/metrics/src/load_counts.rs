@@ -9,6 +9,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::{LoadCause, OwnLimit, SeriesKey};
 
+/// Brief waits for rows or iterations count once the average VU has waited for this long in total.
+/// Every fast load waits while its first batches grow, which can take up much of a very short test.
+pub const BRIEF_WAITS_COUNT_FROM: Duration = Duration::from_secs(1);
+
 /// The planned load that an attempt has covered, and its outcome. Amounts are iterations, or
 /// VU-microseconds if VUs loop for a duration. Ended iterations are counted in [`crate::Stats`].
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]

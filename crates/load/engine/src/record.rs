@@ -10,6 +10,7 @@ pub(crate) mod log;
 pub(crate) mod open_requests;
 mod protocol_metrics;
 pub(crate) mod reporter;
+mod row_waits;
 pub(crate) mod sampler;
 pub(crate) mod scrapes;
 pub(crate) mod screenshots;

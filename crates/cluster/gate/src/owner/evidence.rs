@@ -14,8 +14,8 @@
 use std::time::Duration;
 
 use hyperscale_metrics::{
-    Account, MetricKind, OverdueClassifier, Recorder, SeriesKey, Shortfall, SparseHistogram, Stats,
-    vu_micros,
+    Account, BRIEF_WAITS_COUNT_FROM, MetricKind, OverdueClassifier, Recorder, SeriesKey, Shortfall,
+    SparseHistogram, Stats, vu_micros,
 };
 use hyperscale_model::{AttemptId, PartIndex, WorkflowIndex};
 use hyperscale_plan::{Load, LoadKind, Slice};
@@ -26,10 +26,6 @@ use crate::owner::OwnedJob;
 use crate::owner::account::{Accounts, LoadAccount, left_out};
 use crate::owner::clock::{Clock, SKEW_MIN};
 use crate::state::Job;
-
-/// Brief waits for iterations count once the average VU has been stalled for this long in total.
-/// Every fast load waits while its first leases grow, which can take up much of a very short test.
-const BRIEF_WAITS_COUNT_FROM: Duration = Duration::from_secs(1);
 
 /// The metrics of a job whose parts have all ended.
 pub(super) struct FinalMetrics {

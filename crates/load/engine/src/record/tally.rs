@@ -11,6 +11,8 @@ use std::time::Duration;
 use hyperscale_metrics::{LoadCause, LoadCounts, vu_micros};
 use hyperscale_plan::{Load, LoadKind, ScaleLevel, Slice};
 
+use super::row_waits::RowWaits;
+
 /// The load counts since the last window, and the state that is needed to continue them.
 #[derive(Debug, Default)]
 pub(crate) struct Tally {
@@ -35,6 +37,7 @@ pub(crate) struct Tally {
     /// VU-microseconds since the last count in which VUs waited for late rows or iterations,
     /// however briefly.
     pub(crate) late_vu_time: u64,
+    row_waits: RowWaits,
     /// After a stop, the VUs that still finish an iteration. The gate accounts for the others.
     pub(crate) finishing: Option<u64>,
 }
@@ -185,12 +188,16 @@ impl Tally {
         // finish one, so ended and starved VUs are not subtracted. If the core had no lease, no
         // rows could be drawn either, so a wait for rows is not the cause.
         let is_running = self.finishing.is_none();
+        let could_draw_rows = is_running && interval.without_lease.is_zero();
+        let long_wait = if could_draw_rows { self.record_row_wait(interval) } else { None };
         let ended = if is_running { &self.ended[..] } else { &[] };
-        let starved =
-            if is_running && interval.without_lease.is_zero() { self.starved } else { None };
+        let in_vu_time = |(cause, vus)| (cause, interval.vu_time(vus));
+        let failing = in_vu_time(self.failing_vus());
+        let losses = ended.iter().copied().map(in_vu_time).chain(long_wait).chain([failing]);
+
         let mut remaining = wanted;
-        for (cause, vus) in ended.iter().copied().chain(starved).chain([self.failing_vus()]) {
-            let missing = interval.vu_time(vus).min(remaining);
+        for (cause, vu_time) in losses {
+            let missing = vu_time.min(remaining);
             self.counts.count_missing(cause, missing);
             remaining -= missing;
         }
@@ -208,7 +215,29 @@ impl Tally {
             remaining -= missing;
         }
 
-        self.counts.vu_time += remaining;
+        let vus = share.load.cores_max(share.slice);
+        let brief_waits = self.row_waits.take_missing_load(vus, remaining);
+        self.counts.count_missing(LoadCause::RowsLate, brief_waits);
+        self.counts.vu_time += remaining - brief_waits;
+    }
+
+    /// Records how long looping VUs have waited for rows. Returns the cause and the VU time of a
+    /// long wait, whereas a brief one is kept for later.
+    fn record_row_wait(&mut self, interval: Interval) -> Option<(LoadCause, u64)> {
+        let Some((cause, vus)) = self.starved else {
+            // The time of a frozen core is missing for that cause already.
+            if interval.frozen.is_zero() {
+                self.row_waits.add_brief_wait(self.late_vu_time);
+            }
+            return None;
+        };
+
+        let mut vu_time = interval.vu_time(vus);
+        if cause == LoadCause::RowsLate {
+            vu_time = vu_time.min(self.late_vu_time);
+            self.row_waits.add_long_wait(vu_time);
+        }
+        Some((cause, vu_time))
     }
 
     /// After a stop, the demand is limited to the `finishing` VUs.
@@ -293,6 +322,39 @@ mod tests {
         ];
         assert_eq!((counts.due, counts.vu_time), (40_000_000, 12_000_000));
         assert_eq!((counts.missing, counts.without_lease), (missing.to_vec(), SECOND));
+    }
+
+    /// Takes the milliseconds for which the average looping VU waited for rows in each second, and
+    /// returns those that were counted as missing. Waits of 700 ms or more are marked as long.
+    fn missing_after_waits(waits_ms: &[u64]) -> Vec<u64> {
+        let load = Load::ConstantVus { vus: 10, duration: 60 * SECOND };
+        let share = Share { load: &load, slice: &Slice::whole(), amount: None };
+        let mut tally = Tally::default();
+        tally.begin(0, Duration::ZERO, Duration::ZERO);
+        let mut missing_ms = Vec::new();
+
+        for (&wait_ms, second) in waits_ms.iter().zip(1..) {
+            tally.late_vu_time = wait_ms * 10_000;
+            tally.starved = (wait_ms >= 700).then_some((LoadCause::RowsLate, 10));
+            tally.advance(share, second * SECOND, Duration::ZERO);
+
+            let counts = tally.take();
+            let missing = counts.missing_for(LoadCause::RowsLate);
+            assert_eq!(counts.vu_time + missing, counts.due);
+            missing_ms.push(missing / 10_000);
+        }
+        missing_ms
+    }
+
+    #[test]
+    fn brief_waits_of_looping_vus_count_in_full_once_they_add_up_to_a_second() {
+        assert_eq!(missing_after_waits(&[500, 0, 499, 0]), [0; 4]);
+        assert_eq!(missing_after_waits(&[600, 0, 600, 0, 50]), [0, 0, 1_000, 200, 50]);
+    }
+
+    #[test]
+    fn a_long_wait_of_looping_vus_includes_its_beginning() {
+        assert_eq!(missing_after_waits(&[200, 1_000, 700, 0]), [0, 1_000, 900, 0]);
     }
 
     #[test]

@@ -1,9 +1,9 @@
-//! Decides which waits for a row lease count as long, so that the report shows them.
+//! Decides which waits for a row lease count as long, and are therefore reported at once.
 //!
 //! A brief wait is normal, for example while a load starts. But many brief waits slow the VUs down
 //! as much as a long one, so recent waits are added up.
 //!
-//! VUs with a fixed number of iterations report their brief waits too, but only for the verdict.
+//! The other waits count only if they reach [`hyperscale_metrics::BRIEF_WAITS_COUNT_FROM`].
 
 use std::time::{Duration, Instant};
 
