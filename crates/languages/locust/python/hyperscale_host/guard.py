@@ -15,20 +15,29 @@ from contextlib import contextmanager
 from os import _exit, killpg, read
 from select import POLLHUP, POLLIN, poll
 from shutil import rmtree
-from time import monotonic
-from typing import NoReturn
+from time import monotonic, sleep
+from typing import TYPE_CHECKING, NoReturn
 
 from .frames import SECONDS
+
+if TYPE_CHECKING:
+    from socket import socket as Socket
 
 # The engine ends the process itself, unless it is frozen.
 LEASE_MARGIN_S = 0.2
 # An extension that holds the interpreter's lock for this long also keeps the guard from working.
 LOCKED_MAX_S = 120
+# The system closes the sockets of a killed parent one by one, which can take this long on a busy machine.
+PARENT_EXIT_MAX_S = 3
+# The main thread writes a few reports when its job ends, and each of them can make a removal fail.
+REMOVAL_ATTEMPTS = 5
 
 # The thread holds this lock while it acts.
 action_lock = allocate_lock()
 # The descriptor of the file from which the engine reads the stack.
 stack = -1
+# If the parent seems to be exiting, this is the time by which it will have closed the guard's socket.
+parent_exit_deadline = float("-inf")
 
 
 def start(socket: int, directory: str) -> None:
@@ -71,12 +80,32 @@ def exit_silently(status: int) -> NoReturn:
     _exit(status)
 
 
+def expect_parent_exit_if_closed(dialog: Socket) -> None:
+    """Checks a socket whose input has ended. After a normal job, the parent still reads from that socket."""
+    global parent_exit_deadline
+    try:
+        dialog.send(b"")
+    except OSError:
+        parent_exit_deadline = monotonic() + PARENT_EXIT_MAX_S
+
+
+def remove_directory(directory: str) -> None:
+    for _ in range(REMOVAL_ATTEMPTS):
+        rmtree(directory, ignore_errors=True)
+        if not os.path.exists(directory):
+            return
+
+
 def end_if_orphaned(socket: int, directory: str) -> None:
     """Locust also notices the end of the parent, and its exit would interrupt the guard."""
+    # The guard's thread ends this wait as soon as the parent is gone.
+    if (remaining := parent_exit_deadline - monotonic()) > 0:
+        sleep(remaining)
+
     poller = poll()
     poller.register(socket, POLLIN)
     if any(events & POLLHUP for _, events in poller.poll(0)):
-        rmtree(directory, ignore_errors=True)
+        remove_directory(directory)
         killpg(0, signal.SIGKILL)
 
 
@@ -92,7 +121,7 @@ def watch(socket: int, directory: str) -> None:
         if poller.poll(max(0.0, min(lease_ends, rearm_at) - monotonic()) * 1000):
             leases = read(socket, 4096 * SECONDS.size)
             if not leases:
-                rmtree(directory, ignore_errors=True)
+                remove_directory(directory)
                 break
             lease_ends = monotonic() + SECONDS.unpack(leases[-SECONDS.size :])[0] + LEASE_MARGIN_S
         elif monotonic() >= lease_ends:

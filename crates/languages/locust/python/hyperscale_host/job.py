@@ -13,6 +13,8 @@ from gevent.event import Event
 from gevent.lock import Semaphore
 from gevent.socket import socket
 
+from . import guard
+
 
 class Job:
     def __init__(self, source: socket) -> None:
@@ -37,6 +39,8 @@ class Job:
         with self.dialog.makefile("rb") as lines, suppress(ConnectionError):
             while (line := lines.readline()).endswith(b"\n"):
                 yield json.loads(line)
+
+        guard.expect_parent_exit_if_closed(self.dialog)
 
     def close(self, exit_code: int) -> None:
         """Concludes a job that this process outlives."""
