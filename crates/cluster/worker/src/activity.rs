@@ -7,9 +7,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hyperscale_model::{AttemptId, Time};
-use hyperscale_wire::WorkerToManager;
+use hyperscale_wire::{Usage, WorkerToManager};
 
 use super::Worker;
+use crate::attempt::Attempt;
 use crate::io::Output;
 
 /// A worker that notices the end of its lease later than this was frozen, and so was its load.
@@ -49,6 +50,18 @@ impl Activity {
     }
 }
 
+impl Attempt {
+    /// The job time until which the attempt sent load, if its worker could do so until
+    /// `active_until`. An attempt that hung has stopped earlier.
+    fn end_of_sending(&self, active_until: Time) -> Option<Duration> {
+        let last_progress = self.monitor.last_window_at().unwrap_or(self.start?.at);
+        let silence = active_until.since(last_progress);
+        let has_hung = silence > self.assignment.window + Usage::WINDOW_DELAY_MAX;
+
+        self.job_time(if has_hung { last_progress } else { active_until })
+    }
+}
+
 impl Worker {
     /// Queues a notice for an attempt that has lost its lease, or that the leader has given up.
     pub(super) fn note_last_activity(&mut self, id: AttemptId) {
@@ -61,7 +74,7 @@ impl Worker {
         } else {
             attempt.active_until.filter(|_| !attempt.outbox.is_empty())
         };
-        let Some(job_time) = active_until.and_then(|at| attempt.job_time(at)) else { return };
+        let Some(job_time) = active_until.and_then(|at| attempt.end_of_sending(at)) else { return };
 
         notices.insert(id, Notice { job_time, sends_left: SENDS_PER_NOTICE });
         if notices.len() > NOTICES_MAX {

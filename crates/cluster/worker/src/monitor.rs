@@ -23,6 +23,7 @@ pub(crate) struct ProgressMonitor {
     advanced_at: Option<Time>,
     /// Time for which progress was expected, but none was made.
     stalled: Duration,
+    last_window_at: Option<Time>,
     /// Time of the last window that contained a request.
     last_request_at: Option<Time>,
     /// The engine's last count of preparation steps.
@@ -80,6 +81,7 @@ impl ProgressMonitor {
     /// Updates the usage from a window of metrics, whose planned duration is `length`.
     pub(crate) fn on_window(&mut self, now: Time, window: &WindowStats, length: Duration) {
         self.on_progress();
+        self.last_window_at = Some(now);
 
         let stats = &window.stats;
         let lag = (!stats.lag.is_empty()).then(|| stats.lag.to_dense().percentile(99.0));
@@ -118,6 +120,10 @@ impl ProgressMonitor {
 
     pub(crate) const fn stalled(&self) -> Duration {
         self.stalled
+    }
+
+    pub(crate) const fn last_window_at(&self) -> Option<Time> {
+        self.last_window_at
     }
 
     /// The usage for the next report. `work` is the attempt's current activity, if that precedes

@@ -43,6 +43,12 @@ pub struct Usage {
     pub setup_extensions: u32,
 }
 
+impl Usage {
+    /// A running attempt makes progress with each window of metrics. If a window is later than
+    /// this, the attempt hangs, and is not known to have sent load since its previous window.
+    pub const WINDOW_DELAY_MAX: Duration = Duration::from_secs(1);
+}
+
 /// The state of an attempt since its cores came near their limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]

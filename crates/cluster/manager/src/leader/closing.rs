@@ -11,7 +11,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hyperscale_model::{AttemptId, NodeId, PartId, Time};
-use hyperscale_wire::{AttemptPhase, AttemptSummary, LoadCause, ManagerToGate, ManagerToWorker};
+use hyperscale_wire::{
+    AttemptPhase, AttemptSummary, LoadCause, ManagerToGate, ManagerToWorker, Usage,
+};
 
 use super::{Leading, LiveAttempt};
 use crate::state::{Attempt, CloseReason, Closed, Entry};
@@ -119,6 +121,12 @@ impl Manager {
         let mut reports = worker.report.as_ref()?.attempts.iter();
         let report = reports.find(|report| report.attempt == id)?;
         let reported_at = report.job_time.filter(|_| report.phase == AttemptPhase::Running)?;
+
+        // A worker keeps reporting an attempt as running while that attempt hangs.
+        let stalled_for = Duration::from_millis(report.usage.stalled_ms.into());
+        if stalled_for > self.state.part_of(id)?.window + Usage::WINDOW_DELAY_MAX {
+            return Some(reported_at.saturating_sub(stalled_for));
+        }
 
         // The end of the link dates the worker's death, unless the worker had already missed a
         // report. In that case, it stopped at some time before that report was due.

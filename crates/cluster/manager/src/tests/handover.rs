@@ -297,6 +297,21 @@ fn the_gates_learn_when_a_worker_died_whose_metrics_lag() {
 }
 
 #[test]
+fn an_attempt_that_hung_before_its_worker_died_was_last_active_when_it_made_progress() {
+    let mut bench = Bench::new();
+    let attempt = bench.run_load(rate());
+    bench.wait(4 * SECOND);
+    let mut report = AttemptReport { job_time: Some(4 * SECOND), ..running(attempt) };
+    report.usage.stalled_ms = 3_000;
+    bench.renew(WORKER, vec![report]);
+
+    bench.input(Input::Disconnected { node: WORKER });
+    bench.wait(12 * SECOND);
+
+    assert!(bench.has_sent_last_active(attempt, SECOND));
+}
+
+#[test]
 fn a_manager_without_the_part_or_the_lead_forwards_when_an_attempt_was_last_active() {
     let attempt = Bench::new().run_load(rate());
     let mut bench = Bench::new();

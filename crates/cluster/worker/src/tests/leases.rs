@@ -118,11 +118,34 @@ fn last_active(outputs: &[Output]) -> Vec<u128> {
     times.collect()
 }
 
+/// Lets the engine report a window at the end of each of the first seconds.
+fn make_progress(bench: &mut Bench, attempt: AttemptId, seconds: u64) {
+    for window in 0..seconds {
+        bench.at((window + 1) * 1_000);
+        bench.window(attempt, window);
+    }
+}
+
+#[test]
+fn an_attempt_that_hung_before_its_lease_ended_was_last_active_when_it_made_progress() {
+    let mut bench = Bench::new();
+    let attempt = bench.run(2);
+    bench.input(Input::Disconnected { manager: LEADER });
+    make_progress(&mut bench, attempt, 3);
+    bench.at(10_020);
+    bench.at(25_000);
+
+    let outputs = bench.input(Input::Connected { manager: NodeId(5) });
+
+    assert_eq!(last_active(&outputs), [3_000]);
+}
+
 #[test]
 fn a_worker_that_was_cut_off_tells_any_manager_when_its_lease_ended() {
     let mut bench = Bench::new();
-    bench.run(2);
+    let attempt = bench.run(2);
     bench.input(Input::Disconnected { manager: LEADER });
+    make_progress(&mut bench, attempt, 9);
     bench.at(10_020);
     bench.at(25_000);
 
@@ -134,7 +157,8 @@ fn a_worker_that_was_cut_off_tells_any_manager_when_its_lease_ended() {
 #[test]
 fn a_frozen_worker_was_last_active_before_it_froze() {
     let mut bench = Bench::new();
-    bench.run(2);
+    let attempt = bench.run(2);
+    make_progress(&mut bench, attempt, 2);
     bench.at(3_000);
 
     bench.at(25_000);
@@ -169,6 +193,7 @@ fn an_attempt_that_ended_with_uncounted_metrics_was_active_until_then_unless_it_
 fn the_end_of_a_forgotten_attempt_is_repeated_for_a_limited_time() {
     let mut bench = Bench::new();
     let attempt = bench.run(2);
+    make_progress(&mut bench, attempt, 3);
     bench.at(4_000);
 
     bench.worker.forget(attempt);
