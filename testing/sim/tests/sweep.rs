@@ -58,6 +58,11 @@ fn assert_direction_holds(seed: u64) {
 }
 
 #[test]
+fn vus_that_a_drain_stops_before_the_first_command_stay_in_the_plan() {
+    assert_direction_holds(1_798_992_968);
+}
+
+#[test]
 fn a_lost_worker_misses_no_load_after_the_director_has_finished() {
     assert_direction_holds(117);
 }

@@ -8,7 +8,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use hyperscale_metrics::{Leftover, LoadCause};
+use hyperscale_metrics::{Leftover, LoadCause, vu_micros};
 use hyperscale_model::{AttemptId, Time};
 use hyperscale_plan::{Load, LoadKind, Supply, Workflow};
 use hyperscale_wire::AttemptEnd;
@@ -226,9 +226,11 @@ impl Run {
                 self.counts.without_lease += now - sent_until;
                 self.record_stall(LoadCause::NoLeader, now - sent_until);
             }
-        } else {
+        } else if load.kind() == LoadKind::Looping {
             // The modeled VUs all leave at the start of a stop.
-            self.counts.stopped_vu_time += self.directed_load(to.saturating_sub(from)).unwrap_or(0);
+            let wanted_vus = load.scaled_vus_at(from, self.steering.amount).unwrap_or(0);
+            let own_vus = self.preparation.assignment.slice.count(wanted_vus.into());
+            self.counts.stopped_vu_time += vu_micros(own_vus, to.saturating_sub(from));
         }
 
         Demand {
