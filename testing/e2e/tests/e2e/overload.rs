@@ -48,7 +48,11 @@ fn a_manager_without_memory_sheds_by_priority_and_still_renews_leases_and_stops_
     });
     starved.stderr.wait_for("state=Overloaded", &starved.stdout);
     let waiting = submit(other.url("/"), "{ vus: 1, iterations: 5 }");
-    until("the refusal of a new job", WITHIN, || (shed(&metrics) == [true; 3]).then_some(()));
+    until("the refusal of a new job", WITHIN, || {
+        assert_eq!(other.counted().requests, 0, "the overloaded manager accepted a new job");
+        (shed(&metrics) == [true; 3]).then_some(())
+    });
+
     // Longer than a lease lasts.
     target.until_counted(target.counted().requests + 20 * 12);
     world.run(["cancel", &running, "--gate", &gate.api]).expect(0);

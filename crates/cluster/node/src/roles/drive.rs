@@ -61,6 +61,13 @@ pub(crate) enum Progress {
     Left,
 }
 
+/// The input that ends a wait of the loop.
+enum RoleInput<Command> {
+    Link(LinkEvent),
+    Command(Command),
+    Tick,
+}
+
 /// Runs a role until it leaves or fails.
 pub(crate) async fn drive<H: Host>(
     host: &mut H,
@@ -126,16 +133,30 @@ async fn run_loop<H: Host>(
         let deadline = pending_tick.map_or(deadline, |pending| pending.min(deadline));
         pending_tick = Some(deadline);
 
-        tokio::select! {
-            Some(event) = links.recv() => {
+        let input = tokio::select! {
+            Some(event) = links.recv() => RoleInput::Link(event),
+            Some(command) = commands.recv() => RoleInput::Command(command),
+            () = clock.sleep_until(Some(deadline)) => RoleInput::Tick,
+        };
+
+        // The overload state can change during the wait. The role must learn that first, or it
+        // could accept new work after the process has reported that it is overloaded.
+        let current_overload = observer.overload();
+        if current_overload != overload {
+            last_health = Some((report, current_overload));
+            host.on_health(clock.now(), report.health(current_overload));
+        }
+
+        match input {
+            RoleInput::Link(event) => {
                 host.on_link(clock.now(), event);
                 for _ in 0..LINK_EVENTS_PER_FLUSH {
                     let Ok(event) = links.try_recv() else { break };
                     host.on_link(clock.now(), event);
                 }
             }
-            Some(command) = commands.recv() => host.on_command(clock.now(), command),
-            () = clock.sleep_until(Some(deadline)) => {
+            RoleInput::Command(command) => host.on_command(clock.now(), command),
+            RoleInput::Tick => {
                 pending_tick = None;
                 host.tick(clock.now());
             }
@@ -152,6 +173,8 @@ pub(crate) async fn deliver<T>(commands: &mpsc::Sender<T>, command: T) {
 
 #[cfg(test)]
 mod tests {
+    use hyperscale_model::{OverloadState, OwnHealth};
+
     use super::*;
 
     /// A role that is always due, and always has another command until it has ticked.
@@ -189,7 +212,7 @@ mod tests {
             HealthReport::STARTING
         }
 
-        fn on_health(&mut self, _: Time, _: hyperscale_model::OwnHealth) {}
+        fn on_health(&mut self, _: Time, _: OwnHealth) {}
 
         fn unfinished_work(&self) -> Vec<UnfinishedWork> {
             Vec::new()
@@ -206,5 +229,70 @@ mod tests {
         drive(&mut role, &Observer::start(), links, commands).await.unwrap();
 
         assert!(role.has_ticked);
+    }
+
+    /// A role that leaves after its first command, and remembers the overload state at that time.
+    #[derive(Default)]
+    struct IdleRole {
+        overload: OverloadState,
+        overload_at_command: Option<OverloadState>,
+    }
+
+    impl Host for IdleRole {
+        type Command = ();
+        const ROLE: Role = Role::Manager;
+
+        fn on_link(&mut self, _: Time, _: LinkEvent) {}
+
+        fn on_command(&mut self, _: Time, (): ()) {
+            self.overload_at_command = Some(self.overload);
+        }
+
+        fn tick(&mut self, _: Time) {}
+
+        fn next_deadline(&self) -> Option<Time> {
+            None
+        }
+
+        fn flush(&mut self, _: Time) -> Result<Progress, NodeError> {
+            Ok(if self.overload_at_command.is_some() { Progress::Left } else { Progress::Running })
+        }
+
+        fn report(&mut self, _: Time) -> HealthReport {
+            HealthReport::STARTING
+        }
+
+        fn on_health(&mut self, _: Time, health: OwnHealth) {
+            self.overload = health.overload;
+        }
+
+        fn unfinished_work(&self) -> Vec<UnfinishedWork> {
+            Vec::new()
+        }
+    }
+
+    #[tokio::test]
+    async fn a_waiting_role_learns_a_new_overload_state_before_its_next_input() {
+        use OverloadState::{Overloaded, Stressed};
+
+        for (old_state, new_state) in [(Stressed, Overloaded), (Overloaded, Stressed)] {
+            let (sender, commands) = mpsc::channel(1);
+            let (_link_sender, links) = mpsc::channel(1);
+            let observer = Observer::start();
+            observer.set_overload(old_state);
+            let mut role = IdleRole::default();
+
+            let change_state_and_send = async {
+                // Let the loop run until it waits for an input.
+                tokio::task::yield_now().await;
+                observer.set_overload(new_state);
+                sender.try_send(()).unwrap();
+            };
+            let (result, ()) =
+                tokio::join!(drive(&mut role, &observer, links, commands), change_state_and_send);
+
+            result.unwrap();
+            assert_eq!(role.overload_at_command, Some(new_state));
+        }
     }
 }
