@@ -141,6 +141,8 @@ struct PartProgress {
     peak_cores: u32,
     /// Time of the last command that is not confirmed yet.
     commanded_at: Option<Time>,
+    /// Set if the leader has refused the latest offer for now: the earliest time for the next one.
+    next_offer_at: Option<Time>,
     report: Option<PartReport>,
     /// Set if this owner has received `report` itself. One from a replica may not be the latest.
     has_direct_report: bool,
@@ -287,7 +289,10 @@ impl OwnedJob {
     /// Prepares for a new leader. `concerned` yields a flag for each part, in order.
     pub(crate) fn offer_again(&mut self, concerned: impl Iterator<Item = bool>) {
         for (part, is_concerned) in self.parts.iter_mut().zip(concerned) {
-            part.needs_offer |= is_concerned;
+            if is_concerned {
+                part.needs_offer = true;
+                part.next_offer_at = None;
+            }
         }
         self.replication.withdraw_acknowledgments();
         self.statistics.acknowledge_again();

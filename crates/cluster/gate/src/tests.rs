@@ -24,6 +24,7 @@ mod directing;
 mod gaps;
 mod iterations;
 mod local_runs;
+mod offers;
 mod rate_periods;
 mod workers;
 

@@ -69,6 +69,7 @@ impl Gate {
 
         if let Some(progress) = self.part_progress_mut(part) {
             progress.commanded_at = Some(now);
+            progress.next_offer_at = None;
         }
         if let Some(to) = spilled_to {
             // The destination reports its free cores with a delay, so for a while, no other waiting

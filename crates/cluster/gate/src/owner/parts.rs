@@ -83,7 +83,8 @@ impl Gate {
 
         // A response can take two round trips: one for the offer, and one to fetch the plan.
         let resend = self.config.resend + latency * 4;
-        let is_command_due = progress.commanded_at.is_none_or(|sent| now >= sent + resend);
+        let is_command_due = progress.commanded_at.is_none_or(|sent| now >= sent + resend)
+            && progress.next_offer_at.is_none_or(|earliest| now >= earliest);
         let report = progress.report.as_ref();
         // A part is steered once it has confirmed the latest pause, resume, or scaling.
         let is_steered = progress.is_steered(state.steering_version());

@@ -24,6 +24,9 @@ use crate::replicas::Change;
 use crate::state::{Entry, PartEnd};
 use crate::{Gate, JobChange, ProposalSubject};
 
+/// Limit for the delay that a manager asks for when it refuses an offer.
+const OFFER_DELAY_MAX: Duration = Duration::from_secs(30);
+
 impl Gate {
     pub(crate) fn on_part_accepted(&mut self, now: Time, part: PartId, fence: Fence) {
         let Some(state) = self.state.jobs.get(&part.job) else { return };
@@ -41,6 +44,7 @@ impl Gate {
         if !progress.is_accepted {
             progress.is_accepted = true;
             progress.commanded_at = None;
+            progress.next_offer_at = None;
             let took = progress.asked_since.map(|since| now.since(since));
             if let Some((name, took)) = name.zip(took) {
                 self.on_dispatched(now, &name, took);
@@ -69,7 +73,15 @@ impl Gate {
                 }
             }
             // The part is offered again later, to the leader at that time.
-            RefusePart::NotLeader { .. } | RefusePart::NotReady { .. } => {}
+            RefusePart::NotLeader { .. } => {}
+            RefusePart::NotReady { retry_after } => {
+                // An accepted part gets no delay, because that would also hold back a stop.
+                if let Some(progress) = self.part_progress_mut(part)
+                    && !progress.is_accepted
+                {
+                    progress.next_offer_at = Some(now + retry_after.min(OFFER_DELAY_MAX));
+                }
+            }
             // The datacenter has lost the ledger that had the part, so the part will be given up.
             RefusePart::Unknown => {
                 if let Some(progress) = self.part_progress_mut(part) {
