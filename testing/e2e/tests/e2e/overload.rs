@@ -53,6 +53,13 @@ fn a_manager_without_memory_sheds_by_priority_and_still_renews_leases_and_stops_
         (shed(&metrics) == [true; 3]).then_some(())
     });
 
+    let withdrawn = submit(other.url("/"), "{ vus: 1, iterations: 7 }");
+    world.run(["cancel", &withdrawn, "--gate", &gate.api]).expect(0);
+    let summary = world.summary(&gate, &withdrawn);
+
+    assert_eq!(summary["status"], "cancelled", "{summary:#}");
+    assert_eq!(summary["partial"], false, "no datacenter is missing: {summary:#}");
+
     // Longer than a lease lasts.
     target.until_counted(target.counted().requests + 20 * 12);
     world.run(["cancel", &running, "--gate", &gate.api]).expect(0);

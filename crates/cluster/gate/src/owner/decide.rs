@@ -8,6 +8,7 @@
 //! |---|---|
 //! | Its end is committed | Offer it again if that is needed to get its last metrics |
 //! | Its end is reported | Commit the end; place a returned part again |
+//! | Refused before the job's start, and the job is stopping | Withdraw it |
 //! | Lost, overdue, or no longer needed | Give it up |
 //! | Not accepted | Offer it; move it if its datacenter is late |
 //! | Accepted, and the job is stopping | Stop it |
@@ -52,6 +53,8 @@ pub(super) struct PartFacts {
     pub(super) is_dispensable: bool,
     /// The datacenter has accepted the part.
     pub(super) is_accepted: bool,
+    /// The datacenter has refused the latest offer, because it is not ready.
+    pub(super) is_refused: bool,
     /// Its leader has to be offered the part again: it may lack the secrets, or not know the owner.
     pub(super) needs_offer: bool,
     /// Time since the offer, or since the datacenter last fetched data of the plan.
@@ -86,6 +89,8 @@ pub(super) enum PartAction {
     Wait,
     /// Record the end that its datacenter reported, with this status.
     End(EndStatus),
+    /// Record the end of a part that has never run, and so needs no report.
+    Withdraw(EndStatus),
     /// Record an end without a report.
     GiveUp(EndStatus, Option<Loss>),
     /// Find another datacenter: this one did not accept the part in time.
@@ -135,12 +140,21 @@ pub(super) fn decide(facts: &PartFacts) -> PartAction {
         };
     }
 
+    // A part without a report has not completed, even if the director has ended the job normally.
+    let unreported_status = stop_status.filter(|status| *status != EndStatus::Completed);
+
+    // A stop is sent only for an accepted part, and an overloaded manager may refuse for minutes.
+    if facts.is_refused
+        && !facts.is_starting
+        && let Some(status) = unreported_status
+    {
+        return PartAction::Withdraw(status);
+    }
+
     let loss = facts.loss.filter(|(_, left)| left.is_zero()).map(|(loss, _)| loss);
     let is_overdue = facts.stopped_for.is_some_and(|since| since >= facts.stop_wait);
     if is_overdue || loss.is_some() || facts.waited >= facts.wait_max || facts.is_dispensable {
-        // A silent part has not completed, even if the job's director has ended the job normally.
-        let status = stop_status.filter(|status| *status != EndStatus::Completed);
-        return PartAction::GiveUp(status.unwrap_or(EndStatus::TimedOut), loss);
+        return PartAction::GiveUp(unreported_status.unwrap_or(EndStatus::TimedOut), loss);
     }
 
     // Once the start is committed, the part may be running, and a move could double its load.
@@ -215,6 +229,7 @@ mod tests {
             loss: None,
             is_dispensable: false,
             is_accepted: true,
+            is_refused: false,
             needs_offer: false,
             unanswered_for: SECOND * 60,
             dispatch_wait: SECOND * 6,
@@ -263,7 +278,7 @@ mod tests {
     #[test]
     fn each_state_of_a_part_leads_to_its_action() {
         use Command::{GiveBack, Offer, Start, Stop, StopWorkflows, Update};
-        use PartAction::{AskStart, End, GiveUp, Move, PlaceAgain, SendCommands, Wait};
+        use PartAction::{AskStart, End, GiveUp, Move, PlaceAgain, SendCommands, Wait, Withdraw};
         let elsewhere = DatacenterId::from("dc-1");
         let (reason, mode) = cancel().unwrap();
         let stop = Stop(reason, mode);
@@ -276,6 +291,12 @@ mod tests {
                 SendCommands(vec![Offer]),
             ),
             ("is offered", offered(), SendCommands(vec![Offer])),
+            ("was refused", PartFacts { is_refused: true, may_command: false, ..offered() }, Wait),
+            (
+                "was refused and is cancelled",
+                PartFacts { is_refused: true, stop: cancel(), ..offered() },
+                Withdraw(cancelled()),
+            ),
             ("was offered just now", PartFacts { may_command: false, ..offered() }, Wait),
             (
                 "is not accepted in time",

@@ -111,6 +111,7 @@ impl Gate {
             loss,
             is_dispensable,
             is_accepted: progress.is_accepted,
+            is_refused: progress.next_offer_at.is_some(),
             needs_offer: progress.needs_offer,
             unanswered_for: now.since(heard_at),
             dispatch_wait: self.config.dispatch_wait,
@@ -145,6 +146,7 @@ impl Gate {
         match action {
             PartAction::Wait => {}
             PartAction::End(status) => self.end_as_reported(now, part, status),
+            PartAction::Withdraw(status) => self.end_part(now, part, PartEnd::new(status)),
             PartAction::GiveUp(status, loss) => self.give_up(now, part, status, loss),
             PartAction::Move => {
                 if let Some(progress) = self.part_progress_mut(part) {

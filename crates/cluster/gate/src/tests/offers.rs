@@ -1,6 +1,6 @@
-//! When a gate repeats an offer that a manager was not ready to accept.
+//! What a gate does with a part that a manager is not ready to accept.
 
-use hyperscale_wire::RefusePart;
+use hyperscale_wire::{RefusePart, StopMode};
 
 use super::*;
 
@@ -24,6 +24,10 @@ fn offered_part(rig: &mut Rig) -> (PartId, Fence) {
 fn refuse(rig: &mut Rig, part: PartId, fence: Fence, retry_after: Duration) {
     let why = RefusePart::NotReady { retry_after };
     rig.message(Message::ManagerToGate(ManagerToGate::PartRefused { part, fence, why }));
+}
+
+fn cancel(rig: &mut Rig, part: PartId) {
+    rig.ask(Request::Cancel { job: part.job, workflow: None, mode: StopMode::Graceful });
 }
 
 #[test]
@@ -77,4 +81,53 @@ fn a_late_refusal_does_not_delay_the_start_of_an_accepted_part() {
     let is_start =
         |sent: &Message| matches!(sent, Message::GateToManager(GateToManager::StartPart { .. }));
     assert!(rig.sent.iter().any(is_start), "{:?}", rig.sent);
+}
+
+#[test]
+fn a_cancel_ends_a_refused_job_without_waiting_for_its_datacenter() {
+    let mut rig = Rig::new();
+    let (part, fence) = offered_part(&mut rig);
+    refuse(&mut rig, part, fence, RETRY_AFTER);
+
+    cancel(&mut rig, part);
+    rig.wait(Duration::from_secs(1));
+
+    let end = rig.gate.state().jobs[&part.job].ended.clone().expect("the job has ended");
+    assert!(matches!(end.status, EndStatus::Cancelled { .. }), "{end:?}");
+    assert!(!end.partial, "no datacenter is missing");
+    assert_eq!(take_offers(&mut rig), []);
+}
+
+#[test]
+fn a_cancel_waits_for_the_response_to_the_latest_offer() {
+    let mut rig = Rig::new();
+    let (part, fence) = offered_part(&mut rig);
+    refuse(&mut rig, part, fence, RETRY_AFTER);
+    rig.wait(RETRY_AFTER + Duration::from_secs(1));
+
+    cancel(&mut rig, part);
+    rig.wait(Duration::from_secs(1));
+    assert!(!rig.ended(part), "the manager may have accepted the second offer");
+
+    refuse(&mut rig, part, fence, RETRY_AFTER);
+    rig.wait(Duration::from_secs(1));
+    assert!(rig.ended(part));
+}
+
+#[test]
+fn a_refusal_does_not_end_a_cancelled_part_that_may_have_started() {
+    let mut rig = Rig::new();
+    let (part, fence) = offered_part(&mut rig);
+    rig.message(Message::ManagerToGate(ManagerToGate::PartAccepted { part, fence }));
+    rig.wait(Duration::from_secs(1));
+    rig.restart();
+    rig.lead();
+    rig.connect(1);
+    let new_fence = rig.gate.state().jobs[&part.job].fence;
+
+    refuse(&mut rig, part, new_fence, RETRY_AFTER);
+    cancel(&mut rig, part);
+    rig.wait(Duration::from_secs(10));
+
+    assert!(!rig.ended(part), "only the datacenter's report can tell what was sent");
 }
