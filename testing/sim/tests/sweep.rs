@@ -63,6 +63,11 @@ fn vus_that_a_drain_stops_before_the_first_command_stay_in_the_plan() {
 }
 
 #[test]
+fn vus_that_a_move_stops_just_before_the_finish_stay_in_the_plan() {
+    assert_direction_holds(1_799_031_111);
+}
+
+#[test]
 fn a_lost_worker_misses_no_load_after_the_director_has_finished() {
     assert_direction_holds(117);
 }

@@ -10,10 +10,12 @@
 
 use std::time::Duration;
 
+use hyperscale_metrics::WindowStats;
 use hyperscale_model::{NodeId, Pressure, SlowWork, Time};
 use hyperscale_plan::IterationCounts;
 use hyperscale_wire::{Assignment, AttemptEnd, AttemptSummary, StopMode};
 
+use crate::directed_handover::DirectedHandover;
 use crate::draws::Draws;
 use crate::monitor::ProgressMonitor;
 use crate::outbox::Outbox;
@@ -38,6 +40,9 @@ pub(crate) struct Attempt {
     pub(crate) was_stopped_by_leader: bool,
     /// Set once it hands over because its leader moves its load.
     pub(crate) is_moving: bool,
+    /// Whether a director may set the VUs of its workflow, and end its job.
+    pub(crate) is_directed: bool,
+    pub(crate) directed_handover: Option<DirectedHandover>,
     /// Whether its workflow has a single iteration, such as `setup()`.
     pub(crate) runs_once: bool,
     /// Maximum number of VUs, once the plan is known.
@@ -107,6 +112,8 @@ impl Attempt {
             monitor: ProgressMonitor::default(),
             was_stopped_by_leader: false,
             is_moving: false,
+            is_directed: false,
+            directed_handover: None,
             runs_once: false,
             vus: 0,
             was_killed_for_memory: false,
@@ -125,6 +132,18 @@ impl Attempt {
     pub(crate) fn job_time(&self, now: Time) -> Option<Duration> {
         let start = self.start.filter(|start| now >= start.at)?;
         Some(start.job_time + now.since(start.at))
+    }
+
+    /// Removes the stopped VU time after the leader's stop from the window with this number.
+    pub(crate) fn trim_stopped_vu_time(&self, now: Time, number: u64, stats: &mut WindowStats) {
+        let Some(handover) = self.directed_handover else { return };
+        let Some(load) = &mut stats.load else { return };
+
+        let length = self.assignment.window;
+        let start = length.saturating_mul(u32::try_from(number).unwrap_or(u32::MAX));
+        // The last window of an attempt is reported before its time is over.
+        let end = start.saturating_add(length).min(self.job_time(now).unwrap_or_default());
+        load.stopped_vu_time = handover.missing_vu_time(load.stopped_vu_time, start..end);
     }
 
     /// Its current work, if that qualifies for a deadline extension. A stopping attempt never does.

@@ -98,7 +98,7 @@ impl Worker {
         now: Time,
         id: AttemptId,
         window: u64,
-        stats: WindowStats,
+        mut stats: WindowStats,
         draws_made: u64,
     ) {
         // No window may follow the end, whose summary names the last delta.
@@ -115,6 +115,7 @@ impl Worker {
         let pressure = attempt.pressure.max(attempt.leaders_pressure);
         let span_max = if is_outbox_full { u32::MAX } else { windows_per_delta(pressure, length) };
 
+        attempt.trim_stopped_vu_time(now, window, &mut stats);
         attempt.monitor.on_window(now, &stats, length);
         attempt.outbox.push(id, window, stats, span_max);
         let needs_draws = attempt.on_drawn(draws_made);

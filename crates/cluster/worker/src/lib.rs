@@ -35,6 +35,7 @@
 mod activity;
 mod attempt;
 mod config;
+mod directed_handover;
 mod drain;
 mod draws;
 mod engine_events;

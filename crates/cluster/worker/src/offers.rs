@@ -184,6 +184,7 @@ impl Worker {
         attempt.monitor.on_progress();
         attempt.runs_once = matches!(workflow.load, Load::Once { .. });
         attempt.has_arrivals = has_arrivals;
+        attempt.is_directed = workflow.is_directed;
         // Set how many unique data rows or iterations the attempt may request from the leader.
         attempt.plan_draws(&plan, &workflow.load);
 

@@ -15,6 +15,7 @@ use hyperscale_wire::{
 
 use super::Worker;
 use crate::attempt::{Attempt, Phase, Start, Stopping};
+use crate::directed_handover::DirectedHandover;
 use crate::io::{EngineCommand, Event, Output};
 
 /// Time that the engine gets to report its final metrics after a kill.
@@ -116,9 +117,15 @@ impl Worker {
     }
 
     /// Stops an attempt on the leader's order, so that its end is not reported as a handover.
+    /// The exception is a [`DirectedHandover`], whose gap must account for the VUs that have left.
     pub(super) fn stop_for_leader(&mut self, now: Time, id: AttemptId, mode: StopMode) {
         if let Some(attempt) = self.attempts.get_mut(&id) {
             attempt.was_stopped_by_leader = true;
+            let job_time = attempt.job_time(now);
+            if let Some(handover) = &mut attempt.directed_handover {
+                handover.stopped_at = handover.stopped_at.or(job_time);
+            }
+
             // A pending handover has not stopped the engine, so the stop must still be sent.
             if attempt.hands_over_at.take().is_some() && attempt.is_running() {
                 attempt.phase = Phase::Running { stopping: None };
@@ -200,6 +207,13 @@ impl Worker {
         let lead = if self.leave_deadline().is_some() { HANDOVER_LEAD } else { MOVE_LEAD };
 
         let Some(attempt) = self.attempts.get_mut(&id) else { return };
+        if attempt.is_directed
+            && attempt.runs_normally()
+            && let Some(began_at) = attempt.job_time(now)
+        {
+            attempt.directed_handover = Some(DirectedHandover { began_at, stopped_at: None });
+        }
+
         let start = match attempt.start {
             Some(start) if attempt.has_arrivals && attempt.runs_normally() => start,
             Some(_) | None => return self.stop(now, id, StopMode::Graceful),
@@ -330,11 +344,13 @@ impl Worker {
 /// The end to report for an attempt. The engine does not know why it was stopped. If the worker
 /// itself stopped it, the leader needs the cause, to run the rest of the load elsewhere.
 fn end_with_cause(attempt: &Attempt, end: AttemptEnd) -> AttemptEnd {
+    let is_plain_stop = attempt.was_stopped_by_leader && attempt.directed_handover.is_none();
+
     match end {
         AttemptEnd::Stopped | AttemptEnd::CoreLost { .. } if attempt.was_killed_for_memory => {
             AttemptEnd::OutOfMemory
         }
-        AttemptEnd::Stopped if attempt.was_stopped_by_leader => AttemptEnd::Stopped,
+        AttemptEnd::Stopped if is_plain_stop => AttemptEnd::Stopped,
         AttemptEnd::Stopped if attempt.is_moving => AttemptEnd::Moved,
         AttemptEnd::Stopped => AttemptEnd::Drained,
         AttemptEnd::CoreLost { .. }

@@ -1,5 +1,7 @@
 //! Stopped load stops, also with an engine that ignores everything.
 
+use hyperscale_metrics::LoadCounts;
+use hyperscale_plan::Director;
 use hyperscale_wire::{ManagerToWorker, Message};
 
 use super::*;
@@ -163,4 +165,66 @@ fn a_draining_worker_moves_load_only_if_the_leader_knew_of_the_drain() {
 
     assert_eq!(stops(&outdated), []);
     assert_eq!(stops(&repeated), [(attempt, StopMode::Graceful)]);
+}
+
+/// Reports a window in which four VUs had left, and returns the stopped VU time of its delta.
+fn report_absent_vus(bench: &mut Bench, attempt: AttemptId, window: u64) -> u64 {
+    let load = Some(LoadCounts { stopped_vu_time: 4_000_000, ..LoadCounts::default() });
+    let figures = Box::new(WindowStats { load, ..WindowStats::default() });
+    let event = EngineEvent::Window { attempt, window, figures, draws_made: 0 };
+
+    let sent = bench.input(Input::Engine(event)).into_iter().find_map(|output| match output {
+        Output::Send { message: Message::Delta(delta), .. } if delta.window == window => {
+            delta.stats.load
+        }
+        _ => None,
+    });
+    sent.expect("the window is sent").stopped_vu_time
+}
+
+fn end_after_stop(bench: &mut Bench, attempt: AttemptId) -> Option<AttemptEnd> {
+    let end = AttemptEnd::Stopped;
+    let event =
+        EngineEvent::Ended { attempt, end, published: Default::default(), draws_made: None };
+    end_of(&bench.input(Input::Engine(event))).cloned()
+}
+
+fn run_directed(bench: &mut Bench) -> AttemptId {
+    let mut plan = plan();
+    plan.set_director(Director::Required).unwrap();
+    bench.worker.config.capabilities = plan.needs.clone();
+    bench.run_plan(&plan, 2)
+}
+
+#[test]
+fn a_directed_handover_reports_the_vu_time_that_it_missed_until_the_stop() {
+    let mut bench = Bench::new();
+    let attempt = run_directed(&mut bench);
+    bench.at(1_000);
+    bench.worker.hand_over(bench.now, attempt);
+
+    bench.at(2_000);
+    let before_stop = report_absent_vus(&mut bench, attempt, 1);
+    bench.at(2_250);
+    bench.worker.stop_for_leader(bench.now, attempt, StopMode::Graceful);
+    bench.at(3_000);
+    bench.worker.stop_for_leader(bench.now, attempt, StopMode::Graceful);
+    let around_stop = report_absent_vus(&mut bench, attempt, 2);
+    bench.at(4_000);
+    let after_stop = report_absent_vus(&mut bench, attempt, 3);
+
+    assert_eq!([before_stop, around_stop, after_stop], [4_000_000, 1_000_000, 0]);
+    assert_eq!(end_after_stop(&mut bench, attempt), Some(AttemptEnd::Drained));
+}
+
+#[test]
+fn a_drain_after_the_stop_of_a_directed_attempt_leaves_no_gap() {
+    let mut bench = Bench::new();
+    let attempt = run_directed(&mut bench);
+
+    bench.worker.stop_for_leader(bench.now, attempt, StopMode::Graceful);
+    bench.at(1_000);
+    bench.worker.hand_over(bench.now, attempt);
+
+    assert_eq!(end_after_stop(&mut bench, attempt), Some(AttemptEnd::Stopped));
 }
