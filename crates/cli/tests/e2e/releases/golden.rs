@@ -15,7 +15,9 @@ pub(super) const SECOND: &str = "1349494";
 pub(super) const THIRD: &str = "0.2.0";
 /// Data format 3 too, with more optional fields.
 const FOURTH: &str = "ede3cb24";
-pub(super) const RELEASES: [&str; 4] = [FIRST, SECOND, THIRD, FOURTH];
+/// Data format 3 too, with errors by cause and statistics by worker.
+const FIFTH: &str = "c35b14ca";
+pub(super) const RELEASES: [&str; 5] = [FIRST, SECOND, THIRD, FOURTH, FIFTH];
 
 pub(super) fn file(release: &str, name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden").join(release).join(name)
