@@ -10,6 +10,7 @@ use tokio::net::TcpStream;
 #[cfg(feature = "openssl")]
 use tokio_openssl::SslStream;
 
+use crate::close_notify::CloseNotify;
 use crate::negotiated::Negotiated;
 use crate::rustls_stream::RustlsStream;
 use crate::throttle::Throttled;
@@ -27,11 +28,11 @@ pub struct LayeredStream(pub(crate) Layers);
 #[derive(Debug)]
 pub(crate) enum Layers {
     Limited(Box<Throttled<TcpStream>>),
-    LimitedRustls(Box<RustlsStream<Throttled<TcpStream>>>),
+    LimitedRustls(CloseNotify<RustlsStream<Throttled<TcpStream>>>),
     #[cfg(feature = "openssl")]
-    LimitedOpenSsl(Box<SslStream<Throttled<TcpStream>>>),
+    LimitedOpenSsl(CloseNotify<SslStream<Throttled<TcpStream>>>),
     #[cfg(feature = "openssl")]
-    OpenSsl(Box<SslStream<TcpStream>>),
+    OpenSsl(CloseNotify<SslStream<TcpStream>>),
 }
 
 impl LayeredStream {
@@ -92,11 +93,11 @@ impl LayeredStream {
     pub(crate) fn reader(&mut self) -> Pin<&mut (dyn AsyncRead + Send + Unpin)> {
         let reader: &mut (dyn AsyncRead + Send + Unpin) = match &mut self.0 {
             Layers::Limited(stream) => stream,
-            Layers::LimitedRustls(stream) => stream,
+            Layers::LimitedRustls(stream) => &mut **stream,
             #[cfg(feature = "openssl")]
-            Layers::LimitedOpenSsl(stream) => stream,
+            Layers::LimitedOpenSsl(stream) => &mut **stream,
             #[cfg(feature = "openssl")]
-            Layers::OpenSsl(stream) => stream,
+            Layers::OpenSsl(stream) => &mut **stream,
         };
         Pin::new(reader)
     }
@@ -105,11 +106,11 @@ impl LayeredStream {
     pub(crate) fn writer(&mut self) -> Pin<&mut (dyn AsyncWrite + Send + Unpin)> {
         let writer: &mut (dyn AsyncWrite + Send + Unpin) = match &mut self.0 {
             Layers::Limited(stream) => stream,
-            Layers::LimitedRustls(stream) => stream,
+            Layers::LimitedRustls(stream) => &mut **stream,
             #[cfg(feature = "openssl")]
-            Layers::LimitedOpenSsl(stream) => stream,
+            Layers::LimitedOpenSsl(stream) => &mut **stream,
             #[cfg(feature = "openssl")]
-            Layers::OpenSsl(stream) => stream,
+            Layers::OpenSsl(stream) => &mut **stream,
         };
         Pin::new(writer)
     }

@@ -12,7 +12,8 @@
 //!
 //! The dialer also opens UDP sockets, DTLS sessions, and QUIC connections. Each error is a
 //! [`Failure`] with the outcome under which the request counts. [`Unsent`] marks the failures that
-//! the load generator has caused itself, which must not count against the target.
+//! the load generator has caused itself, which must not count against the target. A [`Sweep`] closes
+//! the connections that end while they are idle.
 //!
 //! Traffic that is not load uses the small HTTP client in [`control`]. [`aws`] signs requests, and
 //! [`clock`] reads the time. This crate records no metrics, and knows nothing about the scheduling
@@ -21,6 +22,7 @@
 pub mod aws;
 mod backend_choice;
 pub mod clock;
+mod close_notify;
 pub mod control;
 mod datagram;
 mod dial;
@@ -38,6 +40,8 @@ mod retry_after;
 mod rustls_stream;
 mod slow_link;
 mod stream;
+mod sweep;
+mod swept_stream;
 mod targets;
 mod throttle;
 mod tls;
@@ -46,6 +50,7 @@ mod tunnel;
 mod unsent;
 
 pub use crate::backend_choice::HAS_OPENSSL;
+pub use crate::close_notify::CloseNotify;
 pub use crate::datagram::DatagramSocket;
 pub use crate::dial::{Dialer, Psk, TlsOverride, Traffic, Verify, VuNetwork};
 #[cfg(feature = "dtls")]
@@ -57,6 +62,8 @@ pub use crate::retry_after::parse_retry_after;
 pub use crate::rustls_stream::RustlsStream;
 pub use crate::slow_link::SlowLink;
 pub use crate::stream::{ConnectTimings, Origin, Peer, SCRATCH_BYTES, Session, Stream};
+pub use crate::sweep::{Sweep, start_sweeping};
+pub use crate::swept_stream::SweptStream;
 pub use crate::targets::{Addresses, TargetDenied, Targets};
 pub use crate::tls::{
     Tickets, TlsConfigError, check_client_certificate, connector, files as tls_files,

@@ -3,9 +3,9 @@
 use std::cell::RefCell;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll, Waker, ready};
 use std::time::{Duration, Instant};
 
 use hyperscale_model::Outcome;
@@ -13,13 +13,14 @@ use hyperscale_system::socket::{
     client_socket, connect_unix, describe_error, destination, next_write, take_stream_error,
 };
 use rustix::io::Errno;
-use rustix::net::{RecvFlags, recv};
+use rustix::net::{RecvFlags, Shutdown, recv, shutdown};
 use rustls_pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, Interest, ReadBuf};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio_rustls::TlsConnector;
 
 use crate::backend_choice::{BackendChoice, HAS_OPENSSL};
+use crate::close_notify::CloseNotify;
 use crate::failure::{Failure, FailureKind};
 use crate::layered_stream::{LayeredStream, Layers};
 use crate::negotiated::Negotiated;
@@ -167,12 +168,12 @@ async fn rustls_handshake<Socket: AsyncRead + AsyncWrite + Unpin>(
     connector: &TlsConnector,
     name: &str,
     choice: &BackendChoice,
-) -> Result<Box<RustlsStream<Socket>>, Failure> {
+) -> Result<CloseNotify<RustlsStream<Socket>>, Failure> {
     let failed = |message: String| Failure::new(Outcome::Tls, message);
     let name = ServerName::try_from(name.to_owned()).map_err(|error| failed(error.to_string()))?;
 
     match connector.connect(name, socket).await {
-        Ok(inner) => Ok(Box::new(RustlsStream::new(inner, choice.clone()))),
+        Ok(inner) => Ok(CloseNotify::new(Box::new(RustlsStream::new(inner, choice.clone())))),
         Err(error) => Err(Failure { kind: tls::kind_of(&error), ..failed(tls::explain(&error)) }),
     }
 }
@@ -182,7 +183,7 @@ async fn rustls_handshake<Socket: AsyncRead + AsyncWrite + Unpin>(
 #[expect(missing_docs, reason = "the names say it")]
 pub enum Stream {
     Tcp(TcpStream),
-    Tls(Box<RustlsStream<TcpStream>>),
+    Tls(CloseNotify<RustlsStream<TcpStream>>),
     Layered(LayeredStream),
 }
 
@@ -267,13 +268,13 @@ impl Stream {
             ) => Layers::LimitedRustls(rustls_handshake(*socket, rustls, name, choice).await?),
             #[cfg(feature = "openssl")]
             (Self::Tcp(socket), Connector::OpenSsl(openssl)) => {
-                Layers::OpenSsl(openssl.connect(name, socket).await?)
+                Layers::OpenSsl(CloseNotify::new(openssl.connect(name, socket).await?))
             }
             #[cfg(feature = "openssl")]
             (
                 Self::Layered(LayeredStream(Layers::Limited(socket))),
                 Connector::OpenSsl(openssl),
-            ) => Layers::LimitedOpenSsl(openssl.connect(name, *socket).await?),
+            ) => Layers::LimitedOpenSsl(CloseNotify::new(openssl.connect(name, *socket).await?)),
             _ => return Err(Failure::new(Outcome::Tls, "TLS has begun already")),
         };
         Ok(Self::Layered(LayeredStream(layers)))
@@ -343,6 +344,24 @@ impl Stream {
     #[must_use]
     pub fn has_ended(&self) -> bool {
         !matches!(self.peek(), Ok(1..) | Err(Errno::AGAIN))
+    }
+
+    /// Whether the runtime has seen the other side close it, even if bytes are left to read. This
+    /// makes no system call.
+    pub(crate) fn has_seen_close(&self) -> bool {
+        // The first question is much cheaper, and the answer is nearly always no.
+        if self.tcp().try_io(Interest::READABLE, || Ok(())).is_err() {
+            return false;
+        }
+        let ready = pin!(self.tcp().ready(Interest::READABLE));
+        let polled = ready.poll(&mut Context::from_waker(Waker::noop()));
+        matches!(polled, Poll::Ready(Ok(ready)) if ready.is_read_closed())
+    }
+
+    /// Closes the client's direction. TLS says nothing, because a server that has closed its socket
+    /// would answer any bytes with a reset.
+    pub(crate) fn stop_sending(&self) -> Result<(), Errno> {
+        shutdown(self.tcp(), Shutdown::Write)
     }
 
     /// The error with which the connection was lost, as after a reset; it may be returned only once.
@@ -459,7 +478,7 @@ impl AsyncRead for Stream {
     ) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Self::Tcp(stream) => Pin::new(stream).poll_read(cx, buffer),
-            Self::Tls(stream) => Pin::new(stream).poll_read(cx, buffer),
+            Self::Tls(stream) => Pin::new(&mut **stream).poll_read(cx, buffer),
             Self::Layered(stream) => stream.reader().poll_read(cx, buffer),
         }
     }
@@ -473,7 +492,7 @@ impl AsyncWrite for Stream {
     ) -> Poll<io::Result<usize>> {
         match self.get_mut() {
             Self::Tcp(stream) => Pin::new(stream).poll_write(cx, next_write(bytes)),
-            Self::Tls(stream) => Pin::new(stream).poll_write(cx, bytes),
+            Self::Tls(stream) => Pin::new(&mut **stream).poll_write(cx, bytes),
             Self::Layered(stream) => stream.writer().poll_write(cx, bytes),
         }
     }
@@ -481,7 +500,7 @@ impl AsyncWrite for Stream {
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Self::Tcp(stream) => Pin::new(stream).poll_flush(cx),
-            Self::Tls(stream) => Pin::new(stream).poll_flush(cx),
+            Self::Tls(stream) => Pin::new(&mut **stream).poll_flush(cx),
             Self::Layered(stream) => stream.writer().poll_flush(cx),
         }
     }
@@ -489,7 +508,7 @@ impl AsyncWrite for Stream {
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Self::Tcp(stream) => Pin::new(stream).poll_shutdown(cx),
-            Self::Tls(stream) => Pin::new(stream).poll_shutdown(cx),
+            Self::Tls(stream) => Pin::new(&mut **stream).poll_shutdown(cx),
             Self::Layered(stream) => stream.writer().poll_shutdown(cx),
         }
     }

@@ -129,7 +129,7 @@ impl AsyncTlsConnector for DialHandle {
     ) -> Pin<Box<dyn Future<Output = FtpResult<AsyncRustlsStream>> + Send + 'f>> {
         Box::pin(async {
             match self.submit(DialRequest::Secure(stream)).await {
-                Some(Stream::Tls(stream)) => Ok(stream.into_inner().into()),
+                Some(Stream::Tls(stream)) => Ok(stream.into_inner().into_inner().into()),
                 _ => Err(placeholder_error()),
             }
         })
