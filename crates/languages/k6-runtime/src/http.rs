@@ -14,7 +14,7 @@ use std::time::Duration;
 use hyperscale_engine::{Vu, exchange};
 use hyperscale_net::clock;
 use hyperscale_plan::{Load, Workflow};
-use hyperscale_protocol_http::UrlAuth;
+use hyperscale_protocol_http::{IdleLimits, UrlAuth};
 use hyperscale_script::{Difference, HttpOptions, HttpRequest, HttpResponse, Reply};
 use tokio::task::yield_now;
 
@@ -120,6 +120,23 @@ fn batch_concurrency(requests: &[HttpRequest], settings: &Settings) -> usize {
         per_host => per_host.saturating_mul(hosts.len()),
     };
     settings.batch.unwrap_or(DEFAULT_BATCH).max(1).min(limit_of_hosts).min(requests.len())
+}
+
+/// A VU of k6 keeps as many idle connections as a batch may need.
+pub(crate) fn idle_limits(settings: &Settings) -> IdleLimits {
+    /// Go's HTTP client uses this limit if it is given none.
+    const PER_ORIGIN_OF_GO: usize = 2;
+
+    IdleLimits {
+        total: match settings.batch.unwrap_or(DEFAULT_BATCH) {
+            0 => usize::MAX,
+            total => total,
+        },
+        per_origin: match settings.batch_per_host.unwrap_or(DEFAULT_BATCH_PER_HOST) {
+            0 => PER_ORIGIN_OF_GO,
+            per_origin => per_origin,
+        },
+    }
 }
 
 /// Sends a request within the rate limit, and with the cookie jar that it asks for.

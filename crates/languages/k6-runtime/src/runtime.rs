@@ -19,6 +19,7 @@ use tokio::task::coop::consume_budget;
 use crate::call::call_script;
 use crate::error::SourceError;
 use crate::host::ScriptVu;
+use crate::http::idle_limits;
 use crate::init::prepare_script;
 use crate::moves::move_effects;
 use crate::op::ScriptOp;
@@ -64,7 +65,9 @@ impl Runtime for K6Runtime {
         };
 
         let mut sources = Sources::new(run, run.shared().unwrap_or_default());
-        Ok(Rc::new(ScriptOp::new(step, run, &mut sources)?))
+        let script = ScriptOp::new(step, run, &mut sources)?;
+        run.protocols.limit_idle_connections(idle_limits(&script.source.settings));
+        Ok(Rc::new(script))
     }
 }
 

@@ -66,7 +66,7 @@ impl StepVu {
                         visit.cache.take();
                     }
                 }
-                VuState::Connections => self.drop_connections(),
+                VuState::Connections => self.net.sessions.close_connections(),
             }
         }
     }

@@ -243,19 +243,6 @@ impl Vu {
         }
     }
 
-    /// Closes the connections of its requests, also those of its helpers. Cookies and sockets stay.
-    pub fn drop_connections(&mut self) {
-        let sessions = &mut self.net.sessions;
-        let mut unconnected = Sessions::default();
-
-        // Lending replaces the shared connections, but also the cookie jar, so that is copied first.
-        *unconnected.jar() = sessions.jar().clone();
-        unconnected.share_with(sessions);
-        unconnected.swap_connections(sessions);
-
-        self.helpers.iter_mut().for_each(Self::drop_connections);
-    }
-
     /// Notifies the protocols of the end of an iteration and records provisional values, also for
     /// its helpers.
     #[inline]

@@ -13,6 +13,7 @@ use hyperscale_protocol::{
     VuContext,
 };
 
+use crate::http::connection_set::IdleLimits;
 use crate::http::jar::Jar;
 use crate::http::session::{HttpClient, Session};
 use crate::http::settings::{Cookies, HttpSettings, HttpSettingsError};
@@ -93,6 +94,11 @@ impl Protocols {
         call.call(&self.others, others, vu, answer)
     }
 
+    /// Makes each VU close the connections that its parallel requests leave beyond these limits.
+    pub fn limit_idle_connections(&self, limits: IdleLimits) {
+        self.http.idle_limits.set(limits);
+    }
+
     /// The dialer, which opens the connections of all protocols.
     #[must_use]
     pub fn dialer(&self) -> &Dialer {
@@ -136,9 +142,9 @@ pub struct Sessions {
 }
 
 impl Sessions {
-    /// Drops connections that cannot be reused.
-    pub fn drop_broken(&mut self) {
-        self.http.drop_broken();
+    /// Closes the VU's HTTP connections, unless a pool has them.
+    pub fn close_connections(&self) {
+        self.http.own_connections.close_http();
     }
 
     /// Saves the current cookies as the initial cookies of per-iteration jars.
@@ -177,14 +183,9 @@ impl Sessions {
         &mut self.http.network.link
     }
 
-    /// Swaps the HTTP/1.1 connections with `other`.
-    pub fn swap_connections(&mut self, other: &mut Self) {
-        self.http.swap_connections(&mut other.http);
-    }
-
-    /// Shares this VU's cookies and multiplexed connections with a parallel branch.
+    /// Shares this VU's cookies and connections with a parallel branch.
     pub fn share_with(&self, branch: &mut Self) {
-        branch.http.multiplexed = Rc::clone(&self.http.multiplexed);
+        branch.http.own_connections = Rc::clone(&self.http.own_connections);
         branch.http.cookies = self.http.cookies.clone();
     }
 }

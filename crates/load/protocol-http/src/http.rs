@@ -12,12 +12,14 @@ pub(crate) mod cache;
 pub(crate) mod call;
 mod client;
 pub(crate) mod connection;
+pub(crate) mod connection_set;
 pub(crate) mod cookie;
 mod digest;
 pub(crate) mod form;
 mod framing;
 pub(crate) mod head;
 pub(crate) mod jar;
+pub(crate) mod lifetime;
 mod multipart;
 mod multiplexed;
 #[cfg(feature = "ntlm")]

@@ -2,17 +2,17 @@
 
 use std::cell::Cell;
 use std::future::poll_fn;
-use std::time::Instant;
 
 use bytes::{Buf as _, Bytes};
 use h3::client::SendRequest;
 use h3::error::{Code, StreamError};
 use h3_quinn::OpenStreams;
 use hyperscale_model::Outcome;
-use hyperscale_net::{ConnectTimings, Dialer, Failure, FailureKind, Origin, clock};
+use hyperscale_net::{ConnectTimings, Dialer, Failure, FailureKind, Origin};
 use hyperscale_protocol::{Answer, BackgroundTask};
 
-use crate::http::settings::{HttpSettings, is_within};
+use crate::http::lifetime::Lifetime;
+use crate::http::settings::HttpSettings;
 use crate::http2::head::{HEAD_BYTES_MAX, Head};
 use crate::http2::{Reply, Request};
 
@@ -22,8 +22,7 @@ const REQUESTS_MAX: usize = 100;
 pub(crate) struct Connection {
     quic: h3_quinn::quinn::Connection,
     requests: SendRequest<OpenStreams, Bytes>,
-    opened: Instant,
-    last_used: Cell<Instant>,
+    pub(crate) lifetime: Lifetime,
     request_count: Cell<u64>,
     in_flight: Cell<usize>,
     /// Whether the server has sent GOAWAY.
@@ -59,6 +58,7 @@ impl Connection {
     pub(crate) async fn open(
         dialer: &Dialer,
         origin: &Origin,
+        settings: &HttpSettings,
     ) -> Result<(Self, ConnectTimings), Failure> {
         let (quic, timings) = dialer.quic(origin).await?;
 
@@ -75,12 +75,10 @@ impl Connection {
             let _end = poll_fn(|cx| driver.poll_close(cx)).await;
         });
 
-        let now = clock::now();
         let connection = Self {
             quic,
             requests,
-            opened: now,
-            last_used: Cell::new(now),
+            lifetime: Lifetime::new(settings),
             request_count: Cell::new(0),
             in_flight: Cell::new(0),
             is_closing: Cell::new(false),
@@ -89,14 +87,11 @@ impl Connection {
         Ok((connection, timings))
     }
 
-    /// Whether the connection is open, and within the test's limits on requests, age, and idle
-    /// time.
-    pub(crate) fn is_usable(&self, settings: &HttpSettings) -> bool {
+    /// Whether the connection accepts new requests.
+    pub(crate) fn is_usable(&self) -> bool {
         self.quic.close_reason().is_none()
             && !self.is_closing.get()
-            && settings.max_requests.is_none_or(|max| self.request_count.get() < max)
-            && is_within(self.opened, settings.max_age)
-            && (self.in_flight.get() > 0 || is_within(self.last_used.get(), settings.idle))
+            && !self.lifetime.is_over(self.in_flight.get() == 0)
     }
 
     /// Requests in flight, and their limit.
@@ -169,7 +164,7 @@ impl Connection {
             }
         }
 
-        self.last_used.set(clock::now());
+        self.lifetime.start_idle_time();
         answer.trace.status.set(Some(status.as_u16()));
         // The type is shared with HTTP/2, where `grpc` has the status of a gRPC call.
         Ok(Reply { response: head.response, grpc: None, has_body: answer.kept.size > 0 })

@@ -70,6 +70,7 @@ pub use crate::http::call::{
     REDIRECTS_MAX, Submit, is_close, is_connection_header, is_header_name, is_method,
 };
 pub use crate::http::connection::Connection;
+pub use crate::http::connection_set::IdleLimits;
 pub use crate::http::form::submitted_fields;
 pub use crate::http::jar::Jar;
 pub use crate::http::oauth::{Token, TokenError};

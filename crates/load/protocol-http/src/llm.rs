@@ -193,8 +193,6 @@ impl Protocol for Llm {
         answer.keep = Keep::All(if call.is_stream { SHOWN_STREAM_BYTES } else { KEPT_BYTES_MAX });
 
         let session = session.http_for(&call.identity);
-        // An earlier request that failed or timed out may have left an unusable connection.
-        session.drop_broken();
         // This protocol has its own connections, but shares the VU's bandwidth limit.
         session.network.link.clone_from(&vu.network.link);
         // For a stream, this feeds the event parser that `track_reply` has put in `answer`.

@@ -60,7 +60,7 @@ impl TestVu {
     }
 
     async fn close(&mut self) {
-        self.sessions.others.close().unwrap().await;
+        self.sessions.others.close().await;
     }
 }
 

@@ -223,14 +223,12 @@ impl OpenSessions {
         Some(&mut session.downcast_mut::<Session<P>>()?.state)
     }
 
-    /// Closes all sessions gracefully. Returns `None` if the VU has never had a session.
-    pub fn close(&mut self) -> Option<impl Future<Output = ()>> {
-        let sessions = self.0.as_mut()?;
-        Some(async move {
-            for session in sessions.values_mut() {
-                session.close().await;
-            }
-        })
+    /// Closes all sessions gracefully.
+    pub async fn close(&mut self) {
+        let Some(sessions) = &mut self.0 else { return };
+        for session in sessions.values_mut() {
+            session.close().await;
+        }
     }
 
     /// Ends the transactions of a VU's setup. See also [`Transactional::end_setup`] and

@@ -135,7 +135,6 @@ impl DeferredRequest {
         self.ended = Some(match &result {
             Ok(outcome) => (*outcome, String::new()),
             Err(failure) => {
-                sessions.drop_broken();
                 self.unsent = unsent_cause(failure);
                 (failure.outcome, failure.message.clone())
             }

@@ -273,7 +273,6 @@ fn conclude_failed_try<C: Caller>(
     let mut diagnosis = None;
     // Other calls, such as messages on an open stream, get neither retries nor examples here.
     if call.is_request() {
-        vu.net.sessions.drop_broken();
         // The response may repeat the VU's OAuth token, which must not appear in a report.
         if let Some(header) = &vu.net.sessions.authorization() {
             call.run.mask_authorization(header);

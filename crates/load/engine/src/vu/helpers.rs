@@ -1,5 +1,5 @@
-//! Helpers make the concurrent calls of a VU. Each is a `Vu` with its own connections and a copy of
-//! its owner's variables and cookies.
+//! Helpers make the concurrent calls of a VU. Each is a `Vu` with a copy of its owner's variables.
+//! It shares the owner's cookies and HTTP connections, and has its own sessions of other protocols.
 
 use std::rc::Rc;
 use std::time::Instant;
@@ -26,20 +26,17 @@ impl Vu {
         self.helpers = helpers;
     }
 
-    /// Lends a helper for a call that runs while this VU continues. The two swap connections, and
-    /// [`Self::take_helper`] swaps them again, so the VU always has those that became idle last.
+    /// Lends a helper for a call that runs while this VU continues.
     pub fn lend_helper(&mut self) -> Self {
         let mut helper = self.spare_helper();
         let intended = self.iteration.intended.take();
         self.copy_state_to(&mut helper, intended);
-        self.net.sessions.swap_connections(&mut helper.net.sessions);
         helper
     }
 
     /// Takes back the helper of [`Self::lend_helper`].
     pub fn take_helper(&mut self, mut helper: Self) {
         self.merge_state_from(&mut helper);
-        self.net.sessions.swap_connections(&mut helper.net.sessions);
         self.keep_helper(helper);
     }
 

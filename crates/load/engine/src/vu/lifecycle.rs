@@ -5,7 +5,7 @@
 //!            |       ^                            |           |
 //!            |       '----------------------------'           | interrupted
 //!            v no further iteration                           v
-//!          teardown -> close connections ------------------> exit
+//!          teardown ---------------------------------> close connections -> exit
 //! ```
 //!
 //! A VU also continues with its teardown if its setup fails, or if an iteration ends the VU. Setup,
@@ -15,8 +15,10 @@ mod next_iteration;
 mod restart;
 mod setup;
 
+use std::future::poll_fn;
 use std::pin::pin;
 use std::rc::Rc;
+use std::task::Poll;
 use std::time::Duration;
 
 use hyperscale_metrics::LoadCause;
@@ -146,7 +148,10 @@ fn run_vu(mut vu: impl Behavior, quota: Quota) -> impl Future<Output = VuExit> {
                 break;
             }
 
-            let Some(flow) = ended else { return exit_of(&mut vu, quota, None) };
+            let Some(flow) = ended else {
+                cold_future(|| vu.close_sessions()).await;
+                return exit_of(&mut vu, quota, None);
+            };
             if flow == Flow::EndVu {
                 cause = Some(vu.end_cause());
             } else if quota == Quota::Assigned
@@ -177,11 +182,7 @@ fn run_vu(mut vu: impl Behavior, quota: Quota) -> impl Future<Output = VuExit> {
             vu.end_iteration(true);
         }
 
-        if let Some(close) = vu.net.sessions.others.close() {
-            let close = Box::pin(tokio::time::timeout(CLOSE_MAX, close));
-            // Connections that do not close in time are dropped.
-            let _ended = control.until_interrupted(pin!(close)).await;
-        }
+        cold_future(|| vu.close_sessions()).await;
         exit_of(&mut vu, quota, cause)
     }
 }
@@ -207,7 +208,7 @@ fn timed_iteration(vu: &mut impl Behavior) -> impl Future<Output = Flow> {
         let flow = vu.iterate().await;
         vu.stop_timer(duration);
         if vu.run.plan().net.renews_connections {
-            vu.drop_connections();
+            vu.net.sessions.close_connections();
         }
         flow
     }
@@ -219,6 +220,25 @@ impl Vu {
         self.position.is_in_iteration = false;
         self.iteration.failed_by = None;
         self.iteration.unsent = None;
+    }
+
+    /// Ends the sessions of all protocols but HTTP gracefully. Those that take too long are dropped
+    /// later. An interrupted VU sends only the goodbyes that need no waiting.
+    async fn close_sessions(&mut self) {
+        let control = Rc::clone(&self.control);
+        let mut closing = pin!(tokio::time::timeout(CLOSE_MAX, self.close_sessions_with_helpers()));
+
+        let has_closed = poll_fn(|cx| Poll::Ready(closing.as_mut().poll(cx).is_ready())).await;
+        if !has_closed {
+            let _ended = control.until_interrupted(closing).await;
+        }
+    }
+
+    async fn close_sessions_with_helpers(&mut self) {
+        self.net.sessions.others.close().await;
+        for helper in &mut self.helpers {
+            Box::pin(helper.close_sessions_with_helpers()).await;
+        }
     }
 
     /// Returns why a VU ends before its load does.

@@ -10,6 +10,7 @@ use tokio::sync::Mutex;
 use url::Url;
 
 use crate::grpc::errors::GrpcStepError;
+use crate::http::lifetime::Lifetime;
 use crate::http2::{Connection, StreamLimit};
 use crate::request_error::RequestError;
 
@@ -102,7 +103,7 @@ impl Channel {
     /// The connection with the fewest calls, if it has room for another.
     fn least_loaded(&self) -> Option<Rc<Connection>> {
         let mut connections = self.connections.borrow_mut();
-        connections.retain(|connection| connection.is_open());
+        connections.retain(|connection| connection.is_usable());
 
         let best = connections.iter().min_by_key(|connection| {
             let (calls, _max) = connection.load();
@@ -128,7 +129,12 @@ impl Channel {
         let (stream, opened) = dialer.dial(&server.origin, HTTP2).await?;
         answer.trace.opened(opened);
 
-        let connection = Rc::new(Connection::new(stream, &core.shared.scratch, &self.limit));
+        let connection = Rc::new(Connection::new(
+            stream,
+            &core.shared.scratch,
+            &self.limit,
+            Lifetime::unlimited(),
+        ));
         self.connections.borrow_mut().push(Rc::clone(&connection));
         Ok(connection)
     }

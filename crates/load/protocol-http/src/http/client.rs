@@ -8,10 +8,11 @@ use hyperscale_net::{Dialer, Failure, Origin};
 use hyperscale_plan::Secrets;
 use hyperscale_protocol::{Trace, VuContext};
 
-use crate::http::multiplexed::{Connector, MultiplexedPools};
-use crate::http::pool::Pools;
+use crate::http::connection_set::IdleLimits;
+use crate::http::multiplexed::Connector;
+use crate::http::pool::Pool;
 use crate::http::request::PreparedRequest;
-use crate::http::settings::{HttpSettings, HttpVersion};
+use crate::http::settings::{Connections, HttpSettings, HttpVersion};
 use crate::http::traceparent;
 use crate::http::traceparent::Tracer;
 
@@ -21,12 +22,11 @@ pub(crate) struct HttpClient {
     pub(crate) settings: HttpSettings,
     pub(super) secrets: Secrets,
     pub(super) dialer: Rc<Dialer>,
-    /// HTTP/1.1 connections, if the VUs share them.
-    pub(super) pools: Pools,
+    /// Present if the VUs share their connections.
+    pub(super) pool: Option<Pool>,
+    pub(crate) idle_limits: Cell<IdleLimits>,
     /// The read buffer of all connections.
     pub(super) scratch: Rc<RefCell<Box<[u8]>>>,
-    /// HTTP/2 and HTTP/3 connections, if the VUs share them.
-    pub(super) multiplexed: MultiplexedPools,
     /// Numbers constant requests, so that HTTP/2 connections can cache their encoded headers.
     pub(super) next_request_index: Cell<usize>,
     /// Present if the test sends `traceparent` headers.
@@ -45,9 +45,12 @@ impl HttpClient {
             settings: settings.clone(),
             secrets: secrets.clone(),
             dialer: Rc::clone(dialer),
-            pools: Pools::new(settings.connections),
+            pool: match settings.connections {
+                Connections::PerVu => None,
+                Connections::Pool { size } => Some(Pool::new(size)),
+            },
+            idle_limits: Cell::new(IdleLimits::NONE),
             scratch: Rc::clone(scratch),
-            multiplexed: MultiplexedPools::default(),
             next_request_index: Cell::new(0),
             tracer: settings.traces.map(Tracer::new),
         }

@@ -11,16 +11,17 @@ use std::future::poll_fn;
 use std::io;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
-use std::time::Instant;
 
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, FailureKind, HAS_OPENSSL, Origin, Peer, Stream, clock};
 use hyperscale_protocol::{Answer, Keep, KeptResponse, whole_body};
 
+use crate::http::auth::Credentials;
 use crate::http::framing::{Framing, consume, is_done};
 use crate::http::head::{Head, parse_head};
+use crate::http::lifetime::Lifetime;
+use crate::http::request::PreparedRequest;
 use crate::http::response::Response;
-use crate::http::settings::{HttpSettings, is_within};
 use crate::http::upload;
 use crate::http::upload::{DeferredBody, Upload};
 
@@ -34,26 +35,37 @@ pub struct Connection {
     peer: Rc<Peer>,
     /// The origin that it is connected to.
     pub origin: Rc<Origin>,
-    opened: Instant,
-    last_used: Instant,
+    /// The server attributes all requests on the connection to the user who has logged in with NTLM.
+    pub(super) ntlm_user: Option<Box<Credentials>>,
+    pub(super) lifetime: Lifetime,
     requests: u64,
     is_reusable: bool,
 }
 
 impl Connection {
-    /// A connection that was just opened.
+    /// A connection that was just opened, without limits on its reuse.
     #[must_use]
     pub fn new(stream: Stream, origin: &Rc<Origin>) -> Self {
-        let now = clock::now();
+        Self::with_lifetime(stream, origin, Lifetime::unlimited())
+    }
+
+    pub(super) fn with_lifetime(stream: Stream, origin: &Rc<Origin>, lifetime: Lifetime) -> Self {
         Self {
             peer: Rc::new(stream.peer()),
             stream,
             origin: Rc::clone(origin),
-            opened: now,
-            last_used: now,
+            ntlm_user: None,
+            lifetime,
             requests: 0,
             is_reusable: true,
         }
+    }
+
+    /// Whether the connection belongs to the origin and the user of a request.
+    #[inline]
+    pub(super) fn serves(&self, request: &PreparedRequest) -> bool {
+        let has_origin = Rc::ptr_eq(&self.origin, &request.origin) || self.origin == request.origin;
+        has_origin && self.ntlm_user.as_deref() == request.ntlm()
     }
 
     /// Whether another request may be sent.
@@ -62,14 +74,16 @@ impl Connection {
         self.is_reusable
     }
 
-    /// Whether the server has closed the connection.
-    pub(crate) fn is_closed(&self) -> bool {
-        self.stream.is_closed()
+    /// Whether an idle connection has reached a limit of the test, or the runtime has seen the server
+    /// close it. Unsolicited bytes are not a response (RFC 9112, section 9.2), and count as a close.
+    #[inline]
+    pub(super) fn has_ended(&self) -> bool {
+        self.lifetime.is_over(true) || self.stream.is_known_closed()
     }
 
-    /// Like [`Self::is_closed`], but uses the runtime's readiness state instead of a system call.
-    pub(crate) fn is_known_closed(&self) -> bool {
-        self.stream.is_known_closed()
+    /// Asks the kernel whether the server has closed an idle connection.
+    pub(super) fn is_closed(&self) -> bool {
+        self.stream.is_closed()
     }
 
     /// Whether this status means that the server closed the idle connection while the request was
@@ -93,25 +107,6 @@ impl Connection {
     /// The stream, for the protocol that a response with status 101 has switched to.
     pub(crate) fn into_stream(self) -> Stream {
         self.stream
-    }
-
-    /// Whether the connection is reusable, and within the test's limits on requests, age, and idle
-    /// time.
-    #[must_use]
-    #[inline]
-    pub fn is_usable(&self, settings: &HttpSettings) -> bool {
-        self.is_reusable
-            && settings.max_requests.is_none_or(|max| self.requests < max)
-            && is_within(self.opened, settings.max_age)
-            && is_within(self.last_used, settings.idle)
-    }
-
-    /// Starts the idle time after an exchange. The clock is read only if the test limits that time.
-    #[inline]
-    pub(crate) fn start_idle_time(&mut self, settings: &HttpSettings) {
-        if settings.idle.is_some() {
-            self.last_used = clock::now();
-        }
     }
 
     /// Sends a request and reads its response to the end.
@@ -180,6 +175,7 @@ impl Connection {
                 // This finishes the upload, and gives false if it was stopped or has failed.
                 Some(upload) => ready!(upload.poll_send(&mut self.stream, cx, answer.trace)),
             };
+        self.lifetime.start_idle_time();
         Poll::Ready(Ok(std::mem::take(&mut exchange.response)))
     }
 
@@ -192,6 +188,7 @@ impl Connection {
     ) -> Result<(), Failure> {
         exchange.is_stale = self.requests > 0;
         self.requests += 1;
+        self.lifetime.count_request();
         // After an error or a cancellation, a response may still arrive.
         self.is_reusable = false;
 

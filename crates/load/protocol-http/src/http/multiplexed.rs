@@ -9,8 +9,7 @@ use hyperscale_protocol::Answer;
 use tokio::sync::Mutex;
 
 use crate::http::connection::Connection;
-#[cfg(feature = "ntlm")]
-use crate::http::ntlm::NtlmConnections;
+use crate::http::lifetime::Lifetime;
 use crate::http::settings::{HttpSettings, HttpVersion};
 use crate::http2;
 #[cfg(feature = "http3")]
@@ -41,9 +40,6 @@ pub(super) struct MultiplexedPool {
     /// Connections are opened one at a time, so waiting requests can use the new one.
     opening: Mutex<()>,
     stream_limit: http2::StreamLimit,
-    /// These use HTTP/1.1, but a VU's parallel branches share them too, which saves logins.
-    #[cfg(feature = "ntlm")]
-    pub(super) ntlm: NtlmConnections,
 }
 
 /// A connection that carries several requests at once.
@@ -55,11 +51,19 @@ pub(super) enum Multiplexed {
 }
 
 impl Multiplexed {
-    fn is_usable(&self, settings: &HttpSettings) -> bool {
+    fn is_usable(&self) -> bool {
         match self {
-            Self::Http2(connection) => connection.is_usable(settings),
+            Self::Http2(connection) => connection.is_usable(),
             #[cfg(feature = "http3")]
-            Self::Http3(connection) => connection.is_usable(settings),
+            Self::Http3(connection) => connection.is_usable(),
+        }
+    }
+
+    fn lifetime(&self) -> &Lifetime {
+        match self {
+            Self::Http2(connection) => &connection.lifetime,
+            #[cfg(feature = "http3")]
+            Self::Http3(connection) => &connection.lifetime,
         }
     }
 
@@ -88,17 +92,17 @@ impl Multiplexed {
 
     #[cfg(feature = "http3")]
     async fn open_http3(
-        dialer: &Dialer,
+        Connector { settings, dialer, .. }: Connector<'_>,
         origin: &Origin,
         answer: &Answer<'_>,
     ) -> Result<Self, Failure> {
-        let (connection, timings) = http3::Connection::open(dialer, origin).await?;
+        let (connection, timings) = http3::Connection::open(dialer, origin, settings).await?;
         answer.trace.opened(timings);
         Ok(Self::Http3(connection))
     }
 
     #[cfg(not(feature = "http3"))]
-    async fn open_http3(_: &Dialer, _: &Origin, _: &Answer<'_>) -> Result<Self, Failure> {
+    async fn open_http3(_: Connector<'_>, _: &Origin, _: &Answer<'_>) -> Result<Self, Failure> {
         let message = "this worker was built without HTTP/3 (`--features http3`)";
         Err(Failure::new(Outcome::Protocol, message))
     }
@@ -126,18 +130,31 @@ impl MultiplexedPools {
             }
         }
     }
+
+    /// Lets the connections that accept no more requests close, and returns whether any others
+    /// remain.
+    pub(super) fn close_ended(&self) -> bool {
+        let mut has_connections = false;
+        for (_, pool) in self.0.borrow().iter() {
+            let mut connections = pool.connections.borrow_mut();
+            connections.retain(|connection| connection.is_usable());
+            has_connections |= !connections.is_empty();
+        }
+        has_connections
+    }
+
+    /// Lets all connections close after their requests, and forgets what their servers support.
+    pub(super) fn clear(&self) {
+        self.0.take();
+    }
 }
 
 impl MultiplexedPool {
     /// Returns the connection with the fewest requests. Returns `None` if another one should be
     /// opened: there is none, or that connection is at the server's limit and the pool may grow.
-    pub(super) fn least_loaded(
-        &self,
-        settings: &HttpSettings,
-        max_connections: usize,
-    ) -> Option<Rc<Multiplexed>> {
+    pub(super) fn least_loaded(&self, max_connections: usize) -> Option<Rc<Multiplexed>> {
         let mut connections = self.connections.borrow_mut();
-        connections.retain(|connection| connection.is_usable(settings));
+        connections.retain(|connection| connection.is_usable());
         let least_loaded = connections.iter().min_by_key(|connection| connection.load().0)?;
         let (requests, max) = least_loaded.load();
         (requests < max || connections.len() >= max_connections).then(|| Rc::clone(least_loaded))
@@ -149,9 +166,14 @@ impl MultiplexedPool {
         self.connections.borrow_mut().clear();
     }
 
-    /// Lets a connection close after its requests.
-    pub(super) fn retire(&self, connection: &Rc<Multiplexed>) {
-        self.connections.borrow_mut().retain(|known| !Rc::ptr_eq(known, connection));
+    /// Counts the start of a request. If that is the last one, the connection leaves the pool, so that
+    /// it closes after its requests. These versions have no `connection: close`.
+    pub(super) fn count_request(&self, connection: &Rc<Multiplexed>, closes_connection: bool) {
+        let lifetime = connection.lifetime();
+        if closes_connection || lifetime.is_next_request_last() {
+            self.connections.borrow_mut().retain(|known| !Rc::ptr_eq(known, connection));
+        }
+        lifetime.count_request();
     }
 
     /// Opens a connection with the test's version of HTTP, and records its timings in `answer`.
@@ -159,15 +181,17 @@ impl MultiplexedPool {
     /// `network` has the TLS sessions and the bandwidth limit of the VU that needs the connection.
     pub(super) async fn open(
         &self,
-        Connector { settings, dialer, scratch }: Connector<'_>,
+        connector: Connector<'_>,
         origin: &Rc<Origin>,
         answer: &Answer<'_>,
         max_connections: usize,
         network: &VuNetwork,
     ) -> Result<OpenResult, Failure> {
+        let Connector { settings, dialer, scratch } = connector;
+
         // Another request may have opened a connection while this one waited for the lock.
         let _opening = self.opening.lock().await;
-        if let Some(connection) = self.least_loaded(settings, max_connections) {
+        if let Some(connection) = self.least_loaded(max_connections) {
             return Ok(OpenResult::Multiplexed(connection));
         }
         if self.is_http1_only.get() {
@@ -180,7 +204,7 @@ impl MultiplexedPool {
             }
             // HTTP/3 does not use `network`, because it neither resumes sessions nor limits
             // bandwidth.
-            return Ok(self.add(Multiplexed::open_http3(dialer, origin, answer).await?));
+            return Ok(self.add(Multiplexed::open_http3(connector, origin, answer).await?));
         }
 
         let requires_http2 = settings.version == HttpVersion::V2;
@@ -189,14 +213,14 @@ impl MultiplexedPool {
         // passes any proxy through a tunnel.
         let (stream, timings) = dialer.dial_for(origin, Traffic::Web, offer, Some(network)).await?;
         answer.trace.opened(timings);
+        let lifetime = Lifetime::new(settings);
 
         // Without TLS there is no negotiation. Such origins get here only if the test requires
         // HTTP/2.
         if !origin.is_tls || stream.alpn() == Some(HTTP2[0]) {
             // The pool's connections share `stream_limit`, so that a new one knows the server's
             // limit of concurrent streams before its own settings arrive.
-            let mut connection = http2::Connection::new(stream, scratch, &self.stream_limit);
-            connection.tracks_idle_time = settings.idle.is_some();
+            let connection = http2::Connection::new(stream, scratch, &self.stream_limit, lifetime);
             return Ok(self.add(Multiplexed::Http2(connection)));
         }
         if requires_http2 {
@@ -204,7 +228,7 @@ impl MultiplexedPool {
             return Err(Failure::new(Outcome::Protocol, message));
         }
         self.is_http1_only.set(true);
-        Ok(OpenResult::Http1Only(Box::new(Connection::new(stream, origin))))
+        Ok(OpenResult::Http1Only(Box::new(Connection::with_lifetime(stream, origin, lifetime))))
     }
 
     fn add(&self, connection: Multiplexed) -> OpenResult {

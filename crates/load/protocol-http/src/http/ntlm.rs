@@ -1,9 +1,4 @@
-//! The messages of an NTLMv2 login (MS-NLMP), and the connections that have logged in.
-//!
-//! NTLM authenticates a connection, so the server attributes all later requests on it to the same
-//! user. Such connections are therefore kept apart from all others.
-
-use std::cell::RefCell;
+//! The messages of an NTLMv2 login (MS-NLMP).
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -14,10 +9,7 @@ use ntlmclient::{
 };
 
 use crate::http::auth::Credentials;
-use crate::http::connection::Connection;
 
-/// The most idle connections that a VU keeps to one origin.
-const IDLE_MAX: usize = 8;
 /// The library panics if a field exceeds 64 KiB. Real challenges and names are far smaller.
 const INPUT_BYTES_MAX: usize = 16 << 10;
 /// The library expects room for the version field, which servers may omit.
@@ -36,27 +28,6 @@ const FLAGS: Flags = Flags::NEGOTIATE_UNICODE
     .union(Flags::NEGOTIATE_TARGET_INFO)
     .union(Flags::NEGOTIATE_128BIT)
     .union(Flags::NEGOTIATE_56BIT);
-
-/// A VU's idle connections to one origin with their users, the least recently used first.
-#[derive(Debug, Default)]
-pub(super) struct NtlmConnections(RefCell<Vec<(Credentials, Connection)>>);
-
-impl NtlmConnections {
-    pub(super) fn take(&self, credentials: &Credentials) -> Option<Connection> {
-        let mut idle = self.0.borrow_mut();
-        let index = idle.iter().rposition(|(owner, _)| owner == credentials)?;
-        let (_, connection) = idle.remove(index);
-        Some(connection)
-    }
-
-    pub(super) fn put_back(&self, credentials: &Credentials, connection: Connection) {
-        let mut idle = self.0.borrow_mut();
-        if idle.len() == IDLE_MAX {
-            idle.remove(0);
-        }
-        idle.push((credentials.clone(), connection));
-    }
-}
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum NtlmError {

@@ -25,6 +25,7 @@ use crate::http::options::ClientRules;
 use crate::http::redirect::Redirect;
 use crate::http::render::header_value;
 pub use crate::http::request::from_script::PlainRequest;
+pub(super) use crate::http::request::serialize::with_connection_close;
 use crate::http::upload::DeferredBody;
 use crate::http2;
 use crate::payload::Payload;
@@ -60,7 +61,7 @@ pub struct PreparedRequest {
     /// Whether a script sends it, so that k6's default headers and redirect rules apply.
     pub(super) is_from_script: bool,
     /// Whether another client has serialized it. It is then never changed or resent.
-    is_verbatim: bool,
+    pub(super) is_verbatim: bool,
     /// Whether the request is always the same.
     is_constant: bool,
     /// Its HTTP/2 form, built on first use.

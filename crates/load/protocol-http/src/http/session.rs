@@ -20,29 +20,29 @@ use hyperscale_protocol::{Answer, Keep, SERVER_TIMING_BYTES_MAX, Trace, cold_fut
 
 pub(crate) use crate::http::client::HttpClient;
 use crate::http::connection::Connection;
+use crate::http::connection_set::ConnectionSet;
 use crate::http::digest::{self, Realms};
 use crate::http::head::check_event_stream;
 use crate::http::jar::Jar;
-use crate::http::multiplexed::{MultiplexedPools, OpenResult};
-use crate::http::pool::Permit;
+use crate::http::multiplexed::OpenResult;
 use crate::http::request::PreparedRequest;
 use crate::http::resend::Resend;
 use crate::http::response::Response;
-use crate::http::session::http1::{Resends, exchange_http1, exchange_on_open, find_usable};
-use crate::http::settings::{Connections, Cookies, HttpVersion};
+use crate::http::session::http1::{
+    HeldConnection, Http1Request, Resends, exchange_http1, exchange_on_open,
+};
+use crate::http::settings::{Cookies, HttpVersion};
 use crate::http::vu_headers::VuHeaders;
 use crate::http2::HTTP_1_1_REQUIRED;
 
 /// The HTTP state of a VU.
 #[derive(Debug, Default)]
 pub(crate) struct Session {
-    /// The VU's HTTP/1.1 connections. With a pool, this holds only the borrowed one.
-    connections: Vec<Connection>,
+    /// The VU's connections, which its parallel branches share.
+    pub(crate) own_connections: Rc<ConnectionSet>,
     pub(crate) cookies: Jar,
     /// Cookies with which each iteration starts, if it has a jar of its own.
     pub(crate) initial_cookies: Option<Jar>,
-    /// The VU's HTTP/2 and HTTP/3 connections, which its parallel branches share.
-    pub(crate) multiplexed: Rc<MultiplexedPools>,
     /// Challenges of servers that want digest authentication.
     realms: Option<Box<Realms>>,
     /// The `authorization` header of its next request with OAuth.
@@ -52,8 +52,13 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    pub(crate) const fn swap_connections(&mut self, other: &mut Self) {
-        std::mem::swap(&mut self.connections, &mut other.connections);
+    /// The connections on which the VU's requests go out.
+    #[inline]
+    pub(crate) fn connections<'a>(&'a self, http: &'a HttpClient) -> &'a Rc<ConnectionSet> {
+        match &http.pool {
+            Some(pool) => &pool.connections,
+            None => &self.own_connections,
+        }
     }
 
     /// Sends a request, and follows redirects and digest challenges.
@@ -92,7 +97,7 @@ impl Session {
                 && answer.kept.events.is_none();
 
             let mut response = match self.open_http1_connection(http, prepared) {
-                Some(index) => exchange_on_open(http, self, index, prepared, answer).await?,
+                Some(open) => exchange_on_open(http, self, open, prepared, answer).await?,
                 None => exchange(http, self, prepared, answer).await?,
             };
             let is_followed = prepared.redirects > 0 && is_redirect(&response, prepared);
@@ -109,17 +114,31 @@ impl Session {
         }
     }
 
-    /// Returns the index of the VU's own HTTP/1.1 connection, if the request can go out on it now.
+    /// Takes an open HTTP/1.1 connection, if the request needs nothing else to go out on it.
     fn open_http1_connection(
-        &mut self,
+        &self,
         http: &HttpClient,
         prepared: &PreparedRequest,
-    ) -> Option<usize> {
-        let is_pooled = matches!(http.settings.connections, Connections::Pool { .. });
-        if is_pooled || http.may_multiplex(&prepared.origin) || prepared.ntlm().is_some() {
+    ) -> HeldConnection {
+        let needs_general_path = http.pool.is_some()
+            || http.settings.max_requests.is_some()
+            || http.may_multiplex(&prepared.origin)
+            || prepared.ntlm().is_some();
+        if needs_general_path {
             return None;
         }
-        find_usable(&mut self.connections, prepared, &http.settings)
+        self.connections(http).take_http1(prepared)
+    }
+
+    /// Keeps the HTTP/1.1 connection of a request for later ones.
+    #[inline]
+    fn keep_http1(
+        &self,
+        http: &HttpClient,
+        connection: Box<Connection>,
+        prepared: &PreparedRequest,
+    ) {
+        self.connections(http).keep_http1(connection, prepared, http.idle_limits.get());
     }
 
     /// Calls [`rewrite_request`] with all headers that the VU adds.
@@ -149,11 +168,6 @@ impl Session {
         if let Keep::All(_) = answer.keep {
             prepared.url().clone_into(&mut answer.kept.url);
         }
-    }
-
-    /// Drops connections that cannot be reused.
-    pub(crate) fn drop_broken(&mut self) {
-        self.connections.retain(Connection::is_reusable);
     }
 
     /// The cookies, and the digest or token, that this VU adds to a request.
@@ -342,7 +356,6 @@ async fn exchange(
         return Err(Failure::new(Outcome::Protocol, message));
     }
 
-    let settings = &http.settings;
     let mut vu_headers = session.vu_headers(prepared);
     // If the test uses distributed tracing, this also records the request's trace ID.
     vu_headers.traceparent = http.traceparent(prepared, answer.trace);
@@ -351,53 +364,28 @@ async fn exchange(
     let bytes = rewritten.as_deref().unwrap_or(&prepared.bytes);
 
     // A feed passes server-sent events to a script as they arrive. Only HTTP/1.1 supports that.
+    let mut held = None;
     let response = if http.may_multiplex(&prepared.origin)
         && answer.kept.feed.is_none()
         && let Some(response) =
-            exchange_multiplexed(http, session, prepared, answer, &vu_headers).await?
+            exchange_multiplexed(http, session, prepared, answer, &vu_headers, &mut held).await?
     {
         response
     } else {
-        match settings.connections {
-            Connections::PerVu => {
-                exchange_http1(
-                    http,
-                    &mut session.connections,
-                    &session.network,
-                    prepared,
-                    bytes,
-                    Resends::default(),
-                    answer,
-                )
-                .await?
-            }
-            Connections::Pool { .. } => {
-                // The session borrows one connection from the pool for this request. A connection
-                // that it still has is left over from a cancelled request. `permit` waits while all
-                // connections of the pool are in use.
-                let permit = http.pools.permit(&prepared.origin).await;
-                session.connections.clear();
-                session.connections.extend(permit.as_ref().and_then(Permit::take_idle));
-                let result = exchange_http1(
-                    http,
-                    &mut session.connections,
-                    &session.network,
-                    prepared,
-                    bytes,
-                    Resends::default(),
-                    answer,
-                )
-                .await;
-                // With a pool, there is always a permit. `put_back` drops a connection that cannot
-                // be reused.
-                if let Some(permit) = permit {
-                    for connection in session.connections.drain(..) {
-                        permit.put_back(connection);
-                    }
-                }
-                result?
-            }
+        let _permit = match &http.pool {
+            Some(pool) => pool.permit(&prepared.origin).await,
+            None => None,
+        };
+        held = held.or_else(|| session.connections(http).take_http1(prepared));
+
+        let request = Http1Request { prepared, bytes, needs_sequel: false };
+        let response =
+            exchange_http1(http, &mut held, &session.network, request, Resends::default(), answer)
+                .await?;
+        if let Some(connection) = held {
+            session.keep_http1(http, connection, prepared);
         }
+        response
     };
 
     session.end_exchange(http, prepared, &response, answer);
@@ -469,13 +457,15 @@ fn record_resend(attempt: &Result<Response, Failure>, trace: &Trace) {
 }
 
 /// Sends one request over HTTP/2 or HTTP/3, and resends it for as long as the server reports that
-/// it has not processed it. Returns `None` if the server needs the request in HTTP/1.1.
+/// it has not processed it. Returns `None` if the server needs the request in HTTP/1.1. If
+/// the server has chosen that version for a new connection, the connection is left in `http1`.
 async fn exchange_multiplexed(
     http: &HttpClient,
-    session: &mut Session,
+    session: &Session,
     prepared: &PreparedRequest,
     answer: &mut Answer<'_>,
     vu_headers: &VuHeaders,
+    http1: &mut HeldConnection,
 ) -> Result<Option<Response>, Failure> {
     // Without headers of the VU, the request is built once and reused. The counter gives a constant
     // request its index in each connection's cache of encoded headers.
@@ -487,14 +477,11 @@ async fn exchange_multiplexed(
 
     let mut resend = Resend::default();
     loop {
-        let (pools, max_connections) = match http.settings.connections {
-            Connections::PerVu => (&*session.multiplexed, 1),
-            Connections::Pool { size } => (&http.multiplexed, usize::try_from(size).unwrap_or(1)),
-        };
-        let pool = pools.for_origin(&prepared.origin);
+        let pool = session.connections(http).multiplexed.for_origin(&prepared.origin);
+        let max_connections = http.pool.as_ref().map_or(1, |pool| pool.size);
 
         // `None` means that there is no connection, or that all are busy and the pool may grow.
-        let connection = match pool.least_loaded(&http.settings, max_connections) {
+        let connection = match pool.least_loaded(max_connections) {
             Some(connection) => connection,
             None if pool.is_http1_only.get() => return Ok(None),
             None => {
@@ -506,25 +493,19 @@ async fn exchange_multiplexed(
                     &session.network,
                 ));
                 match opening.await? {
-                    OpenResult::Multiplexed(connection) => connection,
+                    OpenResult::Multiplexed(connection) => {
+                        session.connections(http).sweep_from_now();
+                        connection
+                    }
                     OpenResult::KnownHttp1Only => return Ok(None),
                     OpenResult::Http1Only(connection) => {
-                        // The caller falls back to HTTP/1.1, and will find this connection. There
-                        // is a permit only if the VUs share a pool.
-                        match http.pools.permit(&prepared.origin).await {
-                            Some(permit) => permit.put_back(*connection),
-                            None => session.connections.push(*connection),
-                        }
+                        *http1 = Some(connection);
                         return Ok(None);
                     }
                 }
             }
         };
-        if prepared.closes_connection {
-            // These versions have no `connection: close`, so the client retires the connection
-            // itself.
-            pool.retire(&connection);
-        }
+        pool.count_request(&connection, prepared.closes_connection);
 
         // `after` counts the resend, or returns `None` if the failure is final. It also allows one
         // resend if the connection was stale, which means that the server had closed it. Any method

@@ -1,8 +1,7 @@
 //! The HTTP settings of a test.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use hyperscale_net::clock;
 use hyperscale_plan::ProtocolSettings;
 use serde::{Deserialize, Serialize};
 
@@ -73,12 +72,6 @@ impl HttpSettings {
     pub fn write(&self, all: &mut ProtocolSettings) {
         all.insert(NAME.to_owned(), serde_json::json!(self));
     }
-}
-
-/// Whether less than `limit` has passed since an instant. Without a limit, the clock is not read.
-#[inline]
-pub(crate) fn is_within(since: Instant, limit: Option<Duration>) -> bool {
-    limit.is_none_or(|limit| clock::now().saturating_duration_since(since) < limit)
 }
 
 /// The HTTP settings in a plan are invalid.

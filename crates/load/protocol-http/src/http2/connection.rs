@@ -1,19 +1,18 @@
 //! An HTTP/2 connection as requests see it, and the background task that does its I/O.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::future::poll_fn;
 use std::io;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll};
-use std::time::Instant;
 
 use hyperscale_model::Outcome;
-use hyperscale_net::{Failure, Peer, Stream as Transport, clock};
+use hyperscale_net::{Failure, Peer, Stream as Transport};
 use hyperscale_protocol::{Answer, BackgroundTask, Keep};
 use tokio::io::{AsyncRead as _, ReadBuf};
 
-use crate::http::settings::{HttpSettings, is_within};
+use crate::http::lifetime::Lifetime;
 use crate::http2::end_reason::EndReason;
 use crate::http2::exchange::{Exchange, QueueSlot};
 use crate::http2::frames::ID_MAX;
@@ -26,10 +25,7 @@ pub(crate) struct Connection {
     pub(super) state: Rc<RefCell<State>>,
     /// The server's address and TLS details, which k6 scripts can read from each response.
     peer: Rc<Peer>,
-    opened: Instant,
-    last_used: Cell<Instant>,
-    /// Whether to update `last_used`, which costs a clock reading per request.
-    pub(crate) tracks_idle_time: bool,
+    pub(crate) lifetime: Lifetime,
     /// Aborts the I/O task when the connection is dropped.
     _io_task: BackgroundTask,
 }
@@ -42,6 +38,7 @@ impl Connection {
         transport: Transport,
         scratch: &Rc<RefCell<Box<[u8]>>>,
         limit: &StreamLimit,
+        lifetime: Lifetime,
     ) -> Self {
         // The new state already has the connection preface and the client's settings queued.
         let state = Rc::new(RefCell::new(State::new(limit.clone())));
@@ -56,36 +53,16 @@ impl Connection {
             task_state.borrow_mut().shut_down(0, &reason);
         });
 
-        let now = clock::now();
-        Self {
-            state,
-            peer,
-            opened: now,
-            last_used: Cell::new(now),
-            // The pool turns this on if the test limits the idle time.
-            tracks_idle_time: false,
-            _io_task: io_task,
-        }
-    }
-
-    /// Whether the connection is open, and within the test's limits on requests, age, and idle
-    /// time.
-    pub(crate) fn is_usable(&self, settings: &HttpSettings) -> bool {
-        let state = self.state.borrow();
-        // Each request takes the next odd stream ID.
-        let requests = u64::from(state.next_id / 2);
-        state.end_reason.is_none()
-            && state.next_id < ID_MAX
-            && !state.liveness.is_unresponsive()
-            && settings.max_requests.is_none_or(|max| requests < max)
-            && is_within(self.opened, settings.max_age)
-            && (!state.streams.is_empty() || is_within(self.last_used.get(), settings.idle))
+        Self { state, peer, lifetime, _io_task: io_task }
     }
 
     /// Whether the connection accepts new requests.
-    pub(crate) fn is_open(&self) -> bool {
+    pub(crate) fn is_usable(&self) -> bool {
         let state = self.state.borrow();
-        state.end_reason.is_none() && state.next_id < ID_MAX && !state.liveness.is_unresponsive()
+        state.end_reason.is_none()
+            && state.next_id < ID_MAX
+            && !state.liveness.is_unresponsive()
+            && !self.lifetime.is_over(state.streams.is_empty())
     }
 
     /// Waits until the server has shown that it supports HTTP/2; false if the connection ends
@@ -122,8 +99,10 @@ impl Connection {
         let id = self.start_stream(request, answer).await?;
         let exchange = Exchange { state: &*self.state, id };
         let reply = poll_fn(|cx| exchange.poll(cx, answer)).await;
-        if self.tracks_idle_time {
-            self.last_used.set(clock::now());
+        drop(exchange);
+
+        if self.state.borrow().streams.is_empty() {
+            self.lifetime.start_idle_time();
         }
         reply
     }

@@ -109,6 +109,7 @@ async fn the_end_of_an_upload_to_a_slow_server_does_not_stay_in_the_tls_buffer()
         transport,
         &Rc::new(RefCell::new(vec![0; 1_024].into())),
         &StreamLimit::default(),
+        crate::http::lifetime::Lifetime::unlimited(),
     );
 
     let upload = request(None, &[7; 60_000]);

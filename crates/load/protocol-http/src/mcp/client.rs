@@ -231,7 +231,6 @@ impl Client {
         request: &PreparedRequest,
         answer: &mut Answer<'_>,
     ) -> Result<(), ExchangeError> {
-        self.http_session.drop_broken();
         self.http_session.cookies = server.cookies.clone();
 
         let bytes_before = answer.trace.bytes_in.get();

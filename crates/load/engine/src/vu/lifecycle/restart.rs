@@ -6,7 +6,7 @@ use std::rc::Rc;
 use hyperscale_metrics::LoadCause;
 use hyperscale_protocol_http::Sessions;
 
-use super::{CLOSE_MAX, Quota, setup};
+use super::{Quota, setup};
 use crate::vu::Vu;
 use crate::vu::behavior::Behavior;
 
@@ -30,10 +30,7 @@ pub(super) async fn restart(vu: &mut impl Behavior, quota: Quota) -> Result<(), 
         }
     }
 
-    if let Some(close) = vu.net.sessions.others.close() {
-        // Connections that do not close in time are dropped.
-        let _ended = control.until_interrupted(pin!(tokio::time::timeout(CLOSE_MAX, close))).await;
-    }
+    vu.close_sessions().await;
     vu.drop_user_state();
     vu.forget_user();
 

@@ -156,3 +156,18 @@ impl PreparedRequest {
         has_body && !self.has_header("content-length")
     }
 }
+
+/// Returns the first write of an HTTP/1.1 request with `Connection: close`. That replaces a
+/// `Connection: keep-alive`, as recordings have it.
+#[cold]
+pub(crate) fn with_connection_close(bytes: &[u8]) -> Vec<u8> {
+    const KEEP_ALIVE: &[u8] = b"connection: keep-alive\r\n";
+    const CLOSE: &[u8] = b"Connection: close\r\n";
+
+    let headers_end = memchr::memmem::find(bytes, b"\r\n\r\n").map_or(bytes.len(), |at| at + 2);
+    let (head, rest) = bytes.split_at(headers_end);
+
+    let lines = head.split_inclusive(|&byte| byte == b'\n');
+    let kept_lines = lines.filter(|line| !line.eq_ignore_ascii_case(KEEP_ALIVE));
+    kept_lines.chain([CLOSE, rest]).collect::<Vec<_>>().concat()
+}

@@ -101,3 +101,16 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_last_request_says_close_instead_of_keep_alive_and_keeps_its_body() {
+    let request = "POST / HTTP/1.1\r\nConnection: Keep-Alive\r\nhost: h\r\n\r\n\
+                   connection: keep-alive\r\n\r\n";
+
+    let last = with_connection_close(request.as_bytes());
+
+    assert_eq!(
+        String::from_utf8(last).unwrap(),
+        "POST / HTTP/1.1\r\nhost: h\r\nConnection: close\r\n\r\nconnection: keep-alive\r\n\r\n"
+    );
+}

@@ -1,24 +1,36 @@
-//! Chooses the HTTP/1.1 connection for a request, and resends the request if that connection fails.
-
-use std::rc::Rc;
+//! Sends a request over HTTP/1.1, resends it if its connection was stale, and ends the connection.
 
 use hyperscale_net::{Failure, FailureKind, Traffic, VuNetwork};
 use hyperscale_protocol::{Answer, cold_future};
 
 use super::{HttpClient, Session, discard_events, record_resend};
 use crate::http::connection::Connection;
-use crate::http::request::PreparedRequest;
+use crate::http::lifetime::Lifetime;
+use crate::http::request::{PreparedRequest, with_connection_close};
 use crate::http::response::Response;
-use crate::http::settings::HttpSettings;
 
-/// Sends one request over the VU's open connection at `index`. Most requests take this path, which
-/// has the same result as [`super::exchange`] without its nested futures.
+/// The connection that a request has taken out of its set. After the request, it is `None` unless
+/// the connection can be used again.
+pub(super) type HeldConnection = Option<Box<Connection>>;
+
+/// A request in the form in which it is sent over HTTP/1.1.
+#[derive(Clone, Copy)]
+pub(super) struct Http1Request<'a> {
+    pub(super) prepared: &'a PreparedRequest,
+    /// The first write, with the headers of the VU.
+    pub(super) bytes: &'a [u8],
+    /// The next request must use the same connection, whatever the test's limits are.
+    pub(super) needs_sequel: bool,
+}
+
+/// Sends one request over an open connection of the VU. Most requests take this path, which has the
+/// same result as [`super::exchange`] without its nested futures.
 #[expect(clippy::manual_async_fn, reason = "an async function would store its arguments twice")]
 #[inline(always)]
 pub(super) fn exchange_on_open(
     http: &HttpClient,
     session: &mut Session,
-    index: usize,
+    mut connection: Box<Connection>,
     prepared: &PreparedRequest,
     answer: &mut Answer<'_>,
 ) -> impl Future<Output = Result<Response, Failure>> {
@@ -26,19 +38,16 @@ pub(super) fn exchange_on_open(
         let rewritten = session.rewrite_for_http1(http, prepared, answer);
         let bytes = rewritten.as_deref().unwrap_or(&prepared.bytes);
 
-        let connection = &mut session.connections[index];
         let mut result = connection
             .exchange(bytes, prepared.deferred_body(), prepared.is_head(), &http.scratch, answer)
             .await;
-        connection.start_idle_time(&http.settings);
 
-        let mut resends = Resends::default();
-        if resends.end_attempt(&mut session.connections, index, prepared, &result, answer) {
-            let Session { connections, network, .. } = &mut *session;
-            result = cold_future(|| {
-                exchange_http1(http, connections, network, prepared, bytes, resends, answer)
-            })
-            .await;
+        if is_success(&result) && connection.is_reusable() && !prepared.closes_connection {
+            session.keep_http1(http, connection, prepared);
+        } else {
+            let request = Http1Request { prepared, bytes, needs_sequel: false };
+            result =
+                cold_future(|| conclude(http, session, connection, request, result, answer)).await;
         }
 
         let response = result?;
@@ -47,51 +56,94 @@ pub(super) fn exchange_on_open(
     }
 }
 
-/// Sends one request over an open or new HTTP/1.1 connection. If the server has closed an idle
-/// connection, the target has not failed: a safe request is resent once on a new one. Other
+/// Continues [`exchange_on_open`] after an attempt that has failed, or has ended its connection.
+async fn conclude(
+    http: &HttpClient,
+    session: &Session,
+    connection: Box<Connection>,
+    request: Http1Request<'_>,
+    mut result: Result<Response, Failure>,
+    answer: &mut Answer<'_>,
+) -> Result<Response, Failure> {
+    let mut held = None;
+    let mut resends = Resends::default();
+    match resends.end_attempt(connection, request, &result, answer) {
+        AttemptEnd::Final(open) => held = open,
+        AttemptEnd::Resend => {
+            let network = &session.network;
+            result = exchange_http1(http, &mut held, network, request, resends, answer).await;
+        }
+    }
+
+    if let Some(connection) = held {
+        session.keep_http1(http, connection, request.prepared);
+    }
+    result
+}
+
+/// Sends one request over the `held` connection, or else over a new one. If the server has closed an
+/// idle connection, the target has not failed: a safe request is resent once on a new one. Other
 /// requests never are, because the server may have processed them before it closed.
 ///
 /// Any request is resent once if the server has held it back for a TLS feature that needs OpenSSL.
 pub(super) async fn exchange_http1(
     http: &HttpClient,
-    connections: &mut Vec<Connection>,
+    held: &mut HeldConnection,
     network: &VuNetwork,
-    prepared: &PreparedRequest,
-    bytes: &[u8],
+    request: Http1Request<'_>,
     mut resends: Resends,
     answer: &mut Answer<'_>,
 ) -> Result<Response, Failure> {
+    let prepared = request.prepared;
     loop {
-        let index = match find_usable(connections, prepared, &http.settings) {
-            Some(index) => index,
-            None => {
-                // `Traffic::Http1` lets a proxy forward plain requests without a tunnel. The empty
-                // list offers no protocols in the TLS handshake (ALPN).
-                let (stream, timings) = Box::pin(http.dialer.dial_for(
-                    &prepared.origin,
-                    Traffic::Http1,
-                    &[],
-                    Some(network),
-                ))
-                .await?;
-                answer.trace.opened(timings);
-                connections.reserve_exact(1); // Most VUs never have a second one.
-                connections.push(Connection::new(stream, &prepared.origin));
-                connections.len() - 1
-            }
+        let mut connection = match held.take() {
+            Some(connection) => connection,
+            None => Box::pin(open(http, network, prepared, answer)).await?,
         };
 
-        let connection = &mut connections[index];
-        let is_head = prepared.is_head();
+        // A server that knows of the last request frees its resources right after the response.
+        let announces_close = connection.lifetime.is_next_request_last()
+            && !request.needs_sequel
+            && !prepared.closes_connection;
+        let closing = announces_close.then(|| with_connection_close(request.bytes));
+        let bytes = closing.as_deref().unwrap_or(request.bytes);
         let result = connection
-            .exchange(bytes, prepared.deferred_body(), is_head, &http.scratch, answer)
+            .exchange(bytes, prepared.deferred_body(), prepared.is_head(), &http.scratch, answer)
             .await;
-        connection.start_idle_time(&http.settings);
 
-        if !resends.end_attempt(connections, index, prepared, &result, answer) {
+        if let AttemptEnd::Final(open) = resends.end_attempt(connection, request, &result, answer) {
+            *held = open;
             return result;
         }
     }
+}
+
+async fn open(
+    http: &HttpClient,
+    network: &VuNetwork,
+    prepared: &PreparedRequest,
+    answer: &Answer<'_>,
+) -> Result<Box<Connection>, Failure> {
+    // `Traffic::Http1` lets a proxy forward plain requests without a tunnel. The empty list offers no
+    // protocols in the TLS handshake (ALPN).
+    let origin = &prepared.origin;
+    let (stream, timings) =
+        http.dialer.dial_for(origin, Traffic::Http1, &[], Some(network)).await?;
+    answer.trace.opened(timings);
+
+    Ok(Box::new(Connection::with_lifetime(stream, origin, Lifetime::new(&http.settings))))
+}
+
+#[inline(always)]
+fn is_success(result: &Result<Response, Failure>) -> bool {
+    result.as_ref().is_ok_and(|response| response.status < 400)
+}
+
+/// What follows an attempt to send a request.
+enum AttemptEnd {
+    Final(HeldConnection),
+    /// The connection is closed, and the request needs a new one.
+    Resend,
 }
 
 /// The reasons for which a request has been resent. Each of them is accepted once.
@@ -102,42 +154,40 @@ pub(super) struct Resends {
 }
 
 impl Resends {
-    /// Ends an attempt on the connection at `index`, and returns whether to resend the request.
-    #[inline(always)]
+    /// Decides whether to resend a request, and closes its connection if that has ended.
+    #[inline]
     fn end_attempt(
         &mut self,
-        connections: &mut Vec<Connection>,
-        index: usize,
-        prepared: &PreparedRequest,
+        connection: Box<Connection>,
+        Http1Request { prepared, needs_sequel, .. }: Http1Request<'_>,
         result: &Result<Response, Failure>,
         answer: &Answer<'_>,
-    ) -> bool {
-        let is_success = result.as_ref().is_ok_and(|response| response.status < 400);
-        if is_success && !prepared.closes_connection {
-            return false;
+    ) -> AttemptEnd {
+        if !is_success(result) && self.accepts_resend(&connection, prepared, result, answer) {
+            record_resend(result, answer.trace);
+            return AttemptEnd::Resend;
         }
-        self.end_failed_or_closing_attempt(connections, index, prepared, result, answer)
+
+        let is_within_limits = needs_sequel || !connection.lifetime.is_over(false);
+        let stays_open = connection.is_reusable() && !prepared.closes_connection;
+        AttemptEnd::Final((stays_open && is_within_limits).then_some(connection))
     }
 
     #[cold]
-    fn end_failed_or_closing_attempt(
+    fn accepts_resend(
         &mut self,
-        connections: &mut Vec<Connection>,
-        index: usize,
+        connection: &Connection,
         prepared: &PreparedRequest,
         result: &Result<Response, Failure>,
         answer: &Answer<'_>,
     ) -> bool {
-        let connection = &connections[index];
         let needs_openssl = match result {
             Ok(response) => response.status == 403 && connection.fall_back_after_403(answer.kept),
             Err(failure) => failure.is_stale && failure.kind == FailureKind::Renegotiation,
         };
         if needs_openssl && !self.has_changed_tls {
             self.has_changed_tls = true;
-            connections.retain(|connection| connection.origin != prepared.origin);
             discard_events(answer);
-            record_resend(result, answer.trace);
             return true;
         }
 
@@ -146,44 +196,8 @@ impl Resends {
             Ok(response) => connection.has_timed_out(response.status),
             Err(failure) => failure.is_stale,
         };
-        if prepared.closes_connection {
-            connections.swap_remove(index);
-        }
-
         // Safe requests are GET, HEAD, OPTIONS, and TRACE, unless another client has serialized
         // them, and those that the `llm` step marks as repeatable.
-        if !is_stale || !prepared.is_safe() || self.was_stale {
-            return false;
-        }
-        self.was_stale = true;
-        record_resend(result, answer.trace);
-        true
+        is_stale && prepared.is_safe() && !std::mem::replace(&mut self.was_stale, true)
     }
-}
-
-/// Returns the index of the connection to the request's origin. If that connection cannot be used
-/// any more, removes it and returns `None`.
-#[inline]
-pub(super) fn find_usable(
-    connections: &mut Vec<Connection>,
-    prepared: &PreparedRequest,
-    settings: &HttpSettings,
-) -> Option<usize> {
-    let index = connections.iter().position(|connection| {
-        Rc::ptr_eq(&connection.origin, &prepared.origin) || connection.origin == prepared.origin
-    })?;
-
-    let connection = &connections[index];
-    if connection.is_usable(settings) {
-        // Unsolicited bytes are not a response (RFC 9112, section 9.2), and count as a close. Only
-        // a request that cannot be resent is worth a system call to detect either.
-        let is_closed =
-            if prepared.is_safe() { connection.is_known_closed() } else { connection.is_closed() };
-        if !is_closed {
-            return Some(index);
-        }
-    }
-
-    connections.swap_remove(index);
-    None
 }

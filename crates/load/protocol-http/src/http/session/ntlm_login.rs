@@ -2,20 +2,25 @@
 //!
 //! As in k6, the request first goes out without credentials, which suffices on a connection that
 //! has logged in. After a 401, it is repeated once to get a challenge, and once to respond to it.
+//!
+//! A connection that has logged in belongs to its user, so it always stays with the VU.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hyperscale_net::Failure;
 use hyperscale_protocol::{Answer, Keep};
 
-use super::http1::{Resends, exchange_http1};
+use super::http1::{HeldConnection, Http1Request, Resends, exchange_http1};
 use super::{HttpClient, Session, discard_events, record_server_timing, rewrite_request};
 use crate::http::auth::Credentials;
-use crate::http::connection::Connection;
+use crate::http::connection_set::IdleLimits;
 use crate::http::digest::split_list;
 use crate::http::ntlm::{NtlmError, authenticate_message, negotiate_message};
 use crate::http::request::PreparedRequest;
 use crate::http::response::Response;
+
+/// A VU may act as many users, and each of them has a connection.
+const IDLE_LIMITS: IdleLimits = IdleLimits { per_origin: 8, ..IdleLimits::NONE };
 
 /// Sends a request over a connection of this user, and logs in if the server asks for it.
 pub(super) async fn exchange(
@@ -25,19 +30,16 @@ pub(super) async fn exchange(
     credentials: &Credentials,
     answer: &mut Answer<'_>,
 ) -> Result<Response, Failure> {
-    let pool = session.multiplexed.for_origin(&prepared.origin);
-    let connections = Vec::from_iter(pool.ntlm.take(credentials));
-    let mut login = Login { http, session, credentials, connections };
+    let connection = session.own_connections.take_http1(prepared);
+    let mut login = Login { http, session, credentials, connection };
 
     // The connection must last for the whole login, even if the request asks to close it.
     let kept_alive = prepared.closes_connection.then(|| prepared.with_keep_alive());
     let response = login.run(kept_alive.as_ref().unwrap_or(prepared), answer).await?;
 
-    if let Some(connection) = login.connections.pop()
-        && connection.is_reusable()
-        && !prepared.closes_connection
-    {
-        pool.ntlm.put_back(credentials, connection);
+    if let Some(mut connection) = login.connection.filter(|_| !prepared.closes_connection) {
+        connection.ntlm_user.get_or_insert_with(|| Box::new(credentials.clone()));
+        session.own_connections.keep_http1(connection, prepared, IDLE_LIMITS);
     }
     record_server_timing(&response, answer.trace);
     if let Keep::All(_) = answer.keep {
@@ -51,7 +53,15 @@ struct Login<'a> {
     session: &'a mut Session,
     credentials: &'a Credentials,
     /// The user's connection, if there is one. A cancelled request drops it.
-    connections: Vec<Connection>,
+    connection: HeldConnection,
+}
+
+/// The `authorization` header of a request.
+enum Authorization {
+    None,
+    /// The header asks for a challenge, which is valid only on the same connection.
+    Negotiation(String),
+    Login(String),
 }
 
 impl Login<'_> {
@@ -60,20 +70,19 @@ impl Login<'_> {
         prepared: &PreparedRequest,
         answer: &mut Answer<'_>,
     ) -> Result<Response, Failure> {
-        let mut response = self.send(prepared, None, answer).await?;
+        let mut response = self.send(prepared, Authorization::None, answer).await?;
         if ntlm_scheme(&response).is_none() && offer(&response, "Basic").is_some() {
             let Credentials { user, password } = self.credentials;
             let basic = format!("Basic {}", STANDARD.encode(format!("{user}:{password}")));
-            response = self.send(prepared, Some(basic), answer).await?;
+            response = self.send(prepared, Authorization::Login(basic), answer).await?;
         }
         let Some(scheme) = ntlm_scheme(&response) else { return Ok(response) };
 
         // A 401 would interrupt the upload of a large body, and so end the connection.
         let bodiless =
             (!prepared.deferred_body().parts.is_empty()).then(|| prepared.without_body());
-        let negotiate = format!("{scheme} {}", negotiate_message()?);
-        response =
-            self.send(bodiless.as_ref().unwrap_or(prepared), Some(negotiate), answer).await?;
+        let negotiate = Authorization::Negotiation(format!("{scheme} {}", negotiate_message()?));
+        response = self.send(bodiless.as_ref().unwrap_or(prepared), negotiate, answer).await?;
         if bodiless.is_some() && response.status < 400 {
             // This must not count as a successful upload.
             return Err(NtlmError::NoChallenge.into());
@@ -84,50 +93,32 @@ impl Login<'_> {
 
         let authenticate =
             format!("{scheme} {}", authenticate_message(challenge, self.credentials)?);
-        self.send_on_same_connection(prepared, authenticate, answer).await
+        if self.connection.is_none() {
+            return Err(NtlmError::Closed.into());
+        }
+        self.send(prepared, Authorization::Login(authenticate), answer).await
     }
 
     async fn send(
         &mut self,
         prepared: &PreparedRequest,
-        authorization: Option<String>,
+        authorization: Authorization,
         answer: &mut Answer<'_>,
     ) -> Result<Response, Failure> {
-        let bytes = self.begin_request(prepared, authorization, answer);
-        let network = &self.session.network;
-        let response = exchange_http1(
-            self.http,
-            &mut self.connections,
-            network,
-            prepared,
-            &bytes,
-            Resends::default(),
-            answer,
-        )
-        .await?;
+        let needs_sequel = matches!(authorization, Authorization::Negotiation(_));
+        let header = match authorization {
+            Authorization::None => None,
+            Authorization::Negotiation(header) | Authorization::Login(header) => Some(header),
+        };
+        let bytes = self.begin_request(prepared, header, answer);
 
-        self.session.on_response(self.http, prepared, &response);
-        Ok(response)
-    }
+        let request = Http1Request { prepared, bytes: &bytes, needs_sequel };
+        let Self { http, session, connection, .. } = self;
+        let response =
+            exchange_http1(http, connection, &session.network, request, Resends::default(), answer)
+                .await?;
 
-    /// A challenge is valid only on its connection, so the test's limits on reuse do not apply.
-    async fn send_on_same_connection(
-        &mut self,
-        prepared: &PreparedRequest,
-        authorization: String,
-        answer: &mut Answer<'_>,
-    ) -> Result<Response, Failure> {
-        let mut connection =
-            self.connections.pop().filter(Connection::is_reusable).ok_or(NtlmError::Closed)?;
-        let bytes = self.begin_request(prepared, Some(authorization), answer);
-        let body = prepared.deferred_body();
-        let response = connection
-            .exchange(&bytes, body, prepared.is_head(), &self.http.scratch, answer)
-            .await?;
-
-        connection.start_idle_time(&self.http.settings);
-        self.connections.push(connection);
-        self.session.on_response(self.http, prepared, &response);
+        session.on_response(http, prepared, &response);
         Ok(response)
     }
 

@@ -170,3 +170,47 @@ async fn requests_on_an_open_connection_end_as_on_the_general_path() {
     assert!(observed.iter().any(|request| request.resends > 0));
     assert!(observed.iter().any(|request| !request.has_connected));
 }
+
+#[tokio::test(flavor = "local")]
+async fn a_dropped_connection_ends_its_tls_session() {
+    use tokio::io::AsyncReadExt as _;
+
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let port = listener.local_addr().unwrap().port();
+    let (acceptor, _) = hyperscale_demo_server::acceptor(vec!["localhost".to_owned()]).unwrap();
+    let mut settings = NetSettings::default();
+    settings.tls.insecure = true;
+    let protocols = Protocols::of_client(&settings, &HttpSettings::default(), &Secrets::default());
+    let origin = hyperscale_net::Origin { is_tls: true, host: "127.0.0.1".to_owned(), port };
+    let accepted = async { acceptor.accept(listener.accept().await.unwrap().0).await.unwrap() };
+    let (dialed, mut server) = tokio::join!(protocols.dialer().dial(&origin, &[]), accepted);
+
+    drop(dialed.unwrap());
+
+    // Without `close_notify`, rustls reports an unexpected end of the stream.
+    assert_eq!(server.read(&mut [0]).await.unwrap(), 0);
+}
+
+#[tokio::test(flavor = "local")]
+async fn idle_connections_beyond_the_limits_are_closed() {
+    let servers = [(); 2].map(|()| MockServer::http(|_| hyperscale_mock_server::Response::ok()));
+    let settings = HttpSettings::default();
+    let protocols = Protocols::of_client(&NetSettings::default(), &settings, &Secrets::default());
+    protocols.limit_idle_connections(crate::IdleLimits { total: 3, per_origin: 2 });
+    let connections = Rc::<ConnectionSet>::default();
+    let send = async |server| {
+        let mut branch = Session { own_connections: Rc::clone(&connections), ..Session::default() };
+        let (trace, mut kept) = (Trace::default(), KeptResponse::default());
+        let mut answer = Answer::new(&trace, Keep::Nothing, &mut kept, None);
+        branch.send(&protocols.http, &request_to(server, "GET"), &mut answer).await.unwrap();
+    };
+
+    for server in &servers {
+        tokio::join!(send(server), send(server), send(server));
+    }
+
+    let kept = servers.each_ref().map(|server| {
+        std::iter::from_fn(|| connections.take_http1(&request_to(server, "GET"))).count()
+    });
+    assert_eq!(kept, [1, 2]);
+}

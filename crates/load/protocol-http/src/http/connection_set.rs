@@ -1,0 +1,120 @@
+//! The open connections of one simulated client, such as a browser.
+//!
+//! A VU shares its set with its parallel branches. An HTTP/1.1 connection leaves the set for each
+//! request, and returns only if another request may follow. A request that fails, is cancelled, or
+//! ends its connection therefore closes the connection at once, by dropping it. The core's
+//! [sweep](hyperscale_net::Sweep) closes the connections that end while they are in the set.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+
+use hyperscale_net::{Sweep, start_sweeping};
+
+use crate::http::connection::Connection;
+use crate::http::multiplexed::MultiplexedPools;
+use crate::http::request::PreparedRequest;
+
+/// The most idle HTTP/1.1 connections that a set keeps.
+#[derive(Debug, Clone, Copy)]
+pub struct IdleLimits {
+    /// The limit for all origins together.
+    pub total: usize,
+    /// The limit for each origin.
+    pub per_origin: usize,
+}
+
+impl IdleLimits {
+    pub(crate) const NONE: Self = Self { total: usize::MAX, per_origin: usize::MAX };
+}
+
+/// The connections of a VU, of a turn under an arrival rate, or of a core's pool.
+#[derive(Debug, Default)]
+pub(crate) struct ConnectionSet {
+    /// Idle HTTP/1.1 connections, the most recently used last. Boxes make them cheap to move.
+    #[expect(clippy::vec_box, reason = "each request moves a connection out and back in")]
+    http1: RefCell<Vec<Box<Connection>>>,
+    pub(super) multiplexed: MultiplexedPools,
+    is_swept: Cell<bool>,
+}
+
+impl ConnectionSet {
+    /// Takes the most recently used HTTP/1.1 connection on which a request can go out now.
+    #[inline]
+    pub(super) fn take_http1(&self, request: &PreparedRequest) -> Option<Box<Connection>> {
+        let mut idle = self.http1.borrow_mut();
+        loop {
+            let index = idle.iter().rposition(|connection| connection.serves(request))?;
+            let connection = if index + 1 == idle.len() { idle.pop()? } else { idle.remove(index) };
+
+            // Only a request that cannot be resent is worth a system call to detect a close.
+            let has_ended =
+                connection.has_ended() || (!request.is_safe() && connection.is_closed());
+            if !has_ended {
+                return Some(connection);
+            }
+        }
+    }
+
+    /// Keeps the HTTP/1.1 connection of a request for later ones.
+    #[inline]
+    pub(super) fn keep_http1(
+        self: &Rc<Self>,
+        connection: Box<Connection>,
+        request: &PreparedRequest,
+        limits: IdleLimits,
+    ) {
+        let mut idle = self.http1.borrow_mut();
+        if idle.len() >= limits.total.min(limits.per_origin) {
+            make_room(&mut idle, request, limits);
+        }
+        if idle.capacity() == 0 {
+            idle.reserve_exact(1); // Most VUs never have a second one.
+        }
+        idle.push(connection);
+
+        // The client that has serialized a request would notice a close only at its next request.
+        if !request.is_verbatim {
+            self.sweep_from_now();
+        }
+    }
+
+    /// Has the sweep visit this set, for as long as the set has connections.
+    #[inline]
+    pub(crate) fn sweep_from_now(self: &Rc<Self>) {
+        if !self.is_swept.replace(true) {
+            start_sweeping(Rc::<Self>::downgrade(self));
+        }
+    }
+
+    /// Closes the HTTP connections. Those of HTTP/2 and HTTP/3 finish their requests first.
+    pub(crate) fn close_http(&self) {
+        self.http1.take();
+        self.multiplexed.clear();
+    }
+}
+
+impl Sweep for ConnectionSet {
+    fn close_ended(&self) -> bool {
+        let mut http1 = self.http1.borrow_mut();
+        http1.retain(|connection| !connection.has_ended());
+        let has_multiplexed = self.multiplexed.close_ended();
+
+        self.is_swept.set(!http1.is_empty() || has_multiplexed);
+        self.is_swept.get()
+    }
+}
+
+/// Closes the least recently used connection, if another one for this request would exceed a limit.
+#[cold]
+#[expect(clippy::vec_box, reason = "the set stores boxes")]
+fn make_room(idle: &mut Vec<Box<Connection>>, request: &PreparedRequest, limits: IdleLimits) {
+    let of_origin = || (0..idle.len()).filter(|&index| idle[index].origin == request.origin);
+
+    if of_origin().count() >= limits.per_origin
+        && let Some(oldest) = of_origin().next()
+    {
+        idle.remove(oldest);
+    } else if idle.len() >= limits.total && !idle.is_empty() {
+        idle.remove(0);
+    }
+}
