@@ -34,6 +34,8 @@ mod bad_responses;
 mod bandwidth;
 #[path = "load/bodies.rs"]
 mod bodies;
+#[path = "load/closing.rs"]
+mod closing;
 #[path = "load/control.rs"]
 mod control;
 #[path = "load/failure_log.rs"]

@@ -274,15 +274,6 @@ pub(crate) struct Session {
     reconnect: Reconnect<Connect>,
 }
 
-/// As in k6, a cancelled script closes its connections with "going away", and does not wait.
-impl Drop for Session {
-    fn drop(&mut self) {
-        for (_, connection) in self.connections.range(TEST_FILE_SOCKET + 1..) {
-            connection.send_in_background(Kind::Close, &GOING_AWAY.to_be_bytes());
-        }
-    }
-}
-
 impl Session {
     /// Replaces the broken connection of a test file, which counts as connection time.
     async fn reopen_if_allowed(

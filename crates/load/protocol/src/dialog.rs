@@ -195,10 +195,11 @@ impl<C: Client> Protocol for Dialog<C> {
         };
         answer.trace.status.set(Some(status));
 
-        if call.keeps_open {
-            session.keep_connection(server, client);
-        } else {
+        // A server may close the connection together with a refusal, as with status 421.
+        if !call.keeps_open {
             quit_quietly(client).await;
+        } else if outcome == Outcome::Ok || client.is_open().await {
+            session.keep_connection(server, client);
         }
         Ok(outcome)
     }

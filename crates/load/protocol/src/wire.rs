@@ -3,7 +3,7 @@
 use bytes::BytesMut;
 use hyperscale_model::Outcome;
 use hyperscale_net::Verify;
-use hyperscale_net::{Failure, FailureKind, Origin, Stream, Traffic};
+use hyperscale_net::{Failure, FailureKind, Origin, Stream, SweptStream, Traffic};
 
 use crate::budget::KEPT_BYTES_MAX;
 use crate::protocol::{Shared, VuContext};
@@ -19,7 +19,7 @@ const QUOTED_BYTES_MAX: usize = 40;
 #[derive(Debug)]
 pub struct Wire {
     /// The socket, with or without TLS.
-    pub stream: Stream,
+    pub stream: SweptStream,
     /// Bytes that have been read but not parsed.
     pub input: BytesMut,
     shared: Shared,
@@ -29,7 +29,7 @@ impl Wire {
     /// Takes over a connection.
     #[must_use]
     pub fn new(stream: Stream, shared: &Shared) -> Self {
-        Self { stream, input: BytesMut::new(), shared: shared.clone() }
+        Self { stream: SweptStream::new(stream), input: BytesMut::new(), shared: shared.clone() }
     }
 
     /// Connects, and records the timings in `trace`. With a VU, its TLS sessions are resumed
@@ -75,9 +75,9 @@ impl Wire {
             return Err(protocol_violation("unexpected data before the TLS handshake"));
         }
 
-        let upgraded = self.shared.dialer.upgrade(self.stream, host, None, verify);
+        let upgraded = self.shared.dialer.upgrade(self.stream.into_inner(), host, None, verify);
         let (stream, took) = Box::pin(upgraded).await?;
-        self.stream = stream;
+        self.stream = SweptStream::new(stream);
         trace.tls.set(took);
         Ok(self)
     }

@@ -174,7 +174,7 @@ impl Client for Smtp {
     }
 
     async fn is_open(&self) -> bool {
-        !self.is_closing && self.wire.input.is_empty() && !self.wire.stream.is_closed()
+        !self.is_closing && self.wire.input.is_empty() && !self.wire.stream.get().is_closed()
     }
 
     async fn execute(&mut self, mail: &Mail, answer: &mut Answer<'_>) -> Result<u16, TaskError> {

@@ -9,7 +9,7 @@ mod sockets;
 use std::rc::Rc;
 
 use hyperscale_model::Outcome;
-use hyperscale_net::{Failure, Origin, Stream, Traffic};
+use hyperscale_net::{Failure, Origin, SweptStream, Traffic};
 use hyperscale_protocol::spec::Kind::{Bool, Count, Template, Text};
 use hyperscale_protocol::spec::{Section, Spec, key, sub};
 use hyperscale_protocol::wire::lost;
@@ -72,7 +72,7 @@ impl Drop for Session {
 /// A connection between steps.
 struct IdleConnection {
     origin: Origin,
-    stream: Stream,
+    stream: SweptStream,
     /// Bytes read beyond the last response.
     received: Vec<u8>,
     /// The error that ended the connection. It is saved because the OS reports it only once.
@@ -83,8 +83,8 @@ struct IdleConnection {
 
 /// Returns the error that ended a connection, and saves it in `known`. An orderly close is not
 /// abnormal, because many servers close after their response.
-fn abnormal_end(stream: &Stream, known: &mut Option<Failure>) -> Option<Failure> {
-    *known = known.take().or_else(|| stream.take_error().map(lost));
+fn abnormal_end(stream: &SweptStream, known: &mut Option<Failure>) -> Option<Failure> {
+    *known = known.take().or_else(|| stream.get().take_error().map(lost));
     known.clone()
 }
 
@@ -163,14 +163,14 @@ impl Protocol for Tcp {
                 let (stream, opened) =
                     dialer.dial_for(&call.origin, Traffic::Other, &[], Some(vu.network)).await?;
                 answer.trace.opened(opened);
-                (stream, Vec::new(), None, None)
+                (SweptStream::new(stream), Vec::new(), None, None)
             }
         };
 
         if !call.send.is_empty() {
             // The first write to a closed connection succeeds, and no read follows that would
             // detect it.
-            if !call.expects_response() && stream.has_ended() {
+            if !call.expects_response() && stream.get().has_ended() {
                 return Err(Failure::new(Outcome::Reset, "the server closed the connection"));
             }
             if call.expects_response() {

@@ -5,7 +5,7 @@ use std::sync::Mutex;
 
 use super::*;
 
-const OK: &[u8] = b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n";
+pub(super) const OK: &[u8] = b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n";
 /// More than the buffers of two sockets take.
 const UPLOAD_BYTES: usize = 24 << 20;
 

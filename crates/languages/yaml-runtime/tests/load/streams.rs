@@ -41,7 +41,8 @@ fn server(
             let (mut ended, serve) = open.lock().unwrap().recv().unwrap();
             if let Some(final_bytes) = final_bytes {
                 ended.write_all(final_bytes)?;
-                ended.shutdown(Shutdown::Write)?;
+                // This fails if both sides have closed the connection in response to these bytes.
+                let _may_be_closed = ended.shutdown(Shutdown::Write);
             } else {
                 serve.join().unwrap()?;
                 ended.peek(&mut [0])?;
@@ -58,7 +59,7 @@ fn server(
     }
 }
 
-fn accept_websocket(stream: &mut TcpStream) -> io::Result<()> {
+pub(super) fn accept_websocket(stream: &mut TcpStream) -> io::Result<()> {
     let request = Request::read_head(stream)?.ok_or(io::ErrorKind::UnexpectedEof)?;
     let accept = derive_accept_key(request.header("sec-websocket-key").unwrap().as_bytes());
     let head = "HTTP/1.1 101 X\r\nupgrade: websocket\r\nconnection: upgrade";
@@ -210,7 +211,7 @@ fn a_tcp_connection_that_is_reset_counts_once_and_one_that_is_closed_does_not() 
 }
 
 /// Responds to each line that begins in a certain way.
-fn answer_lines(stream: &TcpStream, start: &str, answer: &[u8]) -> io::Result<()> {
+pub(super) fn answer_lines(stream: &TcpStream, start: &str, answer: &[u8]) -> io::Result<()> {
     let lines = BufReader::new(stream).lines().map_while(Result::ok);
     lines.filter(|line| line.starts_with(start)).try_for_each(|_| (&*stream).write_all(answer))
 }

@@ -114,6 +114,10 @@ fn spawn_reader(transport: Rc<RefCell<Option<Transport>>>, state: SharedState) -
 
         // The step is on the same thread, so it runs after this poll and sees its results.
         state.wake_step();
+        // A step has given up the connection, which must not get any more of the broker's messages.
+        if state.has_ended {
+            *transport = None;
+        }
         if let Some(open) = transport
             && let Err(failure) = open.drive(state, cx)
         {
@@ -164,7 +168,7 @@ fn poll_completion(
     }
 
     // Full inboxes end the connection too. `poll_failure` is now always ready with the reason.
-    state.has_ended = true;
+    state.give_up();
     state.poll_failure(cx).map(|failure| match failure.outcome {
         // The broker has refused something else, and may well have processed this request.
         Outcome::Rejected => Err(Failure { outcome: Outcome::Reset, ..failure }),
@@ -182,7 +186,7 @@ struct CancelGuard<'a> {
 impl Drop for CancelGuard<'_> {
     fn drop(&mut self) {
         if let Some(state) = self.state {
-            state.borrow_mut().has_ended = true;
+            state.borrow_mut().give_up();
         }
     }
 }

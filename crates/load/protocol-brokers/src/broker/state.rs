@@ -212,6 +212,12 @@ impl ConnectionState {
         self.waiting_readers.drain(..).for_each(Waker::wake);
     }
 
+    /// Ends the connection from the client's side. Its background task then closes it.
+    pub(crate) fn give_up(&mut self) {
+        self.has_ended = true;
+        self.wake_readers();
+    }
+
     pub(crate) fn wake_step(&mut self) {
         if let Some(step) = self.waiting_step.take() {
             step.wake();

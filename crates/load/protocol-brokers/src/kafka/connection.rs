@@ -82,7 +82,7 @@ impl Connection {
     }
 
     pub(super) fn is_known_closed(&self) -> bool {
-        self.wire.stream.is_known_closed()
+        self.wire.stream.get().is_known_closed()
     }
 
     /// Sends a request, and waits for its response.

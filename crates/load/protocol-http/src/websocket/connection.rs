@@ -16,6 +16,7 @@ use hyperscale_protocol::websocket::{self as frames, Kind, Message};
 use hyperscale_protocol::{Answer, BackgroundTask, VuContext, Watch};
 use tokio::sync::Notify;
 
+use crate::websocket::GOING_AWAY;
 use crate::websocket::handshake::{Handshake, Upgraded};
 use crate::websocket::inbox::{Arrival, End};
 use crate::websocket::layer::Layer;
@@ -41,6 +42,7 @@ pub(crate) struct WebSocketConnection {
     shared: Rc<SharedSocket>,
     watch: Watch,
     keeps_skipped: bool,
+    has_sent_close: bool,
     /// The I/O task, followed by one task per periodic heartbeat. Dropping a task stops it.
     tasks: Vec<BackgroundTask>,
 }
@@ -48,6 +50,11 @@ pub(crate) struct WebSocketConnection {
 impl Drop for WebSocketConnection {
     fn drop(&mut self) {
         self.finish_watch();
+
+        // As a browser does when it leaves a page, this says goodbye without waiting for a reply.
+        if !self.has_sent_close {
+            self.send_in_background(Kind::Close, &GOING_AWAY.to_be_bytes());
+        }
     }
 }
 
@@ -74,7 +81,9 @@ impl WebSocketConnection {
         socket.inbox.listen_for_stamps(metrics, &core.shared.late, answer.trace.step());
         // The first frames may have arrived together with the handshake response.
         // The result is `Some` only if those frames end the connection.
-        socket.inbox.end = socket.receive(core, &first_bytes);
+        if let Some(end) = socket.receive(core, &first_bytes) {
+            socket.end(end);
+        }
 
         let shared = Rc::new(SharedSocket { socket: RefCell::new(socket), changed: Notify::new() });
         let io_task = spawn_io_task(Rc::clone(&shared), Rc::clone(core));
@@ -85,6 +94,7 @@ impl WebSocketConnection {
             // trace, and makes it report to that step.
             watch: answer.trace.watch(),
             keeps_skipped,
+            has_sent_close: false,
             tasks: vec![io_task],
         })
     }
@@ -265,6 +275,7 @@ impl WebSocketConnection {
         self.finish_watch();
         // Stop the heartbeats, but keep the I/O task to read the server's reply.
         self.tasks.truncate(1);
+        self.has_sent_close = true;
 
         if !self.has_ended()
             && !self.is_unresponsive()
@@ -317,7 +328,7 @@ impl SharedSocket {
 
         let end = socket.poll(core, cx);
         self.changed.notify_one();
-        socket.inbox.end = Some(ready!(end));
+        socket.end(ready!(end));
         Poll::Ready(())
     }
 }

@@ -44,7 +44,8 @@ impl Core {
 
 #[derive(Debug)]
 pub(super) struct Socket {
-    stream: Stream,
+    /// `None` once the connection has ended.
+    stream: Option<Stream>,
     reader: Reader,
     pub(super) inbox: Inbox,
     outbox: Outbox,
@@ -64,7 +65,7 @@ impl Socket {
         layer: Option<Rc<RefCell<dyn Layer>>>,
     ) -> Self {
         Self {
-            stream,
+            stream: Some(stream),
             reader,
             inbox: Inbox::new(),
             outbox: Outbox::default(),
@@ -95,16 +96,17 @@ impl Socket {
     /// Writes the queued frames. If that would block, the I/O task is woken when there is room.
     pub(super) fn flush(&mut self) -> Poll<io::Result<()>> {
         let mut cx = Context::from_waker(&self.waker);
+        let stream = self.stream.as_mut().ok_or(io::ErrorKind::NotConnected)?;
         while self.outbox.written < self.outbox.bytes.len() {
             let rest = &self.outbox.bytes[self.outbox.written..];
-            match ready!(Pin::new(&mut self.stream).poll_write(&mut cx, rest))? {
+            match ready!(Pin::new(&mut *stream).poll_write(&mut cx, rest))? {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
                 written => self.outbox.written += written,
             }
         }
 
         self.outbox.clear();
-        Pin::new(&mut self.stream).poll_flush(&mut cx)
+        Pin::new(stream).poll_flush(&mut cx)
     }
 
     /// Processes received bytes, and sends the replies that they require. Returns `None` if the
@@ -145,9 +147,9 @@ impl Socket {
             return Poll::Ready(End::lost(error));
         }
 
-        loop {
-            match ready!(self.stream.poll_read_shared(cx, &core.shared.scratch)) {
-                Ok(0) => return Poll::Ready(End::lost("the connection was closed")),
+        while let Some(stream) = &mut self.stream {
+            match ready!(stream.poll_read_shared(cx, &core.shared.scratch)) {
+                Ok(0) => break,
                 Ok(read) => {
                     let bytes = core.shared.scratch.borrow();
                     if let Some(end) = self.receive(core, &bytes[..read]) {
@@ -157,6 +159,13 @@ impl Socket {
                 Err(error) => return Poll::Ready(End::lost(error)),
             }
         }
+        Poll::Ready(End::lost("the connection was closed"))
+    }
+
+    /// Records the end of the connection, and closes it. Steps can still take its messages.
+    pub(super) fn end(&mut self, end: End) {
+        self.inbox.end = Some(end);
+        self.stream = None;
     }
 }
 

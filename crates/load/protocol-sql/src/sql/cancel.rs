@@ -4,7 +4,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use hyperscale_net::{Failure, Stream};
+use hyperscale_net::{Failure, SweptStream};
 use hyperscale_protocol::wire::{Wire, refused};
 use hyperscale_protocol::{Shared, Trace};
 use tokio::sync::mpsc::{Sender, channel};
@@ -67,12 +67,13 @@ impl Drop for CancelOnDrop<'_> {
 /// Connects to the IP address of `old`. The host name may lead to several servers, and on another
 /// server, the same ID would belong to an unrelated session.
 async fn connect_to_same_peer(
-    old: &Stream,
+    old: &SweptStream,
     server: &Server,
     shared: &Shared,
 ) -> Result<Wire, Failure> {
-    let (local, peer) = match old.local_address().zip(old.peer().address) {
-        Some(addresses) if !old.has_ended() => addresses,
+    let addresses = old.get().local_address().zip(old.get().peer().address);
+    let (local, peer) = match addresses {
+        Some(addresses) if !old.get().has_ended() => addresses,
         _ => return Err(refused("its connection has ended")),
     };
 

@@ -250,7 +250,7 @@ impl Database {
     }
 
     fn is_closed(&self, open: &mut OpenConnection) -> bool {
-        self.last_reply.elapsed() > IDLE_MIN && open.connection.wire().stream.is_closed()
+        self.last_reply.elapsed() > IDLE_MIN && open.connection.wire().stream.get().is_closed()
     }
 
     pub(super) fn end_iteration(&mut self) {

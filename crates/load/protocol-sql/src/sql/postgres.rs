@@ -103,7 +103,7 @@ impl Connection {
             backend: Backend::default(),
         };
         // This queues the startup message, with the user, the database, and the URL's settings.
-        let mut login = Login::start(server, &connection.wire.stream, &mut connection.out)?;
+        let mut login = Login::start(server, &connection.wire.stream.get(), &mut connection.out)?;
 
         loop {
             connection.flush(trace).await?;

@@ -59,7 +59,7 @@ fn ping_takes_the_query_from_the_url() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local")]
 async fn the_body_has_the_records_as_json() {
     let server = tcp_server(address_response);
     let mut vu = TestVu::over_tcp(&server);
@@ -74,7 +74,7 @@ async fn the_body_has_the_records_as_json() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local")]
 async fn an_error_code_rejects_the_request_and_keeps_the_connection() {
     let server = tcp_server(|mut message| {
         message.metadata.message_type = MessageType::Response;
@@ -91,7 +91,7 @@ async fn an_error_code_rejects_the_request_and_keeps_the_connection() {
     assert_eq!(server.connection_count(), 1);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local")]
 async fn a_query_is_resent_if_the_server_closes_a_reused_connection() {
     // The server responds to the first query of each connection, and closes it at the second.
     let server = MockServer::raw(|mut stream| {
@@ -109,7 +109,7 @@ async fn a_query_is_resent_if_the_server_closes_a_reused_connection() {
     assert_eq!(server.connection_count(), 2);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local")]
 async fn the_response_to_a_cancelled_call_does_not_reach_the_next_call() {
     let has_slow_query = Arc::new(Notify::new());
     let notifier = Arc::clone(&has_slow_query);
@@ -134,7 +134,7 @@ async fn the_response_to_a_cancelled_call_does_not_reach_the_next_call() {
     assert_eq!(server.connection_count(), 2);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local")]
 async fn a_response_to_another_query_fails_the_call() {
     let server = tcp_server(|mut query| {
         query.queries[0].set_query_type(RecordType::MX);
@@ -147,7 +147,7 @@ async fn a_response_to_another_query_fails_the_call() {
     assert_eq!(failure.message, "the response is for another question");
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local")]
 async fn a_server_that_does_not_speak_dns_fails_the_call() {
     let echo_server = MockServer::raw(|mut stream| {
         let query = read_message(&mut stream)?;
@@ -161,7 +161,7 @@ async fn a_server_that_does_not_speak_dns_fails_the_call() {
     assert!(failure.message.starts_with("the server does not speak DNS"), "{failure:?}");
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local")]
 async fn a_datagram_with_another_id_is_ignored() {
     let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let mut vu = TestVu::new(format!("dns://{}", socket.local_addr().unwrap()));
@@ -183,7 +183,7 @@ async fn a_datagram_with_another_id_is_ignored() {
     assert_eq!(vu.trace.bytes_in.get(), response_bytes as u64);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local")]
 async fn a_refused_query_goes_to_the_next_address_which_is_then_kept() {
     let (_reserved, closed) = closed_port().await;
     let healthy = UdpSocket::bind("127.0.0.1:0").await.unwrap();
@@ -197,7 +197,7 @@ async fn a_refused_query_goes_to_the_next_address_which_is_then_kept() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local")]
 async fn a_query_fails_once_every_address_has_refused_it() {
     let (_first_reserved, first) = closed_port().await;
     let (_second_reserved, second) = closed_port().await;
@@ -208,7 +208,7 @@ async fn a_query_fails_once_every_address_has_refused_it() {
     assert_eq!((failure.outcome, vu.trace.resent.get()), (Outcome::Connect, 1));
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local")]
 async fn the_query_after_a_timeout_goes_to_the_next_address() {
     let silent = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let healthy = UdpSocket::bind("127.0.0.1:0").await.unwrap();

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use hyperscale_model::Outcome;
-use hyperscale_net::{Failure, Stream, clock};
+use hyperscale_net::{Failure, Stream, SweptStream, clock};
 use hyperscale_protocol::contract::Status;
 use hyperscale_protocol::wire::protocol_violation;
 use hyperscale_protocol::{KEPT_BYTES_MAX, Shared, Trace};
@@ -77,7 +77,7 @@ struct Queue {
 }
 
 pub(super) struct Connection {
-    pub(super) stream: Stream,
+    pub(super) stream: SweptStream,
     pub(super) last_reply: Instant,
     /// Bytes that were read, of which those before `consumed` belong to earlier replies.
     received: Vec<u8>,
@@ -99,7 +99,7 @@ pub(super) struct Connection {
 impl Connection {
     pub(super) fn new(stream: Stream) -> Self {
         Self {
-            stream,
+            stream: SweptStream::new(stream),
             last_reply: clock::now(),
             received: Vec::new(),
             consumed: 0,
@@ -121,9 +121,9 @@ impl Connection {
         // `is_closed` takes any unread data for a sign of closing, which is wrong if the server
         // may send notices or other pushes.
         if is_subscribed || self.is_resp3 {
-            !self.stream.has_ended()
+            !self.stream.get().has_ended()
         } else {
-            !self.stream.is_closed()
+            !self.stream.get().is_closed()
         }
     }
 

@@ -67,6 +67,11 @@ impl Node {
     /// Every close is abnormal, because servers have no idle timeout for subscribers.
     fn abnormal_end(&self) -> Option<Failure> {
         let message = "the server closed a connection with subscriptions";
-        self.connection.as_ref()?.stream.has_ended().then(|| Failure::new(Outcome::Reset, message))
+        self.connection
+            .as_ref()?
+            .stream
+            .get()
+            .has_ended()
+            .then(|| Failure::new(Outcome::Reset, message))
     }
 }

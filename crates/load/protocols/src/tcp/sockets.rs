@@ -5,7 +5,7 @@ use std::future::poll_fn;
 use std::task::{Context, Poll, ready};
 
 use hyperscale_model::Outcome;
-use hyperscale_net::{Failure, Origin, Stream, Traffic};
+use hyperscale_net::{Failure, Origin, Stream, SweptStream, Traffic};
 use hyperscale_protocol::{
     Answer, EventKind, Keys, PrepareError, Shared, VuContext, connection_of, host_and_port,
     listened_connections,
@@ -87,6 +87,7 @@ impl Sockets {
 
                 // The response has no headers, and the socket's addresses as its body.
                 answer.keep_message("", addresses_json(&stream).to_string().as_bytes());
+                let stream = SweptStream::new(stream);
                 self.by_id.insert(*id, Socket { stream, buffered: Vec::new() });
             }
             SocketOperation::Send { id, bytes } => {
@@ -143,7 +144,7 @@ impl Sockets {
 }
 
 struct Socket {
-    stream: Stream,
+    stream: SweptStream,
     /// Bytes that were read, but not yet passed to the script.
     buffered: Vec<u8>,
 }
