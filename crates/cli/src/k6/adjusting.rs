@@ -1,6 +1,7 @@
 //! Applies `--workflow`, `--threshold`, and `--smoke` to a script.
 
 use hyperscale_k6::{Dialect, Loaded, Script, leave_out_thresholds};
+use hyperscale_plan::Policies;
 use hyperscale_yaml::Compiled;
 
 use super::{compile, warn};
@@ -16,6 +17,9 @@ pub(super) fn compile_adjusted(
     let (mut compiled, script) = compile(loaded, Dialect::Own, &args.overrides())?;
 
     let plan = &mut compiled.plan;
+    if args.rate.is_some() {
+        plan.stated_policies = Some(Policies { reuses_idle_vus: true, ..plan.policies() });
+    }
     if args.smoke && !args.script.no_thresholds {
         plan.thresholds = script.smoke_thresholds();
     }

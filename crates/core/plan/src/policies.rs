@@ -24,6 +24,10 @@ pub struct Policies {
     /// iterations at once.
     #[serde(skip_serializing_if = "crate::omit::is_default")]
     pub tolerates_generator_pauses: bool,
+    /// An arrival rate uses as few VUs as it can, even if the test has prepared more. The test was
+    /// not written for that load, so it may lack the accounts for more VUs.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub reuses_idle_vus: bool,
     /// The test runs until it is stopped. The duration of its load is only an upper limit, so the
     /// load after the stop is not missing.
     #[serde(skip_serializing_if = "std::ops::Not::not")]

@@ -87,7 +87,7 @@ impl ScriptOp {
     }
 
     /// The option `preAllocatedVUs` of a scenario, which a script can give as a number or a string.
-    fn preallocated_vus(&self, workflow: &Workflow) -> Option<u64> {
+    pub(crate) fn preallocated_vus(&self, workflow: &Workflow) -> Option<u64> {
         let option = &self.source.settings.scenarios[&workflow.name]["preAllocatedVUs"];
         let count = option.as_u64().or_else(|| option.as_str()?.parse().ok())?;
         Some(count.min(u64::from(workflow.load.vus_max())))

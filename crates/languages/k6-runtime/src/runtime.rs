@@ -81,6 +81,11 @@ impl Program for ScriptOp {
         self.initial_vus_of_core(run)
     }
 
+    fn vus_in_turn(&self, run: &Run) -> Option<u64> {
+        let preallocated = self.preallocated_vus(run.workflow())?;
+        (!run.plan().policies().reuses_idle_vus).then(|| run.slice.count(preallocated))
+    }
+
     fn prepare_vu(&self, mut vu: Vu) -> Pin<Box<dyn Future<Output = Option<SavedVu>> + '_>> {
         Box::pin(async move { Some(prepare_script(&mut vu, self).await? as SavedVu) })
     }

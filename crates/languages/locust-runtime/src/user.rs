@@ -66,6 +66,9 @@ impl User {
     }
 
     pub(crate) fn on_end(&self, end: TaskEnd) {
+        for (_, connections) in self.idle.borrow_mut().iter_mut() {
+            connections.end_turn();
+        }
         self.end.set(Some(end));
         self.has_end.notify_one();
     }
@@ -96,6 +99,8 @@ impl User {
     }
 
     pub(crate) fn close_pool(&self, pool: u32) {
-        self.idle.borrow_mut().retain(|(key, _)| key.pool != pool);
+        for (_, connections) in self.idle.borrow_mut().extract_if(.., |(key, _)| key.pool == pool) {
+            connections.close();
+        }
     }
 }

@@ -70,6 +70,8 @@ mod secrets;
 mod sequences;
 #[path = "load/signatures.rs"]
 mod signatures;
+#[path = "load/spreading.rs"]
+mod spreading;
 #[path = "load/streams.rs"]
 mod streams;
 #[path = "load/values.rs"]

@@ -16,7 +16,7 @@ pub(crate) mod vu_counts;
 mod waiting_vus;
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -116,8 +116,8 @@ pub struct Run {
     has_fixed_count: bool,
     pub(crate) iterations: Arc<Iterations>,
     pub(crate) numbering: Cell<Numbering>,
-    /// VUs of an arrival rate that wait for an iteration.
-    pub(crate) idle: RefCell<Vec<Rc<Control>>>,
+    /// VUs of an arrival rate that wait for an iteration. The first one has waited longest.
+    pub(crate) idle: RefCell<VecDeque<Rc<Control>>>,
     pub(crate) handover: Cell<Option<Handover>>,
     /// Wakes the executor after a stop, a pause, a handover, or a change of the rows.
     pub(crate) changed: Notify,

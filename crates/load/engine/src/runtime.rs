@@ -57,6 +57,12 @@ pub trait Program {
         0
     }
 
+    /// The number of VUs of this core that take turns under an arrival rate. With `None`, the load
+    /// uses as few VUs as it can, and its iterations take turns on connections instead.
+    fn vus_in_turn(&self, _run: &Run) -> Option<u64> {
+        None
+    }
+
     /// Does the expensive part of creating a VU before the clock starts. `None` ends the
     /// preparation.
     fn prepare_vu(&self, _vu: Vu) -> Pin<Box<dyn Future<Output = Option<SavedVu>> + '_>> {

@@ -38,6 +38,7 @@ impl<B: Broker> TestVu<B> {
             network: &VuNetwork::default(),
             secrets: &Secrets::default(),
             http_client: &(),
+            http_connections: &(),
             cookies: None,
             token: None,
         };

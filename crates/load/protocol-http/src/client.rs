@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use hyperscale_model::Outcome;
 use hyperscale_net::{Dialer, Failure, SCRATCH_BYTES, SlowLink};
-use hyperscale_plan::{LoadKind, NetSettings, ProtocolSettings, Secrets};
+use hyperscale_plan::{LoadKind, NetSettings, ProtocolSettings, Secrets, Slice};
 use hyperscale_protocol::contract::LateResults;
 use hyperscale_protocol::{
     Answer, AnyCall, Context, CoreStates, Files, OpenSessions, PluginRule, Registry, Shared,
@@ -17,6 +17,10 @@ use crate::http::connection_set::IdleLimits;
 use crate::http::jar::Jar;
 use crate::http::session::{HttpClient, Session};
 use crate::http::settings::{Cookies, HttpSettings, HttpSettingsError};
+use crate::http::turns::{Turn, Turns};
+
+/// The default of `min_connections`. It divides evenly among the usual numbers of replicas.
+const MIN_CONNECTIONS_DEFAULT: u32 = 36;
 
 /// The protocols of a core; all but HTTP are started at their first call.
 #[derive(Debug)]
@@ -55,11 +59,13 @@ impl Protocols {
     #[must_use]
     pub fn trusting(&self, authorities: Option<String>) -> Self {
         let dialer = Rc::new(self.dialer().trusting(authorities));
-        Self::with_settings(
-            Shared { dialer, ..self.others.shared.clone() },
-            &self.http.settings,
-            &self.secrets,
-        )
+        let shared = Shared { dialer, ..self.others.shared.clone() };
+        let trusting = Self::with_settings(shared, &self.http.settings, &self.secrets);
+
+        if let Some(turns) = self.http.turns.get() {
+            trusting.http.turns.get_or_init(|| Turns::new(turns.count));
+        }
+        trusting
     }
 
     /// Creates protocols that use the same dialer, but ignore the test's HTTP settings.
@@ -88,10 +94,35 @@ impl Protocols {
             network: &http.network,
             secrets: &self.secrets,
             http_client: &self.http,
+            http_connections: http.connections(&self.http),
             cookies: has_cookies.then_some(&http.cookies as &dyn Any),
             token: http.token.as_deref(),
         };
         call.call(&self.others, others, vu, answer)
+    }
+
+    /// Lets the iterations of an arrival rate take turns on connections, unless the test has a pool.
+    /// `slice` is this core's share of the load, which may have `vus_max` VUs in all.
+    pub fn spread_iterations(&self, slice: &Slice, vus_max: u32) {
+        if self.http.pool.is_some() {
+            return;
+        }
+        // A test may limit its VUs because the server accepts only so many connections.
+        let default = MIN_CONNECTIONS_DEFAULT.min(vus_max);
+        let in_all = self.http.settings.min_connections.unwrap_or(default);
+
+        let on_core = usize::try_from(slice.count(in_all.into())).unwrap_or(1).max(1);
+        self.http.turns.get_or_init(|| Turns::new(on_core));
+    }
+
+    /// Closes the connections that belong to no VU.
+    pub fn close_shared_connections(&self) {
+        if let Some(pool) = &self.http.pool {
+            pool.connections.close();
+        }
+        if let Some(turns) = self.http.turns.get() {
+            turns.close();
+        }
     }
 
     /// Makes each VU close the connections that its parallel requests leave beyond these limits.
@@ -145,6 +176,23 @@ impl Sessions {
     /// Closes the VU's HTTP connections, unless a pool has them.
     pub fn close_connections(&self) {
         self.http.own_connections.close_http();
+        if let Some(turn) = &self.http.turn {
+            turn.connections.close_http();
+        }
+    }
+
+    /// Takes the connections whose turn it is, if the load has turns and the VU has none yet.
+    #[inline]
+    pub fn begin_turn(&mut self, protocols: &Protocols) {
+        if let Some(turns) = protocols.http.turns.get() {
+            self.http.turn.get_or_insert_with(|| turns.next());
+        }
+    }
+
+    /// Passes the connections of the VU's turn on to a later iteration.
+    #[inline]
+    pub fn end_turn(&mut self) {
+        self.http.turn = None;
     }
 
     /// Saves the current cookies as the initial cookies of per-iteration jars.
@@ -186,6 +234,7 @@ impl Sessions {
     /// Shares this VU's cookies and connections with a parallel branch.
     pub fn share_with(&self, branch: &mut Self) {
         branch.http.own_connections = Rc::clone(&self.http.own_connections);
+        branch.http.turn = self.http.turn.as_ref().map(Turn::for_branch);
         branch.http.cookies = self.http.cookies.clone();
     }
 }

@@ -31,10 +31,12 @@ use serde_json::{Value, json};
 use url::Url;
 
 use crate::grpc::call::{Call, StreamOp};
+pub(crate) use crate::grpc::channel::Channels;
 use crate::grpc::channel::Core;
 use crate::grpc::invoke::complete_call;
 use crate::grpc::reflection::resolve_method;
 use crate::grpc::session::Session;
+use crate::http::connection_set::ConnectionSet;
 
 // The exponential backoff that gRPC prescribes between connection attempts.
 const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
@@ -150,9 +152,7 @@ impl Protocol for Grpc {
             (Some(call), None) => CountedAs::Request(call),
             (None, Some(stream)) if keys.get("close").is_some() => CountedAs::Closes(stream),
             (None, Some(_)) => CountedAs::Message,
-            (None, None)
-                if Keys(keys).flag_or_false("dial") || listened_connections(keys).is_some() =>
-            {
+            (None, None) if keys.get("dial").is_some() || listened_connections(keys).is_some() => {
                 CountedAs::Message
             }
             (None, None) => CountedAs::Request("message".to_owned()),
@@ -182,20 +182,29 @@ impl Protocol for Grpc {
         vu: VuContext<'_>,
         answer: &mut Answer<'_>,
     ) -> Result<Outcome, Failure> {
+        session.client.connections = Rc::clone(ConnectionSet::of(vu)?);
+
         match call {
-            // `Dial` and `AwaitServer` only connect, as `connect()` in a script does.
+            // `Dial` and `AwaitServer` open a new connection, as `connect()` in a script does.
             // A script uses `AwaitServer` if it follows k6's behavior.
             Call::Dial(server) => {
-                session.core.connection(server, answer).await.map(|_| Outcome::Ok)
+                session.client.disconnect(server);
+                session.client.connection(server, answer).await.map(|_| Outcome::Ok)
             }
             Call::AwaitServer(server) => {
+                session.client.disconnect(server);
+
                 // A server proves that it speaks HTTP/2 by sending its settings. If it closes the
                 // connection first, the VU tries again until the step times out.
                 let mut pause = RECONNECT_PAUSE;
-                while !session.core.connection(server, answer).await?.wait_for_settings().await {
+                while !session.client.connection(server, answer).await?.wait_for_settings().await {
                     clock::sleep_until(clock::now() + pause).await;
                     pause = pause.mul_f64(RECONNECT_FACTOR).min(RECONNECT_PAUSE_MAX);
                 }
+                Ok(Outcome::Ok)
+            }
+            Call::HangUp(server) => {
+                session.client.disconnect(server);
                 Ok(Outcome::Ok)
             }
 
@@ -205,8 +214,8 @@ impl Protocol for Grpc {
                 let authorized = method.with_token(vu.token);
                 let method = authorized.as_ref().unwrap_or(method);
                 // If the message types are not known yet, this asks the server through reflection.
-                let resolved = resolve_method(&session.core, method, answer).await?;
-                complete_call(&session.core, method, resolved, answer).await
+                let resolved = resolve_method(&session.client, method, answer).await?;
+                complete_call(&session.client, method, resolved, answer).await
             }
             // These streams stay open between steps. Only opening one sends headers, and so the
             // token.

@@ -36,5 +36,6 @@ pub(crate) mod response;
 pub(crate) mod session;
 pub(crate) mod settings;
 pub(crate) mod traceparent;
+pub(crate) mod turns;
 pub(crate) mod upload;
 mod vu_headers;

@@ -28,6 +28,7 @@ use hyperscale_protocol::{
 };
 use serde_json::Value;
 
+use crate::http::connection_set::ConnectionSet;
 use crate::http::jar::Jar;
 use crate::http::session::{HttpClient, Session, outcome_of};
 use crate::identity::{IDENTITIES_MAX, Identity};
@@ -193,7 +194,8 @@ impl Protocol for Llm {
         answer.keep = Keep::All(if call.is_stream { SHOWN_STREAM_BYTES } else { KEPT_BYTES_MAX });
 
         let session = session.http_for(&call.identity);
-        // This protocol has its own connections, but shares the VU's bandwidth limit.
+        // This protocol has its own cookies, but shares the VU's connections and bandwidth limit.
+        session.own_connections = Rc::clone(ConnectionSet::of(vu)?);
         session.network.link.clone_from(&vu.network.link);
         // For a stream, this feeds the event parser that `track_reply` has put in `answer`.
         let response = session.send_with_parser(HttpClient::of(vu)?, &request, answer).await?;

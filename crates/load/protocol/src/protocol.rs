@@ -67,6 +67,8 @@ pub struct VuContext<'a> {
     pub secrets: &'a Secrets,
     /// The core's HTTP client, for protocols on top of HTTP. Only their crate knows the type.
     pub http_client: &'a dyn Any,
+    /// The connections that the VU uses now for those protocols, also type-erased.
+    pub http_connections: &'a dyn Any,
     /// The VU's cookie jar, also type-erased; `None` if the test ignores cookies.
     pub cookies: Option<&'a dyn Any>,
     /// The `authorization` header for a step with OAuth.

@@ -51,6 +51,7 @@ impl<'n> Compiler<'n> {
                 _ => HttpVersion::Auto,
             },
             connections: self.connections(http),
+            min_connections: self.min_connections(http),
             // The next three settings limit the reuse of one connection.
             max_requests: self.read(http.get("max_requests"), |consts, node| {
                 consts.count_within(node, 1, u64::MAX)
@@ -87,6 +88,15 @@ impl<'n> Compiler<'n> {
             self.collector.push(draft.link("http"));
         }
         Connections::PerVu
+    }
+
+    fn min_connections(&mut self, http: Fields<'n>) -> Option<u32> {
+        let (key, node) = http.entry("min_connections")?;
+        if self.read_choice(http.get("connections")).as_deref() == Some("pool") {
+            let message = "`min_connections` has no effect with `connections: pool`";
+            self.collector.push(Draft::error(key.span, message).link("http"));
+        }
+        self.read_integer(Some(node), 1, POOL_MAX)
     }
 
     /// Reads the settings of the network layer, which come from three sections of `defaults`.

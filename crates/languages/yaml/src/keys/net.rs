@@ -24,7 +24,7 @@ pub(super) static HTTP: Section = Section {
             "connections",
             Choice(&["per-vu", "pool"]),
             "per-vu",
-            "Decides whether VUs share connections. With `per-vu`, each VU has its own connections, like a browser. With `pool`, the VUs on each core share a connection pool, like a backend service",
+            "Decides whether VUs share their HTTP and gRPC connections. With `per-vu`, each VU has its own connections, like a browser. With `pool`, the VUs on each core share a connection pool, like a backend service",
         ),
         key(
             "pool_size",
@@ -33,13 +33,24 @@ pub(super) static HTTP: Section = Section {
             "Limits the number of pooled connections for each core and host",
         ),
         key(
+            "min_connections",
+            Count,
+            "36, or `max_vus` if that is lower",
+            "Sets the number of connections on which the iterations of an arrival rate take turns. There are more connections if more iterations run at once",
+        ),
+        key(
             "max_requests",
             Count,
             "",
             "Limits the number of requests on one connection. Write 1 to disable keep-alive",
         ),
-        key("max_age", Duration, "", "Stops reusing a connection when it reaches this age"),
-        key("idle", Duration, "", "Stops reusing a connection that has been idle for this time"),
+        key(
+            "max_age",
+            Duration,
+            "",
+            "Closes a connection when it reaches this age and has finished its requests",
+        ),
+        key("idle", Duration, "", "Closes a connection that has been idle for this time"),
         key(
             "redirects",
             Count,

@@ -20,7 +20,7 @@ use crate::schedule::alarm::Alarm;
 use crate::schedule::draws::NoRows;
 use crate::schedule::pool::{StartPoint, VuPool};
 use crate::schedule::starts::{DueStart, ON_TIME, Schedule};
-use crate::vu::control::Start;
+use crate::vu::control::{Control, Start};
 use crate::vu::lifecycle::Quota;
 use crate::work::Stop;
 
@@ -41,6 +41,8 @@ impl VuPool {
         let run = Rc::clone(&self.run);
         let mut schedule = Schedule::new(&run, arrivals, begin.position)?;
         let mut alarm = Alarm::new().map_err(ExecutionError::Timer)?;
+
+        self.spread_load();
 
         let mut last_wake_up = None;
         let mut starts = 0u64;
@@ -110,6 +112,18 @@ impl VuPool {
             self.report_bound_of_counts(0).await;
         }
         Ok(())
+    }
+
+    /// Makes VUs or connections take turns. Otherwise, one connection could carry the whole load, and
+    /// a load balancer would send it to one replica.
+    fn spread_load(&mut self) {
+        let run = &self.run;
+        self.vus_in_turn = self.program.vus_in_turn(run);
+
+        // A connection is throttled by the link of the VU that has opened it, so it must stay there.
+        if self.vus_in_turn.is_none() && run.bandwidth().is_none() {
+            run.protocols.spread_iterations(&run.slice, self.load.vus_max());
+        }
     }
 
     fn note_next_start(&mut self, schedule: &Schedule) {
@@ -213,7 +227,7 @@ impl VuPool {
             return Ok(());
         }
 
-        let idle = self.run.idle.borrow_mut().pop();
+        let idle = self.take_idle_vu();
         // VUs stay in `vus` after they exit, so its length is the next unused number.
         let control = idle.unwrap_or_else(|| self.spawn_vu(self.vus.len() as u64, Quota::Assigned));
         control.assign(start);
@@ -224,6 +238,17 @@ impl VuPool {
             self.sessions.insert(session.number, control);
         }
         Ok(())
+    }
+
+    /// Returns the idle VU for the next iteration, or `None` if that needs a new VU.
+    fn take_idle_vu(&self) -> Option<Rc<Control>> {
+        let mut idle = self.run.idle.borrow_mut();
+        match self.vus_in_turn {
+            // A VU that has not had its first turn has waited longest of all.
+            Some(count) if (self.vus.len() as u64) < count => None,
+            Some(_) => idle.pop_front(),
+            None => idle.pop_back(),
+        }
     }
 
     /// Returns whether a VU is idle, or another one may be created.
@@ -265,7 +290,7 @@ impl VuPool {
             && let Some(control) = self.sessions.remove(&session.number)
             && control.end_session()
         {
-            self.run.idle.borrow_mut().push(control);
+            self.run.idle.borrow_mut().push_back(control);
         }
     }
 }

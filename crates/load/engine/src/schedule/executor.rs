@@ -69,6 +69,7 @@ pub(crate) async fn execute(
     }
 
     pool.drain().await;
+    run.protocols.close_shared_connections();
     pool.drop_assigned_starts();
     if let Some(quota) = quota {
         pool.count_unstarted(quota);

@@ -49,6 +49,8 @@ pub(crate) struct VuPool {
     /// Keyed by the VU's number within the slice. VUs that have exited stay, so that they are not
     /// spawned again.
     pub(crate) vus: BTreeMap<u64, PooledVu>,
+    /// See [`Program::vus_in_turn`].
+    pub(crate) vus_in_turn: Option<u64>,
     /// The VU of each recorded session that has begun, and has more starts.
     pub(crate) sessions: BTreeMap<u32, Rc<Control>>,
     pub(crate) tasks: JoinSet<VuExit>,
@@ -91,6 +93,7 @@ impl VuPool {
             earlier_counts: None,
             next_start_number: 0,
             vus: BTreeMap::new(),
+            vus_in_turn: None,
             sessions: BTreeMap::new(),
             tasks,
             ended: Vec::new(),

@@ -42,6 +42,18 @@ pub struct Connections {
     watchdog: Watchdog,
 }
 
+impl Connections {
+    /// Ends a task. Under an arrival rate, a later task of any user gets the connections.
+    pub fn end_turn(&mut self) {
+        self.sessions.end_turn();
+    }
+
+    /// Closes the connections, even those that later tasks would get.
+    pub fn close(self) {
+        self.sessions.close_connections();
+    }
+}
+
 /// The timeouts of an exchange. Its total time has no limit.
 #[derive(Debug, Clone, Copy)]
 pub struct Timeouts {
@@ -105,6 +117,7 @@ impl DeferredRequest {
     ) -> (Duration, Option<Failure>) {
         let start = self.call.run.lease.until_valid().await;
         self.resume_at(start);
+        sessions.begin_turn(protocols);
 
         // If an exchange has ended before, this one follows from it, for example as a redirect.
         let trace = &self.call.trace;

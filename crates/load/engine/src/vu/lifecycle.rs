@@ -160,7 +160,8 @@ fn run_vu(mut vu: impl Behavior, quota: Quota) -> impl Future<Output = VuExit> {
                 && control.end_iteration(|| !run.is_stopping() || run.handover.get().is_some())
             {
                 // No recorded session reserves the VU, so the arrival rate may assign it any start.
-                run.idle.borrow_mut().push(Rc::clone(&control));
+                run.idle.borrow_mut().push_back(Rc::clone(&control));
+                vu.net.sessions.end_turn();
             }
         }
 
@@ -216,7 +217,8 @@ fn timed_iteration(vu: &mut impl Behavior) -> impl Future<Output = Flow> {
 
 impl Vu {
     /// Prepares for the setup or the teardown.
-    const fn leave_iteration(&mut self) {
+    fn leave_iteration(&mut self) {
+        self.net.sessions.begin_turn(&self.run.protocols);
         self.position.is_in_iteration = false;
         self.iteration.failed_by = None;
         self.iteration.unsent = None;

@@ -1,7 +1,7 @@
 //! Determines from the keys of a `grpc` step what the step does.
 //!
-//! Besides the documented keys, scripts pass `dial`, `waits`, `stream`, `listen`, `finish`, and
-//! `late`.
+//! Besides the documented keys, scripts pass `client`, `dial`, `waits`, `stream`, `listen`,
+//! `finish`, and `late`.
 
 use std::rc::Rc;
 
@@ -17,10 +17,12 @@ pub(super) const TEST_FILE_STREAM: u64 = 0;
 
 /// A validated step.
 pub(crate) enum Call {
-    /// Ensures that there is a connection, as `connect()` in a script does.
+    /// Opens a connection, as `connect()` in a script does.
     Dial(Rc<Server>),
     /// Like `Dial`, but retries until the server supports HTTP/2, as k6 does.
     AwaitServer(Rc<Server>),
+    /// Ends the connection, as `close()` in a script does.
+    HangUp(Rc<Server>),
     /// A complete call: sends all messages and reads the response.
     Complete(Box<Method>),
     /// An operation on a stream that stays open between steps.
@@ -53,12 +55,12 @@ pub(crate) enum StreamOp {
 
 impl Call {
     pub(super) fn read(keys: &Keys<'_>, files: &Files) -> Result<Self, PrepareError> {
-        if keys.flag_or_false("dial") {
+        if let Some(dials) = keys.0.get("dial").and_then(Value::as_bool) {
             let (server, _url) = Server::read(keys)?;
-            return Ok(if keys.flag_or_false("waits") {
-                Self::AwaitServer(server)
-            } else {
-                Self::Dial(server)
+            return Ok(match (dials, keys.flag_or_false("waits")) {
+                (true, true) => Self::AwaitServer(server),
+                (true, false) => Self::Dial(server),
+                (false, _) => Self::HangUp(server),
             });
         }
         if let Some(ids) = listened_connections(keys.0) {

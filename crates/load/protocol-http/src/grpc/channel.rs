@@ -1,6 +1,8 @@
-//! The HTTP/2 connections to gRPC servers, which all VUs on one CPU core share.
+//! The HTTP/2 connections to gRPC servers. They belong to the same [`ConnectionSet`] as those of HTTP
+//! requests, so a load balancer sees as many clients.
 
 use std::cell::RefCell;
+use std::fmt;
 use std::rc::Rc;
 
 use hyperscale_net::{AlpnProtocols, Failure, Origin, TlsOverride};
@@ -10,6 +12,7 @@ use tokio::sync::Mutex;
 use url::Url;
 
 use crate::grpc::errors::GrpcStepError;
+use crate::http::connection_set::ConnectionSet;
 use crate::http::lifetime::Lifetime;
 use crate::http2::{Connection, StreamLimit};
 use crate::request_error::RequestError;
@@ -19,7 +22,6 @@ const HTTP2: AlpnProtocols = &[b"h2"];
 /// State that all VUs on one CPU core share.
 pub(crate) struct Core {
     shared: Shared,
-    channels: RefCell<Vec<(Rc<Server>, Rc<Channel>)>>,
     pub(super) reflected: Mutex<Vec<ReflectedService>>,
 }
 
@@ -32,24 +34,53 @@ pub(super) struct ReflectedService {
 
 impl Core {
     pub(super) fn new(shared: &Shared) -> Self {
-        Self { shared: shared.clone(), channels: RefCell::default(), reflected: Mutex::default() }
+        Self { shared: shared.clone(), reflected: Mutex::default() }
     }
+}
 
+/// All that a VU needs to reach servers.
+pub(super) struct Client {
+    pub(super) core: Rc<Core>,
+    /// The set that the VU had at its latest call.
+    pub(super) connections: Rc<ConnectionSet>,
+}
+
+impl Client {
     /// Returns a connection with room for another call, and opens one if all are full.
     pub(super) async fn connection(
         &self,
         server: &Rc<Server>,
         answer: &Answer<'_>,
     ) -> Result<Rc<Connection>, Failure> {
-        let channel = self.channel(server);
-        match channel.least_loaded() {
-            Some(connection) => Ok(connection),
-            None => Box::pin(channel.open(self, server, answer)).await,
+        let channel = self.connections.grpc.to(server);
+        if let Some(connection) = channel.least_loaded() {
+            return Ok(connection);
         }
+
+        let connection = Box::pin(channel.open(&self.core, server, answer)).await?;
+        self.connections.sweep_from_now();
+        Ok(connection)
     }
 
-    fn channel(&self, server: &Rc<Server>) -> Rc<Channel> {
-        let mut channels = self.channels.borrow_mut();
+    /// Lets the connections to a server close once their streams have ended.
+    pub(super) fn disconnect(&self, server: &Server) {
+        self.connections.grpc.0.borrow_mut().retain(|(known, _)| **known != *server);
+    }
+}
+
+/// A channel for each server.
+#[derive(Default)]
+pub(crate) struct Channels(RefCell<Vec<(Rc<Server>, Rc<Channel>)>>);
+
+impl fmt::Debug for Channels {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Channels").finish_non_exhaustive()
+    }
+}
+
+impl Channels {
+    fn to(&self, server: &Rc<Server>) -> Rc<Channel> {
+        let mut channels = self.0.borrow_mut();
         if let Some((_, known)) = channels.iter().find(|(known, _)| known == server) {
             return Rc::clone(known);
         }
@@ -58,13 +89,30 @@ impl Core {
         channels.push((Rc::clone(server), Rc::clone(&channel)));
         channel
     }
+
+    /// Lets the connections that accept no more calls close, and returns whether any others remain.
+    pub(crate) fn close_ended(&self) -> bool {
+        let mut has_connections = false;
+        for (_, channel) in self.0.borrow().iter() {
+            let mut connections = channel.connections.borrow_mut();
+            connections.retain(|connection| connection.is_usable());
+            has_connections |= !connections.is_empty();
+        }
+        has_connections
+    }
+
+    pub(crate) fn clear(&self) {
+        self.0.take();
+    }
 }
 
-/// Calls share connections if they have the same origin and the same certificates.
+/// Calls share connections if they have the same origin, certificates, and client.
 #[derive(PartialEq)]
 pub(crate) struct Server {
     origin: Origin,
     tls: Option<Rc<TlsOverride>>,
+    /// The number of a script's client object within its VU.
+    client: Option<u64>,
 }
 
 impl Server {
@@ -86,7 +134,13 @@ impl Server {
             host: host.trim_matches(['[', ']']).to_owned(),
             port: url.port_or_known_default().unwrap_or(if is_tls { 443 } else { 80 }),
         };
-        Ok((Rc::new(Self { origin, tls: keys.tls_override()? }), url))
+        let client = keys.0.get("client").and_then(serde_json::Value::as_u64);
+        Ok((Rc::new(Self { origin, tls: keys.tls_override()?, client }), url))
+    }
+
+    /// Whether both describe their services alike, whichever client asks.
+    pub(super) fn has_same_schema(&self, other: &Self) -> bool {
+        self.origin == other.origin && self.tls == other.tls
     }
 }
 

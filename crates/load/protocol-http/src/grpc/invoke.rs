@@ -8,7 +8,7 @@ use hyperscale_net::{Failure, clock};
 use hyperscale_protocol::{Answer, KEPT_BYTES_MAX, Keep, KeptResponse};
 use serde_json::{Value, json};
 
-use crate::grpc::channel::{Core, Server};
+use crate::grpc::channel::{Client, Server};
 use crate::grpc::errors::ResponseError;
 use crate::grpc::messages::ResponseType;
 use crate::grpc::method::{Method, ResolvedMethod};
@@ -21,7 +21,7 @@ use crate::http2::{Reply, Request};
 /// `Ok(Outcome::Rejected)`, with its code and message in `answer`. `Err` is for a failed connection
 /// or an invalid response.
 pub(super) async fn complete_call(
-    core: &Core,
+    client: &Client,
     method: &Method,
     resolved: &ResolvedMethod,
     answer: &mut Answer<'_>,
@@ -45,7 +45,7 @@ pub(super) async fn complete_call(
     // The server enforces the deadline. Here, it only decides whether a stream that the server
     // cancels gets the status `DEADLINE_EXCEEDED` or `CANCELLED`.
     let deadline = method.deadline.map(|timeout| clock::now() + timeout);
-    let reply = exchange(core, &method.server, &resolved.request, answer).await;
+    let reply = exchange(client, &method.server, &resolved.request, answer).await;
     answer.keep = original_keep;
 
     let outcome = report_status(resolved, reply, deadline, answer)?;
@@ -58,14 +58,14 @@ pub(super) async fn complete_call(
 
 /// Sends a request, and resends it for as long as the server refuses it without processing it.
 async fn exchange(
-    core: &Core,
+    client: &Client,
     server: &Rc<Server>,
     request: &Request,
     answer: &mut Answer<'_>,
 ) -> Result<Reply, Failure> {
     let mut resend = Resend::default();
     loop {
-        let connection = core.connection(server, answer).await?;
+        let connection = client.connection(server, answer).await?;
         let pause = match connection.exchange(request, answer).await {
             Ok(reply) => return Ok(reply),
             Err(failure) => resend.after(&failure, answer.trace).ok_or(failure)?,

@@ -15,7 +15,7 @@ use prost_reflect::prost_types::FileDescriptorProto;
 use prost_reflect::{DescriptorPool, ServiceDescriptor};
 use serde_json::{Value, json};
 
-use crate::grpc::channel::{Core, ReflectedService};
+use crate::grpc::channel::{Client, ReflectedService};
 use crate::grpc::errors::SchemaError;
 use crate::grpc::invoke::complete_call;
 use crate::grpc::method::{Method, ResolvedMethod};
@@ -74,7 +74,7 @@ impl ReflectionError {
 
 /// Returns the types of a method, and asks the server for them if they are not known yet.
 pub(super) async fn resolve_method<'a>(
-    core: &Core,
+    client: &Client,
     method: &'a Method,
     answer: &mut Answer<'_>,
 ) -> Result<&'a ResolvedMethod, Failure> {
@@ -83,23 +83,26 @@ pub(super) async fn resolve_method<'a>(
     }
 
     let start = clock::now();
-    let service = Box::pin(describe_service(core, method)).await?;
+    let service = Box::pin(describe_service(client, method)).await?;
     // Reflection does not count toward the step's latency.
     answer.own_time = clock::now() - start;
     method.resolve(&service).map_err(protocol_violation)
 }
 
 /// Returns the descriptor of a method's service. Each CPU core fetches it once per server.
-async fn describe_service(core: &Core, method: &Method) -> Result<ServiceDescriptor, Failure> {
+async fn describe_service(client: &Client, method: &Method) -> Result<ServiceDescriptor, Failure> {
     let Method { server, service, .. } = method;
 
     // The lock is held while fetching, so that other VUs wait instead of sending the same queries.
-    let mut cache = core.reflected.lock().await;
-    let pool = match cache.iter().find(|entry| entry.server == *server && entry.name == *service) {
+    let mut cache = client.core.reflected.lock().await;
+    let pool = match cache
+        .iter()
+        .find(|entry| entry.server.has_same_schema(server) && entry.name == *service)
+    {
         Some(entry) => entry.pool.clone(),
         None => {
             let pool =
-                fetch_schema(core, method).await.map_err(|error| error.into_failure(service))?;
+                fetch_schema(client, method).await.map_err(|error| error.into_failure(service))?;
             cache.push(ReflectedService {
                 server: Rc::clone(server),
                 name: service.clone(),
@@ -115,13 +118,13 @@ async fn describe_service(core: &Core, method: &Method) -> Result<ServiceDescrip
 }
 
 /// Fetches the file that defines a method's service, and then its imports until none is missing.
-async fn fetch_schema(core: &Core, method: &Method) -> Result<DescriptorPool, ReflectionError> {
+async fn fetch_schema(client: &Client, method: &Method) -> Result<DescriptorPool, ReflectionError> {
     let mut reflection_service = SERVICE_V1;
     let mut files = FilesByName::new();
     let mut queries = vec![json!({ "fileContainingSymbol": method.service })];
 
     while let Some(query) = queries.pop() {
-        match send_query(core, method, reflection_service, &query).await {
+        match send_query(client, method, reflection_service, &query).await {
             Ok(responses) => add_files(&responses, &mut files)?,
             // Many servers have only the older version, so repeat the query with that.
             Err(ReflectionError::Rejected { .. }) if reflection_service == SERVICE_V1 => {
@@ -147,7 +150,7 @@ async fn fetch_schema(core: &Core, method: &Method) -> Result<DescriptorPool, Re
 
 /// Sends one query to the server of `method`, and returns the response messages as a JSON list.
 async fn send_query(
-    core: &Core,
+    client: &Client,
     method: &Method,
     reflection_service: &str,
     query: &Value,
@@ -167,7 +170,7 @@ async fn send_query(
     // `None` records no transcript. `complete_call` leaves the response in `kept` as JSON, and
     // returns `Ok` even for an error status.
     let mut answer = Answer::new(&trace, Keep::All(KEPT_BYTES_MAX), &mut kept, None);
-    let result = complete_call(core, &call, resolved, &mut answer).await;
+    let result = complete_call(client, &call, resolved, &mut answer).await;
     let outcome = result.map_err(|failure| match failure.outcome {
         Outcome::Protocol => ReflectionError::InvalidResponse(failure),
         _ => ReflectionError::Unavailable(failure),

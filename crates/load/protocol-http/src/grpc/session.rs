@@ -13,7 +13,7 @@ use hyperscale_net::Failure;
 use hyperscale_protocol::{Answer, EventKind, StreamToken};
 
 use crate::grpc::call::{StreamOp, TEST_FILE_STREAM};
-use crate::grpc::channel::Core;
+use crate::grpc::channel::{Client, Core};
 use crate::grpc::method::Method;
 use crate::grpc::stream::{Stream, no_stream};
 use crate::reconnect::Reconnect;
@@ -22,7 +22,7 @@ use crate::reconnect::Reconnect;
 const STREAMS_MAX: usize = 1_000;
 
 pub(crate) struct Session {
-    pub(super) core: Rc<Core>,
+    pub(super) client: Client,
     streams: BTreeMap<u64, Stream>,
     /// Applies to the stream of a test file.
     pub(super) reconnect: Reconnect<Method>,
@@ -37,7 +37,8 @@ struct StreamEvent {
 
 impl Session {
     pub(super) fn new(core: &Rc<Core>) -> Self {
-        Self { core: Rc::clone(core), streams: BTreeMap::new(), reconnect: Reconnect::never() }
+        let client = Client { core: Rc::clone(core), connections: Rc::default() };
+        Self { client, streams: BTreeMap::new(), reconnect: Reconnect::never() }
     }
 
     pub(super) fn end_iteration(&self) {
@@ -58,7 +59,7 @@ impl Session {
         token: Option<&str>,
         answer: &mut Answer<'_>,
     ) -> Result<Outcome, Failure> {
-        let core = &self.core;
+        let client = &self.client;
         match operation {
             StreamOp::Open(method) => {
                 if self.streams.len() >= STREAMS_MAX {
@@ -68,7 +69,8 @@ impl Session {
 
                 let authorized = method.with_token(token);
                 let stream =
-                    Stream::open(core, authorized.as_deref().unwrap_or(&**method), answer).await?;
+                    Stream::open(client, authorized.as_deref().unwrap_or(&**method), answer)
+                        .await?;
                 // This drops, and so cancels, an earlier stream with the same ID.
                 self.streams.insert(id, stream);
                 if id == TEST_FILE_STREAM {
@@ -87,7 +89,7 @@ impl Session {
                 {
                     let authorized = opening.step.with_token(opening.authorization().as_deref());
                     let step = authorized.as_deref().unwrap_or(&*opening.step);
-                    *stream = Box::pin(Stream::open(core, step, answer)).await?;
+                    *stream = Box::pin(Stream::open(client, step, answer)).await?;
                     if step.message.is_some() {
                         answer.trace.count_resend();
                     }
@@ -97,7 +99,7 @@ impl Session {
                 }
 
                 let result =
-                    stream.round_trip(core, send.as_ref(), expect.as_deref(), answer).await;
+                    stream.round_trip(client, send.as_ref(), expect.as_deref(), answer).await;
                 if let Some(opening) = self.reconnect.opening() {
                     opening.note_status(answer.trace);
                 }
@@ -128,7 +130,7 @@ impl Session {
                 stream.half_close();
 
                 // The status follows the last message, so discard the unread messages.
-                while stream.next_message(core, answer).await?.is_some() {}
+                while stream.next_message(client, answer).await?.is_some() {}
                 return stream.outcome(answer).unwrap_or_else(|| Err(no_stream()));
             }
 
@@ -138,7 +140,7 @@ impl Session {
                 if let Some(stream) = self.streams.get_mut(&id) {
                     // A stream that the server refused unprocessed is reopened, and its messages
                     // are resent.
-                    stream.reopen_if_refused(core, answer).await?;
+                    stream.reopen_if_refused(client, answer).await?;
                     stream.send(message, answer).await?;
                 }
             }
@@ -186,7 +188,11 @@ impl Session {
                 Some(framed) if stream.too_large.is_none() => {
                     answer.keep_event(id, EventKind::Text, stream.decode(&framed)?.as_bytes());
                 }
-                None if matches!(stream.reopen_if_refused(&self.core, answer).await, Ok(true)) => {
+                None if matches!(
+                    stream.reopen_if_refused(&self.client, answer).await,
+                    Ok(true)
+                ) =>
+                {
                     continue;
                 }
                 // The stream has ended for good, or a message was too large. Closing it reports

@@ -15,7 +15,7 @@ use hyperscale_protocol::wire::protocol_violation;
 use hyperscale_protocol::{Answer, Watch, contains_text};
 use serde_json::Value;
 
-use crate::grpc::channel::{Core, Server};
+use crate::grpc::channel::{Client, Server};
 use crate::grpc::framing::{framed_length, unframe};
 use crate::grpc::messages::encode_message;
 use crate::grpc::method::{Method, ResolvedMethod};
@@ -57,19 +57,19 @@ impl Drop for Stream {
 impl Stream {
     /// Starts a call, and sends the step's message if it has one. Does not wait for a response.
     pub(super) async fn open(
-        core: &Core,
+        client: &Client,
         method: &Method,
         answer: &mut Answer<'_>,
     ) -> Result<Self, Failure> {
         // If the message types are not known yet, this asks the server through reflection.
-        let resolved = resolve_method(core, method, answer).await?.clone();
+        let resolved = resolve_method(client, method, answer).await?.clone();
         // The server enforces the deadline. Here, it only decides whether a stream that the server
         // cancels gets the status `DEADLINE_EXCEEDED` or `CANCELLED`.
         let deadline = method.deadline.map(|timeout| clock::now() + timeout);
 
         // `Resend` decides whether to try again after a refusal, and how long to pause first.
         let mut resend = Resend::default();
-        let duplex = open_duplex(core, &method.server, &resolved, &mut resend, answer).await?;
+        let duplex = open_duplex(client, &method.server, &resolved, &mut resend, answer).await?;
         // A script's request lasts as long as the stream, so its trace tracks when data arrives.
         duplex.set_pace(answer.trace.pace());
 
@@ -111,7 +111,7 @@ impl Stream {
     /// Reopens the stream if the server refused it without processing it. Returns whether it did.
     pub(super) async fn reopen_if_refused(
         &mut self,
-        core: &Core,
+        client: &Client,
         answer: &mut Answer<'_>,
     ) -> Result<bool, Failure> {
         let (Some(replay), Some(failure)) = (&self.replay, self.duplex.failure()) else {
@@ -121,7 +121,7 @@ impl Stream {
 
         Resend::wait(pause).await;
         self.duplex =
-            open_duplex(core, &self.server, &self.method, &mut self.resend, answer).await?;
+            open_duplex(client, &self.server, &self.method, &mut self.resend, answer).await?;
 
         answer.trace.sent(replay.len());
         self.duplex.send(replay).await;
@@ -176,13 +176,13 @@ impl Stream {
     /// matching message becomes the response body for checks and captures, without headers.
     pub(super) async fn round_trip(
         &mut self,
-        core: &Core,
+        client: &Client,
         send: Option<&Value>,
         expect: Option<&str>,
         answer: &mut Answer<'_>,
     ) -> Result<Outcome, Failure> {
         if let Some(message) = send {
-            if self.duplex.is_over() && !self.reopen_if_refused(core, answer).await? {
+            if self.duplex.is_over() && !self.reopen_if_refused(client, answer).await? {
                 return self.ended_early(answer);
             }
             if expect.is_some() {
@@ -205,7 +205,7 @@ impl Stream {
             return Ok(Outcome::Ok);
         }
 
-        while let Some(framed) = self.next_message(core, answer).await? {
+        while let Some(framed) = self.next_message(client, answer).await? {
             let message = self.decode(&framed)?;
             if contains_text(message.as_bytes(), text) {
                 answer.reason.clear();
@@ -257,12 +257,12 @@ impl Stream {
     /// good.
     pub(super) async fn next_message(
         &mut self,
-        core: &Core,
+        client: &Client,
         answer: &mut Answer<'_>,
     ) -> Result<Option<Vec<u8>>, Failure> {
         loop {
             let framed = poll_fn(|cx| self.poll_message(cx)).await;
-            if framed.is_some() || !self.reopen_if_refused(core, answer).await? {
+            if framed.is_some() || !self.reopen_if_refused(client, answer).await? {
                 return Ok(framed);
             }
         }
@@ -309,14 +309,14 @@ impl Stream {
 
 /// Opens an HTTP/2 stream, and tries again after failures that leave the request unprocessed.
 async fn open_duplex(
-    core: &Core,
+    client: &Client,
     server: &Rc<Server>,
     method: &ResolvedMethod,
     resend: &mut Resend,
     answer: &mut Answer<'_>,
 ) -> Result<Duplex, Failure> {
     loop {
-        let connection = core.connection(server, answer).await?;
+        let connection = client.connection(server, answer).await?;
         let pause = match connection.open(&method.request, answer).await {
             Ok(duplex) => return Ok(duplex),
             Err(failure) => resend.after(&failure, answer.trace).ok_or(failure)?,

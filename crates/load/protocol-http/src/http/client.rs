@@ -1,6 +1,6 @@
 //! The HTTP client of a core: the test's settings, and the resources that its VUs share.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::Rc;
 
 use hyperscale_model::Outcome;
@@ -15,6 +15,7 @@ use crate::http::request::PreparedRequest;
 use crate::http::settings::{Connections, HttpSettings, HttpVersion};
 use crate::http::traceparent;
 use crate::http::traceparent::Tracer;
+use crate::http::turns::Turns;
 
 /// The HTTP state that the VUs of a core share.
 #[derive(Debug)]
@@ -23,7 +24,9 @@ pub(crate) struct HttpClient {
     pub(super) secrets: Secrets,
     pub(super) dialer: Rc<Dialer>,
     /// Present if the VUs share their connections.
-    pub(super) pool: Option<Pool>,
+    pub(crate) pool: Option<Pool>,
+    /// Present if the iterations of an arrival rate take turns on connections.
+    pub(crate) turns: OnceCell<Rc<Turns>>,
     pub(crate) idle_limits: Cell<IdleLimits>,
     /// The read buffer of all connections.
     pub(super) scratch: Rc<RefCell<Box<[u8]>>>,
@@ -49,6 +52,7 @@ impl HttpClient {
                 Connections::PerVu => None,
                 Connections::Pool { size } => Some(Pool::new(size)),
             },
+            turns: OnceCell::new(),
             idle_limits: Cell::new(IdleLimits::NONE),
             scratch: Rc::clone(scratch),
             next_request_index: Cell::new(0),

@@ -8,8 +8,11 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
-use hyperscale_net::{Sweep, start_sweeping};
+use hyperscale_model::Outcome;
+use hyperscale_net::{Failure, Sweep, start_sweeping};
+use hyperscale_protocol::VuContext;
 
+use crate::grpc::Channels;
 use crate::http::connection::Connection;
 use crate::http::multiplexed::MultiplexedPools;
 use crate::http::request::PreparedRequest;
@@ -34,10 +37,17 @@ pub(crate) struct ConnectionSet {
     #[expect(clippy::vec_box, reason = "each request moves a connection out and back in")]
     http1: RefCell<Vec<Box<Connection>>>,
     pub(super) multiplexed: MultiplexedPools,
+    pub(crate) grpc: Channels,
     is_swept: Cell<bool>,
 }
 
 impl ConnectionSet {
+    /// The set on which the calls of a VU go out.
+    pub(crate) fn of<'a>(vu: VuContext<'a>) -> Result<&'a Rc<Self>, Failure> {
+        let connections = vu.http_connections.downcast_ref();
+        connections.ok_or_else(|| Failure::new(Outcome::Protocol, "there is no HTTP client"))
+    }
+
     /// Takes the most recently used HTTP/1.1 connection on which a request can go out now.
     #[inline]
     pub(super) fn take_http1(&self, request: &PreparedRequest) -> Option<Box<Connection>> {
@@ -91,6 +101,12 @@ impl ConnectionSet {
         self.http1.take();
         self.multiplexed.clear();
     }
+
+    /// Closes the connections of gRPC too.
+    pub(crate) fn close(&self) {
+        self.close_http();
+        self.grpc.clear();
+    }
 }
 
 impl Sweep for ConnectionSet {
@@ -98,8 +114,9 @@ impl Sweep for ConnectionSet {
         let mut http1 = self.http1.borrow_mut();
         http1.retain(|connection| !connection.has_ended());
         let has_multiplexed = self.multiplexed.close_ended();
+        let has_grpc = self.grpc.close_ended();
 
-        self.is_swept.set(!http1.is_empty() || has_multiplexed);
+        self.is_swept.set(!http1.is_empty() || has_multiplexed || has_grpc);
         self.is_swept.get()
     }
 }

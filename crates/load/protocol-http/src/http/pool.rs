@@ -12,7 +12,7 @@ use crate::http::connection_set::ConnectionSet;
 /// A set with a limited number of connections to each origin.
 #[derive(Debug)]
 pub(crate) struct Pool {
-    pub(super) connections: Rc<ConnectionSet>,
+    pub(crate) connections: Rc<ConnectionSet>,
     pub(super) size: usize,
     /// An HTTP/1.1 request holds a permit of its origin for as long as it has a connection.
     permits: RefCell<Vec<(Rc<Origin>, Arc<Semaphore>)>>,

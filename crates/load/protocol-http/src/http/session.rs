@@ -32,6 +32,7 @@ use crate::http::session::http1::{
     HeldConnection, Http1Request, Resends, exchange_http1, exchange_on_open,
 };
 use crate::http::settings::{Cookies, HttpVersion};
+use crate::http::turns::Turn;
 use crate::http::vu_headers::VuHeaders;
 use crate::http2::HTTP_1_1_REQUIRED;
 
@@ -40,6 +41,8 @@ use crate::http2::HTTP_1_1_REQUIRED;
 pub(crate) struct Session {
     /// The VU's connections, which its parallel branches share.
     pub(crate) own_connections: Rc<ConnectionSet>,
+    /// The connections that the current iteration of an arrival rate uses instead.
+    pub(crate) turn: Option<Turn>,
     pub(crate) cookies: Jar,
     /// Cookies with which each iteration starts, if it has a jar of its own.
     pub(crate) initial_cookies: Option<Jar>,
@@ -55,9 +58,10 @@ impl Session {
     /// The connections on which the VU's requests go out.
     #[inline]
     pub(crate) fn connections<'a>(&'a self, http: &'a HttpClient) -> &'a Rc<ConnectionSet> {
-        match &http.pool {
-            Some(pool) => &pool.connections,
-            None => &self.own_connections,
+        match (&http.pool, &self.turn) {
+            (Some(pool), _) => &pool.connections,
+            (None, Some(turn)) => &turn.connections,
+            (None, None) => &self.own_connections,
         }
     }
 

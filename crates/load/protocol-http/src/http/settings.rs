@@ -18,6 +18,10 @@ pub struct HttpSettings {
     pub version: HttpVersion,
     /// Ownership of connections.
     pub connections: Connections,
+    /// The number of connections on which the iterations of an arrival rate take turns, if the test
+    /// sets it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub min_connections: Option<u32>,
     /// Maximum number of requests per connection.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_requests: Option<u64>,
@@ -41,6 +45,7 @@ impl Default for HttpSettings {
         Self {
             version: HttpVersion::Auto,
             connections: Connections::PerVu,
+            min_connections: None,
             max_requests: None,
             max_age: None,
             idle: None,

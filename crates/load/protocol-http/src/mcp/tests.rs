@@ -33,6 +33,7 @@ async fn only_a_retry_reuses_the_session_of_a_failed_closing_step() {
         network: &VuNetwork::default(),
         secrets: &secrets,
         http_client: &protocols.http,
+        http_connections: &(),
         cookies: None,
         token: None,
     };

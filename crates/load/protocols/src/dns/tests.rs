@@ -290,6 +290,7 @@ impl TestVu {
             network: &VuNetwork::default(),
             secrets: &Secrets::default(),
             http_client: &(),
+            http_connections: &(),
             cookies: None,
             token: None,
         };

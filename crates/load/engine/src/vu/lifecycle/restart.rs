@@ -49,6 +49,8 @@ impl Vu {
 
     fn drop_user_state(&mut self) {
         self.locals.fill(None);
+        // The connections of a turn would outlive the sessions.
+        self.net.sessions.close_connections();
         self.net.sessions = Sessions::default();
         self.streams = None;
         self.helpers.clear();

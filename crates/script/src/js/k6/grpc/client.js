@@ -49,6 +49,9 @@ function tlsOf({ cert, key, password, cacerts }) {
 }
 
 class Client {
+  static #count = 0;
+  /** Each client has a connection of its own. */
+  #number = ++Client.#count;
   #schemas = new Schemas();
   #reflects = false;
   /** @type {{ url: string } | undefined} The keys that all its calls have. */
@@ -79,6 +82,7 @@ class Client {
     const params = given ?? {};
     warnOfOthers(params, CONNECT_PARAMS, 'gRPC parameter');
     const server = {
+      client: this.#number,
       url: `${params.plaintext ? 'http' : 'https'}://${address}`,
       authority: params.authority,
       tls: params.tls && !params.plaintext ? tlsOf(params.tls) : undefined,
@@ -174,6 +178,7 @@ class Client {
   }
 
   close() {
+    if (this.#server) host.call({ protocol: 'grpc', keys: { ...this.#server, dial: false }, timeout: TIMEOUT_MS });
     this.#server = undefined;
   }
 }
