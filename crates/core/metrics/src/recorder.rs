@@ -13,7 +13,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hyperscale_model::Outcome;
+use hyperscale_model::{Outcome, WorkflowIndex};
 
 use crate::plain_requests::PlainRequest;
 use crate::series::{AllSeries, SERIES_MAX, SeriesKey, Tags, Values, entry as series_entry};
@@ -133,6 +133,7 @@ pub struct Recorder {
     iterations_idle: u64,
     dropped: u64,
     dropped_late: u64,
+    connections: Vec<(WorkflowIndex, u64)>,
     lag: Histogram,
     unfinished: Unfinished<SparseHistogram>,
     /// The window in which the values now recorded were due, unless it is the open one.
@@ -483,6 +484,13 @@ impl Recorder {
         self.iterations_idle += 1;
     }
 
+    /// Counts connections that a workflow has opened.
+    pub fn count_connections(&mut self, workflow: WorkflowIndex, count: u64) {
+        if count > 0 {
+            *entry(&mut self.connections, workflow) += count;
+        }
+    }
+
     /// Counts dropped iterations of an arrival rate.
     pub fn count_dropped(&mut self, count: u64) {
         self.dropped += count;
@@ -523,6 +531,7 @@ impl Recorder {
             iterations_idle: std::mem::take(&mut self.iterations_idle),
             dropped: std::mem::take(&mut self.dropped),
             dropped_late: std::mem::take(&mut self.dropped_late),
+            connections: std::mem::take(&mut self.connections),
             lag: self.lag.take_sparse(),
             unfinished: std::mem::take(&mut self.unfinished),
         }

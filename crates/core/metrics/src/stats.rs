@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hyperscale_model::{Outcome, OutcomeCounts};
+use hyperscale_model::{Outcome, OutcomeCounts, Refusal, WorkflowIndex};
 use serde::{Deserialize, Serialize};
 
 use crate::series::{AllSeries, merge_series, sparse_series, subtract_series};
@@ -45,6 +45,9 @@ pub struct AttemptResult {
     pub outcome: Outcome,
     /// Status of the response, if there was one.
     pub status: Option<u16>,
+    /// Set if the server has handed the request back unprocessed, which is no fault.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refusal: Option<Refusal>,
 }
 
 /// The metrics of one step. `H` is [`Histogram`] for recording and [`SparseHistogram`] for sending.
@@ -147,6 +150,9 @@ pub struct Stats<H> {
     /// The subset of `dropped` for which the generator was too late.
     #[serde(default)]
     pub dropped_late: u64,
+    /// The number of connections that each workflow has opened, ascending.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub connections: Vec<(WorkflowIndex, u64)>,
     /// From the intended to the actual start of iterations.
     pub lag: H,
     /// Values that are missing from the series because iterations did not finish.
@@ -290,6 +296,10 @@ impl Stats<SparseHistogram> {
         decrease(&mut self.iterations_idle, subset.iterations_idle);
         decrease(&mut self.dropped, subset.dropped);
         decrease(&mut self.dropped_late, subset.dropped_late);
+        subtract_all(&mut self.connections, &subset.connections, |total, subset| {
+            decrease(total, *subset)
+        });
+        self.connections.retain(|(_, count)| *count > 0);
         self.lag.subtract(&subset.lag);
     }
 
@@ -472,6 +482,10 @@ impl<H: Merge> Stats<H> {
             total.failed += counts.failed;
         }
 
+        for &(workflow, count) in &other.connections {
+            *entry(&mut self.connections, workflow) += count;
+        }
+
         merge_series(&mut self.series, &other.series);
         self.unfinished.merge(&other.unfinished);
         self.iterations += other.iterations;
@@ -500,6 +514,7 @@ impl Stats<Histogram> {
             iterations_idle: self.iterations_idle,
             dropped: self.dropped,
             dropped_late: self.dropped_late,
+            connections: self.connections.clone(),
             lag: self.lag.to_sparse(),
         }
     }

@@ -273,6 +273,30 @@ outcomes! {
     Cancelled = "cancelled",
 }
 
+/// The ways in which an HTTP/2 or HTTP/3 server hands back a request that it has not processed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Refusal {
+    /// The server has retired the connection gracefully.
+    GoAway,
+    /// The server has too many streams.
+    RefusedStream,
+}
+
+impl Refusal {
+    /// All kinds.
+    pub const ALL: [Self; 2] = [Self::GoAway, Self::RefusedStream];
+
+    /// Its name in results.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::GoAway => "goaway",
+            Self::RefusedStream => "refused_stream",
+        }
+    }
+}
+
 impl Outcome {
     /// Number of outcomes.
     pub const COUNT: usize = 13;

@@ -93,7 +93,9 @@ pub struct Dialer {
     pub(crate) secrets: Secrets,
     proxy: Option<ConfiguredProxy>,
     environment: OnceCell<Environment>,
-    pub(crate) resolver: Resolver,
+    /// The dialers that differ only in their certificates share the resolver and the count.
+    pub(crate) resolver: Rc<Resolver>,
+    opened_count: Rc<Cell<u64>>,
     targets: Rc<Targets>,
     /// Whether a target was refused, which is logged once.
     has_refused: Cell<bool>,
@@ -127,7 +129,8 @@ impl Dialer {
             secrets: secrets.clone(),
             proxy: settings.proxy.as_ref().map(|proxy| ProxyServer::of_plan(proxy, secrets)),
             environment: OnceCell::new(),
-            resolver: Resolver::new(settings),
+            resolver: Rc::new(Resolver::new(settings)),
+            opened_count: Rc::default(),
             targets: Rc::clone(targets),
             has_refused: Cell::new(false),
             tls: TlsClient::new(&settings.tls, secrets, settings.tls_timeout),
@@ -170,7 +173,28 @@ impl Dialer {
     fn with_settings(&self, settings: &NetSettings, secrets: &Secrets) -> Self {
         let mut dialer = Self::new(self.owner.clone(), settings, secrets, &self.targets);
         dialer.tls.share_choices(&self.tls);
+        dialer.resolver = Rc::clone(&self.resolver);
+        dialer.opened_count = Rc::clone(&self.opened_count);
         dialer
+    }
+
+    /// A dialer with the same settings, for connections that are not part of the load.
+    #[must_use]
+    pub fn apart_from_load(&self) -> Self {
+        let mut dialer = Self::new(self.owner.clone(), &self.settings, &self.secrets, &self.targets);
+        dialer.tls.share_choices(&self.tls);
+        dialer.environment.clone_from(&self.environment);
+        dialer
+    }
+
+    /// Returns the number of connections that it has opened since the last call.
+    pub fn take_opened_count(&self) -> u64 {
+        self.opened_count.take()
+    }
+
+    /// Counts a connection that a server has accepted.
+    pub fn count_opened(&self) {
+        self.opened_count.set(self.opened_count.get() + 1);
     }
 
     /// Uses the proxies in the environment of this process, unless the test names one.
@@ -276,6 +300,7 @@ impl Dialer {
         };
         let mut stream =
             happy_eyeballs::first_connection(&addresses, *connect_timeout, connect).await?;
+        self.count_opened();
 
         // A proxy needs a tunnel, unless it forwards each request itself.
         let is_forwarded = traffic == Traffic::Http1 && self.forwarder(origin).is_some();
@@ -344,9 +369,10 @@ impl Dialer {
 
         let source = if self.settings.source_ips.is_empty() { None } else { Some(local) };
         let connect = |address| stream::connect(address, source);
-        happy_eyeballs::first_connection(&[address], self.settings.connect_timeout, connect)
-            .await
-            .map(Stream::Tcp)
+        let timeout = self.settings.connect_timeout;
+        let stream = happy_eyeballs::first_connection(&[address], timeout, connect).await?;
+        self.count_opened();
+        Ok(Stream::Tcp(stream))
     }
 
     /// Upgrades a plaintext connection to TLS, and returns the handshake time. Resumes sessions

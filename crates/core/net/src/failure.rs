@@ -3,7 +3,7 @@
 use std::io;
 use std::net::IpAddr;
 
-use hyperscale_model::Outcome;
+use hyperscale_model::{Outcome, Refusal};
 use hyperscale_system::socket::describe_error;
 
 use crate::backend_choice::HAS_OPENSSL;
@@ -24,6 +24,8 @@ pub struct Failure {
     pub is_stale: bool,
     /// A more specific cause than the outcome.
     pub kind: FailureKind,
+    /// Set if the server has handed the request back in an orderly way.
+    pub refusal: Option<Refusal>,
 }
 
 /// Causes of failures that callers distinguish within an outcome.
@@ -120,7 +122,7 @@ impl Failure {
 
     /// A failure of the kind [`FailureKind::Other`].
     pub fn new(outcome: Outcome, message: impl Into<String>) -> Self {
-        Self { outcome, message: message.into(), is_stale: false, kind: FailureKind::Other }
+        Self { outcome, message: message.into(), is_stale: false, kind: FailureKind::Other, refusal: None }
     }
 
     /// A connect failure. With a `cause`, it is attributed to the generator, not the target.

@@ -110,7 +110,7 @@ pub(crate) enum ProxyConfigError {
 
 /// The proxies of `HTTP_PROXY`, `HTTPS_PROXY`, and `NO_PROXY`, by the rules of Go, which k6
 /// follows.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Environment {
     plain: Option<ConfiguredProxy>,
     tls: Option<ConfiguredProxy>,

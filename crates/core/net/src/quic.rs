@@ -46,6 +46,7 @@ impl Dialer {
         let connection = happy_eyeballs::first_connection(&addresses, limit, connect)
             .await
             .map_err(|failure| self.missing_route(&addresses).unwrap_or(failure))?;
+        self.count_opened();
         Ok((connection, ConnectTimings { connect: clock::now() - start, tls: None }))
     }
 

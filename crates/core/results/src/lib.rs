@@ -46,6 +46,7 @@ mod client_verdict;
 pub mod compare;
 mod comparison;
 mod conclude;
+mod connections;
 mod error_rows;
 mod errors;
 mod findings;
@@ -95,6 +96,7 @@ pub use crate::charts::{
 };
 pub use crate::client_verdict::ClientVerdict;
 pub use crate::comparison::{Change, Comparison, Mismatch, MismatchKind, short_percent};
+pub use crate::connections::ConnectionSummary;
 pub use crate::errors::ErrorSummary;
 pub use crate::format::{
     aligned_duration, amount, bytes, count, decimal, duration, job_time, length, plain, pluralize,

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::account::AccountView;
 use crate::breakdown::{phases_us, server_timing};
 use crate::comparison::Comparison;
+use crate::connections::ConnectionSummary;
 use crate::errors::ErrorSummary;
 use crate::generator::{GeneratorView, generator_health};
 use crate::input::SummaryInput;
@@ -101,6 +102,9 @@ pub struct Summary {
     pub apart: Option<String>,
     /// All steps together.
     pub totals: Totals,
+    /// The connections that the load has opened. Absent in results of earlier releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub connections: Option<ConnectionSummary>,
     /// Time from the planned start of requests to their end.
     pub latency_us: Latency,
     /// Time from the actual start of requests to their end.
@@ -275,6 +279,7 @@ impl Summary {
 
             // What was measured.
             totals: totals_of(stats),
+            connections: Some(ConnectionSummary::of(plan, stats)),
             latency_us: Latency::of(&latency),
             service_time_us: Latency::of(&service_time),
             lag_us: Latency::of(&stats.lag),

@@ -8,7 +8,7 @@ use hyperscale_metrics::{
     BuiltIn, DatacenterMetrics, Filter, Histogram, LOCUST_REQUESTS, MetricKind, SeriesKey, Source,
     Stats, StepStats, TIMED_IN_PYTHON, Unit, Values, read_metric, request_values,
 };
-use hyperscale_model::Outcome;
+use hyperscale_model::{Outcome, Refusal};
 use hyperscale_plan::{Action, FlowMetric, Plan, walk};
 use serde::{Deserialize, Serialize};
 
@@ -241,6 +241,8 @@ pub struct Totals {
     /// Number of retries.
     pub retries: u64,
     /// The failed attempts that were retried, by outcome. They are not included in `outcomes`.
+    /// Attempts that an HTTP/2 or HTTP/3 server has handed back unprocessed count as `goaway` or
+    /// `refused_stream`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub retried_outcomes: BTreeMap<String, u64>,
     /// The same attempts by status code, if they had one. They are not included in `statuses`.
@@ -350,7 +352,8 @@ impl Totals {
         }
 
         for &(result, count) in &step.retried {
-            *self.retried_outcomes.entry(result.outcome.as_str().to_owned()).or_default() += count;
+            let reason = result.refusal.map_or(result.outcome.as_str(), Refusal::as_str);
+            *self.retried_outcomes.entry(reason.to_owned()).or_default() += count;
             if let Some(status) = result.status {
                 *self.retried_statuses.entry(status).or_default() += count;
             }
@@ -371,12 +374,22 @@ impl Totals {
             statuses.map(|(status, times)| format!("status {status} ({})", count(*times))).collect()
         } else {
             let outcomes = self.retried_outcomes.iter();
-            outcomes.map(|(outcome, times)| format!("{outcome} ({})", count(*times))).collect()
+            outcomes.map(|(name, times)| format!("{} ({})", reason_text(name), count(*times))).collect()
         };
         if !reasons.is_empty() {
             text += &format!("; retried after {}", reasons.join(", "));
         }
         text
+    }
+}
+
+/// Words a key of [`Totals::retried_outcomes`].
+fn reason_text(name: &str) -> &str {
+    let refusal = Refusal::ALL.into_iter().find(|refusal| refusal.as_str() == name);
+    match refusal {
+        Some(Refusal::GoAway) => "the server retired the connection with GOAWAY",
+        Some(Refusal::RefusedStream) => "the server refused the stream",
+        None => name,
     }
 }
 

@@ -68,9 +68,12 @@ impl Protocols {
         trusting
     }
 
-    /// Creates protocols that use the same dialer, but ignore the test's HTTP settings.
-    pub(crate) fn with_default_settings(&self) -> Self {
-        Self::with_settings(self.others.shared.clone(), &HttpSettings::default(), &self.secrets)
+    /// Creates protocols for requests that are not load. They have the test's network settings, but
+    /// not its HTTP settings.
+    pub(crate) fn apart_from_load(&self) -> Self {
+        let dialer = Rc::new(self.dialer().apart_from_load());
+        let shared = Shared { dialer, ..self.others.shared.clone() };
+        Self::with_settings(shared, &HttpSettings::default(), &self.secrets)
     }
 
     fn with_settings(shared: Shared, http: &HttpSettings, secrets: &Secrets) -> Self {

@@ -7,7 +7,7 @@ use bytes::{Buf as _, Bytes};
 use h3::client::SendRequest;
 use h3::error::{Code, StreamError};
 use h3_quinn::OpenStreams;
-use hyperscale_model::Outcome;
+use hyperscale_model::{Outcome, Refusal};
 use hyperscale_net::{ConnectTimings, Dialer, Failure, FailureKind, Origin};
 use hyperscale_protocol::{Answer, BackgroundTask};
 
@@ -178,7 +178,8 @@ impl Connection {
         // A declined request is resent. So is one on a reused connection, which may have been idle
         // for too long.
         let kind = if is_closing { FailureKind::Declined } else { FailureKind::Other };
-        Failure { kind, is_stale: self.request_count.get() > 1, ..stream_failure(error) }
+        let refusal = is_closing.then_some(Refusal::GoAway);
+        Failure { kind, refusal, is_stale: self.request_count.get() > 1, ..stream_failure(error) }
     }
 }
 
@@ -210,7 +211,8 @@ fn stream_failure(error: StreamError) -> Failure {
         }
         _ => FailureKind::Other,
     };
-    Failure { kind, ..Failure::new(Outcome::Reset, error.to_string()) }
+    let refusal = (kind == FailureKind::Declined).then_some(Refusal::RefusedStream);
+    Failure { kind, refusal, ..Failure::new(Outcome::Reset, error.to_string()) }
 }
 
 /// Converts the fields of a request to the type that `h3` sends.

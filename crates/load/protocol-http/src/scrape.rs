@@ -63,7 +63,7 @@ pub fn check_scrape_url(url: &str) -> Result<(), ScrapeUrlError> {
 pub fn prometheus_scraper(scrape: &Scrape, protocols: &Protocols) -> Box<dyn Scraper> {
     Box::new(PrometheusScraper {
         scrape: scrape.clone(),
-        protocols: protocols.with_default_settings(),
+        protocols: protocols.apart_from_load(),
         sessions: Sessions::default(),
         tracker: None,
     })

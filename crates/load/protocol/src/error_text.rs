@@ -3,6 +3,7 @@
 //! Text that will be shown must be masked first, because a changed credential is not recognized.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use hyperscale_model::Outcome;
 
@@ -12,7 +13,10 @@ use crate::trace::Trace;
 /// placeholders would divide a cause among several rows.
 const PLACEHOLDER: &str = "#";
 /// The beginnings of details that do not belong to the cause.
-const DETAILS: [&str; 2] = ["; not retried", " (os error "];
+const DETAILS: [&str; 2] = ["; not retried", OS_ERROR];
+const OS_ERROR: &str = " (os error ";
+/// The cause ends with this remark, which is followed by the time.
+const WAS_IDLE: &str = "; the connection had been idle";
 /// The beginnings of details about messages that were not the awaited one.
 const MISMATCH_DETAILS: [&str; 2] = ["; the last message was", "; no event contained"];
 /// A short word after one of these is an error code or a configured limit.
@@ -61,6 +65,15 @@ pub fn cause_of(outcome: Outcome, message: &str, trace: &Trace) -> String {
         None if trace.has_any_error_code() => normalize(&without_quoted_values(message), None),
         None => normalize(message, None),
     }
+}
+
+/// Adds to the message of a lost connection that the connection had been idle. The server's
+/// keep-alive timeout is then a likely cause, so this is a part of the cause, but the time is not.
+#[must_use]
+pub fn with_idle_time(message: &str, idle: Duration) -> String {
+    let (cause, details) = message.split_at(message.find(OS_ERROR).unwrap_or(message.len()));
+    let seconds = idle.as_secs_f64();
+    format!("{cause}{WAS_IDLE} for {seconds:.2}s{details}")
 }
 
 fn reports_mismatch(message: &str) -> bool {
@@ -138,7 +151,8 @@ fn without_details(message: &str) -> &str {
     };
     let end =
         DETAILS.into_iter().chain(MISMATCH_DETAILS).filter_map(|detail| message.find(detail)).min();
-    &message[..end.unwrap_or(message.len())]
+    let end_of_idle_remark = message.find(WAS_IDLE).map(|start| start + WAS_IDLE.len());
+    &message[..end.into_iter().chain(end_of_idle_remark).min().unwrap_or(message.len())]
 }
 
 /// The word or URL at the start of a text, without the punctuation after it.

@@ -4,14 +4,17 @@ use std::cell::{Cell, OnceCell, Ref, RefCell};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use hyperscale_metrics::Phases;
+use hyperscale_metrics::{AttemptResult, Phases};
 use hyperscale_model::Outcome;
-use hyperscale_net::{ConnectTimings, Peer, clock};
+use hyperscale_net::{ConnectTimings, Failure, Peer, clock};
 use hyperscale_plan::StepIndex;
 
 use crate::effect::{Effect, StateDependency};
 use crate::pace::Pace;
 use crate::watch::Watch;
+
+/// No server closes a connection for a shorter time without requests.
+const IDLE_TIME_MIN: Duration = Duration::from_millis(100);
 
 /// The progress of an exchange. It outlives the exchange, so it shows how far a cancelled one got.
 #[derive(Debug, Default)]
@@ -69,8 +72,10 @@ pub struct Rare {
     pub error_code: RefCell<String>,
     /// The outcome of an earlier attempt that may have taken effect.
     pub uncertain_outcome: Cell<Option<Outcome>>,
-    /// The outcomes and statuses of the failed attempts that the protocol resent by itself.
-    resent_after: RefCell<Vec<(Outcome, Option<u16>)>>,
+    /// The results of the failed attempts that the protocol resent by itself.
+    resent_after: RefCell<Vec<AttemptResult>>,
+    /// The end of the connection's previous exchange, if the connection was lost before any response.
+    pub lost_after_idling_since: Cell<Option<Instant>>,
     pub interrupt_policy: RefCell<Option<InterruptPolicy>>,
     pace: OnceCell<Rc<Pace>>,
     pub(crate) watch: RefCell<Option<Watch>>,
@@ -208,6 +213,7 @@ impl Trace {
         if let Some(rare) = self.rare.get() {
             rare.server_timing.borrow_mut().clear();
             rare.error_code.borrow_mut().clear();
+            rare.lost_after_idling_since.set(None);
         }
     }
 
@@ -279,13 +285,30 @@ impl Trace {
 
     /// Counts a resend, together with the result of the failed attempt that caused it.
     pub fn count_resend_after(&self, outcome: Outcome, status: Option<u16>) {
-        self.count_resend();
-        self.rare().resent_after.borrow_mut().push((outcome, status));
+        self.count_resend_of(AttemptResult { outcome, status, refusal: None });
     }
 
-    /// Takes the results that were passed to [`Self::count_resend_after`].
-    pub fn take_resent_failures(&self) -> Vec<(Outcome, Option<u16>)> {
+    /// Counts a resend after an attempt without a response.
+    pub fn count_resend_after_failure(&self, Failure { outcome, refusal, .. }: &Failure) {
+        self.count_resend_of(AttemptResult { outcome: *outcome, status: None, refusal: *refusal });
+    }
+
+    fn count_resend_of(&self, result: AttemptResult) {
+        self.count_resend();
+        self.rare().resent_after.borrow_mut().push(result);
+        self.rare().lost_after_idling_since.set(None);
+    }
+
+    /// Takes the results of the attempts that were resent.
+    pub fn take_resent_failures(&self) -> Vec<AttemptResult> {
         self.rare.get().map(|rare| rare.resent_after.take()).unwrap_or_default()
+    }
+
+    /// The time for which a connection had been idle, if an attempt that began at `start` has lost
+    /// that connection before any response.
+    pub fn idle_time_before(&self, start: Instant) -> Option<Duration> {
+        let since = self.rare.get()?.lost_after_idling_since.get()?;
+        Some(start.saturating_duration_since(since)).filter(|idle| *idle >= IDLE_TIME_MIN)
     }
 
     /// Counts sent bytes.

@@ -58,6 +58,7 @@ impl Wire {
         let stream = stream.map_err(|error| {
             Failure::new(Outcome::Connect, format!("{}: {error}", path.display()))
         })?;
+        shared.dialer.count_opened();
         Ok(Self::new(stream, shared))
     }
 

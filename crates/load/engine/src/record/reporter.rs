@@ -127,6 +127,8 @@ impl Reporter {
         let closed = self.windows.moved_to(at);
         let next = closed.moved_to(closed.end);
         let open = run.extras.window.replace(Some(next)).unwrap_or(closed);
+        let opened = run.protocols.dialer().take_opened_count();
+        run.recorder.borrow_mut().count_connections(run.work.workflow(), opened);
         let mut counted = run.recorder.borrow_mut().take_window(open.number, closed.number);
         counted.stats.unfinished.deliveries = run.protocols.late().deliveries.take_logs();
 

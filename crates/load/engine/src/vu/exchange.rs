@@ -29,6 +29,7 @@ use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, clock};
 use hyperscale_plan::{Check, StepIndex};
 use hyperscale_protocol::contract::Effect;
+use hyperscale_protocol::error_text::with_idle_time;
 use hyperscale_protocol::{Answer, KEPT_BYTES_MAX, Keep, Trace, cold_future};
 use hyperscale_protocol_http::PreparedCall;
 
@@ -280,6 +281,9 @@ fn conclude_failed_try<C: Caller>(
         let failed =
             FailedTry { outcome, has_failed_check, trace: &call.trace, response: &vu.net.kept };
         outcome = outcome_with_uncertain_effect(&call.trace, outcome, &mut message);
+        if let Some(idle) = call.trace.idle_time_before(call.start) {
+            message = with_idle_time(&message, idle);
+        }
         let evidence = Evidence::Exchange(ready, &vu.net.kept);
         let diagnose = |call: &InFlight, message: &str, disposition: Disposition| {
             let failure = call.failure(outcome, message, evidence, end);

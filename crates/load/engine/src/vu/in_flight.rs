@@ -182,7 +182,7 @@ impl InFlight {
     #[cold]
     pub(crate) fn count_retried(&self, outcome: Outcome, status: Option<u16>) {
         let part = self.open.and_then(|open| open.part);
-        let result = AttemptResult { outcome, status };
+        let result = AttemptResult { outcome, status, refusal: None };
         self.run.in_window_of(self.from, || {
             self.run.recorder.borrow_mut().retried(self.step, part, result)
         });
@@ -329,8 +329,8 @@ impl InFlight {
             for _ in 0..self.trace.resent.get() {
                 recorder.retry(self.step, part);
             }
-            for (outcome, status) in self.trace.take_resent_failures() {
-                recorder.retried(self.step, part, AttemptResult { outcome, status });
+            for result in self.trace.take_resent_failures() {
+                recorder.retried(self.step, part, result);
             }
         });
     }

@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 use hyperscale_net::clock;
+use hyperscale_protocol::Trace;
 
 use crate::http::settings::HttpSettings;
 
@@ -51,8 +52,11 @@ impl Lifetime {
         self.idle_since.set(clock::now());
     }
 
-    pub(crate) fn idle_since(&self) -> Instant {
-        self.idle_since.get()
+    /// Records that a request has lost the connection before any response, which it may have done
+    /// because the connection had been idle.
+    #[cold]
+    pub(crate) fn note_loss(&self, trace: &Trace) {
+        trace.rare().lost_after_idling_since.set(Some(self.idle_since.get()));
     }
 
     /// Whether the connection has reached a limit. `is_idle` says that it carries no request now.
@@ -61,7 +65,7 @@ impl Lifetime {
     pub(crate) fn is_over(&self, is_idle: bool) -> bool {
         let is_too_old = || self.too_old_at.is_some_and(|at| clock::now() >= at);
         let is_idle_too_long =
-            || self.idle_max.is_some_and(|max| clock::now() - self.idle_since() >= max);
+            || self.idle_max.is_some_and(|max| clock::now() - self.idle_since.get() >= max);
 
         self.requests_left.get() == 0 || is_too_old() || (is_idle && is_idle_too_long())
     }

@@ -36,7 +36,7 @@ impl Resend {
             }
             _ => return None,
         };
-        trace.count_resend_after(failure.outcome, None);
+        trace.count_resend_after_failure(failure);
         Some(pause)
     }
 

@@ -456,7 +456,7 @@ fn record_resend(attempt: &Result<Response, Failure>, trace: &Trace) {
 
     match attempt {
         Ok(Response { status, .. }) => trace.count_resend_after(outcome_of(*status), Some(*status)),
-        Err(failure) => trace.count_resend_after(failure.outcome, None),
+        Err(failure) => trace.count_resend_after_failure(failure),
     }
 }
 

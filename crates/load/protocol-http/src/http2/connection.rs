@@ -96,12 +96,18 @@ impl Connection {
         request: &Request,
         answer: &mut Answer<'_>,
     ) -> Result<Reply, Failure> {
+        let was_idle = self.state.borrow().streams.is_empty();
         let id = self.start_stream(request, answer).await?;
         let exchange = Exchange { state: &*self.state, id };
         let reply = poll_fn(|cx| exchange.poll(cx, answer)).await;
         drop(exchange);
 
-        if self.state.borrow().streams.is_empty() {
+        let state = self.state.borrow();
+        let is_lost = reply.is_err() && matches!(state.end_reason, Some(EndReason::Closed(_)));
+        if is_lost && was_idle && answer.trace.first_byte.get().is_none() {
+            self.lifetime.note_loss(answer.trace);
+        }
+        if state.streams.is_empty() {
             self.lifetime.start_idle_time();
         }
         reply

@@ -1,6 +1,6 @@
 //! The ways in which a stream or a connection fails, and whether its requests can be resent.
 
-use hyperscale_model::Outcome;
+use hyperscale_model::{Outcome, Refusal};
 use hyperscale_net::{Failure, FailureKind};
 
 use crate::http2::hpack::Malformed;
@@ -68,8 +68,9 @@ impl EndReason {
                     // gRPC derives its status from this code.
                     code => FailureKind::StreamReset(code),
                 };
+                let refusal = (code == REFUSED_STREAM).then_some(Refusal::RefusedStream);
                 let message = format!("the server reset the stream ({})", error_name(code));
-                Failure { kind, ..Failure::new(Outcome::Reset, message) }
+                Failure { kind, refusal, ..Failure::new(Outcome::Reset, message) }
             }
             // Only requests that the server has not processed end this way, so even a POST can be
             // resent.
@@ -84,8 +85,9 @@ impl EndReason {
                     // would get too.
                     (0, _) => FailureKind::Other,
                 };
+                let refusal = (code == NO_ERROR).then_some(Refusal::GoAway);
                 let message = format!("the server closed the connection ({})", error_name(code));
-                Failure { kind, is_stale: true, ..Failure::new(Outcome::Reset, message) }
+                Failure { kind, refusal, is_stale: true, ..Failure::new(Outcome::Reset, message) }
             }
         }
     }

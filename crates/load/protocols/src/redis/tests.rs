@@ -153,7 +153,9 @@ fn temporary_errors_are_retried_and_recorded() {
             let outcome = vu.send("INCR a").await.unwrap();
 
             assert_eq!(outcome, Outcome::Ok, "{error}");
-            assert_eq!(vu.trace.take_resent_failures(), [(Outcome::Rejected, None); 2]);
+            let resent = vu.trace.take_resent_failures();
+            let resent: Vec<_> = resent.iter().map(|result| (result.outcome, result.status)).collect();
+            assert_eq!(resent, [(Outcome::Rejected, None); 2]);
             assert_eq!(node.server.connection_count(), connections, "{error}");
         });
     }

@@ -52,6 +52,7 @@ pub(super) fn other_totals(result: &JobResult, measured: &Measured<'_>) -> Vec<I
         ("Retries", (totals.retries > 0).then(|| count(totals.retries))),
         ("Checks", check_text(measured)),
         ("Iterations", Some(iteration_text(result, measured))),
+        ("Connections", connection_text(&result.summary)),
         ("Data", Some(data)),
         ("Generator", Some(generator_text(&result.summary))),
     ];
@@ -84,6 +85,13 @@ fn status_text(totals: &Totals) -> Option<String> {
         .map(|(status, responses)| format!("{status} ({}×)", count(*responses)))
         .collect();
     (!counts.is_empty()).then(|| counts.join(", "))
+}
+
+/// Connections outlast a warm-up, so the count always covers the whole test.
+fn connection_text(summary: &Summary) -> Option<String> {
+    let opened = summary.connections.as_ref()?.opened;
+    let scope = if summary.after_warmup.is_some() { ", including the warm-up" } else { "" };
+    (opened > 0).then(|| format!("{} opened{scope}", count(opened)))
 }
 
 fn check_text(measured: &Measured<'_>) -> Option<String> {

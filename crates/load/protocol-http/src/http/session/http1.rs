@@ -196,6 +196,10 @@ impl Resends {
             Ok(response) => connection.has_timed_out(response.status),
             Err(failure) => failure.is_stale,
         };
+        if is_stale && result.is_err() {
+            connection.lifetime.note_loss(answer.trace);
+        }
+
         // Safe requests are GET, HEAD, OPTIONS, and TRACE, unless another client has serialized
         // them, and those that the `llm` step marks as repeatable.
         is_stale && prepared.is_safe() && !std::mem::replace(&mut self.was_stale, true)
