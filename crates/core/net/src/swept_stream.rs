@@ -45,11 +45,21 @@ impl SweptStream {
         Self(shared)
     }
 
-    /// Ends the sweeping, for example for an upgrade to TLS.
+    /// Another handle to the connection, for a task that reads while the owner does not.
     #[must_use]
-    #[expect(clippy::expect_used, clippy::missing_panics_doc, reason = "see the message")]
+    pub fn share(&self) -> Self {
+        Self(Rc::clone(&self.0))
+    }
+
+    /// Ends the sweeping, for example for an upgrade to TLS.
+    ///
+    /// # Panics
+    ///
+    /// If the connection is shared.
+    #[must_use]
+    #[expect(clippy::expect_used, reason = "connections are upgraded before they are shared")]
     pub fn into_inner(self) -> Stream {
-        Rc::into_inner(self.0).expect("the sweep has only a weak reference").stream.into_inner()
+        Rc::into_inner(self.0).expect("the connection is not shared").stream.into_inner()
     }
 
     /// The stream, for questions about its state. Do not keep it across an `await`.

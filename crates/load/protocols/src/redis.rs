@@ -10,7 +10,9 @@ mod command;
 mod connection;
 mod effect;
 mod known_nodes;
+mod listener;
 mod node;
+mod notice;
 mod reply;
 mod slots;
 #[cfg(test)]

@@ -268,3 +268,26 @@ fn parallel_steps_and_interrupted_vus_end_their_sessions_politely() {
         assert!(broker.finish().ends_with(DISCONNECT), "{steps}");
     }
 }
+
+#[test]
+fn a_redis_subscriber_reads_its_messages_between_steps() {
+    const CONFIRMATION: &[u8] = b"*3\r\n$9\r\nsubscribe\r\n$4\r\nnews\r\n:1\r\n";
+    /// More than the buffers of two sockets take.
+    const MEGABYTES: usize = 24;
+
+    assert_closed_after("", "redis: { to: 'ADDRESS', command: [ SUBSCRIBE, news ] }", |stream| {
+        for line in BufReader::new(stream.try_clone()?).lines() {
+            match line?.as_str() {
+                "SLOTS" => stream.write_all(b"-ERR no cluster\r\n")?,
+                "news" => break,
+                _ => {}
+            }
+        }
+        stream.write_all(CONFIRMATION)?;
+
+        let text = "x".repeat(1_000_000);
+        let message = format!("*3\r\n$7\r\nmessage\r\n$4\r\nnews\r\n$1000000\r\n{text}\r\n");
+        stream.write_all(message.repeat(MEGABYTES).as_bytes())?;
+        stream.shutdown(Shutdown::Write)
+    });
+}

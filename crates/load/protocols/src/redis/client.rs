@@ -371,7 +371,7 @@ impl Client {
                     }
                 }
             }
-            self.return_connection(node, connection, trace)?;
+            self.return_connection(node, connection, context)?;
         }
         Ok(())
     }
@@ -470,12 +470,15 @@ impl Client {
         &mut self,
         index: usize,
         mut connection: Box<Connection>,
-        trace: &Trace,
+        CallContext { shared, trace, .. }: CallContext<'_>,
     ) -> Result<(), Failure> {
         let node = &mut self.nodes[index];
         let is_subscribed = !node.subscriptions.is_empty();
         // This fails if the server has sent surplus data that cannot be a pushed message.
         connection.finish_exchange(is_subscribed)?;
+        if is_subscribed {
+            connection.discard_messages_until_next_command(shared);
+        }
 
         let mut has_lost_login = false;
         for setting in std::mem::take(&mut connection.new_settings) {

@@ -13,8 +13,10 @@ use hyperscale_protocol::contract::Status;
 use hyperscale_protocol::wire::protocol_violation;
 use hyperscale_protocol::{KEPT_BYTES_MAX, Shared, Trace};
 
-use crate::redis::command::{Command, Kind, SUBSCRIPTION_COMMANDS, subscription_command};
-use crate::redis::reply::{self, ReplyError, Scan, Token};
+use crate::redis::command::{Command, Kind, SUBSCRIPTION_COMMANDS};
+use crate::redis::listener::Listener;
+use crate::redis::notice::Notice;
+use crate::redis::reply::{self, ReplyError, Scan};
 
 /// A connection that was used more recently is assumed to be open, which saves a system call.
 /// Redis's shortest idle timeout is one second.
@@ -82,6 +84,8 @@ pub(super) struct Connection {
     /// Bytes that were read, of which those before `consumed` belong to earlier replies.
     received: Vec<u8>,
     consumed: usize,
+    /// Has the received bytes between the commands of a subscriber.
+    listener: Option<Listener>,
     /// Whether `HELLO 3` has switched the connection to RESP3.
     is_resp3: bool,
     /// Present between `MULTI` and the end of the transaction.
@@ -103,6 +107,7 @@ impl Connection {
             last_reply: clock::now(),
             received: Vec::new(),
             consumed: 0,
+            listener: None,
             is_resp3: false,
             queue: None,
             is_watching: false,
@@ -157,6 +162,10 @@ impl Connection {
         commands: impl Iterator<Item = &'a Command>,
         trace: &Trace,
     ) -> Result<(), Failure> {
+        if let Some(listener) = self.listener.take() {
+            self.received = listener.stop();
+        }
+
         let mut bytes: Vec<u8> =
             self.pending_rollback.iter().flat_map(|command| &command.bytes).copied().collect();
         commands.for_each(|command| bytes.extend_from_slice(&command.bytes));
@@ -199,6 +208,12 @@ impl Connection {
         } else {
             Err(protocol_violation("unexpected data after the reply"))
         }
+    }
+
+    /// Keeps reading a subscribed connection after [`Self::finish_exchange`].
+    pub(super) fn discard_messages_until_next_command(&mut self, shared: &Shared) {
+        let unread = std::mem::take(&mut self.received);
+        self.listener = Some(Listener::start(&self.stream, unread, shared));
     }
 
     /// Mirrors what a command has done to the transaction and the settings on the server. Marks the
@@ -330,28 +345,6 @@ impl Connection {
         let start = self.consumed;
         self.consumed += length;
         self.received[start..self.consumed].to_vec()
-    }
-}
-
-enum Notice<'a> {
-    /// A message that was published to a channel.
-    Message,
-    /// The command with this name has taken effect for one channel.
-    Confirmation { name: &'static str, channel: &'a [u8] },
-}
-
-impl<'a> Notice<'a> {
-    fn parse(bytes: &'a [u8]) -> Option<Self> {
-        let mut tokens = reply::tokens(bytes);
-        let Token::Aggregate(..) = tokens.next()? else { return None };
-        let Token::Text(word) = tokens.next()? else { return None };
-        // The channel is null if there was no subscription to end.
-        let channel = if let Token::Text(channel) = tokens.next()? { channel } else { &[] };
-
-        match word {
-            b"message" | b"pmessage" | b"smessage" => Some(Self::Message),
-            _ => Some(Self::Confirmation { name: subscription_command(word)?, channel }),
-        }
     }
 }
 

@@ -154,7 +154,8 @@ fn temporary_errors_are_retried_and_recorded() {
 
             assert_eq!(outcome, Outcome::Ok, "{error}");
             let resent = vu.trace.take_resent_failures();
-            let resent: Vec<_> = resent.iter().map(|result| (result.outcome, result.status)).collect();
+            let resent: Vec<_> =
+                resent.iter().map(|result| (result.outcome, result.status)).collect();
             assert_eq!(resent, [(Outcome::Rejected, None); 2]);
             assert_eq!(node.server.connection_count(), connections, "{error}");
         });

@@ -100,7 +100,7 @@ impl Client {
             self.slots.borrow_mut().is_standalone = true;
         }
         self.prober(shared).adopt_map(&reply, &self.server.origin);
-        self.return_connection(SEED_NODE, connection, trace)
+        self.return_connection(SEED_NODE, connection, context)
     }
 
     fn prober(&self, shared: &Shared) -> Rc<Prober> {
