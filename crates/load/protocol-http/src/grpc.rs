@@ -2,7 +2,8 @@
 //! from JSON. The VUs of a core share their connections.
 
 mod call;
-mod channel;
+pub(crate) mod channel;
+mod client;
 mod errors;
 mod framing;
 mod invoke;
@@ -31,8 +32,7 @@ use serde_json::{Value, json};
 use url::Url;
 
 use crate::grpc::call::{Call, StreamOp};
-pub(crate) use crate::grpc::channel::Channels;
-use crate::grpc::channel::Core;
+use crate::grpc::client::Core;
 use crate::grpc::invoke::complete_call;
 use crate::grpc::reflection::resolve_method;
 use crate::grpc::session::Session;

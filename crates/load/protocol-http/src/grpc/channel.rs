@@ -1,5 +1,4 @@
-//! The HTTP/2 connections to gRPC servers. They belong to the same [`ConnectionSet`] as those of HTTP
-//! requests, so a load balancer sees as many clients.
+//! The HTTP/2 connections to gRPC servers.
 
 use std::cell::RefCell;
 use std::fmt;
@@ -7,66 +6,15 @@ use std::rc::Rc;
 
 use hyperscale_net::{AlpnProtocols, Failure, Origin, TlsOverride};
 use hyperscale_protocol::{Answer, Keys, PrepareError, Shared};
-use prost_reflect::DescriptorPool;
 use tokio::sync::Mutex;
 use url::Url;
 
 use crate::grpc::errors::GrpcStepError;
-use crate::http::connection_set::ConnectionSet;
 use crate::http::lifetime::Lifetime;
 use crate::http2::{Connection, StreamLimit};
 use crate::request_error::RequestError;
 
 const HTTP2: AlpnProtocols = &[b"h2"];
-
-/// State that all VUs on one CPU core share.
-pub(crate) struct Core {
-    shared: Shared,
-    pub(super) reflected: Mutex<Vec<ReflectedService>>,
-}
-
-/// The schema that a server has sent for one of its services.
-pub(super) struct ReflectedService {
-    pub(super) server: Rc<Server>,
-    pub(super) name: String,
-    pub(super) pool: DescriptorPool,
-}
-
-impl Core {
-    pub(super) fn new(shared: &Shared) -> Self {
-        Self { shared: shared.clone(), reflected: Mutex::default() }
-    }
-}
-
-/// All that a VU needs to reach servers.
-pub(super) struct Client {
-    pub(super) core: Rc<Core>,
-    /// The set that the VU had at its latest call.
-    pub(super) connections: Rc<ConnectionSet>,
-}
-
-impl Client {
-    /// Returns a connection with room for another call, and opens one if all are full.
-    pub(super) async fn connection(
-        &self,
-        server: &Rc<Server>,
-        answer: &Answer<'_>,
-    ) -> Result<Rc<Connection>, Failure> {
-        let channel = self.connections.grpc.to(server);
-        if let Some(connection) = channel.least_loaded() {
-            return Ok(connection);
-        }
-
-        let connection = Box::pin(channel.open(&self.core, server, answer)).await?;
-        self.connections.sweep_from_now();
-        Ok(connection)
-    }
-
-    /// Lets the connections to a server close once their streams have ended.
-    pub(super) fn disconnect(&self, server: &Server) {
-        self.connections.grpc.0.borrow_mut().retain(|(known, _)| **known != *server);
-    }
-}
 
 /// A channel for each server.
 #[derive(Default)]
@@ -79,7 +27,7 @@ impl fmt::Debug for Channels {
 }
 
 impl Channels {
-    fn to(&self, server: &Rc<Server>) -> Rc<Channel> {
+    pub(super) fn to(&self, server: &Rc<Server>) -> Rc<Channel> {
         let mut channels = self.0.borrow_mut();
         if let Some((_, known)) = channels.iter().find(|(known, _)| known == server) {
             return Rc::clone(known);
@@ -88,6 +36,11 @@ impl Channels {
         let channel = Rc::<Channel>::default();
         channels.push((Rc::clone(server), Rc::clone(&channel)));
         channel
+    }
+
+    /// Lets the connections to a server close once their streams have ended.
+    pub(super) fn disconnect(&self, server: &Server) {
+        self.0.borrow_mut().retain(|(known, _)| **known != *server);
     }
 
     /// Lets the connections that accept no more calls close, and returns whether any others remain.
@@ -146,7 +99,7 @@ impl Server {
 
 /// The connections to a server.
 #[derive(Default)]
-struct Channel {
+pub(super) struct Channel {
     connections: RefCell<Vec<Rc<Connection>>>,
     /// Connections are opened one at a time, so waiting calls can use the new one.
     opening: Mutex<()>,
@@ -155,7 +108,7 @@ struct Channel {
 
 impl Channel {
     /// The connection with the fewest calls, if it has room for another.
-    fn least_loaded(&self) -> Option<Rc<Connection>> {
+    pub(super) fn least_loaded(&self) -> Option<Rc<Connection>> {
         let mut connections = self.connections.borrow_mut();
         connections.retain(|connection| connection.is_usable());
 
@@ -167,9 +120,9 @@ impl Channel {
         (calls < max).then(|| Rc::clone(best))
     }
 
-    async fn open(
+    pub(super) async fn open(
         &self,
-        core: &Core,
+        shared: &Shared,
         server: &Server,
         answer: &Answer<'_>,
     ) -> Result<Rc<Connection>, Failure> {
@@ -179,16 +132,12 @@ impl Channel {
             return Ok(connection);
         }
 
-        let dialer = core.shared.dialer.with_tls(server.tls.as_deref());
+        let dialer = shared.dialer.with_tls(server.tls.as_deref());
         let (stream, opened) = dialer.dial(&server.origin, HTTP2).await?;
         answer.trace.opened(opened);
 
-        let connection = Rc::new(Connection::new(
-            stream,
-            &core.shared.scratch,
-            &self.limit,
-            Lifetime::unlimited(),
-        ));
+        let connection =
+            Rc::new(Connection::new(stream, &shared.scratch, &self.limit, Lifetime::unlimited()));
         self.connections.borrow_mut().push(Rc::clone(&connection));
         Ok(connection)
     }

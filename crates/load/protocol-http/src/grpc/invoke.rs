@@ -8,7 +8,8 @@ use hyperscale_net::{Failure, clock};
 use hyperscale_protocol::{Answer, KEPT_BYTES_MAX, Keep, KeptResponse};
 use serde_json::{Value, json};
 
-use crate::grpc::channel::{Client, Server};
+use crate::grpc::channel::Server;
+use crate::grpc::client::Client;
 use crate::grpc::errors::ResponseError;
 use crate::grpc::messages::ResponseType;
 use crate::grpc::method::{Method, ResolvedMethod};

@@ -15,7 +15,7 @@ use prost_reflect::prost_types::FileDescriptorProto;
 use prost_reflect::{DescriptorPool, ServiceDescriptor};
 use serde_json::{Value, json};
 
-use crate::grpc::channel::{Client, ReflectedService};
+use crate::grpc::client::{Client, ReflectedService};
 use crate::grpc::errors::SchemaError;
 use crate::grpc::invoke::complete_call;
 use crate::grpc::method::{Method, ResolvedMethod};

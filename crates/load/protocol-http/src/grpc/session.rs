@@ -13,7 +13,7 @@ use hyperscale_net::Failure;
 use hyperscale_protocol::{Answer, EventKind, StreamToken};
 
 use crate::grpc::call::{StreamOp, TEST_FILE_STREAM};
-use crate::grpc::channel::{Client, Core};
+use crate::grpc::client::{Client, Core};
 use crate::grpc::method::Method;
 use crate::grpc::stream::{Stream, no_stream};
 use crate::reconnect::Reconnect;

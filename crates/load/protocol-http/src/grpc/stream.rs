@@ -15,7 +15,8 @@ use hyperscale_protocol::wire::protocol_violation;
 use hyperscale_protocol::{Answer, Watch, contains_text};
 use serde_json::Value;
 
-use crate::grpc::channel::{Client, Server};
+use crate::grpc::channel::Server;
+use crate::grpc::client::Client;
 use crate::grpc::framing::{framed_length, unframe};
 use crate::grpc::messages::encode_message;
 use crate::grpc::method::{Method, ResolvedMethod};

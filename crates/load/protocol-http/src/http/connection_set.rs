@@ -12,7 +12,7 @@ use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, Sweep, start_sweeping};
 use hyperscale_protocol::VuContext;
 
-use crate::grpc::Channels;
+use crate::grpc::channel::Channels;
 use crate::http::connection::Connection;
 use crate::http::multiplexed::MultiplexedPools;
 use crate::http::request::PreparedRequest;
