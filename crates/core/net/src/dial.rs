@@ -83,6 +83,8 @@ pub struct VuNetwork {
     pub tickets: Tickets,
     /// Its bandwidth limit, if it has one.
     pub link: Option<SlowLink>,
+    /// The number of its local address, if it always sends from the same one.
+    pub source: Option<u32>,
 }
 
 /// Opens the connections of an attempt on a core.
@@ -181,7 +183,8 @@ impl Dialer {
     /// A dialer with the same settings, for connections that are not part of the load.
     #[must_use]
     pub fn apart_from_load(&self) -> Self {
-        let mut dialer = Self::new(self.owner.clone(), &self.settings, &self.secrets, &self.targets);
+        let mut dialer =
+            Self::new(self.owner.clone(), &self.settings, &self.secrets, &self.targets);
         dialer.tls.share_choices(&self.tls);
         dialer.environment.clone_from(&self.environment);
         dialer
@@ -195,6 +198,12 @@ impl Dialer {
     /// Counts a connection that a server has accepted.
     pub fn count_opened(&self) {
         self.opened_count.set(self.opened_count.get() + 1);
+    }
+
+    /// Sets the turn and the random seed with which it starts to choose among addresses. If these
+    /// were the same on all cores, the first connections of all cores would go to one server.
+    pub fn start_choices_at(&self, turn: u64, seed: u64) {
+        self.resolver.start_choices_at(usize::try_from(turn).unwrap_or(0), seed);
     }
 
     /// Uses the proxies in the environment of this process, unless the test names one.
@@ -294,9 +303,13 @@ impl Dialer {
         let buffer_bytes = link.and_then(SlowLink::receive_buffer_bytes);
 
         let start = clock::now();
-        // `source` takes turns among the test's local addresses, if it names any.
         let connect = |address| {
-            stream::connect_with_buffer(address, self.resolver.source(address), buffer_bytes)
+            // There is a source only if the test names local addresses.
+            let source = match vu.and_then(|vu| vu.source) {
+                Some(number) => self.resolver.nth_source(address, number as usize),
+                None => self.resolver.source(address),
+            };
+            stream::connect_with_buffer(address, source, buffer_bytes)
         };
         let mut stream =
             happy_eyeballs::first_connection(&addresses, *connect_timeout, connect).await?;

@@ -122,7 +122,13 @@ impl Failure {
 
     /// A failure of the kind [`FailureKind::Other`].
     pub fn new(outcome: Outcome, message: impl Into<String>) -> Self {
-        Self { outcome, message: message.into(), is_stale: false, kind: FailureKind::Other, refusal: None }
+        Self {
+            outcome,
+            message: message.into(),
+            is_stale: false,
+            kind: FailureKind::Other,
+            refusal: None,
+        }
     }
 
     /// A connect failure. With a `cause`, it is attributed to the generator, not the target.

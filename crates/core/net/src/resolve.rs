@@ -1,6 +1,6 @@
 //! DNS resolution, cached per core and shared by its VUs.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
@@ -24,10 +24,13 @@ pub(crate) struct Resolver {
     settings: NetSettings,
     /// The lock makes VUs wait for a running lookup instead of starting another.
     names: RefCell<BTreeMap<String, Rc<Mutex<Option<CachedLookup>>>>>,
-    /// The round-robin counter for the addresses of targets.
-    turn: RefCell<usize>,
+    /// The value with which each round-robin counter starts.
+    first_turn: Cell<usize>,
+    /// The round-robin counter of each host that has several addresses. With one counter for all
+    /// hosts, two hosts that are used alternately would each always get the same address.
+    turns: RefCell<BTreeMap<String, usize>>,
     /// The round-robin counter for local addresses.
-    source_turn: RefCell<usize>,
+    source_turn: Cell<usize>,
     random: RefCell<SplitMix>,
 }
 
@@ -42,10 +45,18 @@ impl Resolver {
         Self {
             settings: settings.clone(),
             names: RefCell::default(),
-            turn: RefCell::new(0),
-            source_turn: RefCell::new(0),
+            first_turn: Cell::new(0),
+            turns: RefCell::default(),
+            source_turn: Cell::new(0),
             random: RefCell::new(SplitMix::new(0)),
         }
+    }
+
+    /// See [`Dialer::start_choices_at`](crate::Dialer::start_choices_at).
+    pub(crate) fn start_choices_at(&self, turn: usize, seed: u64) {
+        self.first_turn.set(turn);
+        self.source_turn.set(turn);
+        self.random.replace(SplitMix::new(seed));
     }
 
     /// The addresses of an origin, in the order to try them.
@@ -73,17 +84,22 @@ impl Resolver {
         }
 
         // Connections are spread over the preferred addresses. The others are only a fallback.
-        let first = self.select_first(in_order.len());
+        let first = self.select_first(host, in_order.len());
         in_order.rotate_left(first);
         in_order.append(&mut others);
         Ok(in_order)
     }
 
     /// Returns the index of the address to try first. `count` must not be zero.
-    fn select_first(&self, count: usize) -> usize {
+    fn select_first(&self, host: &str, count: usize) -> usize {
         match self.settings.dns.select {
+            _ if count == 1 => 0,
             DnsSelect::First => 0,
-            DnsSelect::RoundRobin => self.turn.replace_with(|turn| turn.wrapping_add(1)) % count,
+            DnsSelect::RoundRobin => {
+                let mut turns = self.turns.borrow_mut();
+                let turn = turns.entry(host.to_owned()).or_insert(self.first_turn.get());
+                std::mem::replace(turn, turn.wrapping_add(1)) % count
+            }
             DnsSelect::Random => {
                 let drawn = self.random.borrow_mut().below(count as u64);
                 usize::try_from(drawn).unwrap_or(0)
@@ -93,12 +109,15 @@ impl Resolver {
 
     /// The local address to connect from, round-robin; `None` lets the system choose.
     pub(crate) fn source(&self, to: SocketAddr) -> Option<IpAddr> {
+        self.source_turn.set(self.source_turn.get().wrapping_add(1));
+        self.nth_source(to, self.source_turn.get())
+    }
+
+    /// The local address with this number, which wraps around.
+    pub(crate) fn nth_source(&self, to: SocketAddr, number: usize) -> Option<IpAddr> {
         let fits = |source: &&IpAddr| source.is_ipv4() == to.is_ipv4();
         let count = self.settings.source_ips.iter().filter(fits).count();
-        let mut turn = self.source_turn.borrow_mut();
-        *turn = turn.wrapping_add(1);
-        let at = turn.checked_rem(count)?;
-        self.settings.source_ips.iter().filter(fits).nth(at).copied()
+        self.settings.source_ips.iter().filter(fits).nth(number.checked_rem(count)?).copied()
     }
 
     /// The cached or freshly resolved addresses of a host, with port 0.
@@ -203,5 +222,19 @@ mod tests {
         assert_eq!(resolved(&resolver, "a").await, ["127.0.0.1:80", "127.0.0.2:80", "[::1]:80"]);
         assert_eq!(resolved(&resolver, "a").await, ["127.0.0.2:80", "127.0.0.1:80", "[::1]:80"]);
         assert_eq!(resolved(&resolver, "b").await, ["[::1]:80"]);
+    }
+
+    #[tokio::test]
+    async fn each_host_and_each_core_have_their_own_turns() {
+        let addresses: &[&str] = &["127.0.0.1", "127.0.0.2"];
+        let resolver = resolver(&[("a", addresses), ("b", addresses)], DnsFamily::Auto);
+        resolver.start_choices_at(1, 0);
+
+        let mut chosen = Vec::new();
+        for host in ["a", "b", "a", "b"] {
+            chosen.push(resolved(&resolver, host).await.remove(0));
+        }
+
+        assert_eq!(chosen, ["127.0.0.2:80", "127.0.0.2:80", "127.0.0.1:80", "127.0.0.1:80"]);
     }
 }

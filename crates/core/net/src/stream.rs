@@ -13,7 +13,7 @@ use hyperscale_system::socket::{
     client_socket, connect_unix, describe_error, destination, next_write, take_stream_error,
 };
 use rustix::io::Errno;
-use rustix::net::{RecvFlags, Shutdown, recv, shutdown};
+use rustix::net::{RecvFlags, Shutdown, recv, shutdown, sockopt};
 use rustls_pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, Interest, ReadBuf};
 use tokio::net::{TcpSocket, TcpStream};
@@ -40,6 +40,8 @@ const MANY_CONNECTIONS: usize = 4_096;
 static CONNECTIONS_OPENED: AtomicUsize = AtomicUsize::new(0);
 /// No system gives a lower port to a client.
 const EPHEMERAL_PORT_MIN: u16 = 1_024;
+/// The time without traffic after which TCP sends a probe, as in k6.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The destination of a connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -136,10 +138,22 @@ pub(crate) async fn connect_with_buffer(
 fn configured_socket(to: SocketAddr, receive_buffer_bytes: Option<u32>) -> io::Result<TcpSocket> {
     let socket = client_socket(to)?;
     socket.set_nodelay(true)?;
+    // Some systems cannot set the times, and the connection works without them.
+    if let Err(error) = keep_alive(&socket) {
+        tracing::trace!(%error, "TCP keep-alive has the times of the system");
+    }
     if let Some(bytes) = receive_buffer_bytes {
         socket.set_recv_buffer_size(bytes)?;
     }
     Ok(socket)
+}
+
+/// Browsers, curl, and k6 all probe a quiet connection. Without that, a NAT or a load balancer would
+/// forget it during a long pause, and only the test would lose requests.
+fn keep_alive(socket: &TcpSocket) -> Result<(), Errno> {
+    sockopt::set_socket_keepalive(socket, true)?;
+    sockopt::set_tcp_keepidle(socket, KEEP_ALIVE_INTERVAL)?;
+    sockopt::set_tcp_keepintvl(socket, KEEP_ALIVE_INTERVAL)
 }
 
 /// If a local port is closed and the socket happens to get the same one, TCP connects it to itself.
@@ -532,6 +546,7 @@ mod tests {
         let socket = configured_socket(([127, 0, 0, 1], 9).into(), None).unwrap();
 
         assert!(socket.nodelay().unwrap());
+        assert!(socket.keepalive().unwrap());
     }
 
     #[tokio::test]

@@ -37,11 +37,11 @@ pub(crate) fn access_jar(
     op: &ScriptOp,
 ) -> Reply {
     let jar = jar.and_then(JarSlot::contents::<Jar>).unwrap_or(vu.net.sessions.jar());
-    let uses_go_cookies = op.source.is_k6;
+    let imitates_go = op.source.is_k6;
     match operation {
         CookieAsk::Get => Reply::Cookies(jar.get(url)),
         CookieAsk::Set(new) => {
-            match jar.set(url, (&new.name, &new.value), &new.attributes, uses_go_cookies) {
+            match jar.set(url, (&new.name, &new.value), &new.attributes, imitates_go) {
                 Ok(()) => Reply::Done,
                 Err(error) => Reply::Refused(format!("invalid cookie: {error}")),
             }

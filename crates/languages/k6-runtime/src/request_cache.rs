@@ -46,10 +46,10 @@ impl RequestCache {
 
 impl Entry {
     fn prepare(&mut self, request: PlainRequest<'_>) -> Result<Rc<PreparedCall>, RequestError> {
-        let PlainRequest { method, headers, body, url_auth, replaced_cookies, uses_go_cookies: _ } =
+        let PlainRequest { method, headers, body, url_auth, replaced_cookies, imitates_go: _ } =
             &request;
         // Only the method and the headers are compared, so a reused request can have nothing else.
-        // `uses_go_cookies` is the same for all requests of a script.
+        // `imitates_go` is the same for all requests of a script.
         let is_reusable =
             body.is_empty() && *url_auth == UrlAuth::Basic && replaced_cookies.is_empty();
         if let Some(last) = &self.last
@@ -84,7 +84,7 @@ mod tests {
             body: has(3).then_some(7).into_iter().collect(),
             url_auth: if has(4) { UrlAuth::Digest } else { UrlAuth::Basic },
             replaced_cookies: has(5).then(|| "session".to_owned()).into_iter().collect(),
-            uses_go_cookies: false,
+            imitates_go: false,
         }
     }
 

@@ -48,6 +48,7 @@ impl Runtime for K6Runtime {
             shares_iterations: is_scenario,
             keeps_removed_vus: is_scenario,
             uses_proxy_variables: true,
+            keeps_local_address: true,
             records_own_samples: true,
             assigns_vus_round_robin: false,
             prints_undeclared_credentials: true,

@@ -125,7 +125,7 @@ pub fn send(request: HttpRequest, is_insecure: bool) -> HttpResponse {
 fn send_on_thread(request: &HttpRequest, is_insecure: bool) -> Result<Received, SendError> {
     let options = request.options.as_deref().cloned().unwrap_or_default();
     let plain = PlainRequest {
-        uses_go_cookies: false,
+        imitates_go: false,
         method: &request.method,
         headers: options.headers,
         body: request.body.clone(),

@@ -27,6 +27,8 @@ pub struct Policy {
     pub keeps_removed_vus: bool,
     /// The proxy variables in the environment of the worker apply.
     pub uses_proxy_variables: bool,
+    /// Each VU sends from one of the test's local addresses, instead of using them all in turn.
+    pub keeps_local_address: bool,
     /// The engine adds no samples of iterations, or of requests without a response.
     pub records_own_samples: bool,
     /// Each workflow begins on the core after the last VU of the one before, so that the cores

@@ -146,7 +146,7 @@ impl Run {
         let Lane { number: lane, slice } = lane;
         let plan = &work.plan;
         let workflow = plan.workflow(work.workflow()).ok_or(PrepareError::UnknownWorkflow)?;
-        let protocols = new_protocols(&work, policy, core_state)?;
+        let protocols = new_protocols(&work, &slice, policy, core_state)?;
         let mut recorder = Recorder::new(plan.steps.len(), plan.checks.len());
         // `samples` is the number of failure examples to keep for each step and cause.
         let examples = RefCell::new(Examples::new(plan.run.samples));
@@ -428,6 +428,7 @@ impl Run {
 /// Creates the protocol clients of a run, with the network settings of its test.
 fn new_protocols(
     work: &Work,
+    slice: &Slice,
     policy: Policy,
     core_state: &CoreState,
 ) -> Result<Protocols, PrepareError> {
@@ -436,6 +437,11 @@ fn new_protocols(
     if policy.uses_proxy_variables {
         dialer.use_environment();
     }
+    // No other core of the job has the same first VU.
+    let first_vu = slice.global(0).unwrap_or(0);
+    let job_seed = work.plan.run.seed_of(work.attempt.shard.job);
+    dialer.start_choices_at(first_vu, job_seed ^ first_vu.wrapping_mul(GOLDEN_RATIO));
+
     // The engine may still be reading the CAs, and no request must wait for that.
     hyperscale_net::load_trust_store(dialer.tls_settings());
 

@@ -151,7 +151,11 @@ impl Vu {
         let kept = KeptResponse::new(run.bodies());
         let is_transcribed = run.transcript().is_some_and(|transcript| transcript.has_requests);
         let notes = is_transcribed.then(Box::default);
-        let net = Net { sessions: Sessions::default(), kept, notes, provisional: None };
+        let mut sessions = Sessions::default();
+        if run.policy.keeps_local_address {
+            sessions.keep_local_address(vu);
+        }
+        let net = Net { sessions, kept, notes, provisional: None };
 
         let mut created = Self {
             run,

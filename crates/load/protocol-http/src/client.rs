@@ -110,7 +110,7 @@ impl Protocols {
         if self.http.pool.is_some() {
             return;
         }
-        // A test may limit its VUs because the server accepts only so many connections.
+        // A test may limit its VUs because the server accepts only a few connections.
         let default = MIN_CONNECTIONS_DEFAULT.min(vus_max);
         let in_all = self.http.settings.min_connections.unwrap_or(default);
 
@@ -232,6 +232,11 @@ impl Sessions {
     /// The bandwidth limit of the connections that the VU opens.
     pub const fn link(&mut self) -> &mut Option<SlowLink> {
         &mut self.http.network.link
+    }
+
+    /// Makes all connections of the VU with this number come from one local address.
+    pub fn keep_local_address(&mut self, vu: u64) {
+        self.http.network.source = u32::try_from(vu).ok();
     }
 
     /// Shares this VU's cookies and connections with a parallel branch.

@@ -124,7 +124,7 @@ impl PrometheusScraper {
             body: Vec::new(),
             url_auth: crate::http::auth::UrlAuth::Basic,
             replaced_cookies: Vec::new(),
-            uses_go_cookies: false,
+            imitates_go: false,
         };
         Ok(PreparedCall::plain(&Address::parse(&self.scrape.url)?, plain)?)
     }

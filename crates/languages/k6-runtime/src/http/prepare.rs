@@ -62,7 +62,7 @@ pub(super) fn prepare_request(
         // The jar's cookies with these names give way to those of the parameters.
         replaced_cookies: replaced_cookies(params).cloned().collect(),
         // With this, the cookies of the response follow the rules of k6, which is written in Go.
-        uses_go_cookies: source.is_k6,
+        imitates_go: source.is_k6,
     };
     source.requests.borrow_mut().prepare(&request.url, plain)
 }

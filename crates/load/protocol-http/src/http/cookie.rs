@@ -46,7 +46,7 @@ impl Cookie {
         if name.is_empty() {
             return None;
         }
-        let value = if site.uses_go_cookies {
+        let value = if site.imitates_go {
             // k6 uses Go's parser, which is stricter than a browser's. It removes the quotes around
             // the value, and rejects invalid characters, including any outside ASCII.
             hyperscale_charset::cookie::read(name, value)?
@@ -73,7 +73,7 @@ impl Cookie {
             expires: max_age.map(|age| now.saturating_add(age)).or(expires),
             is_host_only: domain.is_none(),
             is_secure,
-            rules: if site.uses_go_cookies { Rules::K6 } else { Rules::Browser },
+            rules: if site.imitates_go { Rules::K6 } else { Rules::Browser },
         })
     }
 
@@ -185,7 +185,7 @@ pub(crate) struct Site<'a> {
     pub(crate) path: &'a str,
     pub(crate) is_tls: bool,
     /// Cookies from it follow k6's rules.
-    pub(crate) uses_go_cookies: bool,
+    pub(crate) imitates_go: bool,
 }
 
 impl<'a> Site<'a> {
@@ -198,7 +198,7 @@ impl<'a> Site<'a> {
             None => authority.split(':').next(),
         };
         let is_tls = matches!(url.scheme(), "https" | "wss");
-        Self { host: host.unwrap_or_default(), path: url.path(), is_tls, uses_go_cookies: false }
+        Self { host: host.unwrap_or_default(), path: url.path(), is_tls, imitates_go: false }
     }
 
     /// Whether the site may set a cookie for `domain`: its own host, or a parent of that host.

@@ -114,7 +114,7 @@ impl Jar {
     }
 
     /// Adds a cookie of a script. `attributes` are those of a `set-cookie` header from this URL,
-    /// each after a semicolon. With `uses_go_cookies`, the cookie follows k6's rules.
+    /// each after a semicolon. With `imitates_go`, the cookie follows k6's rules.
     ///
     /// # Errors
     /// If the URL is invalid.
@@ -123,10 +123,10 @@ impl Jar {
         url: &str,
         (name, value): (&str, &str),
         attributes: &str,
-        uses_go_cookies: bool,
+        imitates_go: bool,
     ) -> Result<(), url::ParseError> {
         let url = Url::parse(url)?;
-        let site = Site { uses_go_cookies, ..Site::new(&url, &[]) };
+        let site = Site { imitates_go, ..Site::new(&url, &[]) };
         let now = now();
 
         // A script's name and value may contain any text, so only the attributes are parsed.

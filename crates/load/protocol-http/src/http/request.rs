@@ -52,8 +52,8 @@ pub struct PreparedRequest {
     pub(crate) events: Option<Rc<EventLimit>>,
     /// Names of cookies that a script sends instead of those of the jar.
     pub(super) replaced_cookies: Box<[String]>,
-    /// See [`PlainRequest::uses_go_cookies`].
-    uses_go_cookies: bool,
+    /// See [`PlainRequest::imitates_go`].
+    imitates_go: bool,
     /// Whether the request has `connection: close`.
     pub(super) closes_connection: bool,
     /// Whether the request is safe to resend, regardless of its method.
@@ -169,7 +169,7 @@ impl PreparedRequest {
     /// The site for cookie matching. Scripts ignore a `host` header here, as in k6.
     pub(super) fn site(&self) -> Site<'_> {
         let site = Site::new(&self.url, if self.is_from_script { &[] } else { &self.headers });
-        Site { uses_go_cookies: self.uses_go_cookies, ..site }
+        Site { imitates_go: self.imitates_go, ..site }
     }
 
     pub(super) fn has_header(&self, wanted: &str) -> bool {

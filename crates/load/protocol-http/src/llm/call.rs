@@ -124,7 +124,7 @@ impl Call {
             body,
             url_auth: crate::http::auth::UrlAuth::Basic,
             replaced_cookies: Vec::new(),
-            uses_go_cookies: false,
+            imitates_go: false,
         };
         PreparedRequest::plain(&self.address, plain)
     }

@@ -119,7 +119,7 @@ impl Endpoint {
             // This option and the two for cookies are only for scripts.
             url_auth: crate::http::auth::UrlAuth::Basic,
             replaced_cookies: Vec::new(),
-            uses_go_cookies: false,
+            imitates_go: false,
         };
         let mut request = PreparedRequest::plain(&Address::parse(url.as_str())?, plain)?;
         request.redirects = REDIRECTS;

@@ -3,7 +3,7 @@ use proptest::prelude::*;
 use super::*;
 
 const SITE: Site<'static> =
-    Site { host: "www.shop.test", path: "/app/login", is_tls: false, uses_go_cookies: false };
+    Site { host: "www.shop.test", path: "/app/login", is_tls: false, imitates_go: false };
 
 #[test]
 fn dates_are_read_in_every_spelling() {

@@ -29,8 +29,8 @@ pub struct PlainRequest<'a> {
     pub url_auth: UrlAuth,
     /// Names of cookies that the headers have instead of those of the jar.
     pub replaced_cookies: Vec<String>,
-    /// The cookies of its response follow k6's rules.
-    pub uses_go_cookies: bool,
+    /// Its header names, and the cookies of its response, follow the rules of k6.
+    pub imitates_go: bool,
 }
 
 impl PreparedRequest {
@@ -43,7 +43,7 @@ impl PreparedRequest {
         address: &Address,
         request: PlainRequest<'_>,
     ) -> Result<Self, RequestError> {
-        let PlainRequest { method, mut headers, body, url_auth, replaced_cookies, uses_go_cookies } =
+        let PlainRequest { method, mut headers, body, url_auth, replaced_cookies, imitates_go } =
             request;
         let Address { mut url, origin } = address.clone();
         check_method_and_headers(method, &headers)?;
@@ -78,7 +78,7 @@ impl PreparedRequest {
             // This selects k6's behavior, such as Go's rules for redirects, no default `accept`
             // header, and no wait for `100 Continue`.
             is_from_script: true,
-            uses_go_cookies,
+            imitates_go,
             // HTTP/2 connections cache the encoded headers only of constant requests.
             is_constant: false,
             http2: OnceCell::new(),
@@ -126,7 +126,7 @@ impl PreparedRequest {
             is_verbatim: true,
             // This turns off the verification of compressed responses.
             is_from_script: true,
-            uses_go_cookies: false,
+            imitates_go: false,
             is_constant: false,
             http2: OnceCell::new(),
             auth: None,

@@ -118,7 +118,7 @@ impl PreparedRequest {
             is_repeatable: false,
             is_verbatim: false,
             is_from_script: false,
-            uses_go_cookies: false,
+            imitates_go: false,
             is_constant: false,
             http2: OnceCell::new(),
 

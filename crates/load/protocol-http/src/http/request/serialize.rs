@@ -72,6 +72,9 @@ impl PreparedRequest {
         }
         add(&["\r\n"]);
 
+        if self.imitates_go {
+            capitalize_names(&mut bytes);
+        }
         if let (Some(offset), Some(cookies)) = (cookie_offset, cookies) {
             bytes.splice(offset..offset, cookies.iter().copied());
         }
@@ -154,6 +157,20 @@ impl PreparedRequest {
     fn needs_content_length(&self) -> bool {
         let has_body = !self.body.is_empty() || matches!(self.method(), "POST" | "PUT" | "PATCH");
         has_body && !self.has_header("content-length")
+    }
+}
+
+/// Spells the header names of a head as Go does, as in `Content-Type`.
+fn capitalize_names(head: &mut [u8]) {
+    let mut rest = head;
+    while let Some(line_end) = memchr::memchr(b'\n', rest) {
+        rest = &mut rest[line_end + 1..];
+
+        let mut starts_word = true;
+        for byte in rest.iter_mut().take_while(|byte| **byte != b':') {
+            *byte = if starts_word { byte.to_ascii_uppercase() } else { byte.to_ascii_lowercase() };
+            starts_word = *byte == b'-';
+        }
     }
 }
 

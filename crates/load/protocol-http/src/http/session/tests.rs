@@ -58,7 +58,7 @@ fn request_to(server: &MockServer, method: &str) -> PreparedRequest {
         body: Vec::new(),
         url_auth: crate::http::auth::UrlAuth::Basic,
         replaced_cookies: Vec::new(),
-        uses_go_cookies: false,
+        imitates_go: false,
     };
     PreparedRequest::plain(&Address::parse(&server.url()).unwrap(), plain).unwrap()
 }
