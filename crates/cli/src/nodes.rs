@@ -137,6 +137,7 @@ mod tests {
             "function.time_millis",
             "function.time_parse",
             "function.without",
+            "http.min_connections",
             "http.referer",
             "lifecycle.max_duration",
             "lifecycle.steps",

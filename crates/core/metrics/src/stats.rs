@@ -45,7 +45,7 @@ pub struct AttemptResult {
     pub outcome: Outcome,
     /// Status of the response, if there was one.
     pub status: Option<u16>,
-    /// Set if the server has handed the request back unprocessed, which is no fault.
+    /// Set if the server has handed the request back without processing it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refusal: Option<Refusal>,
 }

@@ -57,7 +57,9 @@ pub use load::{OverloadState, Pressure, PriorityClass};
 pub use order::{DeltaSeq, Fence, Incarnation, ProgressSeq, ProposalId, Version};
 pub use random::SplitMix;
 pub use signals::{Fitness, OwnHealth, Signals};
-pub use status::{Abort, EndStatus, FailureCause, JobState, Outcome, OutcomeCounts, Refusal, Verdict};
+pub use status::{
+    Abort, EndStatus, FailureCause, JobState, Outcome, OutcomeCounts, Refusal, Verdict,
+};
 pub use time::{JobClock, Time, WallTime};
 pub use timings::Timings;
 pub use trace::TraceId;

@@ -54,7 +54,9 @@ struct Traffic {
 impl Traffic {
     fn of(plan: &Plan, stats: &Stats<Histogram>, workflow: WorkflowIndex) -> Self {
         let steps: Vec<&StepStats<Histogram>> = (stats.steps.iter())
-            .filter(|(step, _)| plan.steps.get(step.get()).is_some_and(|it| it.workflow == workflow))
+            .filter(|(step, _)| {
+                plan.steps.get(step.get()).is_some_and(|it| it.workflow == workflow)
+            })
             .map(|(_, stats)| stats)
             .collect();
         Self {

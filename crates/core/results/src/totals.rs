@@ -374,7 +374,9 @@ impl Totals {
             statuses.map(|(status, times)| format!("status {status} ({})", count(*times))).collect()
         } else {
             let outcomes = self.retried_outcomes.iter();
-            outcomes.map(|(name, times)| format!("{} ({})", reason_text(name), count(*times))).collect()
+            outcomes
+                .map(|(name, times)| format!("{} ({})", reason_text(name), count(*times)))
+                .collect()
         };
         if !reasons.is_empty() {
             text += &format!("; retried after {}", reasons.join(", "));

@@ -18,6 +18,7 @@ mod baselines;
 mod capacity;
 mod chaos;
 mod connection_errors;
+mod connections;
 mod conservation;
 mod drawn_work;
 mod event_loop;

@@ -48,7 +48,8 @@ pub(super) fn beside_headline(result: &JobResult, headline: &str) -> Vec<String>
     warnings.extend(limited(summary.steps.iter().filter_map(|step| unsent_text(result, step))));
 
     // Measurements that mislead, or are missing.
-    warnings.extend(summary.connections.iter().flat_map(|connections| connections.warnings.clone()));
+    warnings
+        .extend(summary.connections.iter().flat_map(|connections| connections.warnings.clone()));
     warnings.extend(limited(fast_failure_texts(result).into_iter()));
     warnings.extend(unfinished_texts(result));
     if summary.late_requests > 0 {
