@@ -45,7 +45,7 @@ fn run(url: &str, settings: &str, workflow: &str) -> Observed {
     world.run_with(compile_work(&world, &text.replace("URL", url)), |_| {})
 }
 
-const RATE: &str = "load: { rate: 72/s, duration: 2s }";
+const RATE: &str = "load: { rate: 54/s, duration: 2s }";
 
 #[test]
 fn an_arrival_rate_uses_three_dozen_connections_in_turn() {
@@ -56,13 +56,13 @@ fn an_arrival_rate_uses_three_dozen_connections_in_turn() {
     let requests: Vec<usize> = server.connections().iter().map(Vec::len).collect();
     assert_eq!(requests.len(), 36, "{requests:?}");
     // A slow iteration misses a turn of its connection.
-    assert!(requests.iter().all(|&count| count <= 6), "{requests:?}");
+    assert!(requests.iter().all(|&count| count <= 5), "{requests:?}");
     assert_eq!(requests.iter().sum::<usize>() as u64, observed.figures.requests());
 }
 
 #[test]
 fn the_test_can_set_the_number_of_connections_and_max_vus_limits_the_default() {
-    let load = "load: { rate: 72/s, duration: 2s, max_vus: 4 }";
+    let load = "load: { rate: 54/s, duration: 2s, max_vus: 4 }";
     for (settings, connections) in [("", 4), ("min_connections: 50", 50)] {
         let server = Server::new();
 
