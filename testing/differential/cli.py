@@ -16,6 +16,7 @@ from .servers import suite as servers
 from .sessions import suite as sessions
 from .tls import suite as tls
 from .verdicts import suite as verdicts
+from .wire import suite as wire
 
 SUITES = {
     "k6": k6,
@@ -27,6 +28,7 @@ SUITES = {
     "servers": servers,
     "tls": tls,
     "sessions": sessions,
+    "wire": wire,
     "models": models,
 }
 
