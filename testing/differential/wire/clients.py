@@ -91,29 +91,28 @@ def prepare_command(programs: Programs, client: Client, case: Case, url: str, fo
     # Without `--force`, the server would also see the connection of the check before the test.
     native_flags = ["--quiet", "--force", *cores, *summary]
 
-    match client:
-        case Client.K6:
-            (folder / "script.js").write_text(write_script(case, url))
-            return [programs.k6, "run", "--quiet", "--address=", "script.js"]
-        case Client.SCRIPT:
-            (folder / "script.js").write_text(write_script(case, url))
-            # Here, `--out json` would write k6's samples.
-            outputs = f"--set=outputs=[{{json: {SUMMARY}}}]"
-            return [programs.hyperscale, "k6", "run", "--quiet", *cores, outputs, "script.js"]
-        case Client.YAML:
-            (folder / "test.yaml").write_text(write_yaml(case, url))
-            return [programs.hyperscale, "run", "test.yaml", *native_flags]
-        case Client.URL:
-            assert isinstance(case.load, ArrivalRate)
-            load = [f"--rate={case.load.rate}/s", f"--duration={case.load.seconds}s"]
-            thresholds = [f"--threshold={threshold}" for threshold in yaml_thresholds(case)]
-            return [programs.hyperscale, "run", f"{url}/ok", *load, *thresholds, *native_flags]
-        case Client.LOCUST | Client.LOCUSTFILE:
-            (folder / "locustfile.py").write_text(write_locustfile(case, url))
-            flags = ["--headless", "--only-summary", f"--users={case.load.vus}", f"--spawn-rate={case.load.vus}"]
-            if client is Client.LOCUST:
-                return [programs.python, "-m", "locust", *flags]
-            return [programs.hyperscale, "locust", *flags, *summary]
+    if client is Client.K6:
+        (folder / "script.js").write_text(write_script(case, url))
+        return [programs.k6, "run", "--quiet", "--address=", "script.js"]
+    if client is Client.SCRIPT:
+        (folder / "script.js").write_text(write_script(case, url))
+        # Here, `--out json` would write k6's samples.
+        outputs = f"--set=outputs=[{{json: {SUMMARY}}}]"
+        return [programs.hyperscale, "k6", "run", "--quiet", *cores, outputs, "script.js"]
+    if client is Client.YAML:
+        (folder / "test.yaml").write_text(write_yaml(case, url))
+        return [programs.hyperscale, "run", "test.yaml", *native_flags]
+    if client is Client.URL:
+        assert isinstance(case.load, ArrivalRate)
+        load = [f"--rate={case.load.rate}/s", f"--duration={case.load.seconds}s"]
+        thresholds = [f"--threshold={threshold}" for threshold in yaml_thresholds(case)]
+        return [programs.hyperscale, "run", f"{url}/ok", *load, *thresholds, *native_flags]
+
+    (folder / "locustfile.py").write_text(write_locustfile(case, url))
+    flags = ["--headless", "--only-summary", f"--users={case.load.vus}", f"--spawn-rate={case.load.vus}"]
+    if client is Client.LOCUST:
+        return [programs.python, "-m", "locust", *flags]
+    return [programs.hyperscale, "locust", *flags, *summary]
 
 
 def read_reported_connections(folder: Path) -> int | None:

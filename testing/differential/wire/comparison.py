@@ -5,14 +5,18 @@ a difference of one iteration's requests. Times must be equal within a margin th
 """
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from itertools import zip_longest
+from typing import TypeVar
 
 from ..differences import Difference
-from .case import ArrivalRate, Case, ConstantVus, Pause, RampingVus, Send, Setup
+from .case import Case, ConstantVus, Pause, RampingVus, Send, Setup
 from .clients import Run
 from .connections import Closer, Connection
+from .tolerances import alike, descending, equal
+
+Fact = TypeVar("Fact")
 
 # The generated pauses make a connection that is closed too late stay at least twice as long.
 MARGIN_SECONDS = 1.2
@@ -39,13 +43,23 @@ class Comparison:
             found += self.compare_connections()
             found += self.compare_replicas()
             found += self.compare_closes()
+            found += self.compare_resets()
             found += self.compare_times()
         return found
+
+    def both(self, measure: Callable[[Run], Fact]) -> tuple[Fact, Fact]:
+        """Returns a fact of the reference's run, and the same fact of ours."""
+        return measure(self.reference), measure(self.ours)
 
     @property
     def has_same_vus(self) -> bool:
         """With an arrival rate, a YAML test takes turns on its connections, whereas k6 takes turns on its VUs."""
         return not (self.ours.client.is_native and self.case.has_arrival_rate)
+
+    @property
+    def has_choice_of_connections(self) -> bool:
+        """After a batch over HTTP/1.1, a single request can take any of the batch's connections."""
+        return self.case.widest_batch > 1 and not self.case.setup.has_http2
 
     @property
     def drift(self) -> int:
@@ -68,7 +82,7 @@ class Comparison:
 
         expected = self.reference.iterations_by_vu
         actual = self.ours.iterations_by_vu
-        # An extra arrival can go to a VU that has not run yet, and so can the last step of a ramp.
+        # An extra arrival can go to a VU that has not run yet.
         spare_vus = self.drift if self.case.has_arrival_rate else 0
         yield from equal("VUs that sent requests", len(expected), len(actual), spare_vus)
 
@@ -84,18 +98,16 @@ class Comparison:
         return 1
 
     def compare_requests(self) -> Iterator[Difference]:
-        match self.case.load:
-            case ArrivalRate():
-                spare_iterations = 2  # Either tool may start an iteration at the first and at the last instant.
-            case ConstantVus() | RampingVus():
-                spare_iterations = self.case.load.vus * self.spare_iterations_per_vu
-            case _:
-                spare_iterations = 0
+        yield from equal("iterations", *self.both(lambda run: run.iterations_by_vu.total()), self.spare_iterations)
+        yield from equal("statuses", *self.both(self.statuses))
+        yield from equal("missing or repeated requests", *self.both(self.miscount))
 
-        totals = (self.reference.iterations_by_vu.total(), self.ours.iterations_by_vu.total())
-        yield from equal("iterations", *totals, spare_iterations)
-        yield from equal("statuses", self.statuses(self.reference), self.statuses(self.ours))
-        yield from equal("missing or repeated requests", self.miscount(self.reference), self.miscount(self.ours))
+    @property
+    def spare_iterations(self) -> int:
+        if isinstance(self.case.load, ConstantVus | RampingVus):
+            return self.case.load.vus * self.spare_iterations_per_vu
+        # Either tool may start an arrival at the first and at the last instant.
+        return 2 if self.case.has_arrival_rate else 0
 
     def statuses(self, run: Run) -> list[str]:
         """Lists the statuses of each step. Chance decides which steps reach a broken replica."""
@@ -124,12 +136,12 @@ class Comparison:
         yield from equal("connections with requests", len(expected), len(actual), self.slack)
 
         # k6 dials once for each request of a batch, and then finds that HTTP/2 needs only one of the connections.
-        unused = [len(run.connections) - len(run.used_connections) for run in (self.reference, self.ours)]
+        unused = self.both(lambda run: len(run.connections) - len(run.used_connections))
         spare_dials = len(actual) * (self.case.widest_batch - 1) if self.case.setup.has_http2 else 0
         if unused[1] > max(unused[0], spare_dials):
             yield from equal("connections without requests", *unused)
 
-        sizes = [[len(connection.requests) for connection in connections] for connections in (expected, actual)]
+        sizes = self.both(lambda run: [len(connection.requests) for connection in run.used_connections])
         yield from alike("requests of each connection", *sizes, margin=self.spare_requests, outliers=self.slack)
 
         if self.has_same_vus:
@@ -138,8 +150,7 @@ class Comparison:
     @property
     def spare_requests(self) -> int:
         """By how many requests a connection can differ without a fault."""
-        if self.case.widest_batch > 1 and not self.case.setup.has_http2:
-            # The other requests of an iteration can take any of the batch's connections.
+        if self.has_choice_of_connections:
             single_requests = sum(send.count == 1 for send in self.case.sends)
             return max(self.reference.iterations_by_vu.values()) * (single_requests + 1)
         # The VU that has one turn more than the others depends on the order in which iterations end.
@@ -151,7 +162,7 @@ class Comparison:
         yield from equal("replicas that got requests", len(expected), len(actual))
 
         if expected and actual and len(self.reference.used_connections) >= CONNECTIONS_FOR_BALANCE:
-            fractions = [round(max(counts.values()) / counts.total(), 2) for counts in (expected, actual)]
+            fractions = (busiest_fraction(expected), busiest_fraction(actual))
             yield from equal("fraction of the requests at the busiest replica", *fractions, BALANCE_MARGIN)
 
     def compare_closes(self) -> Iterator[Difference]:
@@ -159,22 +170,32 @@ class Comparison:
         actual = self.comparable_connections(self.ours)
 
         undecided = sum(map(self.is_near_keep_alive, expected + actual))
+        expected_closers = Counter(map(self.closer_of, expected))
+        actual_closers = Counter(map(self.closer_of, actual))
         for closer in Closer:
-            counts = [list(map(self.closer_of, group)).count(closer) for group in (expected, actual)]
+            counts = (expected_closers[closer], actual_closers[closer])
             yield from equal(f"connections {closer.value}", *counts, self.slack + undecided)
 
-        runs = (self.reference, self.ours)
-        announcing = [prevalence([request.says_close for request in run.requests]) for run in runs]
+        announcing = self.both(lambda run: prevalence([request.says_close for request in run.requests]))
         yield from equal("requests that say `Connection: close`", *announcing)
 
-        resets = [sum(connection.is_reset_by_client for connection in run.used_connections) for run in runs]
+    def compare_resets(self) -> Iterator[Difference]:
+        resets = self.both(lambda run: sum(connection.is_reset_by_client for connection in run.used_connections))
+        spare_resets = self.slack if resets[0] else 0
+        if self.case.setup.has_http2:
+            # The kernel resets a connection that has unread data, and nginx's TLS alert sometimes arrives just in time.
+            spare_resets += 2 + len(self.reference.used_connections) // 4
         if resets[1] > resets[0]:
-            yield from equal("connections that the client ends with RST", *resets, self.slack if resets[0] else 0)
+            yield from equal("connections that the client ends with RST", *resets, spare_resets)
 
     def closer_of(self, connection: Connection) -> Closer:
-        """TLS hides a GOAWAY, after which both sides close at once. Only the close of an idle connection is certain."""
-        is_race = self.case.setup.has_http2 and connection.final_idle_seconds < MARGIN_SECONDS
-        return Closer.CLIENT if is_race else connection.closer
+        """After a GOAWAY or a TLS alert, either side can send the first FIN. Only nginx's timeout is certain."""
+        if not self.case.setup.has_http2:
+            return connection.closer
+
+        keep_alive = self.case.setup.keep_alive
+        has_expired = keep_alive is not None and connection.final_idle_seconds > keep_alive - MARGIN_SECONDS
+        return connection.closer if has_expired else Closer.CLIENT
 
     def is_near_keep_alive(self, connection: Connection) -> bool:
         """Returns whether the server would have closed first if the test had ended a little later."""
@@ -190,18 +211,20 @@ class Comparison:
         return MARGIN_SECONDS + (self.case.iteration_seconds if is_prolonged else 0)
 
     def compare_times(self) -> Iterator[Difference]:
-        runs = (self.reference, self.ours)
-        half_closed = [[connection.half_closed_seconds for connection in run.used_connections] for run in runs]
+        half_closed = self.both(lambda run: [connection.half_closed_seconds for connection in run.used_connections])
         # An extra iteration explains an extra half-closed connection only if the reference has any.
         outliers = self.slack if max(half_closed[0]) > MARGIN_SECONDS else 0
         yield from alike("seconds half-closed", *half_closed, margin=MARGIN_SECONDS, outliers=outliers)
 
-        groups = [self.comparable_connections(run) for run in runs]
-        idle = [[connection.final_idle_seconds for connection in group] for group in groups]
+        idle = self.both(lambda run: [connection.final_idle_seconds for connection in self.comparable_connections(run)])
         yield from alike("seconds idle before the close", *idle, margin=self.time_margin, outliers=self.slack)
 
-        lifetimes = [[connection.open_seconds for connection in group] for group in groups]
-        yield from alike("seconds open", *lifetimes, margin=self.time_margin, outliers=self.slack)
+        lifetimes = self.both(lambda run: [connection.open_seconds for connection in self.comparable_connections(run)])
+        if self.has_choice_of_connections:
+            means = [round(sum(values) / max(1, len(values)), 1) for values in lifetimes]
+            yield from equal("mean seconds open", means[0], means[1], self.time_margin)
+        else:
+            yield from alike("seconds open", *lifetimes, margin=self.time_margin, outliers=self.slack)
 
     def comparable_connections(self, run: Run) -> list[Connection]:
         """Leaves out the connections that a YAML test closes when their VU stops. k6 keeps them until it exits."""
@@ -229,37 +252,9 @@ def requests_by_replica(run: Run) -> Counter[str]:
     return Counter(request.replica for request in run.requests if request.replica)
 
 
+def busiest_fraction(requests: Counter[str]) -> float:
+    return round(max(requests.values()) / requests.total(), 2)
+
+
 def prevalence(facts: list[bool]) -> str:
     return "all" if all(facts) else "some" if any(facts) else "none"
-
-
-def descending(values: Sequence[float]) -> list[float]:
-    return sorted(values, reverse=True)
-
-
-def equal(place: str, expected: object, actual: object, tolerance: float = 0) -> Iterator[Difference]:
-    """Yields a difference unless the values are equal, or are numbers within the tolerance."""
-    if isinstance(expected, int | float) and isinstance(actual, int | float) and abs(expected - actual) <= tolerance:
-        return
-    if expected != actual:
-        yield Difference(place, "", f"{expected} ± {tolerance}" if tolerance else str(expected), str(actual))
-
-
-def alike(
-    place: str, expected: Sequence[float], actual: Sequence[float], margin: float, outliers: int = 0
-) -> Iterator[Difference]:
-    """Yields a difference unless two distributions agree, rank by rank."""
-    if exceeds(actual, expected, margin, outliers) or exceeds(expected, actual, margin, outliers):
-        allowance = f"± {margin:g}" + (f", except for {outliers}" if outliers else "")
-        yield Difference(place, "", f"{summarize(expected)} ({allowance})", summarize(actual))
-
-
-def exceeds(values: Sequence[float], limits: Sequence[float], margin: float, outliers: int) -> bool:
-    """Ignores the largest `outliers` values, and compares each other value with the limit of its rank."""
-    ranks = zip_longest(descending(values)[outliers:], descending(limits), fillvalue=0.0)
-    return any(value > limit + margin for value, limit in ranks)
-
-
-def summarize(values: Sequence[float]) -> str:
-    counts = Counter(round(value, 1) for value in descending(values))
-    return ", ".join(f"{count} × {value:g}" for value, count in counts.items()) or "none"

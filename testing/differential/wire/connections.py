@@ -69,7 +69,7 @@ class Connection:
     def closer(self) -> Closer:
         if any(request.says_close or request.response_says_close for request in self.requests):
             return Closer.ANNOUNCED
-        return Closer.SERVER if self.server_closed < self.client_closed else Closer.CLIENT
+        return Closer.SERVER if self.server_closed <= self.client_closed else Closer.CLIENT
 
     @property
     def open_seconds(self) -> float:
@@ -146,6 +146,9 @@ def add_server_packet(connection: Connection, packet: Packet) -> None:
 
     if packet.flags & (Flags.FIN | Flags.RST):
         connection.server_closed = min(connection.server_closed, packet.time)
+    # A reset also ends the client's side, which then sends no FIN.
+    if Flags.RST in packet.flags:
+        connection.client_closed = min(connection.client_closed, packet.time)
 
 
 def add_logged_requests(connections: list[Connection], log: str) -> None:

@@ -118,21 +118,19 @@ def choose_load(random: Random, case: Case) -> Load:
         iterations = max(2, min(5, int(5 / case.iteration_seconds)))
     seconds = math.ceil((iterations - 0.7) * case.iteration_seconds)
 
-    match random.choice(["constant", "ramping", "per-vu", "per-vu", "shared", "rate", "rate", "ramping rate"]):
-        case "constant":
-            return ConstantVus(vus, seconds)
-        case "ramping":
-            # The last stage shows what becomes of the connections of the VUs that have stopped.
-            stages = (Stage(vus, 1), Stage(vus, 1), Stage(1, 1), Stage(1, 4))
-            return RampingVus(random.choice([1, vus]), stages)
-        case "per-vu":
-            return PerVuIterations(vus, iterations)
-        case "shared":
-            return SharedIterations(vus, vus * iterations - random.choice([0, 2] if iterations > 1 else [0]))
-        case "rate":
-            return choose_arrival_rate(random, case, is_ramp=False)
-        case _:
-            return choose_arrival_rate(random, case, is_ramp=True)
+    executor = random.choice(["constant", "ramping", "per-vu", "per-vu", "shared", "rate", "rate", "ramping rate"])
+    if executor == "constant":
+        return ConstantVus(vus, seconds)
+    if executor == "ramping":
+        # The last stage shows what becomes of the connections of the VUs that have stopped.
+        stages = (Stage(vus, 1), Stage(vus, 1), Stage(1, 1), Stage(1, 4))
+        return RampingVus(random.choice([1, vus]), stages)
+    if executor == "per-vu":
+        return PerVuIterations(vus, iterations)
+    if executor == "shared":
+        return SharedIterations(vus, vus * iterations - random.choice([0, 2] if iterations > 1 else [0]))
+
+    return choose_arrival_rate(random, case, is_ramp=executor == "ramping rate")
 
 
 def choose_arrival_rate(random: Random, case: Case, *, is_ramp: bool) -> ArrivalRate:

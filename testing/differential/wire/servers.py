@@ -131,23 +131,22 @@ def await_page(target: Target, folder: Path) -> None:
 def configure(case: Case, endpoint: Endpoint, folder: Path) -> dict[str, Command]:
     """Writes the files of a server, and returns the commands of its programs by name."""
     port = str(endpoint.port)
-    match case.setup:
-        case Setup.GUNICORN:
-            shutil.copy(APPS / "python_app.py", folder)
-            return {"gunicorn": ["gunicorn", "--bind", str(endpoint), "python_app:wsgi"]}
-        case Setup.UVICORN:
-            shutil.copy(APPS / "python_app.py", folder)
-            address = ["--host", endpoint.host, "--port", port]
-            return {"uvicorn": ["uvicorn", *address, "--no-access-log", "python_app:asgi"]}
-        case Setup.NODE:
-            return {"node": ["node", APPS / "cluster.mjs", endpoint.host, port]}
-        case Setup.APACHE:
-            return {"apache": configure_apache(case, endpoint, folder)}
-        case Setup.HAPROXY | Setup.HAPROXY_BROKEN:
-            replicas = configure_replicas(case, endpoint.host, folder)
-            return {"replicas": replicas, "haproxy": configure_haproxy(endpoint, folder)}
-        case _:
-            return {"nginx": configure_http2(case, endpoint, folder)}
+    if case.setup is Setup.GUNICORN:
+        shutil.copy(APPS / "python_app.py", folder)
+        return {"gunicorn": ["gunicorn", "--bind", str(endpoint), "python_app:wsgi"]}
+    if case.setup is Setup.UVICORN:
+        shutil.copy(APPS / "python_app.py", folder)
+        address = ["--host", endpoint.host, "--port", port]
+        return {"uvicorn": ["uvicorn", *address, "--no-access-log", "python_app:asgi"]}
+    if case.setup is Setup.NODE:
+        return {"node": ["node", APPS / "cluster.mjs", endpoint.host, port]}
+    if case.setup is Setup.APACHE:
+        return {"apache": configure_apache(case, endpoint, folder)}
+    if case.setup in (Setup.HAPROXY, Setup.HAPROXY_BROKEN):
+        replicas = configure_replicas(case, endpoint.host, folder)
+        return {"replicas": replicas, "haproxy": configure_haproxy(endpoint, folder)}
+
+    return {"nginx": configure_http2(case, endpoint, folder)}
 
 
 def configure_apache(case: Case, endpoint: Endpoint, folder: Path) -> Command:
@@ -190,7 +189,8 @@ def configure_replicas(case: Case, host: str, folder: Path) -> Command:
     blocks = ["access_log off;", "add_header x-replica $server_port always;"]
     for port in REPLICA_PORTS:
         is_broken = case.setup is Setup.HAPROXY_BROKEN and port == BROKEN_PORT
-        blocks.append(f"server {{ listen {host}:{port}; {'return 500 broken;' if is_broken else NGINX_PAGES} }}")
+        pages = NGINX_PAGES.replace("echo ok;", "echo_status 500; echo broken;") if is_broken else NGINX_PAGES
+        blocks.append(f"server {{ listen {host}:{port}; {pages} }}")
     return configure_nginx(blocks, folder)
 
 

@@ -28,7 +28,7 @@ import { sleep } from 'k6';
 export const options = %(options)s;
 
 export default function () {
-  const headers = %(headers)s;
+  const headers = { %(headers)s };
 %(steps)s
 }
 """
@@ -91,8 +91,7 @@ def write_script(case: Case, url: str) -> str:
         f"  sleep({step.seconds});" if isinstance(step, Pause) else f"  {script_call(step, position, url)};"
         for position, step in enumerate(case.steps)
     ]
-    parts = {"options": json.dumps(options, indent=2), "headers": f"{{{', '.join(headers)}}}", "steps": "\n".join(steps)}
-    return SCRIPT % parts
+    return SCRIPT % {"options": json.dumps(options, indent=2), "headers": ", ".join(headers), "steps": "\n".join(steps)}
 
 
 def script_call(send: Send, step: int, url: str) -> str:
@@ -109,23 +108,22 @@ def script_call(send: Send, step: int, url: str) -> str:
 
 
 def script_scenario(load: Load) -> Json:
-    match load:
-        case ConstantVus():
-            return {"executor": "constant-vus", "vus": load.vus, "duration": f"{load.seconds}s"}
-        case RampingVus():
-            stages = [{"target": stage.target, "duration": f"{stage.seconds}s"} for stage in load.stages]
-            grace = {"gracefulStop": "0s", "gracefulRampDown": "0s"} if load.interrupts_iterations else {}
-            return {"executor": "ramping-vus", "startVUs": load.start, "stages": stages, **grace}
-        case PerVuIterations():
-            return {"executor": "per-vu-iterations", "vus": load.vus, "iterations": load.iterations}
-        case SharedIterations():
-            return {"executor": "shared-iterations", "vus": load.vus, "iterations": load.total}
-        case ArrivalRate(end_rate=None):
-            rate = {"rate": load.rate, "duration": f"{load.seconds}s"}
-            return {"executor": "constant-arrival-rate", "preAllocatedVUs": load.vus, **rate}
-        case ArrivalRate():
-            ramp = {"startRate": load.rate, "stages": [{"target": load.end_rate, "duration": f"{load.seconds}s"}]}
-            return {"executor": "ramping-arrival-rate", "preAllocatedVUs": load.vus, **ramp}
+    if isinstance(load, ConstantVus):
+        return {"executor": "constant-vus", "vus": load.vus, "duration": f"{load.seconds}s"}
+    if isinstance(load, RampingVus):
+        stages = [{"target": stage.target, "duration": f"{stage.seconds}s"} for stage in load.stages]
+        grace = {"gracefulStop": "0s", "gracefulRampDown": "0s"} if load.interrupts_iterations else {}
+        return {"executor": "ramping-vus", "startVUs": load.start, "stages": stages, **grace}
+    if isinstance(load, PerVuIterations):
+        return {"executor": "per-vu-iterations", "vus": load.vus, "iterations": load.iterations}
+    if isinstance(load, SharedIterations):
+        return {"executor": "shared-iterations", "vus": load.vus, "iterations": load.total}
+    if load.end_rate is None:
+        rate = {"rate": load.rate, "duration": f"{load.seconds}s"}
+        return {"executor": "constant-arrival-rate", "preAllocatedVUs": load.vus, **rate}
+
+    ramp = {"startRate": load.rate, "stages": [{"target": load.end_rate, "duration": f"{load.seconds}s"}]}
+    return {"executor": "ramping-arrival-rate", "preAllocatedVUs": load.vus, **ramp}
 
 
 def yaml_thresholds(case: Case) -> list[str]:
@@ -194,23 +192,22 @@ def yaml_http_settings(case: Case) -> Json:
 
 
 def yaml_load(load: Load) -> Json:
-    match load:
-        case ConstantVus():
-            return {"vus": load.vus, "duration": f"{load.seconds}s"}
-        case RampingVus():
-            stages = [{"to": stage.target, "over": f"{stage.seconds}s"} for stage in load.stages]
-            grace = {"graceful_ramp_down": "0s"} if load.interrupts_iterations else {}
-            return {"start_vus": load.start, "stages": stages, **grace}
-        case PerVuIterations():
-            return {"vus": load.vus, "iterations": load.iterations}
-        case SharedIterations():
-            return {"vus": load.vus, "total": load.total}
-        case ArrivalRate():
-            max_vus = {"max_vus": load.vus} if load.yaml_key == "max_vus" else {}
-            if load.end_rate is None:
-                return {"rate": f"{load.rate}/s", "duration": f"{load.seconds}s", **max_vus}
-            stages = [{"to": f"{load.end_rate}/s", "over": f"{load.seconds}s"}]
-            return {"start_rate": f"{load.rate}/s", "stages": stages, **max_vus}
+    if isinstance(load, ConstantVus):
+        return {"vus": load.vus, "duration": f"{load.seconds}s"}
+    if isinstance(load, RampingVus):
+        stages = [{"to": stage.target, "over": f"{stage.seconds}s"} for stage in load.stages]
+        grace = {"graceful_ramp_down": "0s"} if load.interrupts_iterations else {}
+        return {"start_vus": load.start, "stages": stages, **grace}
+    if isinstance(load, PerVuIterations):
+        return {"vus": load.vus, "iterations": load.iterations}
+    if isinstance(load, SharedIterations):
+        return {"vus": load.vus, "total": load.total}
+
+    max_vus = {"max_vus": load.vus} if load.yaml_key == "max_vus" else {}
+    if load.end_rate is None:
+        return {"rate": f"{load.rate}/s", "duration": f"{load.seconds}s", **max_vus}
+    stages = [{"to": f"{load.end_rate}/s", "over": f"{load.seconds}s"}]
+    return {"start_rate": f"{load.rate}/s", "stages": stages, **max_vus}
 
 
 def write_locustfile(case: Case, url: str) -> str:
