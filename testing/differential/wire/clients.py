@@ -74,6 +74,8 @@ def run_client(programs: Programs, client: Client, case: Case, target: Target, f
         # The server needs a moment to answer the last closes, and to log the requests that they have ended.
         time.sleep(0.3)
     (folder / "output.txt").write_text(ending.output)
+    if client is Client.SCRIPT:
+        export_summary(programs, folder)
 
     connections = reconstruct(packets)
     if target.access_log:
@@ -96,9 +98,7 @@ def prepare_command(programs: Programs, client: Client, case: Case, url: str, fo
         return [programs.k6, "run", "--quiet", "--address=", "script.js"]
     if client is Client.SCRIPT:
         (folder / "script.js").write_text(write_script(case, url))
-        # Here, `--out json` would write k6's samples.
-        outputs = f"--set=outputs=[{{json: {SUMMARY}}}]"
-        return [programs.hyperscale, "k6", "run", "--quiet", *cores, outputs, "script.js"]
+        return [programs.hyperscale, "k6", "run", "--quiet", *cores, "script.js"]
     if client is Client.YAML:
         (folder / "test.yaml").write_text(write_yaml(case, url))
         return [programs.hyperscale, "run", "test.yaml", *native_flags]
@@ -113,6 +113,13 @@ def prepare_command(programs: Programs, client: Client, case: Case, url: str, fo
     if client is Client.LOCUST:
         return [programs.python, "-m", "locust", *flags]
     return [programs.hyperscale, "locust", *flags, *summary]
+
+
+def export_summary(programs: Programs, folder: Path) -> None:
+    """In `hyperscale k6`, `--out json` writes k6's samples, so the summary must come from the history."""
+    history = start_in(folder, [programs.hyperscale, "history", "--output=json"]).wait(LIMIT_SECONDS)
+    for row in json.loads(history.stdout or "[]"):
+        start_in(folder, [programs.hyperscale, "results", row["job"], f"--out=json={SUMMARY}"]).wait(LIMIT_SECONDS)
 
 
 def read_reported_connections(folder: Path) -> int | None:

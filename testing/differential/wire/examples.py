@@ -60,6 +60,10 @@ EXAMPLES = {
     # The server closes during the pause. k6 answers at once, and Locust only before its next request.
     "server-close": Case(Setup.UVICORN, PerVuIterations(4, 1), (GET, Pause(7.5), POST), locust_user="HttpUser"),
     "goaway": Case(Setup.NGINX_GOAWAY, SharedIterations(4, 16), (GET, POST, Pause(1)), must_pass=True),
+    # A batch takes the connection of the previous request, and opens only the others.
+    "batch": Case(Setup.UVICORN, PerVuIterations(4, 2), (GET, Send("slow", count=3), Pause(1))),
+    # Two VUs have no second iteration.
+    "finished-vus": Case(Setup.HAPROXY, SharedIterations(4, 6), (GET, Pause(3))),
     # Most VUs stop long before the test ends.
     "ramp-down": Case(Setup.TOMCAT, RampingVus(6, (Stage(6, 1), Stage(1, 1), Stage(1, 5))), (GET, Pause(0.5))),
 }
