@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from itertools import pairwise
 
 from .case import REQUESTS_BEFORE_GOAWAY, Case, Limits, Reuse, Setup
-from .clients import Run
+from .clients import Client, Run
 from .comparison import MARGIN_SECONDS, is_left_over
 from .connections import Closer, Connection
 
@@ -14,7 +14,7 @@ EARLY_SECONDS = 0.25
 
 def broken_guarantees(case: Case, run: Run) -> list[str]:
     """Describes each kind of fault once, with its first connection."""
-    faults = list(check_summary(run))
+    faults = list(check_summary(case, run))
     if not run.client.is_native or case.overloads_server:
         return faults
 
@@ -29,8 +29,13 @@ def broken_guarantees(case: Case, run: Run) -> list[str]:
     return faults
 
 
-def check_summary(run: Run) -> Iterator[str]:
-    if run.client is not run.client.reference and run.reported_connections != len(run.connections):
+def check_summary(case: Case, run: Run) -> Iterator[str]:
+    if run.client is run.client.reference:
+        return
+
+    # The API reference says that the connections of "Python's own clients are not included".
+    is_sent_by_python = run.client is Client.LOCUSTFILE and case.locust_user == "FastHttpUser"
+    if run.reported_connections != (0 if is_sent_by_python else len(run.connections)):
         yield f"`connections.opened` is {run.reported_connections}, but the server saw {len(run.connections)}"
 
 

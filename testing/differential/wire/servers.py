@@ -196,6 +196,7 @@ def configure_replicas(case: Case, host: str, folder: Path) -> Command:
 
 def configure_http2(case: Case, endpoint: Endpoint, folder: Path) -> Command:
     self_sign(folder, "server", "P-256", f"-addext subjectAltName=IP:{endpoint.host}")
+    backend = Endpoint(endpoint.host, REPLICA_PORTS[0])
     blocks = [
         f"log_format requests '{NGINX_LOG_FORMAT}';",
         "access_log access.log requests;",
@@ -206,7 +207,10 @@ def configure_http2(case: Case, endpoint: Endpoint, folder: Path) -> Command:
         "ssl_protocols TLSv1.2 TLSv1.3;",  # Debian enables TLS 1.3.
         NGINX_DIRECTIVES.get(case.setup, ""),
         NGINX_PAGES,
+        # nginx logs an abandoned request reliably only if it has passed the request on.
+        f"location = /hang {{ proxy_pass http://{backend}; }}",
         "}",
+        f"server {{ listen {backend}; access_log off; {NGINX_PAGES} }}",
     ]
     return configure_nginx(blocks, folder)
 
