@@ -6,6 +6,7 @@ from typing import Literal
 
 # Every server has these pages. `close` responds with `Connection: close`, and `hang` outlasts the client's timeout.
 Page = Literal["ok", "error", "close", "slow", "hang"]
+LocustUser = Literal["HttpUser", "FastHttpUser"]
 
 SLOW_SECONDS = 0.3
 TIMEOUT_SECONDS = 1.0
@@ -139,7 +140,7 @@ class Case:
     cores: int = 2
     # The threshold for the 95th percentile of the latency. Every case also has one for the error rate.
     max_latency: float | None = 1.5
-    locust_user: Literal["HttpUser", "FastHttpUser"] | None = None
+    locust_user: LocustUser | None = None
     # Whether `hyperscale run URL --rate` can express the case.
     runs_as_url: bool = False
     # An overloaded server takes connections from its queue in no fixed order, so their times cannot be compared.

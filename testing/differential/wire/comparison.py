@@ -115,7 +115,8 @@ class Comparison:
         for request in run.requests:
             step = self.case.steps[request.label.step]
             # nginx logs an abandoned request with a status that depends on when it notices.
-            if isinstance(step, Send) and step.page != "hang":
+            is_interrupted = self.case.interrupts_iterations and request.status is None
+            if isinstance(step, Send) and step.page != "hang" and not is_interrupted:
                 place = "any step" if self.case.setup is Setup.HAPROXY_BROKEN else f"step {request.label.step}"
                 found.add(f"{place}: {request.status}")
         return sorted(found)
@@ -138,7 +139,7 @@ class Comparison:
         # k6 dials once for each request of a batch, and then finds that HTTP/2 needs only one of the connections.
         unused = self.both(lambda run: len(run.connections) - len(run.used_connections))
         spare_dials = len(actual) * (self.case.widest_batch - 1) if self.case.setup.has_http2 else 0
-        if unused[1] > max(unused[0], spare_dials):
+        if unused[1] > max(unused[0], spare_dials) + interruptible_requests(self.case):
             yield from equal("connections without requests", *unused)
 
         sizes = self.both(lambda run: [len(connection.requests) for connection in run.used_connections])
@@ -181,7 +182,7 @@ class Comparison:
 
     def compare_resets(self) -> Iterator[Difference]:
         resets = self.both(lambda run: sum(connection.is_reset_by_client for connection in run.used_connections))
-        spare_resets = self.slack if resets[0] else 0
+        spare_resets = interruptible_requests(self.case) + (self.slack if resets[0] else 0)
         if self.case.setup.has_http2:
             # The kernel resets a connection that has unread data, and nginx's TLS alert sometimes arrives just in time.
             spare_resets += 2 + len(self.reference.used_connections) // 4
@@ -231,6 +232,14 @@ class Comparison:
         if self.case.has_arrival_rate or not self.ours.client.is_native:
             return run.used_connections
         return [connection for connection in run.used_connections if not is_left_over(self.case, run, connection)]
+
+
+def interruptible_requests(case: Case) -> int:
+    """Returns how many requests the end of the test can catch, at any point between their SYN and their response."""
+    if not case.interrupts_iterations:
+        return 0
+    requests_per_second = case.load.vus * case.requests_per_iteration / case.iteration_seconds
+    return int(requests_per_second * MARGIN_SECONDS)
 
 
 def is_left_over(case: Case, run: Run, connection: Connection) -> bool:

@@ -15,6 +15,7 @@ from .case import (
     ConstantVus,
     Limits,
     Load,
+    LocustUser,
     Page,
     Pause,
     PerVuIterations,
@@ -49,10 +50,19 @@ def generate(seed: int) -> Case:
     if has_timeouts(case):
         case = replace(case, max_latency=None)
     if isinstance(case.load, PerVuIterations) and case.widest_batch == 1 and not setup.has_http2:
-        # `FastHttpUser` has no timeout for a single request.
-        is_fast = random.random() < 0.5 and not has_timeouts(case)
-        case = replace(case, locust_user="FastHttpUser" if is_fast else "HttpUser")
+        case = replace(case, locust_user=choose_locust_user(random, case))
     return case
+
+
+def choose_locust_user(random: Random, case: Case) -> LocustUser | None:
+    users: list[LocustUser] = []
+    # `FastHttpUser` has no timeout for a single request.
+    if not has_timeouts(case):
+        users.append("FastHttpUser")
+    # In Locust, `HttpUser` leaves the sockets of a closed session to the garbage collector, which runs at any time.
+    if case.reuse is not Reuse.WITHIN_ITERATION:
+        users.append("HttpUser")
+    return random.choice(users) if users else None
 
 
 def has_timeouts(case: Case) -> bool:

@@ -217,7 +217,7 @@ def write_locustfile(case: Case, url: str) -> str:
         for position, step in enumerate(case.steps)
     ]
     if case.reuse is Reuse.WITHIN_ITERATION:
-        steps.append("self.client.close()" if case.locust_user == "HttpUser" else "self.client.client.close()")
+        steps.append("self.client.client.close()")
 
     return LOCUSTFILE % {
         "user": case.locust_user,
