@@ -40,6 +40,8 @@ const MANY_CONNECTIONS: usize = 4_096;
 static CONNECTIONS_OPENED: AtomicUsize = AtomicUsize::new(0);
 /// No system gives a lower port to a client.
 const EPHEMERAL_PORT_MIN: u16 = 1_024;
+/// The size of an error page with which a server may close an idle connection.
+const FAREWELL_BYTES_MAX: usize = 4 << 10;
 /// The time without traffic after which TCP sends a probe, as in k6.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -370,6 +372,12 @@ impl Stream {
         let ready = pin!(self.tcp().ready(Interest::READABLE));
         let polled = ready.poll(&mut Context::from_waker(Waker::noop()));
         matches!(polled, Poll::Ready(Ok(ready)) if ready.is_read_closed())
+    }
+
+    /// Drops a short message that has arrived, before the connection is closed.
+    pub fn discard_input(&self) {
+        // Usually there is nothing to read.
+        let _discarded = recv(self.tcp(), &mut [0; FAREWELL_BYTES_MAX], RecvFlags::empty());
     }
 
     /// Closes the client's direction. TLS says nothing, because a server that has closed its socket

@@ -37,7 +37,7 @@ impl ConnectionSummary {
             summary.by_workflow.insert(workflow.name.clone(), opened);
 
             let traffic = Traffic::of(plan, stats, index);
-            summary.warnings.extend(few_connections_warning(workflow, opened, traffic));
+            summary.warnings.extend(few_connections_warning(plan, workflow, opened, traffic));
         }
         summary
     }
@@ -66,31 +66,53 @@ impl Traffic {
     }
 }
 
-fn few_connections_warning(workflow: &Workflow, opened: u64, traffic: Traffic) -> Option<String> {
+fn few_connections_warning(
+    plan: &Plan,
+    workflow: &Workflow,
+    opened: u64,
+    traffic: Traffic,
+) -> Option<String> {
     // A few looping VUs have a few connections, as the test asks for.
     let vus = match workflow.load {
         Load::ExternallyControlled { vus, .. } => vus,
         ref load => load.vus_max(),
     };
-    let is_unexpected = workflow.load.kind() == LoadKind::Arrivals
-        || (traffic.has_statuses && u64::from(vus) > opened);
+    let shares_pool = has_pool(plan) && traffic.has_statuses && u64::from(vus) > opened;
+    let is_unexpected = workflow.load.kind() == LoadKind::Arrivals || shares_pool;
     let is_concentrated =
         opened <= FEW_CONNECTIONS_MAX && traffic.requests >= opened * REQUESTS_PER_CONNECTION_MIN;
     if !is_unexpected || !is_concentrated {
         return None;
     }
 
-    let mut text = format!(
-        "{} opened only {} for {}, so a load balancer may have left some replicas untested",
+    Some(format!(
+        "{} opened only {} for {}, so a load balancer may have left some replicas untested; {}",
         workflow.name,
         pluralize(opened, "connection"),
         pluralize(traffic.requests, "request"),
-    );
-    if traffic.has_statuses {
-        text += "; see `connections` and `min_connections` in `hyperscale reference http`, or raise \
-                 `preAllocatedVUs` in a script";
+        advice(plan, workflow, traffic),
+    ))
+}
+
+fn has_pool(plan: &Plan) -> bool {
+    plan.protocols.get("http").is_some_and(|http| http["connections"]["pool"].is_object())
+}
+
+/// Names the change that gives a workflow more connections.
+fn advice(plan: &Plan, workflow: &Workflow, traffic: Traffic) -> &'static str {
+    let policies = plan.policies();
+    let limits = plan.net.bandwidth.as_ref();
+    let has_bandwidth = limits.is_some_and(|limits| limits.of_workflow(&workflow.name).is_some());
+
+    if has_pool(plan) && traffic.has_statuses {
+        "for more connections, remove `connections: pool`"
+    } else if policies.records_own_metrics && !policies.reuses_idle_vus {
+        "for more connections, raise `preAllocatedVUs`"
+    } else if has_bandwidth || !traffic.has_statuses {
+        "for more connections, use a fixed number of VUs instead of a rate"
+    } else {
+        "for more connections, add `--set defaults.http.min_connections=36`"
     }
-    Some(text)
 }
 
 #[cfg(test)]
@@ -110,8 +132,11 @@ mod tests {
     };
 
     fn warning(load: Load, opened: u64, requests: u64) -> Option<String> {
-        let workflow = Workflow { load, ..crate::sample::result().plan.workflows.remove(0) };
-        few_connections_warning(&workflow, opened, Traffic { requests, has_statuses: true })
+        let mut plan = crate::sample::result().plan;
+        let pool = serde_json::json!({ "connections": { "pool": { "size": 100 } } });
+        plan.protocols.insert("http".to_owned(), pool);
+        let workflow = Workflow { load, ..plan.workflows[0].clone() };
+        few_connections_warning(&plan, &workflow, opened, Traffic { requests, has_statuses: true })
     }
 
     #[test]

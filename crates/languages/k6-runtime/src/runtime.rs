@@ -47,6 +47,7 @@ impl Runtime for K6Runtime {
             // Scripts index their data with `iterationInTest`.
             shares_iterations: is_scenario,
             keeps_removed_vus: is_scenario,
+            has_external_vus: false,
             uses_proxy_variables: true,
             keeps_local_address: true,
             records_own_samples: true,

@@ -42,7 +42,7 @@ impl Runtime for PythonRuntime {
     }
 
     fn policy(&self, _workflow: &Workflow) -> Policy {
-        Policy { assigns_vus_round_robin: true, ..Policy::default() }
+        Policy { assigns_vus_round_robin: true, has_external_vus: true, ..Policy::default() }
     }
 
     fn load(&self, run: &Run) -> Result<Rc<dyn Program>, RuntimeError> {

@@ -14,6 +14,7 @@ use crate::progress;
 use crate::schedule::draws::Draws;
 use crate::schedule::iterations::Iterations;
 use crate::schedule::numbering::LaneCounts;
+use crate::schedule::running_cores::RunningCores;
 use crate::work::{EarlierLoad, Lane, RunEnd, Stop, Work};
 
 /// State shared by the cores of an attempt.
@@ -26,6 +27,7 @@ pub(crate) struct Shared {
     /// Present if the attempt draws unique rows.
     pub(crate) draws: Option<Arc<Draws>>,
     pub(crate) progress: Arc<progress::Counters>,
+    pub(crate) running_cores: RunningCores,
     /// Limits the rows for the client's files.
     pub(crate) row_budget: Arc<Mutex<RowBudget>>,
 }

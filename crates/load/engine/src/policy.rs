@@ -23,8 +23,11 @@ pub struct Policy {
     pub arrival_vus_per_core_min: Option<u64>,
     /// All cores take iteration numbers from one counter, so that the numbers have no gaps.
     pub shares_iterations: bool,
-    /// A VU that a ramp removes keeps its state and its sessions until it comes back.
+    /// A VU that a ramp removes keeps its state and its sessions until it comes back. The
+    /// idle connections of every VU stay open until the load ends.
     pub keeps_removed_vus: bool,
+    /// The VUs run in an external process, and send through a [`DeferredRequest`](crate::DeferredRequest).
+    pub has_external_vus: bool,
     /// The proxy variables in the environment of the worker apply.
     pub uses_proxy_variables: bool,
     /// Each VU sends from one of the test's local addresses, instead of using them all in turn.

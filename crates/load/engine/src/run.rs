@@ -51,6 +51,7 @@ use crate::schedule::draws::NoRows;
 use crate::schedule::iterations::Iterations;
 use crate::schedule::lease::Lease;
 use crate::schedule::numbering::Numbering;
+use crate::schedule::running_cores::RunningCores;
 use crate::vu::control::Control;
 use crate::work::{EarlierLoad, Lane, Stop, Work};
 
@@ -262,6 +263,10 @@ impl Run {
 
     pub(crate) fn progress(&self) -> &Counters {
         &self.shared.progress
+    }
+
+    pub(crate) const fn running_cores(&self) -> &RunningCores {
+        &self.shared.running_cores
     }
 
     /// Reports that a setup gets more time, so that the leader extends the deadline of the job.

@@ -14,5 +14,6 @@ mod looping;
 pub(crate) mod numbering;
 pub(crate) mod pool;
 mod recorded;
+pub(crate) mod running_cores;
 pub(crate) mod starts;
 mod succession;

@@ -13,7 +13,7 @@ use hyperscale_protocol::{
     VuContext,
 };
 
-use crate::http::connection_set::IdleLimits;
+use crate::http::connection_set::{ConnectionSet, IdleLimits};
 use crate::http::jar::Jar;
 use crate::http::session::{HttpClient, Session};
 use crate::http::settings::{Cookies, HttpSettings, HttpSettingsError};
@@ -118,6 +118,12 @@ impl Protocols {
         self.http.turns.get_or_init(|| Turns::new(on_core));
     }
 
+    /// Whether the test sets the number of connections of its arrival rates.
+    #[must_use]
+    pub const fn has_min_connections(&self) -> bool {
+        self.http.settings.min_connections.is_some()
+    }
+
     /// Closes the connections that belong to no VU.
     pub fn close_shared_connections(&self) {
         if let Some(pool) = &self.http.pool {
@@ -167,6 +173,10 @@ impl Protocols {
     }
 }
 
+/// Keeps the idle HTTP and gRPC connections of a VU open after its end.
+#[derive(Debug)]
+pub struct KeptConnections(Rc<ConnectionSet>);
+
 /// The protocol state of a VU.
 #[derive(Debug, Default)]
 pub struct Sessions {
@@ -182,6 +192,17 @@ impl Sessions {
         if let Some(turn) = &self.http.turn {
             turn.connections.close_http();
         }
+    }
+
+    /// Lets the VU's connections outlive it.
+    #[must_use]
+    pub fn keep_connections(&self) -> KeptConnections {
+        KeptConnections(Rc::clone(&self.http.own_connections))
+    }
+
+    /// Continues with the connections of an earlier VU.
+    pub fn adopt_connections(&mut self, KeptConnections(connections): KeptConnections) {
+        self.http.own_connections = connections;
     }
 
     /// Takes the connections whose turn it is, if the load has turns and the VU has none yet.

@@ -15,6 +15,9 @@ use crate::watch::Watch;
 
 /// No server closes a connection for a shorter time without requests.
 const IDLE_TIME_MIN: Duration = Duration::from_millis(100);
+/// A request that meets a closed connection fails within a round trip. After a longer time, the
+/// server has probably failed while it worked on the request.
+const ROUND_TRIP_MAX: Duration = Duration::from_millis(500);
 
 /// The progress of an exchange. It outlives the exchange, so it shows how far a cancelled one got.
 #[derive(Debug, Default)]
@@ -304,11 +307,12 @@ impl Trace {
         self.rare.get().map(|rare| rare.resent_after.take()).unwrap_or_default()
     }
 
-    /// The time for which a connection had been idle, if an attempt that began at `start` has lost
-    /// that connection before any response.
-    pub fn idle_time_before(&self, start: Instant) -> Option<Duration> {
+    /// The time for which a connection had been idle, if that may be why an attempt has lost it. The
+    /// attempt has lasted from `start` to `end`.
+    pub fn idle_time_before(&self, start: Instant, end: Instant) -> Option<Duration> {
         let since = self.rare.get()?.lost_after_idling_since.get()?;
-        Some(start.saturating_duration_since(since)).filter(|idle| *idle >= IDLE_TIME_MIN)
+        let idle = start.saturating_duration_since(since);
+        (idle >= IDLE_TIME_MIN && end - start <= ROUND_TRIP_MAX).then_some(idle)
     }
 
     /// Counts sent bytes.

@@ -7,12 +7,13 @@ mod exchange;
 mod sockets;
 
 use std::rc::Rc;
+use std::time::Instant;
 
 use hyperscale_model::Outcome;
-use hyperscale_net::{Failure, Origin, SweptStream, Traffic};
+use hyperscale_net::{Failure, Origin, SweptStream, Traffic, clock};
 use hyperscale_protocol::spec::Kind::{Bool, Count, Template, Text};
 use hyperscale_protocol::spec::{Section, Spec, key, sub};
-use hyperscale_protocol::wire::lost;
+use hyperscale_protocol::wire::{closed, lost};
 use hyperscale_protocol::{
     Answer, CountedAs, Files, KEPT_BYTES_MAX, Keys, PrepareError, Protocol, Shared, Trace,
     VuContext, Watch, address_of, connection_of,
@@ -73,6 +74,7 @@ impl Drop for Session {
 struct IdleConnection {
     origin: Origin,
     stream: SweptStream,
+    since: Instant,
     /// Bytes read beyond the last response.
     received: Vec<u8>,
     /// The error that ended the connection. It is saved because the OS reports it only once.
@@ -150,10 +152,12 @@ impl Protocol for Tcp {
         // The connection leaves the session during the call. If the call is cancelled, the
         // connection is dropped, so that the next call cannot read a stale response.
         let reused = session.idle.iter().position(|idle| idle.origin == call.origin);
+        let mut idle_since = None;
         let (mut stream, mut received, mut reset, watch) = match reused {
             Some(index) => {
-                let IdleConnection { stream, received, reset, watch, .. } =
+                let IdleConnection { stream, since, received, reset, watch, .. } =
                     session.idle.swap_remove(index);
+                idle_since = Some(since);
                 (stream, received, reset, Some(watch))
             }
             None => {
@@ -167,16 +171,25 @@ impl Protocol for Tcp {
             }
         };
 
+        // The server may have closed the connection because it was idle.
+        let trace = answer.trace;
+        let note_loss = |failure: Failure| {
+            if failure.outcome == Outcome::Reset && trace.first_byte.get().is_none() {
+                trace.rare().lost_after_idling_since.set(idle_since);
+            }
+            failure
+        };
+
         if !call.send.is_empty() {
             // The first write to a closed connection succeeds, and no read follows that would
             // detect it.
             if !call.expects_response() && stream.get().has_ended() {
-                return Err(Failure::new(Outcome::Reset, "the server closed the connection"));
+                return Err(note_loss(closed()));
             }
             if call.expects_response() {
                 received.clear(); // Earlier bytes cannot be the reply.
             }
-            stream.write(&call.send).await.map_err(lost)?;
+            stream.write(&call.send).await.map_err(lost).map_err(note_loss)?;
             answer.trace.sent(call.send.len());
 
             // The duration of a mere write says nothing about the target, unless the step has a
@@ -195,8 +208,10 @@ impl Protocol for Tcp {
             }
             searched = received.len();
             // `scratch` is the read buffer that all VUs of a core share.
-            let read = stream.read(&session.shared.scratch).await.map_err(lost)?;
-            append_input(&mut received, &session.shared.scratch.borrow()[..read], answer.trace)?;
+            let read =
+                stream.read(&session.shared.scratch).await.map_err(lost).map_err(note_loss)?;
+            append_input(&mut received, &session.shared.scratch.borrow()[..read], trace)
+                .map_err(note_loss)?;
         };
         // This is the response that checks and captures read. `""` means no headers.
         answer.keep_message("", &received[..length]);
@@ -206,7 +221,8 @@ impl Protocol for Tcp {
             let received = received[length..].to_vec();
             // The watch lets a reset count as a failure even if no later step notices it.
             let watch = watch.unwrap_or_else(|| answer.trace.watch());
-            session.idle.push(IdleConnection { origin, stream, received, reset, watch });
+            let since = clock::now();
+            session.idle.push(IdleConnection { origin, stream, since, received, reset, watch });
             return Ok(Outcome::Ok);
         }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::{self, Read as _, Write as _};
 use std::net::TcpStream;
+use std::time::Duration;
 
 use hyperscale_mock_server::{MockServer, Request, Response};
 use hyperscale_testkit::{Ended, World};
@@ -103,6 +104,13 @@ workflows:
     assert_eq!(summary["connections"]["opened"], 1);
     assert!(ended.stdout.contains("Connections   1 opened"), "{ended}");
     assert!(ended.stdout.contains("api opened only 1 connection for"), "{ended}");
+
+    // The advice must work.
+    let setting = "defaults.http.min_connections=36";
+    assert!(ended.stdout.contains(&format!("`--set {setting}`")), "{ended}");
+    let (_, summary) = run_file("test.yaml", &test, &["--max-missing", "100%", "--set", setting]);
+    assert!(summary["connections"]["opened"].as_u64() > Some(4), "{summary}");
+    assert_eq!(summary["connections"]["warnings"], Value::Null);
 }
 
 #[test]
@@ -136,6 +144,32 @@ thresholds: [ failed < 1% ]
         (1, &json!(cause), &json!(2))
     );
     assert!(ended.stdout.contains("had been idle"), "{ended}");
+}
+
+#[test]
+fn only_an_immediate_loss_is_attributed_to_the_idle_time() {
+    let tcp = r#"tcp: { to: 'ADDRESS', send: "GET / HTTP/1.1\r\n\r\n", until: "\r\n\r\n", close: false }"#;
+    let http = "post: 'http://ADDRESS/'";
+
+    for (step, work_ms, is_attributed) in [(tcp, 0, true), (http, 1_000, false)] {
+        let server = MockServer::raw(move |mut stream| {
+            if Request::read_head(&mut stream)?.is_some() {
+                stream.write_all(OK)?;
+            }
+            Request::read_head(&mut stream)?;
+            std::thread::park_timeout(Duration::from_millis(work_ms));
+            Ok(())
+        });
+        let step = step.replace("ADDRESS", &server.address().to_string());
+        let test = format!(
+            "workflows: {{ main: {{ load: once, steps: [ {step}, pause: 300ms, {step} ] }} }}"
+        );
+
+        let (ended, summary) = run_file("test.yaml", &test, &[]);
+
+        let cause = summary["errors"][0]["cause"].as_str().unwrap_or_else(|| panic!("{ended}"));
+        assert_eq!(cause.ends_with("had been idle"), is_attributed, "{cause}");
+    }
 }
 
 /// Responds to the first request of an HTTP/2 connection, and hands the second one back.

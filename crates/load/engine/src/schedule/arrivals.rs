@@ -119,9 +119,10 @@ impl VuPool {
     fn spread_load(&mut self) {
         let run = &self.run;
         self.vus_in_turn = self.program.vus_in_turn(run);
+        let needs_turns = self.vus_in_turn.is_none() || run.protocols.has_min_connections();
 
         // A connection is throttled by the link of the VU that has opened it, so it must stay there.
-        if self.vus_in_turn.is_none() && run.bandwidth().is_none() {
+        if needs_turns && run.bandwidth().is_none() {
             run.protocols.spread_iterations(&run.slice, self.load.vus_max());
         }
     }

@@ -37,6 +37,7 @@ pub(crate) async fn execute(
     mut begin: StartPoint,
 ) -> Result<(), ExecutionError> {
     let mut pool = VuPool::new(Rc::clone(run), Rc::clone(program), prepared);
+    let running = run.running_cores().enter();
     let work = &run.work;
     let earlier = run.earlier_load();
     let kind = pool.load.kind();
@@ -70,6 +71,7 @@ pub(crate) async fn execute(
 
     pool.drain().await;
     run.protocols.close_shared_connections();
+    running.leave_and_keep(pool.take_kept_connections());
     pool.drop_assigned_starts();
     if let Some(quota) = quota {
         pool.count_unstarted(quota);

@@ -272,7 +272,8 @@ mod tests {
                         1 => Some(LoadCause::VuStopped),
                         _ => None,
                     };
-                    vu.exit = Some(VuExit { number, begun: 0, cause, saved: None });
+                    vu.exit =
+                        Some(VuExit { number, begun: 0, cause, saved: None, connections: None });
                     ramp.on_exit(number, &vus);
                 }
             }

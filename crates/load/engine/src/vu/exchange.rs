@@ -281,7 +281,7 @@ fn conclude_failed_try<C: Caller>(
         let failed =
             FailedTry { outcome, has_failed_check, trace: &call.trace, response: &vu.net.kept };
         outcome = outcome_with_uncertain_effect(&call.trace, outcome, &mut message);
-        if let Some(idle) = call.trace.idle_time_before(call.start) {
+        if let Some(idle) = call.trace.idle_time_before(call.start, end) {
             message = with_idle_time(&message, idle);
         }
         let evidence = Evidence::Exchange(ready, &vu.net.kept);

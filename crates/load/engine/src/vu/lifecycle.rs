@@ -24,7 +24,7 @@ use std::time::Duration;
 use hyperscale_metrics::LoadCause;
 use hyperscale_protocol::cold_future;
 use hyperscale_protocol::contract::Ending;
-use hyperscale_protocol_http::Sessions;
+use hyperscale_protocol_http::{KeptConnections, Sessions};
 use tokio::task::JoinSet;
 
 use crate::vu::behavior::{Behavior, SavedVu};
@@ -59,12 +59,18 @@ pub(crate) struct VuExit {
     pub(crate) cause: Option<LoadCause>,
     /// State for its return, with `Policy::keeps_removed_vus`.
     pub(crate) saved: Option<(SavedVu, Box<Sessions>)>,
+    /// Its idle connections, with the same policy. They stay even if it has lost its state.
+    pub(crate) connections: Option<KeptConnections>,
 }
 
 impl VuExit {
     /// Lets a new VU continue where this one stopped when a ramp went down.
     pub(crate) fn resume(self, vu: &mut Vu) -> Option<SavedVu> {
         vu.begun = self.begun;
+        if let Some(connections) = self.connections {
+            vu.net.sessions.adopt_connections(connections);
+        }
+
         let (saved, sessions) = self.saved?;
         vu.net.sessions = *sessions;
         vu.limit_bandwidth();
@@ -191,6 +197,7 @@ fn run_vu(mut vu: impl Behavior, quota: Quota) -> impl Future<Output = VuExit> {
 /// Returns the result of a VU's task, with its state if a ramp may add the VU again.
 fn exit_of(vu: &mut impl Behavior, quota: Quota, cause: Option<LoadCause>) -> VuExit {
     let can_return = quota == Quota::Unlimited && vu.run.policy.keeps_removed_vus;
+    let connections = vu.run.policy.keeps_removed_vus.then(|| vu.net.sessions.keep_connections());
     let saved = match vu.save() {
         Some(state) if can_return => Some((state, Box::new(std::mem::take(&mut vu.net.sessions)))),
         Some(_) | None => None,
@@ -198,7 +205,7 @@ fn exit_of(vu: &mut impl Behavior, quota: Quota, cause: Option<LoadCause>) -> Vu
 
     // A VU that has lost its state starts over, and so does its count of iterations.
     let begun = if can_return && saved.is_none() { 0 } else { vu.begun };
-    VuExit { number: vu.number, begun, cause, saved }
+    VuExit { number: vu.number, begun, cause, saved, connections }
 }
 
 #[expect(clippy::manual_async_fn, reason = "an async function would store its argument twice")]
@@ -218,10 +225,18 @@ fn timed_iteration(vu: &mut impl Behavior) -> impl Future<Output = Flow> {
 impl Vu {
     /// Prepares for the setup or the teardown.
     fn leave_iteration(&mut self) {
-        self.net.sessions.begin_turn(&self.run.protocols);
+        self.begin_turn();
         self.position.is_in_iteration = false;
         self.iteration.failed_by = None;
         self.iteration.unsent = None;
+    }
+
+    /// Takes the connections whose turn it is, if the load has turns.
+    fn begin_turn(&mut self) {
+        // The requests of an external process take their own turns.
+        if !self.run.policy.has_external_vus {
+            self.net.sessions.begin_turn(&self.run.protocols);
+        }
     }
 
     /// Ends the sessions of all protocols but HTTP gracefully. Those that take too long are dropped

@@ -81,6 +81,11 @@ impl Connection {
         self.lifetime.is_over(true) || self.stream.is_known_closed()
     }
 
+    /// Closes an idle connection. Unread bytes, such as status 408, would turn that into a reset.
+    pub(super) fn close(self) {
+        self.stream.discard_input();
+    }
+
     /// Asks the kernel whether the server has closed an idle connection.
     pub(super) fn is_closed(&self) -> bool {
         self.stream.is_closed()

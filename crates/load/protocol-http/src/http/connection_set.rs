@@ -80,10 +80,11 @@ impl ConnectionSet {
         if idle.capacity() == 0 {
             idle.reserve_exact(1); // Most VUs never have a second one.
         }
+        // The client that has serialized a request would notice a close only at its next request.
+        let needs_sweep = !request.is_verbatim || connection.lifetime.has_time_limit();
         idle.push(connection);
 
-        // The client that has serialized a request would notice a close only at its next request.
-        if !request.is_verbatim {
+        if needs_sweep {
             self.sweep_from_now();
         }
     }
@@ -112,7 +113,7 @@ impl ConnectionSet {
 impl Sweep for ConnectionSet {
     fn close_ended(&self) -> bool {
         let mut http1 = self.http1.borrow_mut();
-        http1.retain(|connection| !connection.has_ended());
+        http1.extract_if(.., |connection| connection.has_ended()).for_each(|ended| ended.close());
         let has_multiplexed = self.multiplexed.close_ended();
         let has_grpc = self.grpc.close_ended();
 

@@ -42,6 +42,10 @@ impl Lifetime {
         self.requests_left.set(self.requests_left.get().saturating_sub(1));
     }
 
+    pub(crate) const fn has_time_limit(&self) -> bool {
+        self.too_old_at.is_some() || self.idle_max.is_some()
+    }
+
     /// Whether no further request may follow the next one.
     pub(crate) fn is_next_request_last(&self) -> bool {
         self.requests_left.get() <= 1

@@ -110,3 +110,25 @@ class Shopper(HttpUser):
     ended.expect(0);
     assert_eq!(target.paths(), ["/test", "/test"]);
 }
+
+#[needs("locust")]
+#[test]
+fn a_rate_spreads_its_tasks_evenly_over_the_connections() {
+    let world = World::new();
+    let server =
+        hyperscale_mock_server::MockServer::http(|_| hyperscale_mock_server::Response::ok());
+    write(
+        &world,
+        "
+class Shopper(HttpUser):
+    @task
+    def browse(self):
+        self.client.get('/')",
+    );
+    let flags = "--rate 10/s -d 3s --cores 1 --set defaults.http.min_connections=7";
+
+    let (ended, summary) = run(&world, &format!("run FILE {flags}"), &server.url());
+
+    ended.expect(0);
+    assert_eq!(summary["connections"]["opened"], 7);
+}

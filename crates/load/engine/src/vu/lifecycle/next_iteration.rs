@@ -36,7 +36,7 @@ impl Vu {
                     run.recorder.borrow_mut().lag(now.saturating_duration_since(start.due));
                 }
                 self.position.continues_session = start.continues_session;
-                self.net.sessions.begin_turn(&run.protocols);
+                self.begin_turn();
 
                 // The time that a new VU needs for its setup is lag, not latency.
                 let is_new = self.begun == 0 && run.lifecycle.has_start;
