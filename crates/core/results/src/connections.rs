@@ -55,7 +55,7 @@ impl Traffic {
     fn of(plan: &Plan, stats: &Stats<Histogram>, workflow: WorkflowIndex) -> Self {
         let steps: Vec<&StepStats<Histogram>> = (stats.steps.iter())
             .filter(|(step, _)| {
-                plan.steps.get(step.get()).is_some_and(|it| it.workflow == workflow)
+                plan.steps.get(step.get()).is_some_and(|step| step.workflow == workflow)
             })
             .map(|(_, stats)| stats)
             .collect();

@@ -3,7 +3,8 @@
 //!
 //! A step is described by a `call`, which is rendered to a `request`. The VU's `session` adds its
 //! cookies and credentials, and sends the request over an HTTP/1.1 `connection` or a `multiplexed`
-//! one. It then follows any `redirect`. The `client` holds what the VUs of a core share.
+//! one. It then follows any `redirect`. A `connection_set` keeps the connections between requests,
+//! and the `client` holds what the VUs of a core share.
 
 mod address;
 pub(crate) mod auth;
