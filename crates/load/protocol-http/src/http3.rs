@@ -107,6 +107,7 @@ impl Connection {
         answer: &mut Answer<'_>,
     ) -> Result<Reply, Failure> {
         let _in_flight = InFlight::new(&self.in_flight);
+        let _busy = self.lifetime.busy_until_dropped();
         self.request_count.set(self.request_count.get() + 1);
         // This discards any earlier response, such as a redirect, but keeps the event parser.
         answer.kept.clear();
@@ -164,7 +165,6 @@ impl Connection {
             }
         }
 
-        self.lifetime.start_idle_time();
         answer.trace.status.set(Some(status.as_u16()));
         // The type is shared with HTTP/2, where `grpc` has the status of a gRPC call.
         Ok(Reply { response: head.response, grpc: None, has_body: answer.kept.size > 0 })

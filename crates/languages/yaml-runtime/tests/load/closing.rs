@@ -128,11 +128,11 @@ fn a_stream_that_the_step_has_left_is_closed() {
     }
 }
 
-/// Responds to the first request of an HTTP/2 connection.
-fn respond_in_http2(stream: &mut TcpStream) -> io::Result<()> {
+/// Starts HTTP/2, and responds only to the request with this stream ID.
+fn respond_in_http2(stream: &mut TcpStream, stream_id: u8) -> io::Result<()> {
     const HEADERS: u8 = 1;
     const EMPTY_SETTINGS: &[u8] = b"\0\0\0\x04\0\0\0\0\0";
-    const STATUS_200: &[u8] = b"\0\0\x01\x01\x05\0\0\0\x01\x88";
+    const STATUS_200: u8 = 0x88;
 
     let mut preface = [0; 24];
     stream.read_exact(&mut preface)?;
@@ -141,12 +141,26 @@ fn respond_in_http2(stream: &mut TcpStream) -> io::Result<()> {
         // The frames of this client are shorter than 256 bytes.
         let mut header = [0; 9];
         stream.read_exact(&mut header)?;
-        let [_, _, length, kind, ..] = header;
+        let [_, _, length, kind, .., id] = header;
         stream.read_exact(&mut vec![0; length.into()])?;
-        if kind == HEADERS {
-            return stream.write_all(STATUS_200);
+        if kind == HEADERS && id == stream_id {
+            return stream.write_all(&[0, 0, 1, HEADERS, 5, 0, 0, 0, id, STATUS_200]);
         }
     }
+}
+
+#[test]
+fn the_wait_for_an_http2_response_that_never_comes_is_not_idle_time() {
+    let server = MockServer::raw(|mut stream| {
+        respond_in_http2(&mut stream, 3)?;
+        discard_input(&stream)
+    });
+    let get = format!("{{ get: 'http://{}/', timeout: 1500ms }}", server.address());
+
+    let observed = once("defaults: { http: { version: '2', idle: 1s } }", &[&*get; 2].join(", "));
+
+    assert_eq!(server.connection_count(), 1);
+    assert_eq!(observed.figures.outcomes()[Outcome::Ok], 1, "{:?}", errors(&observed));
 }
 
 #[test]
@@ -156,7 +170,7 @@ fn an_http2_connection_closes_at_its_limits_and_after_a_goaway() {
         [("idle: 100ms", &b""[..]), ("max_age: 100ms", b""), ("max_requests: 1", b""), ("", GOAWAY)]
     {
         assert_closed_after(&format!("version: '2', {limit}"), GET, move |stream| {
-            respond_in_http2(stream)?;
+            respond_in_http2(stream, 1)?;
             stream.write_all(farewell)
         });
     }

@@ -56,6 +56,12 @@ impl Lifetime {
         self.idle_since.set(clock::now());
     }
 
+    /// Returns a guard that starts the idle time when it is dropped. This covers requests that time
+    /// out, on a connection that survives them.
+    pub(crate) const fn busy_until_dropped(&self) -> Busy<'_> {
+        Busy(self)
+    }
+
     /// Records that a request has lost the connection before any response, which it may have done
     /// because the connection had been idle.
     #[cold]
@@ -72,5 +78,14 @@ impl Lifetime {
             || self.idle_max.is_some_and(|max| clock::now() - self.idle_since.get() >= max);
 
         self.requests_left.get() == 0 || is_too_old() || (is_idle && is_idle_too_long())
+    }
+}
+
+/// See [`Lifetime::busy_until_dropped`].
+pub(crate) struct Busy<'a>(&'a Lifetime);
+
+impl Drop for Busy<'_> {
+    fn drop(&mut self) {
+        self.0.start_idle_time();
     }
 }

@@ -96,6 +96,7 @@ impl Connection {
         request: &Request,
         answer: &mut Answer<'_>,
     ) -> Result<Reply, Failure> {
+        let _busy = self.lifetime.busy_until_dropped();
         let was_idle = self.state.borrow().streams.is_empty();
         let id = self.start_stream(request, answer).await?;
         let exchange = Exchange { state: &*self.state, id };
@@ -106,9 +107,6 @@ impl Connection {
         let is_lost = reply.is_err() && matches!(state.end_reason, Some(EndReason::Closed(_)));
         if is_lost && was_idle && answer.trace.first_byte.get().is_none() {
             self.lifetime.note_loss(answer.trace);
-        }
-        if state.streams.is_empty() {
-            self.lifetime.start_idle_time();
         }
         reply
     }

@@ -23,7 +23,13 @@ pub(crate) struct Duplex {
     /// Bytes at the start of the response buffer that have already been read.
     read_offset: usize,
     /// Keeps the I/O task alive.
-    _connection: Rc<Connection>,
+    connection: Rc<Connection>,
+}
+
+impl Drop for Duplex {
+    fn drop(&mut self) {
+        self.connection.lifetime.start_idle_time();
+    }
 }
 
 impl Connection {
@@ -37,7 +43,7 @@ impl Connection {
         answer.keep = Keep::All(KEPT_BYTES_MAX);
         let id = self.start_stream(request, answer).await?;
         let exchange = Exchange { state: Rc::clone(&self.state), id };
-        Ok(Duplex { exchange, read_offset: 0, _connection: Rc::clone(self) })
+        Ok(Duplex { exchange, read_offset: 0, connection: Rc::clone(self) })
     }
 }
 
