@@ -6,6 +6,10 @@ use std::io;
 use std::rc::Rc;
 use std::task::{Context, Poll};
 
+use rustix::fd::AsFd as _;
+use tokio::net::TcpStream;
+
+use crate::failure::Failure;
 use crate::stream::Stream;
 use crate::sweep::{Sweep, start_sweeping};
 
@@ -43,6 +47,18 @@ impl SweptStream {
             Rc::new(Shared { stream: stream.into(), has_answered_close: Cell::new(false) });
         start_sweeping(Rc::<Shared>::downgrade(&shared));
         Self(shared)
+    }
+
+    /// Sweeps a socket that a library owns. This takes a second file descriptor, so the connection
+    /// stays open until both are dropped.
+    ///
+    /// # Errors
+    ///
+    /// If the process has no file descriptors left.
+    pub fn duplicate(socket: &TcpStream) -> Result<Self, Failure> {
+        let duplicate = socket.as_fd().try_clone_to_owned();
+        let duplicate = duplicate.and_then(|descriptor| TcpStream::from_std(descriptor.into()));
+        Ok(Self::new(Stream::Tcp(duplicate.map_err(|error| Failure::of_opening(&error))?)))
     }
 
     /// Another handle to the connection, for a task that reads while the owner does not.

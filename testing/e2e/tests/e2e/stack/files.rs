@@ -1,7 +1,11 @@
 //! FTP against pyftpdlib, and SFTP and SCP against OpenSSH.
 
 use std::fs;
+use std::io::{self, BufRead as _, BufReader, Write as _};
+use std::net::Shutdown;
+use std::sync::{Mutex, mpsc};
 
+use hyperscale_mock_server::{MockServer, discard_input};
 use hyperscale_test_requires::needs;
 use hyperscale_testkit::{Process, WITHIN, World, free_addresses, until};
 use serde_json::json;
@@ -388,4 +392,38 @@ fn a_step_without_a_name_is_called_by_what_it_does() {
 
     let names = [0, 1].map(|at| summary["steps"][at]["name"].as_str().unwrap());
     assert_eq!(names, ["main/ftp put a", "main/sftp get"]);
+}
+
+#[test]
+fn an_idle_ftp_session_answers_the_close_of_its_server() {
+    let (logged_in, sessions) = mpsc::channel();
+    let server = MockServer::raw(move |mut stream| {
+        stream.write_all(b"220 hello\r\n")?;
+        for command in BufReader::new(stream.try_clone()?).lines() {
+            match command?.split(' ').next() {
+                Some("USER") => stream.write_all(b"230 welcome\r\n")?,
+                Some("DELE") => break,
+                _ => stream.write_all(b"200 ok\r\n")?,
+            }
+        }
+        stream.write_all(b"250 deleted\r\n")?;
+        logged_in.send(stream).map_err(io::Error::other)
+    });
+
+    // While the VU waits for a second server, that server ends the session. It responds once the
+    // client has closed its side too.
+    let sessions = Mutex::new(sessions);
+    let witness = MockServer::raw(move |mut stream| {
+        let mut session = sessions.lock().unwrap().recv().map_err(io::Error::other)?;
+        session.write_all(b"421 idle for too long\r\n")?;
+        session.shutdown(Shutdown::Write)?;
+        discard_input(&session)?;
+        writeln!(stream, "closed")
+    });
+
+    let delete = format!("ftp: {{ url: 'ftp://{}', delete: a }}", server.address());
+    let wait = format!(r#"tcp: {{ to: '{}', until: "\n" }}, timeout: 10s"#, witness.address());
+    let (outcomes, output) = run_once(&World::new(), &[&delete, &wait]);
+
+    assert_eq!(outcomes, ["ok", "ok"], "{output}");
 }

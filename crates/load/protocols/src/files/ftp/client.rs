@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::task::{Poll, ready};
 
 use futures_util::FutureExt as _;
-use hyperscale_net::{Failure, Origin};
+use hyperscale_net::{Failure, Origin, SweptStream};
 use hyperscale_protocol::dialog::{Client, TaskError, one_line};
 use hyperscale_protocol::server_url::{Scheme, ServerUrl};
 use hyperscale_protocol::spec::Spec;
@@ -49,6 +49,8 @@ pub(crate) struct Ftp {
     /// Whether the connection must not be reused.
     is_closing: bool,
     _dialing: BackgroundTask,
+    /// Answers the server's close between steps.
+    _swept_control: SweptStream,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -114,6 +116,7 @@ impl Client for Ftp {
         let (stream, opened) = shared.dialer.dial(&origin, &[]).await?;
         trace.opened(opened);
         let stream = dialing::into_tcp(stream)?;
+        let swept_control = SweptStream::duplicate(&stream)?;
         let dial_state = Rc::<DialState>::default();
         let (handle, dialing_task) =
             dialing::start(Rc::clone(&shared.dialer), origin, &stream, Rc::clone(&dial_state))?;
@@ -135,6 +138,7 @@ impl Client for Ftp {
             uses_epsv: true,
             is_closing: false,
             _dialing: dialing_task,
+            _swept_control: swept_control,
         };
         Ok((client, greeting))
     }
