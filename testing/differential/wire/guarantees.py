@@ -111,6 +111,10 @@ def is_closed_early(case: Case, run: Run, connection: Connection) -> bool:
         return False
     if case.setup is Setup.NGINX_GOAWAY and len(connection.requests) == REQUESTS_BEFORE_GOAWAY:
         return False
+    # nginx sends GOAWAY at its keep-alive timeout, and the client's answer can precede nginx's own FIN.
+    keep_alive = case.setup.keep_alive
+    if case.setup.has_http2 and keep_alive and connection.final_idle_seconds > keep_alive - EARLY_SECONDS:
+        return False
 
     if case.has_arrival_rate or (case.limits and case.limits.pool_size):
         # The connections belong to a core, whose last iteration can precede that of another core.
