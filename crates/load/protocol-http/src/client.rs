@@ -13,7 +13,7 @@ use hyperscale_protocol::{
     VuContext,
 };
 
-use crate::http::connection_set::{ConnectionSet, IdleLimits};
+use crate::http::connection_set::IdleLimits;
 use crate::http::jar::Jar;
 use crate::http::session::{HttpClient, Session};
 use crate::http::settings::{Cookies, HttpSettings, HttpSettingsError};
@@ -173,10 +173,6 @@ impl Protocols {
     }
 }
 
-/// Keeps the idle HTTP and gRPC connections of a VU open after its end.
-#[derive(Debug)]
-pub struct KeptConnections(Rc<ConnectionSet>);
-
 /// The protocol state of a VU.
 #[derive(Debug, Default)]
 pub struct Sessions {
@@ -194,15 +190,18 @@ impl Sessions {
         }
     }
 
-    /// Lets the VU's connections outlive it.
+    /// Returns sessions that have only the VU's HTTP and gRPC connections, so that these can outlive
+    /// the VU.
     #[must_use]
-    pub fn keep_connections(&self) -> KeptConnections {
-        KeptConnections(Rc::clone(&self.http.own_connections))
+    pub fn keep_connections(&self) -> Box<Self> {
+        let mut kept = Box::<Self>::default();
+        kept.adopt_connections(self);
+        kept
     }
 
     /// Continues with the connections of an earlier VU.
-    pub fn adopt_connections(&mut self, KeptConnections(connections): KeptConnections) {
-        self.http.own_connections = connections;
+    pub fn adopt_connections(&mut self, earlier: &Self) {
+        self.http.own_connections = Rc::clone(&earlier.http.own_connections);
     }
 
     /// Takes the connections whose turn it is, if the load has turns and the VU has none yet.

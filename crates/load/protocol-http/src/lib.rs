@@ -62,7 +62,7 @@ pub static GRAPHQL_WS: Registered = Registered::of::<graphql_ws::GraphqlWs>();
 /// The registry entry for the Model Context Protocol.
 pub static MCP: Registered = Registered::of::<mcp::Mcp>();
 
-pub use crate::client::{KeptConnections, Protocols, Sessions};
+pub use crate::client::{Protocols, Sessions};
 pub use crate::http::auth::UrlAuth;
 pub use crate::http::cache::{Cache, CacheLookup};
 pub use crate::http::call::{

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use hyperscale_metrics::LoadCause;
 use hyperscale_net::clock;
 use hyperscale_plan::{IterationCounts, Load};
-use hyperscale_protocol_http::KeptConnections;
+use hyperscale_protocol_http::Sessions;
 use tokio::task::JoinSet;
 
 use crate::error::ExecutionError;
@@ -156,8 +156,9 @@ impl VuPool {
     }
 
     /// Takes the connections that VUs have left open when they exited.
-    pub(crate) fn take_kept_connections(&mut self) -> Vec<KeptConnections> {
-        self.vus.values_mut().filter_map(|vu| vu.exit.as_mut()?.connections.take()).collect()
+    pub(crate) fn take_kept_connections(&mut self) -> Vec<Sessions> {
+        let kept = self.vus.values_mut().filter_map(|vu| vu.exit.as_mut()?.connections.take());
+        kept.map(|sessions| *sessions).collect()
     }
 
     /// Waits until an instant, a change of the run, the exit of a VU, or the start or end of a

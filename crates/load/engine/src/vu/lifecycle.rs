@@ -24,7 +24,7 @@ use std::time::Duration;
 use hyperscale_metrics::LoadCause;
 use hyperscale_protocol::cold_future;
 use hyperscale_protocol::contract::Ending;
-use hyperscale_protocol_http::{KeptConnections, Sessions};
+use hyperscale_protocol_http::Sessions;
 use tokio::task::JoinSet;
 
 use crate::vu::behavior::{Behavior, SavedVu};
@@ -60,7 +60,7 @@ pub(crate) struct VuExit {
     /// State for its return, with `Policy::keeps_removed_vus`.
     pub(crate) saved: Option<(SavedVu, Box<Sessions>)>,
     /// Its idle connections, with the same policy. They stay even if it has lost its state.
-    pub(crate) connections: Option<KeptConnections>,
+    pub(crate) connections: Option<Box<Sessions>>,
 }
 
 impl VuExit {
@@ -68,7 +68,7 @@ impl VuExit {
     pub(crate) fn resume(self, vu: &mut Vu) -> Option<SavedVu> {
         vu.begun = self.begun;
         if let Some(connections) = self.connections {
-            vu.net.sessions.adopt_connections(connections);
+            vu.net.sessions.adopt_connections(&connections);
         }
 
         let (saved, sessions) = self.saved?;
