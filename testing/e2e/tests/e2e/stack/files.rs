@@ -396,7 +396,7 @@ fn a_step_without_a_name_is_called_by_what_it_does() {
 
 #[test]
 fn an_idle_ftp_session_answers_the_close_of_its_server() {
-    let (logged_in, sessions) = mpsc::channel();
+    let (logged_in, sessions) = mpsc::sync_channel(1);
     let server = MockServer::raw(move |mut stream| {
         stream.write_all(b"220 hello\r\n")?;
         for command in BufReader::new(stream.try_clone()?).lines() {
