@@ -256,6 +256,7 @@ impl Sessions {
 
     /// Makes all connections of the VU with this number come from one local address.
     pub fn keep_local_address(&mut self, vu: u64) {
+        // The conversion fails only beyond four billion VUs. Such a VU has no fixed address.
         self.http.network.source = u32::try_from(vu).ok();
     }
 

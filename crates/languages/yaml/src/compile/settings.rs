@@ -52,12 +52,14 @@ impl<'n> Compiler<'n> {
             },
             connections: self.connections(http),
             min_connections: self.min_connections(http),
+
             // The next three settings limit the reuse of one connection.
             max_requests: self.read(http.get("max_requests"), |consts, node| {
                 consts.count_within(node, 1, u64::MAX)
             }),
             max_age: self.read(http.get("max_age"), Consts::positive_duration),
             idle: self.read(http.get("idle"), Consts::positive_duration),
+
             cookies: match self.read_choice(http.get("cookies")).as_deref() {
                 // The key also takes a boolean, which `read_choice` returns as it is spelled.
                 Some("false" | "False" | "FALSE") => Cookies::Off,
@@ -70,6 +72,7 @@ impl<'n> Compiler<'n> {
             compression: self
                 .read(http.get("compression"), Consts::bool)
                 .unwrap_or(standard.compression),
+
             // This comes from `observe`. It is the sampled fraction of traces in parts per million,
             // or `None` to send no `traceparent` header.
             traces: self.traces(file),

@@ -99,11 +99,13 @@ pub fn exchange<C: Caller>(
             // The example of a request without a response must not show an earlier one.
             kept.clear();
             let keep = keep_for_transcript(caller.options().keep, notes.is_some());
+
             let try_result = {
                 let answer = Answer::new(&call.trace, keep, kept, notes.as_deref_mut());
                 let mut pending = PendingAnswer { answer, caller, call: &call };
                 let timeout = caller.options().timeout;
                 let first_byte_limit = first_byte_limit_of(caller.options(), &call);
+
                 // The future is pinned where it is created, because a move would copy all of it.
                 let result = watchdog
                     .run_with_timeout(

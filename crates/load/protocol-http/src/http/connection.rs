@@ -235,6 +235,7 @@ impl Connection {
                 }
             }
         }
+
         Poll::Ready(Ok(()))
     }
 

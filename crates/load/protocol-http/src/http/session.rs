@@ -292,6 +292,7 @@ async fn follow_up(
                 let message = format!("too many redirects: stopped after {max_redirects}");
                 return Err(Failure::new(Outcome::HttpOther, message));
             }
+
             let location = response.location().unwrap_or_default();
             prepared =
                 prepared.redirected(response.status, location, &http.secrets).map_err(|error| {
@@ -312,6 +313,7 @@ async fn follow_up(
             {
                 answer.reason = reason;
             }
+
             answer.kept.earlier_cookies = earlier_cookies;
             return Ok(response);
         }

@@ -62,6 +62,7 @@ impl EndReason {
             }
             Self::Closed(message) => Failure::new(Outcome::Reset, message),
             Self::TlsRefused(message) => Failure::new(Outcome::Tls, message),
+
             &Self::Reset(code) => {
                 let kind = match code {
                     REFUSED_STREAM => FailureKind::Declined,
@@ -72,6 +73,7 @@ impl EndReason {
                 let message = format!("the server reset the stream ({})", error_name(code));
                 Failure { kind, refusal, ..Failure::new(Outcome::Reset, message) }
             }
+
             // Only requests that the server has not processed end this way, so even a POST can be
             // resent.
             &Self::GoAway { last_stream, code } => {

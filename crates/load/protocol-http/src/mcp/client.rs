@@ -114,6 +114,7 @@ impl Client {
                 }
                 Err(error) => return Err(error),
             };
+
             let body = match whole_body(answer.kept) {
                 Ok(body) => body,
                 Err(error) => {

@@ -224,6 +224,7 @@ impl Ftp {
             Verb::Delete => {
                 return self.control.rm(path).await.map(|()| DELETED).map_err(task_error);
             }
+
             Verb::Put(content) => {
                 let mut transfer = self.control.put_with_stream(path).await.map_err(task_error)?;
                 let mut copied = Ok(());
@@ -236,6 +237,7 @@ impl Ftp {
                 }
                 (transfer, copied)
             }
+
             Verb::Get => {
                 let mut transfer = self.control.retr_as_stream(path).await.map_err(task_error)?;
                 let copied = self.receive(&mut transfer, |bytes| {
@@ -247,6 +249,7 @@ impl Ftp {
                 let copied = copied.await;
                 (transfer, copied)
             }
+
             Verb::List => {
                 // `NLST` lists only names. Either of these replies means that the transfer begins.
                 let opening = [Status::AboutToSend, Status::AlreadyOpen];
