@@ -504,16 +504,19 @@ mod tests {
 
     #[tokio::test]
     async fn a_request_to_a_frozen_gate_ends() {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let api = Api::new(vec![listener.local_addr().unwrap().to_string()], None);
-        let freeze = async {
-            let (stream, _) = listener.accept().await.unwrap();
-            stream.peek(&mut [0]).await.unwrap();
+        let (arrival, mut has_arrived) = watch::channel(());
+        let gate = MockServer::http(move |_| {
+            arrival.send_replace(());
+            Response::raw("").then_hang()
+        });
+        let api = Api::new(vec![gate.address().to_string()], None);
+        // With a clock that is paused any earlier, the connection itself would time out.
+        let skip_the_wait = async {
+            has_arrived.changed().await.unwrap();
             tokio::time::pause();
-            stream
         };
 
-        let (jobs, _open_stream) = tokio::join!(api.get::<Vec<String>>("/jobs"), freeze);
+        let (jobs, ()) = tokio::join!(api.get::<Vec<String>>("/jobs"), skip_the_wait);
 
         assert_eq!(jobs.unwrap_err().to_string(), "the gate has not responded for 90 s");
     }

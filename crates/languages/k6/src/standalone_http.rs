@@ -216,23 +216,16 @@ async fn exchange(
 
 #[cfg(test)]
 mod tests {
-    use std::io::{BufRead as _, BufReader, Write as _};
-    use std::net::TcpListener;
+    use hyperscale_mock_server::{MockServer, Response};
 
     use super::*;
 
     #[test]
     fn a_module_that_cannot_be_decompressed_is_an_error() {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let url = format!("http://{}/lib.js", listener.local_addr().unwrap());
-        std::thread::spawn(move || {
-            let (mut stream, _) = listener.accept().unwrap();
-            BufReader::new(&stream).lines().find(|line| line.as_ref().unwrap().is_empty());
-            let head = "HTTP/1.1 200 OK\r\ncontent-encoding: gzip\r\ncontent-length: 4";
-            write!(stream, "{head}\r\n\r\noops").unwrap();
-        });
+        let server =
+            MockServer::http(|_| Response::ok().header("content-encoding", "gzip").body("oops"));
 
-        let error = fetch(&url).unwrap_err().to_string();
+        let error = fetch(&format!("{}/lib.js", server.url())).unwrap_err().to_string();
 
         assert!(error.contains("gzip"), "{error}");
     }

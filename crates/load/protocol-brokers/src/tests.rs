@@ -11,11 +11,9 @@ use std::time::Duration;
 use hyperscale_net::{Failure, VuNetwork};
 use hyperscale_plan::Secrets;
 use hyperscale_protocol::{
-    Answer, BackgroundTask, Files, Keep, KeptResponse, Protocol as _, Shared, Trace, VuContext,
+    Answer, Files, Keep, KeptResponse, Protocol as _, Shared, Trace, VuContext,
 };
 use serde_json::Value;
-use tokio::net::{TcpListener, TcpStream};
-use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::broker::client::Broker;
@@ -49,36 +47,6 @@ impl<B: Broker> TestVu<B> {
         let step = Box::pin(BrokerProtocol::<B>::call(&mut self.0, &call, vu, &mut answer));
         timeout(WITHIN, step).await.expect("the step hangs")?;
         Ok(trace.resent.get())
-    }
-}
-
-/// Listens on loopback. Dropping it also closes its connections.
-struct MockBroker {
-    address: String,
-    _task: BackgroundTask,
-}
-
-impl MockBroker {
-    async fn start<F>(serve: impl Fn(TcpStream) -> F + 'static) -> Self
-    where
-        F: Future<Output = std::io::Result<()>> + 'static,
-    {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap().to_string();
-        let task = BackgroundTask::new(async move {
-            let mut connections = JoinSet::new();
-            while let Ok((stream, _)) = listener.accept().await {
-                connections.spawn_local(serve(stream));
-            }
-        });
-        Self { address, _task: task }
-    }
-
-    async fn silent() -> Self {
-        Self::start(|mut stream| async move {
-            tokio::io::copy(&mut stream, &mut tokio::io::sink()).await.map(drop)
-        })
-        .await
     }
 }
 

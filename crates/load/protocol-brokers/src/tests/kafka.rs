@@ -1,14 +1,14 @@
-use std::cell::RefCell;
-use std::rc::Rc;
+use std::io::{self, Read as _, Write as _};
+use std::net::TcpStream;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use hyperscale_mock_server::MockServer;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
 use serde_json::{Value, json};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 
-use super::{MockBroker, TestVu, until};
+use super::{TestVu, until};
 use crate::kafka::client::Kafka;
 
 const ZERO: &[u8] = &[0; 4];
@@ -21,44 +21,52 @@ const SESSION_LIFETIME_MS: i64 = 1;
 /// A cluster of one broker, with one empty partition.
 struct MockCluster {
     /// Each error is returned once.
-    errors: RefCell<Vec<(ApiKey, ResponseError)>>,
-    requests: RefCell<Vec<ApiKey>>,
+    errors: Mutex<Vec<(ApiKey, ResponseError)>>,
+    requests: Mutex<Vec<ApiKey>>,
 }
 
 impl MockCluster {
-    async fn start(errors: &[(ApiKey, ResponseError)]) -> (MockBroker, Rc<Self>) {
+    fn start(errors: &[(ApiKey, ResponseError)]) -> (MockServer, Arc<Self>) {
         let cluster =
-            Rc::new(Self { errors: RefCell::new(errors.to_vec()), requests: RefCell::default() });
-        let served = Rc::clone(&cluster);
-        (MockBroker::start(move |stream| Rc::clone(&served).serve(stream)).await, cluster)
+            Arc::new(Self { errors: Mutex::new(errors.to_vec()), requests: Mutex::default() });
+        let served = Arc::clone(&cluster);
+        (MockServer::raw(move |stream| served.serve(stream)), cluster)
     }
 
-    async fn serve(self: Rc<Self>, mut stream: TcpStream) -> std::io::Result<()> {
+    #[expect(clippy::disallowed_methods, reason = "the broker runs in real time")]
+    fn serve(&self, mut stream: TcpStream) -> io::Result<()> {
         let port = stream.local_addr()?.port();
         loop {
-            let mut request = vec![0_u8; stream.read_u32().await? as usize];
-            stream.read_exact(&mut request).await?;
+            let request = read_request(&mut stream)?;
             let api = ApiKey::try_from(i16::from(request[1])).unwrap();
-            self.requests.borrow_mut().push(api);
+            self.requests.lock().unwrap().push(api);
 
             // A real broker also holds these requests for a while.
             if matches!(api, ApiKey::Fetch | ApiKey::Produce) {
-                tokio::time::sleep(Duration::from_millis(10)).await;
+                std::thread::sleep(Duration::from_millis(10));
             }
             let body = response(api, &self.take_error(api).to_be_bytes(), port);
-            stream.write_all(&with_length(&[&request[4..8], &body[..]].concat())).await?;
+            stream.write_all(&with_length(&[&request[4..8], &body[..]].concat()))?;
         }
     }
 
     fn take_error(&self, api: ApiKey) -> i16 {
-        let mut errors = self.errors.borrow_mut();
+        let mut errors = self.errors.lock().unwrap();
         let index = errors.iter().position(|(failing, _)| *failing == api);
         index.map_or(0, |index| errors.remove(index).1.code())
     }
 
     fn count(&self, api: ApiKey) -> usize {
-        self.requests.borrow().iter().filter(|request| **request == api).count()
+        self.requests.lock().unwrap().iter().filter(|request| **request == api).count()
     }
+}
+
+fn read_request(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
+    let mut length = [0; 4];
+    stream.read_exact(&mut length)?;
+    let mut request = vec![0; u32::from_be_bytes(length) as usize];
+    stream.read_exact(&mut request)?;
+    Ok(request)
 }
 
 fn with_length(bytes: &[u8]) -> Vec<u8> {
@@ -95,8 +103,8 @@ fn response(api: ApiKey, error: &[u8], port: u16) -> Vec<u8> {
     }
 }
 
-fn publishing_step(broker: &MockBroker) -> Value {
-    json!({ "url": format!("kafka://{}", broker.address), "publish": "t", "send": "a" })
+fn publishing_step(broker: &MockServer) -> Value {
+    json!({ "url": format!("kafka://{}", broker.address()), "publish": "t", "send": "a" })
 }
 
 #[tokio::test(flavor = "local")]
@@ -107,14 +115,13 @@ async fn a_consumer_survives_retriable_errors_without_a_rebalance() {
         (ApiKey::Fetch, ResponseError::UnknownTopicOrPartition),
         (ApiKey::OffsetCommit, ResponseError::RequestTimedOut),
         (ApiKey::Heartbeat, ResponseError::NotCoordinator),
-    ])
-    .await;
-    let url = format!("kafka://{}", broker.address);
+    ]);
+    let url = format!("kafka://{}", broker.address());
     let step = json!({ "url": url, "subscribe": "t", "group": "g", "wait": "10ms" });
     let mut vu = TestVu::<Kafka>::new();
 
     let retries = vu.run(&step).await.unwrap();
-    until(|| cluster.errors.borrow().is_empty() && cluster.count(ApiKey::Fetch) > 3).await;
+    until(|| cluster.errors.lock().unwrap().is_empty() && cluster.count(ApiKey::Fetch) > 3).await;
     vu.run(&step).await.unwrap();
 
     assert!(retries >= 3);
@@ -129,7 +136,7 @@ async fn a_producer_follows_the_leader_but_does_not_resend_an_appended_batch() {
         (ResponseError::NotEnoughReplicasAfterAppend, 1, None, 1),
         (ResponseError::TopicAuthorizationFailed, 1, None, 1),
     ] {
-        let (broker, cluster) = MockCluster::start(&[(ApiKey::Produce, error)].repeat(times)).await;
+        let (broker, cluster) = MockCluster::start(&[(ApiKey::Produce, error)].repeat(times));
 
         let result = TestVu::<Kafka>::new().run(&publishing_step(&broker)).await;
 
@@ -140,9 +147,9 @@ async fn a_producer_follows_the_leader_but_does_not_resend_an_appended_batch() {
 
 #[tokio::test(flavor = "local")]
 async fn a_topic_operation_follows_the_controller() {
-    let (broker, _) =
-        MockCluster::start(&[(ApiKey::DeleteTopics, ResponseError::NotController)]).await;
-    let step = json!({ "url": format!("kafka://{}", broker.address), "admin": { "delete": "t" } });
+    let (broker, _) = MockCluster::start(&[(ApiKey::DeleteTopics, ResponseError::NotController)]);
+    let step =
+        json!({ "url": format!("kafka://{}", broker.address()), "admin": { "delete": "t" } });
 
     let retries = TestVu::<Kafka>::new().run(&step).await.unwrap();
 
@@ -151,25 +158,25 @@ async fn a_topic_operation_follows_the_controller() {
 
 #[tokio::test(flavor = "local")]
 async fn an_expired_login_is_renewed_on_the_same_connection() {
-    let (broker, cluster) = MockCluster::start(&[]).await;
-    let url = format!("kafka://ann:secret@{}", broker.address);
+    let (broker, cluster) = MockCluster::start(&[]);
+    let url = format!("kafka://ann:secret@{}", broker.address());
     let step = json!({ "url": url, "publish": "t", "send": "a" });
     let mut vu = TestVu::<Kafka>::new();
     vu.run(&step).await.unwrap();
-    cluster.requests.borrow_mut().clear();
+    cluster.requests.lock().unwrap().clear();
 
     vu.run(&step).await.unwrap();
 
     let expected = [ApiKey::SaslHandshake, ApiKey::SaslAuthenticate, ApiKey::Produce];
-    assert_eq!(cluster.requests.take(), expected);
+    assert_eq!(*cluster.requests.lock().unwrap(), expected);
 }
 
 #[tokio::test(flavor = "local")]
 async fn a_silent_bootstrap_broker_is_skipped() {
-    let silent = MockBroker::silent().await;
-    let (broker, cluster) = MockCluster::start(&[]).await;
+    let silent = MockServer::silent();
+    let (broker, cluster) = MockCluster::start(&[]);
     let mut step = publishing_step(&silent);
-    step["brokers"] = json!([broker.address]);
+    step["brokers"] = json!([broker.address()]);
 
     TestVu::<Kafka>::new().run(&step).await.unwrap();
 

@@ -1,46 +1,48 @@
-use std::cell::Cell;
-use std::rc::Rc;
+use std::io::{self, Read as _, Write as _};
+use std::net::TcpStream;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 
+use hyperscale_mock_server::MockServer;
 use serde_json::json;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 
-use super::{MockBroker, TestVu, until};
+use super::{TestVu, until};
 use crate::mqtt::Mqtt;
 
 #[derive(Default)]
 struct Packets {
-    connects: Cell<u32>,
-    disconnects: Cell<u32>,
+    connects: AtomicU32,
+    disconnects: AtomicU32,
 }
 
-async fn serve(mut stream: TcpStream, packets: Rc<Packets>) -> std::io::Result<()> {
+fn serve(mut stream: TcpStream, packets: &Packets) -> io::Result<()> {
     const CONNECT: u8 = 0x10;
     const DISCONNECT: u8 = 0xe0;
     loop {
-        let kind = stream.read_u8().await?;
-        let mut body = vec![0; usize::from(stream.read_u8().await?)];
-        stream.read_exact(&mut body).await?;
+        let mut header = [0; 2];
+        stream.read_exact(&mut header)?;
+        let [kind, length] = header;
+        stream.read_exact(&mut vec![0; usize::from(length)])?;
 
         if kind == CONNECT {
-            packets.connects.update(|count| count + 1);
-            stream.write_all(b"\x20\x02\0\0").await?;
+            packets.connects.fetch_add(1, Ordering::SeqCst);
+            stream.write_all(b"\x20\x02\0\0")?;
         } else if kind == DISCONNECT {
-            packets.disconnects.update(|count| count + 1);
+            packets.disconnects.fetch_add(1, Ordering::SeqCst);
         }
     }
 }
 
-async fn broker(packets: &Rc<Packets>) -> MockBroker {
-    let packets = Rc::clone(packets);
-    MockBroker::start(move |stream| serve(stream, Rc::clone(&packets))).await
+fn broker(packets: &Arc<Packets>) -> MockServer {
+    let packets = Arc::clone(packets);
+    MockServer::raw(move |stream| serve(stream, &packets))
 }
 
 #[tokio::test(flavor = "local")]
 async fn a_vu_keeps_the_connections_of_its_eight_latest_users() {
-    let packets = Rc::<Packets>::default();
-    let broker = broker(&packets).await;
-    let url = format!("mqtt://{}", broker.address);
+    let packets = Arc::<Packets>::default();
+    let broker = broker(&packets);
+    let url = format!("mqtt://{}", broker.address());
     let mut vu = TestVu::<Mqtt>::new();
 
     for number in 0..20 {
@@ -49,21 +51,21 @@ async fn a_vu_keeps_the_connections_of_its_eight_latest_users() {
         }
     }
 
-    assert_eq!(packets.connects.get(), 21);
-    until(|| packets.disconnects.get() == 21 - 8).await;
+    assert_eq!(packets.connects.load(Ordering::SeqCst), 21);
+    until(|| packets.disconnects.load(Ordering::SeqCst) == 21 - 8).await;
 }
 
 #[tokio::test(flavor = "local")]
 async fn users_with_one_client_id_take_turns() {
-    let packets = Rc::<Packets>::default();
-    let broker = broker(&packets).await;
-    let url = format!("mqtt://{}", broker.address);
+    let packets = Arc::<Packets>::default();
+    let broker = broker(&packets);
+    let url = format!("mqtt://{}", broker.address());
     let mut vu = TestVu::<Mqtt>::new();
 
     for user in ["ann", "bob", "ann"] {
         vu.run(&json!({ "url": url, "version": 3, "user": user, "client_id": "a" })).await.unwrap();
     }
 
-    assert_eq!(packets.connects.get(), 3);
-    until(|| packets.disconnects.get() == 2).await;
+    assert_eq!(packets.connects.load(Ordering::SeqCst), 3);
+    until(|| packets.disconnects.load(Ordering::SeqCst) == 2).await;
 }
