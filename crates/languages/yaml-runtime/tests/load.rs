@@ -28,6 +28,8 @@ use hyperscale_protocol_http::HttpCall;
 use hyperscale_yaml::{CompileOptions, compile};
 use hyperscale_yaml_runtime::StepRuntime;
 
+#[path = "load/async_servers.rs"]
+mod async_servers;
 #[path = "load/bad_responses.rs"]
 mod bad_responses;
 #[path = "load/bandwidth.rs"]

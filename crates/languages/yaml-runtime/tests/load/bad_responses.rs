@@ -2,6 +2,7 @@
 
 use hyperscale_protocol::decode::encode;
 
+use super::async_servers::{Http2Faults, Http2Server};
 use super::http1::{Server, assert_outcomes, once, path};
 use super::*;
 
@@ -36,32 +37,29 @@ fn http1_server() -> Server {
     })
 }
 
-fn http2_server(world: &World) -> String {
-    let listener = world.runtime.block_on(tokio::net::TcpListener::bind("127.0.0.1:0")).unwrap();
-    let address = listener.local_addr().unwrap().to_string();
-    world.runtime.spawn(async move {
-        while let Ok((stream, _)) = listener.accept().await {
-            let mut connection = h2::server::handshake(stream).await.unwrap();
-            while let Some(Ok((request, mut respond))) = connection.accept().await {
-                let (encoding, body) = compressed(request.uri().path());
-                let head = http::Response::builder().header("content-encoding", encoding);
-                let mut out = respond.send_response(head.body(()).unwrap(), false).unwrap();
-                out.send_data(body.into(), true).unwrap();
-            }
-        }
-    });
-    address
+fn http2_server(world: &World) -> Http2Server {
+    Http2Server::start(world, Http2Faults::default(), |request, mut responder| async move {
+        let (encoding, body) = compressed(request.uri().path());
+        let head = http::Response::builder().header("content-encoding", encoding);
+        let mut out = responder.send_response(head.body(()).unwrap(), false).unwrap();
+        out.send_data(body.into(), true).unwrap();
+    })
 }
 
 #[test]
 fn a_body_that_cannot_be_decoded_fails_even_if_it_is_not_read() {
     let world = World::new();
-    let server = http1_server();
-    for (version, address) in [("1.1", server.address.clone()), ("2", http2_server(&world))] {
+    let http1 = http1_server();
+    let http2 = http2_server(&world);
+
+    for (version, address) in [("1.1", http1.address.clone()), ("2", http2.address().to_string())] {
         for (samples, check) in [(0, ""), (3, ""), (3, "check: [ 'body.contains(\"1\")' ]")] {
             let start = format!(
-                "target: http://{address}\n\
-                 defaults: {{ samples: {samples}, http: {{ version: {version} }} }}"
+                "
+target: http://{address}
+defaults:
+  samples: {samples}
+  http: {{ version: {version} }}"
             );
             let steps = ["gzip", "deflate", "br", "zstd"].map(|encoding| {
                 // All have the same headers, which HTTP/2 recognizes from the third on.
@@ -74,7 +72,8 @@ fn a_body_that_cannot_be_decoded_fails_even_if_it_is_not_read() {
 
             assert_outcomes(&observed, &[(Outcome::Ok, 8), (Outcome::Protocol, 8)]);
             let errors = errors(&observed);
-            assert!(errors.iter().all(|it| it.starts_with("cannot decode the body")), "{errors:?}");
+            let is_about_decoding = |error: &&str| error.starts_with("cannot decode the body");
+            assert!(errors.iter().all(is_about_decoding), "{errors:?}");
         }
     }
 }

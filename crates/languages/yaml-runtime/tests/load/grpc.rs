@@ -1,9 +1,8 @@
 //! gRPC against a server that responds as proxies and unusual servers do.
 
-use std::sync::atomic::{AtomicU64, Ordering};
-
 use h2::Reason;
 
+use super::async_servers::{Http2Faults, Http2Request, Http2Server, Responder};
 use super::http1::{assert_outcomes, once};
 use super::*;
 
@@ -16,31 +15,12 @@ fn framed(is_compressed: bool, message: &[u8]) -> Vec<u8> {
 }
 
 /// Refuses the first `refusals` streams, and responds to the others as their header `x-do` says.
-/// Counts all streams.
-pub(super) fn server(world: &World, refusals: u64) -> (String, Arc<AtomicU64>) {
-    let listener = world.runtime.block_on(tokio::net::TcpListener::bind("127.0.0.1:0")).unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
-    let streams = Arc::<AtomicU64>::default();
-    let counted = Arc::clone(&streams);
-    world.runtime.spawn(async move {
-        while let Ok((stream, _)) = listener.accept().await {
-            let mut connection = h2::server::handshake(stream).await.unwrap();
-            while let Some(Ok((request, mut respond))) = connection.accept().await {
-                if counted.fetch_add(1, Ordering::SeqCst) < refusals {
-                    respond.send_reset(Reason::REFUSED_STREAM);
-                } else {
-                    tokio::spawn(answer(request, respond));
-                }
-            }
-        }
-    });
-    (url, streams)
+pub(super) fn server(world: &World, refusals: u64) -> Http2Server {
+    let faults = Http2Faults { refused_streams: refusals, ..Http2Faults::default() };
+    Http2Server::start(world, faults, answer)
 }
 
-async fn answer(
-    request: http::Request<h2::RecvStream>,
-    mut respond: h2::server::SendResponse<bytes::Bytes>,
-) -> Result<(), h2::Error> {
+async fn answer(request: Http2Request, mut respond: Responder) -> Result<(), h2::Error> {
     let (head, mut body) = request.into_parts();
     let action = head.headers["x-do"].to_str().unwrap();
     let mut received = Vec::new();
@@ -94,7 +74,8 @@ pub(super) fn call(url: &str, action: &str, more: &str) -> String {
 #[test]
 fn calls_without_a_status_get_the_one_that_the_protocol_prescribes() {
     let world = World::new();
-    let (url, _) = server(&world, 0);
+    let server = server(&world, 0);
+    let url = server.url();
     let rows = [
         ("503", "", 14),
         ("404", "", 12),
@@ -119,7 +100,8 @@ fn calls_without_a_status_get_the_one_that_the_protocol_prescribes() {
 #[test]
 fn the_message_of_a_status_is_decoded() {
     let world = World::new();
-    let (url, _) = server(&world, 0);
+    let server = server(&world, 0);
+    let url = server.url();
 
     let observed = once("", &call(&url, "refuse", ""));
 
@@ -129,8 +111,10 @@ fn the_message_of_a_status_is_decoded() {
 #[test]
 fn a_unary_call_needs_exactly_one_message() {
     let world = World::new();
-    let (url, _) = server(&world, 0);
-    let (nothing, twice) = (call(&url, "nothing", ""), call(&url, "twice", ""));
+    let server = server(&world, 0);
+    let url = server.url();
+    let nothing = call(&url, "nothing", "");
+    let twice = call(&url, "twice", "");
 
     let observed =
         once("", &format!("{{ name: a, {nothing} }}, {{ {twice}, check: [ status == 0 ] }}"));
@@ -141,7 +125,8 @@ fn a_unary_call_needs_exactly_one_message() {
 #[test]
 fn compressed_messages_are_read_in_calls_and_streams() {
     let world = World::new();
-    let (url, _) = server(&world, 0);
+    let server = server(&world, 0);
+    let url = server.url();
     for encoding in ["gzip", "deflate"] {
         let steps = format!(
             r#"{{ name: a, {}, check: [ 'json("$.id") == "7"' ] }}, {{ name: b, {} }}, grpc: {{ expect: '7' }}"#,
@@ -163,23 +148,24 @@ fn refused_requests_calls_and_streams_go_out_again_with_their_messages() {
     ];
     for (steps, requests) in rows {
         let world = World::new();
-        let (url, streams) = server(&world, 4);
-        let steps = steps.replace("URL", &url).replace("CHECK", check);
+        let server = server(&world, 4);
+        let steps = steps.replace("URL", &server.url()).replace("CHECK", check);
 
         let observed = once("defaults: { http: { version: 2 } }", &steps);
 
         assert_outcomes(&observed, &[(Outcome::Ok, requests)]);
-        assert_eq!(streams.load(Ordering::SeqCst), 5, "{steps}");
+        assert_eq!(server.stream_count(), 5, "{steps}");
     }
 }
 
 #[test]
 fn a_server_that_refuses_everything_gets_no_storm() {
     let world = World::new();
-    let (url, streams) = server(&world, u64::MAX);
+    let server = server(&world, u64::MAX);
 
-    let observed = once("defaults: { timeout: 500ms }", &call(&url, "echo", ""));
+    let observed = once("defaults: { timeout: 500ms }", &call(&server.url(), "echo", ""));
 
     assert_outcomes(&observed, &[(Outcome::Timeout, 1)]);
-    assert!(streams.load(Ordering::SeqCst) <= 12, "{streams:?}");
+    let streams = server.stream_count();
+    assert!(streams <= 12, "{streams} streams");
 }

@@ -1,50 +1,17 @@
 //! HTTP/2 against an independent implementation, the `h2` crate.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-
-use tokio::net::TcpListener;
-
+use super::async_servers::{Http2Faults, Http2Request, Http2Server, Responder};
 use super::*;
 
 /// Each has a pool of its own.
 const CORES: u64 = 2;
 
-/// Requests and connections that the server has counted.
-type Counts = Arc<[AtomicU64; 2]>;
-
-/// Sets a cookie for `/json`, echoes bodies, and closes each connection gracefully after
-/// `requests_max` requests.
-fn server(world: &World, requests_max: u64) -> (String, Counts) {
-    let listener = world.runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
-    let address = listener.local_addr().unwrap();
-    let counts = Counts::default();
-    let counted = Arc::clone(&counts);
-    world.runtime.spawn(async move {
-        while let Ok((stream, _)) = listener.accept().await {
-            let counted = Arc::clone(&counted);
-            tokio::spawn(async move {
-                counted[1].fetch_add(1, Ordering::SeqCst);
-                let mut connection = h2::server::handshake(stream).await.unwrap();
-                let mut left = requests_max;
-                while let Some(Ok((request, respond))) = connection.accept().await {
-                    counted[0].fetch_add(1, Ordering::SeqCst);
-                    left = left.saturating_sub(1);
-                    if left == 0 {
-                        connection.graceful_shutdown();
-                    }
-                    tokio::spawn(answer(request, respond));
-                }
-            });
-        }
-    });
-    (format!("http://{address}"), counts)
+fn server(world: &World) -> Http2Server {
+    Http2Server::start(world, Http2Faults::default(), answer)
 }
 
-async fn answer(
-    request: http::Request<h2::RecvStream>,
-    mut respond: h2::server::SendResponse<bytes::Bytes>,
-) {
+/// Sets a cookie for `/json`, and echoes the bodies of other requests.
+async fn answer(request: Http2Request, mut respond: Responder) {
     let cookie = request.headers().get("cookie").cloned();
     let path = request.uri().path().to_owned();
     let mut body = request.into_body();
@@ -72,7 +39,7 @@ async fn answer(
 #[test]
 fn parallel_requests_of_a_vu_share_its_connection() {
     let world = World::new();
-    let (url, counts) = server(&world, u64::MAX);
+    let server = server(&world);
     let text = r#"
 target: URL
 defaults: { http: { version: "2", connections: per-vu } }
@@ -82,11 +49,12 @@ workflows:
     steps: [ { parallel: [ { get: /a }, { get: /b }, { get: /c } ] } ]
 "#;
 
-    let observed = world.run_with(compile_work(&world, &text.replace("URL", &url)), |_| {});
+    let observed =
+        world.run_with(compile_work(&world, &text.replace("URL", &server.url())), |_| {});
 
     assert_eq!(observed.figures.outcomes()[Outcome::Ok], 3 * 4 * 3, "{:?}", errors(&observed));
-    let [requests, connections] = counts.each_ref().map(|count| count.load(Ordering::SeqCst));
-    assert_eq!((requests, connections), (3 * 4 * 3, 3));
+    assert_eq!(server.stream_count(), 3 * 4 * 3);
+    assert_eq!(server.connection_count(), 3);
 }
 
 fn run(world: &World, url: &str, http: &str, load: &str) -> Observed {
@@ -111,34 +79,36 @@ fn http2_vus_have_a_connection_each_or_share_some() {
         [("connections: per-vu", 5), ("connections: pool, pool_size: 1", CORES)]
     {
         let world = World::new();
-        let (url, counts) = server(&world, u64::MAX);
+        let server = server(&world);
 
-        let observed = run(&world, &url, http, "vus: 5, iterations: 20");
+        let observed = run(&world, &server.url(), http, "vus: 5, iterations: 20");
 
         let outcomes = observed.figures.outcomes();
         assert_eq!(outcomes[Outcome::Ok], 5 * 20 * 3, "{http}: {:?}", errors(&observed));
-        assert_eq!(counts[0].load(Ordering::SeqCst), 5 * 20 * 3, "{http}");
-        assert_eq!(counts[1].load(Ordering::SeqCst), connections, "{http}");
+        assert_eq!(server.stream_count(), 5 * 20 * 3, "{http}");
+        assert_eq!(server.connection_count(), connections, "{http}");
     }
 }
 
 #[test]
 fn http2_requests_continue_on_a_new_connection_after_a_graceful_shutdown() {
     let world = World::new();
-    let (url, counts) = server(&world, 50);
+    let faults = Http2Faults { streams_per_connection: Some(50), ..Http2Faults::default() };
+    let server = Http2Server::start(&world, faults, answer);
 
-    let observed = run(&world, &url, "connections: pool, pool_size: 1", "vus: 8, iterations: 25");
+    let observed =
+        run(&world, &server.url(), "connections: pool, pool_size: 1", "vus: 8, iterations: 25");
 
     let outcomes = observed.figures.outcomes();
     assert_eq!(outcomes[Outcome::Ok], outcomes.total(), "{:?}", errors(&observed));
-    assert_eq!(counts[0].load(Ordering::SeqCst), 8 * 25 * 3, "each was answered once");
-    assert!(counts[1].load(Ordering::SeqCst) >= 600 / 60);
+    assert_eq!(server.stream_count(), 8 * 25 * 3, "each was answered once");
+    assert!(server.connection_count() >= 600 / 60);
 }
 
 #[test]
 fn http2_large_bodies_wait_for_the_servers_windows() {
     let world = World::new();
-    let (url, _) = server(&world, u64::MAX);
+    let server = server(&world);
     let text = r#"
 target: URL
 vars: { k: "0123456789abcdef" }
@@ -148,7 +118,7 @@ workflows:
     load: { vus: 2, iterations: 2 }
     steps: [ { post: /echo, text: "BODY", check: [ size == 300000B ] } ]
 "#;
-    let text = text.replace("URL", &url).replace("BODY", &"x".repeat(300_000));
+    let text = text.replace("URL", &server.url()).replace("BODY", &"x".repeat(300_000));
 
     let observed = world.run_with(compile_work(&world, &text), |_| {});
 
@@ -158,14 +128,18 @@ workflows:
 #[test]
 fn a_body_that_is_shorter_than_announced_is_a_failure() {
     let world = World::new();
-    let (url, _) = server(&world, u64::MAX);
+    let server = server(&world);
     let text = r#"
 target: URL
 defaults: { http: { version: "2" } }
-workflows: { main: { load: { vus: 1, iterations: 3 }, steps: [ { get: /short }, { head: /short } ] } }
+workflows:
+  main:
+    load: { vus: 1, iterations: 3 }
+    steps: [ { get: /short }, { head: /short } ]
 "#;
 
-    let observed = world.run_with(compile_work(&world, &text.replace("URL", &url)), |_| {});
+    let observed =
+        world.run_with(compile_work(&world, &text.replace("URL", &server.url())), |_| {});
 
     let outcomes = observed.figures.outcomes();
     assert_eq!((outcomes[Outcome::Protocol], outcomes[Outcome::Ok]), (3, 3), "{outcomes:?}");

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures_util::{SinkExt as _, StreamExt as _};
-use tokio::net::{TcpListener, UdpSocket};
+use tokio::net::UdpSocket;
 use tokio_tungstenite::tungstenite::Message;
 
+use super::async_servers::async_server;
 use super::*;
 
 /// Counts what servers receive.
@@ -24,35 +25,31 @@ impl Received {
 }
 
 /// Greets, then answers each message with `noise` and with the message itself.
-fn websocket_server(world: &World) -> (String, Received) {
-    let listener = world.runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
-    let address = listener.local_addr().unwrap();
+fn websocket_server(world: &World) -> (MockServer, Received) {
     let received = Received::default();
     let counts = received.clone();
-    world.runtime.spawn(async move {
-        while let Ok((stream, _)) = listener.accept().await {
-            let counts = counts.clone();
-            tokio::spawn(async move {
-                let mut socket = tokio_tungstenite::accept_async(stream).await.unwrap();
-                counts.connections.fetch_add(1, Ordering::SeqCst);
-                socket.send(Message::text("welcome")).await.unwrap();
-                while let Some(Ok(message)) = socket.next().await {
-                    if message.is_text() || message.is_binary() {
-                        counts.messages.fetch_add(1, Ordering::SeqCst);
-                        socket.send(Message::text("noise")).await.unwrap();
-                        socket.send(message).await.unwrap();
-                    }
-                }
-            });
+    let server = async_server(world, move |stream| echo_messages(stream, counts.clone()));
+    (server, received)
+}
+
+async fn echo_messages(stream: tokio::net::TcpStream, counts: Received) {
+    let mut socket = tokio_tungstenite::accept_async(stream).await.unwrap();
+    counts.connections.fetch_add(1, Ordering::SeqCst);
+    socket.send(Message::text("welcome")).await.unwrap();
+
+    while let Some(Ok(message)) = socket.next().await {
+        if message.is_text() || message.is_binary() {
+            counts.messages.fetch_add(1, Ordering::SeqCst);
+            socket.send(Message::text("noise")).await.unwrap();
+            socket.send(message).await.unwrap();
         }
-    });
-    (format!("ws://{address}/chat"), received)
+    }
 }
 
 #[test]
 fn websocket_connections_stay_open_between_steps() {
     let world = World::new();
-    let (url, received) = websocket_server(&world);
+    let (server, received) = websocket_server(&world);
     let text = r#"
 workflows:
   main:
@@ -69,7 +66,7 @@ workflows:
         capture: { n: { json: $.n } }
       - { name: again, websocket: { send: "n ${n}" } }
 "#
-    .replace("SERVER", &url);
+    .replace("SERVER", &format!("ws://{}/chat", server.address()));
 
     let observed = world.run_with(compile_work(&world, &text), |_| {});
 
@@ -85,7 +82,7 @@ workflows:
 #[test]
 fn a_websocket_server_that_refuses_or_is_silent_is_a_failure_with_its_reason() {
     let world = World::new();
-    let (url, _) = websocket_server(&world);
+    let (server, _) = websocket_server(&world);
     let text = r#"
 target: TARGET
 workflows:
@@ -97,7 +94,7 @@ workflows:
       - { name: open, websocket: { connect: SERVER } }
       - { name: silent, timeout: 100ms, websocket: { expect: "never said" } }
 "#
-    .replace("SERVER", &url)
+    .replace("SERVER", &format!("ws://{}/chat", server.address()))
     .replace("HTTP", &world.url.replace("http", "ws"));
 
     let observed = world.run_with(compile_work(&world, &text), |_| {});
@@ -392,11 +389,8 @@ fn run_once(world: &World, steps: &str) -> Observed {
 #[test]
 fn a_websocket_step_neither_takes_an_old_message_nor_sends_on_a_closed_connection() {
     let world = World::new();
-    let listener = world.runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
-    let address = listener.local_addr().unwrap();
-    world.runtime.spawn(async move {
-        let mut socket =
-            tokio_tungstenite::accept_async(listener.accept().await.unwrap().0).await.unwrap();
+    let server = async_server(&world, |stream| async move {
+        let mut socket = tokio_tungstenite::accept_async(stream).await.unwrap();
         // In one write, so that the second is there once the first is.
         socket.feed(Message::text("welcome")).await.unwrap();
         socket.send(Message::text("x".repeat(5_000))).await.unwrap();
@@ -404,22 +398,24 @@ fn a_websocket_step_neither_takes_an_old_message_nor_sends_on_a_closed_connectio
         socket.close(None).await.unwrap();
         std::future::pending::<()>().await;
     });
+    let text = "
+workflows:
+  main:
+    load: once
+    steps:
+      - { name: a, websocket: { connect: 'ws://SERVER' } }
+      - { name: b, websocket: { expect: welcome } }
+      - { name: c, websocket: { send: x, expect: x } }
+      - { name: d, websocket: { send: x } }
+"
+    .replace("SERVER", &server.address().to_string());
 
-    let observed = run_once(
-        &world,
-        &format!(
-            "{{ name: a, websocket: {{ connect: 'ws://{address}' }} }}, {{ name: b, websocket: {{ expect: welcome }} }}, \
-             {{ name: c, websocket: {{ send: x, expect: x }} }}, {{ name: d, websocket: {{ send: x }} }}"
-        ),
-    );
+    let observed = world.run_with(compile_work(&world, &text), |_| {});
 
     let outcomes = observed.figures.outcomes();
-    assert_eq!(
-        (outcomes[Outcome::Ok], outcomes[Outcome::Reset]),
-        (2, 2),
-        "{:?}",
-        errors(&observed)
-    );
+    assert_eq!(outcomes[Outcome::Ok], 2, "{:?}", errors(&observed));
+    assert_eq!(outcomes[Outcome::Reset], 2, "{:?}", errors(&observed));
+    assert_eq!(server.connection_count(), 1);
 }
 
 #[test]

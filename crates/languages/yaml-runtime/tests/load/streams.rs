@@ -170,7 +170,8 @@ fn a_healthy_websocket_may_be_closed_replaced_or_left_open() {
 #[test]
 fn a_grpc_stream_that_ends_with_an_error_counts_once() {
     let world = World::new();
-    let (url, _) = grpc::server(&world, 0);
+    let grpc_server = grpc::server(&world, 0);
+    let url = grpc_server.url();
     let open = |action| format!("{{ name: open, {} }}", grpc::call(&url, action, "open: true"));
     // They share the connection, and are answered after the stream.
     let wait =
