@@ -1,17 +1,19 @@
 //! Handshakes with `openssl s_server`. Each test states the result with and without the fallback.
 
-use std::io::{BufRead as _, BufReader, Write as _};
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::TcpStream;
 use std::process::{Child, Command, Stdio};
 use std::rc::Rc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use hyperscale_mock_server::{MockServer, relay};
 use hyperscale_model::Outcome;
 use hyperscale_net::{Dialer, Failure, FailureKind, HAS_OPENSSL, Origin, Stream, Verify};
 use hyperscale_plan::{HostCertificate, NetSettings, Secrets, Tls, TlsVersion};
 use hyperscale_test_requires::needs;
 use tempfile::TempDir;
 use tokio::io::AsyncReadExt as _;
-use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
@@ -332,20 +334,23 @@ async fn a_client_certificate_goes_only_to_its_hosts_with_either_backend() {
     assert!(failure.message.contains("may need a client certificate"), "{failure:?}");
 }
 
+/// Only the second connection reaches the server.
+fn proxy_that_closes_its_first_handshake(server_port: u16) -> MockServer {
+    let connections = AtomicUsize::new(0);
+    MockServer::raw(move |mut client| match connections.fetch_add(1, Ordering::SeqCst) {
+        1 => relay(&client, &TcpStream::connect(("127.0.0.1", server_port))?),
+        _ => client.read_exact(&mut [0]),
+    })
+}
+
 #[needs("openssl")]
 #[tokio::test]
 async fn a_close_in_the_handshake_is_hidden_only_if_the_server_needs_openssl() {
     let certificates = Certificates::new(P256, P256, ISSUED);
     for (options, is_reached) in [("", false), (CBC, HAS_OPENSSL)] {
         let server = Server::start(&certificates, options).await;
-        let relay = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let front = origin(relay.local_addr().unwrap().port());
-        let back = ("127.0.0.1", server.origin.port);
-        tokio::spawn(async move {
-            relay.accept().await?.0.read_u8().await?;
-            let (mut second, _) = relay.accept().await?;
-            tokio::io::copy_bidirectional(&mut second, &mut TcpStream::connect(back).await?).await
-        });
+        let proxy = proxy_that_closes_its_first_handshake(server.origin.port);
+        let front = origin(proxy.address().port());
         let dialer = dialer(certificates.trusting("ca.pem"));
 
         let result = dialer.dial(&front, &[]).await;

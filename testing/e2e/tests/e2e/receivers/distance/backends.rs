@@ -103,10 +103,6 @@ impl<'a> Backends<'a> {
         backends
     }
 
-    fn relay_to(&self, server: &str) -> Relay {
-        Relay::tcp(&self.runtime, server.parse().unwrap())
-    }
-
     fn set_variable(&mut self, name: &str, value: &str) {
         self.variables.insert(name.to_owned(), value.to_owned());
     }
@@ -119,7 +115,7 @@ impl<'a> Backends<'a> {
         relay: Relay,
         stored_requests: impl Fn() -> Option<f64> + 'a,
     ) {
-        let destination = destination.replace("RELAY", &relay.address.to_string());
+        let destination = destination.replace("RELAY", &relay.address().to_string());
         let separator = if destination.is_empty() { "" } else { "=" };
         self.outputs.push(DistantOutput {
             kind,
@@ -144,10 +140,10 @@ impl<'a> Backends<'a> {
         // The comparison has a value only if the counters and the histograms agree.
         let requests =
             "sum(hyperscale_requests_total) == sum(histogram_count(hyperscale_latency_seconds))";
-        self.add_output("prometheus", "http://RELAY", self.relay_to(&address), value_of(requests));
+        self.add_output("prometheus", "http://RELAY", relay_to(&address), value_of(requests));
 
-        let relay = self.relay_to(&address);
-        let url = format!("http://{}/api/v1/write", relay.address);
+        let relay = relay_to(&address);
+        let url = format!("http://{}/api/v1/write", relay.address());
         self.set_variable("K6_PROMETHEUS_RW_SERVER_URL", &url);
         self.set_variable("K6_PROMETHEUS_RW_PUSH_INTERVAL", "200ms");
         self.add_output("k6-prometheus", "", relay, value_of("sum(k6_http_reqs_total)"));
@@ -163,7 +159,7 @@ impl<'a> Backends<'a> {
             ("k6-influxdb", "SELECT sum(value) FROM http_reqs"),
         ] {
             let address = address.clone();
-            self.add_output(kind, "http://RELAY/load", self.relay_to(&address), move || {
+            self.add_output(kind, "http://RELAY/load", relay_to(&address), move || {
                 let response = query(&address, "/query?db=load&q=", select)?;
                 response["results"][0]["series"][0]["values"][0][1].as_f64()
             });
@@ -172,7 +168,7 @@ impl<'a> Backends<'a> {
 
     fn start_collector(&mut self) {
         let receiver = Receiver::start();
-        self.add_output("otlp", "http://RELAY", self.relay_to(&receiver.address), move || {
+        self.add_output("otlp", "http://RELAY", relay_to(&receiver.address), move || {
             let mut requests = 0.0;
             for request in receiver.received() {
                 let body: Value = serde_json::from_slice(&request.body).unwrap();
@@ -192,10 +188,10 @@ impl<'a> Backends<'a> {
 
     pub(super) fn start_k6_collector(&mut self, protocol: &str) {
         let collector = Collector::start(protocol);
-        let relay = self.relay_to(collector.address());
+        let relay = relay_to(collector.address());
 
         let prefix = format!("K6_OTEL_{}_EXPORTER", protocol.to_uppercase());
-        self.set_variable(&format!("{prefix}_ENDPOINT"), &relay.address.to_string());
+        self.set_variable(&format!("{prefix}_ENDPOINT"), &relay.address().to_string());
         self.set_variable(&format!("{prefix}_INSECURE"), "true");
         self.set_variable("K6_OTEL_EXPORTER_TYPE", protocol);
         self.set_variable("K6_OTEL_EXPORT_INTERVAL", "200ms");
@@ -243,7 +239,7 @@ impl<'a> Backends<'a> {
             Ok(())
         });
 
-        let relay = Relay::tcp(&self.runtime, server.address());
+        let relay = Relay::tcp(server.address());
         self.add_output("graphite", "RELAY", relay, move || {
             let _keep_running = &server;
             let text = text.lock().unwrap();
@@ -261,7 +257,7 @@ impl<'a> Backends<'a> {
 
     fn start_jsonl_receiver(&mut self) {
         let receiver = Receiver::start();
-        self.add_output("jsonl", "http://RELAY", self.relay_to(&receiver.address), move || {
+        self.add_output("jsonl", "http://RELAY", relay_to(&receiver.address), move || {
             requests_in_rows(&bodies(&receiver))
         });
     }
@@ -277,8 +273,8 @@ impl<'a> Backends<'a> {
 
     fn start_template_receiver(&mut self, kind: &'static str, content_type: &str, body: &str) {
         let receiver = Receiver::start();
-        let relay = self.relay_to(&receiver.address);
-        let address = relay.address;
+        let relay = relay_to(&receiver.address);
+        let address = relay.address();
         let file = format!("{}.http", content_type.replace('/', "-"));
         let template = format!("POST http://{address}/\ncontent-type: {content_type}\n\n{body}\n");
         self.world.write(&file, template);
@@ -295,7 +291,7 @@ impl<'a> Backends<'a> {
         self.servers.push(Process::start(world.of("redis-server").args(options)));
         until("Redis listens", WITHIN, || TcpStream::connect(&address).ok());
 
-        self.add_output("redis", "redis://RELAY/0", self.relay_to(&address), move || {
+        self.add_output("redis", "redis://RELAY/0", relay_to(&address), move || {
             let arguments = ["-p", port(&address), "--raw", "XRANGE", "hyperscale", "-", "+"];
             requests_in_rows(&stdout_of(world, "redis-cli", &arguments)?)
         });
@@ -308,7 +304,7 @@ impl<'a> Backends<'a> {
         let options = ["--nounixsocket", "--quiet", "--dbpath=mongodb", "--port", port(&address)];
         self.servers.push(Process::start(world.of("mongod").args(options)));
 
-        let relay = self.relay_to(&address);
+        let relay = relay_to(&address);
         let sum = move || number_from(world, "python3", &["-c", MONGODB_SUM, &address]);
         until("MongoDB responds", WITHIN, &sum);
         self.add_output("mongodb", "mongodb://RELAY/tests", relay, sum);
@@ -316,7 +312,7 @@ impl<'a> Backends<'a> {
 
     fn start_kafka(&mut self) {
         let broker = Process::start(self.world.of("python3").args(["-c", KAFKA]));
-        let relay = self.relay_to(&broker.announced("broker on"));
+        let relay = relay_to(&broker.announced("broker on"));
         self.servers.push(broker);
 
         let file = self.world.path("kafka.jsonl");
@@ -334,7 +330,7 @@ impl<'a> Backends<'a> {
         let select = move |text: &str| number_from(world, "psql", &["-XAt", "-c", text, &url]);
         until("PostgreSQL responds", WITHIN, || select("SELECT 1"));
 
-        let relay = self.relay_to(&address);
+        let relay = relay_to(&address);
         self.add_output("postgres", "postgres://me@RELAY/postgres", relay, move || select(SQL_SUM));
     }
 
@@ -356,7 +352,7 @@ impl<'a> Backends<'a> {
         // The output must commit its rows whatever the server's default is.
         self.servers.push(Process::start(command.arg("--autocommit=0")));
 
-        let relay = self.relay_to(&address);
+        let relay = relay_to(&address);
         let select = move |text: &str| {
             let arguments =
                 ["--no-defaults", "-N", "-h127.0.0.1", "-P", port(&address), "-e", text];
@@ -377,8 +373,8 @@ impl<'a> Backends<'a> {
         command.envs([("MINIO_UPDATE", "off"), ("MINIO_BROWSER", "off")]);
         self.servers.push(Process::start(&mut command));
 
-        let relay = self.relay_to(&address);
-        self.set_variable("AWS_ENDPOINT", &format!("http://{}", relay.address));
+        let relay = relay_to(&address);
+        self.set_variable("AWS_ENDPOINT", &format!("http://{}", relay.address()));
         self.set_variable("AWS_ACCESS_KEY_ID", "tester");
         self.set_variable("AWS_SECRET_ACCESS_KEY", "secret12");
         self.set_variable("AWS_REGION", "us-east-1");
@@ -419,4 +415,8 @@ fn requests_in_rows(text: &str) -> Option<f64> {
         }
     }
     Some(counts.values().sum())
+}
+
+fn relay_to(server: &str) -> Relay {
+    Relay::tcp(server.parse().unwrap())
 }

@@ -1,18 +1,19 @@
 //! Relays that make a server on loopback seem distant.
 
-use std::collections::BTreeSet;
-use std::io;
-use std::net::SocketAddr;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
+#![expect(clippy::disallowed_methods, reason = "the delays take real time")]
 
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
-use tokio::net::{TcpListener, TcpStream, UdpSocket};
+use std::collections::BTreeSet;
+use std::io::{self, Read as _, Write as _};
+use std::net::{Shutdown, SocketAddr, TcpStream};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, mpsc};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use hyperscale_mock_server::MockServer;
+use tokio::net::UdpSocket;
 use tokio::runtime::Runtime;
-use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::sleep;
 
 const ONE_WAY: Duration = Duration::from_millis(250);
 /// The handshakes of TCP and TLS 1.3 take one round trip each.
@@ -20,39 +21,29 @@ const HANDSHAKES: Duration = ONE_WAY.saturating_mul(4);
 const CHUNK_BYTES: usize = 64 << 10;
 const CHUNKS_IN_FLIGHT_MAX: usize = 1_024;
 
-/// A relay, which stops with its runtime.
-pub(super) struct Relay {
-    pub(super) address: SocketAddr,
-    connections: Arc<AtomicUsize>,
+pub(super) enum Relay {
+    Tcp(MockServer),
+    Udp { address: SocketAddr, client_count: Arc<AtomicUsize> },
 }
 
 impl Relay {
-    pub(super) fn tcp(runtime: &Runtime, server: SocketAddr) -> Self {
-        let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
-        let relay = Self { address: listener.local_addr().unwrap(), connections: Arc::default() };
-
-        let connections = Arc::clone(&relay.connections);
-        runtime.spawn(async move {
-            while let Ok((client, _)) = listener.accept().await {
-                connections.fetch_add(1, Ordering::SeqCst);
-                tokio::spawn(relay_connection(client, server));
-            }
-        });
-        relay
+    pub(super) fn tcp(server: SocketAddr) -> Self {
+        Self::Tcp(MockServer::raw(move |client| relay_connection(client, server)))
     }
 
-    /// Forwards datagrams. Each source port counts as a connection.
+    /// Forwards datagrams until the runtime stops. Each source port counts as a connection.
     pub(super) fn udp(runtime: &Runtime, server: SocketAddr) -> Self {
         let socket = Arc::new(runtime.block_on(UdpSocket::bind("127.0.0.1:0")).unwrap());
-        let relay = Self { address: socket.local_addr().unwrap(), connections: Arc::default() };
+        let address = socket.local_addr().unwrap();
+        let client_count = Arc::<AtomicUsize>::default();
+        let relay = Self::Udp { address, client_count: Arc::clone(&client_count) };
 
-        let connections = Arc::clone(&relay.connections);
         runtime.spawn(async move {
             let mut clients = BTreeSet::new();
             let mut buffer = vec![0; CHUNK_BYTES];
             while let Ok((length, client)) = socket.recv_from(&mut buffer).await {
                 clients.insert(client);
-                connections.store(clients.len(), Ordering::SeqCst);
+                client_count.store(clients.len(), Ordering::SeqCst);
 
                 let datagram = buffer[..length].to_vec();
                 let socket = Arc::clone(&socket);
@@ -65,49 +56,57 @@ impl Relay {
         relay
     }
 
+    pub(super) fn address(&self) -> SocketAddr {
+        match self {
+            Self::Tcp(server) => server.address(),
+            Self::Udp { address, .. } => *address,
+        }
+    }
+
     pub(super) fn connection_count(&self) -> usize {
-        self.connections.load(Ordering::SeqCst)
+        match self {
+            Self::Tcp(server) => server.connection_count(),
+            Self::Udp { client_count, .. } => client_count.load(Ordering::SeqCst),
+        }
     }
 }
 
-async fn relay_connection(client: TcpStream, server_address: SocketAddr) -> io::Result<()> {
-    sleep(HANDSHAKES).await;
+fn relay_connection(client: TcpStream, server_address: SocketAddr) -> io::Result<()> {
+    thread::sleep(HANDSHAKES);
     let relay_address = client.local_addr()?;
-    let server = TcpStream::connect(server_address).await?;
-    client.set_nodelay(true)?;
+    let server = TcpStream::connect(server_address)?;
     server.set_nodelay(true)?;
 
-    let (from_client, to_client) = client.into_split();
-    let (from_server, to_server) = server.into_split();
-    tokio::spawn(copy_with_delay(from_client, to_server, |_| {}));
-    copy_with_delay(from_server, to_client, move |chunk| {
+    let from_client = client.try_clone()?;
+    let to_server = server.try_clone()?;
+    thread::spawn(move || copy_with_delay(from_client, to_server, |_| {}));
+    copy_with_delay(server, client, |chunk| {
         replace_kafka_address(chunk, server_address, relay_address);
     })
-    .await
 }
 
 /// Keeps reading while earlier chunks wait, so that the delay does not limit the bandwidth.
-async fn copy_with_delay(
-    mut source: OwnedReadHalf,
-    mut destination: OwnedWriteHalf,
+fn copy_with_delay(
+    mut source: TcpStream,
+    mut destination: TcpStream,
     edit: impl Fn(&mut [u8]),
 ) -> io::Result<()> {
-    let (sender, mut in_flight) = mpsc::channel::<(Instant, Vec<u8>)>(CHUNKS_IN_FLIGHT_MAX);
-    tokio::spawn(async move {
+    let (sender, in_flight) = mpsc::sync_channel(CHUNKS_IN_FLIGHT_MAX);
+    thread::spawn(move || {
         let mut buffer = vec![0; CHUNK_BYTES];
-        while let Ok(length @ 1..) = source.read(&mut buffer).await {
-            if sender.send((Instant::now() + ONE_WAY, buffer[..length].to_vec())).await.is_err() {
+        while let Ok(length @ 1..) = source.read(&mut buffer) {
+            if sender.send((Instant::now() + ONE_WAY, buffer[..length].to_vec())).is_err() {
                 break;
             }
         }
     });
 
-    while let Some((arrival, mut chunk)) = in_flight.recv().await {
-        sleep_until(arrival).await;
+    for (arrival, mut chunk) in in_flight {
+        thread::sleep(arrival.saturating_duration_since(Instant::now()));
         edit(&mut chunk);
-        destination.write_all(&chunk).await?;
+        destination.write_all(&chunk)?;
     }
-    Ok(())
+    destination.shutdown(Shutdown::Write)
 }
 
 /// Kafka's metadata has the address of the broker, with which a client would bypass the relay.
