@@ -66,7 +66,7 @@ impl<'a> Datacenter<'a> {
 
 #[test]
 fn another_datacenter_runs_the_teardown_with_the_data_of_a_lost_setup() {
-    let world = World::new().with_missing_load();
+    let world = World::new();
     let target = Recorder::start();
     let datacenters = ["eu", "us"].map(|name| Datacenter::new(&world, name));
     let mut managers = datacenters.each_ref().map(Datacenter::start_manager);
@@ -105,7 +105,10 @@ fn another_datacenter_runs_the_teardown_with_the_data_of_a_lost_setup() {
     assert_eq!(paths.last(), Some(&format!("/teardown/{token}")));
     assert_eq!((target.count("/setup"), target.count("/teardown")), (1, 1));
 
-    let account = &read_json(&world.path("out.json"))["account"];
+    let summary = read_json(&world.path("out.json"));
+    assert_eq!(summary["verdict"], "inconclusive", "{ended}");
+    assert!(summary["inconclusive"].to_string().contains("a datacenter did not report"), "{ended}");
+    let account = &summary["account"];
     assert!(missing(&account[1], "datacenter_lost") > 0.0, "{account}");
     assert_eq!(account[2]["planned"].as_f64(), Some(1.0), "{account}");
     assert_eq!(account[2]["done"].as_f64(), Some(1.0), "{account}");

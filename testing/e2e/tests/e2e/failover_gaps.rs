@@ -7,7 +7,7 @@ const RATE: usize = 10;
 
 #[test]
 fn the_gap_of_a_lost_datacenter_names_its_worker_and_begins_with_the_last_request() {
-    let world = World::new().with_missing_load();
+    let world = World::new();
     let target = Recorder::start();
     let certificates = world.certificates("local");
     let address = free_addresses(1).remove(0);
@@ -43,6 +43,7 @@ workflows:
     client.end(WITHIN).expect(102);
 
     let summary = read_json(&world.path("out.json"));
+    assert_eq!(summary["verdict"], "inconclusive", "{summary:#}");
     let [gap] = &summary["gaps"].as_array().unwrap()[..] else { panic!("{summary:#}") };
     assert_eq!(gap["worker"], "sender");
     assert_eq!(gap["starts"].as_f64(), Some(missing(&summary["account"][0], "datacenter_lost")));
@@ -57,7 +58,7 @@ workflows:
 #[needs("locust")]
 #[test]
 fn the_users_of_a_lost_worker_continue_without_waiting_for_a_dead_client() {
-    let world = World::new().with_python().with_missing_load();
+    let world = World::new().with_python();
     let target = Recorder::start();
     let (control, mut workers) = world.system(1);
     std::fs::create_dir(world.path("test")).unwrap();

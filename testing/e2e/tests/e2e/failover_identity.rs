@@ -191,7 +191,7 @@ fn a_killed_python_process_is_replaced_by_one_with_its_index() {
 
 #[test]
 fn a_drain_continues_the_iteration_numbers_under_any_executor() {
-    let world = World::new().with_missing_load();
+    let world = World::quiet();
     let target = Recorder::start();
     let mut cluster = SmallCluster::start(&world, 1);
     let job = cluster.submit(&world.write("test.js", SCRIPT.replace("$TARGET", &target.url)));
@@ -202,6 +202,7 @@ fn a_drain_continues_the_iteration_numbers_under_any_executor() {
     cluster.workers[0].signal(Signal::TERM);
     let (ended, summary) = cluster.watch(&job);
 
+    ended.expect(0);
     let paths = target.paths();
     let mut of_vus = BTreeSet::new();
     let mut of_scenarios = BTreeSet::new();

@@ -1,7 +1,7 @@
 //! Jobs continue on the workers that can still run them, and say what they lack.
 
 use hyperscale_test_requires::needs;
-use hyperscale_testkit::{Control, Process, Recorder, WITHIN, World, read_json};
+use hyperscale_testkit::{Control, Process, Recorder, WITHIN, World, missing, read_json};
 
 const TWO_PHASES: &str = "
 workflows:
@@ -78,7 +78,7 @@ fn the_second_phase_runs_on_the_survivor_and_the_report_says_so() {
 #[needs("locust")]
 #[test]
 fn an_idle_worker_without_python_does_not_fail_the_job() {
-    let world = World::new().with_python().with_missing_load();
+    let world = World::new().with_python();
     let target = Recorder::start();
     let (control, mut workers) = world.system(2);
     let _idle = worker_without_python(&world, &control);
@@ -111,7 +111,10 @@ fn an_idle_worker_without_python_does_not_fail_the_job() {
     target.until_count(&path_of(&replacement), 4);
     output_of(&world, &control, &["cancel", jobs.split(' ').next().unwrap()]);
     let ended = client.end(2 * WITHIN);
-    assert_eq!(read_json(&world.path("out.json"))["status"], "cancelled", "{ended}");
+
+    let summary = read_json(&world.path("out.json"));
+    assert_eq!(summary["status"], "cancelled", "{ended}");
+    assert!(missing(&summary["account"][0], "worker_lost") > 0.0, "{ended}");
 }
 
 #[test]

@@ -103,24 +103,26 @@ fn the_template_runs_and_debug_shows_each_task_once() {
 #[needs("locust")]
 #[test]
 fn a_rate_ignores_wait_times_and_is_shared_by_weight() {
-    let (world, target) = (World::new().with_missing_load(), Recorder::start());
-    write(
-        &world,
-        "
+    let world = World::quiet();
+    let target = Recorder::start();
+    let code = "
 class Reader(HttpUser):
-    weight, wait_time = 3, constant(999)
+    weight = 3
+    wait_time = constant(999)
     tasks = [lambda self: self.client.get('/' + type(self).__name__)]
+
 class Writer(Reader):
-    weight = 1",
-    );
+    weight = 1
+";
+    write(&world, code);
 
     let (ended, summary) = run(&world, "run FILE --rate 8/s -d 3s -u 8 --cores 2", &target.url);
 
     ended.expect(0);
-    for (account, (class, planned)) in
-        summary["account"].as_array().unwrap().iter().zip([("Reader", 18), ("Writer", 6)])
-    {
-        assert_eq!((&account["workflow"], &account["planned"]), (&class.into(), &planned.into()));
+    for (index, class, planned) in [(0, "Reader", 18), (1, "Writer", 6)] {
+        let account = &summary["account"][index];
+        assert_eq!(account["workflow"], class);
+        assert_eq!(account["planned"], planned);
         assert_eq!(account["done"], target.count(&format!("/{class}")), "{ended}");
     }
     assert!(target.count("/") > 8, "{ended}");
@@ -129,14 +131,17 @@ class Writer(Reader):
 #[needs("locust")]
 #[test]
 fn the_steps_of_a_shape_are_the_planned_load_and_removed_users_run_on_stop() {
-    let (world, target) = (World::new().with_missing_load(), Recorder::start());
+    let world = World::new();
+    let target = Recorder::start();
     write(
         &world,
         "
 class Shopper(HttpUser):
-    wait_time, tasks = constant(0.2), [lambda self: self.client.get('/task')]
+    wait_time = constant(0.2)
+    tasks = [lambda self: self.client.get('/task')]
     def on_start(self): self.client.get('/in')
     def on_stop(self): self.client.get('/out')
+
 class Shape(LoadTestShape):
     stages = [(4, 2), (4, 2), (4, 2), (1, 9), (1, 9)]
     def tick(self): return self.stages.pop(0) if self.stages else None",
@@ -179,7 +184,7 @@ fn thresholds_select_names_and_an_exception_fails_the_test() {
 #[needs("locust")]
 #[test]
 fn the_delays_of_python_are_no_latency_unless_the_report_says_so() {
-    let world = World::new().with_missing_load();
+    let world = World::new();
     let target = world.target();
     write(
         &world,
@@ -198,6 +203,7 @@ class Shopper(HttpUser):
 
     let (ended, summary) = run(&world, "run FILE -n 4 -u 1", &target.url(""));
 
+    ended.expect(0);
     let median = |name| step(&summary, name)["latency_us"]["p50"].as_f64().unwrap() / 1e3;
     assert!(
         median("Shopper/GET engine") < 590.0 && median("Shopper/GET stream") >= 590.0,
@@ -227,15 +233,19 @@ fn each_failed_on_start_counts_once() {
 #[needs("locust")]
 #[test]
 fn processes_get_equal_numbers_of_users_and_their_listeners_know_them() {
-    let (world, target) = (World::new().with_missing_load(), Recorder::start());
+    let world = World::new();
+    let target = Recorder::start();
     write(
         &world,
         "
 class Reader(HttpUser):
-    weight, wait_time = 7, constant(999)
+    weight = 7
+    wait_time = constant(999)
     tasks = [lambda self: self.client.get(f'/{self.environment.runner.worker_index}')]
+
 class Writer(Reader):
     weight = 1
+
 @events.init.add_listener
 def init(environment, runner, **_):
     @events.spawning_complete.add_listener
@@ -245,6 +255,7 @@ def init(environment, runner, **_):
     let (ended, _) =
         run(&world, "locust --headless -f FILE -u 8 -r 8 -t 4 --processes 2", &target.url);
 
+    ended.expect(0);
     assert_eq!([target.count("/0"), target.count("/1")], [4, 4], "{ended}");
     for words in ["MasterRunner has 8 of 8", "WorkerRunner has 4 of 4"] {
         assert!(ended.stdout.contains(words), "{ended}");
@@ -254,11 +265,14 @@ def init(environment, runner, **_):
 #[needs("locust")]
 #[test]
 fn a_slow_listener_of_the_stop_does_not_lower_the_rate() {
-    let (world, target) = (World::new().with_missing_load(), Recorder::start());
+    let world = World::new();
+    let target = Recorder::start();
     let listener = "events.test_stop.add_listener(lambda **_: time.sleep(5))";
     write(&world, &(task("self.client.get('/')") + listener));
+
     let (ended, summary) =
         run(&world, "run FILE -u 1 -n 5 --threshold requests.rate>1/s", &target.url);
+
     ended.expect(0);
     assert!(summary["duration_ms"].as_u64().unwrap() < 5_000, "{ended}");
 }
@@ -266,7 +280,8 @@ fn a_slow_listener_of_the_stop_does_not_lower_the_rate() {
 #[needs("locust")]
 #[test]
 fn a_shape_can_read_the_date_and_the_csv_file_has_the_names() {
-    let (world, target) = (World::new().with_missing_load(), Recorder::start());
+    let world = World::new();
+    let target = Recorder::start();
     let shape = "
 from datetime import datetime
 class Shape(LoadTestShape):
@@ -275,7 +290,10 @@ class Shape(LoadTestShape):
         self.start = self.start or datetime.now()
         return (1, 1) if (datetime.now() - self.start).total_seconds() < 1.5 else None";
     write(&world, &(task("self.client.get('/', name='home'); time.sleep(9)") + shape));
+
     let (ended, summary) = run(&world, "run FILE --cores 1 --out csv=out.csv", &target.url);
+
+    ended.expect(0);
     assert!((1.0..3.0).contains(&summary["account"][0]["planned"].as_f64().unwrap()), "{ended}");
     let rows = std::fs::read_to_string(world.path("out.csv")).unwrap();
     assert!(rows.contains(",Shopper/GET home,1,0,"), "{rows}");

@@ -406,38 +406,51 @@ fn a_script_runs_over_datacenters_with_one_setup_and_unique_numbers() {
 
 #[test]
 fn hostile_scripts_end_themselves_and_nothing_else() {
-    let (world, server) = (World::new().with_missing_load(), RecordingServer::start());
-    let rows = [
-        ("loop", "while (true) {}", "without a pause"),
-        ("catch", "while (true) { try { while (true) {} } catch {} }", "without a pause"),
-        ("recursion", "const f = () => f() + 1; f()", "RangeError"),
-        (
-            "memory",
-            "const all = []; while (true) all.push('x'.repeat(1e6) + all.length)",
-            "out of memory",
-        ),
-        ("throw", "throw null", "null"),
-        ("regex", "/(a+)+$/.test('a'.repeat(40) + 'b')", "without a pause"),
-    ];
-    for (name, code, expected) in rows {
-        let script = world.write(
-            &format!("{name}.js"),
-            format!(
-                "import http from 'k6/http'; import {{ sleep }} from 'k6';\n\
-                 export const options = {{ ext: {{ hyperscale: {{ memory: 32 }} }}, scenarios: {{\n\
-                   bad: {{ executor: 'per-vu-iterations', vus: 1, iterations: 1, exec: 'bad' }},\n\
-                   good: {{ executor: 'per-vu-iterations', vus: 1, iterations: 20, exec: 'good' }} }} }};\n\
-                 export function bad() {{ {code} }}\n\
-                 export function good() {{ http.get(`${{__ENV.TARGET}}/{name}`); sleep(0.1); }}\n"
-            ),
-        );
-        let target = format!("TARGET={}", server.url);
-        let ended =
-            world.run(["run", script.to_str().unwrap(), "--quiet", "--cores", "1", "-e", &target]);
+    let world = World::new();
+    let server = RecordingServer::start();
+    let script = "
+import http from 'k6/http';
+import { sleep } from 'k6';
 
-        ended.expect(0);
+export const options = {
+  ext: { hyperscale: { memory: 32 } },
+  scenarios: {
+    bad: { executor: 'per-vu-iterations', vus: 1, iterations: 1, exec: 'bad' },
+    good: { executor: 'per-vu-iterations', vus: 1, iterations: 20, exec: 'good' },
+  },
+};
+
+export function bad() { CODE }
+
+export function good() {
+  http.get('URL');
+  sleep(0.1);
+}
+";
+    let hoard = "const all = []; while (true) all.push('x'.repeat(1e6) + all.length)";
+    // An iteration that reaches a limit of Hyperscale makes the test inconclusive, but an ordinary
+    // exception does not.
+    let rows = [
+        ("loop", "while (true) {}", "without a pause", 115),
+        ("catch", "while (true) { try { while (true) {} } catch {} }", "without a pause", 115),
+        ("recursion", "const f = () => f() + 1; f()", "RangeError", 0),
+        ("memory", hoard, "out of memory", 115),
+        ("throw", "throw null", "null", 0),
+        ("regex", "/(a+)+$/.test('a'.repeat(40) + 'b')", "without a pause", 115),
+    ];
+
+    for (name, code, error, exit_code) in rows {
+        let url = format!("{}/{name}", server.url);
+        world.write("test.js", script.replace("CODE", code).replace("URL", &url));
+
+        let ended = world.run(["run", "test.js", "--quiet", "--cores", "1"]);
+
+        ended.expect(exit_code);
         ended.expect_no_panic();
-        assert!(ended.stderr.contains(expected), "{name}: {ended}");
+        assert!(ended.stderr.contains(error), "{name}: {ended}");
+        let blames_limit = ended.stdout.contains("iterations of bad reached a resource limit");
+        assert_eq!(blames_limit, exit_code == 115, "{name}: {ended}");
+
         let requests = server.sorted();
         let good =
             requests.iter().filter(|request| request.ends_with(&format!("/{name} | "))).count();

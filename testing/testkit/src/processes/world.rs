@@ -68,7 +68,8 @@ impl World {
         self
     }
 
-    /// For a test whose faults cost load, and that is not about the verdict.
+    /// Lets any amount of load be missing, so the test cannot notice a wrong "inconclusive". Use it
+    /// only if timing decides whether the test's own fault costs more than `max_missing` allows.
     pub fn with_missing_load(mut self) -> Self {
         self.settings.push(("HYPERSCALE_MAX_MISSING", "100%"));
         self

@@ -120,7 +120,8 @@ fn each_session_stays_on_one_vu_and_in_order_while_the_target_stalls() {
 
 #[test]
 fn a_lost_worker_costs_rows_that_are_counted_and_never_sent_twice() {
-    let (world, server) = (World::new().with_missing_load(), Recorder::start());
+    let world = World::new();
+    let server = Recorder::start();
     let rows = with_sessions(&world, &server.url, 12);
     let mut cluster = SmallCluster::start(&world, 3);
 
@@ -134,14 +135,15 @@ fn a_lost_worker_costs_rows_that_are_counted_and_never_sent_twice() {
         assert!(rows.is_sorted_by(|a, b| a.0 < b.0), "{rows:?}");
         assert_eq!(rows.last().unwrap().0, 19, "{rows:?}: {ended}");
     }
-    let (account, seen) = (&summary["account"][0], server.count("/") as f64);
+
+    let account = &summary["account"][0];
+    let received = server.count("/") as f64;
+    let done = account["done"].as_f64().unwrap();
     assert_eq!(account["planned"].as_f64(), Some(rows as f64), "{account}");
-    assert!(
-        account["done"].as_f64().is_some_and(|done| done <= seen && done > seen / 2.0),
-        "{seen}: {account}"
-    );
-    let in_gaps: f64 =
-        summary["gaps"].as_array().unwrap().iter().filter_map(|it| it["starts"].as_f64()).sum();
+    assert!(done <= received && done > received / 2.0, "{received}: {account}");
+
+    let gaps = summary["gaps"].as_array().unwrap();
+    let in_gaps: f64 = gaps.iter().filter_map(|gap| gap["starts"].as_f64()).sum();
     assert!((in_gaps - missing(account, "worker_lost")).abs() < 0.5, "{ended}");
     assert!(missing(account, "unexplained") < 0.5, "{account}");
 }

@@ -1,53 +1,64 @@
 //! A target that hangs or fails must show in the report, even where Locust fires no event.
 
+use hyperscale_testkit::missing;
+
 use super::*;
 
 #[needs("locust")]
 #[test]
 fn requests_that_hang_keep_a_threshold_from_passing_whoever_sends_them() {
-    let world = World::new().with_missing_load();
+    let world = World::new();
     let target = world.target();
+    let code = task("self.client.get('/'); self.client.get('/stall')");
     for kind in ["HttpUser", "FastHttpUser"] {
-        write(
-            &world,
-            &task("self.client.get('/'); self.client.get('/stall')").replace("HttpUser", kind),
-        );
-        let (ended, summary) = run(
-            &world,
-            "run FILE -u 2 -d 4s --cores 1 --threshold latency.p90<1s",
-            &target.url(""),
-        );
-        assert!(matches!(ended.status.code(), Some(99 | 115)), "{ended}");
+        write(&world, &code.replace("HttpUser", kind));
+
+        let line = "run FILE -u 2 -d 4s --cores 1 --threshold latency.p90<1s";
+        let (ended, summary) = run(&world, line, &target.url(""));
+
+        // The interrupted requests have already taken longer than the threshold allows.
+        ended.expect(99);
         assert_eq!(summary["totals"]["outcomes"]["cancelled"], 2, "{ended}");
+        assert!(missing(&summary["account"][0], "stalled") > 0.0, "{ended}");
     }
 }
 
 #[needs("locust")]
 #[test]
 fn a_request_that_the_file_stops_waiting_for_still_counts() {
-    let world = World::new().with_missing_load();
+    let world = World::new();
     let target = world.target();
-    let spawned = "it = gevent.spawn(self.client.get, '/stall'); it.join(0.3)";
+    let spawned = "request = gevent.spawn(self.client.get, '/stall'); request.join(0.3)";
     let cases = [
         ("with gevent.Timeout(0.3, False): self.client.get('/stall')", "timeout"),
         ("with gevent.Timeout(0.3, False): self.client.get('/stall', stream=True)", "timeout"),
-        (&format!("{spawned}; it.kill()"), "timeout"),
+        (&format!("{spawned}; request.kill()"), "timeout"),
         (spawned, "cancelled"),
     ];
     for kind in ["HttpUser", "FastHttpUser"] {
         for (statement, outcome) in cases {
             write(&world, &task(statement).replace("HttpUser", kind));
+
             let (ended, summary) = run(&world, "run FILE -u 1 -n 2", &target.url(""));
+
             let totals = &summary["totals"];
-            assert_eq!(
-                [&totals["requests"], &totals["outcomes"][outcome]],
-                [2, 2],
-                "{kind}, {statement}: {ended}"
-            );
+            assert_eq!(totals["requests"], 2, "{kind}, {statement}: {ended}");
+            assert_eq!(totals["outcomes"][outcome], 2, "{kind}, {statement}: {ended}");
         }
     }
+}
+
+#[needs("locust")]
+#[test]
+fn a_measured_call_that_hangs_counts_as_interrupted() {
+    let world = World::new();
+    let target = Recorder::start();
     write(&world, &task("with events.request.measure('rpc', 'hangs'): gevent.sleep(99)"));
-    let (ended, summary) = run(&world, "run FILE -u 1 -d 2s", &target.url(""));
+
+    let (ended, summary) = run(&world, "run FILE -u 1 -d 2s", &target.url);
+
+    // A test in which no request has finished fails.
+    ended.expect(99);
     assert_eq!(summary["totals"]["outcomes"]["cancelled"], 1, "{ended}");
 }
 

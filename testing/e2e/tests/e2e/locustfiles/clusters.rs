@@ -30,26 +30,37 @@ fn a_worker_needs_its_operators_consent_and_a_master_needs_its_client() {
 #[needs("locust")]
 #[test]
 fn files_variables_and_messages_reach_workers_and_the_master_gives_the_exit_code() {
-    let (world, target) = (World::new().with_python().with_missing_load(), Recorder::start());
+    let world = World::new().with_python();
+    let target = Recorder::start();
     let cluster = SmallCluster::start(&world, 2);
-    write(&world, "
+    let code = "
 from names import NAMES
-mine, thanks = [], []
+mine = []
+thanks = []
+
 @events.init.add_listener
 def init(environment, **_):
     environment.runner.register_message('name', lambda msg, **_: mine.append(msg.data[0]))
     environment.runner.register_message('thanks', lambda msg, **_: thanks.append(msg.data))
+
 @events.test_start.add_listener
 def deal(environment, **_):
     if isinstance(environment.runner, MasterRunner):
         for worker, name in zip(environment.runner.clients, NAMES):
             environment.runner.send_message('name', [name, 'x' * 1_000_000], worker)
+
 @events.quitting.add_listener
-def judge(environment, **_):
+def decide(environment, **_):
     environment.process_exit_code = 10 * len(thanks) + environment.stats.total.num_requests
+
 class Shopper(HttpUser):
-    wait_time, tasks = constant(999), [lambda self: self.client.get(f'/{mine[0]}/' + os.environ['SHOP_TOKEN'])]
-    def on_stop(self): self.environment.runner.send_message('thanks')");
+    wait_time = constant(999)
+    tasks = [lambda self: self.client.get(f'/{mine[0]}/' + os.environ['SHOP_TOKEN'])]
+
+    def on_stop(self):
+        self.environment.runner.send_message('thanks')
+";
+    write(&world, code);
     world.write("test/names.py", "NAMES = open('names.txt').read().split()");
     world.write("names.txt", "ann bob");
 
@@ -67,24 +78,22 @@ class Shopper(HttpUser):
 #[needs("locust")]
 #[test]
 fn the_account_of_a_killed_worker_agrees_with_the_target() {
-    let (world, target) = (World::new().with_python().with_missing_load(), Recorder::start());
+    let world = World::new().with_python();
+    let target = Recorder::start();
     let mut cluster = SmallCluster::start(&world, 3);
     let code = task("self.client.get(f'/{os.getppid()}/')");
     write(&world, &(code + "class Regular(Shopper): weight = 2"));
     let client = submit(&world, &cluster, "--rate 30/s -d 15s", &target.url);
-    let of = |worker: &Process| format!("/{}/", worker.id());
-    let victim = of(&cluster.workers[0]);
-    target.until_count(&victim, 20);
-    cluster.workers[0].kill();
+    target.until_count(&format!("/{}/", cluster.workers[0].id()), 20);
 
+    cluster.workers[0].kill();
     let (ended, summary) = finish(&world, client);
 
-    let sum =
-        |of: fn(&Value) -> f64| summary["account"].as_array().unwrap().iter().map(of).sum::<f64>();
-    let (done, lost) =
-        (sum(|it| it["done"].as_f64().unwrap()), sum(|it| missing(it, "worker_lost")));
+    let accounts = summary["account"].as_array().unwrap();
+    let done: f64 = accounts.iter().map(|account| account["done"].as_f64().unwrap()).sum();
+    let lost: f64 = accounts.iter().map(|account| missing(account, "worker_lost")).sum();
     let received = target.count("/") as f64;
-    assert_eq!([0, 1].map(|at| &summary["account"][at]["planned"]), [150, 300], "{ended}");
+    assert_eq!([&accounts[0]["planned"], &accounts[1]["planned"]], [150, 300], "{ended}");
     // In each class, the victim's last report can fall between a response and the end of its task.
     let requests = summary["totals"]["requests"].as_f64().unwrap();
     assert!((done..=received.min(done + 2.0)).contains(&requests), "{received}: {ended}");
@@ -117,7 +126,7 @@ fn an_own_client_ends_with_its_lease_even_if_its_worker_is_frozen() {
 #[needs("locust")]
 #[test]
 fn a_killed_process_does_not_make_on_stop_look_slow_on_the_other_cores() {
-    let world = World::new().with_python().with_missing_load();
+    let world = World::new().with_python();
     let target = Recorder::start();
     let cluster = SmallCluster::start(&world, 0);
     let _worker = world.worker_with(&cluster.control, &["--cores", "2"]);
@@ -144,6 +153,7 @@ class Shopper(HttpUser):
     world.write(&paths[0].replace('/', "kill-"), "");
     let (ended, summary) = finish(&world, client);
 
+    assert!(missing(&summary["account"][0], "core_lost") > 0.0, "{ended}");
     let warnings = summary["script_warnings"].to_string();
     assert!(warnings.contains("had to stop at once"), "{ended}");
     assert!(!warnings.contains("did not finish in time"), "{ended}");
@@ -179,7 +189,8 @@ fn a_worker_installs_the_locked_requirements_before_the_clock_starts() {
 #[needs("locust")]
 #[test]
 fn a_message_from_the_masters_test_stop_gets_its_replies() {
-    let (world, target) = (World::new().with_python().with_missing_load(), Recorder::start());
+    let world = World::new().with_python();
+    let target = Recorder::start();
     let cluster = SmallCluster::start(&world, 2);
     let listeners = "
 @events.init.add_listener
@@ -190,9 +201,12 @@ def init(environment, runner, **_):
     if isinstance(runner, MasterRunner):
         events.test_stop.add_listener(lambda **_: runner.send_message('ask'))";
     write(&world, &(task("self.client.get('/'); time.sleep(9)") + listeners));
+
     for place in ["--processes 2".to_owned(), format!("--gate {}", cluster.control.api)] {
         let line = format!("locust --headless -f FILE -u 2 -r 2 -t 2 {place}");
-        run(&world, &line, &target.url).0.expect(20);
+        let (ended, _) = run(&world, &line, &target.url);
+
+        ended.expect(20);
     }
 }
 

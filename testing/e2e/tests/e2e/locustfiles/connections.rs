@@ -89,7 +89,7 @@ fn requests_ntlm_completes_its_handshake() {
 #[needs("locust")]
 #[test]
 fn every_process_sees_the_command_line() {
-    let world = World::new().with_missing_load();
+    let world = World::new();
     let target = Recorder::start();
     write(
         &world,
@@ -97,8 +97,10 @@ fn every_process_sees_the_command_line() {
 import sys
 STAGE = sys.argv[sys.argv.index('--stage') + 1] if '--stage' in sys.argv else 'production'
 events.init_command_line_parser.add_listener(lambda parser: parser.add_argument('--stage'))
+
 class Shopper(HttpUser):
-    wait_time, tasks = constant(999), [lambda self: self.client.get('/' + STAGE)]",
+    wait_time = constant(999)
+    tasks = [lambda self: self.client.get('/' + STAGE)]",
     );
 
     let (ended, _) = run(

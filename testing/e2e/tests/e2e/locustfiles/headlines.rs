@@ -140,7 +140,7 @@ class Python(FastHttpUser):
 #[needs("locust")]
 #[test]
 fn ctrl_c_is_the_normal_end_of_a_test_without_a_duration() {
-    let world = World::new().with_missing_load();
+    let world = World::new();
     let target = Recorder::start();
     write(&world, &task("self.client.get('/'); time.sleep(0.2)"));
     let client = start(&world, "locust --headless -f FILE --out json=out.json", &target.url);

@@ -23,7 +23,7 @@ class Shape(LoadTestShape):
 #[test]
 fn a_shape_reacts_to_statistics_and_has_its_side_effects_once() {
     for cores in [1, 2] {
-        let world = World::new().with_missing_load();
+        let world = World::new();
         let target = Recorder::start();
         write(&world, REACTIVE_SHAPE);
 
@@ -40,7 +40,7 @@ fn a_shape_reacts_to_statistics_and_has_its_side_effects_once() {
 #[needs("locust")]
 #[test]
 fn a_watched_shape_controls_a_cluster() {
-    let world = World::new().with_python().with_missing_load();
+    let world = World::new().with_python();
     let target = Recorder::start();
     let cluster = SmallCluster::start(&world, 2);
     write(&world, REACTIVE_SHAPE);
@@ -55,7 +55,7 @@ fn a_watched_shape_controls_a_cluster() {
 #[needs("locust")]
 #[test]
 fn a_watched_shape_that_can_be_planned_does_not_depend_on_its_client() {
-    let world = World::new().with_python().with_missing_load();
+    let world = World::new().with_python();
     let target = Recorder::start();
     let cluster = SmallCluster::start(&world, 1);
     let by_time =
@@ -86,7 +86,7 @@ fn a_shape_that_raises_an_exception_fails_the_test() {
 #[needs("locust")]
 #[test]
 fn an_interrupted_shape_does_not_pass_its_thresholds() {
-    let world = World::new().with_missing_load();
+    let world = World::new();
     let target = Recorder::start();
     write(&world, &REACTIVE_SHAPE.replace("< 3", "< 99"));
     let line = "locust --headless -f FILE --threshold failed<99% --out json=out.json";
@@ -123,7 +123,7 @@ class Shape(LoadTestShape):
 #[test]
 fn an_interrupted_shape_gives_its_verdict_only_if_it_is_endless() {
     for (condition, code) in [("True", 0), ("self.get_run_time() < 3600", 105)] {
-        let world = World::new().with_missing_load();
+        let world = World::new();
         let target = Recorder::start();
         write(&world, &shape_while(condition));
         let line = "locust --headless -f FILE --threshold failed<99% --out json=out.json";
@@ -140,7 +140,7 @@ fn an_interrupted_shape_gives_its_verdict_only_if_it_is_endless() {
 #[needs("locust")]
 #[test]
 fn reset_stats_makes_the_first_ramp_of_a_shape_the_warmup() {
-    let world = World::new().with_missing_load();
+    let world = World::new();
     let target = Recorder::start();
     write(&world, &shape_while("self.get_run_time() < 3"));
 
@@ -153,12 +153,13 @@ fn reset_stats_makes_the_first_ramp_of_a_shape_the_warmup() {
 #[needs("locust")]
 #[test]
 fn a_forecast_cannot_write_to_an_open_file() {
-    let world = World::new().with_missing_load();
+    let world = World::new();
     let target = Recorder::start();
     write(&world, &shape_while("self.get_run_time() < 1 or not log.write(b'end')"));
 
     let (ended, _) = run(&world, "locust --headless -f FILE --reset-stats", &target.url);
 
+    ended.expect(0);
     assert!(ended.stderr.contains("add --set run.warmup"), "{ended}");
     assert_eq!(std::fs::read_to_string(world.path("effects")).unwrap(), "end");
 }
@@ -166,7 +167,7 @@ fn a_forecast_cannot_write_to_an_open_file() {
 #[needs("locust")]
 #[test]
 fn a_planned_shape_that_departs_from_its_plan_fails_the_test() {
-    let world = World::new().with_missing_load();
+    let world = World::new();
     let target = Recorder::start();
     let has_bought = "hasattr(self.runner.environment, 'has_bought')";
     write(&world, &shape_while(&format!("self.get_run_time() < 20 and not {has_bought}")));
@@ -221,7 +222,7 @@ fn a_shape_that_misses_its_peak_or_its_end_is_inconclusive() {
 #[needs("locust")]
 #[test]
 fn a_live_shape_has_the_analysis_of_a_ramp() {
-    let world = World::new().with_missing_load();
+    let world = World::new();
     let target = Recorder::start();
     let code = "
 class Shopper(HttpUser):
@@ -245,7 +246,7 @@ class Shape(LoadTestShape):
 #[needs("locust")]
 #[test]
 fn the_web_ui_starts_a_job_on_a_gate_that_limits_the_duration() {
-    let world = World::new().with_python().with_missing_load();
+    let world = World::new().with_python();
     let target = Recorder::start();
     let control = world.control_with("127.0.0.1:0", "127.0.0.1:0", &["--max-duration", "10m"]);
     let _worker = world.worker(&control);
@@ -267,7 +268,7 @@ fn the_web_ui_starts_a_job_on_a_gate_that_limits_the_duration() {
 #[needs("locust")]
 #[test]
 fn users_that_end_together_do_not_count_each_other() {
-    let world = World::new().with_missing_load();
+    let world = World::new();
     let target = Recorder::start();
     let code = "
 from locust.exception import StopUser
@@ -288,5 +289,6 @@ events.spawning_complete.add_listener(lambda **_: all_started.set())
 
     let (ended, _) = run(&world, "locust --headless -f FILE -u 5 -r 5 -t 3", &target.url);
 
+    ended.expect(0);
     assert!(ended.stdout.contains("5 4 3 2 1"), "{ended}");
 }

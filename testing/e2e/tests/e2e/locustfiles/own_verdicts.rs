@@ -62,7 +62,7 @@ fn others_see_a_pass_once_the_listeners_have_run() {
 #[needs("locust")]
 #[test]
 fn a_killed_client_leaves_no_pass_behind() {
-    let world = World::new().with_python().with_missing_load();
+    let world = World::new().with_python();
     let target = Recorder::start();
     let cluster = SmallCluster::start(&world, 1);
     write(&world, &(task(SHOPPING) + LISTENER));
@@ -113,7 +113,7 @@ def lose_statistics(environment, **_) -> None:
         crash()
 ";
     for (status, listener, code) in [(200, "", 0), (500, "", 1), (200, LISTENER, 115)] {
-        let world = World::new().with_missing_load();
+        let world = World::new();
         let target = world.target();
         let requests = task(&format!("{SHOPPING}; self.client.get('/status/{status}')"));
         write(&world, &(requests + loss + listener));
@@ -171,7 +171,7 @@ class Shape(LoadTestShape):
         gevent.monkey.get_original('time', 'sleep')(5)
         return None
 ";
-    let world = World::new().with_missing_load();
+    let world = World::new();
     let target = Recorder::start();
     write(&world, &(task(SHOPPING) + shape));
 

@@ -1,5 +1,7 @@
 //! Python processes start and end as they do in Locust.
 
+use hyperscale_testkit::missing;
+
 use super::*;
 
 const TWO_PROCESSES: &str = "locust --headless -f FILE -u 2 -r 2 --processes 2";
@@ -7,7 +9,7 @@ const TWO_PROCESSES: &str = "locust --headless -f FILE -u 2 -r 2 --processes 2";
 #[needs("locust")]
 #[test]
 fn workers_and_their_replacements_share_one_import() {
-    let world = World::new().with_missing_load();
+    let world = World::new();
     let target = Recorder::start();
     let code = "
 with open('imports', 'a') as imports:
@@ -30,8 +32,9 @@ class Shopper(HttpUser):
     // Only a replacement gets as far as this request.
     target.until_count("/0", 1);
     client.signal(rustix::process::Signal::INT);
-    let (ended, _) = finish(&world, client);
+    let (ended, summary) = finish(&world, client);
 
+    assert!(missing(&summary["account"][0], "core_lost") > 0.0, "{ended}");
     assert_eq!(std::fs::read_to_string(world.path("imports")).unwrap(), "x", "{ended}");
 }
 
@@ -52,7 +55,7 @@ fn run_does_not_share_an_open_file_between_processes() {
 #[needs("locust")]
 #[test]
 fn constructors_run_in_turn() {
-    let world = World::new().with_missing_load();
+    let world = World::new();
     let target = Recorder::start();
     let code = "
 accounts = []
@@ -69,13 +72,14 @@ class Shopper(HttpUser):
 
     let (ended, _) = run(&world, "locust --headless -f FILE -u 4 -r 4 -t 3", &target.url);
 
+    ended.expect(0);
     assert_eq!(target.paths(), ["/0", "/1", "/2", "/3"], "{ended}");
 }
 
 #[needs("locust")]
 #[test]
 fn workers_get_the_options_that_the_master_has_changed() {
-    let world = World::new().with_missing_load();
+    let world = World::new();
     let target = Recorder::start();
     let code = "
 @events.test_start.add_listener
@@ -101,6 +105,7 @@ class Shopper(HttpUser):
 
     let (ended, _) = run(&world, &format!("{TWO_PROCESSES} -t 2"), &target.url);
 
+    ended.expect(0);
     assert_eq!(target.paths(), ["/south/2", "/south/2"], "{ended}");
 }
 
@@ -108,7 +113,7 @@ class Shopper(HttpUser):
 #[test]
 fn the_test_continues_until_its_last_worker_has_quit() {
     for ending in ["runner.quit()", "raise SystemExit(0)"] {
-        let world = World::new().with_missing_load();
+        let world = World::new();
         let target = Recorder::start();
         let code = "
 class Shopper(HttpUser):
@@ -135,7 +140,7 @@ class Shopper(HttpUser):
 #[needs("locust")]
 #[test]
 fn a_thread_pool_that_awaits_responses_does_not_keep_its_process_alive() {
-    let world = World::new().with_missing_load();
+    let world = World::new();
     let target = world.target();
     let pool = "from concurrent.futures import ThreadPoolExecutor\nPOOL = ThreadPoolExecutor(2)";
     write(&world, &(task("list(POOL.map(self.client.get, ['/delay/800'] * 2))") + pool));
@@ -149,7 +154,7 @@ fn a_thread_pool_that_awaits_responses_does_not_keep_its_process_alive() {
 #[test]
 fn an_exit_in_a_task_gives_the_exit_code_of_the_command() {
     for code in [0, 7] {
-        let world = World::new().with_missing_load();
+        let world = World::new();
         let target = Recorder::start();
         write(&world, &task(&format!("self.client.get('/'); raise SystemExit({code})")));
 

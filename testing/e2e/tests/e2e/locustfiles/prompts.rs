@@ -41,7 +41,7 @@ class Shopper(HttpUser):
 #[test]
 fn prompts_work_at_import_and_in_listeners() {
     for line in ["locust --headless -u 2 -r 2 -t 2 --processes 2 -f", "run -u 2 -d 2s"] {
-        let world = World::new().with_missing_load();
+        let world = World::new();
         let target = Recorder::start();
         write(&world, PROMPTS);
         let mut command = world.of("python3");

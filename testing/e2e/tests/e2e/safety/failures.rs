@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use hyperscale_testkit::{Ended, Receiver, World, http_response};
 
 fn run(server: &Receiver, test: &str) -> Ended {
-    let world = World::new().with_missing_load();
+    let world = World::new();
     let test = world.write("test.yaml", test.replace("SERVER", &server.address));
     world.run_test(&test, &["--cores", "1"]).0
 }
@@ -62,6 +62,7 @@ workflows:
     steps: [ { post: 'http://SERVER/' } ]",
     );
 
+    ended.expect(0);
     assert!((2..=10).contains(&server.count("POST")), "{ended}");
 }
 
@@ -125,7 +126,7 @@ fn a_failed_renewal_backs_off_and_keeps_the_current_refresh_token() {
 
 #[test]
 fn requests_that_hang_abort_the_test_through_the_threshold_of_their_own_step() {
-    let world = World::new().with_missing_load();
+    let world = World::new();
     let target = world.target();
     let test = "
 target: TARGET
@@ -150,7 +151,7 @@ thresholds:
 
 #[test]
 fn a_single_vu_that_hangs_aborts_the_test_by_its_maximum_latency() {
-    let world = World::new().with_missing_load();
+    let world = World::new();
     let target = world.target();
     let test = "
 workflows:

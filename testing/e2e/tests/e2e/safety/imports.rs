@@ -5,7 +5,7 @@ use serde_json::json;
 
 #[test]
 fn an_endless_loop_stops_with_its_thread_group() {
-    let world = World::new().with_missing_load();
+    let world = World::new();
     let target = world.target();
     world.write("plan.jmx", r#"<jmeterTestPlan><hashTree><TestPlan testclass="TestPlan"/><hashTree>
   <ThreadGroup testclass="ThreadGroup" testname="users">
