@@ -74,7 +74,8 @@ impl VuHost {
         bytes: TransferredBytes,
         tags: &Tags<'_>,
     ) {
-        let is_expected = response.error.is_empty() && is_expected(hop.params, response.status);
+        // A request that has ended with an error has the status 0, which a script can expect too.
+        let is_expected = is_expected(hop.params, response.status);
         // An empty list of statuses turns off `http_req_failed` and the tag `expected_response`.
         let counts_failures =
             hop.params.expected_statuses.as_ref().is_none_or(|ranges| !ranges.is_empty());
