@@ -263,7 +263,7 @@ pub struct HttpOptions {
     pub redirects: Option<u32>,
     /// `basic` or `digest`, with the user and the password of the URL.
     pub auth: Option<String>,
-    /// Encodings of the body, in their order.
+    /// Encodings of the body, in their order. `headers` already has the `Content-Encoding`.
     pub compression: Option<String>,
     /// The type in which the script receives the response body.
     pub body_as: Option<BodyAs>,

@@ -135,11 +135,24 @@ fn read_options<'js>(
     if !has_body {
         options.compression = None;
     }
+    if let Some(encodings) = &options.compression {
+        announce_encodings(&mut options.headers, encodings);
+    }
     // These statuses count as a success. `http.setResponseCallback()` sets the VU's default.
     if options.expected_statuses.is_none() {
         options.expected_statuses.clone_from(&state.expected_statuses.borrow());
     }
     Ok(options)
+}
+
+/// Sets `Content-Encoding`, unless the script has given that header a value. A second header would
+/// tell the server to decompress the body twice.
+fn announce_encodings(headers: &mut Vec<(String, String)>, encodings: &str) {
+    match headers.iter_mut().find(|(name, _)| name.eq_ignore_ascii_case("content-encoding")) {
+        Some((_, given)) if given.is_empty() => encodings.clone_into(given),
+        Some(_) => {}
+        None => headers.push(("Content-Encoding".to_owned(), encodings.to_owned())),
+    }
 }
 
 /// Applies one property of `params`. Unknown properties are ignored.
@@ -221,7 +234,7 @@ fn read_auth(value: &Value<'_>) -> Result<Option<String>> {
     Ok((!scheme.is_empty()).then_some(scheme))
 }
 
-/// Reads a list of algorithms such as `gzip, br`.
+/// Reads a list of algorithms, and returns it in the spelling `gzip, br`.
 fn read_compression(value: &Value<'_>) -> ArgumentResult<Option<String>> {
     let list = to_string(value)?;
     if list.trim().is_empty() {
@@ -235,7 +248,9 @@ fn read_compression(value: &Value<'_>) -> ArgumentResult<Option<String>> {
     if let Some(unknown) = list.split(',').find(|name| !COMPRESSIONS.contains(&name.trim())) {
         return Err(InvalidValue::Compression(unknown.to_owned()).into());
     }
-    Ok(Some(list))
+
+    let names: Vec<&str> = list.split(',').map(str::trim).collect();
+    Ok(Some(names.join(", ")))
 }
 
 fn read_response_type(value: &Value<'_>, state: &VuState) -> ArgumentResult<Option<BodyAs>> {

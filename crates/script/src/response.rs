@@ -210,9 +210,6 @@ fn request_headers<'js>(ctx: &Ctx<'js>, options: Option<&HttpOptions>) -> Result
     }
     // The length follows from the body, whatever the script has set.
     headers.remove("Content-Length")?;
-    if let Some(encodings) = options.compression.as_deref() {
-        headers.set("Content-Encoding", vec![encodings])?;
-    }
     Ok(headers)
 }
 

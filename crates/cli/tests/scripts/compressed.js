@@ -5,4 +5,6 @@ export default function () {
   for (const compression of ['gzip', 'deflate', 'br', 'zstd', 'gzip, br']) {
     check(http.post(`${T}/zip`, 'text text text', { compression }), { plain: (r) => r.request.body === 'text text text' });
   }
+  http.post(`${T}/announced`, 'text', { compression: 'gzip', headers: { 'Content-Encoding': 'gzip' } });
+  http.post(`${T}/spelled`, 'text', { compression: 'gzip,br' });
 }

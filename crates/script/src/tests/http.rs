@@ -96,6 +96,28 @@ fn unknown_compressions_are_refused() {
 }
 
 #[test]
+fn a_compressed_request_has_one_content_encoding() {
+    let rows = [
+        ("{ compression: 'gzip' }", "gzip"),
+        ("{ compression: ' gzip,br ' }", "gzip, br"),
+        ("{ compression: 'gzip', headers: { 'Content-Encoding': 'gzip' } }", "gzip"),
+        ("{ headers: { 'content-encoding': 'x-gzip' }, compression: 'gzip' }", "x-gzip"),
+        ("{ compression: 'gzip', headers: { 'Content-Encoding': '' } }", "gzip"),
+    ];
+    for (params, expected) in rows {
+        let call = format!("http.post('/', 'text', {params})");
+
+        let shown = value(&format!("return {call}.request.headers['Content-Encoding']"));
+        let Ask::Http(requests) = first_ask(&call) else { panic!("no request") };
+
+        assert_eq!(shown, format!(r#"["{expected}"]"#), "{params}");
+        let headers = &requests[0].options.as_ref().unwrap().headers;
+        let sent: Vec<&str> = headers.iter().map(|(_, value)| value.as_str()).collect();
+        assert_eq!(sent, [expected], "{params}");
+    }
+}
+
+#[test]
 fn a_cookie_with_an_invalid_date_has_no_expiry() {
     let code = "exports.default = () => require('k6/http').get('http://h/').cookies.a[0].expires";
     let program = program(code, Limits::default()).unwrap();

@@ -43,7 +43,7 @@ pub(super) fn prepare_request(
     host: &VuHost,
 ) -> Result<Rc<PreparedCall>, RequestError> {
     let source = &host.source;
-    let mut headers = request_headers(params, &source.settings);
+    let headers = request_headers(params, &source.settings);
 
     let mut body = request.body.clone();
     if let Some(encodings) = &params.compression {
@@ -51,7 +51,6 @@ pub(super) fn prepare_request(
             Some(encoded) => body = encoded,
             None => host.warn(&format!("cannot compress with {encodings}")),
         }
-        headers.push(("Content-Encoding".to_owned(), encodings.clone()));
     }
 
     let plain = PlainRequest {
