@@ -58,8 +58,34 @@ static JSValue call_condition(JSContext *ctx, const CheckCall *call, JSAtom name
     return result;
 }
 
+static bool has_group_separator(JSContext *ctx, JSAtom name)
+{
+    if (__JS_AtomIsTaggedInt(name))
+        return false;
+
+    JSString *text = ctx->rt->atom_array[name];
+    for (int i = 1; i < text->len; i++)
+        if (string_get(text, i) == ':' && string_get(text, i - 1) == ':')
+            return true;
+    return false;
+}
+
+static no_inline int reject_name(JSContext *ctx, JSAtom name)
+{
+    const char *text = JS_AtomToCString(ctx, name);
+    if (!text)
+        return -1;
+
+    JS_ThrowPlainError(ctx, "invalid check name \"%.200s\": \"::\" separates nested groups", text);
+    JS_FreeCString(ctx, text);
+    return -1;
+}
+
 static int evaluate_condition(JSContext *ctx, const CheckCall *call, JSAtom name)
 {
+    if (has_group_separator(ctx, name))
+        return reject_name(ctx, name);
+
     JSValue condition = JS_GetProperty(ctx, call->conditions, name);
     if (JS_IsFunction(ctx, condition))
         set_value(ctx, &condition, call_condition(ctx, call, name, condition));
@@ -112,6 +138,15 @@ static no_inline int evaluate_by_keys(JSContext *ctx, const CheckCall *call)
     return worst;
 }
 
+/* Returns false if `validate` has thrown. As in k6, no condition runs if the tags are invalid. */
+static no_inline bool are_tags_valid(JSContext *ctx, JSValueConst validate, JSValueConst tags)
+{
+    JSValue result = JS_Call(ctx, validate, JS_UNDEFINED, 1, &tags);
+    bool is_valid = !JS_IsException(result);
+    JS_FreeValue(ctx, result);
+    return is_valid;
+}
+
 /* QuickJS pads the arguments to the length of the function. */
 static JSValue run_check(JSContext *ctx, JSValueConst receiver, int argc, JSValueConst *argv, int magic,
                          JSValueConst *data)
@@ -124,14 +159,18 @@ static JSValue run_check(JSContext *ctx, JSValueConst receiver, int argc, JSValu
         return JS_ThrowStackOverflow(ctx);
     if (JS_IsNull(call.conditions) || JS_IsUndefined(call.conditions))
         return JS_ThrowTypeError(ctx, "check() needs an object with conditions");
+    JSValueConst validate_tags = data[2];
+    if (!JS_IsUndefined(call.tags) && !are_tags_valid(ctx, validate_tags, call.tags))
+        return JS_EXCEPTION;
 
     JSShape *shape = shape_with_keys(ctx, call.conditions);
     int worst = shape ? evaluate_by_shape(ctx, &call, shape) : evaluate_by_keys(ctx, &call);
     return worst < 0 ? JS_EXCEPTION : js_bool(worst);
 }
 
-JSValue hyperscale_new_check(JSContext *ctx, JSValueConst record, JSValueConst async_function)
+JSValue hyperscale_new_check(JSContext *ctx, JSValueConst record, JSValueConst async_function,
+                             JSValueConst validate_tags)
 {
-    JSValueConst data[] = {record, async_function};
+    JSValueConst data[] = {record, async_function, validate_tags};
     return JS_NewCFunctionData2(ctx, run_check, "check", 3, 0, countof(data), data);
 }

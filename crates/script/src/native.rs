@@ -16,6 +16,7 @@ unsafe extern "C" {
         ctx: *mut JSContext,
         record: JSValue,
         async_function: JSValue,
+        validate_tags: JSValue,
     ) -> JSValue;
     fn hyperscale_latin1(value: JSValue, length: *mut usize) -> *const u8;
     safe fn hyperscale_take_out_of_memory() -> c_int;
@@ -83,16 +84,21 @@ pub(crate) fn call_shared<'js>(function: &Function<'js>) -> Result<Value<'js>> {
 }
 
 /// Creates k6's `check()`. It passes each result to `record`, and rejects the conditions whose
-/// constructor is `async_function`.
+/// constructor is `async_function`. `validate_tags` can throw before the first condition runs.
 pub(crate) fn new_check<'js>(
     record: Function<'js>,
     async_function: Function<'js>,
+    validate_tags: Function<'js>,
 ) -> Result<Value<'js>> {
     let ctx = record.ctx();
-    // SAFETY: both are functions of this context. We own the returned value.
+    // SAFETY: all three are functions of this context. We own the returned value.
     unsafe {
-        let value =
-            hyperscale_new_check(ctx.as_raw().as_ptr(), record.as_raw(), async_function.as_raw());
+        let value = hyperscale_new_check(
+            ctx.as_raw().as_ptr(),
+            record.as_raw(),
+            async_function.as_raw(),
+            validate_tags.as_raw(),
+        );
         match qjs::JS_VALUE_GET_TAG(value) {
             qjs::JS_TAG_EXCEPTION => Err(Error::Exception),
             _ => Ok(Value::from_raw(ctx.clone(), value)),

@@ -30,13 +30,10 @@ pub(super) fn register(host: &HostObject<'_, '_>) -> Result<()> {
     host.add("setTag", set_tag)
 }
 
+/// Counts the result of a condition, whose name `build/check.c` has validated.
 fn record_check<'js>(name: Value<'js>, passed: bool, tags: Opt<Value<'js>>) -> Result<()> {
     let ctx = name.ctx();
     let name = read_str(&name)?;
-    if name.as_bytes().windows(2).any(|pair| pair == b"::") {
-        let message = format!("invalid check name \"{name}\": \"::\" separates nested groups");
-        return Err(Exception::throw_message(ctx, &message));
-    }
     let state = vu_state(ctx)?;
     if !state.is_past_init.get() && state.follows_k6(ctx, Difference::RunContext) {
         return Err(Exception::throw_message(ctx, "check() is not available in the init context"));

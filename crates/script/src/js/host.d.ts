@@ -149,6 +149,7 @@ declare const host: {
   newCheck(
     record: (name: string, passed: boolean, tags?: HostTags) => void,
     asyncFunction: object,
+    validateTags: (tags: unknown) => void,
   ): (value: unknown, sets: Record<string, unknown>, tags?: HostTags) => boolean;
   /** The kinds are counter, gauge, rate, and trend. Returns the number for `record()`. */
   metric(name: string, kind: 0 | 1 | 2 | 3, isTime: boolean): number;

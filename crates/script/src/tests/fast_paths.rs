@@ -77,6 +77,7 @@ fn check_agrees_with_a_loop_over_the_keys() {
         return results";
     let reference = r"
         const evaluate = (value, sets) => Object.keys(sets).map((name) => {
+          if (name.includes('::')) throw new Error();
           const condition = sets[name];
           if (condition?.constructor.name === 'AsyncFunction') throw new TypeError();
           let passed = false;
@@ -93,6 +94,23 @@ fn check_agrees_with_a_loop_over_the_keys() {
     assert_eq!(results.unwrap(), expected_results.unwrap());
     assert_eq!(recorded, expected);
     assert!(recorded.iter().any(|line| line == "::é true"));
+}
+
+#[test]
+fn check_rejects_its_arguments_before_it_calls_a_condition() {
+    let rows = [
+        ("check(1, { ok: condition }, { team: [] })", "the value of the tag \"team\""),
+        ("check(1, {}, { team: [] })", "the value of the tag \"team\""),
+        ("check(1, { 'a::b': condition })", "invalid check name \"a::b\""),
+        ("check(1, { '😀::': condition })", "invalid check name \"😀::\""),
+    ];
+    for (call, expected) in rows {
+        let (result, lines) =
+            run(&format!("const condition = () => console.log('called'); {call}"));
+
+        assert!(lines.is_empty(), "{call}: {lines:?}");
+        assert!(result.unwrap_err().message.contains(expected), "{call}");
+    }
 }
 
 #[test]

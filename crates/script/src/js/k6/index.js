@@ -4,7 +4,7 @@ const { my, strictlyInRun } = require('../vu.js');
 const { AsyncFunction, isAsync, text, warnOnce } = require('../values.js');
 
 // `build/check.c` implements it.
-const check = host.newCheck(host.check, AsyncFunction);
+const check = host.newCheck(host.check, AsyncFunction, host.checkTags);
 
 /**
  * @template T
