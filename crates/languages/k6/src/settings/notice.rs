@@ -24,6 +24,10 @@ pub(super) fn notice_for(
     value: &Value,
 ) -> Option<Notice> {
     if let Err(why) = setting.form.check(value) {
+        // k6 runs the test with an unknown unit. The flag is rejected earlier, when it is parsed.
+        if setting.key == "summaryTimeUnit" && value.is_string() {
+            return Some(Notice::Warning(format!("{subject} has no effect: {why}")));
+        }
         return Some(Notice::Refusal(format!("{subject} is invalid: {why}")));
     }
 

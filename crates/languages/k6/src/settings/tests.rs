@@ -50,3 +50,18 @@ fn a_variable_is_applied_or_reported_unless_the_script_reads_it() {
     assert_eq!(quiet.unused_output_warnings(&["k6-csv=a.csv".to_owned()]), []);
     assert_eq!(quiet.unused_output_warnings(&["csv=a.csv".to_owned()]).len(), 1);
 }
+
+#[test]
+fn an_unknown_time_unit_of_the_summary_is_only_a_warning() {
+    let of_script = values(json!({ "summaryTimeUnit": "h" }));
+    let settings = settings(json!({}), &[("K6_SUMMARY_TIME_UNIT", "h")]);
+
+    let mut notices = settings.notices(|_| false);
+    settings.normalize_options(of_script, "the script", &[Scope::Script], &mut notices);
+
+    let expected =
+        ["the variable K6_SUMMARY_TIME_UNIT", "the option `summaryTimeUnit`"].map(|subject| {
+            Notice::Warning(format!("{subject} has no effect: expected s or ms or us, not \"h\""))
+        });
+    assert_eq!(notices, expected);
+}
