@@ -17,6 +17,8 @@ MEASURED = re.compile(
 SAMPLED = ("vus", "vus_max")
 BOUNDARY = re.compile(r'boundary="?([^";]+)"?')
 GENERATED_BOUNDARY = re.compile(r"--([0-9a-f]{60})\r\n")
+# The magic number, a header with only the window size, and a last block of no bytes (RFC 8878, section 3.1.1).
+EMPTY_ZSTANDARD_FRAME = re.compile(rb"\x28\xb5\x2f\xfd\x00.\x01\x00\x00", re.DOTALL)
 
 
 def flatten(place: str, value: Any) -> Facts:
@@ -55,7 +57,8 @@ def decompress(body: bytes, encodings: str) -> bytes:
         elif encoding == "deflate" and body.startswith(b"\x78"):
             body = zlib.decompress(body)
         elif encoding == "zstd" and body.startswith(b"\x28\xb5\x2f\xfd"):
-            return b"(a Zstandard frame)"  # The standard library cannot read it.
+            # The standard library cannot read it.
+            return b"(an empty Zstandard frame)" if EMPTY_ZSTANDARD_FRAME.fullmatch(body) else b"(a Zstandard frame)"
     return body
 
 

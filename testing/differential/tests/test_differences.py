@@ -3,6 +3,7 @@ from unittest import TestCase
 from ..differences import Difference, differences
 from ..intended import IntendedDifferences
 from ..k6 import crowds
+from ..k6.facts import decompress
 
 
 class Differences(TestCase):
@@ -31,6 +32,14 @@ class Differences(TestCase):
 
         self.assertTrue(table.ignores("headers.content-type", "text/plain", "GET /json with 0 bytes\n"))
         self.assertFalse(table.ignores("headers.content-type", "text/plain", "POST /json with 10 bytes\n"))
+
+
+class CompressedBodies(TestCase):
+    def test_only_a_zstandard_frame_without_content_counts_as_empty(self) -> None:
+        header = b"\x28\xb5\x2f\xfd\x00\x38"
+
+        self.assertEqual(decompress(header + b"\x01\x00\x00", "zstd"), b"(an empty Zstandard frame)")
+        self.assertEqual(decompress(header + b"\x09\x00\x00a", "zstd"), b"(a Zstandard frame)")
 
 
 class Crowds(TestCase):
