@@ -3,7 +3,7 @@
 import json
 from collections import Counter, defaultdict
 from collections.abc import Iterable
-from itertools import pairwise
+from itertools import groupby, pairwise
 from typing import Any
 
 from ..differences import Facts
@@ -62,6 +62,13 @@ def of_numbers(reports: list[Report], vus_max: int) -> Report:
     }
 
 
+def order_of_phases(log: list[tuple[str, Report]]) -> str:
+    """An interrupted iteration does not wait for its response, so the server may read its report after later ones."""
+    as_sent = sorted(log, key=lambda entry: entry[1]["sentAt"])
+    phases = [kind for kind, _ in as_sent if kind in ("setup", "iteration", "teardown", "summary")]
+    return " ".join(kind for kind, _ in groupby(phases))
+
+
 def facts_of(case: Case, log: list[tuple[str, Report]], code: int | None, vus_max: int) -> Facts:
     """`log` has the kind and the content of each report, in the order of arrival."""
     by_kind: dict[str, list[Report]] = defaultdict(list)
@@ -69,11 +76,10 @@ def facts_of(case: Case, log: list[tuple[str, Report]], code: int | None, vus_ma
         by_kind[kind].append(report)
     iterations = by_kind["iteration"]
     metrics = by_kind["summary"][0]["metrics"] if by_kind["summary"] else {}
-    phases = [kind for kind, _ in log if kind in ("setup", "iteration", "teardown", "summary")]
     is_counted = all(each["executor"] in COUNTED for each in case.scenarios.values())
     facts = {
         "exit code": code,
-        "phases": " ".join(kind for kind, before in zip(phases, ["", *phases], strict=False) if kind != before),
+        "phases": order_of_phases(log),
         "versions of the SharedArray": len({report["version"] for _, report in log}),
         "after the stop": distinct(report["name"] for report in by_kind["late"]),
         "setup data": distinct(report["list"] for report in iterations if "list" in report),

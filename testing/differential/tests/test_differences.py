@@ -3,6 +3,7 @@ from unittest import TestCase
 from ..differences import Difference, differences
 from ..intended import IntendedDifferences
 from ..k6 import crowds
+from ..k6.crowd_facts import order_of_phases
 from ..k6.facts import decompress
 
 
@@ -40,6 +41,14 @@ class CompressedBodies(TestCase):
 
         self.assertEqual(decompress(header + b"\x01\x00\x00", "zstd"), b"(an empty Zstandard frame)")
         self.assertEqual(decompress(header + b"\x09\x00\x00a", "zstd"), b"(a Zstandard frame)")
+
+
+class CrowdPhases(TestCase):
+    def test_a_report_belongs_to_the_time_at_which_it_was_sent(self) -> None:
+        teardown = ("teardown", {"sentAt": 20})
+
+        self.assertEqual(order_of_phases([teardown, ("iteration", {"sentAt": 10})]), "iteration teardown")
+        self.assertEqual(order_of_phases([teardown, ("iteration", {"sentAt": 30})]), "teardown iteration")
 
 
 class Crowds(TestCase):

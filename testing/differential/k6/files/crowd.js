@@ -24,8 +24,10 @@ const writes = (/** @type {string} */ when) => drawn.writes === when && __VU % 2
 if (writes('init')) write(__VU);
 
 /** @type {(kind: string, fact?: object) => unknown} */
-const tell = (kind, fact = {}) =>
-  http.post(`${__ENV.U}/${kind}`, JSON.stringify({ ...fact, version: version() }), { tags: { name: kind } });
+const tell = (kind, fact = {}) => {
+  const report = JSON.stringify({ ...fact, version: version(), sentAt: Date.now() });
+  return http.post(`${__ENV.U}/${kind}`, report, { tags: { name: kind } });
+};
 
 export function setup() {
   tell('setup', { same: { vu: __VU, variables: variables() } });
