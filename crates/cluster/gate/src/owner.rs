@@ -123,6 +123,8 @@ struct PartProgress {
     /// Highest offset that its datacenter has requested of each blob of the plan.
     fetched: BTreeMap<BlobHash, u64>,
     fetched_at: Option<Time>,
+    /// Since when this owner has known that its datacenter does not respond.
+    silent_since: Option<Time>,
     /// Since when a majority of gates has lost its datacenter.
     lost_since: Option<Time>,
     /// Since when its datacenter has been known to have a ledger without it.

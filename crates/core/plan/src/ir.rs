@@ -501,6 +501,6 @@ impl Priority {
 pub struct BestEffort {
     /// Minimum number of datacenters that must report.
     pub min_datacenters: u16,
-    /// Maximum time to wait for the other datacenters.
+    /// Maximum time to wait for a datacenter that does not respond.
     pub deadline: Duration,
 }

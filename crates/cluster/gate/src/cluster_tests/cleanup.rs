@@ -30,7 +30,7 @@ fn plan_with_teardown(datacenters: Datacenters) -> Plan {
     Plan { run, ..plan(vec![setup, main, teardown]) }
 }
 
-/// One datacenter is enough after 20 s.
+/// One datacenter is enough once the other has been silent for 20 s.
 fn best_effort_plan() -> Plan {
     let mut plan = plan_with_teardown(Datacenters::All);
     plan.run.best_effort =
@@ -114,6 +114,18 @@ impl Run {
         self.send(manager, ManagerToGate::PartEnded(Box::new(result)));
     }
 
+    /// Lets a datacenter fall silent until `best_effort` has given up its part.
+    fn silence_until_given_up(&mut self, manager: NodeId, index: u16) {
+        self.cluster.answering.remove(&manager);
+        for _ in 0..30 {
+            self.cluster.wait(1);
+            if self.is_given_up(index) {
+                return;
+            }
+        }
+        panic!("part {index} was not given up");
+    }
+
     fn lose_ledger(&mut self, manager: NodeId, index: u16) {
         let part = part(self.job, index);
         let fence = self.cluster.fence(self.job);
@@ -192,7 +204,7 @@ fn a_best_effort_completes_after_the_teardown_of_a_datacenter_that_it_gave_up() 
     plan.run.split = Split::Each;
     let mut run = Run::start(&plan, DURING_LOAD);
 
-    run.cluster.wait(20);
+    run.silence_until_given_up(EU, 0);
     let summary = run.clean_up_in(US);
 
     assert_eq!((summary.status.as_str(), summary.account[2].planned), ("completed", 2.0));
@@ -329,13 +341,15 @@ fn the_result_warns_if_no_named_datacenter_can_clean_up() {
 }
 
 #[test]
-fn a_best_effort_gives_up_the_datacenter_that_holds_up_the_teardown() {
+fn a_best_effort_gives_up_a_silent_datacenter_that_holds_up_the_teardown() {
     let mut run = Run::start_in(Cluster::new(), &best_effort_plan(), AFTER_LOAD);
     let report = run.report(1, DURING_LOAD);
     run.send(US, ManagerToGate::PartReport(Box::new(report)));
-    assert!(!run.is_given_up(1), "the deadline has not passed");
-
     run.cluster.wait(25);
+    assert!(!run.is_given_up(1), "a datacenter that responds may finish its load");
+
+    run.cluster.answering.remove(&US);
+    run.cluster.wait(30);
 
     assert_eq!([run.is_given_up(0), run.is_given_up(1)], [false, true]);
 }
@@ -427,7 +441,7 @@ fn the_gap_of_a_datacenter_that_was_given_up_begins_when_it_has_stopped_sending(
     plan.workflows[1].load = Load::ConstantVus { vus: 2, duration: Duration::from_secs(60) };
     let mut run = Run::start(&plan, DURING_LOAD);
     run.report_load(0);
-    run.cluster.wait(20);
+    run.silence_until_given_up(EU, 0);
 
     run.report_load(1);
     run.report_load(2);

@@ -124,8 +124,8 @@ fn tmo_03_a_timeout_in_one_datacenter_stops_all_even_after_a_takeover() {
     assert_eq!(ended.status, EndStatus::TimedOut);
 }
 
-/// A best-effort job with a deadline of 30 s. The first datacenter has ended with 3 iterations; the
-/// second is running but silent.
+/// A best-effort job with a deadline of 30 s. The first datacenter has ended with 3 iterations, and
+/// the second is still running.
 fn with_best_effort(cluster: &mut Cluster, min_datacenters: u16) -> JobId {
     let mut plan = both();
     let deadline = Duration::from_secs(30);
@@ -149,10 +149,11 @@ fn ended(cluster: &Cluster, job: JobId) -> Option<crate::state::JobEnd> {
 fn res_11_best_effort_ends_with_partial_results_and_ignores_late_ones() {
     let mut cluster = Cluster::new();
     let job = with_best_effort(&mut cluster, 1);
-    until(&mut cluster, 28);
+    cluster.answering.remove(&US);
+    cluster.wait(30);
     assert_eq!(ended(&cluster, job), None, "the other one has its time");
 
-    until(&mut cluster, 36);
+    cluster.wait(8);
     let end = ended(&cluster, job).expect("the job exceeded its deadline");
     assert_eq!((end.status, end.partial), (EndStatus::Completed, true), "and the result says so");
     assert_eq!(cluster.result(A, job).summary.totals.iterations, 3);
@@ -171,9 +172,37 @@ fn res_11_best_effort_ends_with_partial_results_and_ignores_late_ones() {
 }
 
 #[test]
+fn res_11_best_effort_keeps_a_datacenter_that_responds() {
+    let mut cluster = Cluster::new();
+    let job = with_best_effort(&mut cluster, 1);
+
+    cluster.wait(50);
+    cluster.end(part(job, 1), 2, Vec::new());
+    cluster.wait(2);
+
+    assert_eq!(ended(&cluster, job).map(|end| end.partial), Some(false));
+}
+
+#[test]
+fn res_11_the_deadline_of_best_effort_begins_again_with_each_silence() {
+    let mut cluster = Cluster::new();
+    let job = with_best_effort(&mut cluster, 1);
+
+    for _ in 0..2 {
+        cluster.answering.remove(&US);
+        cluster.wait(25);
+        cluster.answering.insert(US);
+        cluster.wait(5);
+    }
+
+    assert_eq!(ended(&cluster, job), None);
+}
+
+#[test]
 fn res_11_best_effort_waits_for_its_minimum_of_datacenters() {
     let mut cluster = Cluster::new();
     let job = with_best_effort(&mut cluster, 2);
+    cluster.answering.remove(&US);
     until(&mut cluster, 60);
 
     assert_eq!(ended(&cluster, job), None, "one of two is not enough");
@@ -184,8 +213,9 @@ fn res_11_the_next_owner_knows_how_many_have_reported() {
     let mut cluster = Cluster::new();
     let job = with_best_effort(&mut cluster, 1);
     cluster.wait(2);
+    cluster.answering.remove(&US);
     cluster.kill(cluster.owner(job));
-    until(&mut cluster, 45);
+    cluster.wait(45);
 
     let end = ended(&cluster, job).expect("the job exceeded its deadline");
     assert_eq!((end.status, end.partial), (EndStatus::Completed, true));

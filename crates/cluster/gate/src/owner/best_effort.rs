@@ -1,4 +1,7 @@
-//! Decides when a job with `best_effort` stops waiting for a datacenter.
+//! Decides when a job with `best_effort` stops waiting for a silent datacenter.
+//!
+//! A datacenter that responds is never given up here, however slow it is: its last requests may be
+//! the ones that fail the test.
 
 use std::time::Duration;
 
@@ -10,18 +13,31 @@ use crate::Gate;
 use crate::state::PartEnd;
 
 impl Gate {
-    /// Whether a job with `best_effort` may give up a part: it has waited long enough, and enough
-    /// datacenters have finished or cannot continue because of it.
+    /// Updates the time since which a part's datacenter has been silent, and returns its length.
+    ///
+    /// The silence counts from when this owner noticed it. A gate that was frozen or has just started
+    /// has heard nothing for long, although the datacenter responds.
+    pub(super) fn track_silence(&mut self, now: Time, part: PartId) -> Option<Duration> {
+        let target = self.state.jobs.get(&part.job)?.target(part.part)?;
+        let is_responding = self.is_responding(now, &target.datacenter);
+
+        let progress = self.part_progress_mut(part)?;
+        progress.silent_since = (!is_responding).then(|| progress.silent_since.unwrap_or(now));
+        progress.silent_since.map(|since| now.since(since))
+    }
+
+    /// Whether a job with `best_effort` may give up a silent part: it has waited long enough, and
+    /// enough other datacenters have finished or cannot continue because of it.
     pub(super) fn is_best_effort_met_without(
         &self,
         now: Time,
         part: PartId,
-        elapsed: Duration,
+        silence: Duration,
     ) -> bool {
         let Some(job) = self.state.jobs.get(&part.job) else { return false };
         let Some(owned) = self.owned_jobs.get(&part.job) else { return false };
         let Some(effort) = owned.plan.run.best_effort else { return false };
-        if elapsed < effort.deadline || self.is_past_shared_load(now, part) {
+        if silence < effort.deadline {
             return false;
         }
 
@@ -37,18 +53,12 @@ impl Gate {
     }
 
     /// Whether a part runs nothing, and waits for a workflow to end in a datacenter that is silent.
-    ///
-    /// A datacenter that is merely slow is kept, because the later phases need its share.
     fn is_held_up_by_silent_part(&self, now: Time, waiting: PartIndex, silent: PartId) -> bool {
         let Some(job) = self.state.jobs.get(&silent.job) else { return false };
         let Some(owned) = self.owned_jobs.get(&silent.job) else { return false };
         let Some((target, None)) = job.parts.get(usize::from(waiting.0)) else { return false };
-        let Some(silent_target) = job.target(silent.part) else { return false };
         let Some(report) = owned.report(usize::from(waiting.0)) else { return false };
-
-        let is_silent = self.datacenters.silence(now, &silent_target.datacenter).is_some();
-        if !self.is_shared(silent.job) || !is_silent || !self.is_responding(now, &target.datacenter)
-        {
+        if !self.is_shared(silent.job) || !self.is_responding(now, &target.datacenter) {
             return false;
         }
 

@@ -48,7 +48,7 @@ pub(super) struct PartFacts {
     pub(super) wait_max: Duration,
     /// Set while the datacenter is lost, with the time until it is given up.
     pub(super) loss: Option<(Loss, Duration)>,
-    /// Enough other datacenters have reported, and best effort waits no longer. Or this is a
+    /// The datacenter is silent, and `best_effort` waits no longer. Or this is a
     /// cleanup part that was not accepted in time.
     pub(super) is_dispensable: bool,
     /// The datacenter has accepted the part.

@@ -44,9 +44,10 @@ impl Gate {
         }
     }
 
-    /// Collects the input of [`decide`], and starts the timers for acceptance and loss.
+    /// Collects the input of [`decide`], and starts the timers for acceptance, silence, and loss.
     fn part_facts(&mut self, now: Time, part: PartId) -> Option<PartFacts> {
         let loss = self.track_loss(now, part);
+        let silence = self.track_silence(now, part);
         let index = usize::from(part.part.0);
         let state = self.state.jobs.get(&part.job)?;
         let (target, end) = state.parts.get(index)?;
@@ -68,10 +69,6 @@ impl Gate {
         let start_at = run.start_at.unwrap_or(0);
         let scheduled_delay = Duration::from_millis(start_at.saturating_sub(state.waits_from.0));
         let waited = self.since(now, state.waits_from);
-        let elapsed = match state.started {
-            Some(_) => self.elapsed(now, part.job),
-            None => waited.saturating_sub(scheduled_delay),
-        };
 
         let are_all_accepted = owned
             .parts
@@ -92,7 +89,7 @@ impl Gate {
 
         let is_dispensable = match target.cleanup {
             Some(_) => report.is_none() && now.since(heard_at) >= CLEANUP_WAIT,
-            None => self.is_best_effort_met_without(now, part, elapsed),
+            None => silence.is_some_and(|time| self.is_best_effort_met_without(now, part, time)),
         };
 
         Some(PartFacts {

@@ -82,7 +82,7 @@ pub(super) static BEST_EFFORT: Section = Section {
             "deadline",
             Duration,
             "",
-            "Limits how long the job waits for the remaining datacenters",
+            "Limits how long the job waits for a datacenter that has stopped responding. A datacenter that responds is never given up, however slow it is",
         ),
     ],
 };
