@@ -567,7 +567,7 @@ fn a_worker_forgets_a_lost_attempt_only_once_the_gate_has_counted_it() {
     bench.input(Input::WorkerConnected { worker: WORKER, incarnation: Incarnation(1) });
     bench.renew(WORKER, vec![running(attempt)]);
     let (stop, forget) = bench.granted();
-    assert_eq!((stop, forget), (vec![(attempt, StopMode::Now)], vec![]));
+    assert_eq!((stop, forget), (vec![(attempt, StopMode::Kill)], vec![]));
     bench.acknowledge(attempt, 1);
     bench.renew(WORKER, vec![running(attempt)]);
 

@@ -65,9 +65,6 @@ impl Worker {
                 hand_over,
                 mut orders,
             } => {
-                // The lease counts from the request, so that a delayed grant cannot extend it.
-                self.extend_lease(now, sent_at + lease);
-
                 // A grant also carries the leader's commands for the attempts in the report. The
                 // worker forgets attempts that the leader has closed or does not know. Steering
                 // pauses, resumes, or scales load.
@@ -94,6 +91,11 @@ impl Worker {
                 // Orders apply to any worker: they move load to other cores, discard stalled
                 // attempts, and set the backpressure on metrics.
                 self.apply_orders(now, orders);
+
+                // The lease comes last, because it wakes all waiting VUs, and the load of a closed
+                // attempt already runs elsewhere. It counts from the request, so that a delayed
+                // grant cannot extend it.
+                self.extend_lease(now, sent_at + lease);
             }
             ManagerToWorker::NotLeader { leader: Some(leader) } => {
                 self.follow_redirect(now, leader)

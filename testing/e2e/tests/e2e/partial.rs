@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use hyperscale_mock_server::{MockServer, Response};
 use hyperscale_testkit::{
-    Target, WITHIN, World, get_json, http, is_whole, now, read_json, record_time, until,
+    Recorder, Target, WITHIN, World, get_json, http, is_whole, now, read_json, record_time, until,
 };
 use serde_json::Value;
 
-use crate::playground::{Playground, owner, play};
+use crate::playground::{Playground, owner, play, submission};
 
 /// Three gates and one datacenter, and a job that runs there.
 fn running(world: &World, target: &Target, load: &str) -> (Playground, String, String) {
@@ -93,6 +94,75 @@ fn can_06_a_cancel_ends_within_65_s_though_no_gate_reaches_the_datacenter() {
     until("the end of the load", WITHIN, || {
         (target.counts_within(Duration::from_secs(1)) == 0).then_some(())
     });
+}
+
+#[test]
+fn res_11_best_effort_waits_for_the_failures_of_a_slow_datacenter() {
+    let world = World::new();
+    let server = MockServer::http(|request| match request.target.as_str() {
+        "/dc-1" => Response::status("500 Internal Server Error").delay(Duration::from_secs(8)),
+        _ => Response::ok(),
+    });
+    let test = "
+target: TARGET
+run:
+  datacenters: all
+  each: true
+  best_effort: { min_datacenters: 1, deadline: 1s }
+workflows:
+  main:
+    load: { rate: 5/s, duration: 2s, max_vus: 10 }
+    steps:
+      - get: /${datacenter}
+thresholds:
+  - failed < 1%
+";
+    let file = world.write("test.yaml", test.replace("TARGET", &server.url()));
+    let sizes = ["--gates", "1", "--datacenters", "2", "--managers", "1", "--workers", "1"];
+    let playground = Playground::start(&world, &sizes);
+
+    let submitted = world.run(submission(&file, &playground.gates()));
+
+    submitted.expect(99);
+    let totals = &read_json(&world.path("summary.json"))["totals"];
+    assert_eq!(totals["requests"], server.requests().len());
+    assert_eq!(totals["failed"], 10);
+}
+
+#[test]
+fn orp_03_the_waiting_vus_of_a_worker_that_was_given_up_send_nothing_when_it_returns() {
+    let world = World::new();
+    let recorder = Recorder::start();
+    let test = "
+target: TARGET
+workflows:
+  main:
+    load: { vus: 50, duration: 10m }
+    steps:
+      - get: /before
+      - pause: 14s
+      - get: /after
+";
+    let file = world.write("test.yaml", test.replace("TARGET", &recorder.url));
+    let sizes = ["--gates", "1", "--datacenters", "1", "--managers", "1", "--workers", "1"];
+    let playground = Playground::start(&world, &sizes);
+    let gates = playground.gates();
+    let submitted = world.run(["submit", file.to_str().unwrap(), "--gate", &gates]);
+    submitted.expect(0);
+    recorder.until_count("/before", 50);
+    let paused_at = now();
+
+    // The lease ends during the pause, so the VUs wait for it in front of their second request.
+    play(&world, &["cut", "dc-0-worker-0"]).expect(0);
+    until("the end of the pause", WITHIN, || {
+        (paused_at.elapsed() > Duration::from_secs(16)).then_some(())
+    });
+    play(&world, &["heal"]).expect(0);
+
+    // The next attempt begins its iterations anew.
+    recorder.until_count("/before", 100);
+    assert_eq!(recorder.count("/after"), 0);
+    world.run(["cancel", submitted.stdout.trim(), "--gate", &gates]).expect(0);
 }
 
 #[test]

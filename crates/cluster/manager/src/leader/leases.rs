@@ -71,12 +71,13 @@ impl Manager {
             return;
         }
 
-        // A report that arrived out of order must not cause commands.
-        let attempts = if is_newest {
-            self.group_attempts(worker, &report)
-        } else {
-            ReportedAttempts::default()
-        };
+        // A report that arrived out of order must not cause commands, and a lease without them
+        // would let closed attempts go on. The newer report was answered already.
+        if !is_newest {
+            return;
+        }
+
+        let attempts = self.group_attempts(worker, &report);
         self.grant_lease(now, worker, sent_at, fence, attempts);
     }
 
@@ -177,7 +178,8 @@ impl Manager {
             if leading.is_counted_by_gate(reported.attempt, last_delta) {
                 forget.push(reported.attempt);
             } else if reported.phase != AttemptPhase::Ended {
-                stop.push((reported.attempt, StopMode::Now));
+                // Even its `finally` steps would add to the load of its successor, uncounted.
+                stop.push((reported.attempt, StopMode::Kill));
             }
         }
 

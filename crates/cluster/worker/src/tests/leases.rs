@@ -79,6 +79,21 @@ fn orp_03_unclaimed_work_stops_when_its_lease_ends_and_is_gone_once_a_leader_say
 }
 
 #[test]
+fn a_returning_worker_discards_a_closed_attempt_before_the_lease_wakes_its_vus() {
+    let mut bench = Bench::new();
+    let attempt = bench.run(2);
+    bench.lose_leader();
+    bench.at(15_000);
+
+    let outputs = bench.granted_by(NEXT, Fence(8), vec![attempt]);
+
+    let commands: Vec<_> =
+        outputs.into_iter().filter(|output| matches!(output, Output::Engine(_))).collect();
+    let lease = EngineCommand::Lease { until: bench.now + LEASE };
+    assert_eq!(commands, [EngineCommand::Discard { attempt }, lease].map(Output::Engine));
+}
+
+#[test]
 fn orp_03_a_claim_at_the_instant_of_expiry_lets_it_run_or_not_and_says_which() {
     for claims_first in [true, false] {
         let mut bench = Bench::new();

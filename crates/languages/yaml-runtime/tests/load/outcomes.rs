@@ -176,6 +176,34 @@ fn a_retry_waits_for_the_lease() {
 }
 
 #[test]
+fn vus_that_wait_for_the_lease_send_nothing_once_their_attempt_is_killed() {
+    let world = World { lease: Duration::ZERO, ..World::new() };
+    let text = "
+target: TARGET
+workflows:
+  main:
+    load: { vus: 150, duration: 1m }
+    steps:
+      - get: /
+    finally:
+      - get: /logout
+";
+    let work = compile_work(&world, text);
+    let attempt = work.attempt;
+    let kill_and_renew = |engine: &mut Engine, observed: &Observed| {
+        if observed.windows.len() == 3 {
+            assert!(engine.stop(attempt, Stop::Now, Duration::ZERO));
+            engine.lease(Instant::now() + 60 * SECOND);
+        }
+    };
+
+    let observed = world.run_watched(work, |_| {}, kill_and_renew);
+
+    assert_eq!(observed.figures.requests(), 0);
+    assert_eq!(world.target.stats().requests, 0);
+}
+
+#[test]
 fn a_test_shorter_than_a_window_shows_its_vu_and_the_limit_that_it_hit() {
     let world = World::new();
     let text = "target: TARGET\ndefaults: { http: { first_byte_timeout: 5ms } }\n\
