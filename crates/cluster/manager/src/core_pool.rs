@@ -194,6 +194,19 @@ impl CorePool {
         claimant.allowance.map_or(u32::MAX, |max| max.saturating_sub(in_use()))
     }
 
+    /// The cores of these placements that do not count against the client's limit yet.
+    pub(crate) fn cores_new_to_client(
+        &self,
+        claimant: Claimant<'_>,
+        placements: &[Placement],
+    ) -> u32 {
+        let is_new = |placement: &&Placement| {
+            let shared = placement.shared_allocation.and_then(|id| self.allocations.get(&id));
+            shared.is_none_or(|held| !held.has_client(claimant.client))
+        };
+        placements.iter().filter(is_new).map(|placement| placement.cores).sum()
+    }
+
     /// Additional cores that the limits of both the job and the client allow.
     pub(crate) fn cores_allowed(&self, claimant: Claimant<'_>) -> u32 {
         let in_use = || self.cores_where(|held| held.has_part(claimant.part));

@@ -67,6 +67,12 @@ impl Manager {
             return None;
         };
 
+        // A job's own limit lets a successor start beside the cores that it replaces. The client's
+        // quota has no exception, so the successor waits until those cores are free.
+        if pool.cores_new_to_client(claimant, &placements) > pool.allowance(claimant) {
+            return None;
+        }
+
         // Keep later placements of this review off cores that are about to be vacated.
         pool.mark_handing_over(last.allocation, last_id);
         let load_time = interrupted.load_time_in(Duration::ZERO);

@@ -219,6 +219,37 @@ fn an_attempt_gets_no_lease_while_its_loss_is_being_decided() {
 }
 
 #[test]
+fn a_report_that_arrives_late_gets_no_lease_because_that_would_lack_its_stops() {
+    let mut bench = Bench::new();
+    let attempt = bench.run_load(rate());
+    bench.wait(15 * SECOND);
+    bench.renew(WORKER, vec![running(attempt)]);
+    bench.take();
+
+    bench.version -= 2;
+    bench.renew(WORKER, vec![running(attempt)]);
+
+    assert_eq!(bench.take(), []);
+}
+
+#[test]
+fn a_successor_waits_for_the_cores_that_it_replaces_if_the_client_may_hold_no_more() {
+    let mut bench = Bench::new();
+    bench.tenant.cores_max = Some(1);
+    let first = bench.run_load(rate());
+    bench.drain(running(first));
+    bench.connect_worker(OTHER);
+    assert_eq!(bench.drain(running(first)), [first]);
+
+    bench.drain(AttemptReport { hands_over_at: Some(3 * SECOND), ..running(first) });
+    assert_eq!(bench.open(), [(first, WORKER)]);
+    bench.attempt_ended(WORKER, first, AttemptEnd::Drained);
+
+    let second = bench.offered_to(OTHER).unwrap().attempt;
+    assert_eq!(bench.open(), [(second, OTHER)]);
+}
+
+#[test]
 fn load_that_is_refused_after_its_start_is_a_gap_until_it_continues() {
     let mut bench = Bench::new();
     let attempt = bench.run_load(rate());
