@@ -9,7 +9,6 @@ use hyperscale_wire::{ManagerToWorker, Message, encode_frame};
 
 use crate::event::Event;
 use crate::host::Node;
-use crate::scenario::faults::Faults;
 use crate::scenario::jobs::Test;
 use crate::scenario::{Datacenter, Scenario};
 use crate::staged::{at, scenario, seconds, test};
@@ -26,7 +25,6 @@ mod sharing;
 mod spillover;
 mod splits;
 mod verdicts;
-mod voters;
 mod work;
 
 fn users(vus: u32, duration: Duration) -> Load {

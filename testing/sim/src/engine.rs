@@ -124,6 +124,8 @@ pub(crate) struct Engine {
     events: Vec<EngineEvent>,
     sent: Vec<SentLoad>,
     activity: Vec<Activity>,
+    /// The attempts whose waiting VUs a renewal has just woken.
+    resumed: Vec<AttemptId>,
     /// Access to the modeled target. Without one, each request ends at once.
     route: Option<Route>,
 }
@@ -144,6 +146,7 @@ impl Engine {
             events: Vec::new(),
             sent: Vec::new(),
             activity: Vec::new(),
+            resumed: Vec::new(),
             route,
         }
     }
@@ -153,8 +156,16 @@ impl Engine {
         (std::mem::take(&mut self.sent), std::mem::take(&mut self.events))
     }
 
+    pub(crate) fn has(&self, mutation: Mutation) -> bool {
+        self.behavior.has(mutation)
+    }
+
     pub(crate) fn take_activity(&mut self) -> Vec<Activity> {
         std::mem::take(&mut self.activity)
+    }
+
+    pub(crate) fn take_resumed(&mut self) -> Vec<AttemptId> {
+        std::mem::take(&mut self.resumed)
     }
 
     /// The preparation of each current attempt.
@@ -260,6 +271,19 @@ impl Engine {
         // Account for the load sent under the old lease before extending it.
         let ids: Vec<AttemptId> = self.runs.keys().copied().collect();
         ids.into_iter().for_each(|id| self.step(now, id));
+
+        // Real VUs wait for the lease in the middle of an iteration or of its `finally` steps, and
+        // all send their next request at once, before the engine reads another command.
+        if (self.lease_until..until).contains(&now) {
+            let started = self.runs.iter().filter(|(_, run)| {
+                matches!(
+                    run.phase,
+                    Phase::Running | Phase::Stopping { .. } | Phase::CleaningUp { .. }
+                )
+            });
+            self.resumed.extend(started.map(|(&id, _)| id));
+        }
+
         self.lease_until = if self.behavior.has(Mutation::IgnoreLease) {
             Time::from_nanos(u64::MAX)
         } else {

@@ -3,10 +3,14 @@
 //! Random faults seldom hit the short moments between phases, and each one excuses delays. Here, a
 //! fault waits for a moment in the life of a job, and the cluster is otherwise healthy, so the
 //! bounds on recovery apply almost all the time. A run ends as soon as its results are stored.
+//!
+//! The worlds [`director`], [`partitions`], and [`sharing`] run other cases in the same way.
 
 pub(crate) mod director;
 mod draw;
 mod harm;
+pub(crate) mod partitions;
+pub(crate) mod sharing;
 
 use std::time::Duration;
 
@@ -22,14 +26,16 @@ use crate::world::{Failure, RunRecord, World};
 
 /// Interval at which faults look for their moment. It is shorter than any phase.
 const POLL_INTERVAL: Duration = Duration::from_millis(40);
-/// By this time, the gates have accepted or refused each test at least once.
-const SUBMITTED_BY: Time = Time::from_secs(20);
+/// Within this time, the gates have accepted or refused a test at least once.
+const SUBMITTED_WITHIN: Duration = Duration::from_secs(4);
 /// This is later than the deadline of any job, plus all waits for lost datacenters.
 const OVER_BY: Time = Time::from_secs(900);
 
 /// A step in the life of a workflow.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Moment {
+    /// The start of the world.
+    BeforeSubmission,
     Placed,
     Started,
     Ended,
@@ -93,6 +99,10 @@ fn run_case(
         }
     }
 
+    if let Err(error) = world.oracle.check_reported() {
+        world.fail(error);
+    }
+
     let failure = world.violation().map(|what| Failure { at: world.now, what: what.to_owned() });
     RunRecord { failure, ended: world.now, trace: world.trace() }
 }
@@ -101,7 +111,7 @@ impl Moment {
     fn is_reached_by(self, workflow: &Workflow) -> bool {
         !workflow.shards.is_empty()
             && match self {
-                Self::Placed => true,
+                Self::BeforeSubmission | Self::Placed => true,
                 Self::Started => workflow.started.is_some(),
                 Self::Ended => workflow.ended.is_some(),
             }
@@ -114,7 +124,7 @@ impl World {
         let submissions = &self.client.submissions;
         let mut accepted = submissions.iter().filter_map(|submission| submission.job);
 
-        self.now >= SUBMITTED_BY
+        self.scenario.tests.iter().all(|test| self.now >= test.submit_at + SUBMITTED_WITHIN)
             && submissions.first().is_some_and(|first| first.job.is_some())
             && self.oracle.is_over()
             && accepted.all(|job| self.histories.stored.contains(&job))
@@ -122,6 +132,10 @@ impl World {
 
     /// The worker at which a fault aims; `None` until the fault's moment has come.
     fn victim_of(&self, fault: &AimedFault) -> Option<NodeId> {
+        if fault.moment == Moment::BeforeSubmission {
+            return Some(Self::worker_id(0, 0));
+        }
+
         let job = self.client.submissions.first()?.job?;
         let managers = self.hosts.values().filter_map(Host::manager);
         let workflow = managers

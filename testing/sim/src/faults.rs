@@ -21,6 +21,8 @@ use crate::world::World;
 
 /// Time for which a fault still excuses delays after it has ended.
 const SETTLE_TIME: Duration = Duration::from_secs(30);
+/// Maximum time for jobs to move away from a cut link.
+pub(crate) const HANDED_OVER_WITHIN: Duration = Duration::from_secs(15);
 
 /// The faults that occur at random times. Their names appear in traces.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -201,7 +203,7 @@ impl World {
     }
 
     /// Excuses delays of the gates' commits during `period` and shortly afterwards.
-    fn excuse_gate_delays(&mut self, period: Duration) {
+    pub(crate) fn excuse_gate_delays(&mut self, period: Duration) {
         self.excused_until.gates = self.excused_until.gates.max(self.now + period + SETTLE_TIME);
     }
 

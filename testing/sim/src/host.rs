@@ -15,7 +15,7 @@ use hyperscale_gate::{Gate, Reply, Request, RequestId};
 use hyperscale_ledger::{Input as LedgerInput, Ledger, LedgerConfig};
 use hyperscale_manager::Manager;
 use hyperscale_manager::state::Entry;
-use hyperscale_model::{Incarnation, NodeId, Role, Time};
+use hyperscale_model::{AttemptId, Incarnation, NodeId, Role, Time};
 use hyperscale_results::JobResult;
 use hyperscale_wire::{BetweenPeers, ChunkAssembler, Message, decode_value, ledger_chunks};
 use hyperscale_worker::{Preparation, Worker};
@@ -28,6 +28,9 @@ use crate::fleet::{Fleet, WorkerProfile};
 use crate::invariant::{InvariantError, violation};
 use crate::mutation::Mutation;
 use crate::sharing::Sharing;
+
+/// The time for which gates wait for a lost datacenter. Runs would take longer with the real 300 s.
+pub(crate) const UNREACHABLE_WAIT: Duration = Duration::from_secs(100);
 
 /// Maximum number of consecutive ticks that leave the deadline in the past.
 const SPINS_MAX: u32 = 100;
@@ -92,6 +95,8 @@ pub(crate) enum Effect {
     },
     SentLoad(SentLoad),
     Activity(Activity),
+    /// The VUs of an attempt have stopped waiting for the lease.
+    Resumed(AttemptId),
     /// The engine received an attempt to prepare.
     Prepared {
         preparation: Box<Preparation>,

@@ -26,6 +26,7 @@ mod changes;
 mod client;
 mod clock;
 mod commands;
+mod detection;
 #[cfg(test)]
 mod directed;
 mod disk;
@@ -46,15 +47,18 @@ mod sharing;
 mod staged;
 mod target;
 mod twins;
+mod voters;
 mod world;
 
 use std::fmt;
 use std::num::NonZero;
+use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use hyperscale_model::Time;
 
+pub use crate::detection::DetectionRate;
 pub use crate::mutation::{Mutation, UnknownMutation};
 use crate::scenario::faults::Faults;
 pub use crate::twins::Twins;
@@ -77,9 +81,40 @@ pub enum Kind {
     Failover,
     /// A small cluster with a job whose VUs a client sets while it runs.
     Director,
+    /// A small cluster whose jobs compete for cores and work, without faults of nodes or links.
+    Sharing,
+    /// A small cluster with one long job and one long partition.
+    Partitions,
+    /// A small cluster whose operator resizes ledgers and puts old disks back.
+    Voters,
 }
 
 impl Kind {
+    /// Every kind of world.
+    pub const ALL: [Self; 9] = [
+        Self::Local,
+        Self::Cluster,
+        Self::Reference,
+        Self::Twins,
+        Self::Failover,
+        Self::Director,
+        Self::Sharing,
+        Self::Partitions,
+        Self::Voters,
+    ];
+
+    /// The seeds that `.ci/run --release` runs. They must detect each mutation of this world.
+    #[must_use]
+    pub const fn fixed_seeds(self) -> Range<u64> {
+        0..match self {
+            Self::Reference => 2,
+            Self::Cluster | Self::Voters => 20,
+            Self::Local => 60,
+            Self::Director | Self::Partitions => 100,
+            Self::Twins | Self::Failover | Self::Sharing => 160,
+        }
+    }
+
     /// Its name on the command line.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
@@ -90,6 +125,9 @@ impl Kind {
             Self::Twins => "twins",
             Self::Failover => "failover",
             Self::Director => "director",
+            Self::Sharing => "sharing",
+            Self::Partitions => "partitions",
+            Self::Voters => "voters",
         }
     }
 }
@@ -219,6 +257,9 @@ pub fn run(seed: u64, options: &Options) -> Outcome {
         Kind::Twins => twins::run(seed, options),
         Kind::Failover => (failover::run(seed, options), None),
         Kind::Director => (failover::director::run(seed, options), None),
+        Kind::Sharing => (failover::sharing::run(seed, options), None),
+        Kind::Partitions => (failover::partitions::run(seed, options), None),
+        Kind::Voters => (voters::run(seed, options), None),
         Kind::Local | Kind::Cluster | Kind::Reference => (World::new(seed, options).run(), None),
     };
 

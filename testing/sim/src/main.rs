@@ -1,6 +1,4 @@
-//! `hyperscale-sim --seeds FROM..TO [--minutes M] [--world NAME]
-//! [--falls] [--no-faults] [--mutation NAME] [--trace] [--shrink] [--calm SECOND] [--without KINDS]
-//! [--skip BITS]`, or `hyperscale-sim --mutations --seeds FROM..TO`, which tries each mutation.
+//! The command line of the simulator. It runs seeds, or measures how many detect each mutation.
 
 #![expect(clippy::print_stdout, clippy::print_stderr, reason = "a command line")]
 #![expect(clippy::disallowed_methods, reason = "its own speed is measured")]
@@ -16,16 +14,19 @@ use hyperscale_sim::{
     Kind, Mutation, Options, Outcome, UnknownMutation, fault_names, on_every_core, run, shrink,
 };
 
-const USAGE: &str = "usage: hyperscale-sim --seeds FROM..TO [--minutes M] [--world local|cluster|reference|twins|failover|director] \
+const USAGE: &str = "usage: hyperscale-sim [--seeds FROM..TO] [--minutes M] [--world NAME] \
                      [--falls] [--no-faults] [--mutation NAME] [--trace] [--shrink] [--calm SECOND] \
                      [--without KINDS] [--skip BITS]
-       hyperscale-sim --mutations --seeds FROM..TO";
+       hyperscale-sim --mutations [--seeds FROM..TO] [--world NAME | --mutation NAME]";
 
 /// Number of seeds that the summary lists for each violated invariant.
 const SEEDS_SHOWN: usize = 10;
 
 struct Arguments {
-    seeds: Range<u64>,
+    /// `None` selects the fixed seeds of the world.
+    seeds: Option<Range<u64>>,
+    /// The world that `--world` has named.
+    world: Option<Kind>,
     /// No seed starts after this much real time.
     limit: Option<Duration>,
     options: Options,
@@ -33,15 +34,19 @@ struct Arguments {
     tries_mutations: bool,
 }
 
+impl Arguments {
+    fn seeds_of(&self, world: Kind) -> Range<u64> {
+        self.seeds.clone().unwrap_or(world.fixed_seeds())
+    }
+}
+
 #[derive(Debug, thiserror::Error)]
 enum ArgumentError {
-    #[error("{USAGE}")]
-    MissingSeeds,
     #[error("{flag} requires a value\n{USAGE}")]
     MissingValue { flag: String },
     #[error("unknown flag `{flag}`\n{USAGE}")]
     UnknownFlag { flag: String },
-    #[error("unknown world `{name}`\n{USAGE}")]
+    #[error("unknown world `{name}`; use one of: {}", Kind::ALL.map(Kind::as_str).join(", "))]
     UnknownWorld { name: String },
     #[error("unknown fault `{name}`; use one of: {}", fault_names().join(", "))]
     UnknownFault { name: String },
@@ -70,6 +75,7 @@ fn main() -> ExitCode {
 
 fn parse_arguments(mut words: impl Iterator<Item = String>) -> Result<Arguments, ArgumentError> {
     let mut seeds = None;
+    let mut world = None;
     let mut limit = None;
     let mut shrinks_failures = false;
     let mut tries_mutations = false;
@@ -84,7 +90,7 @@ fn parse_arguments(mut words: impl Iterator<Item = String>) -> Result<Arguments,
                 let minutes: f64 = value()?.parse().map_err(ArgumentError::InvalidMinutes)?;
                 limit = Some(Duration::from_secs_f64(minutes.clamp(0.0, 1e6) * 60.0));
             }
-            "--world" => options.kind = parse_world(value()?)?,
+            "--world" => world = Some(parse_world(value()?)?),
             "--mutation" => options.mutation = Some(value()?.parse()?),
             // This crashes leaders and job owners periodically, in addition to other faults.
             "--falls" => options.falls = true,
@@ -104,14 +110,13 @@ fn parse_arguments(mut words: impl Iterator<Item = String>) -> Result<Arguments,
         }
     }
 
-    let seeds = seeds.ok_or(ArgumentError::MissingSeeds)?;
-    Ok(Arguments { seeds, limit, options, shrinks_failures, tries_mutations })
+    options.kind = world.unwrap_or_default();
+    Ok(Arguments { seeds, world, limit, options, shrinks_failures, tries_mutations })
 }
 
 fn parse_world(name: String) -> Result<Kind, ArgumentError> {
-    let kinds =
-        [Kind::Local, Kind::Cluster, Kind::Reference, Kind::Twins, Kind::Failover, Kind::Director];
-    kinds.into_iter().find(|kind| kind.as_str() == name).ok_or(ArgumentError::UnknownWorld { name })
+    let known = Kind::ALL.into_iter().find(|kind| kind.as_str() == name);
+    known.ok_or(ArgumentError::UnknownWorld { name })
 }
 
 /// Converts comma-separated kinds of fault to the bits of [`Options::without`].
@@ -135,38 +140,23 @@ fn parse_seeds(text: &str) -> Result<Range<u64>, ArgumentError> {
     }
 }
 
-/// Injects each mutation in turn, and prints how many seeds it takes to detect it.
-/// A mutation is a deliberate bug, which some invariant must detect.
-/// Some need the scripted faults of `directed/`, so they may stay unseen here; `tests/mutations.rs`
-/// lists them.
+/// Injects each selected mutation in turn, and prints the fraction of seeds that detect it.
 fn try_mutations(arguments: &Arguments) -> ExitCode {
-    let mut unseen = 0u8;
-    for &mutation in Mutation::ALL {
-        let found = arguments.seeds.clone().zip(1u64..).find_map(|(seed, count)| {
-            // Each mutation runs in the kind of cluster that can reveal it, regardless of
-            // `--world`. `falls` adds periodic crashes of leaders and job owners.
-            let options = Options {
-                mutation: Some(mutation),
-                kind: mutation.kind(),
-                falls: mutation.needs_takeovers(),
-                ..arguments.options
-            };
-            run(seed, &options).violation.map(|violation| (count, violation))
-        });
+    let selected = Mutation::ALL.iter().copied().filter(|&mutation| {
+        arguments.options.mutation.is_none_or(|named| named == mutation)
+            && arguments.world.is_none_or(|named| named == mutation.kind())
+    });
 
-        match found {
-            Some((count, violation)) => {
-                println!("{mutation}: seen after {count} seeds: {}", violation.what);
-            }
-            None => {
-                unseen = unseen.saturating_add(1);
-                println!("{mutation}: NOT SEEN");
-            }
-        }
+    let mut undetected = 0;
+    for mutation in selected {
+        let world = mutation.kind();
+        let rate = mutation.detection_rate(arguments.seeds_of(world));
+        println!("{:<24}{:<12}{rate}", mutation.as_str(), world.as_str());
+        undetected += usize::from(rate.detecting == 0);
     }
 
-    println!("mutations={} unseen={unseen}", Mutation::ALL.len());
-    ExitCode::from(u8::from(unseen > 0))
+    println!("undetected={undetected}");
+    ExitCode::from(u8::from(undetected > 0))
 }
 
 #[derive(Default)]
@@ -199,7 +189,7 @@ fn sweep(arguments: &Arguments) -> ExitCode {
     };
 
     let is_time_left = |_: &u64| arguments.limit.is_none_or(|limit| start.elapsed() < limit);
-    let seeds = arguments.seeds.clone().take_while(is_time_left);
+    let seeds = arguments.seeds_of(arguments.options.kind).take_while(is_time_left);
     if arguments.options.trace {
         // Run the seeds one at a time, so that their traces do not interleave.
         seeds.for_each(run_seed);

@@ -3,9 +3,9 @@
 //! The roles contain no code for mutations. The world falsifies their inputs and outputs, so that
 //! they behave as if a rule were missing.
 //!
-//! To add a mutation, list it below and in [`Mutation::kind`]. Implement it in [`tampering`] if it
-//! changes messages, and otherwise in the host or the engine. Then name a seed that detects it in
-//! `tests/mutations.rs`, or write a directed test.
+//! To add a mutation, list it below. Implement it in [`tampering`] if it changes messages, and
+//! otherwise in the host or the engine. Then measure it with `--mutations --mutation NAME`. If only a
+//! few seeds detect it, a real bug of that kind would pass too, so aim the world's generator at it.
 
 pub(crate) mod tampering;
 
@@ -15,7 +15,7 @@ use std::str::FromStr;
 use crate::Kind;
 
 macro_rules! mutations {
-    ($($(#[$doc:meta])* $name:ident = $text:literal,)*) => {
+    ($($(#[$doc:meta])* $name:ident = $text:literal in $kind:ident $(breaks $id:literal)?,)*) => {
         /// A deliberate bug.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         pub enum Mutation {
@@ -31,241 +31,175 @@ macro_rules! mutations {
             pub const fn as_str(self) -> &'static str {
                 match self { $(Self::$name => $text,)* }
             }
+
+            /// The world whose seeds must detect it.
+            #[must_use]
+            pub const fn kind(self) -> Kind {
+                match self { $(Self::$name => Kind::$kind,)* }
+            }
+
+            /// The ID of the invariant that must detect it; `None` if any may.
+            #[must_use]
+            pub fn invariant(self) -> Option<&'static str> {
+                let ids: &[&str] = match self { $(Self::$name => &[$($id)?],)* };
+                ids.first().copied()
+            }
         }
     };
 }
 
 mutations! {
     /// Receivers accept a command with a stale fencing token.
-    AcceptLowerFence = "accept-lower-fence",
+    AcceptLowerFence = "accept-lower-fence" in Local,
     /// The manager assumes a shorter execution lease than workers do.
-    EarlyRedispatch = "early-redispatch",
+    EarlyRedispatch = "early-redispatch" in Local,
     /// Workers count their lease from its arrival.
-    StretchLease = "stretch-lease",
+    StretchLease = "stretch-lease" in Local,
     /// Cores send load without a lease.
-    IgnoreLease = "ignore-lease",
+    IgnoreLease = "ignore-lease" in Local,
     /// A duplicate delta is counted twice.
-    CountDuplicates = "count-duplicates",
+    CountDuplicates = "count-duplicates" in Local,
     /// The stop caused by a failed threshold is never delivered.
-    ForgetAbort = "forget-abort",
+    ForgetAbort = "forget-abort" in Partitions,
     /// Workers report twice as many cores as they have.
-    ReleaseTwice = "release-twice",
+    ReleaseTwice = "release-twice" in Local,
     /// A crash loses the ledger's last write.
-    LoseWrites = "lose-writes",
+    LoseWrites = "lose-writes" in Local,
     /// Metrics are acknowledged without a checkpoint.
-    LoseCheckpoints = "lose-checkpoints",
+    LoseCheckpoints = "lose-checkpoints" in Local,
     /// Metrics are acknowledged, but the changes since the last checkpoint are not on disk.
-    LoseChanges = "lose-changes",
+    LoseChanges = "lose-changes" in Local,
     /// A leader considers itself confirmed for as long as it leads.
-    ServeUnconfirmed = "serve-unconfirmed",
+    ServeUnconfirmed = "serve-unconfirmed" in Cluster,
     /// Running attempts ignore pauses and scaling.
-    ForgetSteering = "forget-steering",
+    ForgetSteering = "forget-steering" in Local,
     /// After a takeover, attempts start as if the job had never been steered.
-    OldSteering = "old-steering",
+    OldSteering = "old-steering" in Local,
     /// After a takeover, attempts draw unique rows from the beginning again.
-    DrawAgain = "draw-again",
+    DrawAgain = "draw-again" in Local,
     /// Rows of lost attempts count as never sent.
-    ForgetLostRows = "forget-lost-rows",
+    ForgetLostRows = "forget-lost-rows" in Local,
     /// A leader serves before its barrier is committed.
-    SkipBarrier = "skip-barrier",
+    SkipBarrier = "skip-barrier" in Cluster,
     /// A manager keeps acting as leader after losing leadership.
-    IgnoreLeadershipLoss = "ignore-leadership-loss",
+    IgnoreLeadershipLoss = "ignore-leadership-loss" in Cluster,
     /// A probe counts as answered as soon as it is sent.
-    SentProbeIsLife = "sent-probe-is-life",
+    SentProbeIsLife = "sent-probe-is-life" in Local,
     /// A job ends before one of its datacenters has finished.
-    EarlyCompletion = "early-completion",
+    EarlyCompletion = "early-completion" in Cluster,
     /// Every report of a leader counts as its newest one.
-    ProgressByFence = "progress-by-fence",
+    ProgressByFence = "progress-by-fence" in Local,
     /// A later attempt gets a different context than the first.
-    RecomputeContext = "recompute-context",
+    RecomputeContext = "recompute-context" in Local,
     /// A manager forgets the result of a part as soon as it has been sent.
-    DropResult = "drop-result",
+    DropResult = "drop-result" in Partitions,
     /// After a takeover, the gate does not forward a cancellation to the datacenters.
-    LoseCancel = "lose-cancel",
+    LoseCancel = "lose-cancel" in Partitions,
     /// A cancellation waits for unreachable datacenters.
-    AwaitSilent = "await-silent",
+    AwaitSilent = "await-silent" in Partitions,
     /// A gate acknowledges the end of a part whose job it does not know.
-    ForgetUnheard = "forget-unheard",
+    ForgetUnheard = "forget-unheard" in Partitions,
     /// A node whose ledger is missing starts with an empty one.
-    StartEmpty = "start-empty",
+    StartEmpty = "start-empty" in Local,
     /// A gate acknowledges a replica of metrics without storing it.
-    ForgetCopies = "forget-copies",
+    ForgetCopies = "forget-copies" in Cluster,
     /// A gate acknowledges a blob without storing it.
-    ForgetBlobs = "forget-blobs",
+    ForgetBlobs = "forget-blobs" in Cluster,
     /// Departed nodes stay in the tables of other nodes.
-    ForgetNobody = "forget-nobody",
+    ForgetNobody = "forget-nobody" in Local,
     /// Gates do not report which datacenters they reach, so jobs never move to a gate that does.
-    KeepJobs = "keep-jobs",
+    KeepJobs = "keep-jobs" in Partitions,
     /// A workflow waits for its dependencies only in its own datacenter.
-    WaitAlone = "wait-alone",
+    WaitAlone = "wait-alone" in Cluster,
     /// Cleanup after a stop has no time limit, and workers hide that.
-    OutliveStops = "outlive-stops",
+    OutliveStops = "outlive-stops" in Local,
     /// A leader does not report gaps.
-    ForgetGaps = "forget-gaps",
+    ForgetGaps = "forget-gaps" in Local,
     /// Workers do not report missing load.
-    ForgetMissing = "forget-missing",
+    ForgetMissing = "forget-missing" in Local,
     /// After a takeover, attempts repeat a fixed number of iterations from the beginning.
-    RepeatIterations = "repeat-iterations",
+    RepeatIterations = "repeat-iterations" in Sharing,
     /// An attempt that relieves another one starts before the handover time.
-    RelieveEarly = "relieve-early",
+    RelieveEarly = "relieve-early" in Local,
     /// The shards that result from a split start before the handover time.
-    SplitEarly = "split-early",
+    SplitEarly = "split-early" in Sharing breaks "INV-15",
     /// Managers do not know the limit on a client's cores.
-    IgnoreAllowance = "ignore-allowance",
+    IgnoreAllowance = "ignore-allowance" in Sharing breaks "SHR-2",
     /// Paused attempts never release their cores.
-    KeepCores = "keep-cores",
+    KeepCores = "keep-cores" in Sharing breaks "SHR-3",
     /// Workers do not report stalled attempts.
-    HideStalls = "hide-stalls",
+    HideStalls = "hide-stalls" in Sharing breaks "SHR-4",
     /// Workers request more time for work that shows no progress.
-    FakeProgress = "fake-progress",
+    FakeProgress = "fake-progress" in Sharing breaks "SHR-5",
     /// An overloaded manager sheds lease renewals.
-    ShedLeases = "shed-leases",
+    ShedLeases = "shed-leases" in Sharing breaks "SHR-6",
     /// A load that is scaled up sends twice the committed amount.
-    RaiseTooFar = "raise-too-far",
+    RaiseTooFar = "raise-too-far" in Sharing breaks "INV-15",
     /// A lost core also loses the metrics of earlier windows.
-    HoardWindows = "hoard-windows",
+    HoardWindows = "hoard-windows" in Sharing,
     /// Voters change before the new ones have the data.
-    ChangeUnsettled = "change-unsettled",
+    ChangeUnsettled = "change-unsettled" in Voters breaks "INV-17",
     /// A gate considers its history complete after a fetch that copied nothing.
-    FetchNothing = "fetch-nothing",
+    FetchNothing = "fetch-nothing" in Voters,
     /// Nodes do not report their peers' progress back to them, so an old disk copy goes unnoticed.
-    ForgetWitness = "forget-witness",
+    ForgetWitness = "forget-witness" in Voters breaks "INV-19",
     /// A threshold passes although load is missing in its scope.
-    IgnoreScope = "ignore-scope",
+    IgnoreScope = "ignore-scope" in Twins,
     /// A threshold passes although load is missing at its peak.
-    IgnorePeak = "ignore-peak",
+    IgnorePeak = "ignore-peak" in Twins,
     /// A gate treats the load of a lost worker as never sent.
-    IgnoreLostRequests = "ignore-lost-requests",
+    IgnoreLostRequests = "ignore-lost-requests" in Twins,
     /// Workers do not report the ages of the requests that they cancel.
-    IgnoreUnanswered = "ignore-unanswered",
+    IgnoreUnanswered = "ignore-unanswered" in Twins,
     /// A gate accepts a job without recording the datacenters that it left out.
-    ForgetLeftOut = "forget-left-out",
+    ForgetLeftOut = "forget-left-out" in Twins,
     /// A closed link counts as proof that its worker has died.
-    TrustClosedLinks = "trust-closed-links",
+    TrustClosedLinks = "trust-closed-links" in Partitions,
     /// A worker keeps the node ID of a copied data directory.
-    TrustCopiedIdentity = "trust-copied-identity",
+    TrustCopiedIdentity = "trust-copied-identity" in Partitions,
     /// Attempts never give unused draws back.
-    KeepDraws = "keep-draws",
+    KeepDraws = "keep-draws" in Sharing breaks "WRK-2",
     /// Datacenters never pass numbers on to others.
-    KeepStocks = "keep-stocks",
+    KeepStocks = "keep-stocks" in Sharing breaks "WRK-2",
     /// Attempts end when no work is free, although others hold some.
-    EndWhenScarce = "end-when-scarce",
+    EndWhenScarce = "end-when-scarce" in Sharing,
     /// Gates do not learn that a datacenter has lost its majority or its ledger.
-    AwaitLostLedger = "await-lost-ledger",
+    AwaitLostLedger = "await-lost-ledger" in Partitions breaks "INV-20",
     /// A worker refuses a command with a stale fencing token, but also carries it out.
-    ObeyAfterRefusal = "obey-after-refusal",
+    ObeyAfterRefusal = "obey-after-refusal" in Local breaks "INV-11",
     /// A leader does not use a worker again once that worker has ended an attempt.
-    ForgetSurvivors = "forget-survivors",
+    ForgetSurvivors = "forget-survivors" in Failover breaks "LIV-1",
     /// Workers refuse to continue the load of others.
-    RefuseTakeovers = "refuse-takeovers",
+    RefuseTakeovers = "refuse-takeovers" in Failover breaks "LIV-2",
     /// A leader ignores the capabilities that workers advertise.
-    IgnoreCapabilities = "ignore-capabilities",
+    IgnoreCapabilities = "ignore-capabilities" in Failover breaks "LIV-3",
     /// A draining worker stops its load without waiting for a replacement.
-    DrainAtOnce = "drain-at-once",
+    DrainAtOnce = "drain-at-once" in Sharing breaks "LIV-4",
     /// A teardown ends without running.
-    SkipTeardown = "skip-teardown",
+    SkipTeardown = "skip-teardown" in Failover breaks "LIV-5",
     /// A teardown that moves to another datacenter does not get the setup's data.
-    ForgetSetupData = "forget-setup-data",
+    ForgetSetupData = "forget-setup-data" in Partitions breaks "DAG-05",
     /// Load is not stopped while no gate is reachable.
-    RunWithoutGates = "run-without-gates",
+    RunWithoutGates = "run-without-gates" in Failover breaks "LIV-6",
     /// Gaps name a neighbor of the worker that stopped.
-    BlameNeighbor = "blame-neighbor",
+    BlameNeighbor = "blame-neighbor" in Failover breaks "GAP-1",
     /// Gaps end two seconds early.
-    ShortenGaps = "shorten-gaps",
+    ShortenGaps = "shorten-gaps" in Failover breaks "GAP-2",
     /// Gaps end two seconds late.
-    StretchGaps = "stretch-gaps",
+    StretchGaps = "stretch-gaps" in Failover breaks "GAP-2",
     /// A datacenter keeps one VU running when the director asks for none.
-    KeepLastVu = "keep-last-vu",
+    KeepLastVu = "keep-last-vu" in Director breaks "DIR-1",
     /// The directed load of a gap counts twice.
-    DoubleDirectedGaps = "double-directed-gaps",
+    DoubleDirectedGaps = "double-directed-gaps" in Director breaks "DIR-2",
     /// A gate waits forever for a silent director.
-    AwaitDirector = "await-director",
+    AwaitDirector = "await-director" in Director breaks "DIR-3",
+    /// A worker lets its VUs go on before it stops the attempts that were closed meanwhile.
+    ResumeBeforeStop = "resume-before-stop" in Partitions breaks "INV-15",
+    /// A gate gives up a silent datacenter without waiting for the deadline of `best_effort`.
+    IgnoreDeadline = "ignore-deadline" in Partitions breaks "INV-6",
 }
 
 impl Mutation {
-    /// The kind of world that can detect this mutation.
-    /// `Local` has one gate and one manager, `Cluster` may have several, and `Twins` compares the
-    /// verdicts of a test with and without faults.
-    #[must_use]
-    pub const fn kind(self) -> Kind {
-        match self {
-            Self::AcceptLowerFence
-            | Self::ObeyAfterRefusal
-            | Self::EarlyRedispatch
-            | Self::StretchLease
-            | Self::IgnoreLease
-            | Self::CountDuplicates
-            | Self::ForgetAbort
-            | Self::ReleaseTwice
-            | Self::LoseWrites
-            | Self::LoseCheckpoints
-            | Self::LoseChanges
-            | Self::ProgressByFence
-            | Self::RecomputeContext
-            | Self::DropResult
-            | Self::SentProbeIsLife
-            | Self::ForgetSteering
-            | Self::OldSteering
-            | Self::DrawAgain
-            | Self::OutliveStops
-            | Self::StartEmpty
-            | Self::ForgetNobody
-            | Self::ForgetGaps
-            | Self::ForgetMissing
-            | Self::RepeatIterations
-            | Self::RelieveEarly
-            | Self::SplitEarly
-            | Self::IgnoreAllowance
-            | Self::KeepCores
-            | Self::HideStalls
-            | Self::FakeProgress
-            | Self::ShedLeases
-            | Self::RaiseTooFar
-            | Self::HoardWindows
-            | Self::TrustClosedLinks
-            | Self::TrustCopiedIdentity
-            | Self::KeepDraws
-            | Self::EndWhenScarce
-            | Self::ForgetLostRows => Kind::Local,
-
-            Self::ServeUnconfirmed
-            | Self::SkipBarrier
-            | Self::IgnoreLeadershipLoss
-            | Self::EarlyCompletion
-            | Self::LoseCancel
-            | Self::AwaitSilent
-            | Self::ForgetUnheard
-            | Self::ForgetCopies
-            | Self::ForgetBlobs
-            | Self::KeepJobs
-            | Self::ChangeUnsettled
-            | Self::FetchNothing
-            | Self::ForgetWitness
-            | Self::KeepStocks
-            | Self::AwaitLostLedger
-            | Self::WaitAlone => Kind::Cluster,
-
-            Self::IgnoreScope
-            | Self::IgnorePeak
-            | Self::IgnoreLostRequests
-            | Self::IgnoreUnanswered
-            | Self::ForgetLeftOut => Kind::Twins,
-
-            Self::ForgetSurvivors
-            | Self::RefuseTakeovers
-            | Self::IgnoreCapabilities
-            | Self::DrainAtOnce
-            | Self::SkipTeardown
-            | Self::ForgetSetupData
-            | Self::RunWithoutGates
-            | Self::BlameNeighbor
-            | Self::ShortenGaps
-            | Self::StretchGaps => Kind::Failover,
-
-            Self::KeepLastVu | Self::DoubleDirectedGaps | Self::AwaitDirector => Kind::Director,
-        }
-    }
-
     /// Whether detection requires repeated crashes of leaders and owners.
     #[must_use]
     pub const fn needs_takeovers(self) -> bool {

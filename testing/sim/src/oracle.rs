@@ -14,7 +14,8 @@
 //! | an engine gets an attempt | [`Oracle::on_prepared`] | [`placement`] |
 //! | an engine sends load | [`Oracle::on_load`] | [`load`] |
 //! | an engine advances an attempt | [`Oracle::on_activity`] | [`activity`] |
-//! | a ledger commits an entry | [`Oracle::on_logged`] | [`ledgers`] |
+//! | an engine regains its lease | [`Oracle::on_resumed`] | [`activity`] |
+//! | a ledger commits an entry | [`Oracle::on_logged`] | [`ledgers`], [`abandoned_parts`] |
 //! | a manager has applied entries | [`CommittedFacts::on_manager`] | [`committed`] |
 //! | a job ends | [`Oracle::check_result`] | [`results`] |
 //! | a gate responds to the client | [`Oracle::on_reply`] | [`responses`] |
@@ -24,6 +25,7 @@
 //! Facts that a check must remember go into [`JobTruth`] or [`AttemptTruth`]. Finally, add a
 //! [`crate::Mutation`] that violates the invariant, to show that the check can fail.
 
+mod abandoned_parts;
 mod account;
 mod activity;
 mod capabilities;
@@ -60,6 +62,7 @@ use hyperscale_model::{
 use hyperscale_plan::{Context, DataIndex, Plan, Slice, Steering};
 use hyperscale_results::JobResult;
 
+use self::abandoned_parts::Contacts;
 use self::activity::{RunSpan, UnsupervisedLoad};
 use self::committed::CommittedFacts;
 use self::deadlines::DeadlineChecker;
@@ -156,6 +159,7 @@ impl AttemptTruth {
 #[derive(Debug, Default)]
 struct JobTruth {
     plan: Option<Rc<Plan>>,
+    accepted_at: Time,
     started: Option<Time>,
     /// The time at which the cancellation, or a stop because of the director, was committed.
     cancelled_at: Option<Time>,
@@ -176,8 +180,12 @@ struct JobTruth {
     iterations: BTreeSet<(Option<PartIndex>, WorkflowIndex, u64)>,
     /// The datacenters in which, at some time, no capable worker had a core for the job.
     lacked_room_in: BTreeSet<String>,
-    /// The datacenters in which, at some time, all capable workers were down or leaving.
-    lacked_workers_in: BTreeSet<usize>,
+    /// For each datacenter, the last time at which all capable workers were down or leaving.
+    lacked_workers_at: BTreeMap<usize, Time>,
+    /// The datacenters that have been without their ledger since the job was accepted.
+    lost_ledgers: BTreeSet<usize>,
+    /// The parts that the gates have given up.
+    abandoned_parts: BTreeSet<PartIndex>,
 }
 
 /// Records what really happens in a world, and checks the roles against that record.
@@ -205,6 +213,7 @@ pub(crate) struct Oracle {
     contexts: BTreeMap<(PartId, WorkflowIndex), Context>,
     /// The time of each gate's last probe response from each datacenter's leader.
     probe_responses: BTreeMap<(NodeId, DatacenterId), Time>,
+    contacts: Contacts,
     pub(crate) departed: DepartedNodes,
     /// The end of each worker's lease, on its own clock.
     leases: BTreeMap<NodeId, Time>,
@@ -253,6 +262,7 @@ impl Oracle {
             fences: BTreeMap::new(),
             contexts: BTreeMap::new(),
             probe_responses: BTreeMap::new(),
+            contacts: Contacts::default(),
             departed: DepartedNodes::default(),
             leases: BTreeMap::new(),
             logs: BTreeMap::new(),

@@ -75,15 +75,13 @@ impl Scenario {
         let (gates, datacenters) = match kind {
             // One gate, one manager, and up to eight workers.
             Kind::Local => (1, vec![Datacenter::draw(&mut random, 1, 8)]),
-            // Of these worlds, only the first gets here; the others build their own scenarios.
-            Kind::Cluster | Kind::Twins | Kind::Failover | Kind::Director => {
-                draw_cluster(&mut random)
-            }
             // Each seed gets the same three gates and two datacenters, with two cores per worker.
             Kind::Reference => {
                 let datacenter = Datacenter { managers: 3, workers: vec![2; 4] };
                 (3, vec![datacenter; 2])
             }
+            // The worlds other than `Cluster` build their own scenarios.
+            _ => draw_cluster(&mut random),
         };
         let mut behavior = draw_behavior(&mut random, with_faults);
 

@@ -4,6 +4,7 @@
 pub(crate) mod case;
 mod draw;
 mod margin;
+mod single_rule;
 
 use std::fmt;
 

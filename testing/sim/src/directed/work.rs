@@ -1,10 +1,10 @@
 //! Shared iterations go to whichever worker or datacenter has a free VU.
 
 use hyperscale_metrics::LoadCause;
-use hyperscale_plan::expr::{Expr, Var};
-use hyperscale_plan::{Action, DataIndex, DataSource, OnEnd, Pause, Per, Pick, Step, Workflow};
+use hyperscale_plan::{DataIndex, OnEnd, Workflow};
 
 use super::*;
+use crate::scenario::jobs::{add_unique_rows, step_that_reads};
 
 /// Three VUs share 300 iterations, in datacenters whose workers have these cores.
 fn sharing(workers: &[&[u32]], mutation: Option<Mutation>) -> World {
@@ -18,21 +18,8 @@ fn sharing(workers: &[&[u32]], mutation: Option<Mutation>) -> World {
 /// A test of which each iteration needs one of that many unique rows.
 fn reading_rows(load: Load, rows: u64) -> Test {
     let mut job = test(0, 3, load);
-    let blob = bytes::Bytes::from("[1]\n".repeat(usize::try_from(rows).unwrap()));
-    job.plan.data.push(DataSource {
-        name: "d".to_owned(),
-        blob: hyperscale_model::BlobHash::of(&blob),
-        rows,
-        columns: None,
-        pick: Pick::Unique,
-        on_end: OnEnd::Stop,
-        per: Per::Iteration,
-        batch: None,
-    });
-    job.blobs.push(blob);
-    let when = Some(Expr::Var(Var::Row(DataIndex(0))));
-    let action = Action::Pause(Pause::Constant(Duration::ZERO));
-    job.plan.workflows[0].steps.push(Step { name: None, when, action });
+    job.blobs.push(add_unique_rows(&mut job.plan, rows, OnEnd::Stop));
+    job.plan.workflows[0].steps.push(step_that_reads(DataIndex(0)));
     job
 }
 

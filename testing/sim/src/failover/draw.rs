@@ -100,7 +100,7 @@ fn draw_test(random: &mut SplitMix, number: usize, cluster: &Scenario) -> Test {
 }
 
 /// Constant VUs or a constant rate, for a number of seconds in the given range.
-fn draw_steady_load(random: &mut SplitMix, shortest: u64, longest: u64) -> Load {
+pub(super) fn draw_steady_load(random: &mut SplitMix, shortest: u64, longest: u64) -> Load {
     let duration = seconds(between(random, shortest, longest));
     let vus = between_u32(random, 2, 8);
     if random.chance(0.5) {
@@ -165,7 +165,9 @@ pub(super) fn aim_fault(random: &mut SplitMix, plan: &Plan, harm: Harm) -> Aimed
     let delay_max = match (moment, &plan.workflows[workflow].load) {
         (Moment::Started, Load::Once { .. }) => Duration::from_millis(800),
         (Moment::Started, load) => load.duration() * 2 / 3,
-        (Moment::Placed | Moment::Ended, _) => Duration::from_millis(200),
+        (Moment::BeforeSubmission | Moment::Placed | Moment::Ended, _) => {
+            Duration::from_millis(200)
+        }
     };
     let delay = delay_max.mul_f64(random.unit());
     AimedFault { workflow, moment, delay, shard: pick(random, 12), harm }

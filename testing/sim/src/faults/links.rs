@@ -8,14 +8,11 @@ use std::time::Duration;
 
 use hyperscale_model::{NodeId, Role};
 
-use super::FaultKind;
+use super::{FaultKind, HANDED_OVER_WITHIN};
 use crate::event::Event;
 use crate::network::Edge;
 use crate::random::one_of;
 use crate::world::World;
-
-/// Maximum time for jobs to move away from a cut link.
-const HANDED_OVER_WITHIN: Duration = Duration::from_secs(15);
 
 impl World {
     /// Cuts a link in both directions, or in a random one for [`FaultKind::CutOneWay`].

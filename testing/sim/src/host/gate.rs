@@ -12,7 +12,7 @@ use hyperscale_gate::{Event, Gate, GateConfig, Input, Output, Reply, read_entry}
 use hyperscale_ledger::{Input as LedgerInput, Ledger, Output as LedgerOutput};
 use hyperscale_model::{ClientId, Role, Time};
 
-use super::{Effect, Host, LedgerChannel, Node, PumpResult, Stimulus};
+use super::{Effect, Host, LedgerChannel, Node, PumpResult, Stimulus, UNREACHABLE_WAIT};
 use crate::invariant::{InvariantError, violation};
 use crate::mutation::Mutation;
 use crate::mutation::tampering::hide_left_out;
@@ -46,7 +46,7 @@ impl Host {
         settings.checkpoint = self.settings.checkpoint;
         settings.retention = self.settings.retention;
         settings.allowances.cores.all = self.settings.sharing.cores_max;
-        settings.part_wait = Duration::from_secs(100);
+        settings.part_wait = UNREACHABLE_WAIT;
         settings.forget_after = self.settings.forget_after;
         if self.settings.mutation == Some(Mutation::AwaitSilent) {
             settings.stop_wait = Duration::from_secs(600);

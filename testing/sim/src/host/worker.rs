@@ -7,6 +7,7 @@ use hyperscale_worker::{EngineCommand, Input, Output, Preparation, Worker, Worke
 
 use super::{Effect, Host, Node, PumpResult, Stimulus};
 use crate::engine::Engine;
+use crate::mutation::Mutation;
 
 impl Host {
     pub(super) fn start_worker(&self, engine: Engine) -> Node {
@@ -31,6 +32,10 @@ impl Host {
 
     pub(crate) fn free_cores(&self) -> u32 {
         self.worker().map_or(0, Worker::free_cores)
+    }
+
+    pub(crate) fn busy_cores(&self) -> u32 {
+        self.cores - self.free_cores()
     }
 
     /// The attempts that the engine prepares or runs.
@@ -100,6 +105,7 @@ impl Host {
         }
 
         effects.extend(engine.take_activity().into_iter().map(Effect::Activity));
+        effects.extend(engine.take_resumed().into_iter().map(Effect::Resumed));
         let (sent, events) = engine.drain();
         effects.extend(sent.into_iter().map(Effect::SentLoad));
         let has_events = !events.is_empty();
@@ -117,8 +123,12 @@ fn forward_outputs(
     now: Time,
     effects: &mut Vec<Effect>,
 ) -> bool {
-    let outputs: Vec<Output> = worker.drain().collect();
+    let mut outputs: Vec<Output> = worker.drain().collect();
     let has_outputs = !outputs.is_empty();
+    if engine.has(Mutation::ResumeBeforeStop) {
+        outputs
+            .sort_by_key(|output| !matches!(output, Output::Engine(EngineCommand::Lease { .. })));
+    }
 
     for output in outputs {
         match output {

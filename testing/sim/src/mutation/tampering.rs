@@ -23,6 +23,7 @@ use hyperscale_wire::{
 use super::Mutation;
 use crate::commands::fence_of;
 use crate::host::Host;
+use crate::scenario::jobs::Test;
 
 /// The error of a falsified gap, which is just beyond what the oracle tolerates.
 const GAP_ERROR: Duration = Duration::from_secs(2);
@@ -470,4 +471,15 @@ pub(crate) fn verdict_under(mutation: Option<Mutation>, result: &JobResult) -> V
         threshold.passed |= threshold.not_judged.take_if(|why| why.contains(ignored)).is_some();
     }
     verdict(&thresholds, &summary.account, None, max_missing(&result.plan)).0
+}
+
+/// The tests as the cluster gets them. The oracle keeps the original ones.
+pub(crate) fn tests_under(mutation: Option<Mutation>, tests: &[Test]) -> Vec<Test> {
+    let mut tests = tests.to_vec();
+    if mutation == Some(Mutation::IgnoreDeadline) {
+        for terms in tests.iter_mut().filter_map(|test| test.plan.run.best_effort.as_mut()) {
+            terms.deadline = Duration::ZERO;
+        }
+    }
+    tests
 }

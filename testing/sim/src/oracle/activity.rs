@@ -62,6 +62,15 @@ impl Oracle {
         Ok(())
     }
 
+    /// INV-15: the VUs of an attempt go on after a time without a lease. They must not if the
+    /// attempt was given up meanwhile, because its load runs elsewhere.
+    pub(crate) fn on_resumed(&self, attempt: AttemptId) -> CheckResult {
+        if self.committed.iter().any(|facts| facts.is_closed(attempt)) {
+            return Err(violation!(LoadWithinPlan, "{attempt} is closed, but sends again"));
+        }
+        Ok(())
+    }
+
     /// Records that a manager of a datacenter has received a message from a gate.
     pub(crate) fn on_gate_contact(&mut self, now: Time, dc_index: Option<usize>) {
         self.gate_contacts.insert(dc_index, now);

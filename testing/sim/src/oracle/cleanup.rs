@@ -21,7 +21,7 @@ impl Oracle {
                     .filter(|host| !host.is_leaving && host.profile.can_run(plan))
                     .peekable();
                 if capable.peek().is_none() {
-                    truth.lacked_workers_in.insert(dc_index);
+                    truth.lacked_workers_at.insert(dc_index, world.now);
                 }
 
                 let has_room = capable.any(|host| {

@@ -205,8 +205,19 @@ impl CommittedFacts {
         of_job.flat_map(|(_, changes)| changes).map(|change| &change.steering)
     }
 
-    pub(super) fn ended_parts_of(&self, job: JobId) -> usize {
-        self.parts.keys().filter(|part| part.job == job).count()
+    pub(super) fn has_part_ended(&self, part: PartId) -> bool {
+        self.parts.contains_key(&part)
+    }
+
+    pub(super) fn is_closed(&self, attempt: AttemptId) -> bool {
+        self.closed.contains_key(&attempt)
+    }
+
+    /// Whether a part was paused at any time from `since` on.
+    pub(super) fn was_paused_since(&self, part: PartId, since: Time) -> bool {
+        let changes = self.steering_changes(part).unwrap_or_default();
+        let in_effect = changes.partition_point(|change| change.at <= since).saturating_sub(1);
+        changes[in_effect..].iter().any(|change| change.steering.is_paused)
     }
 
     /// Each attempt that was ever opened, with its worker.

@@ -26,6 +26,14 @@ impl Oracle {
             return;
         }
 
+        // Within a quota that is used up, each attempt waits for the others on its cores to end.
+        let leaving_cores = leaving.busy_cores();
+        let of_client: u32 = world.workers_at(leaving.dc_index).map(Host::busy_cores).sum();
+        let fills_quota = self.sharing.cores_max.is_some_and(|max| of_client + leaving_cores > max);
+        if fills_quota && worker.running().count() > 1 {
+            return;
+        }
+
         for attempt in worker.running() {
             let Some(plan) = self.plan_of(attempt.shard.job) else { continue };
             let free: u32 = world
@@ -35,7 +43,7 @@ impl Oracle {
                 .sum();
 
             // The worker's other attempts compete for the same free cores.
-            if free >= leaving.cores - leaving.free_cores() {
+            if free >= leaving_cores {
                 self.attempts.entry(attempt).or_default().drained_with_room_at = Some(now);
             }
         }
@@ -53,8 +61,11 @@ impl Oracle {
             return Ok(());
         };
 
+        let part = id.shard.part_id();
+        let was_paused =
+            self.committed.iter().any(|facts| facts.was_paused_since(part, span.stopped_at));
         let has_other_cause = self.faults.last_fault_end(now) > Some(drained_at)
-            || self.steerings_of(id.shard.job).any(|steering| steering.is_paused)
+            || was_paused
             || !self.behavior.is_reliable();
         let pause = step.job_time.saturating_sub(span.until);
         if pause > PAUSE_MAX && !has_other_cause {

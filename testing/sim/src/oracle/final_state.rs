@@ -29,7 +29,7 @@ impl Oracle {
     /// Checks that an attempt that its worker ended has reported all that it sent. Exceptions: the
     /// job ended earlier without a datacenter, so its attempts stop at once; or a lost core did
     /// not report its last window, and the result is marked as partial.
-    fn check_reported(&self) -> CheckResult {
+    pub(crate) fn check_reported(&self) -> CheckResult {
         for (id, truth) in &self.attempts {
             let summary = self.result_of(id.shard.job).map(|result| &result.summary);
             let lacks_datacenter = summary.is_some_and(|summary| {

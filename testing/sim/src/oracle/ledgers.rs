@@ -8,20 +8,16 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use hyperscale_gate::read_entry;
-use hyperscale_gate::state::{Job, JobEnd, Loss};
+use hyperscale_gate::state::{Job, JobEnd};
 use hyperscale_manager::state::index_of;
-use hyperscale_model::{Fence, JobId, NodeId, PartId, PartIndex, Role, Time, WorkflowIndex};
-use hyperscale_plan::{Load, Plan, Split};
+use hyperscale_model::{Fence, JobId, NodeId, Role, Time};
 use hyperscale_results::JobResult;
 use hyperscale_wire::decode_value;
 
-use super::committed::CommittedFacts;
 use super::{JobTruth, Oracle, WorldView};
 use crate::host::{Host, Hosts, Node, is_barrier};
 use crate::invariant::{CheckResult, InvariantError, violation};
 
-/// After a datacenter has been reachable for this long, none of its parts may be abandoned.
-const ABANDONED_WITHIN: Duration = Duration::from_secs(45);
 /// Time for which a leader keeps its authority after its last contact with a quorum, with drift.
 const LEADER_LEASE: Duration = Duration::from_millis(2_002);
 
@@ -81,39 +77,17 @@ impl Oracle {
         let truth = self.jobs.entry(id).or_default();
         if truth.plan.is_none() {
             truth.plan = self.plans.get(&job.name).cloned().map(Rc::new);
+            truth.accepted_at = now;
+            truth.lost_ledgers.extend(self.lost_ledgers.datacenters());
         }
         if job.started.is_some() {
             truth.started.get_or_insert(now);
         }
         truth.cleanups_assigned_at.resize(job.cleanup_parts().count(), now);
         truth.direction.on_job(now, id, job)?;
+        self.check_abandoned_parts(world, id, job)?;
 
-        // The loss of a ledger is a valid cause at any later time.
-        // A part is missing if the gates ended it without a final report from its datacenter.
-        let is_missing = job.parts.iter().zip(0..).any(|((target, end), index)| {
-            let Some(end) = end else { return false };
-            let part = PartId { job: id, part: PartIndex(index) };
-            let moves_cleanup = end.loss == Some(Loss::NoWorkers)
-                && is_cleanup_stranded(&self.committed, part, truth);
-
-            end.is_missing && !moves_cleanup && !self.lost_ledgers.was_ever_lost(&target.datacenter)
-        });
-        let was_disturbed = self.faults.last_disturbance_end(now) > truth.started;
-        let has_enough = truth.plan.as_deref().is_some_and(|plan| {
-            is_best_effort_met(&self.committed, id, job, plan)
-                || (was_disturbed && have_enough_ended_a_phase(&self.committed, id, job, plan))
-        });
-        // Until `excused_until.all`, faults may have made the datacenter unreachable.
-        if is_missing
-            && !has_enough
-            && truth.ended.is_none()
-            && now > world.excused_until.all + ABANDONED_WITHIN
-        {
-            return Err(violation!(
-                JobsEnd,
-                "a part of {id} was abandoned although no fault affected it"
-            ));
-        }
+        let truth = self.jobs.entry(id).or_default();
         if job.ended.is_none() && !has_acknowledged_stops(job, truth) {
             return Err(violation!(Durability, "{id} has forgotten a stop that was promised"));
         }
@@ -209,6 +183,9 @@ impl Oracle {
     /// Records that a datacenter will never commit an entry again.
     pub(crate) fn on_ledger_lost(&mut self, now: Time, dc_index: usize) {
         self.lost_ledgers.on_loss(now, dc_index, &self.gates);
+        for truth in self.jobs.values_mut() {
+            truth.lost_ledgers.insert(dc_index);
+        }
     }
 
     /// Records that new managers take the place of all earlier ones of a datacenter.
@@ -253,61 +230,4 @@ fn read_result(
         Some(Ok(result)) => Ok(Box::new(result)),
         other => Err(violation!(Unnumbered, "the result of {id} cannot be decoded: {other:?}")),
     }
-}
-
-/// Whether enough parts have ended, or have sent their share of the load, for a job with
-/// `best_effort` to stop waiting for a slow part.
-fn is_best_effort_met(committed: &[CommittedFacts], id: JobId, job: &Job, plan: &Plan) -> bool {
-    let Some(terms) = plan.run.best_effort else { return false };
-    let ended: usize = committed.iter().map(|facts| facts.ended_parts_of(id)).sum();
-
-    let shared_loads: Vec<WorkflowIndex> = (plan.workflows.iter().zip(0..))
-        .filter(|(workflow, _)| {
-            plan.run.split != Split::Each && !matches!(workflow.load, Load::Once { .. })
-        })
-        .map(|(_, index)| WorkflowIndex(index))
-        .collect();
-    let past_load = job.current_parts().filter(|&part| {
-        let part = PartId { job: id, part };
-        let has_ended = |load| committed.iter().any(|facts| facts.has_workflow_ended(part, load));
-        !shared_loads.is_empty() && shared_loads.iter().copied().all(has_ended)
-    });
-
-    ended.max(past_load.count()) >= usize::from(terms.min_datacenters)
-}
-
-/// Whether enough remaining parts have ended a workflow that others wait for, for a job with
-/// `best_effort` to stop waiting for a silent part.
-fn have_enough_ended_a_phase(
-    committed: &[CommittedFacts],
-    id: JobId,
-    job: &Job,
-    plan: &Plan,
-) -> bool {
-    let Some(terms) = plan.run.best_effort else { return false };
-    let mut phases = plan.workflows.iter().flat_map(|workflow| &workflow.after.workflows);
-
-    plan.run.split != Split::Each
-        && phases.any(|&phase| {
-            let past_phase = job.current_parts().filter(|&index| {
-                let part = PartId { job: id, part: index };
-                let (_, end) = &job.parts[usize::from(index.0)];
-                end.as_ref().is_none_or(|end| !end.is_missing)
-                    && committed.iter().any(|facts| facts.has_workflow_ended(part, phase))
-            });
-            past_phase.count() >= usize::from(terms.min_datacenters)
-        })
-}
-
-/// Whether a part's datacenter has lost all capable workers, and only workflows that run once are
-/// left.
-fn is_cleanup_stranded(committed: &[CommittedFacts], part: PartId, truth: &JobTruth) -> bool {
-    let Some(plan) = &truth.plan else { return false };
-
-    truth.lacked_workers_in.iter().any(|&dc_index| {
-        plan.workflows.iter().zip((0..).map(WorkflowIndex)).all(|(workflow, index)| {
-            matches!(workflow.load, Load::Once { .. })
-                || committed[dc_index].has_workflow_ended(part, index)
-        })
-    })
 }

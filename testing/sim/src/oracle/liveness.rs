@@ -10,7 +10,7 @@ use hyperscale_manager::state::{CloseReason, Part, Shard, State, Workflow, shard
 use hyperscale_model::{AttemptId, PartId, ShardId, ShardIndex, Time, WorkflowIndex};
 use hyperscale_plan::{Load, Plan};
 
-use super::sharing::cores_held;
+use super::sharing::{cores_held, cores_of};
 use super::{Oracle, WorldView};
 use crate::host::Host;
 use crate::invariant::{CheckResult, violation};
@@ -99,7 +99,7 @@ impl RunningPart<'_> {
         });
         let required = if has_begun { 1 } else { self.plan.run.workers.unwrap_or(1) };
 
-        let of_client = cores_held(self.state.open_attempts());
+        let of_client = cores_of(self.state.open_attempts().map(|(_, attempt)| attempt));
         let of_job = cores_held(self.state.open_attempts_of(self.id));
         let with_free_cores: u32 = capable.map(|host| host.free_cores().min(1)).sum();
         with_free_cores >= required

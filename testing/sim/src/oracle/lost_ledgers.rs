@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use hyperscale_gate::state::State as GateState;
-use hyperscale_model::{DatacenterId, JobId, Time};
+use hyperscale_model::{JobId, Time};
 
 use crate::invariant::{CheckResult, violation};
 use crate::scenario::datacenter_name;
@@ -17,8 +17,6 @@ const GIVEN_UP_WITHIN: Duration = Duration::from_secs(40);
 pub(crate) struct LostLedgers {
     /// Datacenters without a ledger.
     lost: BTreeSet<usize>,
-    /// Datacenters that have ever lost one.
-    ever_lost: BTreeSet<usize>,
     /// The parts that had started in a lost ledger, with the time of the loss.
     lost_parts: BTreeMap<(JobId, usize), Time>,
 }
@@ -26,7 +24,6 @@ pub(crate) struct LostLedgers {
 impl LostLedgers {
     pub(crate) fn on_loss(&mut self, now: Time, dc_index: usize, gates: &GateState) {
         self.lost.insert(dc_index);
-        self.ever_lost.insert(dc_index);
 
         let name = datacenter_name(dc_index);
         for (id, job) in gates.jobs.iter().filter(|(_, job)| job.started.is_some()) {
@@ -50,8 +47,9 @@ impl LostLedgers {
         self.lost.contains(&dc_index)
     }
 
-    pub(crate) fn was_ever_lost(&self, datacenter: &DatacenterId) -> bool {
-        self.ever_lost.iter().any(|index| datacenter_name(*index) == datacenter.as_str())
+    /// The datacenters that have no ledger now.
+    pub(crate) fn datacenters(&self) -> impl Iterator<Item = usize> {
+        self.lost.iter().copied()
     }
 
     /// INV-20: no job keeps waiting for a lost ledger.

@@ -37,18 +37,20 @@ pub(crate) struct SharingChecker {
 impl SharingChecker {
     /// Checks the core limits of the client and of each job, and then the rules below.
     pub(crate) fn check(&mut self, context: &CheckContext<'_>) -> CheckResult {
-        self.record_drains(context);
-        let replaced: BTreeSet<AttemptId> =
-            self.draining.iter().copied().filter(|id| is_replaced(context.state, *id)).collect();
-        let counts = |(_, attempt): &(AttemptId, &Attempt)| !replaced.contains(&attempt.allocation);
-
-        let held = cores_held(context.state.open_attempts().filter(counts));
+        let held = cores_of(context.state.open_attempts().map(|(_, attempt)| attempt));
         if let Some(max) = context.sharing.cores_max.filter(|max| held > *max) {
             return Err(violation!(
                 CoreLimits,
                 "the client holds {held} cores, and may hold {max}"
             ));
         }
+
+        // Unlike the client's quota, a job's own limit lets a replacement start beside the cores
+        // that a drain is emptying.
+        self.record_drains(context);
+        let replaced: BTreeSet<AttemptId> =
+            self.draining.iter().copied().filter(|id| is_replaced(context.state, *id)).collect();
+        let counts = |(_, attempt): &(AttemptId, &Attempt)| !replaced.contains(&attempt.allocation);
 
         for (&id, part) in &context.state.parts {
             let held = cores_held(context.state.open_attempts_of(id).filter(counts));
@@ -239,9 +241,14 @@ fn is_replaced(state: &State, allocation: AttemptId) -> bool {
 
 /// The cores of these attempts, without those that hand over.
 pub(super) fn cores_held<'a>(attempts: impl Iterator<Item = (AttemptId, &'a Attempt)>) -> u32 {
-    let staying = attempts.filter(|(_, attempt)| attempt.handed_over_at.is_none());
+    cores_of(
+        attempts.map(|(_, attempt)| attempt).filter(|attempt| attempt.handed_over_at.is_none()),
+    )
+}
+
+pub(super) fn cores_of<'a>(attempts: impl Iterator<Item = &'a Attempt>) -> u32 {
     // Attempts with the same allocation share their cores, which count once.
     let by_allocation: BTreeMap<_, _> =
-        staying.map(|(_, attempt)| (attempt.allocation, attempt.cores)).collect();
+        attempts.map(|attempt| (attempt.allocation, attempt.cores)).collect();
     by_allocation.values().sum()
 }

@@ -326,33 +326,44 @@ pub(crate) fn draw_data(random: &mut SplitMix, plan: &mut Plan) -> Vec<Bytes> {
 
     for index in 0..sources {
         let rows = [between(random, 0, 30), between(random, 30, 400)][pick(random, 2)];
-        // Blobs are identified by their hash, so `index` keeps sources of equal length apart.
-        let lines: String = (0..rows).map(|row| format!("[{index},{row}]\n")).collect();
-        let blob: Bytes = lines.into_bytes().into();
-        plan.data.push(DataSource {
-            name: format!("d{index}"),
-            blob: hyperscale_model::BlobHash::of(&blob),
-            rows,
-            columns: None,
-            pick: Pick::Unique,
-            // Only a source that stops must never repeat a row; `Recycle` starts over.
-            on_end: if random.chance(0.85) { OnEnd::Stop } else { OnEnd::Recycle },
-            per: hyperscale_plan::Per::Iteration,
-            batch: None,
-        });
-        blobs.push(blob);
+        // Only a source that stops must never repeat a row; `Recycle` starts over.
+        let on_end = if random.chance(0.85) { OnEnd::Stop } else { OnEnd::Recycle };
+        blobs.push(add_unique_rows(plan, rows, on_end));
 
-        // A workflow uses a source if any of its expressions reads a row.
         for workflow in &mut plan.workflows {
             if random.chance(0.6) {
-                let reads = Some(Expr::Var(Var::Row(DataIndex(index))));
-                // The empty pause exists only to carry that expression as its condition.
-                let action = Action::Pause(Pause::Constant(Duration::ZERO));
-                workflow.steps.push(Step { name: None, when: reads, action });
+                workflow.steps.push(step_that_reads(DataIndex(index)));
             }
         }
     }
     blobs
+}
+
+/// Adds a source of unique rows to a plan, and returns its blob.
+pub(crate) fn add_unique_rows(plan: &mut Plan, rows: u64, on_end: OnEnd) -> Bytes {
+    // Blobs are identified by their hash, so `index` keeps sources of equal length apart.
+    let index = plan.data.len();
+    let lines: String = (0..rows).map(|row| format!("[{index},{row}]\n")).collect();
+    let blob: Bytes = lines.into_bytes().into();
+
+    plan.data.push(DataSource {
+        name: format!("d{index}"),
+        blob: hyperscale_model::BlobHash::of(&blob),
+        rows,
+        columns: None,
+        pick: Pick::Unique,
+        on_end,
+        per: hyperscale_plan::Per::Iteration,
+        batch: None,
+    });
+    blob
+}
+
+/// A workflow uses a source if any of its expressions reads a row. This empty pause exists only to
+/// carry such an expression as its condition.
+pub(crate) fn step_that_reads(source: DataIndex) -> Step {
+    let action = Action::Pause(Pause::Constant(Duration::ZERO));
+    Step { name: None, when: Some(Expr::Var(Var::Row(source))), action }
 }
 
 /// Gives some workflows a cleanup that takes longer than any stop allows.

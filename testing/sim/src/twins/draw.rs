@@ -14,6 +14,7 @@ use hyperscale_model::SplitMix;
 use hyperscale_plan::{BestEffort, DatacenterFilter, Distribution, Load, Split, Stage, Threshold};
 
 use super::case::{Case, Fault, Harm, PACE, Victim, failed_below, latency_below_limit};
+use super::single_rule;
 use crate::random::{between, between_u32, one_of, pick};
 use crate::scenario::datacenter_name;
 use crate::staged::seconds;
@@ -31,9 +32,13 @@ struct Times {
 
 impl Case {
     /// Draws a cluster, a test, faults, and a weakness of the target. Odd seeds are *aimed*: their
-    /// fault is chosen to hide the weakness.
+    /// fault is chosen to hide the weakness. Half of the even seeds test a single rule.
     pub(super) fn draw(seed: u64) -> Self {
         let random = &mut SplitMix::new(seed);
+        if seed % 4 == 2 {
+            return single_rule::draw_case(random);
+        }
+
         let is_aimed = seed % 2 == 1;
         // The arguments are the number of datacenters, and the number of workers in each.
         let mut case = if is_aimed {
@@ -43,7 +48,7 @@ impl Case {
         };
         case.gates = one_of(random, &[1, 1, 1, 3]);
         case.managers = one_of(random, &[1, 1, 1, 3]);
-        case.draw_run_settings(random);
+        case.draw_run_settings(random, seed);
 
         let times = if is_aimed { Times::draw_narrow(random) } else { Times::draw(random) };
         let highest = case.draw_workflows(random, &times);
@@ -67,13 +72,15 @@ impl Case {
         case
     }
 
-    fn draw_run_settings(&mut self, random: &mut SplitMix) {
+    fn draw_run_settings(&mut self, random: &mut SplitMix, seed: u64) {
         let run = &mut self.plan.run;
         let max_missing = one_of(random, &[0.02, 0.2, 0.2, 1.0]);
         run.max_missing = random.chance(0.3).then_some(max_missing);
         if self.datacenters > 1 {
             run.split = one_of(random, &[Split::Even, Split::Each]);
-            let effort = BestEffort { min_datacenters: 1, deadline: seconds(300) };
+            // A deadline that outlasts the test would never end the wait for a datacenter.
+            let deadline = seconds(one_of(&mut SplitMix::new(!seed), &[5, 20, 300]));
+            let effort = BestEffort { min_datacenters: 1, deadline };
             run.best_effort = random.chance(0.3).then_some(effort);
         }
     }

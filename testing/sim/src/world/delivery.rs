@@ -122,6 +122,13 @@ impl World {
         {
             self.oracle.on_probe_response(self.now, to, status.datacenter.clone());
         }
+        if let Message::ManagerToGate(
+            ManagerToGate::ProbeAck { status, .. } | ManagerToGate::DatacenterStatus(status),
+        ) = message
+            && status.leading.is_some()
+        {
+            self.oracle.on_leader_status(self.now, to, status.datacenter.clone());
+        }
         if self.role(from) == Some(Role::Gate)
             && let Some(receiver) = self.hosts.get(&to)
         {

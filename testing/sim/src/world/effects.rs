@@ -74,6 +74,7 @@ impl World {
                 let checked = self.oracle.on_activity(self.now, &self.hosts[&node], &step);
                 self.record_check(checked);
             }
+            Effect::Resumed(attempt) => self.record_check(self.oracle.on_resumed(attempt)),
             Effect::Drained => self.retire(node),
             Effect::Violation(error) => self.fail(error),
         }

@@ -16,7 +16,7 @@ use crate::event::Event;
 use crate::histories::Histories;
 use crate::host::{Host, Settings};
 use crate::mutation::Mutation;
-use crate::mutation::tampering::Tampering;
+use crate::mutation::tampering::{Tampering, tests_under};
 use crate::network::Network;
 use crate::oracle::departed::FORGOTTEN_AFTER;
 use crate::oracle::{ExcusedUntil, Oracle};
@@ -78,7 +78,8 @@ impl World {
     fn without_nodes(scenario: Scenario, seed: u64, options: &Options) -> Self {
         // The scenario was drawn from `seed` itself, so the world needs another stream.
         let mut random = SplitMix::new(!seed);
-        let client = Client::new(scenario.tests.clone(), scenario.gates, random.fork());
+        let tests = tests_under(options.mutation, &scenario.tests);
+        let client = Client::new(tests, scenario.gates, random.fork());
 
         Self {
             now: Time::ZERO,
