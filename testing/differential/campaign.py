@@ -1,6 +1,8 @@
 """Runs the cases of a suite in parallel, and reports their results."""
 
+import shlex
 import shutil
+import sys
 import tempfile
 import textwrap
 import time
@@ -87,6 +89,7 @@ class Campaign:
         print(f"{len(self.results) - len(failed)} of {len(self.results)} cases pass")
         if failed:
             print(f"failed cases: {','.join(failed)}")
+            print(f"repeat: {repeating_command(sys.argv[1:], failed)}")
         for complaint in self.unmet_requirements:
             print(f"failed: {complaint}")
         return not failed and not self.unmet_requirements
@@ -116,6 +119,14 @@ def run_example(example: Callable[[Resource], None], resource: Resource) -> Case
     except Exception:
         return CaseResult([traceback.format_exc()])
     return CaseResult(counts=Counter(examples=1))
+
+
+def repeating_command(arguments: Sequence[str], failed: Sequence[str]) -> str:
+    """The command that repeats the failed seeds, or all cases if another kind of case has failed."""
+    words = list(arguments)
+    if "--cases" in words and all(name.isdigit() for name in failed):
+        words[words.index("--cases") + 1] = ",".join(failed)
+    return shlex.join(["testing/differential/run", *words])
 
 
 def case_folder(name: int | str) -> Path:

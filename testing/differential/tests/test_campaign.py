@@ -7,7 +7,7 @@ from contextlib import redirect_stdout
 from pathlib import Path
 from unittest import TestCase
 
-from ..campaign import Campaign, CaseResult
+from ..campaign import Campaign, CaseResult, repeating_command
 from ..options import parse_seeds
 from ..processes import start_in
 
@@ -19,6 +19,18 @@ class Seeds(TestCase):
     def test_an_empty_or_malformed_selection_is_refused(self):
         for text in ("", "3..3", "5..0", "1..", "1-4"):
             self.assertRaises(ArgumentTypeError, parse_seeds, text)
+
+
+class Repetition(TestCase):
+    def test_only_the_failed_seeds_are_repeated(self):
+        command = repeating_command(["k6", "generated", "--cases", "0..50", "--samples"], ["7", "31"])
+
+        self.assertEqual(command, "testing/differential/run k6 generated --cases 7,31 --samples")
+
+    def test_a_failed_example_repeats_the_whole_command(self):
+        command = repeating_command(["servers", "nats", "--cases", "1..11", "--examples"], ["3", "a_consumer"])
+
+        self.assertEqual(command, "testing/differential/run servers nats --cases 1..11 --examples")
 
 
 class Campaigns(TestCase):
