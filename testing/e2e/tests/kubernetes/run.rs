@@ -387,9 +387,13 @@ fn each_context_is_a_datacenter_from_which_the_target_is_checked() {
 
     ended.expect(0);
     let result = user.read("result.json");
-    let datacenters = result["datacenters"].as_array().unwrap().iter();
-    let sent: Vec<Value> = datacenters.map(|it| json!([it["name"], it["requests"] != 0])).collect();
-    assert_eq!(json!(sent), json!([["eu", true], ["west", true]]));
+    // The order of the datacenters depends on their measured round trips.
+    let datacenters = result["datacenters"].as_array().unwrap();
+    let senders = datacenters.iter().filter(|datacenter| datacenter["requests"] != 0);
+    let mut names: Vec<_> =
+        senders.map(|datacenter| datacenter["name"].as_str().unwrap()).collect();
+    names.sort_unstable();
+    assert_eq!((datacenters.len(), names), (2, vec!["eu", "west"]));
     assert_eq!(target.requests(), 100);
 
     // The test plays the cloud provider that assigns the load balancer's address.
