@@ -1,4 +1,4 @@
-# The first tier of .ci/run guards each change. Both tiers run each night, in the groups of .ci/nightly.
+# The first tier of .ci/run guards each change. All stages run each night, in the groups of .ci/nightly.
 name: checks
 on:
   push:
