@@ -102,9 +102,12 @@ def a_durable_consumer_has_acknowledged_what_steps_have_received(server: Nats) -
     nats = stepper(server, "nats")
     server.ask("STREAM.CREATE.J", {"name": "J", "subjects": ["jobs"]})
     take = {"subscribe": "jobs", "stream": "J", "from": "earliest"}
+    # The pause lets the server answer a VU's last pull. If a VU leaves while a message is on its way, and another
+    # VU gets the next one, NATS 2.9 sets its position back and counts an acknowledged message as pending.
+    pick = [nats(**take, group="pickers", prefetch=4, receive=10), {"pause": "1s"}]
     workflows = {
         "put": workflow([nats(publish="jobs", send="a", request=True)], 2, 25),
-        "take": workflow([nats(**take, group="pickers", prefetch=4, receive=10)], 2, 2, after="put"),
+        "take": workflow(pick, 2, 2, after="put"),
         "own": workflow([nats(**take, receive=50)], after="put"),
     }
     report = server.runner.run({"workflows": workflows})
