@@ -77,12 +77,14 @@ impl Worker {
                 for (attempt, steering) in steer {
                     self.steer(now, attempt, steering);
                 }
+
                 // `hand_over` lists the attempts of a leaving worker whose replacement is ready.
                 if self.is_draining() {
                     for attempt in hand_over {
                         self.hand_over(now, attempt);
                     }
                 }
+
                 // A move that was ordered without knowledge of the drain would end the load before
                 // its standby is prepared. The next grant repeats the moves that still apply.
                 if self.began_drain_since(sent_at) {
@@ -122,6 +124,7 @@ impl Worker {
             ManagerToWorker::SteerAttempt { attempt, steering, .. } => {
                 self.steer(now, attempt, steering)
             }
+
             // Both lease more unique rows or iterations: the first from the shard's fixed share,
             // the second from pools that all attempts share.
             ManagerToWorker::LeaseRows { attempt, until, .. } => {

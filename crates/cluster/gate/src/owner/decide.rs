@@ -48,8 +48,8 @@ pub(super) struct PartFacts {
     pub(super) wait_max: Duration,
     /// Set while the datacenter is lost, with the time until it is given up.
     pub(super) loss: Option<(Loss, Duration)>,
-    /// The datacenter is silent, and `best_effort` waits no longer. Or this is a
-    /// cleanup part that was not accepted in time.
+    /// The datacenter is silent, and `best_effort` waits no longer. Or this is a cleanup part that
+    /// was not accepted in time.
     pub(super) is_dispensable: bool,
     /// The datacenter has accepted the part.
     pub(super) is_accepted: bool,
