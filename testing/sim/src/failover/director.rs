@@ -29,6 +29,9 @@ pub(crate) fn run(seed: u64, options: &Options) -> RunRecord {
     let (mut scenario, mut faults) = draw_case(seed);
     scenario.fleet = scenario.fleet.with_directed_loads();
     make_directed(&mut random, &mut scenario.tests[0]);
+    if seed % 8 == 3 {
+        lose_director_early(&mut random, &mut scenario.tests[0]);
+    }
 
     if seed % 8 == 7 {
         add_random_faults(seed, options, &mut scenario);
@@ -85,6 +88,19 @@ fn make_directed(random: &mut SplitMix, test: &mut Test) {
     assert_eq!(marked, Ok(()), "the drawn plan must allow a director");
 
     *commands = draw_commands(random, plan, duration);
+}
+
+/// Lets a director die early in a long job that needs it. Few other jobs outlast the wait for it.
+fn lose_director_early(random: &mut SplitMix, Test { plan, commands, cancel, .. }: &mut Test) {
+    for workflow in &mut plan.workflows {
+        workflow.load = draw_load(random, seconds(120));
+    }
+    let marked = plan.set_director(Director::Required);
+    assert_eq!(marked, Ok(()), "the drawn plan must allow a director");
+
+    let dies_after = seconds(between(random, 2, 20));
+    commands.retain(|command| command.after < dies_after && !command.directive.finish);
+    *cancel = None;
 }
 
 /// The load that applies until the first command.
