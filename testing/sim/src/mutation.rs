@@ -106,7 +106,7 @@ mutations! {
     /// A gate acknowledges a blob without storing it.
     ForgetBlobs = "forget-blobs" in Cluster,
     /// Departed nodes stay in the tables of other nodes.
-    ForgetNobody = "forget-nobody" in Local,
+    KeepDeparted = "keep-departed" in Local,
     /// Gates do not report which datacenters they reach, so jobs never move to a gate that does.
     KeepJobs = "keep-jobs" in Partitions,
     /// A workflow waits for its dependencies only in its own datacenter.

@@ -234,7 +234,7 @@ fn node_settings(scenario: &Scenario, mutation: Option<Mutation>) -> Settings {
         checkpoint: scenario.checkpoint,
         retention: scenario.retention,
         forget_after: match mutation {
-            Some(Mutation::ForgetNobody) => Duration::MAX / 4,
+            Some(Mutation::KeepDeparted) => Duration::MAX / 4,
             _ => FORGOTTEN_AFTER,
         },
         snapshot_after: scenario.snapshot_after,
