@@ -12,7 +12,8 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        runner: [ ubuntu-24.04, ubuntu-24.04-arm, macos-15, windows-2025 ]
+        # `xcode-27` is the runner with macOS 27.
+        runner: [ ubuntu-24.04, ubuntu-24.04-arm, macos-15, xcode-27, windows-2025 ]
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 180
     steps:
