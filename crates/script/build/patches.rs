@@ -25,6 +25,7 @@ pub(crate) const GROUPS: &[Group] = &[
     compatibility::MANY_ARGUMENTS,
     compatibility::TIME_ZONE,
     compatibility::LOCAL_TIME,
+    compatibility::OLDER_GLIBC,
     interrupts::TIMED_POLLS,
     interrupts::ARRAY_POLLS,
     interrupts::STRING_POLLS,

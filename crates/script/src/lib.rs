@@ -37,6 +37,7 @@ mod html;
 mod jar;
 mod json_path;
 mod library;
+mod math;
 mod native;
 mod params;
 mod program;

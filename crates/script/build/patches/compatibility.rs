@@ -1,6 +1,6 @@
-//! Patches for behavior that k6 scripts expect.
+//! Patches for behavior that k6 scripts expect, and for the systems on which they run.
 
-use crate::patch::{Group, in_function};
+use crate::patch::{Group, in_file, in_function};
 
 /// The error for a missing method names the method.
 ///
@@ -54,5 +54,22 @@ pub(super) const LOCAL_TIME: Group = Group {
     definitions: include_str!("../local_time.c"),
     patches: &[in_function("set_date_fields")
         .replace("getTimezoneOffset(ti)", "hyperscale_local_offset(ti)")],
+    ..Group::EMPTY
+};
+
+/// The program starts with an older glibc than that of its build. See `src/math.rs`.
+///
+/// Test: `the_program_imports_no_needlessly_new_function_of_glibc` in `testing/e2e`.
+pub(super) const OLDER_GLIBC: Group = Group {
+    name: "older-glibc",
+    declarations: "
+        double hyperscale_hypot(double, double);
+        double hyperscale_sinh(double);
+        double hyperscale_cosh(double);",
+    patches: &[
+        in_function("js_math_hypot").replace("hypot(r, a)", "hyperscale_hypot(r, a)"),
+        in_file().replace("return sinh(d);", "return hyperscale_sinh(d);"),
+        in_file().replace("return cosh(d);", "return hyperscale_cosh(d);"),
+    ],
     ..Group::EMPTY
 };

@@ -91,3 +91,19 @@ fn a_tag_with_a_long_name_can_be_replaced_read_and_deleted() {
 
     assert_eq!(value(code), r#"["new",["scenario","group","team"]]"#);
 }
+
+#[test]
+fn math_functions_that_replace_those_of_the_c_library_keep_their_special_cases() {
+    let results = value(
+        "return [
+            Math.hypot(3, 4, 12), Math.hypot(3e200, 4e200).toPrecision(3), Math.hypot(NaN, Infinity),
+            Math.sinh(1).toFixed(12), 1 / Math.sinh(-0), Math.sinh(-1000),
+            Math.cosh(-1).toFixed(12), Math.cosh(710).toPrecision(3), Math.cosh(NaN),
+        ].join(' ');",
+    );
+
+    assert_eq!(
+        results,
+        r#""13 5.00e+200 Infinity 1.175201193644 -Infinity -Infinity 1.543080634815 1.12e+308 NaN""#
+    );
+}

@@ -78,7 +78,8 @@ impl<'a> Thirds<'a> {
         let last = median_in(&self.last)?;
 
         let relevant = (SHARE_MIN * first.seconds.min(last.seconds)).max(SECONDS_MIN);
-        let by_chance = STANDARD_ERRORS_MIN * first.standard_error.hypot(last.standard_error);
+        let by_chance =
+            STANDARD_ERRORS_MIN * libm::hypot(first.standard_error, last.standard_error);
         let drift =
             Drift { step, part, first: first.seconds, middle: middle.seconds, last: last.seconds };
         (drift.rise().abs() > relevant.max(by_chance)).then_some(drift)

@@ -143,7 +143,7 @@ impl ComparedSeries<'_> {
 
     fn mean_change(&self, standard_error: fn(&MetricSummary) -> f64) -> Change {
         let [from, to] = self.aggregates("avg");
-        let error = standard_error(self.old).hypot(standard_error(self.new)).max(1e-12);
+        let error = libm::hypot(standard_error(self.old), standard_error(self.new)).max(1e-12);
         self.classify(format!("mean of {}", self.name), [from, to], (to - from) / error)
     }
 

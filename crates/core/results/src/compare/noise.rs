@@ -109,7 +109,7 @@ pub(crate) fn change_by_chance(name: &str, percentile: Percentile, steps: [Step<
     let fast_at_most = latency_near(fast, name, percentile, rank + fast_margin);
     let slow_at_least = latency_near(slow, name, percentile, rank_without_stall - slow_margin);
     let fast_error = (fast_at_most / low).ln();
-    let sampling_error = |slow_bound: f64| fast_error.hypot((high / slow_bound).ln());
+    let sampling_error = |slow_bound: f64| libm::hypot(fast_error, (high / slow_bound).ln());
 
     let mut noise = if requests < REQUESTS_MIN {
         f64::INFINITY
