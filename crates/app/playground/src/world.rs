@@ -385,6 +385,7 @@ fn claim_default_gate_address(reserved_ports: &mut [ReservedPorts]) -> Option<Ud
     let lock = UdpSocket::bind(DEFAULT_GATE).ok()?;
     if let Some(first_node) = reserved_ports.first_mut()
         && let [_, api] = first_node.as_mut_slice()
+        && let Ok(()) = lock.local_addr().and_then(hyperscale_system::socket::check_port_is_free)
         && let Ok(listener) = TcpListener::bind(DEFAULT_GATE)
     {
         *api = listener;

@@ -111,7 +111,9 @@ fn usable_address(host: &str, port: u16) -> io::Result<SocketAddr> {
     let mut addresses: Vec<_> = (host, port).to_socket_addrs()?.collect();
     addresses.sort_by_key(SocketAddr::is_ipv6);
     let bound = TcpListener::bind(&addresses[..])?.local_addr()?;
-    Ok(SocketAddr::new(bound.ip(), port))
+    let address = SocketAddr::new(bound.ip(), port);
+    hyperscale_system::socket::check_port_is_free(address)?;
+    Ok(address)
 }
 
 impl Page {

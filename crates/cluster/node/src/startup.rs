@@ -162,9 +162,9 @@ async fn bind_listener(config: &NodeConfig) -> Result<Option<TcpListener>, NodeE
         return Ok(None);
     }
 
-    let listener =
-        TcpListener::bind(address).await.map_err(|source| NodeError::Listen { address, source })?;
-    Ok(Some(listener))
+    let cannot_listen = |source| NodeError::Listen { address, source };
+    hyperscale_system::socket::check_port_is_free(address).map_err(cannot_listen)?;
+    Ok(Some(TcpListener::bind(address).await.map_err(cannot_listen)?))
 }
 
 /// Creates the driver of each role from the settings and shared resources of the node.

@@ -13,6 +13,7 @@ mod windows;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
+use std::time::Duration;
 
 use rustix::io::Errno;
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
@@ -25,6 +26,8 @@ use self::windows as platform;
 
 /// The most that [`next_write`] returns on Windows.
 const WRITE_BYTES_MAX: usize = 1 << 20;
+/// A local listener accepts a connection at once, but Windows takes seconds to report a refusal.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Creates a socket that can connect to this address.
 ///
@@ -100,7 +103,30 @@ pub async fn connect_unix(path: &Path) -> io::Result<TcpStream> {
 ///
 /// If the address cannot be bound, as when it has another listener.
 pub fn listen(address: SocketAddr, backlog: u16) -> io::Result<TcpListener> {
+    check_port_is_free(address)?;
     platform::listen(new_socket(address)?, address, backlog)
+}
+
+/// Makes up for what `bind` does not check on macOS and Windows. There, one program can listen on
+/// `127.0.0.1:8080` while another listens on `0.0.0.0:8080`, and silently takes its local traffic.
+///
+/// # Errors
+///
+/// If a connection to the address would reach another listener. Linux leaves that to `bind`.
+pub fn check_port_is_free(address: SocketAddr) -> io::Result<()> {
+    if cfg!(not(target_os = "linux")) && has_listener(address) {
+        return Err(io::ErrorKind::AddrInUse.into());
+    }
+    Ok(())
+}
+
+fn has_listener(mut address: SocketAddr) -> bool {
+    match address.ip() {
+        IpAddr::V4(Ipv4Addr::UNSPECIFIED) => address.set_ip(Ipv4Addr::LOCALHOST.into()),
+        IpAddr::V6(Ipv6Addr::UNSPECIFIED) => address.set_ip(Ipv6Addr::LOCALHOST.into()),
+        _ => {}
+    }
+    address.port() != 0 && std::net::TcpStream::connect_timeout(&address, PROBE_TIMEOUT).is_ok()
 }
 
 /// Returns the beginning of `bytes` that one write should get.

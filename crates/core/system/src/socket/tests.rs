@@ -25,6 +25,26 @@ async fn a_port_has_only_one_listener() {
     assert_eq!(error.kind(), ErrorKind::AddrInUse);
 }
 
+#[tokio::test]
+async fn a_listener_on_all_addresses_conflicts_with_one_on_loopback() {
+    let (_listener, loopback) = local_listener();
+    let all_addresses = SocketAddr::from((Ipv4Addr::UNSPECIFIED, loopback.port()));
+
+    let error = listen(all_addresses, 1).unwrap_err();
+
+    assert_eq!(error.kind(), ErrorKind::AddrInUse);
+    // Linux refuses the port without this probe, on which the other systems rely.
+    assert!(has_listener(all_addresses) && has_listener(loopback));
+}
+
+#[test]
+fn a_port_that_refuses_connections_has_no_listener() {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
+
+    assert!(!has_listener(socket.local_addr().unwrap()));
+}
+
 // Other systems limit the queue by a setting, which is 128 on macOS.
 #[cfg(windows)]
 #[tokio::test]
