@@ -29,7 +29,8 @@ const MODULES: &[(&str, &str)] = modules!(
     "director" "environments" "errors" "failures" "fast_path" "first" "fork_hazards" "fork_server"
     "frames" "guard" "install" "job" "keyboard" "link" "options" "own_verdict" "package" "patches"
     "planned_shape" "post" "python_clients" "recording" "responses" "runners" "schedule"
-    "shared_state" "statistics" "stream" "terminal" "uploads" "users" "worker" "worker_indexes"
+    "shared_state" "statistics" "stream" "system_proxies" "terminal" "uploads" "users" "worker"
+    "worker_indexes"
 );
 /// Python writes its stack here when it crashes, or is asked to.
 const STACK_FILE: &str = "stack.txt";

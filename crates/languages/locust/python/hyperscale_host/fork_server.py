@@ -20,7 +20,7 @@ import gevent
 from gevent.monkey import get_original
 from gevent.os import fork_gevent
 
-from . import guard
+from . import guard, system_proxies
 
 # A process ID, or a status as `waitpid` returns it.
 REPLY = Struct("<i")
@@ -35,6 +35,8 @@ waitpid, close = get_original("os", ["waitpid", "close"])
 
 def start(requests: int, sockets_of_first: list[int]) -> dict[str, Any] | None:
     """Returns `None` in the first process. Returns again in each worker, with the settings of that worker."""
+    system_proxies.read_in_advance()
+
     # Each worker would otherwise repeat the buffered output, and copy every page that the collector visits.
     sys.stdout.flush()
     sys.stderr.flush()
