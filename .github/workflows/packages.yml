@@ -54,3 +54,22 @@ jobs:
             sh -c 'apt-get update && apt-get install --yes /packages/*.deb && hyperscale demo --duration 3s'
       - uses: actions/upload-artifact@v6
         with: { name: "packages-${{ matrix.runner }}", path: target/packages/*, if-no-files-found: error, retention-days: 7 }
+
+  # What a user with a Mac does to get a binary for Linux workers.
+  linux-from-macos:
+    runs-on: xcode-27
+    timeout-minutes: 300
+    steps:
+      - uses: actions/checkout@v5
+      - run: rustup toolchain install --no-self-update
+      - run: packaging/build linux x86_64
+      - uses: actions/upload-artifact@v6
+        with: { name: linux-from-macos, path: target/packages/*, if-no-files-found: error, retention-days: 1 }
+
+  run-linux-from-macos:
+    needs: linux-from-macos
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/download-artifact@v7
+        with: { name: linux-from-macos }
+      - run: chmod +x hyperscale-linux-x86_64 && ./hyperscale-linux-x86_64 demo --duration 3s
