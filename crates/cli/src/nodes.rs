@@ -43,15 +43,13 @@ pub(crate) fn confined_capabilities() -> Capabilities {
         let mut supported = hyperscale_yaml::supported_capabilities(hyperscale_protocols::ALL);
         supported.merge(&hyperscale_k6::supported_capabilities());
         if !cfg!(feature = "http3") {
-            supported.remove("http.version=3");
+            supported.remove_feature("http3");
         }
         if !cfg!(feature = "ntlm") {
-            supported.remove("auth.ntlm");
+            supported.remove_feature("ntlm");
         }
         if !hyperscale_net::HAS_OPENSSL {
-            for version in ["tls.min=1.0", "tls.min=1.1", "tls.max=1.0", "tls.max=1.1"] {
-                supported.remove(version);
-            }
+            supported.remove_feature("openssl");
         }
         supported
     });
@@ -108,6 +106,17 @@ pub(crate) fn role(name: &str) -> Option<Role> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_worker_can_name_the_feature_of_each_protocol_that_it_lacks() {
+        for protocol in hyperscale_protocols::ALL.0 {
+            let Some(reason) = protocol.unavailable_reason() else { continue };
+
+            let feature = Capabilities::feature_for(&format!("step.{}", protocol.name()));
+
+            assert_eq!(feature.map(hyperscale_model::built_without), Some(reason));
+        }
+    }
 
     #[test]
     fn only_entries_that_earlier_releases_lack_keep_tests_from_their_workers() {

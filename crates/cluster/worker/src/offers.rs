@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use hyperscale_model::{AttemptId, BlobHash, Fence, NodeId, Time};
+use hyperscale_model::{AttemptId, BlobHash, Fence, NodeId, Time, built_without};
 use hyperscale_plan::{Capabilities, Load, LoadKind, Plan, RowLease};
 use hyperscale_replication::blobs::{Blobs, TransferError};
 use hyperscale_wire::{Assignment, BlobTransfer, DrawOrder, RefuseAttempt, WorkerToManager};
@@ -249,14 +249,22 @@ impl Worker {
     }
 }
 
-/// Refuses a plan that uses a feature which this worker lacks.
+/// Refuses a plan that needs another build or a later release. What depends on the setup of this
+/// machine, such as Python, is checked when the attempt is prepared.
 fn check_capabilities(plan: &Plan, supported: &Capabilities) -> Result<(), RefuseAttempt> {
-    match plan.needs.newer_than_baseline().find(|name| !supported.contains(name)) {
-        Some(unknown) => Err(bad_plan(format!(
-            "the test uses `{unknown}`, which the worker does not support; upgrade it"
-        ))),
-        None => Ok(()),
+    let is_missing = |name: &&str| !supported.contains(name);
+
+    if let Some(feature) = plan.needs.names().filter(is_missing).find_map(Capabilities::feature_for)
+    {
+        let advice = built_without(feature);
+        return Err(bad_plan(format!("the worker cannot run the test, because {advice}")));
     }
+    if let Some(unknown) = plan.needs.newer_than_baseline().find(is_missing) {
+        return Err(bad_plan(format!(
+            "the test uses `{unknown}`, which the worker does not support; upgrade it"
+        )));
+    }
+    Ok(())
 }
 
 /// Returns the data files of a plan if all are here. Otherwise it requests the missing ones.

@@ -23,6 +23,7 @@
 //! ```
 
 mod blob;
+mod builds;
 pub mod calendar;
 mod decision;
 mod electorate;
@@ -43,6 +44,7 @@ mod timings;
 mod trace;
 
 pub use blob::{BlobHash, ParseBlobHashError};
+pub use builds::{built_without, portable_build_command};
 pub use decision::Decision;
 pub use electorate::{Electorate, ElectorateChange, VOTERS_MAX, WantedVoters};
 pub use extension::{SlowWork, extension_after, extensions_max};

@@ -32,6 +32,9 @@ static BASELINE: LazyLock<BTreeSet<(&str, &str)>> = LazyLock::new(|| {
 /// Capabilities that are as old as the baseline, but that only some workers have; one in each line.
 const OPTIONAL: &str = include_str!("capabilities/optional.txt");
 
+/// Each line has a capability, and the Cargo feature that a build needs for it.
+const FEATURES: &str = include_str!("capabilities/features.txt");
+
 /// A set of capabilities beyond the baseline. Clones share their memory.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(transparent)]
@@ -74,6 +77,17 @@ impl Capabilities {
     /// Removes a capability.
     pub fn remove(&mut self, name: &str) {
         Arc::make_mut(&mut self.0).remove(name);
+    }
+
+    /// Removes the capabilities that only a build with this Cargo feature has.
+    pub fn remove_feature(&mut self, feature: &str) {
+        Arc::make_mut(&mut self.0).retain(|name| Self::feature_for(name) != Some(feature));
+    }
+
+    /// Returns the Cargo feature that a build needs for a capability, if it needs one.
+    #[must_use]
+    pub fn feature_for(name: &str) -> Option<&'static str> {
+        FEATURES.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
     }
 
     /// Returns whether the set lists this capability.

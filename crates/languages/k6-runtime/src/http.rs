@@ -45,8 +45,8 @@ pub(crate) async fn send_requests(
     requester: &Requester<'_>,
     op: &ScriptOp,
 ) -> Reply {
-    if let Some(reason) = requests.iter().find_map(missing_feature) {
-        return Reply::Refused(reason.to_owned());
+    if let Some(feature) = requests.iter().find_map(missing_feature) {
+        return Reply::Refused(hyperscale_model::built_without(feature));
     }
 
     let responses = match requests.len() {
@@ -67,14 +67,12 @@ pub(crate) async fn send_requests(
     }
 }
 
-/// Returns the exception for a request that this build cannot send. Counting it as a failed request
-/// would blame the server.
+/// Returns the Cargo feature that this build lacks to send a request. The script gets an exception,
+/// because counting a failed request would blame the server.
 #[inline]
 fn missing_feature(request: &HttpRequest) -> Option<&'static str> {
     let scheme = UrlAuth::named(request.options.as_ref()?.auth.as_deref());
-    (!UrlAuth::HAS_NTLM && scheme == UrlAuth::Ntlm).then_some(
-        "NTLM authentication is not supported by this build; build with `--features ntlm`",
-    )
+    (!UrlAuth::HAS_NTLM && scheme == UrlAuth::Ntlm).then_some("ntlm")
 }
 
 /// Sends requests concurrently, and returns the responses in the order of the requests.
@@ -287,9 +285,9 @@ mod tests {
             let request =
                 HttpRequest { options: Some(Box::new(options)), ..HttpRequest::default() };
 
-            let reason = missing_feature(&request).unwrap_or_default();
+            let feature = missing_feature(&request);
 
-            assert_eq!(reason.contains("--features ntlm"), is_refused, "{scheme}");
+            assert_eq!(feature, is_refused.then_some("ntlm"), "{scheme}");
         }
     }
 }

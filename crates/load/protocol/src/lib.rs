@@ -69,7 +69,7 @@ pub use crate::notes::{
     Notes, masked_key_value, with_response_version, without_credentials, without_passwords,
 };
 pub use crate::pace::Pace;
-pub use crate::prepare_error::{KeyError, PrepareError, ServerUrlError, built_without};
+pub use crate::prepare_error::{KeyError, PrepareError, ServerUrlError};
 pub use crate::protocol::{BackgroundTask, Files, Protocol, Shared, VuContext};
 pub use crate::registry::{Registered, Registry};
 pub use crate::scraper::{ScrapeError, Scraper};

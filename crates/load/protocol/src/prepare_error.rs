@@ -21,7 +21,7 @@ pub enum PrepareError {
     #[error("the file `{0}` is missing")]
     MissingFile(Box<str>),
     /// The step needs a Cargo feature that is disabled.
-    #[error("{}", built_without(.0))]
+    #[error("{}", hyperscale_model::built_without(.0))]
     MissingFeature(&'static str),
     /// A mistake that is specific to one protocol.
     #[error(transparent)]
@@ -138,13 +138,4 @@ pub enum ServerUrlError {
 
 fn scheme_hint(schemes: &[&str]) -> String {
     format!("begin it with {}://", schemes.join(":// or "))
-}
-
-/// The error message for a feature that this build lacks.
-#[must_use]
-pub fn built_without(feature: &str) -> String {
-    format!(
-        "this build lacks the feature `{feature}`; use a package, or build with `cargo install \
-         --locked --path crates/cli --features {feature}`"
-    )
 }

@@ -7,7 +7,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 use url::Url;
 
-use crate::prepare_error::{PrepareError, built_without};
+use crate::prepare_error::PrepareError;
 use crate::protocol::{Files, Protocol};
 use crate::script::CountedAs;
 use crate::sessions::{AnyCall, TypedCall};
@@ -120,7 +120,7 @@ impl Registered {
     /// The reason why this build cannot run its steps, if it cannot.
     #[must_use]
     pub fn unavailable_reason(&self) -> Option<String> {
-        self.missing_feature.map(built_without)
+        self.missing_feature.map(hyperscale_model::built_without)
     }
 
     /// Parses the keys of a step as [`Self::prepare`] takes them.

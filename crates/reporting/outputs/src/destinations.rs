@@ -77,14 +77,5 @@ pub(crate) static ALL: &[OutputKind] = &[
 
 #[cfg(not(all(feature = "kafka", feature = "mongodb", feature = "parquet", feature = "sql")))]
 fn built_without(feature: &'static str) -> Result<OutputParts, OpenError> {
-    #[derive(Debug, thiserror::Error)]
-    #[error(
-        "this build lacks the feature `{feature}`; use a package, or build with `cargo install \
-         --locked --path crates/cli --features {feature}`"
-    )]
-    struct MissingFeature {
-        feature: &'static str,
-    }
-
-    Err(Box::new(MissingFeature { feature }))
+    Err(hyperscale_model::built_without(feature).into())
 }

@@ -183,3 +183,19 @@ fn directed_vus_that_would_fill_the_memory_never_reach_the_engine() {
         assert_eq!(outputs.iter().any(is_kill), !fits);
     }
 }
+
+#[test]
+fn a_worker_that_lacks_a_feature_names_it_instead_of_an_upgrade() {
+    for (capability, feature) in
+        [("auth.ntlm", "ntlm"), ("tls.max=1.1", "openssl"), ("http.version=3", "http3")]
+    {
+        let mut plan = plan();
+        plan.needs.insert(capability);
+
+        let refused = format!("{:?}", Bench::new().offer(1, 1, &plan));
+
+        assert!(refused.contains(&format!("lacks the feature `{feature}`")), "{refused}");
+        assert!(refused.contains("packaging/build linux"), "{refused}");
+        assert!(!refused.contains("upgrade") && !refused.contains("Prepare"), "{refused}");
+    }
+}

@@ -103,8 +103,7 @@ impl Multiplexed {
 
     #[cfg(not(feature = "http3"))]
     async fn open_http3(_: Connector<'_>, _: &Origin, _: &Answer<'_>) -> Result<Self, Failure> {
-        let message = "this worker was built without HTTP/3 (`--features http3`)";
-        Err(Failure::new(Outcome::Protocol, message))
+        Err(Failure::new(Outcome::Protocol, hyperscale_model::built_without("http3")))
     }
 }
 

@@ -358,8 +358,7 @@ async fn exchange(
     }
     #[cfg(not(feature = "ntlm"))]
     if prepared.ntlm().is_some() {
-        let message = "this worker was built without NTLM (`--features ntlm`)";
-        return Err(Failure::new(Outcome::Protocol, message));
+        return Err(Failure::new(Outcome::Protocol, hyperscale_model::built_without("ntlm")));
     }
 
     let mut vu_headers = session.vu_headers(prepared);
