@@ -18,12 +18,12 @@ imagePullSecrets:
 {{- end }}
 
 {{/*
-Adds to a pod's metadata what keeps the sidecars of Istio, Kuma, Linkerd, and Consul out, unless it mentions the mesh.
+Adds to a pod's metadata what keeps it out of Istio, Kuma, Linkerd, and Consul, unless it mentions the mesh.
 A sidecar retries failed requests, and can keep a Job from ending. Takes the labels and the annotations.
 */}}
 {{- define "hyperscale.podMetadata" -}}
 {{- $own := concat (keys (first .)) (keys (last .)) -}}
-{{- $labels := dict "sidecar.istio.io/inject" "false" "kuma.io/sidecar-injection" "disabled" -}}
+{{- $labels := dict "sidecar.istio.io/inject" "false" "istio.io/dataplane-mode" "none" "kuma.io/sidecar-injection" "disabled" -}}
 {{- $annotations := dict "linkerd.io/inject" "disabled" "consul.hashicorp.com/connect-inject" "false" -}}
 {{- range $own }}{{ $_ := unset $labels . }}{{ $_ := unset $annotations . }}{{ end -}}
 labels: {{ merge $labels (first .) | toJson }}

@@ -22,6 +22,7 @@ mod objects;
 mod patch;
 mod permissions;
 mod reasons;
+mod removal;
 mod settings;
 mod site;
 mod uploads;

@@ -110,7 +110,11 @@ fn a_patch_that_would_do_nothing_or_break_the_run_is_refused() {
 fn pods_stay_out_of_service_meshes() {
     let ended = dry_run(&[], None);
 
-    for opt_out in [r#""sidecar.istio.io/inject": "false""#, r#""linkerd.io/inject": "disabled""#] {
+    for opt_out in [
+        r#""sidecar.istio.io/inject": "false""#,
+        r#""istio.io/dataplane-mode": "none""#,
+        r#""linkerd.io/inject": "disabled""#,
+    ] {
         assert_eq!(ended.stdout.matches(opt_out).count(), 2, "{ended}");
     }
 }

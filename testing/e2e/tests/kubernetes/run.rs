@@ -8,6 +8,15 @@ use serde_json::{Value, json};
 
 use crate::cluster::{Namespace, WITHIN, image, is_long, until};
 
+/// Every user has this preference, which kubectl's manual suggests. It makes `kubectl delete` do
+/// nothing in a script.
+const KUBERC: &str = r#"
+apiVersion: kubectl.config.k8s.io/v1beta1
+kind: Preference
+defaults:
+  - { command: delete, options: [ { name: interactive, default: "true" } ] }
+"#;
+
 /// A namespace, and a kubeconfig for it with the contexts `eu` (the current one) and `us`.
 pub(crate) struct User {
     pub(crate) namespace: Namespace,
@@ -28,6 +37,7 @@ impl User {
         config["current-context"] = json!("eu");
         config["users"] = json!([{"name": "user", "user": {"token": token.trim()}}]);
         fs::write(namespace.path("kubeconfig"), config.to_string()).unwrap();
+        fs::write(namespace.path("kuberc"), KUBERC).unwrap();
         Self { namespace }
     }
 
@@ -63,6 +73,7 @@ impl User {
         let mut command = self.namespace.command(crate::HYPERSCALE);
         command
             .env("KUBECONFIG", self.namespace.path("kubeconfig"))
+            .env("KUBERC", self.namespace.path("kuberc"))
             .env("HYPERSCALE_IMAGE", image());
         Process::start(command.args(words.split(' ')))
     }
@@ -191,6 +202,28 @@ fn a_script_with_modules_and_data_runs_as_it_does_locally() {
     user.expect_nothing_left();
     user.hyperscale("results last --out json=again.json").end(WITHIN).expect(99);
     assert_eq!(user.read("again.json")["totals"], result["totals"]);
+}
+
+#[test]
+#[ignore = "needs a Kubernetes cluster"]
+fn an_object_that_outlives_its_deletion_is_named() {
+    let user = User::new();
+    let target = user.namespace.target();
+    let run = user.run(&format!("{} --rate 5/s --duration 10m", target.url("/")));
+    until("the first request", WITHIN, || (target.requests() > 0).then_some(()));
+    let secret = user.names("secrets", "!none").remove(0);
+    let set_finalizers = |finalizers: Value| {
+        let patch = json!({ "metadata": { "finalizers": finalizers } }).to_string();
+        user.namespace.kubectl(&["patch", &secret, "--type=merge", "--patch", &patch]);
+    };
+    set_finalizers(json!(["example.com/keep"]));
+
+    run.signal(Signal::INT);
+
+    let ended = run.end(WITHIN);
+    assert!(ended.stderr.contains(&format!("still exist after 40 s: {secret};")), "{ended}");
+    set_finalizers(Value::Null);
+    user.expect_nothing_left();
 }
 
 #[test]

@@ -232,7 +232,9 @@ fn pods_stay_out_of_service_meshes_unless_their_role_asks() {
 
     for template in ["voters", "secrets-hook", "autoscaler", "tests/load"] {
         let manifest = render(template, &values);
-        assert!(manifest.contains(istio) && manifest.contains("linkerd.io/inject"), "{manifest}");
+        for key in [istio, "istio.io/dataplane-mode", "linkerd.io/inject"] {
+            assert!(manifest.contains(key), "no {key} in {manifest}");
+        }
     }
     let workers = render("workers", &values);
     assert_eq!(workers.matches(istio).count(), 1, "{workers}");

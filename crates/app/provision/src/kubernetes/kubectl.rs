@@ -197,6 +197,9 @@ impl Kubectl {
 
 fn spawn(command: &mut Command) -> Result<ChildGuard, Error> {
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    // A user's preferences change the defaults of flags. The ones that kubectl's manual suggests
+    // make `delete` ask for a confirmation, and do nothing without one.
+    command.env("KUBERC", "off");
     start_own_group(command);
     command.spawn().map(ChildGuard).map_err(|error| {
         Error::Platform(match error.kind() {

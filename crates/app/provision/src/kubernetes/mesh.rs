@@ -5,17 +5,21 @@ use serde_json::{Value, json};
 
 use super::reasons::text;
 
-/// The metadata that keeps the sidecars of Istio, Kuma, Linkerd, and Consul out of a pod, as
-/// section, key, and value. The Helm chart has the same list.
-const OPT_OUTS: [(&str, &str, &str); 4] = [
+/// The metadata that keeps a pod out of Istio, Kuma, Linkerd, and Consul, as section, key, and
+/// value. The Helm chart has the same list.
+const OPT_OUTS: [(&str, &str, &str); 5] = [
     ("labels", "sidecar.istio.io/inject", "false"),
+    // Istio's ambient mode captures all pods of a namespace, without a sidecar.
+    ("labels", "istio.io/dataplane-mode", "none"),
     ("labels", "kuma.io/sidecar-injection", "disabled"),
     ("annotations", "linkerd.io/inject", "disabled"),
     ("annotations", "consul.hashicorp.com/connect-inject", "false"),
 ];
-/// The names of their containers.
+/// The names of their sidecars.
 const PROXIES: [&str; 5] =
     ["istio-proxy", "kuma-sidecar", "linkerd-proxy", "consul-dataplane", "envoy-sidecar"];
+/// Istio sets this annotation on the pods whose traffic goes through `ztunnel`, its proxy on the node.
+const AMBIENT_REDIRECTION: &str = "ambient.istio.io/redirection";
 
 /// Adds each key that a pod template has neither as a label nor as an annotation.
 pub(super) fn opt_out(template: &mut Value) {
@@ -27,8 +31,13 @@ pub(super) fn opt_out(template: &mut Value) {
     }
 }
 
-/// The container of a mesh in a pod. Native sidecars are among the init containers.
+/// The name of the mesh's proxy that receives a pod's traffic.
 pub(super) fn proxy_of(pod: &Value) -> Option<&str> {
+    if pod["metadata"]["annotations"][AMBIENT_REDIRECTION] == "enabled" {
+        return Some("ztunnel");
+    }
+
+    // Native sidecars are among the init containers.
     let lists = ["containers", "initContainers"].map(|key| pod["spec"][key].as_array());
     let mut names = lists.into_iter().flatten().flatten().map(|container| text(&container["name"]));
     names.find(|name| PROXIES.contains(name))
@@ -45,8 +54,17 @@ mod tests {
 
         opt_out(&mut pod);
 
-        assert_eq!(pod["metadata"]["labels"], json!({ "kuma.io/sidecar-injection": "disabled" }));
+        let labels =
+            json!({ "istio.io/dataplane-mode": "none", "kuma.io/sidecar-injection": "disabled" });
+        assert_eq!(pod["metadata"]["labels"], labels);
         assert_eq!(pod["metadata"]["annotations"]["linkerd.io/inject"], "disabled");
+    }
+
+    #[test]
+    fn a_pod_in_ambient_mode_has_a_proxy_without_a_container() {
+        let pod = json!({ "metadata": { "annotations": { AMBIENT_REDIRECTION: "enabled" } } });
+
+        assert_eq!(proxy_of(&pod), Some("ztunnel"));
     }
 
     #[test]

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep};
 
 use super::deadline::{self, JobStart};
 use super::forward::Forward;
@@ -18,14 +17,11 @@ use super::kubectl::{BackgroundKubectl, Kubectl, error_message};
 use super::labels::{BALANCER, COMPONENT, CONTROL, INSTANCE, WORKER};
 use super::objects::{LINK_PORT, Objects};
 use super::reasons::{Reason, Snapshot, list, name_of, text};
+use super::removal::Removal;
 use super::uploads::{UploadPool, Uploads};
 use super::{Settings, base_image, install, mesh, nodes, permissions};
 use crate::transcript::Reader;
 use crate::{Binaries, Cause, Error, Keys, NodeKind, System, Wait};
-
-/// Maximum time for deleted pods to terminate.
-const GONE_WITHIN: Duration = Duration::from_secs(40);
-const POLL_EVERY: Duration = Duration::from_millis(400);
 
 /// A datacenter: a namespace of a context.
 pub(super) struct Site {
@@ -274,11 +270,11 @@ impl Site {
 
     fn warn_of_proxy(&mut self, snapshot: &Snapshot) {
         if !self.has_warned_of_proxy
-            && let Some(container) = snapshot.all("Pod", WORKER).find_map(mesh::proxy_of)
+            && let Some(proxy) = snapshot.all("Pod", WORKER).find_map(mesh::proxy_of)
         {
             self.has_warned_of_proxy = true;
             tracing::warn!(
-                container,
+                proxy,
                 datacenter = self.datacenter,
                 "workers send through a service mesh, whose retries can hide failures and whose \
                  delay is in all latencies; see docs/clusters/kubernetes.md"
@@ -391,7 +387,9 @@ impl Site {
         self.logs = None;
         self.uploads = None;
         let read_result = self.read_recent_logs().await;
-        self.delete(&[format!("replicaset.apps/{}-{WORKER}", self.objects.name)]).await?;
+        if let Some(removal) = self.removal() {
+            removal.delete_workers().await?;
+        }
         read_result
     }
 
@@ -414,51 +412,26 @@ impl Site {
             job.keep_alive.abort();
         }
 
-        let name = &self.objects.name;
-        // Deleting the Job would suffice, but garbage collection removes its dependents only later.
-        let mut objects = vec![
-            format!("replicaset.apps/{name}-{WORKER}"),
-            format!("job.batch/{name}"),
-            format!("secret/{name}-{CONTROL}"),
-            format!("secret/{name}-{WORKER}"),
-            format!("service/{name}-{CONTROL}"),
-        ];
-        if self.objects.has_balancer {
-            objects.push(format!("service/{name}-{BALANCER}"));
+        match self.removal() {
+            Some(removal) => removal.delete_all().await,
+            None => Ok(()),
         }
-        self.delete(&objects).await?;
-
-        // A worker that still has load would drain, although no other worker can take over.
-        self.delete(&["pods".to_owned(), self.selector(None), "--grace-period=1".to_owned()]).await
     }
 
-    async fn delete(&self, objects: &[String]) -> Result<(), Error> {
-        if !self.may_have_objects {
-            return Ok(());
-        }
-        let mut arguments = vec!["delete", "--ignore-not-found", "--wait=false"];
-        arguments.extend(objects.iter().map(String::as_str));
-        let action = format!("remove the objects of {}", self.objects.name);
-        self.kubectl.run(&action, &arguments, Vec::new()).await.map(drop)
-    }
-
-    /// Waits until all pods have terminated.
+    /// Waits until no object is left.
     pub(super) async fn until_gone(&self) -> Result<(), Error> {
-        let deadline = Instant::now() + GONE_WITHIN;
-        let selector = self.selector(None);
-        let arguments = ["get", "pods", &selector, "--output=name"];
-        while self.may_have_objects
-            && !self.kubectl.run("list the pods", &arguments, Vec::new()).await?.is_empty()
-        {
-            if Instant::now() > deadline {
-                return Err(Error::Platform(format!(
-                    "pods of {} are still terminating",
-                    self.objects.name
-                )));
-            }
-            sleep(POLL_EVERY).await;
+        match self.removal() {
+            Some(removal) => removal.until_gone().await,
+            None => Ok(()),
         }
-        Ok(())
+    }
+
+    fn removal(&self) -> Option<Removal<'_>> {
+        self.may_have_objects.then(|| Removal {
+            kubectl: &self.kubectl,
+            name: &self.objects.name,
+            has_balancer: self.objects.has_balancer,
+        })
     }
 }
 
