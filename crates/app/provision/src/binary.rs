@@ -114,17 +114,12 @@ impl Binaries {
 
     /// Says which systems the executables are for, and how to get one for `needed`. The text
     /// completes a sentence such as "the host runs Linux aarch64, but …".
-    pub fn describe_mismatch(&self, needed: &str) -> String {
+    pub fn describe_mismatch(&self, needed: &System) -> String {
         let available: Vec<String> = self
             .iter()
             .map(|binary| format!("{} is for {}", binary.path.display(), binary.system))
             .collect();
-        format!(
-            "{}; pass --binary PATH with Hyperscale {} for {needed}, which you can take from a \
-             release archive, or build on that system with `cargo build --release -p hyperscale`",
-            available.join(", and "),
-            env!("CARGO_PKG_VERSION")
-        )
+        format!("{}; {}", available.join(", and "), needed.build_advice())
     }
 }
 

@@ -19,6 +19,7 @@ mod command;
 mod failure;
 mod hosts;
 mod lines;
+mod messages;
 mod process;
 mod protocol;
 mod session;
@@ -38,6 +39,7 @@ use tokio::runtime::Runtime;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
 
+use self::command::SshClient;
 pub use self::hosts::{Datacenter, Host, HostsError, parse_hosts, read_hosts};
 use self::protocol::WorkerSettings;
 use self::session::{HostState, RunContext, SessionHandle};
@@ -107,7 +109,7 @@ impl Ssh {
             .build()
             .map_err(|error| Error::Platform(format!("cannot start a thread for ssh: {error}")))?;
         let context = Arc::new(RunContext {
-            config: settings.config,
+            client: SshClient::detect(settings.config),
             binaries: settings.binaries,
             uploads: UploadProgress::default(),
             logins: Semaphore::new(LOGINS_MAX),

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use hyperscale_model::{RELEASE, portable_build_command};
+
 /// An operating system and an architecture. Each tool has its own names for them, such as `x86_64`
 /// and `amd64`, which compare as equal here.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -65,6 +67,30 @@ impl System {
     pub fn architecture(&self) -> &str {
         &self.architecture
     }
+
+    /// Says how to build a binary for this system, and how to use it.
+    pub(crate) fn build_advice(&self) -> String {
+        let source = format!("in a clone of Hyperscale {RELEASE}");
+        match (self.os(), self.architecture_in_rust()) {
+            ("linux", architecture @ ("x86_64" | "aarch64")) => format!(
+                "run `{}` {source}, and pass the path that it prints to --binary",
+                portable_build_command(architecture)
+            ),
+            _ => format!(
+                "run `cargo build --release --package hyperscale --features full` {source} on \
+                 {self}, and pass target/release/hyperscale to --binary"
+            ),
+        }
+    }
+
+    /// The architecture as Rust and the release archives name it, such as `x86_64`.
+    fn architecture_in_rust(&self) -> &str {
+        match self.architecture() {
+            "amd64" => "x86_64",
+            "arm64" => "aarch64",
+            other => other,
+        }
+    }
 }
 
 /// Names the architecture as the release archives do, as in `Linux x86_64`.
@@ -75,12 +101,7 @@ impl fmt::Display for System {
             "darwin" => "macOS",
             other => other,
         };
-        let architecture = match self.architecture() {
-            "amd64" => "x86_64",
-            "arm64" => "aarch64",
-            other => other,
-        };
-        write!(f, "{os} {architecture}")
+        write!(f, "{os} {}", self.architecture_in_rust())
     }
 }
 
@@ -100,6 +121,20 @@ mod tests {
         ] {
             assert_eq!(System::of_executable(header).as_ref(), Some(&labels));
             assert_eq!(System::from_uname(uname), Some(labels));
+        }
+    }
+
+    #[test]
+    fn every_system_gets_a_command_that_builds_all_features() {
+        for (uname, command) in [
+            ("Linux x86_64", "`packaging/build linux x86_64`"),
+            ("Linux aarch64", "`packaging/build linux aarch64`"),
+            ("Linux riscv64", "--features full`"),
+            ("Darwin arm64", "--features full`"),
+        ] {
+            let advice = System::from_uname(uname).unwrap().build_advice();
+
+            assert!(advice.contains(command) && advice.contains("--binary"), "{advice}");
         }
     }
 

@@ -68,8 +68,14 @@ pub(super) fn explain_wait(wait: &mut Wait, system: &System) {
         }
         Cause::Image | Cause::Pull => wait.detail.push_str("; --base-image selects a mirror"),
         Cause::NoMachine if wait.detail.contains("node affinity/selector") => {
-            wait.detail +=
-                &format!(" The binary needs a node with {system}; for other nodes, pass --binary");
+            let other = System::new(
+                "linux",
+                if system.architecture() == "amd64" { "arm64" } else { "amd64" },
+            );
+            wait.detail += &format!(
+                " The binary needs a node with {system}. For nodes with {other}, {}",
+                other.build_advice()
+            );
         }
         _ => {}
     }

@@ -12,7 +12,7 @@ use hyperscale_system::process::start_own_group;
 use tokio::sync::{OnceCell, oneshot};
 
 use super::kubectl::{Output, error_message};
-use crate::{Binary, Error};
+use crate::{Binary, Error, System};
 
 /// The mount point of the volume with the binary.
 pub(super) const DIRECTORY: &str = "/hyperscale";
@@ -36,7 +36,7 @@ pub(super) fn receive_command(program: &str, sha256: &str, compressed_bytes: usi
 
 /// Interprets the output of [`receive_command`]. Its exit code proves nothing, because kubectl can
 /// exit with 0 after it has lost its connection.
-pub(super) fn check_outcome(output: &Output) -> Result<(), InstallError> {
+pub(super) fn check_outcome(output: &Output, system: &System) -> Result<(), InstallError> {
     let message = error_message(&output.stderr);
     let is_disk_full = ["No space left on device", "Disk quota exceeded"]
         .iter()
@@ -44,10 +44,13 @@ pub(super) fn check_outcome(output: &Output) -> Result<(), InstallError> {
 
     match output.stdout.lines().next_back() {
         Some("installed") => Ok(()),
-        Some("unusable") => match newest_missing_glibc(&message) {
-            Some(minor_version) => Err(InstallError::OldGlibc { minor_version }),
-            None => Err(InstallError::Unusable(message)),
-        },
+        Some("unusable") => {
+            let advice = system.build_advice();
+            Err(match newest_missing_glibc(&message) {
+                Some(minor_version) => InstallError::OldGlibc { minor_version, advice },
+                None => InstallError::Unusable { message, advice },
+            })
+        }
         _ if is_disk_full => Err(InstallError::DiskFull(message)),
         _ => Err(InstallError::Interrupted(message)),
     }
@@ -72,14 +75,14 @@ pub(super) enum InstallError {
     DiskFull(String),
     #[error(
         "it needs glibc 2.{minor_version}, which is newer than that of the base image; choose a \
-         newer --base-image, or pass a --binary that was built for an older glibc"
+         newer --base-image, or {advice}"
     )]
-    OldGlibc { minor_version: u32 },
+    OldGlibc { minor_version: u32, advice: String },
     #[error(
-        "it does not run in the base image ({0}); choose a --base-image that has glibc and the \
-         binary's other libraries, or pass another --binary"
+        "it does not run in the base image ({message}); choose a --base-image that has glibc and the \
+         binary's other libraries, or {advice}"
     )]
-    Unusable(String),
+    Unusable { message: String, advice: String },
 }
 
 impl InstallError {

@@ -17,7 +17,7 @@ const LINUX: &str = "linux";
 /// The systems on which pods could run, by the source of that knowledge.
 #[derive(Debug, PartialEq, Eq)]
 enum NodeSystems {
-    /// The systems of the nodes, with the most common one first.
+    /// The systems of the nodes, with the most common one first. The list is not empty.
     Listed(Vec<System>),
     /// The system of the API server, which every user may read. The nodes often have the same.
     Assumed(System),
@@ -27,14 +27,16 @@ enum NodeSystems {
 pub(super) fn default_binary<'a>(binaries: &'a Binaries, pod: &Value) -> Result<&'a Binary, Error> {
     if let Some(system) = selected_system(pod) {
         return binaries.for_system(&system).ok_or_else(|| {
-            let mismatch = binaries.describe_mismatch(&system.to_string());
+            let mismatch = binaries.describe_mismatch(&system);
             Error::Platform(format!("--pod-patch selects nodes with {system}, but {mismatch}"))
         });
     }
 
     binaries.iter().find(|binary| binary.system().os() == LINUX).ok_or_else(|| {
-        let mismatch = binaries.describe_mismatch("Linux and the architecture of your nodes");
-        Error::Platform(format!("the pods run Linux, but {mismatch}"))
+        let mismatch = binaries.describe_mismatch(&System::new(LINUX, "amd64"));
+        Error::Platform(format!(
+            "the pods run Linux, but {mismatch}. For Arm nodes, replace x86_64 with aarch64"
+        ))
     })
 }
 
@@ -128,11 +130,12 @@ fn match_binary<'a>(
     }
 
     let needed = candidates.iter().map(System::to_string).collect::<Vec<_>>().join(" or ");
+    let most_common = &candidates[0];
     let own = default_binary(binaries, &Value::Null)?.system();
     Err(Error::Platform(format!(
         "{subject} {needed}, but {}. If the cluster can provide nodes with {own}, select them in a \
          --pod-patch file:\n  spec: {{ nodeSelector: {{ {ARCHITECTURE}: {} }} }}",
-        binaries.describe_mismatch(&needed),
+        binaries.describe_mismatch(most_common),
         own.architecture()
     )))
 }

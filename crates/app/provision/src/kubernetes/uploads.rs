@@ -153,7 +153,7 @@ impl Uploader {
         arguments.extend(command.iter().map(String::as_str));
         let output = self.kubectl.upload(&arguments, compressed, &mut upload).await?;
 
-        install::check_outcome(&output)?;
+        install::check_outcome(&output, self.payload.binary.system())?;
         upload.finish();
         Ok(())
     }

@@ -112,6 +112,9 @@ main() {
     # These settings would belong to a permanent node on this host.
     unset HYPERSCALE_CONFIG HYPERSCALE_LOG HYPERSCALE_LOG_FORMAT
 
+    # The client takes only the errors after this line as the reason for a failure.
+    tell_client "logged in" >&2
+
     start_timer
     tell_client "system $(uname -sm)"
     read -r checksum size || exit

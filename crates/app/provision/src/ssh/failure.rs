@@ -12,9 +12,11 @@ const CANNOT_EXECUTE: i32 = 126;
 /// The exit code for a missing file, which can also be the binary's loader or one of its libraries.
 const NOT_FOUND: i32 = 127;
 
-const SAME_RELEASE: &str = "pass --binary with the same release of Hyperscale as this command";
-const OTHER_LIBRARY: &str = "the binary needs system libraries that this host lacks; pass --binary \
-                             with a static build, or with one that was built on this host";
+/// `ssh` exits with this code for all of its own errors.
+const SSH_FAILED: i32 = 255;
+
+/// Part of the message with which `ssh` reports that a server has accepted none of its keys.
+pub(super) const LOGIN_REFUSED: &str = "Permission denied (";
 
 /// Advice for the first of these phrases that occurs in the messages.
 const ADVICE: &[(&str, &str)] = &[
@@ -23,14 +25,20 @@ const ADVICE: &[(&str, &str)] = &[
         "Hyperscale cannot prompt, so connect once with `ssh`, and check the host's key",
     ),
     (
-        "Permission denied (",
+        LOGIN_REFUSED,
         "Hyperscale cannot prompt, so check the user name, and load your key with `ssh-add`",
+    ),
+    (
+        "Too many authentication failures",
+        "your agent has too many keys, so set IdentityFile and IdentitiesOnly for this host",
     ),
     ("cannot store the keys", "free some space, or set TMPDIR on the host to another directory"),
     ("cannot write", "free some space, or set XDG_CACHE_HOME on the host to another directory"),
-    ("GLIBC_", OTHER_LIBRARY),
-    ("ssh-host", SAME_RELEASE),
 ];
+
+/// Phrases of other failures that would only recur. This list saves time, and need not be complete.
+const PERMANENT_FAILURES: &[&str] =
+    &["Could not resolve hostname", "connect to host", "Unable to negotiate"];
 
 /// The end of a session, as the client has observed it.
 #[derive(Debug, thiserror::Error)]
@@ -47,7 +55,7 @@ pub(super) enum SessionError {
     Unexpected(String),
     #[error("the host runs {system}, but {mismatch}")]
     OtherSystem { system: System, mismatch: String },
-    #[error("the binary uses another protocol; {SAME_RELEASE}")]
+    #[error("the binary uses another protocol")]
     OtherRelease,
     #[error("cannot read the binary: {0}")]
     ReadBinary(io::Error),
@@ -62,13 +70,19 @@ pub(super) struct SessionFailure {
     /// The last lines of standard error, from `ssh` and from the host.
     pub(super) messages: String,
     pub(super) exit_code: Option<i32>,
+    /// The host's system, if the login has succeeded.
+    pub(super) system: Option<System>,
 }
 
 impl SessionFailure {
-    /// Whether a server has dropped the connection before the login, as a busy one does at random.
-    /// Only the text shows this, because `ssh` exits with 255 for all of its own errors.
+    /// Whether another login may succeed, because a busy server drops connections at random.
+    ///
+    /// Each version of `ssh` describes that in other words, and some say nothing about it. So every
+    /// failed login counts as transient, unless its cause is known.
     pub(super) fn is_transient(&self) -> bool {
-        self.messages.contains("_exchange_identification") && self.advice().is_none()
+        let has_login_failed = self.system.is_none() && self.exit_code == Some(SSH_FAILED);
+        let is_permanent = PERMANENT_FAILURES.iter().any(|phrase| self.messages.contains(phrase));
+        has_login_failed && !is_permanent && self.advice().is_none()
     }
 
     /// Returns a host name that `ssh` could not resolve, if a local file has that name.
@@ -78,22 +92,36 @@ impl SessionFailure {
         Path::new(name).is_file().then_some(name)
     }
 
-    fn advice(&self) -> Option<&'static str> {
+    fn advice(&self) -> Option<String> {
         if let Some(&(_, advice)) = ADVICE.iter().find(|(phrase, _)| self.messages.contains(phrase))
         {
-            return Some(advice);
+            return Some(advice.to_owned());
         }
 
-        // The shell uses these exit codes for any command, and names the command only in its message.
+        // The shell uses its exit codes for any command, and names the command only in its message.
         let names_binary = self.messages.contains("/hyperscale-");
-        match self.exit_code? {
-            CANNOT_EXECUTE if names_binary => Some(
-                "if the cache is mounted with `noexec`, set XDG_CACHE_HOME on the host to another \
-                 directory",
-            ),
-            NOT_FOUND if names_binary => Some(OTHER_LIBRARY),
-            _ => None,
+        let is_not_executable = names_binary && self.exit_code == Some(CANNOT_EXECUTE);
+        let lacks_library =
+            self.messages.contains("GLIBC_") || (names_binary && self.exit_code == Some(NOT_FOUND));
+        let is_other_release =
+            matches!(self.error, SessionError::OtherRelease) || self.messages.contains("ssh-host");
+
+        let build = self.system.as_ref()?.build_advice();
+        if lacks_library {
+            Some(format!("the binary needs system libraries that this host lacks, so {build}"))
+        } else if is_other_release {
+            Some(format!("the binary is from another release, so {build}"))
+        } else if is_not_executable {
+            let advice = "if the cache is mounted with `noexec`, set XDG_CACHE_HOME on the host to \
+                          another directory";
+            Some(advice.to_owned())
+        } else {
+            None
         }
+    }
+
+    fn write_advice(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.advice().map_or(Ok(()), |advice| write!(f, "; {advice}"))
     }
 }
 
@@ -110,7 +138,11 @@ impl fmt::Display for SessionFailure {
                 if let Some(file) = self.file_taken_for_host() {
                     return write!(f, "; to read the hosts from that file, pass --hosts @{file}");
                 }
-                self.advice().map_or(Ok(()), |advice| write!(f, "; {advice}"))
+                self.write_advice(f)
+            }
+            SessionError::OtherRelease => {
+                write!(f, "{}", self.error)?;
+                self.write_advice(f)
             }
             SessionError::Closed { last_output } if !last_output.is_empty() => {
                 write!(f, "{} after this output: {last_output}", self.error)
@@ -140,7 +172,12 @@ mod tests {
             error: SessionError::Closed { last_output: "Log in as ubuntu".to_owned() },
             messages: messages.to_owned(),
             exit_code: Some(exit_code),
+            system: Some(System::new("linux", "arm64")),
         }
+    }
+
+    fn failed_login(messages: &str) -> SessionFailure {
+        SessionFailure { system: None, ..closed(SSH_FAILED, messages) }
     }
 
     #[test]
@@ -148,9 +185,10 @@ mod tests {
         for (exit_code, messages, advice) in [
             (255, "ann@a: Permission denied (publickey)", "ssh-add"),
             (126, "sh: exec: /c/hyperscale-12: Permission denied", "noexec"),
-            (127, "sh: exec: /c/hyperscale-12: not found", "static build"),
-            (1, "libc.so.6: version `GLIBC_2.34' not found", "static build"),
+            (127, "sh: exec: /c/hyperscale-12: not found", "`packaging/build linux aarch64`"),
+            (1, "libc.so.6: version `GLIBC_2.34' not found", "`packaging/build linux aarch64`"),
             (1, "No space left on device; cannot write the binary to /c", "XDG_CACHE_HOME"),
+            (2, "unrecognized subcommand 'ssh-host'", "`packaging/build linux aarch64`"),
             (142, "", "Log in as ubuntu"),
         ] {
             let text = closed(exit_code, messages).to_string();
@@ -160,12 +198,24 @@ mod tests {
     }
 
     #[test]
-    fn a_busy_jump_host_is_retried_but_a_refused_login_is_not() {
-        let dropped = "kex_exchange_identification: Connection closed by remote host";
-        let refused = format!("ann@jump: Permission denied (publickey); {dropped}");
+    fn a_dropped_login_is_retried_whatever_ssh_says_about_it() {
+        for messages in [
+            "kex_exchange_identification: Connection closed by remote host",
+            "Connection closed by UNKNOWN port 65535",
+            "",
+        ] {
+            assert!(failed_login(messages).is_transient(), "{messages}");
+        }
+    }
 
-        assert!(closed(255, dropped).is_transient());
-        assert!(!closed(255, &refused).is_transient());
+    #[test]
+    fn a_failure_with_a_known_cause_or_after_the_login_is_not_retried() {
+        let refused = "ann@jump: Permission denied (publickey); Connection closed by UNKNOWN";
+        let unreachable = "ssh: connect to host a port 22: No route to host";
+
+        assert!(!failed_login(refused).is_transient());
+        assert!(!failed_login(unreachable).is_transient());
+        assert!(!closed(SSH_FAILED, "").is_transient());
     }
 
     #[test]

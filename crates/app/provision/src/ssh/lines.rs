@@ -23,11 +23,20 @@ impl<R: AsyncRead + Unpin> Lines<R> {
 
     /// Returns the next line without its ending. Cancelling the call loses no data.
     pub(super) async fn next_line(&mut self) -> io::Result<Option<String>> {
+        let mut line = self.next_line_with_ending().await?;
+        if let Some(line) = &mut line {
+            line.truncate(line.trim_end().len());
+        }
+        Ok(line)
+    }
+
+    /// Like [`Self::next_line`], but keeps the white space at the end.
+    pub(super) async fn next_line_with_ending(&mut self) -> io::Result<Option<String>> {
         let room = self.bytes_max - self.partial.len();
         (&mut self.reader).take(room as u64).read_until(b'\n', &mut self.partial).await?;
 
         let line = std::mem::take(&mut self.partial);
-        Ok((!line.is_empty()).then(|| String::from_utf8_lossy(&line).trim_end().to_owned()))
+        Ok((!line.is_empty()).then(|| String::from_utf8_lossy(&line).into_owned()))
     }
 
     /// Returns the rest of the stream.

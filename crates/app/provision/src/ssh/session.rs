@@ -3,13 +3,11 @@
 use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use hyperscale_system::pipe::Receiver;
 use tokio::io::DuplexStream;
 use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
@@ -18,15 +16,16 @@ use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
 use super::bootstrap::Bootstrap;
-use super::command::remote_shell;
+use super::command::SshClient;
 use super::failure::{SessionError, SessionFailure};
 use super::hosts::Host;
 use super::lines::{DATA_BYTES_MAX, Lines, TEXT_BYTES_MAX};
+use super::messages::MessageReader;
 use super::process::Process;
 use super::protocol::{Event, Request, WorkerSettings, receive, send};
 use super::tunnel::{Driver, IncomingStream, Purpose, TunnelError, relay_link};
 use crate::transcript::Reader;
-use crate::{Binaries, Error, UploadProgress};
+use crate::{Binaries, Error, System, UploadProgress};
 
 /// The delay before a reconnection grows by this much with each failure.
 const RETRY_STEP: Duration = Duration::from_millis(500);
@@ -35,15 +34,12 @@ const RETRY_DELAY_MAX: Duration = Duration::from_secs(10);
 const LOGIN_ATTEMPTS: u32 = 4;
 /// Time for a host to clean up after the end of its input, before `ssh` is killed.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Time to read the rest of standard error, which a master connection of `ssh` can keep open.
-const MESSAGES_TIMEOUT: Duration = Duration::from_millis(500);
-const MESSAGES_KEPT: usize = 6;
 const EXECUTE_TIMEOUT: Duration = Duration::from_secs(60);
 const CALLS_MAX: usize = 4;
 
 /// What the sessions of a run share.
 pub(super) struct RunContext {
-    pub(super) config: Option<PathBuf>,
+    pub(super) client: SshClient,
     pub(super) binaries: Binaries,
     pub(super) uploads: UploadProgress,
     /// Limits the number of simultaneous logins.
@@ -114,7 +110,15 @@ impl SessionHandle {
             calls: to_session,
         };
 
-        let session = Session { context: Arc::clone(context), host, worker, manager, state, calls };
+        let session = Session {
+            context: Arc::clone(context),
+            host,
+            worker,
+            manager,
+            state,
+            calls,
+            system: None,
+        };
         runtime.spawn(session.keep_connected());
         handle
     }
@@ -168,6 +172,8 @@ struct Session {
     manager: SocketAddr,
     state: watch::Sender<HostState>,
     calls: mpsc::Receiver<Call>,
+    /// The host's system, once the current `ssh` has logged in.
+    system: Option<System>,
 }
 
 impl Session {
@@ -199,13 +205,14 @@ impl Session {
             return Ok(());
         };
 
-        let spawned = Process::spawn(remote_shell(&self.host, context.config.as_deref()));
+        let spawned = Process::spawn(context.client.remote_shell(&self.host));
         let (mut ssh, pipes) = spawned.map_err(|error| SessionFailure {
             error: SessionError::Spawn(error),
             messages: String::new(),
             exit_code: None,
+            system: None,
         })?;
-        let messages = LastMessages::collect(pipes.stderr);
+        let messages = MessageReader::start(pipes.stderr);
 
         let shell = Bootstrap::new(pipes.stdin, pipes.stdout);
         let outcome = context.unless_closing(Box::pin(self.run_worker(shell, login))).await;
@@ -218,7 +225,12 @@ impl Session {
         drop(ssh);
 
         let Some(Err(error)) = outcome else { return Ok(()) };
-        Err(SessionFailure { error, messages: messages.finish().await, exit_code })
+        Err(SessionFailure {
+            error,
+            messages: messages.finish().await,
+            exit_code,
+            system: self.system.take(),
+        })
     }
 
     async fn run_worker(
@@ -227,6 +239,7 @@ impl Session {
         login: SemaphorePermit<'_>,
     ) -> Result<(), SessionError> {
         let system = shell.read_system().await?;
+        self.system = Some(system.clone());
         drop(login);
         if self.state() == HostState::Connecting {
             self.set_state(HostState::Starting);
@@ -234,7 +247,7 @@ impl Session {
 
         let binaries = &self.context.binaries;
         let Some(binary) = binaries.for_system(&system) else {
-            let mismatch = binaries.describe_mismatch(&system.to_string());
+            let mismatch = binaries.describe_mismatch(&system);
             return Err(SessionError::OtherSystem { system, mismatch });
         };
         let begin_upload = || {
@@ -378,44 +391,6 @@ async fn print_warnings(
 /// a refusal that affects the load is explained in the report.
 fn is_redundant(line: &str) -> bool {
     line.starts_with("draining:") || line.contains("::worker::events: attempt refused ")
-}
-
-/// The last lines that `ssh` has written to its standard error.
-struct LastMessages {
-    lines: watch::Receiver<Vec<String>>,
-    /// Has one task, which ends when this is dropped.
-    reader: JoinSet<()>,
-}
-
-impl LastMessages {
-    fn collect(stderr: Receiver) -> Self {
-        let (sender, lines) = watch::channel(Vec::<String>::new());
-        let mut reader = JoinSet::new();
-        reader.spawn(async move {
-            let mut stderr = Lines::new(stderr, TEXT_BYTES_MAX);
-            while let Ok(Some(line)) = stderr.next_line().await {
-                tracing::info!(%line, "message from ssh");
-                sender.send_modify(|lines| Self::append(lines, &line));
-            }
-        });
-        Self { lines, reader }
-    }
-
-    fn append(lines: &mut Vec<String>, line: &str) {
-        let message = line.trim().trim_start_matches("hyperscale: ").trim_end_matches('.');
-        if !message.is_empty() {
-            lines.push(message.to_owned());
-        }
-        if lines.len() > MESSAGES_KEPT {
-            lines.remove(0);
-        }
-    }
-
-    async fn finish(mut self) -> String {
-        // After a timeout, the lines so far are still the best explanation.
-        drop(timeout(MESSAGES_TIMEOUT, self.reader.join_next()).await);
-        self.lines.borrow().join("; ")
-    }
 }
 
 #[cfg(test)]

@@ -39,11 +39,14 @@ impl Volume {
         let [shell, arguments @ ..] = receive_command(&self.program, sha256, compressed.len());
         let input = File::open(&input).unwrap();
         let output = Command::new(shell).args(arguments).stdin(input).output().unwrap();
-        check_outcome(&Output {
-            code: output.status.code().unwrap(),
-            stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
-            stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
-        })
+        check_outcome(
+            &Output {
+                code: output.status.code().unwrap(),
+                stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
+                stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
+            },
+            &System::new("linux", "amd64"),
+        )
     }
 
     fn is_empty(&self) -> bool {
@@ -57,7 +60,11 @@ fn bash() -> Binary {
 }
 
 fn error_after(stdout: &str, stderr: &str) -> InstallError {
-    check_outcome(&Output { code: 0, stdout: stdout.into(), stderr: stderr.into() }).unwrap_err()
+    check_outcome(
+        &Output { code: 0, stdout: stdout.into(), stderr: stderr.into() },
+        &System::new("linux", "amd64"),
+    )
+    .unwrap_err()
 }
 
 #[test]
@@ -98,7 +105,7 @@ fn a_binary_that_does_not_run_is_not_installed() {
 
     let outcome = volume.receive(only_header.sha256(), &compress(only_header).unwrap());
 
-    assert!(matches!(outcome, Err(InstallError::Unusable(_))), "{outcome:?}");
+    assert!(matches!(outcome, Err(InstallError::Unusable { .. })), "{outcome:?}");
     assert!(volume.is_empty());
 }
 
@@ -121,6 +128,7 @@ fn an_old_glibc_and_a_full_disk_are_final_but_silence_is_not() {
     let disk = error_after("", "\ngzip: stdout: No space left on device\n");
 
     assert!(glibc.to_string().contains("needs glibc 2.43") && !glibc.is_transient(), "{glibc}");
+    assert!(glibc.to_string().contains("`packaging/build linux x86_64`"), "{glibc}");
     assert!(disk.to_string().contains("disk is full") && !disk.is_transient(), "{disk}");
     assert!(error_after("", "").is_transient());
 }

@@ -40,8 +40,12 @@ fn a_mismatch_names_both_systems_and_both_remedies() {
 
     let error = match_binary(&binaries, &NodeSystems::Assumed(linux("arm64")), "eu").unwrap_err();
 
-    for words in ["runs Linux aarch64", "for Linux x86_64", "--binary", "kubernetes.io/arch: amd64"]
-    {
+    for words in [
+        "runs Linux aarch64",
+        "for Linux x86_64",
+        "`packaging/build linux aarch64`",
+        "kubernetes.io/arch: amd64",
+    ] {
         assert!(error.to_string().contains(words), "{error}");
     }
 }
@@ -62,5 +66,8 @@ fn a_macos_client_learns_how_to_get_a_linux_binary() {
 
     let error = default_binary(&binaries, &json!({})).unwrap_err().to_string();
 
-    assert!(error.contains("macOS aarch64") && error.contains("release archive"), "{error}");
+    assert!(
+        error.contains("macOS aarch64") && error.contains("`packaging/build linux x86_64`"),
+        "{error}"
+    );
 }
