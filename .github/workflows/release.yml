@@ -19,6 +19,10 @@ jobs:
         run: grep --fixed-strings --line-regexp "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - name: Check that `cargo binstall` will find this release
         run: grep --fixed-strings --line-regexp "repository = \"$GITHUB_SERVER_URL/$GITHUB_REPOSITORY\"" crates/cli/Cargo.toml
+      # Otherwise, the first attestation would fail after the image has been pushed.
+      - name: Check that the repository can have attestations
+        if: github.event.repository.private && vars.HAS_ENTERPRISE_CLOUD != 'true'
+        run: echo "::error::Make the repository public first; see packaging/README.md" && exit 1
 
   test:
     needs: version
@@ -80,8 +84,20 @@ jobs:
       - uses: actions/upload-artifact@v6
         with: { name: packages-chart, path: target/packages/* }
 
+  # GitHub creates new packages as private. The binaries use the image by default, and pods have no credentials.
+  anonymous-pull:
+    needs: [ version, chart ]
+    runs-on: ubuntu-24.04
+    env: { REPOSITORY: "${{ needs.version.outputs.repository }}" }
+    steps:
+      - run: sudo apt-get update && sudo apt-get install --yes skopeo
+      - name: Pull without credentials (if this fails, see packaging/README.md)
+        run: |
+          skopeo inspect --raw --no-creds "docker://$REPOSITORY:$GITHUB_REF_NAME"
+          skopeo inspect --raw --no-creds "docker://${REPOSITORY%/*}/charts/hyperscale:${GITHUB_REF_NAME#v}"
+
   publish:
-    needs: [ build, chart ]
+    needs: [ build, anonymous-pull ]
     runs-on: ubuntu-24.04
     permissions: { contents: write, id-token: write, attestations: write }
     steps:
@@ -93,3 +109,15 @@ jobs:
         with: { subject-path: packages/* }
       - run: gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --generate-notes packages/*
         env: { GH_TOKEN: "${{ github.token }}" }
+
+  # This comes last, because PyPI never accepts a version twice. PyPI trusts this workflow, so it needs no token.
+  pypi:
+    needs: publish
+    runs-on: ubuntu-24.04
+    environment: pypi
+    permissions: { id-token: write }
+    steps:
+      - uses: actions/download-artifact@v7
+        with: { pattern: packages-*, path: packages, merge-multiple: true }
+      - run: mkdir dist && mv packages/*.whl dist
+      - uses: pypa/gh-action-pypi-publish@release/v1
