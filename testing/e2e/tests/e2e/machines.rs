@@ -4,6 +4,8 @@
 
 mod bed;
 mod faults;
+mod logins;
 mod obstacles;
+mod old_systems;
 mod permanent;
 mod runs;

@@ -42,6 +42,57 @@ fn the_feature_full_has_every_feature_of_the_programs_crates() {
     assert!(checked >= 10, "{tree}");
 }
 
+/// On macOS, a stripped macro cannot be loaded. Cargo's rules for inheriting `strip` are surprising,
+/// so this test asks Cargo for the result.
+#[test]
+fn no_profile_strips_a_procedural_macro() {
+    for profile in ["dev", "release", "dist", "sweeps", "profiling"] {
+        let mut cargo = Command::new(env!("CARGO"));
+        cargo.args(["build", "--offline", "--all-targets", "--profile", profile]).current_dir(ROOT);
+        // The option is unstable, and only prints what Cargo would build.
+        cargo.args(["-Zunstable-options", "--unit-graph"]).env("RUSTC_BOOTSTRAP", "1");
+
+        let ended = Process::start(&mut cargo).end(WITHIN);
+
+        let graph: Value = serde_json::from_str(&ended.stdout).expect(&ended.stderr);
+        let mut macros = graph["units"].as_array().unwrap().clone();
+        macros.retain(|unit| unit["target"]["kind"][0] == "proc-macro" && unit["mode"] == "build");
+        assert!(macros.len() >= 10, "{} macros", macros.len());
+        for unit in macros {
+            let name = &unit["target"]["name"];
+            assert_eq!(unit["profile"]["strip"]["resolved"], "None", "{name} in {profile}");
+        }
+    }
+}
+
+#[test]
+fn the_profiles_have_at_most_40_settings_for_single_crates() {
+    let manifest = include_str!("../../../../Cargo.toml");
+
+    let settings = manifest.lines().filter(|line| {
+        let is_setting = line.contains("{ opt-level") || line.contains("{ debug-assertions");
+        is_setting && !line.starts_with("\"*\"")
+    });
+
+    assert!((1..=40).contains(&settings.count()));
+}
+
+#[cfg(target_os = "linux")]
+#[needs("objdump")]
+#[test]
+fn the_program_imports_no_needlessly_new_function_of_glibc() {
+    let mut objdump = Command::new("objdump");
+
+    let table = Process::start(objdump.args(["--dynamic-syms", crate::HYPERSCALE])).end(WITHIN);
+
+    let imports: BTreeSet<&str> =
+        table.stdout.lines().filter_map(|line| line.split_whitespace().next_back()).collect();
+    assert!(imports.contains("malloc"), "{table}");
+    for function in ["cosh", "fmod", "hypot", "hypotf", "sinh"] {
+        assert!(!imports.contains(function), "take `{function}` from the crate `libm`");
+    }
+}
+
 #[test]
 fn all_packages_are_built_with_the_feature_full() {
     let recipes = ["build", "Dockerfile"]

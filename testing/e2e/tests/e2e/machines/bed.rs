@@ -39,6 +39,8 @@ pub(super) struct Bed {
     holder: Child,
     directory: TempDir,
     home_name: &'static str,
+    /// The `PATH` of the client.
+    programs: String,
     /// The client's working directory.
     pub(super) world: World,
 }
@@ -68,7 +70,8 @@ impl Bed {
         command.env("MACHINES_DIR", directory.path()).stdin(Stdio::piped()).stdout(Stdio::piped());
         // In a process group of its own, the script can clean up after the tests' group is killed.
         let holder = command.process_group(0).spawn().unwrap();
-        let mut bed = Self { holder, directory, home_name, world };
+        let programs = std::env::var("PATH").unwrap();
+        let mut bed = Self { holder, directory, home_name, programs, world };
 
         let mut line = String::new();
         BufReader::new(bed.holder.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
@@ -86,6 +89,32 @@ impl Bed {
             fs::hard_link(&BINARY.path, entry).unwrap();
         }
         self
+    }
+
+    /// Makes the client find this program under the name `ssh`.
+    pub(super) fn with_ssh_client(mut self, program: &str) -> Self {
+        let found = output_of(Command::new("which").arg(program));
+        let directory = self.world.path("bin");
+        fs::create_dir(&directory).unwrap();
+        std::os::unix::fs::symlink(found.trim_end(), directory.join("ssh")).unwrap();
+        self.programs = format!("{}:{}", directory.display(), self.programs);
+        self
+    }
+
+    /// Adds settings to a host's SSH server, and waits until it has restarted.
+    pub(super) fn configure_server(&self, host: &str, settings: &str) {
+        let config = self.path(&format!("{host}.ssh/sshd_config"));
+        let old_settings = fs::read_to_string(&config).unwrap();
+        fs::write(config, format!("{settings}\n{old_settings}")).unwrap();
+        let count_starts = || self.server_log(host).matches("Server listening on 0.0.0.0").count();
+        let starts = count_starts();
+
+        self.as_root(host, "kill -HUP 1");
+        until("the restart of sshd", WITHIN, || (count_starts() > starts).then_some(()));
+    }
+
+    pub(super) fn server_log(&self, host: &str) -> String {
+        fs::read_to_string(self.path("log").join(host)).unwrap()
     }
 
     /// The real path of a file of the machines, such as `alpha/tmp` or `client/.ssh/config`.
@@ -121,7 +150,7 @@ impl Bed {
     /// The `hyperscale` command on the client. It leads a process group, as it would in a terminal.
     pub(super) fn client(&self) -> Command {
         let mut command = self.script();
-        command.args(["run", "setsid"]).arg(&BINARY.path);
+        command.args(["run", "setsid"]).arg(&BINARY.path).env("PATH", &self.programs);
         command
     }
 
@@ -286,7 +315,7 @@ pub(super) fn files_below(directory: &Path) -> Vec<PathBuf> {
 }
 
 #[track_caller]
-fn output_of(command: &mut Command) -> String {
+pub(super) fn output_of(command: &mut Command) -> String {
     let ended = Process::start(command).end(WITHIN);
     assert!(ended.status.success(), "{command:?}: {ended}");
     ended.stdout
