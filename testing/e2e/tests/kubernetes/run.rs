@@ -204,6 +204,7 @@ fn a_script_with_modules_and_data_runs_as_it_does_locally() {
     assert_eq!(user.read("again.json")["totals"], result["totals"]);
 }
 
+/// Like the other tests of this file, it runs in the stage `kubernetes`, which starts a cluster.
 #[test]
 #[ignore = "needs a Kubernetes cluster"]
 fn an_object_that_outlives_its_deletion_is_named() {

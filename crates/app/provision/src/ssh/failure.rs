@@ -101,6 +101,10 @@ impl SessionFailure {
         // The shell uses its exit codes for any command, and names the command only in its message.
         let names_binary = self.messages.contains("/hyperscale-");
         let is_not_executable = names_binary && self.exit_code == Some(CANNOT_EXECUTE);
+
+        // The loader and a binary of another release fail before our protocol starts, so only their
+        // messages show the cause. These words are a symbol version and the name of our command,
+        // which no translation changes. They select the advice, and the message is shown anyway.
         let lacks_library =
             self.messages.contains("GLIBC_") || (names_binary && self.exit_code == Some(NOT_FOUND));
         let is_other_release =
@@ -140,6 +144,7 @@ impl fmt::Display for SessionFailure {
                 }
                 self.write_advice(f)
             }
+
             SessionError::OtherRelease => {
                 write!(f, "{}", self.error)?;
                 self.write_advice(f)
@@ -147,6 +152,7 @@ impl fmt::Display for SessionFailure {
             SessionError::Closed { last_output } if !last_output.is_empty() => {
                 write!(f, "{} after this output: {last_output}", self.error)
             }
+
             // `ssh` has 255 for its own errors, so these codes come from a program on the host.
             SessionError::Closed { .. } if let Some(code @ 0..CANNOT_EXECUTE) = self.exit_code => {
                 write!(

@@ -66,6 +66,7 @@ fn a_host_that_is_too_old_gets_the_command_for_a_portable_binary() {
     ended.refuses(116, &["alpha", "`packaging/build linux x86_64`", "--binary"]);
 }
 
+/// The stage `portable` runs this test. Its optimized build is too slow for the stage `machines`.
 #[test]
 #[ignore = "needs the binary that `.ci/run portable` builds"]
 fn the_portable_binary_runs_on_the_glibc_of_centos_7() {

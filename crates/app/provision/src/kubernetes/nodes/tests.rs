@@ -66,6 +66,7 @@ fn a_macos_client_learns_how_to_get_a_linux_binary() {
 
     let error = default_binary(&binaries, &json!({})).unwrap_err().to_string();
 
+    // The text is the subject of this test, because the user copies the command from it.
     assert!(
         error.contains("macOS aarch64") && error.contains("`packaging/build linux x86_64`"),
         "{error}"
