@@ -7,10 +7,12 @@ use std::net::SocketAddr;
 use hyperscale_model::{DatacenterId, Incarnation, NodeId, Role};
 use serde::{Deserialize, Serialize};
 
+use crate::decode_value;
+
 /// The lowest protocol version that this node supports.
-pub const PROTOCOL_MIN: u32 = 3;
+pub const PROTOCOL_MIN: u32 = 4;
 /// The highest protocol version that this node supports.
-pub const PROTOCOL_MAX: u32 = 3;
+pub const PROTOCOL_MAX: u32 = 4;
 
 /// The identity of a node. Cluster and environment are checked before anything else.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,7 +40,7 @@ pub struct Hello {
     /// Ports on which its process listens.
     #[serde(default)]
     pub ports: Vec<u16>,
-    /// The sender's process. Earlier releases leave it out.
+    /// The sender's process, which the link adds when it sends the hello.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub process: Option<ProcessStamp>,
 }
@@ -82,8 +84,11 @@ pub enum HelloError {
     },
     /// No version in common.
     #[error(
-        "no common protocol version: one node supports {min} to {max}, the other {PROTOCOL_MIN} to \
-         {PROTOCOL_MAX}; upgrade the older one"
+        "no common protocol version: the other node runs {} release, which supports {}, and this \
+         node supports {}",
+        if *.max < PROTOCOL_MIN { "an earlier" } else { "a later" },
+        ProtocolRange { protocol_min: *.min, protocol_max: *.max },
+        ProtocolRange::OURS
     )]
     Protocol {
         /// The other node's lowest version.
@@ -113,7 +118,7 @@ pub enum HelloError {
     /// A node connected to itself.
     #[error("the node connected to itself")]
     Itself,
-    /// An older process has the same node ID. Only a peer that sent a [`ProcessStamp`] gets this.
+    /// An older process has the same node ID.
     #[error("another running process has the same node ID, because its data directory was copied")]
     Cloned,
     /// The address was that of another node.
@@ -132,6 +137,14 @@ pub enum HelloError {
         /// The identity in the certificate.
         certified: String,
     },
+}
+
+impl HelloError {
+    /// Explains a frame that cannot be decoded as a [`Hello`], if another protocol is the reason.
+    #[must_use]
+    pub fn of_unreadable_hello(frame: &[u8]) -> Option<Self> {
+        decode_value::<ProtocolRange>(frame).ok()?.check().err()
+    }
 }
 
 impl Hello {
@@ -154,12 +167,8 @@ impl Hello {
             });
         }
 
-        if theirs.protocol_max < PROTOCOL_MIN || theirs.protocol_min > PROTOCOL_MAX {
-            return Err(HelloError::Protocol {
-                min: theirs.protocol_min,
-                max: theirs.protocol_max,
-            });
-        }
+        let Self { protocol_min, protocol_max, .. } = *theirs;
+        ProtocolRange { protocol_min, protocol_max }.check()?;
         if !theirs.role.may_link(self.role) {
             return Err(HelloError::Roles { from: theirs.role, to: self.role });
         }
@@ -202,6 +211,33 @@ impl fmt::Display for Hello {
     }
 }
 
+/// The fields that the [`Hello`] of every protocol version has.
+#[derive(Debug, Clone, Copy, Deserialize)]
+struct ProtocolRange {
+    protocol_min: u32,
+    protocol_max: u32,
+}
+
+impl ProtocolRange {
+    const OURS: Self = Self { protocol_min: PROTOCOL_MIN, protocol_max: PROTOCOL_MAX };
+
+    /// Checks that this node supports one of the versions.
+    const fn check(self) -> Result<(), HelloError> {
+        let Self { protocol_min: min, protocol_max: max } = self;
+        if max < PROTOCOL_MIN || min > PROTOCOL_MAX {
+            return Err(HelloError::Protocol { min, max });
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Display for ProtocolRange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { protocol_min: min, protocol_max: max } = self;
+        if min == max { write!(f, "version {min}") } else { write!(f, "versions {min} to {max}") }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -230,7 +266,7 @@ mod tests {
         let rows: [(Change, &str); 4] = [
             (|h| h.cluster = "test".to_owned(), "found `test`"),
             (|h| h.environment = "dev".to_owned(), "found `dev`"),
-            (|h| h.protocol_min = 9, "supports 9 to 9"),
+            (|h| h.protocol_min = 9, "a later release, which supports version 9"),
             (|h| h.datacenter = DatacenterId::from("us"), "found `us`"),
         ];
         for (change, expected) in rows {

@@ -30,8 +30,8 @@ pub enum UntrustedServer {
     )]
     NotNode,
     #[error(
-        "this node runs an older release, which does not accept join tokens; upgrade it, or give \
-         the worker a certificate from `hyperscale cert node`"
+        "this node runs an older release, which does not accept join tokens; stop all nodes and \
+         upgrade them together (see docs/clusters/maintenance.md)"
     )]
     OlderRelease,
     #[error(

@@ -88,10 +88,12 @@ pub(crate) enum ConnectionCause {
     )]
     PeerNotYetValid,
 
+    #[error("{0}; stop all nodes and upgrade them together (see docs/clusters/maintenance.md)")]
+    OtherProtocol(HelloError),
     /// One end has refused the other's hello, because of a setting.
     #[error("{refusal}; {advice}")]
     Mismatch { refusal: LinkError, advice: &'static str },
-    /// Earlier releases refuse a revoked certificate, or a call to an absent role, in this way.
+    /// The peer has closed the connection during the handshake, without a verdict or an alert.
     #[error(
         "the peer closed the connection without giving a reason; its log shows whether it has \
          stopped, lacks the expected role, or has revoked this node's certificate"
@@ -169,6 +171,10 @@ impl ConnectionCause {
                 _ => Self::OtherLink(error),
             },
 
+            // Both ends find this mismatch, and each reports its own verdict first.
+            LinkError::Refused(reason @ HelloError::Protocol { .. }) => {
+                Self::OtherProtocol(reason.clone())
+            }
             LinkError::Refused(reason) | LinkError::RefusedByPeer(reason) => {
                 match advice_for(reason) {
                     Some(advice) => Self::Mismatch { refusal: error, advice },
@@ -221,6 +227,7 @@ impl ConnectionCause {
             Self::PeerRevoked => "peer's certificate revoked",
             Self::OwnExpired => "own certificate expired",
             Self::PeerExpired | Self::PeerNotYetValid => "peer's certificate expired",
+            Self::OtherProtocol(_) => "other protocol",
             Self::Mismatch { .. } => "mismatch",
             Self::Lost(_) => "link lost",
             Self::OtherLink(_) | Self::OtherIo(_) => "no link",

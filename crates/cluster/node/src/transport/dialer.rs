@@ -236,6 +236,11 @@ impl Dialer {
     }
 
     fn log_advertised_failure(&self, node: NodeId, address: SocketAddr, cause: &ConnectionCause) {
+        // Here the address is right, and another dial cannot succeed before an upgrade.
+        if matches!(cause, ConnectionCause::OtherProtocol(_)) {
+            return self.log_failure(&address.to_string(), cause);
+        }
+
         let error = chain(cause);
         let now = self.net.observer.clock().now();
 

@@ -383,6 +383,14 @@ impl<R: AsyncRead + Unpin> Frames<'_, R> {
     async fn value<T: DeserializeOwned>(&mut self) -> Result<T, LinkError> {
         Ok(decode_value(&self.next().await?)?)
     }
+
+    /// Reads the peer's hello, which can have another shape in another protocol version.
+    async fn hello(&mut self) -> Result<Hello, LinkError> {
+        let frame = self.next().await?;
+        decode_value(&frame).map_err(|error| {
+            HelloError::of_unreadable_hello(&frame).map_or_else(|| error.into(), LinkError::Refused)
+        })
+    }
 }
 
 /// The result of a handshake.
@@ -425,9 +433,11 @@ where
         deliver(events, request).await;
     }
 
-    // A refusal is sent too, so that the peer can log the reason.
-    send(writer, &our_verdict).await?;
+    // A refusal is sent too, so that the peer can log the reason. A peer that refuses this node
+    // may have closed the connection already, and that error must not hide our own reason.
+    let sent = send(writer, &our_verdict).await;
     our_verdict.map_err(LinkError::Refused)?;
+    sent?;
 
     let their_verdict: Result<(), HelloError> = frames.value().await?;
     if their_verdict == Err(HelloError::Cloned) {
@@ -487,14 +497,14 @@ where
         End::Dialer(ours, expected) => {
             let ours = clones.stamped(ours.clone());
             send(writer, &ours).await?;
-            let theirs = match frames.value::<Hello>().await {
+            let theirs = match frames.hello().await {
                 Err(LinkError::Closed) => return Err(LinkError::PeerLacksRole(ours.to)),
                 received => received?,
             };
             Ok(Hellos { ours, theirs, expected, selected_events: None })
         }
         End::Acceptor(select_role) => {
-            let theirs: Hello = frames.value().await?;
+            let theirs = frames.hello().await?;
             let Some((ours, events)) = select_role(&theirs) else {
                 writer.shutdown().await?;
                 return Err(LinkError::NoRole(theirs.to));
@@ -535,6 +545,7 @@ pub(super) mod tests {
     use hyperscale_wire::{PROTOCOL_MAX, PROTOCOL_MIN};
 
     use super::*;
+    use crate::transport::cause::ConnectionCause;
 
     pub(crate) fn hello(node: u64, role: Role, to: Role) -> Hello {
         Hello {
@@ -602,6 +613,84 @@ pub(super) mod tests {
             other => panic!("the next message is not heard: {other:?}"),
         }
         assert!(matches!(error, LinkError::Decode(DecodeError::Malformed(_))), "{error:?}");
+    }
+
+    /// Runs one end of a link against a peer that sends `theirs`, and hangs up as soon as it has
+    /// our hello. Returns the error that this node logs.
+    async fn logged_error(ours: &Hello, is_dialer: bool, theirs: &impl serde::Serialize) -> String {
+        let (stream, mut peer) = tokio::io::duplex(1 << 16);
+        let (to_role, _events) = mpsc::channel(8);
+        let clones = CloneGuard::new(1);
+        let select_role = |_: &Hello| Some((ours.clone(), to_role.clone()));
+        let end = if is_dialer {
+            End::Dialer(ours, ExpectedPeer::Any)
+        } else {
+            End::Acceptor(&select_role)
+        };
+        let hanging_up = async move {
+            let mut bytes = Vec::with_capacity(READ_BYTES);
+            if is_dialer {
+                peer.read_buf(&mut bytes).await.unwrap();
+            }
+            send(&mut peer, theirs).await.unwrap();
+            if !is_dialer {
+                peer.read_buf(&mut bytes).await.unwrap();
+            }
+        };
+
+        let (error, ()) =
+            tokio::join!(run(stream, end, None, &clones, Some(to_role.clone())), hanging_up);
+
+        ConnectionCause::of_link(error).to_string()
+    }
+
+    #[tokio::test]
+    async fn pro_04_each_end_of_each_link_names_the_upgrade_for_an_earlier_protocol() {
+        let links = [
+            (Role::Worker, Role::Manager),
+            (Role::Manager, Role::Manager),
+            (Role::Gate, Role::Manager),
+            (Role::Gate, Role::Gate),
+        ];
+        for (dialer, acceptor) in links {
+            for (role, peer_role, is_dialer) in
+                [(dialer, acceptor, true), (acceptor, dialer, false)]
+            {
+                let old = Hello { protocol_min: 3, protocol_max: 3, ..hello(2, peer_role, role) };
+
+                let error = logged_error(&hello(1, role, peer_role), is_dialer, &old).await;
+
+                assert_eq!(
+                    error,
+                    "no common protocol version: the other node runs an earlier release, which \
+                     supports version 3, and this node supports version 4; stop all nodes and \
+                     upgrade them together (see docs/clusters/maintenance.md)",
+                    "{dialer} dials {acceptor}, and the {role} is new"
+                );
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn pro_04_an_unreadable_hello_names_the_upgrade_only_if_it_has_another_protocol() {
+        #[derive(serde::Serialize)]
+        struct OtherHello {
+            protocol_min: u32,
+            protocol_max: u32,
+            address: &'static str,
+        }
+        let ours = hello(1, Role::Manager, Role::Manager);
+
+        for (version, expected) in [(1, "upgrade them together"), (PROTOCOL_MAX, "invalid frame")] {
+            let theirs =
+                OtherHello { protocol_min: version, protocol_max: version, address: "eu-0:7700" };
+
+            for is_dialer in [true, false] {
+                let error = logged_error(&ours, is_dialer, &theirs).await;
+
+                assert!(error.contains(expected), "{error}");
+            }
+        }
     }
 
     #[tokio::test]

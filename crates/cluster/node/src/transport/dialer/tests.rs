@@ -214,6 +214,22 @@ async fn a_mismatch_names_the_flag_to_change() {
 }
 
 #[test]
+fn another_protocol_at_an_advertised_address_is_logged_at_once() {
+    let config = NodeConfig::local(1);
+    let hello = config.hello(identity(2), Role::Worker, Role::Manager);
+    let net = net(config, 2);
+    let dialer = Dialer::new(&net, hello, mpsc::channel(8).0, None);
+    let address = SocketAddr::from(([127, 0, 0, 1], 7700));
+    let refusal = LinkError::Refused(hyperscale_wire::HelloError::Protocol { min: 3, max: 3 });
+    let cause = ConnectionCause::of_link(refusal);
+
+    dialer.log_advertised_failure(NodeId(1), address, &cause);
+
+    let next_line = net.observer.record_error(Component::Link, cause.throttle_key(), address);
+    assert_eq!(next_line, None, "the throttle holds back a line only after it has logged one");
+}
+
+#[test]
 fn both_ends_explain_a_certificate_outside_its_validity() {
     let ca = Ca::new("local");
     ca.node("manager", &ALL_ROLES);
