@@ -1,5 +1,7 @@
-//! Whole clusters are upgraded. `.ci/upgrade COMMIT` builds the release that they start with;
-//! without it, they start with this build, which shows that the procedure itself loses nothing.
+//! Whole clusters are upgraded. `.ci/upgrade COMMIT` builds the earlier release for these tests;
+//! without it, they use this build, which shows that the procedure itself loses nothing.
+//!
+//! All earlier releases have another node protocol, so only this build is replaced node by node.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -27,9 +29,8 @@ struct Cluster<'a> {
 }
 
 impl<'a> Cluster<'a> {
-    fn start(world: &'a World) -> Self {
-        run(world, &previous(), "cert init --out ca");
-        run(world, &previous(), "cert node --ca ca --out certs --roles gate,manager,worker");
+    fn start(world: &'a World, binary: &Path) -> Self {
+        create_certificates(world, binary);
         let [gates, managers, apis] = [(); 3].map(|()| free_addresses(3));
         let join = managers.join(",");
         let others = |all: &[String], own: usize| [&all[..own], &all[own + 1..]].concat().join(",");
@@ -50,7 +51,7 @@ impl<'a> Cluster<'a> {
         });
         let nodes = workers.chain(managers).chain(gates).map(|(role, flags)| (role, flags, None));
         let mut cluster = Self { world, nodes: nodes.collect(), apis };
-        (0..cluster.nodes.len()).for_each(|index| cluster.start_node(index, &previous(), "old"));
+        (0..cluster.nodes.len()).for_each(|index| cluster.start_node(index, binary, "old"));
         cluster.until_healthy(None);
         cluster
     }
@@ -122,13 +123,19 @@ fn run(world: &World, binary: &Path, words: &str) -> String {
     ended.stdout.trim().to_owned()
 }
 
+fn create_certificates(world: &World, binary: &Path) {
+    run(world, binary, "cert init --out ca");
+    run(world, binary, "cert node --ca ca --out certs --roles gate,manager,worker");
+}
+
 #[test]
 fn a_cluster_is_upgraded_node_by_node_under_load() {
     let world = World::new().on_all_cores();
     let (target, short) = (world.target(), world.target());
-    let mut cluster = Cluster::start(&world);
+    let current = Path::new(CURRENT);
+    let mut cluster = Cluster::start(&world, current);
     let load = format!("rate: {RATE}/s, duration: 10m, max_vus: 200");
-    let job = cluster.submit(&previous(), "long", &target.url(""), &load);
+    let job = cluster.submit(current, "long", &target.url(""), &load);
     target.until_counted(RATE);
 
     let mut short_jobs = Vec::new();
@@ -138,14 +145,12 @@ fn a_cluster_is_upgraded_node_by_node_under_load() {
         let ended = old.end(WITHIN);
         ended.expect(0);
         assert!(!ended.stderr.contains("unreadable"), "{ended}");
-        cluster.start_node(index, Path::new(CURRENT), "new");
+        cluster.start_node(index, current, "new");
         cluster.until_healthy(Some(&format!("new-{index}")));
         target.until_counted(target.counted().requests + RATE);
-        // Mixed managers, and then mixed gates, take jobs from clients of both releases.
-        if let Some(client) =
-            [(3, previous()), (6, CURRENT.into())].iter().find(|(at, _)| *at == index)
-        {
-            let job = cluster.submit(&client.1, "short", &short.url(""), "vus: 1, iterations: 5");
+        // The cluster takes jobs while its managers, and then its gates, are partly replaced.
+        if [3, 6].contains(&index) {
+            let job = cluster.submit(current, "short", &short.url(""), "vus: 1, iterations: 5");
             until("the end of a short job", WITHIN, || {
                 get_json(&cluster.apis[0], &format!("/api/v1/jobs/{job}/results"))
             });
@@ -153,7 +158,7 @@ fn a_cluster_is_upgraded_node_by_node_under_load() {
         }
     }
     let gates = cluster.apis.join(",");
-    run(&world, Path::new(CURRENT), &format!("cancel {job} --gate {gates}"));
+    run(&world, current, &format!("cancel {job} --gate {gates}"));
 
     let (summary, counted) = (cluster.summary(&job), target.counted());
     let missing: u64 = (summary["gaps"].as_array().unwrap().iter())
@@ -177,9 +182,6 @@ fn a_cluster_is_upgraded_node_by_node_under_load() {
     assert!(accounted.abs_diff(planned) <= 3 * RATE, "{accounted} of {planned}: {summary:#}");
     for job in &short_jobs {
         assert_eq!(cluster.summary(job)["totals"]["requests"], 5);
-        // A client of the earlier release still reads results.
-        run(&world, &previous(), &format!("results {job} --gate {gates} --out json=old.json"));
-        assert_eq!(read_json(&world.path("old.json"))["totals"]["requests"], 5);
     }
     assert_eq!(short.counted().requests, 10);
     for process in cluster.nodes.iter().filter_map(|(.., process)| process.as_ref()) {
@@ -191,7 +193,7 @@ fn a_cluster_is_upgraded_node_by_node_under_load() {
 fn a_cluster_that_was_killed_is_upgraded_as_a_whole() {
     let world = World::new().on_all_cores();
     let target = world.target();
-    let mut cluster = Cluster::start(&world);
+    let mut cluster = Cluster::start(&world, &previous());
     let finished = cluster.submit(&previous(), "short", &target.url(""), "vus: 1, iterations: 5");
     let before = cluster.summary(&finished);
     // A client of this release reads results of the earlier one.
@@ -213,4 +215,86 @@ fn a_cluster_that_was_killed_is_upgraded_as_a_whole() {
     let job = cluster.submit(Path::new(CURRENT), "short", &target.url(""), "vus: 1, iterations: 5");
     assert_eq!(cluster.summary(&job)["totals"]["requests"], 5);
     assert_eq!(target.counted().requests, sent + 5);
+}
+
+#[test]
+fn an_old_client_submits_a_job_and_reads_its_results() {
+    let world = World::new();
+    let target = world.target();
+    let (control, _workers) = world.system(1);
+    let test = format!(
+        "target: {}
+workflows:
+  short:
+    load: {{ vus: 1, iterations: 5 }}
+    steps:
+      - get: /
+",
+        target.url("")
+    );
+    world.write("short.yaml", test);
+
+    let gate = &control.api;
+    let job = run(&world, &previous(), &format!("submit short.yaml --gate {gate}"));
+    control.until_ended(&job);
+    run(&world, &previous(), &format!("results {job} --gate {gate} --out json=old.json"));
+
+    assert_eq!(read_json(&world.path("old.json"))["totals"]["requests"], 5);
+    assert_eq!(target.counted().requests, 5);
+}
+
+/// The address and the role of a node that another node dials.
+struct Listener<'a> {
+    role: &'a str,
+    address: &'a str,
+}
+
+/// Starts a node that listens at `own`. Of all the nodes that it dials, only `peer` exists.
+fn start_lone_node(
+    world: &World,
+    binary: &Path,
+    role: &str,
+    own: &str,
+    peer: Option<&Listener<'_>>,
+) -> Process {
+    let unused = free_addresses(4);
+    let address_of = |role: &str, absent: usize| {
+        peer.filter(|peer| peer.role == role).map_or(unused[absent].as_str(), |peer| peer.address)
+    };
+    let (manager, gate) = (address_of("manager", 0), address_of("gate", 1));
+    let (third_voter, api) = (&unused[2], &unused[3]);
+
+    let voter = format!("--listen {own} --data-dir data-{}", own.replace(':', "-"));
+    let flags = match role {
+        "worker" => format!("--join {manager} --cores 1"),
+        "manager" => format!("{voter} --peers {manager},{third_voter}"),
+        _ => format!("{voter} --gates {gate},{third_voter} --join {manager} --api {api}"),
+    };
+    Process::start(world.of(binary).args([role, "--certs", "certs"]).args(flags.split(' ')))
+}
+
+#[test]
+#[ignore = "needs an earlier release in HYPERSCALE_PREVIOUS; run `.ci/upgrade COMMIT`"]
+fn an_old_node_is_refused_with_the_upgrade_step_whichever_side_dials() {
+    let links =
+        [("worker", "manager"), ("manager", "manager"), ("gate", "manager"), ("gate", "gate")];
+    let (old, new) = (previous(), PathBuf::from(CURRENT));
+
+    for (dialer_role, listener_role) in links {
+        for (dialer_binary, listener_binary) in [(&old, &new), (&new, &old)] {
+            let world = World::new();
+            create_certificates(&world, &old);
+            let addresses = free_addresses(2);
+            let peer = Listener { role: listener_role, address: &addresses[0] };
+
+            let listener = start_lone_node(&world, listener_binary, peer.role, peer.address, None);
+            let dialer =
+                start_lone_node(&world, dialer_binary, dialer_role, &addresses[1], Some(&peer));
+
+            let (new_node, old_node) =
+                if *dialer_binary == new { (dialer, listener) } else { (listener, dialer) };
+            let line = new_node.stderr.wait_for("runs an earlier release", &old_node.stderr);
+            assert!(line.contains("stop all nodes and upgrade them together"), "{line}");
+        }
+    }
 }
