@@ -116,7 +116,7 @@ impl Leader {
             is_shared: false,
             window: Duration::from_secs(1),
             secrets: Secrets::default(),
-            tenant: Tenant { gates_are_current: true, ..Tenant::default() },
+            tenant: Tenant::default(),
             is_known: false,
             resumes: None,
             terms: Default::default(),
@@ -176,7 +176,7 @@ impl Leader {
             }
         });
         let report = WorkerReport {
-            capabilities: None,
+            capabilities: Some(Default::default()),
             version: Version(self.version),
             cores: 1,
             is_draining: false,
@@ -186,7 +186,6 @@ impl Leader {
             health: OwnHealth::default(),
             leaves_in: None,
             process: None,
-            revision: Default::default(),
             silent_leader: None,
         };
         self.receive(

@@ -309,9 +309,8 @@ impl World {
         message: &mut Message,
     ) -> bool {
         let Message::BetweenPeers(BetweenPeers::PeerStatus(status)) = message else { return false };
-        let (Some(progress), Some(host)) = (&mut status.progress, self.hosts.get(&to)) else {
-            return false;
-        };
+        let Some(host) = self.hosts.get(&to) else { return false };
+        let progress = &mut status.progress;
 
         if host.has(Mutation::ForgetWitness) {
             progress.witnessed = 0;

@@ -143,7 +143,7 @@ fn draw_mixed_fleet(seed: u64, tests: &mut [Test], dc_count: usize) -> Fleet {
     let fleet = Fleet::draw(&mut random);
 
     for Test { plan, .. } in tests {
-        plan.needs = fleet.draw_needs(&mut random);
+        plan.needs = Fleet::draw_needs(&mut random);
         draw_lifecycle(&mut random, plan);
         draw_datacenter_options(&mut random, plan, dc_count);
     }

@@ -149,18 +149,8 @@ fn a_job_that_loses_its_only_datacenter_in_a_later_phase_lasts_until_then() {
 }
 
 #[test]
-fn an_old_worker_does_not_keep_a_teardown_from_moving() {
-    assert_failover_holds(21_341);
-}
-
-#[test]
 fn a_replacement_skips_no_load_for_a_pause_that_was_confirmed_in_time() {
     assert_failover_holds(22_022);
-}
-
-#[test]
-fn a_drain_does_not_count_on_an_old_worker_that_may_refuse_the_load() {
-    assert_failover_holds(23_720);
 }
 
 #[test]

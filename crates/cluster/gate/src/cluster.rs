@@ -48,7 +48,7 @@ impl Gate {
 
         LedDatacenterView {
             wanted: self.wanted_count(Some(datacenter)),
-            reached: members.into_keys().collect(),
+            reached: members,
             standing: self.datacenters.standing(now, datacenter),
             voters: status.map(|status| status.voters.clone()).unwrap_or_default(),
             leader: leader.map(|leader| leader.node),

@@ -18,7 +18,7 @@ use hyperscale_plan::{Datacenters, Plan, RunSettings, Secrets, Slice, Split};
 use hyperscale_testkit::{plan, workflow};
 use hyperscale_wire::{
     BlobTransfer, DatacenterStatus, FenceSubject, GateToGate, GateToManager, ManagerToGate,
-    Message, NodeState, NodeStatus, PartReport, PartResult, Revision, StopMode, WorkflowReport,
+    Message, NodeState, NodeStatus, PartReport, PartResult, StopMode, WorkflowReport,
     WorkflowState,
 };
 
@@ -30,11 +30,11 @@ use crate::request::Request;
 
 mod cleanup;
 mod exports;
+mod extensions;
 mod leaders;
 mod limits;
 mod partial;
 mod placement;
-mod releases;
 mod settling;
 mod spillover;
 mod submissions;
@@ -83,10 +83,6 @@ struct Cluster {
     reap: Option<Duration>,
     /// Managers of the first datacenter that follow without a vote.
     spares: BTreeSet<NodeId>,
-    /// The release of all workers, and the revision of all managers.
-    release: (&'static str, Revision),
-    /// Managers that report the oldest revision instead.
-    outdated: BTreeSet<NodeId>,
     /// Managers that report no workers.
     without_workers: BTreeSet<NodeId>,
     /// The capabilities that each manager reports.
@@ -120,8 +116,6 @@ impl Cluster {
             stopped: BTreeSet::new(),
             reap: None,
             spares: BTreeSet::new(),
-            release: ("", Revision::default()),
-            outdated: BTreeSet::new(),
             without_workers: BTreeSet::new(),
             worker_groups: BTreeMap::new(),
         };
@@ -215,7 +209,7 @@ impl Cluster {
             state,
             cores,
             free_cores: cores,
-            software: self.release.0.to_owned(),
+            software: String::new(),
             name: String::new(),
             load: Default::default(),
         };
@@ -240,13 +234,7 @@ impl Cluster {
                 .collect(),
             demand: Default::default(),
             pressure: Default::default(),
-            chooses_workers: false,
             worker_groups: self.worker_groups.get(&manager).cloned(),
-            revision: if self.outdated.contains(&manager) {
-                Revision::default()
-            } else {
-                self.release.1
-            },
             stranded: None,
         }
     }

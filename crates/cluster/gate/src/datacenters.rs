@@ -16,7 +16,7 @@ use std::time::Duration;
 use hyperscale_api::{DatacenterView, Standing};
 use hyperscale_model::{DatacenterId, NodeId, Time};
 use hyperscale_resilience::{BreakerConfig, Breakers};
-use hyperscale_wire::{DatacenterStatus, ReachedLeader, Revision};
+use hyperscale_wire::{DatacenterStatus, ReachedLeader};
 
 use self::health::{health_of, is_idle, placement_health};
 use self::outage::Outage;
@@ -119,11 +119,6 @@ impl DatacenterRegistry {
             self.known_leader(datacenter).is_some_and(|leader| self.detour(leader.node).is_some());
         let heard = self.records.get(datacenter)?.last_status_at;
         (!has_detour && self.is_silent(now, datacenter)).then(|| now.since(heard))
-    }
-
-    /// The lowest revision of a datacenter's nodes.
-    pub(crate) fn revision(&self, datacenter: &DatacenterId) -> Revision {
-        self.status_of(datacenter).map(|status| status.revision).unwrap_or_default()
     }
 
     /// Number of known datacenters.

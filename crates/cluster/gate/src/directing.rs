@@ -7,11 +7,10 @@ use hyperscale_api::{Directive, RequestError, RequestErrorKind};
 use hyperscale_model::{JobId, Time};
 use hyperscale_plan::Plan;
 use hyperscale_plan::limits::VUS_MAX;
-use hyperscale_wire::Revision;
 
 use crate::Gate;
 use crate::reply::{Reply, RequestId};
-use crate::state::{DirectorCommand, Entry, Target};
+use crate::state::{DirectorCommand, Entry};
 use crate::waiting::Awaited;
 
 impl Gate {
@@ -55,13 +54,6 @@ impl Gate {
         if !plan.is_directed() {
             return Err(refusal("the job's plan is not directed; scale or cancel the job instead"));
         }
-        // A part may have moved since the submission. Later commands skip this check, because
-        // revisions can be unknown during a failover.
-        if state.direction.is_unused() {
-            self.check_direction_support(
-                state.latest_parts().filter_map(|part| state.target(part)),
-            )?;
-        }
 
         let vus = vus_by_workflow(&plan, directive)?;
         if let Err(error) = self.config.quota.check_vus(vus.iter().copied().map(f64::from).sum()) {
@@ -71,30 +63,6 @@ impl Gate {
             });
         }
         Ok(vus)
-    }
-
-    /// Checks that the gates and these datacenters can read the entries of a directed job.
-    pub(crate) fn check_direction_support<'a>(
-        &self,
-        targets: impl Iterator<Item = &'a Target>,
-    ) -> Result<(), RequestError> {
-        if self.peers.revision() < Revision::FAILOVER {
-            return Err(refusal(
-                "a gate is unreachable or too old for a directed load; upgrade or start it",
-            ));
-        }
-
-        for Target { datacenter, .. } in targets {
-            // A datacenter without a leader must not hold up the commands for the others.
-            let status = self.datacenters.status_of(datacenter);
-            if status.is_some_and(|status| status.revision < Revision::FAILOVER) {
-                return Err(refusal(format!(
-                    "a node in datacenter {datacenter} is unreachable or too old for a directed \
-                     load; upgrade or start it"
-                )));
-            }
-        }
-        Ok(())
     }
 
     /// Responds to the directors whose commands were applied, or never can be.

@@ -125,13 +125,7 @@ impl Gate {
     /// voters may be outdated.
     fn has_asked_enough(&self, gap: &Gap) -> bool {
         let voters = &self.peers.electorate().voters;
-        // Releases before 0.2.0 cannot be asked.
-        let is_too_old = |gate| {
-            self.peers.statuses().any(|(peer, status)| peer == gate && status.progress.is_none())
-        };
-        let is_asked = |gate: NodeId| {
-            gate == self.config.node || gap.fetched.contains(&gate) || is_too_old(gate)
-        };
+        let is_asked = |gate: NodeId| gate == self.config.node || gap.fetched.contains(&gate);
 
         let counted = voters.iter().copied().filter(|gate| self.state.has_had_session(*gate));
         let needed = self.peers.majority().min(counted.clone().count());
@@ -172,7 +166,7 @@ impl Gate {
     /// Notifies the other gates that the driver has restored runs from a backup.
     pub(crate) fn announce_import(&mut self, now: Time, id: RequestId, by: &str) {
         let entry = Entry::HistoryImported { gate: self.config.node, by: by.to_owned() };
-        match self.why_not_ready().or_else(|| self.why_not_upgraded()) {
+        match self.why_not_ready() {
             Some(why) => self.reply_error(id, RequestErrorKind::NotReady, &why),
             None => {
                 let after = self.proposals.last();

@@ -86,13 +86,9 @@ impl RateTracker {
         // Only the first piece of a split window has the requests in flight. The others add zero.
         last.in_flight += reported.in_flight;
         last.oldest = last.oldest.max(reported.oldest);
-        last.requests.extend(reported.stats.steps_and_parts().map(|(index, part, step)| {
-            // Nodes before 0.2.0 count a request only at its end. Their deltas are recognized by
-            // the lack of `load`.
-            let started =
-                if reported.load.is_some() { step.started } else { step.outcomes.total() };
-            ((index, part.map(Arc::from)), started)
-        }));
+        for (index, part, step) in reported.stats.steps_and_parts() {
+            last.requests.push(((index, part.map(Arc::from)), step.started));
+        }
     }
 
     /// Sums the newest second of the `running` attempts.

@@ -4,11 +4,10 @@
 //! spares catch up. Datacenters learn their number from each probe. A node that loses its vote
 //! stays a spare, and can vote again with the same data directory.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use hyperscale_api::{RequestError, RequestErrorKind, Resize};
 use hyperscale_model::{DatacenterId, NodeId, Role, Time, VOTERS_MAX, WantedVoters};
-use hyperscale_wire::is_current;
 
 use crate::Gate;
 use crate::reply::{Reply, RequestId};
@@ -74,8 +73,7 @@ impl Gate {
         }
     }
 
-    /// Checks that a change of voters is allowed, can work, and is understood by all nodes
-    /// concerned.
+    /// Checks that a change of voters is allowed, and can work.
     fn may_resize(&self, now: Time, asked: &Resize) -> Result<(), RequestError> {
         if let Some(message) = self.why_not_ready() {
             return Err(RequestError { kind: RequestErrorKind::NotReady, message });
@@ -94,40 +92,7 @@ impl Gate {
             let message = format!("datacenter `{name}` is unknown, or has no leader at the moment");
             return Err(RequestError { kind: RequestErrorKind::NotFound, message });
         };
-        check(asked, &voters, &members.keys().copied().collect())
-            .map_err(|error| refusal(error.to_string()))?;
-
-        // Releases before 0.2.0 are not "current", and cannot read the change. The gates are
-        // checked even for a datacenter, because the entry goes into their ledger.
-        let mut releases = members
-            .into_iter()
-            .chain(self.peers.versions().filter(|(gate, _)| self.peers.is_linked(*gate)));
-        if let Some((node, release)) = releases.find(|(_, release)| !is_current(release)) {
-            return Err(refusal(format!("{node} runs Hyperscale {release}; upgrade it first")));
-        }
-
-        // This check adds the voting gates that are offline, and gates of unknown version. Clients
-        // should retry, because a gate reports its version shortly after it joins or restarts.
-        let kind = RequestErrorKind::NotReady;
-        self.why_not_upgraded().map_or(Ok(()), |message| Err(RequestError { kind, message }))
-    }
-
-    /// Why an entry that only releases from 0.2.0 on can read must not be proposed, if so.
-    pub(crate) fn why_not_upgraded(&self) -> Option<String> {
-        let releases: BTreeMap<NodeId, &str> = self.peers.versions().collect();
-        let voters = self.voters_of(None).unwrap_or_default();
-        let mut gates = voters.into_iter().chain(self.peers.linked());
-        gates.find_map(|gate| match releases.get(&gate) {
-            _ if gate == self.config.node => None,
-            Some(release) if !is_current(release) => {
-                Some(format!("{gate} runs Hyperscale {release}; upgrade it first"))
-            }
-            Some(_) => None,
-            None => Some(format!(
-                "the version of {gate} is unknown; start it, or remove it with `hyperscale cluster \
-                 remove`"
-            )),
-        })
+        check(asked, &voters, &members).map_err(|error| refusal(error.to_string()))
     }
 
     /// The voters of the gates or of a datacenter, without those that were removed.
@@ -151,28 +116,26 @@ impl Gate {
         Some(WantedVoters::count_or(self.state.wanted(datacenter), voters.len()))
     }
 
-    /// The gates, or the managers of a datacenter, that are linked and not removed, with their
-    /// releases.
+    /// The gates, or the managers of a datacenter, that are linked and not removed.
     pub(crate) fn members_of(
         &self,
         now: Time,
         datacenter: Option<&DatacenterId>,
-    ) -> Option<BTreeMap<NodeId, &str>> {
-        let mut members: BTreeMap<NodeId, &str> = match datacenter {
+    ) -> Option<BTreeSet<NodeId>> {
+        let mut members: BTreeSet<NodeId> = match datacenter {
             None => {
-                let others =
-                    self.peers.statuses().map(|(node, status)| (node, status.software.as_str()));
-                others.chain([(self.config.node, hyperscale_wire::SOFTWARE)]).collect()
+                let others = self.peers.statuses().map(|(node, _)| node);
+                others.chain([self.config.node]).collect()
             }
             Some(datacenter) => {
                 let mut statuses = self.datacenters.statuses(now);
                 let (.., status) =
                     statuses.find(|(name, is_fresh, _)| *name == datacenter && *is_fresh)?;
                 let managers = status.nodes.iter().filter(|node| node.role == Role::Manager);
-                managers.map(|node| (node.node, node.software.as_str())).collect()
+                managers.map(|node| node.node).collect()
             }
         };
-        members.retain(|node, _| !self.state.is_removed(*node));
+        members.retain(|node| !self.state.is_removed(*node));
         Some(members)
     }
 

@@ -146,9 +146,8 @@ pub enum Entry {
         /// Blob with the results.
         result: BlobHash,
         status: EndStatus,
-        /// Never inconclusive, which gates before 0.2.0 could not read.
         verdict: Verdict,
-        /// Replaces the verdict.
+        /// Replaces the verdict. Only entries that releases up to 0.3.0 have stored set it.
         #[serde(default)]
         is_inconclusive: bool,
         /// Load or metrics are incomplete.
@@ -176,7 +175,7 @@ pub enum Entry {
         voters: Option<usize>,
     },
     /// The gates, or the managers of a datacenter, shall have other voters. The entry only applies
-    /// to the version that it is based on. Gates before 0.2.0 cannot read it.
+    /// to the version that it is based on.
     Resized {
         datacenter: Option<DatacenterId>,
         base: u64,
@@ -185,13 +184,12 @@ pub enum Entry {
         nodes: BTreeSet<NodeId>,
         by: String,
     },
-    /// A gate has added runs of a backup to its history, which all others must fetch. Gates before
-    /// 0.2.0 cannot read it.
+    /// A gate has added runs of a backup to its history, which all others must fetch.
     HistoryImported { gate: NodeId, by: String },
     /// A new part runs the teardown, or other workflows that run once, in place of a part that has
-    /// ended. Only proposed if all gates know this entry.
+    /// ended.
     CleanupAssigned { job: JobId, fence: Fence, to: DatacenterId, cleanup: Cleanup, at: WallTime },
-    /// The director of a job has sent a command. Only proposed if all gates know this entry.
+    /// The director of a job has sent a command.
     Directed { job: JobId, command: DirectorCommand },
     /// The director has been silent since its command `sequence`, so the job stops. Only proposed if
     /// all gates know this entry.

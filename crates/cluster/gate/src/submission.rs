@@ -82,9 +82,6 @@ impl Gate {
         let (parts, left_out) = self
             .choose_datacenters(now, &decoded)
             .map_err(|error| self.retryable_after_start(now, error))?;
-        if decoded.is_directed() {
-            self.check_direction_support(parts.iter())?;
-        }
         // There must be enough unique data rows for the VUs. If each datacenter runs the whole
         // load, that depends on the number of datacenters.
         if let Err(error) = decoded.check_vu_rows(parts.len() as u64) {

@@ -196,9 +196,7 @@ impl Rig {
             }],
             demand: Default::default(),
             pressure: Default::default(),
-            chooses_workers: false,
             worker_groups: None,
-            revision: Default::default(),
             stranded: None,
         };
         self.status = Some(status.clone());

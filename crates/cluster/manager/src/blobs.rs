@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use hyperscale_migrate::WorkerRelease;
 use hyperscale_model::{AttemptId, BlobHash, NodeId, Time};
 use hyperscale_plan::Plan;
 use hyperscale_wire::BlobTransfer;
@@ -21,7 +20,6 @@ impl Manager {
             return Some(Arc::clone(plan));
         }
         let plan = Arc::new(Plan::from_bytes(self.blobs.get(hash)?).ok()?);
-        self.releases.insert(hash, WorkerRelease::for_plan(&plan));
         self.plans.insert(hash, Arc::clone(&plan));
         Some(plan)
     }
@@ -134,7 +132,6 @@ impl Manager {
     pub(crate) fn drop_blobs(&mut self, now: Time) {
         let mut needed: BTreeSet<_> = self.state.parts.values().map(|part| part.plan).collect();
         self.plans.retain(|hash, _| needed.contains(hash));
-        self.releases.retain(|hash, _| needed.contains(hash));
 
         let has_all_plans = needed.iter().all(|&plan| self.plan(plan).is_some());
         needed.extend(self.plans.values().flat_map(|plan| plan.blobs()));

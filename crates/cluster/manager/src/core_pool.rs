@@ -10,7 +10,6 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use hyperscale_migrate::WorkerRelease;
 use hyperscale_model::{AttemptId, ClientId, NodeId, PartId, ShardIndex, WorkflowIndex};
 use hyperscale_plan::{Capabilities, CoreEstimate, Slice};
 use hyperscale_wire::Lack;
@@ -90,8 +89,6 @@ pub(crate) struct Claimant<'a> {
     pub(crate) workers_max: Option<u32>,
     /// Core limit of the client.
     pub(crate) allowance: Option<u32>,
-    /// Older workers would ignore or misread some of its load.
-    pub(crate) release_min: WorkerRelease,
     pub(crate) needs: &'a Capabilities,
     /// Set if the part waits while no worker can run it. Otherwise it fails.
     pub(crate) waits_for_fit_worker: bool,
@@ -102,15 +99,12 @@ pub(crate) struct Claimant<'a> {
 pub(crate) struct ExpectedWorker {
     pub(crate) process: WorkerProcess,
     /// `None` until its first report.
-    pub(crate) release: Option<WorkerRelease>,
-    /// `None` if it has advertised nothing.
     pub(crate) capabilities: Option<Capabilities>,
 }
 
 impl ExpectedWorker {
     fn may_support(&self, claimant: Claimant<'_>) -> bool {
-        self.release.is_none_or(|release| release >= claimant.release_min)
-            && self.capabilities.as_ref().is_none_or(|supported| supported.covers(claimant.needs))
+        self.capabilities.as_ref().is_none_or(|supported| supported.covers(claimant.needs))
     }
 }
 
@@ -249,7 +243,6 @@ impl CorePool {
     /// that the job fails at once with the worker's explanation, such as a missing
     /// `--allow-python`. The job first waits for any expected worker that may be able to run it.
     fn worker_filter(&self, claimant: Claimant<'_>) -> impl Fn(&Candidate) -> bool {
-        // A worker that advertises nothing is chosen by its release alone.
         let is_capable = move |advertised: &Option<Capabilities>| {
             advertised.as_ref().is_none_or(|supported| supported.covers(claimant.needs))
         };
@@ -258,9 +251,7 @@ impl CorePool {
             || expects_fit_worker
             || self.capabilities.values().any(is_capable);
         let is_supported = move |candidate: &Candidate| {
-            candidate.release >= claimant.release_min
-                && (!needs_capabilities
-                    || self.capabilities.get(&candidate.worker).is_none_or(is_capable))
+            !needs_capabilities || self.capabilities.get(&candidate.worker).is_none_or(is_capable)
         };
 
         // A worker that has refused the part is asked again only if all others have refused too.

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use hyperscale_model::{Fence, JobClock, NodeId, ProposalId, Time, Unreadable};
-use hyperscale_wire::{Revision, decode_value, encode_value};
+use hyperscale_wire::{decode_value, encode_value};
 
 use crate::audit::audit_record;
 use crate::leader::Leading;
@@ -215,7 +215,6 @@ impl Manager {
             && leader != self.config.node
             && now < leading.confirmed_until
             && fence >= leading.fence
-            && self.peers.revision() >= Revision::RECOVERY
         {
             self.start_barrier(leading.confirmed_until, epoch_after(fence));
             self.emit(Event::LostLedgerReplaced { leader, fence });

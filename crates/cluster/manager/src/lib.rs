@@ -80,7 +80,6 @@ mod supervision;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use hyperscale_migrate::WorkerRelease;
 use hyperscale_model::{BlobHash, Fence, JobId, NodeId, PartId, ProposalId, Time, Version};
 use hyperscale_plan::{Plan, Secrets};
 use hyperscale_replication::Peers;
@@ -128,8 +127,6 @@ pub struct Manager {
     next_heartbeat: Time,
     blobs: Blobs,
     plans: BTreeMap<BlobHash, Arc<Plan>>,
-    /// The release of workers that each plan needs.
-    releases: BTreeMap<BlobHash, WorkerRelease>,
     /// Secrets never enter the ledger: a new leader gets them from the gate's repeated offer.
     secrets: BTreeMap<PartId, Secrets>,
     /// Offers whose plan or data has not reached this manager or a majority yet.
@@ -164,7 +161,6 @@ impl Manager {
             next_heartbeat: Time::ZERO,
             blobs: Blobs::new(),
             plans: BTreeMap::new(),
-            releases: BTreeMap::new(),
             secrets: BTreeMap::new(),
             offers: BTreeMap::new(),
             supervision: BTreeMap::new(),

@@ -6,7 +6,6 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 
-use hyperscale_migrate::WorkerRelease;
 use hyperscale_model::{AttemptId, Fitness, Incarnation, NodeId};
 use hyperscale_plan::{Slice, Workflow};
 
@@ -21,7 +20,6 @@ pub(crate) struct Candidate {
     /// Its free cores or, in the result of a selection, the cores that were selected.
     pub(crate) free: u32,
     pub(crate) fitness: Fitness,
-    pub(crate) release: WorkerRelease,
 }
 
 impl Candidate {
@@ -272,7 +270,6 @@ mod tests {
             incarnation: Incarnation(1),
             free,
             fitness: Default::default(),
-            release: Default::default(),
         }
     }
 

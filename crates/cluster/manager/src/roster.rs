@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use hyperscale_migrate::WorkerRelease;
 use hyperscale_model::{AttemptId, Incarnation, NodeId, OwnHealth, Time, Version};
 use hyperscale_wire::{AttemptPhase, Message, ProcessIdentity, WorkerReport};
 
@@ -288,7 +287,6 @@ impl Manager {
             incarnation: view.incarnation,
             fitness: view.health.fitness()?,
             free: report.cores.saturating_sub(self.assigned_cores(worker)),
-            release: WorkerRelease::of(report),
         })
     }
 
@@ -304,7 +302,6 @@ impl Manager {
             if is_recent && !is_leaving && self.as_candidate(now, worker, view).is_none() {
                 expected.push(ExpectedWorker {
                     process: (worker, view.incarnation),
-                    release: report.map(WorkerRelease::of),
                     capabilities: report.and_then(|report| report.capabilities.clone()),
                 });
             }

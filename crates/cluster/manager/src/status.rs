@@ -33,11 +33,6 @@ impl Manager {
 
         let pool = self.core_pool(now);
         let workers_lost = count(self.lost_workers(now));
-        // The newest protocol revision that all managers and present workers support.
-        let lowest_revision = self
-            .present_workers(now)
-            .map(|worker| worker.report.revision)
-            .fold(self.peers.revision(), Ord::min);
         let lacks_majority = self.peers.reachable_voter_count() < self.peers.majority();
 
         DatacenterStatus {
@@ -57,9 +52,6 @@ impl Manager {
             demand: Demand { workers_lost, ..self.demand(&pool) },
             // The backpressure on the metrics of workers.
             pressure: self.highest_pressure(),
-            revision: lowest_revision,
-            // Unlike older releases, this manager gives load only to workers that support its plan.
-            chooses_workers: true,
             // Stranded workers have neither a lease nor any load. Their list shows the gates where
             // load has stopped while the managers cannot commit anything.
             stranded: lacks_majority.then(|| self.stranded_workers(now)),

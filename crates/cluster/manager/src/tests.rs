@@ -19,8 +19,8 @@ pub(crate) use hyperscale_testkit::plan;
 use hyperscale_wire::{
     AttemptEnd, AttemptPhase, AttemptReport, AttemptSummary, BetweenPeers, BlobTransfer,
     FenceSubject, GateToManager, ManagerToGate, ManagerToWorker, Message, PartOffer, PeerStatus,
-    RefuseAttempt, RefusePart, Revision, StopMode, StopReason, WorkerReport, WorkerToManager,
-    decode_value, encode_value,
+    RefuseAttempt, RefusePart, StopMode, StopReason, WorkerReport, WorkerToManager, decode_value,
+    encode_value,
 };
 
 use super::*;
@@ -91,10 +91,8 @@ struct Bench {
     draining: Option<NodeId>,
     /// The usable cores that workers report.
     cores: u32,
-    /// The release that workers report.
-    software: &'static str,
-    /// What workers advertise. With `None`, they have revision 0.
-    capabilities: Option<Capabilities>,
+    /// What workers advertise.
+    capabilities: Capabilities,
 }
 
 impl Bench {
@@ -113,12 +111,18 @@ impl Bench {
             tenant: Default::default(),
             holds_proposals: false,
             draining: None,
-            capabilities: None,
+            capabilities: Capabilities::default(),
             cores: 2,
-            software: "",
         };
         bench.input(Input::Leadership { leads: true, leader: Some(MANAGER) });
         bench.input(Input::Confirmed { until: Time::from_nanos(u64::MAX) });
+        bench
+    }
+
+    /// A manager with `--sizing all`, so that even a small job occupies all free cores.
+    fn giving_all_cores() -> Self {
+        let mut bench = Self::new();
+        bench.manager.config.sizing = crate::sizing::Sizing::All;
         bench
     }
 
@@ -182,17 +186,16 @@ impl Bench {
         self.version += 1;
         let version = Version(self.version);
         let report = WorkerReport {
-            capabilities: self.capabilities.clone(),
+            capabilities: Some(self.capabilities.clone()),
             version,
             cores: self.cores,
             is_draining: self.draining == Some(worker),
-            software: self.software.to_owned(),
+            software: String::new(),
             name: String::new(),
             attempts,
             health: Default::default(),
             leaves_in: (self.draining == Some(worker)).then_some(Duration::from_secs(60)),
             process: None,
-            revision: if self.capabilities.is_some() { Revision::CURRENT } else { Revision(0) },
             silent_leader: None,
         };
         self.message(
@@ -632,7 +635,7 @@ fn an_abort_stops_the_part_even_if_its_attempt_is_closed_at_once() {
 
 #[test]
 fn orp_04_a_lost_shard_goes_on_beside_a_sibling_if_no_core_is_free() {
-    let mut bench = Bench::new();
+    let mut bench = Bench::giving_all_cores();
     bench.connect_gate();
     let (lost, left) = (NodeId(11), NodeId(12));
     bench.connect_worker(lost);
@@ -671,7 +674,7 @@ fn orp_04_a_lost_shard_goes_on_beside_a_sibling_if_no_core_is_free() {
 
 #[test]
 fn wrk_03_workflows_of_a_job_share_its_cores_and_another_job_waits() {
-    let mut bench = Bench::new();
+    let mut bench = Bench::giving_all_cores();
     bench.connect_gate();
     bench.connect_worker(WORKER);
     let later = After { workflows: Vec::new(), any_end: false };

@@ -35,20 +35,11 @@ use hyperscale_model::{
     BlobHash, DatacenterId, Electorate, NodeId, OverloadState, OwnHealth, Time, WallTime,
     WantedVoters,
 };
-use hyperscale_wire::{
-    BetweenPeers, Message, PeerProgress, PeerStatus, ReachedLeader, Revision, SOFTWARE, is_current,
-};
+use hyperscale_wire::{BetweenPeers, Message, PeerProgress, PeerStatus, ReachedLeader, SOFTWARE};
 
 /// Time for which an older version of the wanted voters, from a lagging gate, is ignored. It is
 /// limited because gates with a new ledger count their versions from the start.
 const WANTED_KEPT: Duration = Duration::from_secs(60);
-
-/// The software that a peer runs.
-#[derive(Debug)]
-struct PeerRelease {
-    version: String,
-    revision: Revision,
-}
 
 /// The wanted voters, and when they were last set.
 #[derive(Debug)]
@@ -67,8 +58,6 @@ pub struct Peers {
     founders: usize,
     /// Linked peers, each with its last status.
     linked: BTreeMap<NodeId, Option<PeerStatus>>,
-    /// The last reported release of each linked peer, and of each voter that is away.
-    versions: BTreeMap<NodeId, PeerRelease>,
 
     /// Whether the cluster's ledger has been started, as far as this node knows.
     is_founded: bool,
@@ -111,7 +100,6 @@ impl Peers {
             name: String::new(),
             founders,
             linked: BTreeMap::new(),
-            versions: BTreeMap::new(),
             is_founded: false,
             electorate: Electorate::default(),
             removed: Vec::new(),
@@ -141,11 +129,10 @@ impl Peers {
         self.status(peer)
     }
 
-    /// Drops a peer's link. A voter's version and progress are remembered.
+    /// Drops a peer's link. The progress of a voter or spare is remembered.
     pub fn disconnect(&mut self, peer: NodeId) {
         self.linked.remove(&peer);
         let voters = &self.electorate.voters;
-        self.versions.retain(|node, _| voters.contains(node) || self.linked.contains_key(node));
         let learners = &self.electorate.learners;
         self.applied_by_peer.retain(|node, _| voters.contains(node) || learners.contains_key(node));
     }
@@ -178,12 +165,11 @@ impl Peers {
             is_removed: self.is_removal_complete(peer),
             overload: self.health.overload,
             health: self.health,
-            progress: Some(PeerProgress {
+            progress: PeerProgress {
                 witnessed: self.applied_by_peer.get(&peer).copied().unwrap_or(0),
                 ..self.progress
-            }),
+            },
             certificate_ends: self.certificate_ends,
-            revision: Revision::CURRENT,
         }))
     }
 
@@ -218,13 +204,13 @@ impl Peers {
     pub fn is_outdated_by(&self, status: &PeerStatus) -> bool {
         let Some(resumed_at) = self.resumed_at else { return false };
         let own_index = resumed_at.max(self.progress.applied);
-        status.progress.is_some_and(|peer| peer.witnessed > own_index)
+        status.progress.witnessed > own_index
     }
 
     /// What a linked peer has reported of its progress.
     #[must_use]
     pub fn progress_of(&self, peer: NodeId) -> Option<PeerProgress> {
-        self.linked.get(&peer)?.as_ref()?.progress
+        Some(self.linked.get(&peer)?.as_ref()?.progress)
     }
 
     /// Expiry time of this node's certificate, if known.
@@ -258,16 +244,12 @@ impl Peers {
     pub fn on_status(&mut self, from: NodeId, status: PeerStatus) {
         let Some(last_status) = self.linked.get_mut(&from) else { return };
 
-        let release = PeerRelease { version: status.software.clone(), revision: status.revision };
-        self.versions.insert(from, release);
-
         // This is remembered, because the peer may be gone by the time that enough nodes without a
         // ledger connect.
         self.is_founded |= status.is_bootstrapped;
 
-        let applied = status.progress.map_or(0, |progress| progress.applied);
         let highest_applied = self.applied_by_peer.entry(from).or_default();
-        *highest_applied = applied.max(*highest_applied);
+        *highest_applied = status.progress.applied.max(*highest_applied);
 
         *last_status = Some(status);
     }
@@ -294,32 +276,6 @@ impl Peers {
     /// The last status of each linked peer that has sent one.
     pub fn statuses(&self) -> impl Iterator<Item = (NodeId, &PeerStatus)> {
         self.linked.iter().filter_map(|(&node, status)| Some((node, status.as_ref()?)))
-    }
-
-    /// The release of each linked peer and each voter that has reported one. That of a voter
-    /// without a link is a lower bound: an earlier release could not open its data directory.
-    pub fn versions(&self) -> impl Iterator<Item = (NodeId, &str)> {
-        let known = self.versions.iter().map(|(&node, release)| (node, release.version.as_str()));
-        known.filter(|(node, _)| self.is_linked(*node) || self.electorate.voters.contains(node))
-    }
-
-    /// Whether all voters and spares are known to have release 0.2.0 or later. That includes a
-    /// voter that restarts, as one does during an upgrade.
-    #[must_use]
-    pub fn are_current(&self) -> bool {
-        // The additional voter is this node.
-        let known_voters = self.versions().filter(|(node, _)| self.votes(*node)).count() + 1;
-        known_voters >= self.voter_count()
-            && self.versions().all(|(_, version)| is_current(version))
-    }
-
-    /// The lowest revision of all voters and spares; 0 while that of a voter is unknown.
-    #[must_use]
-    pub fn revision(&self) -> Revision {
-        let known =
-            self.versions().filter_map(|(node, _)| Some(self.versions.get(&node)?.revision));
-        let lowest = known.fold(Revision::CURRENT, Revision::min);
-        if self.are_current() { lowest } else { Revision::default() }
     }
 
     /// Records that the ledger exists, so that this node never founds another.
@@ -456,21 +412,6 @@ mod tests {
 
     fn vote(nodes: &[u64]) -> Option<ElectorateChange> {
         Some(ElectorateChange::SetVoters(nodes.iter().copied().map(NodeId).collect()))
-    }
-
-    #[test]
-    fn the_version_of_a_peer_outlasts_its_link_only_while_it_votes() {
-        let mut peers = leader(&[2, 4], &[(4, true)]);
-        for node in [2, 4].map(NodeId) {
-            peers.on_status(node, PeerStatus { software: "9.0.0".into(), ..PeerStatus::default() });
-            peers.disconnect(node);
-        }
-        assert_eq!(peers.versions().collect::<Vec<_>>(), [(NodeId(2), "9.0.0")]);
-
-        let voters = [1, 3, 4].map(NodeId).into();
-        peers.set_electorate(Electorate { voters, ..Electorate::default() });
-
-        assert_eq!(peers.versions().count(), 0);
     }
 
     #[test]

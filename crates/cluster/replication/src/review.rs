@@ -80,11 +80,9 @@ impl Peers {
     fn settled_nodes(&self) -> BTreeSet<NodeId> {
         let is_settled = |progress: PeerProgress| progress.settled == Some(self.electorate.version);
 
-        // A release that reports no progress counts as settled. Such releases only replace voters,
-        // and never wait for their data.
         let mut settled: BTreeSet<NodeId> = self
             .statuses()
-            .filter(|(_, status)| status.progress.is_none_or(is_settled))
+            .filter(|(_, status)| is_settled(status.progress))
             .map(|(node, _)| node)
             .collect();
         if is_settled(self.progress) {

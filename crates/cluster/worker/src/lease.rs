@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use hyperscale_model::{AttemptId, Fence, NodeId, Time};
 use hyperscale_wire::{
-    AttemptPhase, AttemptReport, FenceSubject, Message, Revision, SOFTWARE, StopMode, WorkerReport,
+    AttemptPhase, AttemptReport, FenceSubject, Message, SOFTWARE, StopMode, WorkerReport,
     WorkerToManager,
 };
 
@@ -102,7 +102,6 @@ impl Worker {
             name: self.config.name.clone(),
             attempts: attempts.collect(),
             health: self.health(),
-            revision: Revision::CURRENT,
             capabilities: Some(self.config.capabilities.clone()),
             // Lets other nodes prove that this process has exited, so that its load can move before
             // the lease expires.

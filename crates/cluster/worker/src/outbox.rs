@@ -68,8 +68,7 @@ impl Outbox {
 
         for piece in pieces {
             self.seal();
-            // Older nodes drop the screenshot. With explicit counts of zero, the rest of the delta
-            // does not change their totals of planned and actual load.
+            // The counts of load are explicit zeros, because missing counts mean unknown load.
             let stats = WindowStats {
                 screenshots: vec![piece],
                 load: Some(LoadCounts::default()),

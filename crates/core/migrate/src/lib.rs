@@ -1,24 +1,17 @@
-//! Compatibility with earlier releases: reads their data, and knows what their workers can run.
+//! Reads the plans and results that earlier releases have stored.
 //!
 //! [`plan`], [`result_from_json`], and [`result_from_blob`] return today's types for data of any
 //! release, so that other crates need not know old formats. Format 1 is read as untyped JSON,
 //! reshaped, and then deserialized; the modules whose names end in `_1` do that.
 //!
-//! [`WorkerRelease`] and [`unknown_at_revision`] serve the other direction. During an upgrade, they
-//! keep a new test away from old workers, which would ignore the options that they do not know.
-//!
 //! Data of an earlier format is converted while it is read. The stored bytes stay as they are,
 //! because ledgers name them by their hashes. `docs/internals/formats.md` lists the formats, and
 //! `crates/cli/tests/golden` has data of each.
 
-mod additions;
-mod first_match;
-mod later_additions;
 mod plan_1;
 mod result_1;
 mod stats_1;
 mod untyped;
-mod worker_release;
 
 use hyperscale_model::NewerFormat;
 use hyperscale_plan::{PLAN_BYTES_MAX, Plan};
@@ -28,10 +21,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-pub use crate::additions::feature_added_in_0_2;
-pub use crate::later_additions::feature_added_in_revision_2;
 use crate::untyped::Untyped;
-pub use crate::worker_release::{WorkerRelease, unknown_at_revision};
 
 /// Untyped JSON takes many times its size in memory. A plan of format 1 has up to 1 MiB, and
 /// indentation can make it eight times as long.

@@ -77,10 +77,9 @@ impl Plan {
             return Ok(());
         }
 
-        // An older gate keeps the capability, but drops the fields that it does not know.
         if !has_capability || !self.workflows.iter().all(|workflow| workflow.is_directed) {
             return Err(InvalidPlan::Undirectable(
-                "it is only partly marked for that; check that all gates are upgraded",
+                "it must need `load.directed`, and mark all of its workflows as directed",
             ));
         }
         self.check_directable()
@@ -120,14 +119,16 @@ mod tests {
     use crate::Load;
 
     #[test]
-    fn a_plan_that_an_older_gate_has_stripped_is_refused() {
+    fn a_plan_that_is_only_partly_marked_as_directed_is_refused() {
         let mut plan = Plan::lost("test", 2);
         plan.set_director(Director::Required).unwrap();
 
-        let stripped = Plan { needs: plan.needs.clone(), ..Plan::lost("test", 2) };
+        let partial = Plan { needs: plan.needs.clone(), ..Plan::lost("test", 2) };
 
         assert_eq!(plan.check_direction(), Ok(()));
-        assert!(stripped.check_direction().unwrap_err().to_string().contains("upgraded"));
+        assert!(
+            partial.check_direction().unwrap_err().to_string().contains("all of its workflows")
+        );
     }
 
     #[test]

@@ -15,7 +15,7 @@ use hyperscale_plan::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{DrawReport, ProcessIdentity, Revision, Usage};
+use crate::{DrawReport, ProcessIdentity, Usage};
 
 /// The state of a worker. Each report is complete, not incremental.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -40,11 +40,7 @@ pub struct WorkerReport {
     /// Whether it is ready and makes progress.
     #[serde(default)]
     pub health: OwnHealth,
-    /// The protocol revision that the worker supports.
-    #[serde(default)]
-    pub revision: Revision,
-    /// The plan features that the worker supports. Absent before [`Revision::CAPABILITIES`].
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// The plan features that the worker supports. With `None`, it counts as supporting all.
     pub capabilities: Option<Capabilities>,
     /// Identifies the worker's process, if other nodes can confirm its exit.
     #[serde(default)]
@@ -67,7 +63,7 @@ pub struct AttemptReport {
     #[serde(rename = "steered", default)]
     pub steering_version: u64,
     /// The highest load time that it had reached when that version arrived. It is `None` if the job
-    /// was never paused, and before [`Revision::FAILOVER`](crate::Revision::FAILOVER).
+    /// was never paused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub steered_at: Option<Duration>,
     /// The job time on the worker, once the attempt runs. A new leader takes the job time from

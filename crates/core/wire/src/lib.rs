@@ -7,10 +7,10 @@
 //! 3. The receiver splits the byte stream with a [`FrameDecoder`], calls [`decode_message`], and
 //!    checks with [`Message::is_allowed`] that the sender's role may send that message.
 //!
-//! Nodes of different releases share a cluster during an upgrade. Fields and variants are encoded
-//! by name, so their serialized names must never change, and a new field needs a default. Receivers
-//! skip the fields and messages that they do not know. An addition that must not be skipped needs
-//! a new [`Revision`].
+//! Releases with the same protocol version share a cluster during an upgrade, and ledgers store some
+//! of these types. Fields and variants are encoded by name, so their serialized names must never
+//! change, and a new field needs a default. Receivers skip the fields and messages that they do not
+//! know. An addition that must not be skipped raises [`PROTOCOL_MIN`] and [`PROTOCOL_MAX`].
 //!
 //! This crate does no I/O, and does not know how a role reacts to a message. Its input comes from
 //! the network, so decoding limits sizes and nesting, and must never panic.
@@ -42,7 +42,6 @@ mod peers;
 mod published;
 mod read;
 mod resume;
-mod revision;
 mod sharing;
 mod status;
 mod work_pool;
@@ -72,14 +71,13 @@ pub use peers::{HistoryTransfer, PeerProgress};
 pub use published::{PublishLimitError, check_published, enforce_publish_limit};
 pub use read::ReadError;
 pub use resume::{InheritedProgress, Resumption};
-pub use revision::Revision;
 pub use sharing::{
     Demand, Extension, Lack, NodeLoad, Orders, PartScheduling, Saturation, SeatLoad, Tenant, Usage,
     WaitDetails, WaitingJob, WorkerRefusal, WorkerShortfall,
 };
 pub use status::{
     DatacenterStatus, NODES_LISTED_MAX, NodeState, NodeStatus, PeerStatus, ReachedLeader, SOFTWARE,
-    WorkerGroup, is_current,
+    WorkerGroup,
 };
 pub use work_pool::{
     DrawOrder, DrawReport, Transfer, TransferRequest, Urgency, WorkPoolOrder, WorkPoolReport,

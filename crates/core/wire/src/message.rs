@@ -288,8 +288,7 @@ pub enum WorkerToManager {
     /// The worker has refused or dropped the standby. Unlike a refusal, this closes no attempt.
     StandbyDropped { attempt: AttemptId },
     /// The iteration numbers from which the attempt's successor continues. This precedes each
-    /// message that announces a handover, and has the same priority so that it arrives first. An
-    /// earlier release drops it, and the successor then counts from 0.
+    /// message that announces a handover, and has the same priority so that it arrives first.
     IterationsCounted { attempt: AttemptId, counts: IterationCounts },
     /// The attempt has ended; resent until acknowledged.
     AttemptEnded {
@@ -298,7 +297,7 @@ pub enum WorkerToManager {
         end: AttemptSummary,
     },
     /// The attempt sent load until the job time `at`, and then lost its lease or was given up. This
-    /// only corrects the start of a gap, so an earlier release may drop it.
+    /// only corrects the start of a gap.
     LastActive { attempt: AttemptId, at: Duration },
 }
 

@@ -47,7 +47,7 @@ pub struct PartOffer {
     pub resumes: Option<Resumption>,
 }
 
-/// The terms of a part that need [`Revision::RECOVERY`](crate::Revision::RECOVERY).
+/// How a part cooperates with the parts in other datacenters.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct PartTerms {
@@ -86,13 +86,12 @@ pub enum StopReason {
     /// Another datacenter can run it sooner. Applies only to a part that has never had cores, and
     /// ends it immediately as skipped.
     Returned,
-    /// The job's director has ended it normally. Only sent for directed jobs, which need
-    /// [`Revision::FAILOVER`](crate::Revision::FAILOVER).
+    /// The job's director has ended it normally.
     Finished,
 }
 
-/// Identifies [`StopReason::unsupervised`], which has no variant of its own because older nodes
-/// could not read one. Gates look for this text in reports, so it must not change.
+/// Identifies [`StopReason::unsupervised`], which has no variant of its own. Gates look for this
+/// text in reports, including stored ones, so it must not change.
 const UNSUPERVISED: &str =
     "stopped its load, because no gate could evaluate the `abort` thresholds";
 

@@ -1,5 +1,4 @@
-//! Data for sharing a datacenter between jobs: core assignments, utilization, and queues. Nodes
-//! before 0.2.0 send none of it, which reads as the defaults.
+//! Data for sharing a datacenter between jobs: core assignments, utilization, and queues.
 
 use std::time::Duration;
 
@@ -15,8 +14,6 @@ pub struct Tenant {
     pub client: Option<ClientId>,
     /// Cores that all its jobs together may hold in a datacenter.
     pub cores_max: Option<u32>,
-    /// Set if all gates have release 0.2.0 or later, and so can read all causes of gaps.
-    pub gates_are_current: bool,
 }
 
 /// The utilization and progress of an attempt.
@@ -94,11 +91,9 @@ pub struct PartScheduling {
     pub setup_extensions: Vec<Extension>,
     /// The missing resource, if the part is waiting.
     pub lacks: Option<Lack>,
-    /// Set if it waits although workers of an earlier release have free cores.
-    pub lacks_release: bool,
     /// Set if it stays paused until its load has cores again.
     pub is_resuming: bool,
-    /// Explains `lacks`. Leaders of earlier releases do not report it.
+    /// Explains `lacks`.
     pub wait_details: Option<WaitDetails>,
     /// The workflows that have run on fewer workers than the test asks for.
     pub worker_shortfalls: Vec<WorkerShortfall>,
@@ -212,7 +207,7 @@ pub struct NodeLoad {
     /// For a lost worker, the milliseconds until other workers had taken over all its load.
     pub moved_within_ms: Option<u64>,
     /// The optional features of a worker, such as `python`, `browser`, or `sql`. Null for other
-    /// roles, and if the release of the worker or its manager does not report them.
+    /// roles.
     pub capabilities: Option<Vec<String>>,
 }
 

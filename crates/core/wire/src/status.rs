@@ -8,7 +8,7 @@ use hyperscale_model::{
 use hyperscale_plan::Capabilities;
 use serde::{Deserialize, Serialize};
 
-use crate::{Demand, NodeLoad, PeerProgress, Revision};
+use crate::{Demand, NodeLoad, PeerProgress};
 
 /// The status that a gate or a manager sends to its peers.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -36,15 +36,11 @@ pub struct PeerStatus {
     /// Whether it is ready and makes progress.
     #[serde(default)]
     pub health: OwnHealth,
-    /// Its replication progress. Absent from nodes before 0.2.0.
-    #[serde(default)]
-    pub progress: Option<PeerProgress>,
+    /// Its replication progress.
+    pub progress: PeerProgress,
     /// Expiry of its certificate, if it is a gate.
     #[serde(default)]
     pub certificate_ends: Option<WallTime>,
-    /// The protocol revision that the sender supports.
-    #[serde(default)]
-    pub revision: Revision,
 }
 
 /// The leader of a datacenter that a gate reaches.
@@ -67,7 +63,7 @@ pub struct DatacenterStatus {
     pub leading: Option<Fence>,
     /// Orders the sender's statuses.
     pub version: Version,
-    /// All managers, alive or not; 0 if the sender's release does not report it.
+    /// All managers, alive or not.
     #[serde(default)]
     pub managers: u32,
     /// Managers that are alive and not overloaded.
@@ -94,17 +90,11 @@ pub struct DatacenterStatus {
     /// The highest backpressure that its leader puts on workers.
     #[serde(default)]
     pub pressure: Pressure,
-    /// The lowest revision of its managers and workers.
-    #[serde(default)]
-    pub revision: Revision,
-    /// Set if the sender gives load only to workers that know all parts of its plan.
-    #[serde(default)]
-    pub chooses_workers: bool,
     /// Set if the sender reaches no majority of the managers. It lists the workers that have
     /// neither a lease nor any load.
     #[serde(default)]
     pub stranded: Option<BTreeSet<NodeId>>,
-    /// Its workers by their capabilities, without draining ones; `None` if that is not known.
+    /// Its workers by their capabilities, without draining ones; `None` if the groups are too many.
     #[serde(default)]
     pub worker_groups: Option<Vec<WorkerGroup>>,
 }
@@ -124,12 +114,6 @@ pub const NODES_LISTED_MAX: usize = 1_000;
 /// The version of the software that this node runs.
 pub const SOFTWARE: &str = env!("CARGO_PKG_VERSION");
 
-/// Whether a node of this software version supports everything that release 0.2.0 added.
-#[must_use]
-pub fn is_current(software: &str) -> bool {
-    software != "0.1.0"
-}
-
 /// A node of a datacenter, as its leader sees it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeStatus {
@@ -143,7 +127,7 @@ pub struct NodeStatus {
     pub cores: u32,
     /// Cores available for new load.
     pub free_cores: u32,
-    /// The version of its software; empty if its release does not report it.
+    /// The version of its software.
     pub software: String,
     /// Its display name; empty if not reported.
     #[serde(default)]

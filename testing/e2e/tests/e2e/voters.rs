@@ -254,22 +254,6 @@ fn gates_and_managers_go_from_one_to_five_and_back_under_load() {
 }
 
 #[test]
-fn a_change_can_be_tried_again_while_the_version_of_a_gate_is_unknown() {
-    let world = World::new();
-    let mut cluster = Cluster::of_three(&world, "");
-    cluster.kill("g1 g2");
-    cluster.start("g1", &format!("--gates {}", cluster.list("g0 g1 g2")));
-    let (path, json) = ("/api/v1/cluster/resize", [("content-type", "application/json")]);
-
-    let (status, problem) = until("g1 lacks the version of g2", WITHIN, || {
-        let response = try_http(&cluster.apis["g1"], "POST", path, &json, r#"{"voters":5}"#);
-        response.ok().filter(|(_, problem)| problem.contains("the version of"))
-    });
-
-    assert!(status == 503 && problem.contains("retry_after_seconds"), "{status} {problem}");
-}
-
-#[test]
 fn two_commands_that_add_gates_at_once_both_get_theirs() {
     let world = World::new();
     let mut cluster = Cluster::new(&world);

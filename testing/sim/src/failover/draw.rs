@@ -92,7 +92,7 @@ fn draw_test(random: &mut SplitMix, number: usize, cluster: &Scenario) -> Test {
     let steers = if random.chance(0.3) { draw_steers(random, &plan) } else { Vec::new() };
     let cancel = random.chance(0.08).then(|| draw_cancel(random, &plan.workflows));
     draw_lifecycle(random, &mut plan);
-    plan.needs = cluster.fleet.draw_needs(random);
+    plan.needs = Fleet::draw_needs(random);
     draw_placement(random, &mut plan, cluster);
 
     let submit_at = Time::from_millis(FIRST_SUBMISSION_MS);

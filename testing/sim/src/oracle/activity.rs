@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use hyperscale_model::{AttemptId, Time};
-use hyperscale_wire::Revision;
 
 use super::Oracle;
 use crate::engine::Activity;
@@ -55,8 +54,7 @@ impl Oracle {
             span.stopped_at = now;
             self.check_supervised(now, host, step.attempt, step_length)?;
         }
-        // Workers of earlier releases can only prepare after the handover.
-        if is_first_step && host.profile.revision >= Revision::FAILOVER {
+        if is_first_step {
             self.check_drain_pause(now, step)?;
         }
         Ok(())

@@ -38,7 +38,7 @@ impl Oracle {
             return Ok(()); // A repeated offer is not a new decision.
         }
         let Some(plan) = self.plan_of(attempt.shard.job) else { return Ok(()) };
-        if worker.profile.can_run(plan) || !worker.profile.advertises_capabilities() {
+        if worker.profile.can_run(plan) {
             return Ok(());
         }
 

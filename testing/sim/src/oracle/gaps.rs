@@ -13,7 +13,6 @@ use hyperscale_metrics::LoadCause;
 use hyperscale_model::{AttemptId, JobId, PartIndex, ShardId, ShardIndex, WorkflowIndex};
 use hyperscale_plan::{Load, Steering};
 use hyperscale_results::{GapView, JobResult};
-use hyperscale_wire::Revision;
 
 use super::activity::RunSpan;
 use super::{AttemptTruth, Oracle, WorldView};
@@ -238,7 +237,6 @@ impl GapCheck<'_> {
         let Some(&returned_at) = self.oracle.available_since.get(&worker) else { return false };
 
         hosts[&worker].boot == boot
-            && hosts[&worker].profile.revision >= Revision::FAILOVER
             && ran.span.until > ran.span.sending_until
             && (ran.span.stopped_at..ran.span.stopped_at + FAULT_REACH).contains(&returned_at)
             && now > returned_at + NOTICE_TIME

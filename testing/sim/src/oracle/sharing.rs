@@ -180,15 +180,9 @@ impl CheckContext<'_> {
         Some(&(self.plans)(id.shard.job)?.workflow(id.shard.workflow)?.load)
     }
 
-    /// Whether a leader may move an attempt to other cores. All gates must have a release that
-    /// supports moves, and the load must not be one that runs only once.
+    /// Whether a leader may move an attempt to other cores. A load that runs only once must stay.
     fn may_move(&self, id: AttemptId) -> bool {
-        let is_current = self
-            .state
-            .parts
-            .get(&id.shard.part_id())
-            .is_some_and(|part| part.tenant.gates_are_current);
-        is_current && self.load_of(id).is_some_and(|load| !matches!(load, Load::Once { .. }))
+        self.load_of(id).is_some_and(|load| !matches!(load, Load::Once { .. }))
     }
 
     /// Whether an attempt is paused, and able to give its cores to another job.

@@ -102,12 +102,6 @@ impl World {
             let name = message.name();
             return Err(violation!(Unnumbered, "a {sender} sends {name} to a {receiver}"));
         }
-        if let Some(receiver) = self.hosts.get(&frame.to)
-            && receiver.role == Role::Worker
-            && !receiver.profile.knows_message(&message)
-        {
-            return Err(violation!(Unnumbered, "{} is too old for {}", frame.to, message.name()));
-        }
         Ok(message)
     }
 

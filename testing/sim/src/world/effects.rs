@@ -1,7 +1,7 @@
 //! Gives inputs to nodes, carries out their effects, and reports these to the oracle.
 
 use hyperscale_model::{NodeId, Role};
-use hyperscale_wire::{ExitProbe, ManagerToWorker, Message, WorkerToManager, encode_message};
+use hyperscale_wire::{ExitProbe, ManagerToWorker, Message, encode_message};
 use hyperscale_worker::Preparation;
 
 use super::World;
@@ -82,14 +82,6 @@ impl World {
 
     fn send_message(&mut self, from: NodeId, to: NodeId, mut message: Message) {
         if let Some(host) = self.hosts.get(&from) {
-            if host.role == Role::Worker && !host.profile.knows_message(&message) {
-                return;
-            }
-            if let Message::WorkerToManager(WorkerToManager::RenewLease { report, .. }) =
-                &mut message
-            {
-                host.profile.downgrade_report(report);
-            }
             let checked = self.oracle.on_send(self.now, host, &message);
             self.record_check(checked);
         }

@@ -62,7 +62,6 @@ impl Run {
 
     /// Starts a job, of which only `eu` has reported.
     fn start_in(mut cluster: Cluster, plan: &Plan, states: [WorkflowState; 3]) -> Self {
-        cluster.release = (hyperscale_model::RELEASE, Revision::CURRENT);
         cluster.wait(3);
         let id = cluster.submit(A, "k", plan);
         let job = cluster.accepted(id);

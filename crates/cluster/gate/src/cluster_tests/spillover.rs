@@ -277,22 +277,6 @@ fn dsp_07_a_returned_part_goes_back_if_the_next_datacenter_does_not_accept_it() 
 }
 
 #[test]
-fn a_returned_part_avoids_a_datacenter_that_is_too_old_for_its_test() {
-    let mut plan = one();
-    plan.needs.insert("step.teleport");
-    let mut cluster = Cluster::new();
-    cluster.release = ("0.2.0", Revision::CAPABILITIES);
-    let mut waiting = QueuedJob::in_cluster(cluster, 90, &plan);
-    assert_ne!(waiting.asked_back(), [].into());
-    waiting.cluster.outdated.insert(waiting.there);
-    waiting.cluster.wait(4);
-
-    waiting.give_back();
-
-    assert_eq!(waiting.offered_to(1), [waiting.here].into());
-}
-
-#[test]
 fn a_part_spills_over_only_to_free_cores_that_can_run_it() {
     let mut waiting = QueuedJob::in_cluster(cluster_with_python_in(EU), 600, &python_plan());
 

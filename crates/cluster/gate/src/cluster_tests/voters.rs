@@ -1,7 +1,6 @@
-//! Changes of the voters that are refused, and gates that cannot keep up.
+//! Changes of the voters, and gates that cannot keep up.
 
 use hyperscale_api::Resize;
-use hyperscale_wire::{BetweenPeers, PeerStatus};
 
 use super::*;
 
@@ -17,27 +16,16 @@ fn to_five() -> Request {
 }
 
 #[test]
-fn no_entry_is_written_that_a_voter_cannot_read() {
+fn the_voters_can_change_although_a_gate_has_never_reported_to_the_one_that_is_asked() {
     let mut cluster = of_three();
-    let Message::BetweenPeers(BetweenPeers::PeerStatus(status)) = cluster.gates[&C].peers.status(A)
-    else {
-        panic!("a status is a status");
-    };
-    let status = PeerStatus { software: "0.1.0".to_owned(), progress: None, ..status };
-    let message = Message::BetweenPeers(BetweenPeers::PeerStatus(status));
-    cluster.input(A, Input::Message { from: C, message });
-    let entries = cluster.log.len();
+    cluster.kill(C);
+    cluster.kill(B);
+    cluster.start(B);
+    cluster.electorate(&[A, B, C], &[]);
+    cluster.wait(5);
 
-    let asked = [to_five(), Request::HistoryImported].map(|request| cluster.ask_only(A, request));
+    let id = cluster.ask(B, to_five());
 
-    for id in asked {
-        let Reply::Error(error) = &cluster.replies[&id] else { panic!("{:?}", cluster.replies) };
-        assert!(error.message.contains("runs Hyperscale 0.1.0; upgrade it"), "{error}");
-    }
-    assert_eq!(cluster.log.len(), entries);
-    // Its next status has the version of this build.
-    cluster.wait(2);
-    let id = cluster.ask(A, to_five());
     assert!(matches!(cluster.replies[&id], Reply::Resized), "{:?}", cluster.replies[&id]);
 }
 

@@ -2,15 +2,14 @@
 //!
 //! A *part* is the share of a job that runs in one datacenter. A *spillover* moves a part that is
 //! still waiting for cores. A *work pool* holds shared iterations or unique data rows, which are
-//! handed out on demand. A node's *revision* says which protocol features it supports.
+//! handed out on demand.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hyperscale_api::{RequestError, RequestErrorKind};
-use hyperscale_model::{DatacenterHealth, DatacenterId, JobId, PartId, PartIndex, Role, Time};
+use hyperscale_model::{DatacenterHealth, DatacenterId, JobId, PartId, PartIndex, Time};
 use hyperscale_plan::{Datacenters, Plan, RunSettings, Slice, Split, WorkPool};
-use hyperscale_wire::{NodeStatus, Revision, is_current};
 
 use crate::router::{
     Candidate, Exclusion, QueuedPart, Ranking, Requirements, is_too_long, rank, spill,
@@ -52,9 +51,6 @@ impl Gate {
                 reasons => format!("no datacenter can run the job: {reasons}"),
             }));
         }
-        if let Some(message) = chosen.iter().find_map(|name| self.why_too_old(plan, name)) {
-            return Err(no_datacenter(message));
-        }
 
         let targets = self.divide_load(plan, &chosen, &candidates);
         Ok((targets, left_out_of(&ranking, &plan.run.datacenters, chosen.len())))
@@ -90,7 +86,7 @@ impl Gate {
             Split::Weighted | Split::Even | Split::Shares(_) => (divided, whole),
         };
         let pool_shares: Vec<_> =
-            self.work_pools(plan, chosen).iter().map(|pool| pool.shares(plan, &slices)).collect();
+            self.work_pools(plan).iter().map(|pool| pool.shares(plan, &slices)).collect();
 
         let mut targets = Vec::new();
         for (index, (slice, rows)) in slices.into_iter().zip(rows).enumerate() {
@@ -107,62 +103,23 @@ impl Gate {
         targets
     }
 
-    /// The work pools of a job. There are none, and counted work has fixed shares, if some node
-    /// does not support pools, or if a local run has no workflows that compete for the same work.
-    fn work_pools(&self, plan: &Plan, datacenters: &[&DatacenterId]) -> Vec<WorkPool> {
+    /// The work pools of a job. There are none, and counted work has fixed shares, if a local run
+    /// has no workflows that compete for the same work.
+    fn work_pools(&self, plan: &Plan) -> Vec<WorkPool> {
         let pools = WorkPool::of(plan);
-        let revisions = datacenters.iter().map(|name| self.datacenters.revision(name));
-        let is_supported = revisions.fold(self.peers.revision(), Ord::min) >= Revision::RECOVERY;
         let is_contended =
             !self.config.has_only_local_worker || pools.iter().any(|pool| pool.readers.len() > 1);
-        if is_supported && is_contended { pools } else { Vec::new() }
+        if is_contended { pools } else { Vec::new() }
     }
 
-    /// Why a datacenter cannot run a plan, if its workers would ignore or misread a part of it.
-    fn why_too_old(&self, plan: &Plan, datacenter: &DatacenterId) -> Option<String> {
-        let nodes = &self.datacenters.status_of(datacenter)?.nodes;
-        let revision = self.datacenters.revision(datacenter);
-        if let Some(addition) = hyperscale_migrate::unknown_at_revision(plan, revision) {
-            return Some(format!(
-                "datacenter `{datacenter}` cannot run the job: the test uses {addition}, which the \
-                 release of some of its workers or managers does not know; upgrade them"
-            ));
-        }
-
-        let workers = || nodes.iter().filter(|node| node.role == Role::Worker && !node.load.lost);
-        let is_old = |node: &NodeStatus| !is_current(&node.software);
-        // Not every leader can keep the load away from old workers.
-        let may_choose = self.datacenters.status_of(datacenter)?.chooses_workers;
-        let is_unavoidable = workers().any(is_old) && (!may_choose || workers().all(is_old));
-        if !is_unavoidable {
-            return None;
-        }
-
-        let addition = hyperscale_migrate::feature_added_in_0_2(plan)?;
-        Some(format!(
-            "datacenter `{datacenter}` cannot run the job: the test uses {addition}, which its \
-             workers of release 0.1.0 do not know; upgrade them"
-        ))
-    }
-
-    /// The best datacenter for the share of a part that leaves its own. `needs` is the lowest
-    /// revision that can take it.
-    pub(crate) fn substitute_datacenter(
-        &self,
-        now: Time,
-        job: JobId,
-        needs: Revision,
-    ) -> Option<DatacenterId> {
+    /// The best datacenter for the share of a part that leaves its own.
+    pub(crate) fn substitute_datacenter(&self, now: Time, job: JobId) -> Option<DatacenterId> {
         let state = self.state.jobs.get(&job)?;
         let plan = self.owned_jobs.get(&job)?.plan();
         let ranking = rank(now, &self.datacenters.candidates(now), &requirements_of(&plan.run));
         let ranking = self.datacenters.prefer_capable(ranking, plan);
         let mut names = ranking.order.into_iter().map(|ranked| ranked.datacenter);
-        names.find(|name| {
-            !state.has_tried(name)
-                && self.datacenters.revision(name) >= needs
-                && self.why_too_old(plan, name).is_none()
-        })
+        names.find(|name| !state.has_tried(name))
     }
 
     /// The datacenters that the test allows, and that could take over its workflows now, best first.
@@ -172,8 +129,6 @@ impl Gate {
             self.datacenters.silence(now, datacenter).is_none()
                 && self.datacenters.status_of(datacenter).is_some_and(|status| status.workers > 0)
                 && self.datacenters.can_run(datacenter, plan)
-                && self.datacenters.revision(datacenter) >= Revision::RECOVERY
-                && self.why_too_old(plan, datacenter).is_none()
         });
 
         let ranking = rank(now, &candidates, &requirements_of(&plan.run));
@@ -186,9 +141,6 @@ impl Gate {
         let Some((target, _)) = state.parts.get(usize::from(part.0)) else { return };
         let failed = target.datacenter.clone();
         let fence = state.fence;
-        // Fixed shares in one datacenter would overlap the work pools of another.
-        let is_shared = target.work_pools.iter().any(|share| share.is_shared);
-        let needs = if is_shared { Revision::RECOVERY } else { Revision::default() };
 
         // The failure lowers the datacenter's rank for later jobs too.
         if let Some(record) = self.datacenters.records.get_mut(&failed) {
@@ -198,7 +150,7 @@ impl Gate {
             self.datacenters.breakers.observe(now, &leader, false);
         }
 
-        let Some(to) = self.substitute_datacenter(now, job, needs) else { return };
+        let Some(to) = self.substitute_datacenter(now, job) else { return };
         let entry = Entry::PartMoved { job, fence, part, to, returned: None };
         self.propose(now, ProposalSubject::Job(JobChange::Move, job, u64::from(part.0)), &entry);
     }
@@ -240,7 +192,7 @@ impl Gate {
         // queue, is not much farther away, and at least halves the wait.
         spill(&waiting, &candidates, &ranking)
             .filter(|name| self.datacenters.has_capable_cores(name, owned.plan(), waiting.cores))
-            .find(|name| !has_had_part(name) && self.why_too_old(owned.plan(), name).is_none())
+            .find(|name| !has_had_part(name))
             .cloned()
     }
 
@@ -254,10 +206,7 @@ impl Gate {
             rank(now, &self.datacenters.candidates(now), &requirements_of(&owned.plan().run));
         let ranking = self.datacenters.prefer_capable(ranking, owned.plan());
         let eligible = || ranking.order.iter().map(|ranked| &ranked.datacenter);
-        let other = eligible().find(|name| {
-            **name != from.datacenter && self.why_too_old(owned.plan(), name).is_none()
-        });
-        // The release of the previous datacenter was checked when the part went there.
+        let other = eligible().find(|name| **name != from.datacenter);
         let previous = eligible().find(|name| **name == from.datacenter);
         let capable = other.filter(|name| self.datacenters.can_run(name, owned.plan()));
         let Some(to) = capable.or(previous).or(other).cloned() else { return };

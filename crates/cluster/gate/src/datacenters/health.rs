@@ -70,9 +70,7 @@ mod tests {
             nodes: Vec::new(),
             demand: Demand::default(),
             pressure: Pressure::Throttle,
-            chooses_workers: false,
             worker_groups: None,
-            revision: Default::default(),
             stranded: None,
         }
     }

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use hyperscale_model::{DatacenterId, JobId, PartId, PartIndex, Time, WorkflowIndex};
 use hyperscale_plan::{Load, Plan, UniqueRows};
-use hyperscale_wire::{Revision, WorkflowState};
+use hyperscale_wire::WorkflowState;
 
 use self::leftover::Leftover;
 pub(super) use self::outcome::{cleanup_status, report_before_cleanup};
@@ -65,7 +65,7 @@ impl Gate {
             entry.clone()
         } else {
             let Some(leftover) = self.leftover(now, part) else { return false };
-            let Some(cleanup) = self.movable_cleanup(part, &leftover) else { return false };
+            let Some(cleanup) = movable_cleanup(&leftover) else { return false };
             if may_wait && leftover.awaits_final_reports() {
                 return true;
             }
@@ -108,23 +108,6 @@ impl Gate {
             lacks_workers: self.datacenters.lacks_workers_for(datacenter, owned.plan()),
             elapsed: self.elapsed(now, part.job),
         })
-    }
-
-    /// The work that a cleanup part can take over; `None` if there is none.
-    fn movable_cleanup(&self, part: PartId, leftover: &Leftover<'_>) -> Option<Cleanup> {
-        // An older leader reports published values only if the load is shared or may move. The
-        // revision alone does not identify such a leader, because an old worker lowers it too.
-        let datacenter = &leftover.job.target(part.part)?.datacenter;
-        let status = self.datacenters.status_of(datacenter);
-        let may_withhold_values = !leftover.is_shared
-            && leftover.lacks_published_values()
-            && status.is_some_and(|status| status.revision < Revision::FAILOVER);
-        if self.peers.revision() < Revision::FAILOVER || may_withhold_values {
-            return None;
-        }
-
-        let plan = leftover.owned.plan();
-        leftover.cleanup(|workflow| !uses_unique_rows(plan, workflow))
     }
 
     /// The best datacenter to clean up after a part. One that has run the job is known to reach
@@ -171,7 +154,7 @@ impl Gate {
         let leftover = self.leftover(now, part)?;
         let can_move = is_due
             && leftover.has_begun()
-            && self.movable_cleanup(part, &leftover).is_some()
+            && movable_cleanup(&leftover).is_some()
             && self.cleanup_datacenter(now, part).is_some();
         can_move.then(|| (since + CLEANUP_WAIT).since(now))
     }
@@ -191,6 +174,12 @@ impl Gate {
         let text = format!("{to} takes over {}", names.join(", "));
         self.add_job_event(now, job, "datacenter", text);
     }
+}
+
+/// The work that a cleanup part can take over; `None` if there is none.
+fn movable_cleanup(leftover: &Leftover<'_>) -> Option<Cleanup> {
+    let plan = leftover.owned.plan();
+    leftover.cleanup(|workflow| !uses_unique_rows(plan, workflow))
 }
 
 /// The parts from which no other part has taken over.

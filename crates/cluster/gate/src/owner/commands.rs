@@ -8,7 +8,7 @@ use std::time::Duration;
 use hyperscale_model::{PartId, Time};
 use hyperscale_plan::Plan;
 use hyperscale_wire::{
-    GateToManager, PartOffer, PartTerms, Resumption, Revision, StopMode, StopReason, Tenant,
+    GateToManager, PartOffer, PartTerms, Resumption, StopMode, StopReason, Tenant,
 };
 
 use crate::Gate;
@@ -139,8 +139,6 @@ impl Gate {
             tenant: Tenant {
                 client: Some(state.key.client.clone()),
                 cores_max: self.config.allowances.cores.of(&state.key.client),
-                // "Current" means release 0.2.0 or later.
-                gates_are_current: self.peers.are_current(),
             },
             terms: self.terms(state, target, &owned.plan),
             is_known,
@@ -152,24 +150,17 @@ impl Gate {
         }
     }
 
-    /// How a part cooperates with other datacenters. Common starts and moves need the support of
-    /// all gates and of the part's datacenter.
+    /// How a part cooperates with other datacenters.
     fn terms(&self, job: &Job, target: &Target, plan: &Plan) -> PartTerms {
         if target.cleanup.is_some() {
             return PartTerms::default(); // It runs alone.
         }
 
-        let is_supported = self.peers.revision().min(self.datacenters.revision(&target.datacenter))
-            >= Revision::RECOVERY;
         let shares = job.latest_parts().count();
         PartTerms {
             work_pools: target.work_pools.clone(),
-            start_wait: if is_supported && shares > 1 {
-                self.config.start_wait
-            } else {
-                Duration::ZERO
-            },
-            may_move: is_supported && self.datacenters.count() > shares && is_movable(plan),
+            start_wait: if shares > 1 { self.config.start_wait } else { Duration::ZERO },
+            may_move: self.datacenters.count() > shares && is_movable(plan),
         }
     }
 }

@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use hyperscale_model::{JobId, NodeId, PartId, PartIndex, Time, WorkflowIndex};
-use hyperscale_wire::{GateToManager, Revision, WorkflowState};
+use hyperscale_wire::{GateToManager, WorkflowState};
 
 use crate::Gate;
 use crate::owner::OwnedJob;
@@ -105,11 +105,10 @@ impl Gate {
         // for another.
         let extended_by = owned.deadline() - owned.plan.run.deadline;
         // A part grants extensions itself, and `report.extended_by` confirms the one that it got
-        // from this gate. Nodes before `Revision::RECOVERY` do not support the latter.
+        // from this gate.
         let own_extension: Duration =
             report.scheduling.deadline_extensions.iter().map(|extension| extension.by).sum();
-        let lacks_extension = own_extension.max(report.extended_by) < extended_by
-            && self.datacenters.revision(datacenter(index)) >= Revision::RECOVERY;
+        let lacks_extension = own_extension.max(report.extended_by) < extended_by;
 
         let start = owned.startable_workflows(state, index, is_silent);
         if state.is_open(index) && (!start.is_empty() || lacks_extension) {

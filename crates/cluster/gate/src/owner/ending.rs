@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use hyperscale_model::{EndStatus, JobId, PartId, PartIndex, Time, Verdict};
+use hyperscale_model::{EndStatus, JobId, PartId, PartIndex, Time};
 use hyperscale_plan::Plan;
 use hyperscale_results::JobResult;
 use hyperscale_wire::{GateToManager, encode_value};
@@ -98,9 +98,8 @@ impl Gate {
         let interval = self.config.evaluation_interval * self.evaluation_slowdown();
         let Some(owned) = self.owned_jobs.get_mut(&job) else { return };
         owned.next_evaluation = now + interval;
-        // Thresholds that cover only a period need the metrics of that period to be retained. The
-        // flag says that all gates run a release that can replicate these periods.
-        owned.keep_periods(elapsed, self.peers.are_current());
+        // Thresholds that cover only a period need the metrics of that period to be retained.
+        owned.keep_periods(elapsed, true);
         // `None` means that this is not the final evaluation.
         let aborting = owned.evaluate_thresholds(state, elapsed, None);
 
@@ -184,7 +183,7 @@ impl Gate {
 
         // The periods that thresholds cover shift with waits and pauses, so they are updated once
         // more.
-        owned.keep_periods(length, self.peers.are_current());
+        owned.keep_periods(length, true);
         owned.add_job_event(elapsed, "ended", format!("the job ended: {}", status.as_str()));
         let closing = Closing { job, status: &status, length, elapsed, is_incomplete };
         let (mut result, partial) =
@@ -227,17 +226,13 @@ impl Gate {
         };
         let hash = self.blobs.insert(bytes.clone());
 
-        let verdict = result.summary.verdict;
-        // Gates before 0.2.0 cannot read an inconclusive verdict, so a separate flag carries it.
-        let is_inconclusive = verdict == Verdict::Inconclusive;
-        let verdict = if is_inconclusive { Verdict::NotEvaluated } else { verdict };
         let entry = Entry::JobEnded {
             job,
             fence: owned.fence,
             result: hash,
             status,
-            verdict,
-            is_inconclusive,
+            verdict: result.summary.verdict,
+            is_inconclusive: false,
             partial,
             at,
         };

@@ -14,7 +14,6 @@ use std::time::Duration;
 
 use hyperscale_api::RequestErrorKind;
 use hyperscale_model::{Fence, JobId};
-use hyperscale_wire::Revision;
 
 use crate::Gate;
 use crate::chart_update::{ChartCursor, ChartUpdate};
@@ -49,8 +48,8 @@ impl Claim {
 }
 
 impl Exporting {
-    /// `shown` is the bound to assume if the claims are unknown, as they are after an owner of an
-    /// earlier release.
+    /// `shown` is the bound to assume if the replica has no claim. A release that exported without
+    /// claims may have stored it.
     pub(super) fn taken_over(claimed: Option<Exported>, shown: Duration) -> Self {
         let guess =
             Exported { certainly: shown.saturating_sub(Duration::from_secs(2)), at_most: shown };
@@ -59,8 +58,8 @@ impl Exporting {
 }
 
 impl OwnedJob {
-    /// Claims the windows of `update`. The claim only enters the replicas if all gates can read it.
-    fn claim(&mut self, after: ChartCursor, update: ChartUpdate, all_gates_read_claims: bool) {
+    /// Claims the windows of `update`.
+    fn claim(&mut self, after: ChartCursor, update: ChartUpdate) {
         let before = self.exporting.claimed.unwrap_or(self.exporting.inherited);
         let at_most = before.at_most.max(update.seen.until);
         // Late metrics change windows that were sent before; inherited ones are not sent again.
@@ -68,10 +67,8 @@ impl OwnedJob {
         let inherited = Some(self.exporting.inherited.at_most).filter(|until| after.until < *until);
         let claim = Exported { certainly: first.max(inherited.unwrap_or_default()), at_most };
 
-        if all_gates_read_claims {
-            self.exporting.claimed = Some(claim);
-            self.changes.push(Change::Exported(claim));
-        }
+        self.exporting.claimed = Some(claim);
+        self.changes.push(Change::Exported(claim));
         self.statistics.is_dirty = true;
         self.exporting.pending = Some(Claim { after, update, position: None });
     }
@@ -92,8 +89,6 @@ impl Gate {
 
     /// Responds with the windows after the cursor that the gate's outputs may send now.
     pub(crate) fn export(&mut self, id: RequestId, job: JobId, fence: Fence, after: ChartCursor) {
-        // Gates before this protocol revision cannot decode a claim in a replica.
-        let all_gates_read_claims = self.peers.revision() >= Revision::RECOVERY;
         let owned = self.owned_jobs.get_mut(&job).filter(|owned| owned.fence == fence);
         let Some((owned, state)) = owned.zip(self.state.jobs.get(&job)) else {
             return self.reply_error(id, RequestErrorKind::NotFound, "another gate owns the job");
@@ -111,7 +106,7 @@ impl Gate {
             None => {
                 let update = owned.new_charts(job, state, after);
                 if !update.windows.is_empty() {
-                    owned.claim(after, update, all_gates_read_claims);
+                    owned.claim(after, update);
                 }
                 None
             }

@@ -21,7 +21,7 @@ use hyperscale_metrics::{Delta, LoadCause};
 use hyperscale_model::{AttemptId, NodeId, PartIndex, Time};
 use hyperscale_plan::{Load, Pauses, Slice};
 use hyperscale_results::{GapView, gap_view};
-use hyperscale_wire::{Gap, Revision};
+use hyperscale_wire::Gap;
 
 use crate::Gate;
 use crate::owner::OwnedJob;
@@ -84,7 +84,7 @@ impl Gate {
         let Some(owned) = self.owned_jobs.get_mut(&attempt.shard.job) else { return };
 
         let is_news = owned.ending.is_none() && owned.statistics.note_last_active(attempt, at);
-        if is_news && self.peers.revision() >= Revision::FAILOVER {
+        if is_news {
             owned.changes.push(Change::LastActive { attempt, at });
         }
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use hyperscale_model::{Fence, JobId, PartIndex, Time};
 use hyperscale_plan::{DecodePlanError, Plan, Secrets};
-use hyperscale_wire::{PartReport, Revision};
+use hyperscale_wire::PartReport;
 
 use super::export::Exporting;
 use crate::Gate;
@@ -68,8 +68,6 @@ impl Gate {
         let mut statistics = statistics.into_owned();
         // The previous owner may have shown metrics that it had not replicated yet.
         let unreplicated = if is_new { Duration::ZERO } else { self.config.checkpoint };
-        // An owner of an earlier release exports without claims, so a stored claim may be outdated.
-        let exported = if self.peers.revision() >= Revision::RECOVERY { exported } else { None };
         let exporting = Exporting::taken_over(exported, statistics.complete_until() + unreplicated);
         // Any earlier acknowledgment may have been lost.
         statistics.acknowledge_again();

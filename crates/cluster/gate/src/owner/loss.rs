@@ -12,7 +12,7 @@ use hyperscale_plan::units::show_duration;
 use hyperscale_plan::{
     Datacenters, Load, LoadKind, Pauses, Plan, TestClock, UniqueRows, Workflow, WorkflowTimes,
 };
-use hyperscale_wire::{InheritedProgress, PartReport, Revision, WorkflowState};
+use hyperscale_wire::{InheritedProgress, PartReport, WorkflowState};
 
 use crate::io::Event;
 use crate::owner::WorkerWait;
@@ -227,13 +227,11 @@ impl Gate {
 
         let may_move = self.may_continue_elsewhere(now, state, &target.datacenter, loss);
         // `report.may_move` confirms that the datacenter had committed to the terms that allow a
-        // move. The substitute needs `Revision::RECOVERY` in order to resume a load midway.
+        // move.
         let workflows = report
             .filter(|report| may_move && report.may_move)
             .and_then(|report| inherited_progress(&owned.plan, report, self.elapsed(now, job)));
-        let Some((workflows, to)) =
-            workflows.zip(self.substitute_datacenter(now, job, Revision::RECOVERY))
-        else {
+        let Some((workflows, to)) = workflows.zip(self.substitute_datacenter(now, job)) else {
             return self.end_part(now, part, end);
         };
         let entry =
@@ -256,10 +254,7 @@ impl Gate {
             Some(Loss::Unreachable | Loss::NoWorkers) | None => false,
         };
         let is_unchanged = job.steers.is_empty() && job.stopped_workflows.is_empty();
-        has_stopped
-            && is_unchanged
-            && !job.is_stopping()
-            && self.peers.revision() >= Revision::RECOVERY
+        has_stopped && is_unchanged && !job.is_stopping()
     }
 
     pub(crate) fn on_part_continued(&mut self, now: Time, job: JobId, to: &DatacenterId) {

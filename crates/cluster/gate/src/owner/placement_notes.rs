@@ -140,10 +140,6 @@ pub(super) fn wait_reason(scheduling: &PartScheduling) -> Option<String> {
         (Lack::Allowance, _) => {
             return Some("cores: the client has reached its --max-cores limit".to_owned());
         }
-        _ if scheduling.lacks_release => {
-            "cores: the free cores are on workers of an earlier release, which cannot run it"
-                .to_owned()
-        }
         (Lack::Workers, Some(details)) if details.workers_wanted > 1 => describe_workers(details),
         (Lack::Workers | Lack::Cores, Some(details)) => describe_cores(details),
         (Lack::Workers, None) => "more workers with a free core".to_owned(),

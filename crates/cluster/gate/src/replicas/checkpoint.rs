@@ -87,15 +87,14 @@ pub(crate) enum Change {
     /// New value of [`Checkpoint::steers`].
     Steers(usize),
     Report(Box<PartReport>),
-    /// The periods that thresholds evaluate. Gates before 0.2.0 cannot read it.
+    /// The periods that thresholds evaluate.
     Periods {
         periods: Vec<Period>,
         is_by_part: bool,
     },
-    /// Only sent if all gates have [`Revision::RECOVERY`](hyperscale_wire::Revision).
+    /// The owner's claim of the windows that it may export.
     Exported(Exported),
-    /// An attempt was still sending load at this job time. Only sent if all gates have
-    /// [`Revision::FAILOVER`](hyperscale_wire::Revision).
+    /// An attempt was still sending load at this job time.
     LastActive {
         attempt: AttemptId,
         at: Duration,

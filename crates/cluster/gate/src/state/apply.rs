@@ -174,7 +174,6 @@ impl State {
                 require(!job.has_open_parts())?;
                 job.ended = Some(JobEnd {
                     status: status.clone(),
-                    // Gates before 0.2.0 cannot read this verdict, so a separate flag carries it.
                     verdict: if *is_inconclusive { Verdict::Inconclusive } else { *verdict },
                     partial: *partial,
                     at: *at,

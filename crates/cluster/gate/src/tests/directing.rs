@@ -2,7 +2,7 @@
 
 use hyperscale_api::Directive;
 use hyperscale_plan::{DIRECTOR_SILENCE_MAX, Director, ScaleLevel};
-use hyperscale_wire::{Revision, StopReason};
+use hyperscale_wire::StopReason;
 
 use super::*;
 
@@ -18,16 +18,6 @@ fn directed_plan(director: Director) -> Plan {
 
 impl Rig {
     pub(super) fn run_directed(&mut self, director: Director) -> PartId {
-        self.version += 1;
-        let version = hyperscale_model::Version(self.version);
-        let status = DatacenterStatus {
-            version,
-            revision: Revision::CURRENT,
-            ..self.status.clone().unwrap()
-        };
-        self.status = Some(status.clone());
-        self.message(Message::ManagerToGate(ManagerToGate::DatacenterStatus(status)));
-
         let part = self.submit(&directed_plan(director));
         self.report(part, 1, 1, WorkflowState::Running);
         part
@@ -78,22 +68,6 @@ fn a_command_obeys_the_quota_and_rules_out_scaling() {
 
     refused(rig.set_vus(job, 2, 11), RequestErrorKind::OverQuota, "--max-vus");
     refused(rig.steer(job, None, &[("a", "1")]), RequestErrorKind::CannotSteer, "directs");
-}
-
-#[test]
-fn an_older_datacenter_gets_no_directed_job() {
-    let mut rig = Rig::new();
-    let plan = directed_plan(Director::Required).to_bytes();
-
-    let reply = rig.ask(Request::Submit {
-        key: "once".to_owned(),
-        plan,
-        blobs: Vec::new(),
-        secrets: Secrets::default(),
-    });
-
-    // A gate that has just started lets the client retry, because more datacenters may connect.
-    refused(reply.unwrap(), RequestErrorKind::NotReady, "the test uses `load.directed`");
 }
 
 #[test]

@@ -21,7 +21,6 @@ fn worker(number: u64, free: u32) -> Candidate {
         incarnation: Incarnation(1),
         free,
         fitness: Default::default(),
-        release: Default::default(),
     }
 }
 

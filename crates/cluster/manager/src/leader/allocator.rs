@@ -3,15 +3,13 @@
 //! An *allocation* is a set of cores on one worker, and its *holders* are the attempts that run
 //! there. It has *headroom* if another job may join them.
 
-use hyperscale_migrate::WorkerRelease;
 use hyperscale_model::{AttemptId, PartId, Time};
 use hyperscale_plan::Plan;
-use hyperscale_wire::{Lack, is_current};
+use hyperscale_wire::Lack;
 
 use crate::core_pool::{Claimant, CorePool, Holder, SHARED_MAX};
 use crate::placement::Allocation;
 use crate::refusals::{has_had_fit_worker, unfit_workers};
-use crate::sizing::Sizing;
 use crate::state::{Attempt, Part};
 use crate::{Leadership, Manager};
 
@@ -77,20 +75,20 @@ impl Manager {
     fn add_to_pool(&self, pool: &mut CorePool, id: AttemptId, attempt: &Attempt) {
         let Some(part) = self.state.part_of(id) else { return };
 
-        // Workers of release 0.1.0 can neither release paused cores nor share a core between jobs.
-        let report = self.workers.get(&attempt.worker).and_then(|view| view.report.as_ref());
-        let is_elastic = report.is_some_and(|report| is_current(&report.software));
+        // The usage of an attempt is unknown until its worker has reported to this leader.
+        let has_report =
+            self.workers.get(&attempt.worker).is_some_and(|view| view.report.is_some());
         let usage = self.usage_of(id);
         // `busy` and `SHARED_MAX` are thousandths of a core.
         let has_headroom =
-            is_elastic && u32::from(usage.busy) < SHARED_MAX && usage.stalled_ms < STALLED_AFTER_MS;
+            has_report && u32::from(usage.busy) < SHARED_MAX && usage.stalled_ms < STALLED_AFTER_MS;
 
         let holder = Holder {
             attempt: id,
             client: part.tenant.client.clone(),
             portion: attempt.portion,
             // An idle attempt is paused, and would release its cores to another job.
-            is_idle: is_elastic && self.is_idle(id, part),
+            is_idle: has_report && self.is_idle(id, part),
             is_handing_over: attempt.handed_over_at.is_some(),
         };
         let allocation = Allocation {
@@ -103,34 +101,19 @@ impl Manager {
         };
         pool.add_holder(allocation, holder, has_headroom);
     }
+}
 
+impl<'a> Claimant<'a> {
     /// The limits and requirements under which a part gets cores.
-    pub(super) fn claimant<'a>(&self, id: PartId, part: &'a Part, plan: &'a Plan) -> Claimant<'a> {
-        let mut release_min = self.releases.get(&part.plan).copied().unwrap_or_default();
-        if !part.work_pools.is_empty() {
-            // Older workers cannot draw from work pools.
-            release_min = release_min.max(WorkerRelease::Recovery);
-        }
-
-        Claimant {
+    pub(super) fn of(id: PartId, part: &'a Part, plan: &'a Plan) -> Self {
+        Self {
             part: id,
             client: part.tenant.client.as_ref(),
             cores_max: plan.run.cores,
             workers_max: plan.run.workers,
             allowance: part.tenant.cores_max,
             needs: &plan.needs,
-            release_min,
             waits_for_fit_worker: has_had_fit_worker(part),
         }
-    }
-
-    /// Whether all gates and managers support shared cores, moves, and extensions.
-    pub(super) fn supports_elastic_cores(&self, part: &Part) -> bool {
-        part.tenant.gates_are_current && self.peers.are_current()
-    }
-
-    /// A load that could not grow later takes all cores at once.
-    pub(super) fn sizing(&self, part: &Part) -> Sizing {
-        if self.supports_elastic_cores(part) { self.config.sizing } else { Sizing::All }
     }
 }

@@ -7,7 +7,7 @@ use hyperscale_wire::{Demand, Lack, WaitingJob};
 
 use super::Leading;
 use super::allocator::CoreDemand;
-use crate::core_pool::{CorePool, SHARED_MAX};
+use crate::core_pool::{Claimant, CorePool, SHARED_MAX};
 use crate::{Leadership, Manager};
 
 /// Maximum number of waiting jobs that are reported to gates.
@@ -43,7 +43,7 @@ impl Manager {
                 continue;
             }
 
-            let claimant = self.claimant(demand.part, part, plan);
+            let claimant = Claimant::of(demand.part, part, plan);
             let allowance =
                 allowances.entry(claimant.client).or_insert_with(|| pool.allowance(claimant));
             let cores = demand.cores.min(*allowance);

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use hyperscale_model::{NodeId, Time};
-use hyperscale_wire::{ExitProbe, ProcessIdentity, Revision};
+use hyperscale_wire::{ExitProbe, ProcessIdentity};
 
 use crate::roster::WorkerView;
 use crate::{Event, Leadership, Manager, Output};
@@ -82,8 +82,7 @@ impl Manager {
         }
     }
 
-    /// The nodes that may see the lock file of a process: the workers on its host, and all managers
-    /// that understand the inquiry.
+    /// The nodes that may see the lock file of a process: the workers on its host, and managers.
     fn nodes_that_may_see(&self, process: &ProcessIdentity) -> Vec<NodeId> {
         if process.host.is_empty() {
             return Vec::new(); // The process has no lock file.
@@ -92,8 +91,7 @@ impl Manager {
         let workers = self.workers.iter().filter(|(_, view)| {
             view.is_connected && view.process().is_some_and(|other| other.host == process.host)
         });
-        let managers =
-            self.peers.statuses().filter(|(_, status)| status.revision >= Revision::RECOVERY);
-        workers.map(|(&worker, _)| worker).chain(managers.map(|(manager, _)| manager)).collect()
+        let managers = self.peers.statuses().map(|(manager, _)| manager);
+        workers.map(|(&worker, _)| worker).chain(managers).collect()
     }
 }

@@ -8,7 +8,6 @@ use hyperscale_model::AttemptId;
 use hyperscale_plan::Load;
 use hyperscale_wire::{AttemptPhase, AttemptReport};
 
-use super::workflow_view::WorkflowView;
 use crate::Manager;
 
 impl Manager {
@@ -24,12 +23,5 @@ impl Manager {
     /// Whether another attempt could continue the load. One that runs once could only be repeated.
     pub(super) fn can_continue_elsewhere(&self, id: AttemptId) -> bool {
         self.planned_workflow(id).is_some_and(|planned| !matches!(planned.load, Load::Once { .. }))
-    }
-
-    /// Whether two attempts of the same shard may be open at once during a handover.
-    pub(super) fn may_overlap_attempts(&self, view: &WorkflowView<'_>) -> bool {
-        // If each VU owns a row, the VUs of both attempts would use the same rows. Managers of
-        // release 0.1.0 do not know overlapping attempts.
-        !view.plan.vus_own_unique_rows(view.index) && self.peers.are_current()
     }
 }

@@ -75,7 +75,6 @@ impl Manager {
         let Leadership::Leading(leading) = &self.leadership else { return false };
 
         self.stays_paused(id.shard.part_id(), part)
-            && self.supports_elastic_cores(part)
             && self.can_continue_elsewhere(id)
             && leading
                 .live_attempts
@@ -137,7 +136,7 @@ impl Manager {
             let Some(part) = self.state.parts.get(&part_id) else { continue };
             let Some(plan) = self.plans.get(&part.plan) else { continue };
 
-            let claimant = self.claimant(part_id, part, plan);
+            let claimant = Claimant::of(part_id, part, plan);
             let allowed = self.growth_allowed(pool, claimant, growth, &promised);
             let wanted = (growth.wanted - growth.kept).min(allowed);
             let added = unpromised_cores(pool, claimant, wanted, &promised);
@@ -249,7 +248,7 @@ impl Manager {
 
         // `Sizing::Need` adds cores on demand. Otherwise, the load got all its cores at the start.
         let may_grow =
-            self.sizing(part) == Sizing::Need && part.stop.is_none() && !part.steering.is_paused;
+            self.config.sizing == Sizing::Need && part.stop.is_none() && !part.steering.is_paused;
         // Growing may split the shard's slice, its share of the load and of the part's unique rows.
         // A slice can be subdivided only a limited number of times.
         let can_be_split =

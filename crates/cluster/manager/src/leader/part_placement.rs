@@ -42,7 +42,7 @@ impl Manager {
         let one_core =
             CoreDemand { part: *id, cores: 1, portion: None, lack: Lack::Cores, is_running: false };
 
-        if self.sizing(part) == Sizing::Need && is_small(plan, &part.slice) {
+        if self.config.sizing == Sizing::Need && is_small(plan, &part.slice) {
             let portions = workflows.iter().map(|view| portion(view.planned, &part.slice));
             return CoreDemand { portion: Some(portions.sum()), ..one_core };
         }
@@ -68,7 +68,7 @@ impl Manager {
         demand: &CoreDemand,
         parts_behind: u32,
     ) -> Result<Placements, Lack> {
-        let claimant = self.claimant(ready.id, ready.part, ready.plan);
+        let claimant = Claimant::of(ready.id, ready.part, ready.plan);
         // The reason to report if nothing is placed: the client's limit, or a lack of free cores.
         let shortage = pool.shortage_for(claimant);
         let is_small = demand.portion.is_some();
@@ -118,7 +118,7 @@ impl Manager {
         parts_behind: u32,
     ) -> Result<Placements, Lack> {
         let ReadyPart { id, part, plan, workflows } = ready;
-        let claimant = self.claimant(*id, part, plan);
+        let claimant = Claimant::of(*id, part, plan);
         let allowed = pool.cores_allowed(claimant);
         let free = pool.free();
 
@@ -140,7 +140,7 @@ impl Manager {
             .collect();
         let estimated = saturating_sum(estimates.iter().copied());
 
-        let wanted = match (plan.run.cores, self.sizing(part)) {
+        let wanted = match (plan.run.cores, self.config.sizing) {
             // `allowed` limits this to the number that the test requests.
             (Some(_), _) => useful,
             // Leave an equal share of the free cores to each later part.

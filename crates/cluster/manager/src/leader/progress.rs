@@ -116,15 +116,14 @@ impl Manager {
         let Some(part) = self.state.part_of(reported.attempt) else { return false };
         let stalled_for = Duration::from_millis(reported.usage.stalled_ms.into());
 
-        let should_replace = match reported.phase {
+        match reported.phase {
             AttemptPhase::Preparing => stalled_for >= self.config.job_silence * PREPARING_FACTOR,
             AttemptPhase::Running | AttemptPhase::Paused => {
                 stalled_for >= self.config.job_silence + part.window
                     && self.can_continue_elsewhere(reported.attempt)
             }
             AttemptPhase::Prepared | AttemptPhase::Ended => false,
-        };
-        should_replace && self.supports_elastic_cores(part)
+        }
     }
 
     /// The next extension of a part's deadline, if slow but progressing work has used up time that
@@ -155,10 +154,8 @@ impl Manager {
             return None;
         }
 
-        // Extensions need the same release of all gates and managers as elastic cores do.
         // `peers.health()` is this manager's own health.
-        let may_extend = self.supports_elastic_cores(part)
-            && self.peers.health().overload < OverloadState::Overloaded;
+        let may_extend = self.peers.health().overload < OverloadState::Overloaded;
         may_extend.then_some(Entry::DeadlineExtended { part: id, earlier, grant })
     }
 

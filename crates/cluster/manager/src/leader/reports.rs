@@ -228,18 +228,11 @@ impl Manager {
     ) -> PartScheduling {
         let unserved =
             leading.unserved.iter().find(|demand| demand.part == id && !demand.is_running);
-        let has_free_but_outdated_worker = || {
-            let release_min = self.claimant(id, part, plan).release_min;
-            self.candidates(now)
-                .iter()
-                .any(|worker| worker.free > 0 && worker.release < release_min)
-        };
 
         PartScheduling {
             deadline_extensions: part.extensions().collect(),
             setup_extensions: self.setup_extensions(id),
             lacks: unserved.map(|demand| demand.lack),
-            lacks_release: unserved.is_some() && has_free_but_outdated_worker(),
             is_resuming: unserved.is_some() && leading.resuming.contains_key(&id),
             wait_details: unserved.map(|_| self.wait_details(now, id, part, plan)),
             worker_shortfalls: worker_shortfalls(part, plan),
@@ -255,15 +248,7 @@ fn published_values(part: &Part, plan: &Plan) -> Context {
         .iter()
         .any(|workflow| matches!(workflow.load, Load::Once { .. }) && !workflow.after.is_nothing());
     if may_need_cleanup && !part.is_shared {
-        // An empty layer tells the gate that there are no values. Without a layer, it has to assume
-        // that an older leader withholds them, and cannot move the teardown.
-        let mut context = part.context.clone();
-        for ((index, workflow), planned) in part.indexed_workflows().zip(&plan.workflows) {
-            if workflow.ended.is_some() && !planned.publish.is_empty() {
-                context.layers.entry(index).or_default();
-            }
-        }
-        return context;
+        return part.context.clone();
     }
 
     let layers = part

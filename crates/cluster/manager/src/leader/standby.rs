@@ -16,8 +16,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use hyperscale_model::{AttemptId, AttemptNumber, NodeId, PartId, Time};
-use hyperscale_wire::{AttemptPhase, ManagerToWorker, Revision};
+use hyperscale_model::{AttemptId, AttemptNumber, NodeId, Time};
+use hyperscale_wire::ManagerToWorker;
 
 use super::allocator::Allocator;
 use super::workflow_view::WorkflowView;
@@ -47,16 +47,6 @@ struct Standby {
     allocation: AttemptId,
     requested_at: Option<Time>,
     is_prepared: bool,
-}
-
-/// How well a worker can take over the load of a draining one, from worst to best.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Readiness {
-    /// Only the offer after the handover will show whether this older worker can run the load.
-    MayRefuse,
-    /// This older worker has known capabilities, but prepares only after the handover.
-    PreparesLate,
-    PreparesStandby,
 }
 
 impl Manager {
@@ -171,52 +161,14 @@ impl Manager {
         willing.candidates.retain(|candidate| is_willing(candidate.worker));
         let view = self.view_of_attempt(now, id)?;
         let may_share = now >= replacement.shares_from;
-        let placement = match self.most_reliable_cores(&willing, &view, id, false) {
-            None if may_share => self.most_reliable_cores(&willing, &view, id, true),
+        let index = id.shard.shard;
+        let placement = match self.cores_for_standby(&willing, &view, index, false) {
+            None if may_share => self.cores_for_standby(&willing, &view, index, true),
             with_room => with_room,
         }?;
 
         let allocation = placement.shared_allocation.unwrap_or_else(|| successor_of(id));
         Some(Standby::new(placement, allocation))
-    }
-
-    /// Finds the cores for a standby on which the handover will interrupt the load least.
-    fn most_reliable_cores(
-        &self,
-        pool: &CorePool,
-        view: &WorkflowView<'_>,
-        id: AttemptId,
-        may_share: bool,
-    ) -> Option<Placement> {
-        let cores_with = |minimum: Readiness| {
-            let mut pool = pool.clone();
-            pool.candidates
-                .retain(|candidate| self.readiness(candidate.worker, view.part_id) >= minimum);
-            self.cores_for_standby(&pool, view, id.shard.shard, may_share)
-        };
-
-        match (cores_with(Readiness::PreparesStandby), cores_with(Readiness::PreparesLate)) {
-            // A short interruption costs less than having too few cores for the rest of the load.
-            (Some(early), Some(late)) if late.cores > early.cores => Some(late),
-            (early, late) => early.or(late).or_else(|| cores_with(Readiness::MayRefuse)),
-        }
-    }
-
-    fn readiness(&self, worker: NodeId, part: PartId) -> Readiness {
-        let Some(report) = self.workers.get(&worker).and_then(|view| view.report.as_ref()) else {
-            return Readiness::MayRefuse;
-        };
-        let runs_part = report.attempts.iter().any(|reported| {
-            reported.attempt.shard.part_id() == part && reported.phase == AttemptPhase::Running
-        });
-
-        if report.revision >= Revision::FAILOVER {
-            Readiness::PreparesStandby
-        } else if report.capabilities.is_some() || runs_part {
-            Readiness::PreparesLate
-        } else {
-            Readiness::MayRefuse
-        }
     }
 
     /// The open siblings of an attempt that have not handed over yet.
@@ -233,12 +185,8 @@ impl Manager {
     fn request_standby(&mut self, now: Time, id: AttemptId) -> Option<()> {
         let standby = self.standby_of(id)?;
         let worker = standby.placement.worker;
-        if self.workers.get(&worker)?.report.as_ref()?.revision < Revision::FAILOVER {
-            // An older worker can prepare only after the handover.
-            self.replacement_mut(id)?.standby.as_mut()?.is_prepared = true;
-            return None;
-        }
-        if !self.is_send_due(now, standby.requested_at) {
+        let has_report = self.workers.get(&worker)?.report.is_some();
+        if !has_report || !self.is_send_due(now, standby.requested_at) {
             return None;
         }
 
@@ -275,7 +223,7 @@ impl Manager {
         }
     }
 
-    /// Whether the replacement of an attempt is as ready as it can be before the handover.
+    /// Whether the replacement of an attempt is prepared, so that the handover can begin.
     pub(super) fn has_prepared_standby(&self, id: AttemptId) -> bool {
         self.standby_of(id).is_some_and(|standby| standby.is_prepared)
     }

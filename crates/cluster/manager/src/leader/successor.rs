@@ -115,7 +115,7 @@ impl Manager {
 
 impl<'a> InterruptedShard<'a> {
     fn new(manager: &'a Manager, view: WorkflowView<'a>, index: ShardIndex) -> Option<Self> {
-        let claimant = manager.claimant(view.part_id, view.part, view.plan);
+        let claimant = Claimant::of(view.part_id, view.part, view.plan);
         let shard = view.workflow.shards.get(usize::from(index.0))?;
         let (number, last) = shard.numbered_attempts().last()?;
         Some(Self { manager, view, shard, last_id: view.attempt_id(index, number), last, claimant })

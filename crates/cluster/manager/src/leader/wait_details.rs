@@ -47,7 +47,7 @@ impl Manager {
             interrupted: interrupted.map(|view| view.index).collect(),
             workers_wanted: wanted,
             refusal: refused.last().copied().and_then(explanation),
-            ..self.survey_workers(now, self.claimant(id, part, plan), &refused)
+            ..self.survey_workers(now, Claimant::of(id, part, plan), &refused)
         }
     }
 
@@ -67,7 +67,7 @@ impl Manager {
         claimant: Claimant<'_>,
         refused: &[&Attempt],
     ) -> WaitDetails {
-        let Claimant { part: id, needs, release_min, .. } = claimant;
+        let Claimant { part: id, needs, .. } = claimant;
         let in_use: BTreeSet<NodeId> =
             self.state.open_attempts_of(id).map(|(_, attempt)| attempt.worker).collect();
         let advertised: BTreeMap<NodeId, &Capabilities> = self
@@ -85,7 +85,7 @@ impl Manager {
                 .collect();
             let has_refused = refused.iter().any(|attempt| attempt.worker == candidate.worker);
 
-            if missing.is_empty() && !has_refused && candidate.release >= release_min {
+            if missing.is_empty() && !has_refused {
                 details.workers_capable += 1;
                 details.workers_available += u32::from(has_room);
             } else if has_room {

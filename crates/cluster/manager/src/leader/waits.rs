@@ -65,7 +65,7 @@ impl Manager {
         // cores (0 here) is irrelevant. With `None`, the forecast uses the workflow's own setting,
         // or else a share of all free cores.
         let cores = plan.workflows.iter().map(|workflow| {
-            plan.run.cores.or(match self.sizing(part) {
+            plan.run.cores.or(match self.config.sizing {
                 Sizing::Need => Some(cores_at_start(workflow, &part.slice, 0).needed),
                 Sizing::All => None,
             })
@@ -122,11 +122,10 @@ impl Manager {
             return if is_stopping { Stage::Ended(elapsed) } else { Stage::Waiting };
         }
 
-        // Paused load gives its cores to waiting jobs if all gates and managers support that. A
-        // workflow that runs once keeps them, because no later attempt could continue it.
-        let releases_on_demand = self.stays_paused(part_id, part)
-            && self.supports_elastic_cores(part)
-            && !matches!(planned.load, Load::Once { .. });
+        // Paused load gives its cores to waiting jobs. A workflow that runs once keeps them,
+        // because no later attempt could continue it.
+        let releases_on_demand =
+            self.stays_paused(part_id, part) && !matches!(planned.load, Load::Once { .. });
         let duration = planned.load.duration();
         // The time at which the cores become free; `None` if that depends on the end of a pause.
         let until = match workflow.started {

@@ -14,7 +14,7 @@ use hyperscale_wire::Lack;
 
 use super::part_placement::ReadyPart;
 use super::worker_shortfall::workers_wanted;
-use crate::core_pool::CorePool;
+use crate::core_pool::{Claimant, CorePool};
 use crate::state::Part;
 use crate::{Leadership, Manager};
 
@@ -45,7 +45,7 @@ impl Manager {
         }
 
         // A setup needs only one worker. But after it, the job would not wait for the others.
-        let claimant = self.claimant(id, part, plan);
+        let claimant = Claimant::of(id, part, plan);
         let expected = self.workers_expected(now, pool, id, part, plan);
         let needed_later = expected.min(workers_of_widest_workflow(part, plan));
         if pool.allowance(claimant) < needed_later {
@@ -68,7 +68,7 @@ impl Manager {
     ) -> u32 {
         let Some(requested) = plan.run.workers else { return 0 };
 
-        let fit = pool.fit_workers(self.claimant(id, part, plan));
+        let fit = pool.fit_workers(Claimant::of(id, part, plan));
         let present = count(fit.iter());
         let lost = count(self.former_workers(now, id, part, plan).difference(&fit));
 

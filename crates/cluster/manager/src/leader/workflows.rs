@@ -179,9 +179,10 @@ impl Manager {
         // A split shard has its successors, and paused load needs none until it resumes.
         let needs_successor = shard.split_at.is_none() && live.moving != Some(Move::Release);
         // The worker has named the point in the load at which it stops starting iterations. A
-        // successor that is placed now can take over there without a gap. If attempts must not
-        // overlap, as when each VU owns a unique row, it is placed after this one has closed.
-        if live.hands_over_at.is_some() && needs_successor && self.may_overlap_attempts(view) {
+        // successor that is placed now can take over there without a gap. If each VU owns a unique
+        // row, both attempts would use the same rows, so it is placed after this one has closed.
+        let may_overlap = !view.plan.vus_own_unique_rows(view.index);
+        if live.hands_over_at.is_some() && needs_successor && may_overlap {
             self.continue_shard(view, index, live.hands_over_at, review);
         }
 

@@ -327,23 +327,6 @@ fn dag_03_a_dependent_whose_value_was_never_published_is_not_sent_to_anyone() {
 }
 
 #[test]
-fn the_gate_learns_that_a_setup_has_published_nothing_for_its_teardown() {
-    let mut plan = publishing();
-    plan.workflows[1].after.any_end = true;
-    plan.workflows[1].load = Load::Once { max_duration: seconds(60) };
-    let mut fleet = FakeWorkers::new(&plan, both_complete(), 1);
-
-    fleet.step_for(seconds(4));
-    fleet.bench.wait(seconds(2));
-
-    let layers = fleet.bench.take().into_iter().rev().find_map(|(_, message)| match message {
-        Message::ManagerToGate(ManagerToGate::PartReport(report)) => Some(report.published.layers),
-        _ => None,
-    });
-    assert_eq!(layers, Some([(WorkflowIndex(0), BTreeMap::new())].into()));
-}
-
-#[test]
 fn dag_03_a_dependent_of_any_end_runs_without_the_value() {
     let mut plan = publishing();
     plan.workflows[1].after.any_end = true;

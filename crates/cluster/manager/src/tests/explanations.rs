@@ -20,7 +20,7 @@ fn for_two_workers(workflows: Vec<Workflow>) -> Plan {
 }
 
 fn started(plan: &Plan, workers: &[NodeId]) -> Bench {
-    let mut bench = Bench { capabilities: Some(plan.needs.clone()), ..Bench::new() };
+    let mut bench = Bench { capabilities: plan.needs.clone(), ..Bench::new() };
     bench.connect_gate();
     for &worker in workers {
         bench.connect_worker(worker);
@@ -102,7 +102,7 @@ fn a_wait_for_workers_counts_only_the_capable_ones() {
     let plan = for_two_workers(vec![with_vus("a", 4)]);
     let mut bench = started(&plan, &[WORKER]);
 
-    bench.capabilities = Some(Capabilities::default());
+    bench.capabilities = Capabilities::default();
     bench.connect_worker(OTHER);
     let details = run_for(&mut bench, 1, &[]).wait_details.unwrap();
 
@@ -128,8 +128,8 @@ fn a_wait_has_the_refusal_of_a_present_worker() {
     plan.needs.insert("step.save");
     let mut bench = started(&plan, &[WORKER]);
     let (attempt, _) = bench.open()[0];
-    // A worker without a revision is too old for a second offer.
-    bench.capabilities = None;
+    // A worker without a free core gets no second offer.
+    bench.cores = 0;
     bench.renew(WORKER, Vec::new());
 
     let why = RefuseAttempt::BadPlan { message: "no faker".to_owned() };
@@ -141,16 +141,18 @@ fn a_wait_has_the_refusal_of_a_present_worker() {
 }
 
 #[test]
-fn a_status_groups_workers_unless_one_has_unknown_capabilities() {
+fn a_status_groups_workers_unless_there_are_too_many_groups() {
     let capabilities = Capabilities::from_iter([Capabilities::PYTHON, "step.save"]);
-    let mut bench = Bench { capabilities: Some(capabilities.clone()), ..Bench::new() };
+    let mut bench = Bench { capabilities: capabilities.clone(), ..Bench::new() };
     bench.connect_gate();
     bench.connect_worker(WORKER);
     bench.connect_worker(OTHER);
 
     let known = bench.status();
-    bench.capabilities = None;
-    bench.connect_worker(SPARE);
+    for number in 0..WORKER_GROUPS_MAX as u64 {
+        bench.capabilities = Capabilities::from_iter([format!("step.own_{number}").as_str()]);
+        bench.connect_worker(NodeId(SPARE.0 + number));
+    }
 
     assert_eq!(known.worker_groups, Some(vec![WorkerGroup { capabilities, free_cores: 4 }]));
     assert_eq!(known.nodes[1].load.capabilities, Some(vec!["python".to_owned()]));

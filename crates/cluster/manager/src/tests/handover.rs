@@ -29,7 +29,7 @@ impl Bench {
     fn drain(&mut self, attempt: AttemptReport) -> Vec<AttemptId> {
         self.version += 1;
         let report = WorkerReport {
-            capabilities: None,
+            capabilities: Some(Capabilities::default()),
             version: Version(self.version),
             cores: 2,
             is_draining: true,
@@ -39,7 +39,6 @@ impl Bench {
             attempts: vec![attempt],
             health: Default::default(),
             process: None,
-            revision: Default::default(),
             silent_leader: None,
         };
         let renewal = WorkerToManager::RenewLease { sent_at: Time::ZERO, report };
@@ -53,6 +52,18 @@ impl Bench {
             _ => None,
         });
         granted.unwrap()
+    }
+
+    /// A worker confirms the standby that it was asked to prepare.
+    fn prepare_standby(&mut self, worker: NodeId) {
+        let requested = self.sent.iter().rev().find_map(|(to, message)| match message {
+            Message::ManagerToWorker(ManagerToWorker::PrepareStandby(standby)) if *to == worker => {
+                Some(standby.attempt)
+            }
+            _ => None,
+        });
+        let attempt = requested.expect("a standby was requested");
+        self.message(worker, WorkerToManager::StandbyPrepared { attempt }.into());
     }
 
     fn load_of(&mut self, worker: NodeId) -> hyperscale_wire::NodeLoad {
@@ -84,6 +95,7 @@ fn an_arrival_rate_is_relieved_at_the_time_that_its_worker_names_once_a_core_is_
     let first = bench.run_load(rate());
     assert_eq!(bench.drain(running(first)), [], "there is nowhere to go");
     bench.connect_worker(OTHER);
+    bench.prepare_standby(OTHER);
     assert_eq!(bench.drain(running(first)), [first]);
 
     bench.drain(AttemptReport { hands_over_at: Some(3 * SECOND), ..running(first) });
@@ -151,40 +163,17 @@ fn the_status_shows_how_soon_the_load_of_a_lost_worker_moved() {
 }
 
 #[test]
-fn no_attempt_is_relieved_while_a_manager_could_not_apply_that() {
+fn an_attempt_is_relieved_while_a_manager_is_away() {
     let mut bench = Bench::new();
     let first = bench.run_load(rate());
     bench.connect_worker(OTHER);
-    let status =
-        PeerStatus { software: "0.1.0".to_owned(), is_bootstrapped: true, ..PeerStatus::default() };
+    let voters = [MANAGER, NodeId(3), NodeId(4)].into();
+    bench.input(Input::Electorate(Electorate { voters, ..Electorate::default() }));
     bench.input(Input::ManagerConnected { manager: NodeId(3) });
-    bench.message(NodeId(3), Message::BetweenPeers(BetweenPeers::PeerStatus(status)));
 
     bench.drain(AttemptReport { hands_over_at: Some(3 * SECOND), ..running(first) });
 
-    assert_eq!(bench.open(), [(first, WORKER)]);
-}
-
-#[test]
-fn an_attempt_is_relieved_while_a_manager_of_a_known_release_is_away() {
-    for (reported, open) in [(&[3, 4][..], 2), (&[3], 1)] {
-        let mut bench = Bench::new();
-        let first = bench.run_load(rate());
-        bench.connect_worker(OTHER);
-        let voters = [MANAGER, NodeId(3), NodeId(4)].into();
-        bench.input(Input::Electorate(Electorate { voters, ..Electorate::default() }));
-        for manager in reported.iter().copied().map(NodeId) {
-            let software = env!("CARGO_PKG_VERSION").to_owned();
-            let status = PeerStatus { software, is_bootstrapped: true, ..PeerStatus::default() };
-            bench.input(Input::ManagerConnected { manager });
-            bench.message(manager, Message::BetweenPeers(BetweenPeers::PeerStatus(status)));
-        }
-        bench.input(Input::Disconnected { node: NodeId(4) });
-
-        bench.drain(AttemptReport { hands_over_at: Some(3 * SECOND), ..running(first) });
-
-        assert_eq!(bench.open().len(), open, "versions of {reported:?} are known");
-    }
+    assert_eq!(bench.open().len(), 2);
 }
 
 #[test]
@@ -239,6 +228,7 @@ fn a_successor_waits_for_the_cores_that_it_replaces_if_the_client_may_hold_no_mo
     let first = bench.run_load(rate());
     bench.drain(running(first));
     bench.connect_worker(OTHER);
+    bench.prepare_standby(OTHER);
     assert_eq!(bench.drain(running(first)), [first]);
 
     bench.drain(AttemptReport { hands_over_at: Some(3 * SECOND), ..running(first) });
@@ -418,7 +408,7 @@ fn a_shard_that_was_scaled_to_no_vus_misses_nothing() {
 #[test]
 fn a_directed_load_starts_on_all_workers_and_their_loss_misses_the_directed_vus() {
     let load = Load::ExternallyControlled { vus: 0, max_vus: 1, duration: 60 * SECOND };
-    let capabilities = Some(Capabilities::from_iter([Capabilities::DIRECTED]));
+    let capabilities = Capabilities::from_iter([Capabilities::DIRECTED]);
     let mut bench = Bench { capabilities, ..Bench::new() };
     bench.connect_gate();
     bench.connect_worker(WORKER);

@@ -14,7 +14,7 @@ fn workflows_that_share_processes_continue_together_with_their_first_cores_as_ho
         core_spread: CoreSpread::SameMixOnEachCore,
         ..Policies::default()
     };
-    let mut bench = Bench::new();
+    let mut bench = Bench::giving_all_cores();
     bench.connect_gate();
     bench.connect_worker(WORKER);
     bench.offer(&Plan { stated_policies: Some(policies), ..plan(workflows.into()) });

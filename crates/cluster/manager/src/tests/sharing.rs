@@ -32,8 +32,7 @@ impl Bench {
     }
 
     fn submit(&mut self, number: u64, (client, cores_max): (&str, Option<u32>), plan: &Plan) {
-        self.tenant =
-            Tenant { client: Some(ClientId::from(client)), cores_max, gates_are_current: true };
+        self.tenant = Tenant { client: Some(ClientId::from(client)), cores_max };
         self.offer_part(job(number), plan);
         self.start_part(job(number));
     }
@@ -361,7 +360,7 @@ fn an_overloaded_leader_keeps_no_record_of_the_offers_that_it_sheds() {
 #[test]
 fn an_optional_director_gets_cores_without_vus_only_on_request() {
     for (cores, expected) in [(None, 3), (Some(5), 5)] {
-        let capabilities = Some(Capabilities::from_iter([Capabilities::DIRECTED]));
+        let capabilities = Capabilities::from_iter([Capabilities::DIRECTED]);
         let mut bench = Bench { capabilities, ..Bench::new() };
         bench.manager.config.sizing = crate::sizing::Sizing::All;
         bench.connect_gate();
@@ -379,7 +378,7 @@ fn an_optional_director_gets_cores_without_vus_only_on_request() {
 #[test]
 fn the_first_vus_of_directed_workflows_run_on_different_workers() {
     for max_vus in [1, 60] {
-        let capabilities = Some(Capabilities::from_iter([Capabilities::DIRECTED]));
+        let capabilities = Capabilities::from_iter([Capabilities::DIRECTED]);
         let mut bench = Bench { capabilities, ..Bench::new() };
         bench.connect_gate();
         (0..3).for_each(|number| bench.connect_worker(NodeId(WORKER.0 + number)));

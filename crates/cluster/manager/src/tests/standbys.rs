@@ -10,7 +10,7 @@ const SECOND: Duration = Duration::from_secs(1);
 
 /// Runs these workflows on these workers, of which [`WORKER`] then begins to drain.
 fn draining_bench(names: &[&str], cores: u32, workers: &[NodeId]) -> Bench {
-    let mut bench = Bench { capabilities: Some(Capabilities::default()), ..Bench::new() };
+    let mut bench = Bench::new();
     bench.connect_gate();
     workers.iter().for_each(|&worker| bench.connect_worker(worker));
 

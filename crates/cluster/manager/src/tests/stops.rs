@@ -482,7 +482,7 @@ fn dsp_07_a_returned_part_ignores_a_pending_placement() {
 
 #[test]
 fn dsp_07_a_queued_part_reports_its_estimated_wait() {
-    let mut bench = Bench::new();
+    let mut bench = Bench::giving_all_cores();
     bench.connect_gate();
     bench.connect_worker(WORKER);
     let mut long = plan(vec![workflow("a", After::default())]);

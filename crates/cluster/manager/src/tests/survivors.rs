@@ -19,7 +19,7 @@ fn two_phases() -> Plan {
 }
 
 fn bench_with(workers: &[NodeId], plan: &Plan) -> Bench {
-    let mut bench = Bench { capabilities: Some(plan.needs.clone()), ..Bench::new() };
+    let mut bench = Bench { capabilities: plan.needs.clone(), ..Bench::new() };
     bench.connect_gate();
     for &worker in workers {
         bench.connect_worker(worker);
@@ -124,11 +124,11 @@ fn a_started_job_waits_for_a_replacement_while_only_unfit_workers_are_left() {
         let mut bench = bench_with(&[WORKER], &plan);
         bench.start();
         bench.serve_for(2, &[WORKER], &[]);
-        bench.capabilities = Some(Capabilities::from_iter([advertised]));
+        bench.capabilities = Capabilities::from_iter([advertised]);
         bench.connect_worker(IDLE);
 
         bench.serve_for(30, &[], &[IDLE]);
-        bench.capabilities = Some(plan.needs);
+        bench.capabilities = plan.needs;
         bench.connect_worker(OTHER);
 
         assert_eq!(bench.busy_workers(), [OTHER], "the idle worker has {advertised}");
@@ -169,7 +169,7 @@ fn start_without_capable_worker(advertised_by_idle: &str) -> Bench {
     let mut plan = Plan { run: RunSettings::default(), ..two_phases() };
     plan.needs.insert(Capabilities::PYTHON);
     let mut bench = bench_with(&[WORKER], &plan);
-    bench.capabilities = Some(Capabilities::from_iter([advertised_by_idle]));
+    bench.capabilities = Capabilities::from_iter([advertised_by_idle]);
     bench.connect_worker(IDLE);
 
     bench.input(Input::Disconnected { node: WORKER });
@@ -186,7 +186,7 @@ fn a_new_job_waits_for_a_capable_worker_that_reconnects_or_restarts() {
 
             bench.input(Input::WorkerConnected { worker: WORKER, incarnation });
             bench.serve_for(1, &[], &[IDLE]);
-            bench.capabilities = Some(Capabilities::from_iter([Capabilities::PYTHON]));
+            bench.capabilities = Capabilities::from_iter([Capabilities::PYTHON]);
             bench.serve_for(2, &[WORKER], &[]);
 
             assert_eq!(bench.busy_workers(), [WORKER], "{advertised}, {incarnation:?}");

@@ -6,7 +6,7 @@ use super::*;
 
 #[test]
 fn dsp_13_an_acceptance_that_the_result_has_overtaken_changes_nothing() {
-    let mut bench = Bench::new();
+    let mut bench = Bench::giving_all_cores();
     bench.connect_gate();
     bench.connect_worker(WORKER);
     bench.offer(&plan(vec![workflow("a", After::default())]));
@@ -119,7 +119,7 @@ fn reg_02_a_worker_that_comes_back_is_a_new_one_in_every_way() {
     assert_eq!(bench.manager.workers[&WORKER].incarnation, incarnation);
     // Its report versions start again, and it has a different number of cores.
     let report = WorkerReport {
-        capabilities: None,
+        capabilities: Some(Capabilities::default()),
         version: Version(1),
         cores: 1,
         is_draining: false,
@@ -129,7 +129,6 @@ fn reg_02_a_worker_that_comes_back_is_a_new_one_in_every_way() {
         health: Default::default(),
         leaves_in: None,
         process: None,
-        revision: Default::default(),
         silent_leader: None,
     };
     bench.message(
@@ -152,7 +151,7 @@ fn wrk_02_cores_are_free_again_whichever_way_an_attempt_ends() {
         ("refused", None),
     ];
     for (way, end) in ways {
-        let mut bench = Bench::new();
+        let mut bench = Bench::giving_all_cores();
         let attempt = match end {
             Some(_) => bench.run(),
             None => {
@@ -193,7 +192,7 @@ fn wrk_02_cores_are_free_again_whichever_way_an_attempt_ends() {
 
 #[test]
 fn wrk_02_a_lost_core_and_a_lost_worker_give_back_what_they_held() {
-    let mut bench = Bench::new();
+    let mut bench = Bench::giving_all_cores();
     let attempt = bench.run();
     bench.attempt_ended(WORKER, attempt, AttemptEnd::CoreLost { message: "panicked".to_owned() });
 
@@ -490,49 +489,13 @@ fn a_part_whose_file_cannot_be_transferred_is_refused_with_the_reason() {
     assert!(bench.take().contains(&(GATE, refusal.into())));
 }
 
-#[test]
-fn a_worker_of_the_first_release_gets_only_plans_that_it_knows() {
-    let placed = |plan: &Plan| {
-        let mut bench = Bench { software: "0.1.0", ..Bench::new() };
-        bench.connect_gate();
-        bench.connect_worker(WORKER);
-        bench.offer(plan);
-        bench.start();
-        bench.open().len()
-    };
-    let mut plan = plan(vec![workflow("a", After::default())]);
-    assert_eq!(placed(&plan), 1);
-
-    plan.net.tls.resume = true;
-
-    assert_eq!(placed(&plan), 0, "it would open full TLS sessions, and say nothing");
-}
-
-#[test]
-fn a_worker_of_0_2_0_gets_no_script_with_additions() {
-    let placed = |has_additions| {
-        let mut bench = Bench { software: "0.2.0", ..Bench::new() };
-        let mut plan = plan(vec![workflow("a", After::default())]);
-        bench.connect_gate();
-        bench.connect_worker(WORKER);
-        let bundle = hyperscale_model::BlobHash::of(b"code");
-        bench.input(Input::Blob { bytes: Bytes::from_static(b"code") });
-        plan.scripts.push(hyperscale_plan::Script { bundle, files: Vec::new(), has_additions });
-        bench.offer(&plan);
-        bench.start();
-        bench.open().len()
-    };
-
-    assert_eq!([placed(false), placed(true)], [1, 0]);
-}
-
 /// Offers a plan with one need to workers that advertise these capabilities, and returns the
 /// positions of the workers that get its load.
-fn chosen_workers(need: &str, advertised: &[Option<&str>]) -> Vec<u64> {
+fn chosen_workers(need: &str, advertised: &[&str]) -> Vec<u64> {
     let mut bench = Bench::new();
     bench.connect_gate();
     for (position, capability) in (0..).zip(advertised) {
-        bench.capabilities = capability.map(|name| Capabilities::from_iter([name]));
+        bench.capabilities = Capabilities::from_iter([*capability]);
         bench.connect_worker(NodeId(WORKER.0 + position));
     }
     let mut plan = plan(vec![workflow("a", After::default())]);
@@ -546,19 +509,13 @@ fn chosen_workers(need: &str, advertised: &[Option<&str>]) -> Vec<u64> {
 
 #[test]
 fn load_goes_only_to_the_workers_that_support_it() {
-    assert_eq!(chosen_workers("step.sql", &[Some("step.ftp"), Some("step.sql")]), [1]);
-    assert_eq!(chosen_workers("step.sql", &[Some("step.sql"), Some("step.ftp")]), [0]);
+    assert_eq!(chosen_workers("step.sql", &["step.ftp", "step.sql"]), [1]);
+    assert_eq!(chosen_workers("step.sql", &["step.sql", "step.ftp"]), [0]);
 }
 
 #[test]
 fn load_that_no_worker_supports_is_offered_so_that_the_refusal_explains_it() {
-    assert_eq!(chosen_workers("step.sql", &[Some("step.ftp")]), [0]);
-}
-
-#[test]
-fn a_worker_that_advertises_nothing_gets_no_load_with_a_new_capability() {
-    assert_eq!(chosen_workers("step.sql", &[None]), [0]);
-    assert!(chosen_workers("step.teleport", &[None]).is_empty());
+    assert_eq!(chosen_workers("step.sql", &["step.ftp"]), [0]);
 }
 
 /// A long load with a cleanup workflow, whose only worker has just lost all of its cores.

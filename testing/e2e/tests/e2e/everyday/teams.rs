@@ -1,6 +1,5 @@
 //! Included files, environments, and suites.
 
-use hyperscale_loader::{Purpose, test_file};
 use hyperscale_test_requires::needs;
 use hyperscale_testkit::{Recorder, SmallCluster, WITHIN, World, read_json};
 use rustix::process::Signal;
@@ -128,37 +127,4 @@ fn an_interrupt_ends_the_whole_suite() {
     suite.end(WITHIN).expect(105);
     assert_eq!(server.count("/b"), 0);
     assert!(read(&world, "all.xml").contains("not run, because the suite was interrupted"));
-}
-
-#[test]
-fn only_tests_that_use_an_addition_need_upgraded_workers() {
-    let world = World::new();
-    world.write("x", "");
-    let aws = "aws: { region: r, service: s, access_key_id: i, secret_access_key: k }";
-    for (step, wanted) in [
-        ("use: b, with: { p: 1 }", None),
-        ("get: /, retry: { times: 1 }, text: '${hex(\"a\")}'", None),
-        ("websocket: { connect: / }", None),
-        ("post: /, graphql: { query: '{ a }' }", None),
-        ("get: /, retry: { times: 1, retry_after: true }", Some("retry_after")),
-        (&format!("get: /, auth: {{ {aws} }}"), Some("aws")),
-        ("websocket: { connect: /, heartbeat: { on: a } }", Some("heartbeat")),
-        ("websocket: { connect: / }, auth: { bearer: a }", Some("authorization")),
-        ("post: /, multipart: { a: { file: '${rows.a}' } }", Some("file")),
-        ("get: /, query: { a: '${each([1])}' }", Some("each()")),
-        ("get: '/${max(vu.id, 2)}'", Some("max()")),
-        ("pause: '${vu.id}s'", Some("pause")),
-        ("mcp: { url: /, tool: a }", Some("mcp")),
-    ] {
-        let test = format!(
-            "target: http://h\ndata: {{ rows: {{ values: [ {{ a: x }} ] }} }}\nblocks: {{ b: {{ params: [ p ], steps: [ {{ get: '/${{p}}' }} ] }} }}\n\
-             workflows: {{ w: {{ load: once, steps: [ {{ {step} }} ] }} }}"
-        );
-        let (folder, all) = (world.path(""), hyperscale_protocols::ALL);
-        let test = test_file(test.as_bytes(), "t.yaml", &folder, &[], all, Purpose::Run).unwrap();
-
-        let found = hyperscale_migrate::feature_added_in_revision_2(&test.plan);
-
-        assert_eq!(found, wanted.map(|name| format!("`{name}`")), "{step}");
-    }
 }

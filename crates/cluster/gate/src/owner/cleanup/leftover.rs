@@ -75,18 +75,6 @@ impl Leftover<'_> {
         reports.flat_map(|report| &report.workflows).any(|workflow| workflow.started.is_some())
     }
 
-    /// Whether the part has reported the end of a workflow that publishes values, but no values.
-    pub(super) fn lacks_published_values(&self) -> bool {
-        let Some(report) = self.report(self.part) else { return false };
-
-        self.workflow_indexes().zip(&self.owned.plan().workflows).any(|(index, planned)| {
-            !planned.publish.is_empty()
-                && self.inherited_end(index).is_none()
-                && self.reported(self.part, index).is_some_and(|workflow| workflow.ended.is_some())
-                && !report.published.layers.contains_key(&index)
-        })
-    }
-
     /// Whether the part had to run a workflow once, and a failure of the cluster has prevented it.
     fn is_undone(&self, index: WorkflowIndex, workflow: &Workflow) -> bool {
         let is_own = matches!(workflow.load, Load::Once { .. })
