@@ -28,7 +28,7 @@ use crate::flags::platform::PlatformArgs;
 use crate::flags::values::{self, ValueError};
 use crate::gate;
 use crate::input::source;
-use crate::input::system_support::check_system;
+use crate::input::system_support::check_local_worker;
 use crate::outputs::baseline::{self, Baseline, BaselineOutcome, HistoryLocation};
 use crate::outputs::files::Out;
 use crate::outputs::{files, history, row_paths};
@@ -209,7 +209,7 @@ pub(crate) async fn capacity(mut args: Box<CapacityArgs>) -> Result<Exit, Failur
     };
 
     if !uses_gate && matches!(location, RunLocation::Local { .. }) {
-        check_system(&test).map_err(Failure::invalid)?;
+        check_local_worker(&test)?;
     }
 
     let searcher = args.searcher(test, load)?;

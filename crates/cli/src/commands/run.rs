@@ -11,7 +11,7 @@ use crate::flags::outputs::OutputArgs;
 use crate::flags::platform::PlatformArgs;
 use crate::input::smoke::refuse_comparison;
 use crate::input::source;
-use crate::input::system_support::check_system;
+use crate::input::system_support::check_local_worker;
 use crate::k6;
 use crate::outputs::baseline::Baseline;
 use crate::outputs::files::{self, Out};
@@ -175,7 +175,7 @@ async fn prepare_location(
 
     let is_local = matches!(location, RunLocation::Local { .. });
     if is_local {
-        check_system(compiled).map_err(Failure::invalid)?;
+        check_local_worker(compiled)?;
     }
 
     files::clear(stale)?;

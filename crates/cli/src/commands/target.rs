@@ -85,5 +85,6 @@ async fn listen(args: TargetArgs) -> Result<Exit, Failure> {
 }
 
 fn cannot_listen(address: SocketAddr, error: &std::io::Error) -> Failure {
-    Failure::caused(Exit::ApiFailed, &format!("cannot listen on {address}"), error)
+    let message = format!("cannot listen on {address}: {error}; choose an address with --listen");
+    Failure::new(Exit::ApiFailed, message)
 }

@@ -25,7 +25,12 @@ pub(crate) fn start(args: &LogArgs, is_node: bool) -> Result<(), Failure> {
     })?;
 
     let writer = (|| Log).with_filter(is_shown);
-    let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(writer);
+    // The library would report a failed write with `eprintln!`, which panics in the thread that
+    // logs if standard error is a closed pipe.
+    let builder = tracing_subscriber::fmt()
+        .with_env_filter(filter)
+        .with_writer(writer)
+        .log_internal_errors(false);
     let started = match args.log_format.as_str() {
         "json" => builder.json().try_init(),
         _ => builder.try_init(),

@@ -1,8 +1,24 @@
-//! Finds the features of a test that this operating system lacks.
+//! Finds the features of a test that this operating system or this build lacks.
 
+use hyperscale_model::built_without;
 use hyperscale_plan::{Action, Capabilities, Plan, walk};
 use hyperscale_system::{UnixOnly, require_unix};
 use hyperscale_yaml::Compiled;
+
+use crate::exit::Failure;
+use crate::nodes::local_capabilities;
+
+/// Refuses a test that the worker of a local run cannot run.
+pub(crate) fn check_local_worker(test: &Compiled) -> Result<(), Failure> {
+    check_system(test).map_err(Failure::invalid)?;
+
+    let supported = local_capabilities();
+    let mut missing = test.plan.needs.names().filter(|name| !supported.contains(name));
+    match missing.find_map(Capabilities::feature_for) {
+        Some(feature) => Err(Failure::invalid(built_without(feature))),
+        None => Ok(()),
+    }
+}
 
 /// Refuses a test that this operating system cannot run, although it can submit it to a cluster.
 pub(crate) fn check_system(test: &Compiled) -> Result<(), UnixOnly> {

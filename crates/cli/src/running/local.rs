@@ -24,7 +24,7 @@ use crate::exit::{Exit, Failure};
 use crate::gate::{self, api_failure};
 use crate::input::drafts::COMPILER;
 use crate::input::source;
-use crate::input::system_support::check_system;
+use crate::input::system_support::check_local_worker;
 use crate::locust::Relay;
 use crate::nodes::{RUNTIMES, local_capabilities};
 use crate::outputs::files::Out;
@@ -158,7 +158,7 @@ impl LocalCluster {
 
     /// Submits directly to the gate: over HTTP, the test's files would be in memory several times.
     pub(crate) async fn submit(&self, compiled: Compiled) -> Result<JobId, Failure> {
-        check_system(&compiled).map_err(Failure::invalid)?;
+        check_local_worker(&compiled)?;
 
         let Compiled { plan, secrets, blobs, .. } = compiled;
         // The HTTP API, which is bypassed here, would apply this check.

@@ -377,3 +377,34 @@ fn the_summary_has_the_vus_that_ran() {
 fn an_unknown_command_ends_with_104() {
     World::new().run(["frobnicate"]).refuses(104, &["frobnicate"]);
 }
+
+#[test]
+fn the_practice_server_names_the_flag_for_another_port() {
+    let world = World::new();
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = taken.local_addr().unwrap().to_string();
+
+    let ended = world.run(["target", "--listen", &address]);
+
+    ended.refuses(106, &[&address, "--listen"]);
+}
+
+#[cfg(not(feature = "http3"))]
+#[test]
+fn a_local_run_that_needs_a_missing_feature_is_refused_before_it_starts() {
+    let world = World::new();
+    let test = "
+target: https://127.0.0.1:9
+defaults:
+  http: { version: 3 }
+workflows:
+  w:
+    load: { vus: 1, iterations: 1 }
+    steps:
+      - get: /";
+    world.write("test.yaml", test);
+
+    let ended = world.run(["run", "test.yaml"]);
+
+    ended.refuses(104, &["lacks the feature `http3`", "--features http3"]);
+}

@@ -76,3 +76,15 @@ fn a_descriptor_that_is_not_open_for_writing_is_refused_before_the_load() {
     }
     assert_eq!(target.counted().requests, 0);
 }
+
+#[test]
+fn a_run_passes_although_nobody_reads_its_log() {
+    let world = World::new();
+    let target = world.target();
+    let script = "{ load --log info 2>&1; echo $? > code; } | true";
+
+    run_script(&world, &target.url("/json"), script).expect(0);
+
+    assert_eq!(fs::read_to_string(world.path("code")).unwrap(), "0\n");
+    assert_eq!(target.counted().requests, 1);
+}

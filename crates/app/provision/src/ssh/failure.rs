@@ -21,6 +21,11 @@ pub(super) const LOGIN_REFUSED: &str = "Permission denied (";
 /// Advice for the first of these phrases that occurs in the messages.
 const ADVICE: &[(&str, &str)] = &[
     (
+        "has changed and you have requested strict checking",
+        "the host's key has changed, which can mean that someone intercepts the connection, so \
+         ask its administrator before you remove the old key",
+    ),
+    (
         "Host key verification failed",
         "Hyperscale cannot prompt, so connect once with `ssh`, and check the host's key",
     ),
@@ -161,6 +166,14 @@ impl fmt::Display for SessionFailure {
                      started; check that --binary, if you set it, is a Hyperscale executable"
                 )
             }
+            // `ssh` also exits with its own code if a signal has ended the program on the host.
+            SessionError::Closed { .. } if self.system.is_some() => {
+                write!(
+                    f,
+                    "the connection was lost after the login, or the binary crashed; if you set \
+                     --binary, check that the file is complete"
+                )
+            }
             SessionError::Timeout(_) if !self.messages.is_empty() => {
                 write!(f, "{} after this message: {}", self.error, self.messages)
             }
@@ -190,6 +203,12 @@ mod tests {
     fn messages_are_followed_by_advice() {
         for (exit_code, messages, advice) in [
             (255, "ann@a: Permission denied (publickey)", "ssh-add"),
+            (
+                255,
+                "Host key for a has changed and you have requested strict checking; Host key \
+                 verification failed",
+                "someone intercepts",
+            ),
             (126, "sh: exec: /c/hyperscale-12: Permission denied", "noexec"),
             (127, "sh: exec: /c/hyperscale-12: not found", "`packaging/build linux aarch64`"),
             (1, "libc.so.6: version `GLIBC_2.34' not found", "`packaging/build linux aarch64`"),
@@ -244,6 +263,7 @@ mod tests {
         };
 
         assert!(failure(0).to_string().contains("--binary"));
-        assert!(!failure(255).to_string().contains("--binary"));
+        assert!(failure(255).to_string().contains("or the binary crashed"));
+        assert!(!SessionFailure { system: None, ..failure(255) }.to_string().contains("binary"));
     }
 }
