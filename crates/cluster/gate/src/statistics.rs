@@ -1,7 +1,7 @@
 //! The merged metrics of a job.
 //!
 //! Each attempt sends its metrics as numbered *deltas*. [`Statistics`] counts each delta exactly
-//! once and in order, into totals per datacenter and into timelines. It is stored in checkpoints,
+//! once and in order, into totals per datacenter and into time series. It is stored in checkpoints,
 //! so its fields are part of the data format.
 //!
 //! An *attempt* is one run of a piece of the load on a worker. Its *watermark* tracks which deltas
@@ -19,7 +19,7 @@ use std::time::Duration;
 use hyperscale_metrics::{
     Arrival, AttemptTotals, ChartPoint, Delta, Exchange, Histogram, JobErrors, LoadCause,
     LoadCounts, LongWaits, PendingRequests, Period, SavedRows, Scraped, Screenshots, Shortfall,
-    Shortfalls, SlowRequest, Stats, Timeline, Watermark, WindowStats, WorkerLabel,
+    Shortfalls, SlowRequest, Stats, TimeSeries, Watermark, WindowStats, WorkerLabel,
 };
 use hyperscale_model::{AttemptId, DeltaSeq, Outcome, PartIndex, WorkflowIndex};
 use hyperscale_plan::{Plan, StepIndex};
@@ -174,12 +174,12 @@ pub(crate) struct Statistics {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     last_active: BTreeMap<AttemptId, Duration>,
     totals: BTreeMap<PartIndex, Stats<Histogram>>,
-    series: Timeline,
+    series: TimeSeries,
     /// The same for each datacenter, if thresholds need that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    series_by_part: Option<BTreeMap<PartIndex, Timeline>>,
+    series_by_part: Option<BTreeMap<PartIndex, TimeSeries>>,
     #[serde(default = "no_charts")]
-    charts: Timeline<ChartPoint>,
+    charts: TimeSeries<ChartPoint>,
     exchanges: Vec<Exchange>,
     #[serde(default, skip_serializing_if = "JobErrors::is_empty")]
     pub(crate) errors: JobErrors,
@@ -215,8 +215,8 @@ pub(crate) struct Statistics {
 }
 
 /// Default for checkpoints of older versions.
-fn no_charts() -> Timeline<ChartPoint> {
-    Timeline::new(Duration::from_secs(1))
+fn no_charts() -> TimeSeries<ChartPoint> {
+    TimeSeries::new(Duration::from_secs(1))
 }
 
 impl Statistics {
@@ -225,9 +225,9 @@ impl Statistics {
             sources: BTreeMap::new(),
             last_active: BTreeMap::new(),
             totals: BTreeMap::new(),
-            series: Timeline::new(window),
+            series: TimeSeries::new(window),
             series_by_part: None,
-            charts: Timeline::new(window),
+            charts: TimeSeries::new(window),
             exchanges: Vec::new(),
             errors: JobErrors::default(),
             slowest: Vec::new(),
@@ -315,12 +315,12 @@ impl Statistics {
         let totals = self.totals.entry(delta.attempt.shard.part).or_default();
         totals.merge(&delta.stats.stats);
         if delta.stats.stats.unfinished.deliveries.is_empty() {
-            self.add_to_timelines(delta);
+            self.add_to_series(delta);
         } else {
             // A whole delivery log in every window would make the checkpoints too large.
             let mut reduced = delta.clone();
             reduced.stats.stats.unfinished.reduce_deliveries(&totals.unfinished);
-            self.add_to_timelines(&reduced);
+            self.add_to_series(&reduced);
         }
         self.add_shortfalls(delta, end);
         self.add_diagnostics(delta);
@@ -341,12 +341,12 @@ impl Statistics {
         }
     }
 
-    fn add_to_timelines(&mut self, delta: &Delta) {
+    fn add_to_series(&mut self, delta: &Delta) {
         self.forget_window_summary(delta.window);
         self.series.add_by_due(delta);
         if let Some(by_part) = &mut self.series_by_part {
             let series = by_part.entry(delta.attempt.shard.part).or_insert_with(|| {
-                let mut series = Timeline::new(self.series.window());
+                let mut series = TimeSeries::new(self.series.window());
                 series.track_periods(&self.series.periods());
                 series
             });
@@ -451,7 +451,7 @@ impl Statistics {
             return false;
         }
 
-        // Timelines per datacenter are only complete if they begin with the first delta.
+        // Time series per datacenter are only complete if they begin with the first delta.
         if is_by_part && self.totals.is_empty() {
             self.series_by_part = Some(BTreeMap::new());
         }
@@ -634,11 +634,11 @@ impl Statistics {
             .map_or(at_latest, |window| window.min(at_latest))
     }
 
-    pub(crate) const fn series(&self) -> &Timeline {
+    pub(crate) const fn series(&self) -> &TimeSeries {
         &self.series
     }
 
-    pub(crate) const fn charts(&self) -> &Timeline<ChartPoint> {
+    pub(crate) const fn charts(&self) -> &TimeSeries<ChartPoint> {
         &self.charts
     }
 

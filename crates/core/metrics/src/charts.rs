@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::query::{HELD_UP_WRITE, are_only_writes};
 use crate::stats::entry;
-use crate::timeline::IntervalData;
+use crate::time_series::IntervalData;
 use crate::{CheckCounts, CheckIndex, Delta, Fixed, SparseHistogram, Stats, StepIndex, StepStats};
 
 /// A histogram with 16 buckets per power of two. The first starts at 256 ns and also holds shorter

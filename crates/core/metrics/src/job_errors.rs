@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Delta, ErrorGroup, ErrorTable, Exchange, Timeline};
+use crate::{Delta, ErrorGroup, ErrorTable, Exchange, TimeSeries};
 
 /// The job time between two reductions of the rows to the resolution of the timeline.
 const DOWNSAMPLING_INTERVAL: Duration = Duration::from_secs(10);
@@ -37,7 +37,7 @@ impl JobErrors {
 
     /// Counts the failures of a delta that `timeline` already includes. Both divide the job's time
     /// in the same way, so that they agree on the requests that belong to the warm-up.
-    pub fn add(&mut self, delta: &Delta, timeline: &Timeline) {
+    pub fn add(&mut self, delta: &Delta, timeline: &TimeSeries) {
         if delta.stats.errors.is_empty() {
             return;
         }

@@ -9,7 +9,7 @@
 //!    the recorder returns its counts and histograms as [`Stats`].
 //! 2. The worker merges the windows of its cores, and sends them as a numbered [`Delta`].
 //! 3. Deltas are resent until they are acknowledged, so a receiver drops duplicates with a
-//!    [`Watermark`]. The gate adds the other deltas to the job's totals and its [`Timeline`].
+//!    [`Watermark`]. The gate adds the other deltas to the job's totals and its [`TimeSeries`].
 //! 4. [`evaluate`] compares the merged metrics with a [`Threshold`], and an [`Account`] compares
 //!    the actual load with the planned load.
 //!
@@ -65,7 +65,7 @@ mod slowest;
 mod stats;
 mod strain;
 mod threshold;
-mod timeline;
+mod time_series;
 mod watermark;
 
 pub use account::{Account, AccountInputs, AttemptKey, AttemptTotals, Interruption, LoadMeasure};
@@ -106,7 +106,7 @@ pub use strain::{Strain, Unmeasured};
 pub use threshold::{
     Aggregate, Comparison, DatacenterFilter, Filter, Threshold, matches_any, matches_pattern,
 };
-pub use timeline::{DueTimeCorrection, IntervalData, Period, Point, Timeline};
+pub use time_series::{DueTimeCorrection, IntervalData, Period, Point, TimeSeries};
 pub use watermark::{Arrival, Watermark};
 
 /// Counts the warnings of a script. The tag `error` has the warning's text.

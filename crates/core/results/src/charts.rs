@@ -50,7 +50,7 @@ pub struct ChartPlan {
     pub stages: Vec<(u64, u64, String)>,
     /// Workflows with the points of their load: time and value.
     #[cfg_attr(feature = "schemas", schemars(with = "hyperscale_model::opaque::Array"))]
-    pub workflows: Vec<PlannedLoad>,
+    pub workflows: Vec<ChartLoad>,
     /// All steps in the plan's order, each with its number of requests per iteration.
     #[cfg_attr(feature = "schemas", schemars(with = "hyperscale_model::opaque::Array"))]
     pub steps: Vec<PlannedStep>,
@@ -87,7 +87,7 @@ pub enum LoadUnit {
 
 /// The planned load of a workflow.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct PlannedLoad {
+pub struct ChartLoad {
     /// Name of the workflow.
     pub name: String,
     /// Job times in milliseconds, each with VUs or iterations per second. The load is linear in

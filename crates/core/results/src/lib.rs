@@ -91,7 +91,7 @@ pub use crate::capacity::{abandon_search, conclude_trial, end_search, exact_rate
 pub use crate::charts::planned::script_tags;
 pub use crate::charts::schedule::{ScaleChange, Schedule};
 pub use crate::charts::{
-    ChartDatacenter, ChartPlan, ChartStep, ChartWindow, Charts, Limit, LoadUnit, PlannedLoad,
+    ChartDatacenter, ChartLoad, ChartPlan, ChartStep, ChartWindow, Charts, Limit, LoadUnit,
     PlannedStep, Share, metrics_over_time,
 };
 pub use crate::client_verdict::ClientVerdict;

@@ -1,7 +1,8 @@
 //! Everything that a report shows.
 
 use hyperscale_metrics::{
-    Exchange, Point, RowBatch, Screenshot, SparseHistogram, Stats, Strain, TargetMetrics, Timeline,
+    Exchange, Point, RowBatch, Screenshot, SparseHistogram, Stats, Strain, TargetMetrics,
+    TimeSeries,
 };
 use hyperscale_model::{ClientId, Format, WallTime};
 use hyperscale_plan::Plan;
@@ -128,10 +129,10 @@ pub struct EventRecord {
 }
 
 impl SeriesPoint {
-    /// Converts a timeline to points in time order; `stats_of` selects the metrics of each point.
+    /// Converts a time series to points in time order; `stats_of` selects the metrics of each point.
     #[must_use]
     pub fn all(
-        series: &Timeline,
+        series: &TimeSeries,
         stats_of: impl Fn(&Point) -> Stats<SparseHistogram>,
     ) -> Vec<Self> {
         series

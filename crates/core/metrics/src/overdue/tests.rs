@@ -213,7 +213,7 @@ fn a_cut_iteration_counts_if_it_is_overdue_and_not_if_all_last_until_the_end() {
 fn a_request_counts_in_its_due_window_however_late_it_is_reported() {
     use hyperscale_model::{AttemptId, AttemptNumber, DeltaSeq, JobId, ShardId};
     let (second, mut timeline) =
-        (Duration::from_secs(1), crate::Timeline::new(Duration::from_secs(1)));
+        (Duration::from_secs(1), crate::TimeSeries::new(Duration::from_secs(1)));
     timeline.track_periods(&[(Duration::ZERO, second)]);
     let shard = ShardId {
         job: JobId::from_parts(1, 1),

@@ -7,7 +7,7 @@ use hyperscale_model::{JobId, WallTime};
 use hyperscale_plan::{Action, IterationEstimate, Load, Plan, ScriptPart, Threshold, Workflow};
 
 use crate::charts::{
-    ChartPlan, Limit, LoadUnit, PlannedLoad, PlannedStep, Share, failure_outcomes, rounded,
+    ChartLoad, ChartPlan, Limit, LoadUnit, PlannedStep, Share, failure_outcomes, rounded,
 };
 use crate::number::millis;
 use crate::threshold::{is_lower_bound, threshold_scope};
@@ -45,7 +45,7 @@ impl ChartPlan {
             stages: largest
                 .map_or_else(Vec::new, |(workflow, start)| labeled_stages(&workflow.load, start)),
             workflows: workflows()
-                .map(|(workflow, start)| PlannedLoad::of(workflow, start, requests.unit))
+                .map(|(workflow, start)| ChartLoad::of(workflow, start, requests.unit))
                 .collect(),
             steps: steps.collect(),
             datacenters,
@@ -60,7 +60,7 @@ impl ChartPlan {
     }
 }
 
-impl PlannedLoad {
+impl ChartLoad {
     fn of(workflow: &Workflow, start: Duration, unit: LoadUnit) -> Self {
         // Only the windows know the VUs that a director sets.
         let is_unknown =

@@ -30,7 +30,7 @@ const TIERS: [Tier; 4] = [
 ];
 const LAST_TIER: usize = TIERS.len() - 1;
 
-/// The place of a window in a [`Timeline`].
+/// The place of a window in a [`TimeSeries`].
 struct Location {
     window_start: Duration,
     tier: usize,
@@ -65,7 +65,7 @@ pub struct Point {
 }
 
 /// Values that ended in a different interval than the one in which they were due. Most tests have
-/// few, so this is smaller than a second timeline.
+/// few, so this is smaller than a second time series.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 pub struct DueTimeCorrection {
     /// Values that ended in this interval, but were due in another window.
@@ -91,7 +91,7 @@ impl Point {
     }
 }
 
-/// The data that a [`Timeline`] keeps for one interval.
+/// The data that a [`TimeSeries`] keeps for one interval.
 pub trait IntervalData: Default {
     /// Counts a delta. `added_vus` is the number of its VUs that the interval does not include yet,
     /// and `newest` is the end of the newest window.
@@ -131,13 +131,13 @@ impl IntervalData for Point {
 
 /// Metrics over time, at a resolution that decreases with age.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Timeline<P = Point> {
+pub struct TimeSeries<P = Point> {
     window: Duration,
     /// The points of each tier, numbered from the job's start.
     tiers: [BTreeMap<u64, P>; TIERS.len()],
     /// The end of the newest window. The age of a point is measured from here.
     newest: Duration,
-    /// The sums of the periods that were passed to [`Timeline::track_periods`].
+    /// The sums of the periods that were passed to [`TimeSeries::track_periods`].
     #[serde(default = "Vec::new", skip_serializing_if = "Vec::is_empty")]
     periods: Vec<(Period, P)>,
     /// One entry for each attempt. Checkpoints leave it out, so after a restore, a late attempt can
@@ -149,8 +149,8 @@ pub struct Timeline<P = Point> {
 /// Start and end, in job time.
 pub type Period = (Duration, Duration);
 
-impl<P: IntervalData> Timeline<P> {
-    /// A timeline of windows of this length.
+impl<P: IntervalData> TimeSeries<P> {
+    /// A time series of windows of this length.
     #[must_use]
     pub fn new(window: Duration) -> Self {
         Self {
@@ -313,7 +313,7 @@ impl<P: IntervalData> Timeline<P> {
     }
 }
 
-impl Timeline {
+impl TimeSeries {
     /// Adds a delta, and attributes values that were due in other windows to those windows.
     pub fn add_by_due(&mut self, delta: &Delta) {
         self.add(delta);
@@ -418,7 +418,7 @@ mod tests {
 
     #[test]
     fn sta_07_a_long_job_keeps_all_counts_in_bounded_memory() {
-        let mut timeline = Timeline::<Point>::new(Duration::from_millis(250));
+        let mut timeline = TimeSeries::<Point>::new(Duration::from_millis(250));
         let windows = 4 * 3_600 * 2;
 
         for window in 0..windows {
@@ -435,7 +435,7 @@ mod tests {
 
     #[test]
     fn late_delta_enters_the_longer_window_that_took_its_place() {
-        let mut timeline = Timeline::<Point>::new(Duration::from_millis(250));
+        let mut timeline = TimeSeries::<Point>::new(Duration::from_millis(250));
         for window in 0..4 * 120 {
             timeline.add(&delta(window, 1));
         }
@@ -448,8 +448,8 @@ mod tests {
 
     #[test]
     fn late_deltas_add_their_vus_only_once_to_a_longer_point() {
-        let mut series = Timeline::<Point>::new(Duration::from_millis(250));
-        let mut charts = Timeline::<crate::ChartPoint>::new(series.window());
+        let mut series = TimeSeries::<Point>::new(Duration::from_millis(250));
+        let mut charts = TimeSeries::<crate::ChartPoint>::new(series.window());
         let mut report = |attempt: AttemptNumber, windows: std::ops::Range<u64>, vus: u32| {
             for window in windows {
                 let mut delta = delta(window, 1);
@@ -476,7 +476,7 @@ mod tests {
     #[test]
     fn the_vus_of_a_long_period_do_not_overflow() {
         let end = Duration::from_secs(5_000);
-        let mut timeline = Timeline::<Point>::new(Duration::from_secs(1));
+        let mut timeline = TimeSeries::<Point>::new(Duration::from_secs(1));
         timeline.track_periods(&[(Duration::ZERO, end)]);
 
         for window in 0..5_000 {
@@ -491,7 +491,7 @@ mod tests {
     #[test]
     fn a_kept_period_stays_exact_while_it_moves_and_its_windows_are_merged() {
         let second = Duration::from_secs(1);
-        let mut timeline = Timeline::<Point>::new(second);
+        let mut timeline = TimeSeries::<Point>::new(second);
         // Its start becomes known late, its end moves both ways, and then past what was counted.
         let moves = [(0, 3, 900), (9, 7, 904), (800, 7, 915), (850, 7, 911), (912, 7, 913)];
 
