@@ -246,6 +246,7 @@ pub(crate) fn result(target: &Target, plan: Plan, log: &Log, job: JobId) -> JobR
         summary,
         client: None,
         workflow_starts_ms: vec![Some(0); plan.workflows.len()],
+        stages: Vec::new(),
         plan,
         started: None,
         idle: Vec::new(),

@@ -189,7 +189,7 @@ mutations! {
     StretchGaps = "stretch-gaps" in Failover breaks "GAP-2",
     /// A datacenter keeps one VU running when the director asks for none.
     KeepLastVu = "keep-last-vu" in Director breaks "DIR-1",
-    /// The directed load of a gap counts twice.
+    /// The gap of one shard has the directed load of all shards.
     DoubleDirectedGaps = "double-directed-gaps" in Director breaks "DIR-2",
     /// A gate waits forever for a silent director.
     AwaitDirector = "await-director" in Director breaks "DIR-3",

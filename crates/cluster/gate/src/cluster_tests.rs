@@ -462,7 +462,7 @@ fn report(part: PartId, seq: u64, state: WorkflowState) -> PartReport {
             ended: None,
             is_prepared: false,
         }],
-        gaps: Vec::new(),
+        interrupted: Vec::new(),
         rows: Vec::new(),
         workers: 1,
         cores: 1,

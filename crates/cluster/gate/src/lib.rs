@@ -449,7 +449,7 @@ impl Gate {
             GateToGate::ProposalRefused { proposal } => self.on_proposal_refused(now, proposal),
             // A replica is a gate's copy of a job's metrics, and `mark` is its version.
             GateToGate::ReplicaUpdate { job, mark, changes } => {
-                self.on_replica_changes(from, job, mark, &changes)
+                self.on_replica_changes(now, from, job, mark, &changes)
             }
             GateToGate::ReplicaSnapshot { job, mark, hash } => {
                 self.on_full_replica(now, from, job, mark, hash);

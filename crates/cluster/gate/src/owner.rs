@@ -6,37 +6,35 @@
 //! |---|---|
 //! | Load a job after its acceptance or a takeover | `loading` |
 //! | Offer, start, stop, and give up its parts | `parts`, `decide`, `commands`, `loss`, `best_effort` |
-//! | Process what the datacenters send | `reports`, `report_events` |
+//! | Process what the datacenters send | `reports`, `report_events`, `last_active` |
 //! | Keep the datacenters in step | `datacenter_sync`, `work_pools` |
-//! | Evaluate thresholds | `thresholds`, `clock` |
+//! | Evaluate thresholds | `thresholds`, `periods`, `final_metrics` |
 //! | Serve watchers and outputs | `live_view`, `charts`, `export` |
-//! | Compare planned and actual load | `account`, `shortage`, `evidence`, `gaps` |
+//! | Collect the facts for the timeline | `facts` |
 //! | End the job | `director`, `cleanup`, `ending`, `result` |
 
-mod account;
 mod best_effort;
 mod charts;
 mod cleanup;
-mod clock;
 mod commands;
 mod datacenter_sync;
 mod decide;
 mod director;
 mod ending;
-mod evidence;
 mod export;
-mod final_pause;
-mod gaps;
+mod facts;
+mod final_metrics;
 mod iteration_counters;
+mod last_active;
 mod live_view;
 mod loading;
 mod loss;
 mod parts;
+mod periods;
 mod placement_notes;
 mod report_events;
 mod reports;
 mod result;
-mod shortage;
 mod thresholds;
 mod work_pools;
 
@@ -51,7 +49,7 @@ use hyperscale_model::{
 use hyperscale_plan::{Plan, Secrets};
 use hyperscale_results::{EventRecord, ThresholdView};
 use hyperscale_wire::{
-    Gap, GateToManager, PartReport, PartResult, ReplicaPosition, RowsUsed, WorkflowState,
+    GateToManager, PartReport, PartResult, ReplicaPosition, RowsUsed, WorkflowState,
 };
 
 use self::cleanup::CleanupSearch;
@@ -71,6 +69,7 @@ const WORKFLOW_ENDED: &str = "workflow_ended";
 /// The owner's state of a job, in addition to the ledger.
 #[derive(Debug)]
 pub(crate) struct OwnedJob {
+    id: JobId,
     fence: Fence,
     plan: Arc<Plan>,
     /// Set to the reason if the plan is lost or unreadable, which ends the job.
@@ -329,19 +328,6 @@ impl OwnedJob {
             })
             .collect()
     }
-
-    /// The gaps of all parts, from their ends or else from their latest reports.
-    fn gaps(&self, job: &Job) -> Vec<Gap> {
-        self.parts
-            .iter()
-            .zip(&job.parts)
-            .flat_map(|(progress, (_, end))| match (end, &progress.report) {
-                (Some(end), _) => end.gaps.clone(),
-                (None, Some(report)) => report.gaps.clone(),
-                (None, None) => Vec::new(),
-            })
-            .collect()
-    }
 }
 
 /// Whether some workflow waits for cores and none sends load.
@@ -376,8 +362,9 @@ impl Gate {
         let reported = self.owned_jobs.get(&job).and_then(|owned| owned.job_time);
         match (started, reported) {
             (Some(_), Some(reported)) => reported.read(now),
-            // Falls back to the wall clock, which may differ from the datacenter's.
-            (Some(started), None) => self.since(now, started),
+            (Some(started), None) => {
+                self.replicas.correct_job_time(now, job, self.since(now, started))
+            }
             (None, _) => Duration::ZERO,
         }
     }
@@ -395,8 +382,7 @@ impl Gate {
         let Some(state) = self.state.jobs.get(&job) else { return };
         let Some(owned) = self.owned_jobs.get_mut(&job) else { return };
         for (_, steer) in state.steers.iter().skip(owned.steers) {
-            let started = state.started.unwrap_or(steer.at);
-            let at = Duration::from_millis(steer.at.0.saturating_sub(started.0));
+            let at = steer.job_time(state.started);
             let text = steer.in_words(&owned.plan);
             owned.add_job_event(at, steer.kind(), text);
         }

@@ -22,7 +22,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
-use hyperscale_model::{AttemptId, BlobHash, DeltaSeq, Fence, JobId, NodeId, Pressure, Time};
+use hyperscale_model::{
+    AttemptId, BlobHash, DeltaSeq, Fence, JobClock, JobId, NodeId, Pressure, Time,
+};
 use hyperscale_resilience::{PressureConfig, PressureGauge};
 use hyperscale_wire::{
     EncodeError, FenceSubject, GateToGate, Message, ReplicaPosition, decode_value, encode_value,
@@ -238,6 +240,8 @@ pub(crate) struct ReplicaStore {
     fetching: BTreeMap<JobId, OfferedReplica>,
     takeovers: BTreeMap<JobId, Takeover>,
     written: BTreeMap<JobId, StoredBytes>,
+    /// The clock of each job, from the reports in its replica.
+    clocks: BTreeMap<JobId, JobClock>,
 }
 
 /// A full replica that another gate has offered as a blob.
@@ -253,6 +257,16 @@ impl ReplicaStore {
         self.held.get(&job)
     }
 
+    /// Corrects a job time from this gate's wall clock, which may differ from the datacenter's. The
+    /// reports in a replica are never early, and rarely much late.
+    pub(crate) fn correct_job_time(&self, now: Time, job: JobId, estimate: Duration) -> Duration {
+        const REPLICATION_LAG: Duration = Duration::from_secs(2);
+
+        let Some(clock) = self.clocks.get(&job) else { return estimate };
+        let earliest = clock.read(now);
+        estimate.clamp(earliest, earliest + REPLICATION_LAG)
+    }
+
     /// The version of this gate's replica of a job; the default if it has none.
     fn position_of(&self, job: JobId) -> ReplicaPosition {
         self.held.get(&job).map(|replica| replica.mark).unwrap_or_default()
@@ -266,6 +280,7 @@ impl ReplicaStore {
 
     /// Drops the fencing token of a forgotten job.
     pub(crate) fn forget(&mut self, job: JobId) {
+        self.clocks.remove(&job);
         self.fences.remove(&job);
     }
 }
@@ -385,6 +400,7 @@ impl Gate {
     /// replica.
     pub(crate) fn on_replica_changes(
         &mut self,
+        now: Time,
         from: NodeId,
         job: JobId,
         mark: ReplicaPosition,
@@ -409,6 +425,13 @@ impl Gate {
             let replica =
                 self.replicas.held.entry(job).or_insert_with(|| Checkpoint::empty(window));
             for change in changes {
+                if let Change::Report(report) = &change
+                    && let Some(job_time) = report.job_time
+                {
+                    let clock =
+                        self.replicas.clocks.entry(job).or_insert(JobClock::new(now, job_time));
+                    clock.apply_report(now, job_time);
+                }
                 replica.apply(change);
             }
             replica.mark = mark;

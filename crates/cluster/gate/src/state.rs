@@ -29,7 +29,7 @@ use hyperscale_model::{
 };
 use hyperscale_plan::{ScaleLevel, Slice, Steering, WorkPoolShare};
 use hyperscale_results::Annotation;
-use hyperscale_wire::{Gap, InheritedProgress, RowsUsed, StopMode, StopReason};
+use hyperscale_wire::{InheritedProgress, RowsUsed, StopMode, StopReason, WorkflowHistory};
 use serde::{Deserialize, Serialize};
 
 pub use self::cleanup::Cleanup;
@@ -281,8 +281,9 @@ pub struct PartEnd {
     /// The datacenter returned the part before its load had started.
     #[serde(default)]
     pub was_returned: bool,
-    /// Planned load that was not sent.
-    pub gaps: Vec<Gap>,
+    /// The workflows whose load was interrupted.
+    #[serde(alias = "gaps")]
+    pub interrupted: Vec<WorkflowHistory>,
     /// Use of unique rows.
     pub rows: Vec<RowsUsed>,
     /// Requests that were reported too late to be counted.
@@ -299,7 +300,7 @@ impl PartEnd {
             is_missing: false,
             loss: None,
             was_returned: false,
-            gaps: Vec::new(),
+            interrupted: Vec::new(),
             rows: Vec::new(),
             late_requests: 0,
             attempts: Vec::new(),

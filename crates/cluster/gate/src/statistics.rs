@@ -7,8 +7,6 @@
 //! An *attempt* is one run of a piece of the load on a worker. Its *watermark* tracks which deltas
 //! have arrived, and `contiguous` is the last one before which none is missing.
 
-mod activity;
-mod iteration_waits;
 mod recent;
 mod thresholds;
 
@@ -17,18 +15,16 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hyperscale_metrics::{
-    Arrival, AttemptTotals, ChartPoint, Delta, Exchange, Histogram, JobErrors, LoadCause,
-    LoadCounts, LongWaits, PendingRequests, Period, SavedRows, Scraped, Screenshots, Shortfall,
-    Shortfalls, SlowRequest, Stats, TimeSeries, Watermark, WindowStats, WorkerLabel,
+    Arrival, AttemptProgress, AttemptTotals, ChartPoint, Delta, Exchange, Histogram, JobErrors,
+    LoadCause, LongWaits, Period, SavedRows, Scraped, Screenshots, Shortfall, Shortfalls,
+    SlowRequest, Stats, TimeSeries, WindowStats,
 };
 use hyperscale_model::{AttemptId, DeltaSeq, Outcome, PartIndex, WorkflowIndex};
 use hyperscale_plan::{Plan, StepIndex};
+use hyperscale_results::timeline::Measurements;
 use hyperscale_results::{ExampleView, Latency, LiveStep, WorkerStatistics};
-use hyperscale_wire::Gap;
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::activity::ReportedRun;
-use self::iteration_waits::IterationWaits;
 pub(crate) use self::recent::WindowSummary;
 pub(crate) use self::thresholds::{Times, threshold_view};
 use crate::rates::CurrentRates;
@@ -37,134 +33,8 @@ use crate::rates::CurrentRates;
 const WINDOWS_LATE: u32 = 2;
 /// The VUs of an attempt no longer count as active if its newest window is older than this.
 const VUS_VALID_FOR: Duration = Duration::from_secs(5);
-/// Maximum separate stalls per attempt; later ones extend the last.
-const STALLS_MAX: usize = 100;
-
-/// A period, in job time, in which an attempt had no lease.
-#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-struct Stall {
-    from: Duration,
-    to: Duration,
-    /// In the unit of the account of load.
-    missing: u64,
-}
-
-/// Progress and totals of one attempt.
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct AttemptProgress {
-    watermark: Watermark,
-    iterations: u64,
-    /// Start of its first window.
-    #[serde(default)]
-    since: Duration,
-    until: Duration,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    worker: Option<WorkerLabel>,
-    /// Active VUs in its newest window.
-    vus: u32,
-    /// Last delta that was acknowledged to the manager.
-    pub(crate) acknowledged: DeltaSeq,
-    #[serde(default)]
-    reported: AttemptTotals,
-    #[serde(default)]
-    stalls: Vec<Stall>,
-    #[serde(default, skip_serializing_if = "IterationWaits::is_empty")]
-    iteration_waits: IterationWaits,
-    /// Whether its last window has arrived.
-    #[serde(default)]
-    has_ended: bool,
-    #[serde(default)]
-    newest: NewestWindow,
-    /// End of the last window in which an iteration ended.
-    #[serde(default)]
-    active_until: Duration,
-    /// The requests in flight at the end of its newest window.
-    #[serde(skip)]
-    pending: PendingRequests,
-}
-
-/// Activity of an attempt in its newest window.
-#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
-pub(crate) struct NewestWindow {
-    /// The job's time at its end.
-    pub(crate) until: Duration,
-    /// Requests started per second.
-    pub(crate) rate: f64,
-    /// Requests in flight at its end, and the age of the oldest.
-    pub(crate) open: (u32, Duration),
-}
-
-impl NewestWindow {
-    /// Adds a delta that lasts until `end`. A large window comes as several deltas, of which only
-    /// the first has the requests in flight.
-    #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
-    fn add(&mut self, window: &WindowStats, end: Duration, length: Duration) {
-        let steps =
-            window.stats.steps.iter().map(|(_, step)| step.started.max(step.outcomes.total()));
-        let rate = steps.sum::<u64>() as f64 / length.as_secs_f64().max(1e-3);
-        if end == self.until && !window.is_last {
-            self.rate += rate;
-        } else {
-            *self = Self { until: end, rate, open: (window.in_flight, window.oldest) };
-        }
-    }
-}
-
-impl AttemptProgress {
-    /// Adds a delta that lasts until `end` to the account of load.
-    fn account_for(&mut self, delta: &Delta, end: Duration, length: Duration) {
-        let is_first = delta.seq == DeltaSeq::NONE.next();
-        if is_first {
-            self.since = end.saturating_sub(length);
-        }
-        if self.worker.is_none() {
-            self.worker = delta.stats.worker.as_deref().cloned();
-        }
-
-        let micros = u64::try_from(length.as_micros()).unwrap_or(u64::MAX);
-        self.reported.add(&delta.stats, is_first, micros);
-        let stats = &delta.stats.stats;
-        if stats.iterations + stats.iterations_cut > 0 {
-            self.active_until = self.active_until.max(end);
-        }
-        self.has_ended |= delta.stats.is_last;
-
-        // A large window comes as several deltas, of which only the first has these requests.
-        if end != self.newest.until || delta.stats.is_last {
-            self.pending.clone_from(&delta.stats.pending);
-        }
-        self.newest.add(&delta.stats, end, length);
-        self.iteration_waits.add(&delta.stats, end.saturating_sub(length), length);
-        if let Some(counts) = &delta.stats.load {
-            self.record_stall(counts, end, length);
-        }
-    }
-
-    /// Records the time without a lease in a window, and the load that was missed because of it.
-    fn record_stall(&mut self, counts: &LoadCounts, end: Duration, length: Duration) {
-        let lasted = counts.without_lease;
-        let missing = counts.missing_for(LoadCause::NoLeader);
-        if lasted.is_zero() {
-            // Load that is reported only after a stall still belongs to that stall.
-            if let Some(last) = self.stalls.last_mut() {
-                last.missing += missing;
-            }
-            return;
-        }
-
-        // The last stall continues if it lasted until this window began, give or take half a
-        // window.
-        let is_full = self.stalls.len() == STALLS_MAX;
-        if let Some(last) = self.stalls.last_mut()
-            && (is_full || last.to + length * 3 / 2 >= end)
-        {
-            last.to += lasted;
-            last.missing += missing;
-        } else {
-            self.stalls.push(Stall { from: end.saturating_sub(lasted), to: end, missing });
-        }
-    }
-}
+/// Far more attempts than a job loses. Notices about further ones are ignored.
+const NOTICES_MAX: usize = 10_000;
 
 /// All counted metrics of one job.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -203,7 +73,7 @@ pub(crate) struct Statistics {
     brief_waits: BTreeMap<(PartIndex, WorkflowIndex), Shortfalls>,
     /// The long waits of VUs, in job time.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) long_waits: BTreeMap<(PartIndex, WorkflowIndex), LongWaits>,
+    long_waits: BTreeMap<(PartIndex, WorkflowIndex), LongWaits>,
     #[serde(default, skip_serializing_if = "WorkerStatistics::is_empty")]
     pub(crate) workers: WorkerStatistics,
     /// Cached summaries of recent windows, by their start. Consecutive live views share most.
@@ -245,10 +115,18 @@ impl Statistics {
         }
     }
 
-    /// Gates before 0.2.0 count interrupted and dropped iterations only per datacenter. If a single
+    /// Completes the accounts in a checkpoint from before 0.2.0.
+    pub(crate) fn complete_stored_accounts(&mut self) {
+        self.account_for_totals();
+        for source in self.sources.values_mut() {
+            source.reported = source.reported.with_finished(source.iterations);
+        }
+    }
+
+    /// Such a checkpoint has interrupted and dropped iterations only per datacenter. If a single
     /// workflow has reported there, they enter its account; with several, they cannot be
     /// attributed.
-    pub(crate) fn account_for_totals(&mut self) {
+    fn account_for_totals(&mut self) {
         for (part, &Stats { iterations_cut, dropped, dropped_late, .. }) in &self.totals {
             let mut attempts = self.sources.iter_mut().filter(|(id, source)| {
                 id.shard.part == *part && source.watermark.contiguous() > DeltaSeq::NONE
@@ -299,18 +177,10 @@ impl Statistics {
             return true;
         }
 
-        source.iterations += delta.stats.stats.iterations;
         // A delta covers `span` windows from the window number `window` on. Its end is a job time.
         let end = delta.window.saturating_add(u64::from(delta.span));
         let end = self.series.window().saturating_mul(u32::try_from(end).unwrap_or(u32::MAX));
-        source.account_for(delta, end, self.series.window().saturating_mul(delta.span));
-
-        // A large window comes as several deltas, of which only the first has the VUs. An attempt's
-        // last window can have the same end as the window before it.
-        if end > source.until || (end == source.until && delta.stats.is_last) {
-            source.until = end;
-            source.vus = delta.stats.vus;
-        }
+        source.add(delta, end, self.series.window().saturating_mul(delta.span));
 
         let totals = self.totals.entry(delta.attempt.shard.part).or_default();
         totals.merge(&delta.stats.stats);
@@ -399,49 +269,9 @@ impl Statistics {
         }
     }
 
-    /// End of the last window in which an iteration of a workflow ended.
-    pub(crate) fn active_until(&self, workflow: WorkflowIndex) -> Option<Duration> {
-        let own = self.sources.iter().filter(|(id, _)| id.shard.workflow == workflow);
-        own.map(|(_, source)| source.active_until).max().filter(|at| !at.is_zero())
-    }
-
-    /// Periods of missing load that a workflow's attempts in a datacenter have reported.
-    pub(crate) fn shortfalls(
-        &self,
-        part: PartIndex,
-        workflow: WorkflowIndex,
-    ) -> impl Iterator<Item = Shortfall> {
-        self.shortfalls.get(&(part, workflow)).into_iter().flat_map(Shortfalls::iter)
-    }
-
     /// Whether any attempt has reported missing load with this cause.
     pub(crate) fn has_shortfall(&self, cause: LoadCause) -> bool {
         self.shortfalls.values().flat_map(Shortfalls::iter).any(|missing| missing.cause == cause)
-    }
-
-    /// Reported periods in which a workflow's VUs with a fixed number of iterations were stalled.
-    pub(crate) fn standstills(
-        &self,
-        part: PartIndex,
-        workflow: WorkflowIndex,
-    ) -> impl Iterator<Item = Shortfall> {
-        self.standstills.get(&(part, workflow)).into_iter().flat_map(Shortfalls::iter)
-    }
-
-    /// Reported periods in which a workflow's VUs waited briefly for their iterations.
-    pub(crate) fn brief_waits(
-        &self,
-        part: PartIndex,
-        workflow: WorkflowIndex,
-    ) -> impl Iterator<Item = Shortfall> {
-        self.brief_waits.get(&(part, workflow)).into_iter().flat_map(Shortfalls::iter)
-    }
-
-    /// The newest window of an attempt, and whether it was its last; `None` if it has reported
-    /// nothing.
-    pub(crate) fn newest(&self, attempt: AttemptId) -> Option<(NewestWindow, bool)> {
-        let source = self.sources.get(&attempt)?;
-        Some((NewestWindow { until: source.until, ..source.newest }, source.has_ended))
     }
 
     /// Retains the metrics of the periods that thresholds evaluate. True if the periods have
@@ -502,13 +332,35 @@ impl Statistics {
 
     /// Whether all deltas of these attempts have been counted.
     pub(crate) fn is_complete(&self, attempts: &[(AttemptId, DeltaSeq)]) -> bool {
-        attempts.iter().all(|(attempt, last)| {
-            let counted = self
-                .sources
-                .get(attempt)
-                .map_or(DeltaSeq::NONE, |source| source.watermark.contiguous());
-            counted >= *last
-        })
+        self.measurements().is_complete(attempts)
+    }
+
+    /// What the timeline needs to know about the attempts.
+    pub(crate) const fn measurements(&self) -> Measurements<'_> {
+        Measurements {
+            attempts: &self.sources,
+            last_active: &self.last_active,
+            shortfalls: &self.shortfalls,
+            standstills: &self.standstills,
+            brief_waits: &self.brief_waits,
+            long_waits: &self.long_waits,
+            totals: &self.totals,
+            series: &self.series,
+        }
+    }
+
+    /// Records that an attempt was still sending load at a job time. False if that was known.
+    pub(crate) fn note_last_active(&mut self, attempt: AttemptId, at: Duration) -> bool {
+        let is_news = match self.last_active.get(&attempt) {
+            Some(known) => *known < at,
+            None => self.last_active.len() < NOTICES_MAX,
+        };
+
+        if is_news {
+            self.last_active.insert(attempt, at);
+            self.is_dirty = true;
+        }
+        is_news
     }
 
     /// Sets the VUs of ended attempts to zero.
@@ -537,57 +389,6 @@ impl Statistics {
     /// Whether an attempt had its last window after a time of the job.
     pub(crate) fn has_end_after(&self, since: Duration) -> bool {
         self.sources.values().any(|source| source.has_ended && source.until > since)
-    }
-
-    /// What each attempt of a workflow in a datacenter has reported for the account of load.
-    pub(crate) fn reported(
-        &self,
-        part: PartIndex,
-        workflow: WorkflowIndex,
-    ) -> impl Iterator<Item = (AttemptId, AttemptTotals)> {
-        let own = self
-            .sources
-            .iter()
-            .filter(move |(id, _)| (id.shard.part, id.shard.workflow) == (part, workflow));
-        own.map(|(id, source)| (*id, source.reported.with_finished(source.iterations)))
-    }
-
-    /// The times in which attempts had no execution lease, or no leased iterations.
-    pub(crate) fn stalls<'a>(&'a self, plan: &'a Plan) -> impl Iterator<Item = Gap> + 'a {
-        self.sources.iter().flat_map(move |(id, source)| {
-            let worker = source.worker.as_ref();
-            let without_lease = source.stalls.iter().map(|stall| (LoadCause::NoLeader, *stall));
-            // Delayed iterations run later, so none is missing.
-            let waits = source.iteration_waits.periods.iter().map(|wait| {
-                (LoadCause::RowsLate, Stall { from: wait.start, to: wait.end, missing: 0 })
-            });
-
-            without_lease.chain(waits).filter_map(move |(cause, Stall { from, to, missing })| {
-                let gap = Gap {
-                    shard: id.shard,
-                    from,
-                    to,
-                    starts: 0,
-                    vu_seconds: 0.0,
-                    cause,
-                    worker: worker.map_or(Gap::NO_WORKER, |worker| worker.id),
-                    worker_name: worker.map(|worker| worker.name.clone()).unwrap_or_default(),
-                    range: None,
-                };
-                Some(gap.with_amount(plan.workflow(id.shard.workflow)?.load.kind(), missing))
-            })
-        })
-    }
-
-    /// The attempts whose last window has not arrived.
-    pub(crate) fn unfinished(&self) -> impl Iterator<Item = AttemptId> + '_ {
-        self.sources.iter().filter(|(_, source)| !source.has_ended).map(|(id, _)| *id)
-    }
-
-    /// Whether an attempt has reported nothing after the end of a gap.
-    pub(crate) fn precedes(&self, attempt: AttemptId, gap: &Gap) -> bool {
-        gap.range.is_some()
-            || self.sources.get(&attempt).is_none_or(|source| source.until <= gap.to)
     }
 
     pub(crate) fn of_part(&self, part: PartIndex) -> Option<&Stats<Histogram>> {
@@ -906,11 +707,12 @@ mod tests {
         for _ in 0..2 {
             checkpoint = decode_value(&encode_value(&checkpoint).unwrap()).unwrap();
         }
-        let all: Vec<_> = checkpoint.statistics.reported(PartIndex(0), WorkflowIndex(0)).collect();
+        let sources = checkpoint.statistics.sources.iter();
+        let own = sources.filter(|(id, _)| id.shard.workflow == WorkflowIndex(0));
         let evidence = AccountInputs {
             measure: LoadMeasure::Iterations,
             planned: 12,
-            attempts: all.iter().map(|(id, it)| ((0, id.number.0), it)).collect(),
+            attempts: own.map(|(id, source)| ((0, id.number.0), &source.reported)).collect(),
             interruptions: Vec::new(),
             remainder_cause: LoadCause::Unexplained,
         };

@@ -27,7 +27,13 @@ impl Gate {
     ) {
         match self.validate_steer(job, scale) {
             Ok(amounts) => {
-                let steer = Steer { by: by.to_owned(), at: self.wall_time(now), pause, amounts };
+                let steer = Steer {
+                    by: by.to_owned(),
+                    at: self.wall_time(now),
+                    elapsed: Some(self.elapsed(now, job)),
+                    pause,
+                    amounts,
+                };
                 self.waiting.add(now, id, Awaited::Steer { job, steer, base: None });
                 self.review_waiting(now);
             }

@@ -13,8 +13,8 @@ use hyperscale_plan::{Aggregate, BuiltIn, Comparison, Load, Plan, Secrets, StepI
 use hyperscale_results::{AnnotationContent, EventRecord};
 pub(crate) use hyperscale_testkit::{plan, workflow};
 use hyperscale_wire::{
-    DatacenterStatus, Gap, GateToManager, ManagerToGate, Message, NodeState, NodeStatus,
-    PartReport, WorkflowReport, WorkflowState,
+    DatacenterStatus, GateToManager, ManagerToGate, Message, NodeState, NodeStatus, PartReport,
+    WorkflowReport, WorkflowState,
 };
 
 use super::*;
@@ -26,6 +26,7 @@ mod iterations;
 mod local_runs;
 mod offers;
 mod rate_periods;
+mod timeline_laws;
 mod workers;
 
 const GATE: NodeId = NodeId(1);
@@ -248,7 +249,7 @@ impl Rig {
             fence: Fence(fence),
             seq: hyperscale_model::ProgressSeq(seq),
             workflows: vec![workflow; self.workflows],
-            gaps: Vec::new(),
+            interrupted: Vec::new(),
             rows: Vec::new(),
             workers: 1,
             cores: 2,
@@ -373,68 +374,6 @@ fn a_note_that_a_snapshot_brings_again_is_shown_once() {
     let notes: Vec<&str> =
         news.iter().filter(|event| event.kind == "note").map(|event| &*event.text).collect();
     assert_eq!(notes, ["deployed (test)"]);
-}
-
-#[test]
-fn a_lost_worker_is_called_by_its_name() {
-    let mut rig = Rig::new();
-    let part = rig.submit(&plan(vec![workflow("a")]));
-    let mut report = rig.report(part, 1, 1, WorkflowState::Running);
-    let (job, number) = (part.job, part.part);
-    let gap = |worker| Gap {
-        worker_name: String::new(),
-        range: None,
-        shard: ShardId {
-            job,
-            part: number,
-            workflow: Default::default(),
-            shard: Default::default(),
-        },
-        from: Duration::from_secs(1),
-        to: Duration::from_secs(2),
-        starts: 5,
-        vu_seconds: 0.0,
-        cause: hyperscale_wire::LoadCause::WorkerLost,
-        worker,
-    };
-    report.seq = hyperscale_model::ProgressSeq(2);
-    report.gaps = vec![gap(NodeId(7)), gap(NodeId(8))];
-
-    rig.message(Message::ManagerToGate(ManagerToGate::PartReport(Box::new(report))));
-
-    let texts: Vec<String> = rig.news(job, 0).into_iter().map(|event| event.text).collect();
-    let is_told =
-        |name: &str| texts.iter().any(|text| text.contains(&format!("was lost ({name})")));
-    assert!(is_told("eu-worker-7"), "{texts:?}");
-    assert!(is_told("node_0000000000000008"), "one without a name has its ID: {texts:?}");
-}
-
-#[test]
-fn a_move_that_costs_each_vu_a_millisecond_is_not_a_gap() {
-    for (vu_seconds, gaps) in [(0.004, 0), (0.4, 1)] {
-        let mut rig = Rig::new();
-        let part = rig.submit(&plan(vec![workflow("a")]));
-        let status = EndStatus::Completed;
-        let mut report = rig.report(part, 1, 1, WorkflowState::Ended(status.clone()));
-        let attempt = rig.delta(part, 1);
-        report.gaps = vec![Gap {
-            worker_name: String::new(),
-            range: None,
-            shard: attempt.shard,
-            from: Duration::from_secs(1),
-            to: Duration::from_secs(2),
-            starts: 0,
-            vu_seconds,
-            cause: hyperscale_wire::LoadCause::Moved,
-            worker: NodeId(7),
-        }];
-        let result =
-            hyperscale_wire::PartResult { report, status, attempts: vec![(attempt, DeltaSeq(1))] };
-
-        rig.message(Message::ManagerToGate(ManagerToGate::PartEnded(Box::new(result))));
-
-        assert_eq!(rig.gate.results[&part.job].summary.gaps.len(), gaps);
-    }
 }
 
 #[test]
@@ -1251,25 +1190,9 @@ fn partial_and_gaps_after(cause: hyperscale_wire::LoadCause) -> (bool, usize) {
     let part = rig.submit(&plan(vec![workflow("a")]));
     let (status, attempt) = (EndStatus::Completed, rig.delta(part, 1));
     let mut report = rig.report(part, 1, 1, WorkflowState::Ended(status.clone()));
-    let stretch = hyperscale_wire::GapRange {
-        attempt: attempt.number,
-        begins_at: 0,
-        until: 0,
-        scale: 1.0,
-        vus: None,
-        wanted: None,
-    };
-    report.gaps.push(Gap {
-        shard: attempt.shard,
-        from: rig.ends,
-        to: rig.ends,
-        starts: 0,
-        vu_seconds: 0.0,
-        cause,
-        worker: NodeId(7),
-        worker_name: String::new(),
-        range: Some(stretch),
-    });
+    let mut at_the_end = gaps::interruption(attempt, cause, rig.ends..rig.ends);
+    at_the_end.shards[0].slice = hyperscale_plan::Slice::whole().split(&[0, 1]).remove(0);
+    report.interrupted.push(at_the_end);
     let result =
         hyperscale_wire::PartResult { report, status, attempts: vec![(attempt, DeltaSeq(1))] };
 

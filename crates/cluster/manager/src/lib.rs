@@ -37,7 +37,7 @@
 //! | Replicated state | [`state`], `ledger`, `audit` |
 //! | Reviews, leases, and failover | `leader` |
 //! | Cores | `sizing`, `placement`, `core_pool`, `forecast` |
-//! | Running load | `job_time`, `steering`, `scale_history`, `rows`, `relay`, `gap`, `supervision` |
+//! | Running load | `job_time`, `steering`, `rows`, `relay`, `history`, `supervision` |
 //! | Other nodes and health | `roster`, `peers`, `status`, `shedding` |
 //!
 //! # Terms
@@ -54,7 +54,7 @@ mod config;
 mod core_pool;
 mod event;
 mod forecast;
-mod gap;
+mod history;
 mod home_cores;
 mod interface;
 mod job_time;
@@ -69,7 +69,6 @@ mod refusals;
 mod relay;
 mod roster;
 mod rows;
-mod scale_history;
 mod shedding;
 mod sizing;
 pub mod state;

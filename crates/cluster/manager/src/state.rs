@@ -39,13 +39,10 @@ use hyperscale_model::{
 };
 use hyperscale_plan::expr::Value;
 use hyperscale_plan::{
-    Context, Load, LoadKind, LoadSteering, Pauses, Plan, Slice, Steering, TestClock, VuRecord,
-    WorkflowTimes,
+    Context, Load, LoadKind, LoadSteering, Pauses, Plan, Slice, Steering, TestClock, WorkflowTimes,
 };
 use hyperscale_wire::{AttemptEnd, LoadCause, RefuseAttempt, StopMode, StopReason, Tenant};
 use serde::{Deserialize, Serialize};
-
-use crate::scale_history::ScaleHistory;
 
 pub use self::apply::Applied;
 pub use self::entry::Entry;
@@ -192,12 +189,6 @@ pub struct Part {
     pub ends_by: Option<Duration>,
     /// Current change of the load.
     pub steering: Steering,
-    /// Earlier levels of the workflows that were scaled.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub scale_histories: BTreeMap<WorkflowIndex, ScaleHistory>,
-    /// The VUs that the job's director has set for each workflow.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub directed_vus: BTreeMap<WorkflowIndex, VuRecord>,
     /// Pauses of the load.
     pub pauses: Pauses,
     /// Version of the pauses and the scale. Workers apply the highest one that they receive.
@@ -440,21 +431,12 @@ impl Shard {
     /// Load time up to which earlier attempts have started iterations, or still may.
     #[must_use]
     pub fn load_sent(&self) -> Duration {
-        Self::load_sent_by(&self.attempts).max(self.begins_at())
+        self.attempts.iter().map(Attempt::load_sent).fold(self.begins_at(), Duration::max)
     }
 
     /// The load time from which this shard is responsible for its slice.
     pub(crate) fn begins_at(&self) -> Duration {
         self.origin.map_or(Duration::ZERO, |origin| origin.at)
-    }
-
-    pub(crate) fn load_sent_by(attempts: &[Attempt]) -> Duration {
-        let sent = |attempt: &Attempt| {
-            attempt
-                .handed_over_at
-                .or_else(|| attempt.closed.as_ref().map(|closed| closed.load_sent))
-        };
-        attempts.iter().filter_map(sent).max().unwrap_or_default()
     }
 
     /// The first unique row that none of its attempts can have used.
@@ -610,6 +592,13 @@ impl Attempt {
 
     const fn set_lease_end(&mut self, end: u64) {
         self.rows.1 = end;
+    }
+
+    /// The load time up to which the attempt may have started iterations, if later attempts must
+    /// know that.
+    pub(crate) fn load_sent(&self) -> Duration {
+        let when_closed = self.closed.as_ref().map(|closed| closed.load_sent);
+        self.handed_over_at.or(when_closed).unwrap_or_default()
     }
 
     /// The cause of the gap that the attempt has left, if it was closed early.

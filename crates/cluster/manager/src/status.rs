@@ -16,7 +16,7 @@ use hyperscale_wire::{
 };
 
 use crate::core_pool::CorePool;
-use crate::gap::longest_gaps;
+use crate::history::longest_gaps;
 use crate::roster::ListedWorker;
 use crate::state::{Part, Shard};
 use crate::{Leadership, Manager};

@@ -54,15 +54,15 @@ pub struct AttemptTotals {
     finished: u64,
     /// Iterations that a stop interrupted.
     cut: u64,
-    /// Whether all windows had [`LoadCounts`]. Nodes before 0.2.0 send none.
+    /// Whether all windows had [`LoadCounts`]. Checkpoints from before 0.2.0 have none.
     is_exact: bool,
     /// Whether the load was paused for lack of a lease in the newest window.
     lacks_lease: bool,
 }
 
 impl AttemptTotals {
-    /// A copy with at least `finished` completed iterations. Gates before 0.2.0 keep only this
-    /// count, so a job that was taken over from one has more iterations than its windows show.
+    /// A copy with at least `finished` completed iterations. A checkpoint from before 0.2.0 has only
+    /// this count.
     #[must_use]
     pub fn with_finished(&self, finished: u64) -> Self {
         let is_exact = self.is_exact && finished <= self.finished;
@@ -92,7 +92,7 @@ impl AttemptTotals {
                     !counts.without_lease.is_zero() || (self.lacks_lease && is_empty_final_window);
             }
             None => {
-                // The node is too old to count its load, so estimate it from the other metrics.
+                // The release that stored this window did not count its load, so estimate that.
                 let without_free_vu = stats.dropped.saturating_sub(stats.dropped_late);
                 self.counts.count_missing(LoadCause::NoFreeVu, without_free_vu);
                 self.counts.count_missing(LoadCause::GeneratorLate, stats.dropped_late);
@@ -122,25 +122,40 @@ impl AttemptTotals {
     }
 }
 
-/// An attempt that was closed before its shard was done, as the leader saw it.
-#[derive(Debug, Clone, Copy, PartialEq)]
+/// An attempt that was closed before its shard was done. Positions count the shard's scheduled
+/// load. They follow from the leader's times, and apply where no attempt has reported better ones.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Interruption {
+    /// The attempt that was closed.
+    pub attempt: AttemptKey,
     /// The reason for closing it.
     pub cause: LoadCause,
-    /// The attempt, and the positions in the shard's planned load at which the attempt began and
-    /// the interruption ended. Leaders before 0.2.0 do not report it.
-    pub range: Option<(AttemptKey, u64, u64)>,
-    /// The leader's estimate of the missing load.
-    pub estimate: u64,
-    /// The factor by which the user had scaled the planned load.
-    pub scale: f64,
+    /// The position at which the attempt began.
+    pub begins_at: u64,
+    /// The position at which its metrics end.
+    pub stops_at: u64,
+    /// The position at which the load continued, or at which it ended if it never did.
+    pub resumes_at: u64,
 }
 
-impl Interruption {
-    /// The attempt that was closed, if the leader reported it.
-    fn attempt(&self) -> Option<AttemptKey> {
-        self.range.map(|(attempt, ..)| attempt)
-    }
+/// The load that is missing because of one interruption, or because a workflow ended early.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Loss {
+    /// The actual cause.
+    pub cause: LoadCause,
+    /// Scheduled load that no attempt has covered.
+    pub skipped: u64,
+    /// Load that an attempt had begun, and whose outcome it never reported.
+    pub unresolved: u64,
+}
+
+/// The losses of an account.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Losses {
+    /// In the order of [`AccountInputs::interruptions`].
+    pub interruptions: Vec<Loss>,
+    /// The load that neither an attempt nor an interruption accounts for.
+    pub remainder: Loss,
 }
 
 /// The unit in which a load is counted.
@@ -170,37 +185,34 @@ pub struct AccountInputs<'a> {
 }
 
 impl Account {
-    /// Computes the account of one datacenter. Also returns the actual cause and the missing load
-    /// of each interruption, in the order of [`AccountInputs::interruptions`].
+    /// Computes the account of one datacenter. It takes the load that no attempt has covered from
+    /// the schedule, so the caller must apply any scaling to the returned losses.
     #[must_use]
-    pub fn of(inputs: &AccountInputs<'_>) -> (Self, Vec<(LoadCause, u64)>) {
-        let is_exact = inputs.is_exact();
+    pub fn of(inputs: &AccountInputs<'_>) -> (Self, Losses) {
         let mut account = Self { planned: inputs.planned, ..Self::default() };
 
         for totals in inputs.attempts.values() {
             account.count_attempt(totals, inputs.measure);
         }
-        let mut losses = Vec::with_capacity(inputs.interruptions.len());
+        let mut interruptions = Vec::with_capacity(inputs.interruptions.len());
         for gap in &inputs.interruptions {
-            losses.push(if is_exact {
-                account.count_interruption(inputs, gap)
-            } else {
-                account.count_estimate(gap)
-            });
+            interruptions.push(account.count_interruption(inputs, gap));
         }
         account.attribute_overruns_to_losses(inputs);
 
         // Balance the account. If the reports add up to less than the plan, assign the remainder.
-        let remainder = account.planned.saturating_sub(account.accounted());
-        match (inputs.remainder_cause, inputs.measure) {
+        let is_exact = inputs.attempts.values().all(|totals| totals.is_exact);
+        let skipped = account.planned.saturating_sub(account.accounted());
+        let mut remainder = Loss { cause: inputs.remainder_cause, skipped, unresolved: 0 };
+        match (remainder.cause, inputs.measure) {
             // Without exact counts, assume that VUs ran except during gaps.
-            (LoadCause::Unexplained, LoadMeasure::VuTime) if !is_exact => account.done += remainder,
-            // Counts are inexact only if a node before 0.2.0 took part, so that is the cause.
-            (LoadCause::Unexplained, _) if !is_exact => {
-                add_to(&mut account.missing, LoadCause::EarlierRelease, remainder);
+            (LoadCause::Unexplained, LoadMeasure::VuTime) if !is_exact => {
+                account.done += std::mem::take(&mut remainder.skipped);
             }
-            (cause, _) => add_to(&mut account.missing, cause, remainder),
+            (LoadCause::Unexplained, _) if !is_exact => remainder.cause = LoadCause::EarlierRelease,
+            _ => {}
         }
+        add_to(&mut account.missing, remainder.cause, remainder.skipped);
 
         // If they add up to more, then some load ran twice, or an estimate was too high. Only exact
         // counts rule out the latter, so only then is the excess reported as repeated.
@@ -209,10 +221,10 @@ impl Account {
         if is_exact {
             account.repeated += double_counted;
         }
+
         // Only an estimate can exceed the plan by more than what was done.
         account.planned += excess - double_counted;
-
-        (account, losses)
+        (account, Losses { interruptions, remainder })
     }
 
     /// The load that attempts and interruptions account for, regardless of the planned amount.
@@ -353,33 +365,24 @@ impl Account {
         from_cut + from_done
     }
 
-    /// Counts the leader's estimate of a gap as missing. Returns its cause and its amount.
-    fn count_estimate(&mut self, gap: &Interruption) -> (LoadCause, u64) {
-        add_to(&mut self.missing, gap.cause, gap.estimate);
-        (gap.cause, gap.estimate)
-    }
-
     /// Counts the load that was skipped or repeated between a closed attempt and its successor.
-    /// Returns the actual cause and the amount of the missing load.
-    fn count_interruption(
-        &mut self,
-        inputs: &AccountInputs<'_>,
-        gap: &Interruption,
-    ) -> (LoadCause, u64) {
-        let Some((attempt, attempt_start, gap_end)) = gap.range else {
-            return self.count_estimate(gap);
-        };
-        let totals = inputs.attempts.get(&attempt).copied();
+    fn count_interruption(&mut self, inputs: &AccountInputs<'_>, gap: &Interruption) -> Loss {
+        let totals = inputs.attempts.get(&gap.attempt).copied();
         let unresolved = totals.map_or(0, |totals| totals.unresolved_load(inputs.measure));
 
-        // The workers' reports give the exact ends of the gap. The leader's positions apply only
-        // where an attempt has never reported.
-        let stopped_at = totals.map_or(attempt_start, AttemptTotals::range_end);
-        let successor = inputs.successor_of(attempt);
-        let resumed_at = match successor {
-            Some(next) => inputs.attempts.get(&next).map_or(gap_end, |next| next.counts.begins_at),
-            None => gap_end.max(stopped_at),
+        // The workers' reports give the exact ends of the gap.
+        let stopped_at = match totals {
+            Some(totals) if totals.is_exact => totals.range_end(),
+            Some(_) => gap.stops_at,
+            None => gap.begins_at,
         };
+        let successor = inputs.successor_of(gap.attempt);
+        let resumed_at = match successor.map(|next| inputs.attempts.get(&next)) {
+            Some(Some(next)) if next.is_exact => next.counts.begins_at,
+            Some(_) => gap.resumes_at,
+            None => gap.resumes_at.max(stopped_at),
+        };
+
         let skipped = resumed_at.saturating_sub(stopped_at);
         let overlap =
             self.deduplicate_overlap(stopped_at.saturating_sub(resumed_at), totals, unresolved);
@@ -404,9 +407,9 @@ impl Account {
         };
 
         // Unresolved load is missing too, except where the successor has covered it again.
-        let missing = self.apply_scale(skipped, gap.scale) + unresolved.saturating_sub(overlap);
-        add_to(&mut self.missing, cause, missing);
-        (cause, missing)
+        let unresolved = unresolved.saturating_sub(overlap);
+        add_to(&mut self.missing, cause, skipped + unresolved);
+        Loss { cause, skipped, unresolved }
     }
 
     /// Makes a range count once although a closed attempt and its successor both cover it. Returns
@@ -427,35 +430,14 @@ impl Account {
         self.remove_double_count(ran_twice.saturating_sub(unresolved));
         ran_twice
     }
-
-    /// Returns the load that the user wanted in place of `planned` after scaling the job, and
-    /// accounts for the difference: extra load counts as planned, and omitted load as scaled down.
-    #[expect(
-        clippy::cast_precision_loss,
-        clippy::cast_possible_truncation,
-        clippy::cast_sign_loss,
-        reason = "the scale is not negative, and the result is rounded anyway"
-    )]
-    fn apply_scale(&mut self, planned: u64, scale: f64) -> u64 {
-        let wanted = (planned as f64 * scale).round() as u64;
-        self.planned += wanted.saturating_sub(planned);
-        add_to(&mut self.missing, LoadCause::ScaledDown, planned.saturating_sub(wanted));
-        wanted
-    }
 }
 
 impl AccountInputs<'_> {
-    /// Whether all attempts and interruptions have known positions in the planned load.
-    fn is_exact(&self) -> bool {
-        self.attempts.values().all(|totals| totals.is_exact)
-            && self.interruptions.iter().all(|gap| gap.range.is_some())
-    }
-
     /// The next attempt of the same shard that has reported or was interrupted.
     fn successor_of(&self, (shard, number): AttemptKey) -> Option<AttemptKey> {
         let later = (shard, number + 1)..=(shard, u32::MAX);
         let reported = self.attempts.range(later.clone()).next().map(|(key, _)| *key);
-        let interrupted = self.interruptions.iter().filter_map(Interruption::attempt);
+        let interrupted = self.interruptions.iter().map(|gap| gap.attempt);
         interrupted.filter(|key| later.contains(key)).chain(reported).min()
     }
 
@@ -465,7 +447,7 @@ impl AccountInputs<'_> {
         self.interruptions.iter().find(|gap| {
             // A handover stops no VU.
             let is_handover = matches!(gap.cause, LoadCause::Moved | LoadCause::WorkerDrained);
-            !is_handover && gap.attempt().is_some_and(|attempt| earlier.contains(&attempt))
+            !is_handover && earlier.contains(&gap.attempt)
         })
     }
 }

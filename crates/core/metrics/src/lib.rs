@@ -30,6 +30,7 @@
 //! ```
 
 mod account;
+mod attempt_progress;
 mod buckets;
 mod cause;
 mod charts;
@@ -68,7 +69,10 @@ mod threshold;
 mod time_series;
 mod watermark;
 
-pub use account::{Account, AccountInputs, AttemptKey, AttemptTotals, Interruption, LoadMeasure};
+pub use account::{
+    Account, AccountInputs, AttemptKey, AttemptTotals, Interruption, LoadMeasure, Loss, Losses,
+};
+pub use attempt_progress::{AttemptProgress, IterationWaits, NewestWindow, Stall};
 pub use cause::{CauseDescription, LoadCause, OwnLimit, Side};
 pub use charts::{ChartCell, ChartPoint, ChartSource, CoarseHistogram};
 pub use deliveries::{Audience, DeliveryLog, ListenerChanges, SentMessage, TrackedMessage};

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use hyperscale_metrics::{BuiltIn, ChartPoint, Histogram, Stats, StepStats};
 use hyperscale_model::Outcome;
-use hyperscale_plan::{Pauses, Unit};
+use hyperscale_plan::{PlannedLoad, Unit};
 use hyperscale_results::{
     Charts, JobResult, Latency, MetricSummary, Schedule, Share, Totals, threshold_scope,
 };
@@ -116,9 +116,11 @@ fn request_metrics(times: [Latency; 5], totals: &Totals, duration: Duration) -> 
 /// Builds the charts as if the job had run in one datacenter, without pauses or scaling.
 fn derive_charts(result: &JobResult) -> Charts {
     let datacenters = vec![Share { name: DATACENTER.to_owned(), share: 1.0 }];
-    let starts = result.workflow_starts_ms.iter().map(|start| start.map(Duration::from_millis));
-    let schedule =
-        Schedule::new(&result.plan, starts.collect(), Pauses::default(), Vec::new(), &datacenters);
+    let workflows = result.plan.workflows.iter().zip(&result.workflow_starts_ms);
+    let loads = workflows.map(|(workflow, start_ms)| {
+        start_ms.map(|ms| PlannedLoad::new(&workflow.load, Duration::from_millis(ms)))
+    });
+    let schedule = Schedule::new(&result.plan, loads.collect(), datacenters.clone());
     let windows = result.series.iter().map(|point| {
         let [at, length] = [point.at_ms, point.length_ms].map(Duration::from_millis);
         schedule.window(at, length, &ChartPoint::of(&point.stats, point.vus, point.busiest_core))

@@ -1,14 +1,15 @@
-//! Test time, which stops while the job is paused, and while a workflow is due but none runs.
+//! Test time, which starts with the load. It stops while the job is paused, and while a workflow is
+//! due but none runs.
 //!
-//! Managers start workflows and gates evaluate thresholds in test time, so waiting for cores
-//! changes neither the load nor the verdict.
+//! Managers start workflows and gates evaluate thresholds in test time, so neither a slow setup nor
+//! a wait for cores changes the load or the verdict.
 //!
 //! *Job time* never stops. Test time is job time minus the idle intervals before it:
 //!
 //! ```text
-//!             | waiting |  running  | paused |  running  |
-//! job time    0         2           7        10          14
-//! test time   0         0           5        5           9
+//!             | waiting |  setup  |  running  | paused |  running  |
+//! job time    0         2         5           10       13          17
+//! test time   0         0         0           5        5           9
 //! ```
 
 use std::collections::BTreeSet;
@@ -17,7 +18,7 @@ use std::time::Duration;
 use hyperscale_model::WorkflowIndex;
 use serde::{Deserialize, Serialize};
 
-use crate::{Pauses, Plan};
+use crate::{Pauses, Phase, Plan};
 
 /// The milestones of a workflow, in job time.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -39,6 +40,8 @@ pub enum IdleCause {
     Waiting,
     /// The job is paused.
     Paused,
+    /// The setup runs, and the load has not started.
+    Setup,
 }
 
 /// An interval of job time in which test time is stopped.
@@ -77,6 +80,7 @@ impl TestClock {
         let indices = (0..).map(WorkflowIndex).take(times.len());
         let unblocked: Vec<_> = indices.map(|index| Unblocked::of(plan, times, index)).collect();
         let transitions = transition_times(times, pauses);
+        let phases = plan.phases();
 
         // Planned starts and idle intervals depend on each other, so the job is replayed in order.
         // In each round, `clock` is complete up to `from`.
@@ -93,6 +97,8 @@ impl TestClock {
 
             if pauses.is_paused(from) {
                 clock.push_idle(Idle { from, to, cause: IdleCause::Paused });
+            } else if is_setting_up(&phases, times, from) {
+                clock.push_idle(Idle { from, to, cause: IdleCause::Setup });
             } else if let Some(due) = clock.awaited_start(times, from) {
                 // A planned delay is part of the test, so the clock runs until the start is due.
                 let due_at = from + due.saturating_sub(clock.test_time(from));
@@ -141,6 +147,13 @@ impl TestClock {
     #[must_use]
     pub fn idle(&self) -> &[Idle] {
         &self.idle
+    }
+
+    /// The total idle time for one cause.
+    #[must_use]
+    pub fn idle_time(&self, cause: IdleCause) -> Duration {
+        let idle = self.idle.iter().filter(|idle| idle.cause == cause);
+        idle.map(|idle| idle.to.saturating_sub(idle.from)).sum()
     }
 
     /// Whether the clock is stopped at a job time.
@@ -202,6 +215,16 @@ impl FromIterator<Idle> for TestClock {
     fn from_iter<T: IntoIterator<Item = Idle>>(idle: T) -> Self {
         Self { idle: idle.into_iter().collect(), starts: Vec::new() }
     }
+}
+
+/// Whether a setup runs at a job time. The start of a later workflow ends the setup, even if the
+/// end itself is not reported yet.
+fn is_setting_up(phases: &[Phase], times: &[WorkflowTimes], now: Duration) -> bool {
+    let is_past = |time: Option<Duration>| time.is_some_and(|time| time <= now);
+    let mut started = phases.iter().zip(times).filter(|(_, workflow)| is_past(workflow.started));
+
+    started.clone().all(|(phase, _)| *phase == Phase::Setup)
+        && started.any(|(_, workflow)| !is_past(workflow.ended))
 }
 
 /// Returns the job times at which a workflow or a pause starts or ends, and both ends of time.

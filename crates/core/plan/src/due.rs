@@ -46,22 +46,33 @@ impl Load {
             return 0;
         }
 
+        self.vu_time_between(from, to, |vus| slice.count(vus.into()))
+    }
+
+    /// The VU-microseconds of a looping load in `from..to`, if `own_vus` run in place of each
+    /// scheduled number of VUs.
+    pub(crate) fn vu_time_between(
+        &self,
+        from: Duration,
+        to: Duration,
+        own_vus: impl Fn(u32) -> u64,
+    ) -> u64 {
         let interval = from.as_micros()..to.as_micros();
         let time = match self {
             Self::RampingVus { start_vus, stages, rounding, .. } => {
-                vu_time(*start_vus, stages, *rounding, slice, interval)
+                vu_time(*start_vus, stages, *rounding, own_vus, interval)
             }
             _ => {
                 let vus = self.vus_at(Duration::ZERO).unwrap_or(0);
                 let flat_stage = Stage { to: vus, over: self.duration() };
-                vu_time(vus, &[flat_stage], Rounding::Nearest, slice, interval)
+                vu_time(vus, &[flat_stage], Rounding::Nearest, own_vus, interval)
             }
         };
         u64::try_from(time).unwrap_or(u64::MAX)
     }
 }
 
-/// Returns a slice's VU-microseconds within `interval`, which is in microseconds too.
+/// Returns the VU-microseconds of `own_vus` within `interval`, which is in microseconds too.
 ///
 /// The number of VUs is an integer, so each stage is a staircase. *Level* `n` is the period after
 /// the stage has added or removed `n` VUs. The result is the area under all levels.
@@ -69,7 +80,7 @@ fn vu_time(
     start_vus: u32,
     stages: &[Stage<u32>],
     rounding: Rounding,
-    slice: &Slice,
+    own_vus: impl Fn(u32) -> u64,
     interval: Range<u128>,
 ) -> u128 {
     let mut area = 0;
@@ -98,7 +109,7 @@ fn vu_time(
                     if stage.to > initial_vus { initial_vus + level } else { initial_vus - level };
                 let from = level_start(level).max(interval.start);
                 let to = level_start(level + 1).min(interval.end);
-                area += u128::from(slice.count(u64::from(vus))) * to.saturating_sub(from);
+                area += u128::from(own_vus(vus)) * to.saturating_sub(from);
             }
         }
 

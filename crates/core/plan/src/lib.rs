@@ -7,7 +7,7 @@
 //! | Question | Start with |
 //! |---|---|
 //! | What does a VU do? | [`Workflow`], [`Step`], [`expr`], [`walk`] |
-//! | How much load is due at a time? | [`Load`], [`TestClock`], [`Steering`] |
+//! | How much load is due at a time? | [`Load`], [`PlannedLoad`], [`TestClock`] |
 //! | Which part belongs to a datacenter, worker, or core? | [`Slice`] |
 //! | Which VU or iteration gets a data row? | [`VuRows`], [`WorkPool`], [`UniqueRows`] |
 //! | Which workers can run the test? | [`Capabilities`], [`CoreEstimate`] |
@@ -60,6 +60,8 @@ mod observe;
 mod omit;
 pub mod packed_rows;
 mod pauses;
+mod phase;
+mod planned_load;
 mod policies;
 mod range_set;
 mod recorded_load;
@@ -102,6 +104,8 @@ pub use net::{
 };
 pub use observe::{Observe, ObserveError, Scrape};
 pub use pauses::Pauses;
+pub use phase::Phase;
+pub use planned_load::{Demand, LoadLevel, LoadSegment, PlannedLoad};
 pub use policies::{CoreSpread, OwnVerdict, Policies, ShortRamp, TimeBase};
 pub use range_set::RangeSet;
 pub use recording::{RecordedStart, Recording};
@@ -119,7 +123,7 @@ pub use target::{Address, ParseAddressError, ParseTargetRuleError, TargetRule};
 pub use think_time::{ThinkTime, longest_final_pause};
 pub use transcript::{FileDropped, RequestEntry, Transcript, TranscriptEntry, WholeExchange};
 pub use units::{UnitError, duration as parse_duration, size as parse_size};
-pub use vu_record::{VuPeriod, VuRecord};
+pub use vu_record::VuRecord;
 pub use vu_rows::{RowsError, VuRows};
 pub use warmup::WarmupTooLong;
 pub use work_pool::{Batch, LeasedWork, Supply, WorkPool, WorkPoolShare};

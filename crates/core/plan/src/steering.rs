@@ -345,14 +345,18 @@ impl Load {
     /// As [`Load::vus_at`], with the load scaled.
     #[must_use]
     pub fn scaled_vus_at(&self, at: Duration, amount: Option<ScaleLevel>) -> Option<u32> {
-        match (self, amount) {
-            (
-                Self::ExternallyControlled { max_vus, duration, .. },
-                Some(ScaleLevel::Users(users)),
-            ) => Some(if at < *duration { users.min(*max_vus) } else { 0 }),
-            (_, Some(ScaleLevel::Directed(_))) if at >= self.duration() => Some(0),
-            (_, Some(amount)) => self.vus_at(at).map(|planned| amount.scale_vus(planned)),
-            (_, None) => self.vus_at(at),
+        let scheduled = self.vus_at(at)?;
+        let level = amount.filter(|_| at < self.duration());
+        Some(level.map_or(scheduled, |level| self.scale_vus(scheduled, level)))
+    }
+
+    /// Scales a scheduled number of VUs.
+    pub(crate) fn scale_vus(&self, scheduled: u32, level: ScaleLevel) -> u32 {
+        match (self, level) {
+            (Self::ExternallyControlled { max_vus, .. }, ScaleLevel::Users(users)) => {
+                users.min(*max_vus)
+            }
+            _ => level.scale_vus(scheduled),
         }
     }
 }

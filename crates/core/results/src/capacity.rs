@@ -40,7 +40,7 @@ pub fn conclude_trial(result: &mut JobResult) -> Option<Search> {
     result.summary.name = format!("{name} (trial)");
 
     let mut search = searching.search.clone();
-    search.left_s -= std::time::Duration::from_millis(result.summary.duration_ms).as_secs_f64();
+    search.left_s -= std::time::Duration::from_millis(result.summary.run_ms()).as_secs_f64();
     // The gate calls this function first, and the client calls it again on the gate's result. The
     // trial is then already evaluated, unless the gate is of an earlier release.
     if let Some(known) = &result.summary.capacity {

@@ -242,10 +242,11 @@ mod tests {
     use std::time::Duration;
 
     use hyperscale_metrics::ChartPoint;
-    use hyperscale_model::WorkflowIndex;
-    use hyperscale_plan::{Load, Pauses};
+    use hyperscale_plan::Load;
 
     use super::schedule::Schedule;
+    use hyperscale_plan::{PlannedLoad, ScaleLevel};
+
     use super::*;
     use crate::sample;
 
@@ -256,13 +257,9 @@ mod tests {
 
         let plan =
             ChartPlan::of(result.summary.job, &result.plan, result.started, datacenters.clone());
-        let schedule = Schedule::new(
-            &result.plan,
-            vec![Some(Duration::ZERO)],
-            Pauses::default(),
-            vec![(Duration::from_secs(2), WorkflowIndex(0), 0.5)],
-            &datacenters,
-        );
+        let mut planned = PlannedLoad::new(&result.plan.workflows[0].load, Duration::ZERO);
+        planned.change_level(Duration::from_secs(2), Some(ScaleLevel::Share(500_000)).into());
+        let schedule = Schedule::new(&result.plan, vec![Some(planned)], datacenters);
         let second = Duration::from_secs(1);
         let load = |at: u32| {
             let window = schedule.window(second * at, second, &ChartPoint::default());

@@ -37,10 +37,10 @@ pub struct SummaryInput<'a> {
     pub late_requests: u64,
     /// Set if metrics or datacenters are missing.
     pub is_incomplete: bool,
-    /// Duration of the job.
+    /// Duration of the load.
     pub duration: Duration,
-    /// Start and end of each workflow, if it ran.
-    pub running: &'a [Option<(Duration, Duration)>],
+    /// The time for which each workflow sent requests, if it ran.
+    pub running: &'a [Option<Duration>],
     /// Metrics of the whole job.
     pub stats: &'a Stats<Histogram>,
     /// Metrics by datacenter.
@@ -61,7 +61,7 @@ impl SummaryInput<'_> {
 
         let workflow = self.plan.steps.get(step.get()).map(|step| usize::from(step.workflow.0));
         match workflow.and_then(|index| *self.running.get(index)?) {
-            Some((start, end)) if start < end => end - start,
+            Some(length) if !length.is_zero() => length,
             Some(_) | None => self.duration,
         }
     }

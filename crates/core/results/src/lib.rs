@@ -9,7 +9,8 @@
 //!
 //! When a job ends, its gate takes these steps:
 //!
-//! 1. [`AccountView`] sets the actual load of each workflow against the planned load.
+//! 1. The [`timeline`] sets the facts that nodes have reported against the planned load. It gives
+//!    the account of each workflow, the gaps, and the time that rates cover.
 //! 2. [`Evidence::assess`] evaluates each threshold. A threshold is inconclusive if too much of its
 //!    load is missing, or if requests of unknown outcome could make it fail.
 //! 3. [`verdict()`] combines the thresholds and the load into the job's verdict.
@@ -24,7 +25,7 @@
 //! # Two clocks
 //!
 //! *Job time* counts from the start of the job. *Test time* leaves out the ranges in which the job
-//! waited or was paused ([`IdleView`]). Series and events use job time, and a threshold's `during`
+//! waited, ran its setup, or was paused ([`IdleView`]). Series and events use job time, and a threshold's `during`
 //! uses test time.
 //!
 //! # What this crate does not know
@@ -70,6 +71,7 @@ mod statistics;
 mod step_summary;
 mod summary;
 mod threshold;
+pub mod timeline;
 mod tool_exit;
 mod totals;
 mod verdict;
@@ -89,7 +91,7 @@ pub use crate::breakdown::{ServerTiming, SlowView};
 pub use crate::capacity::overload::{OverloadMonitor, TrialProgress};
 pub use crate::capacity::{abandon_search, conclude_trial, end_search, exact_rate, trial_text};
 pub use crate::charts::planned::script_tags;
-pub use crate::charts::schedule::{ScaleChange, Schedule};
+pub use crate::charts::schedule::Schedule;
 pub use crate::charts::{
     ChartDatacenter, ChartLoad, ChartPlan, ChartStep, ChartWindow, Charts, Limit, LoadUnit,
     PlannedStep, Share, metrics_over_time,
@@ -126,9 +128,9 @@ pub use crate::totals::{Latency, MetricSummary, Totals};
 pub use crate::verdict::assessment::{Assessment, Doubt};
 pub use crate::verdict::evidence::{DatacenterLoad, Evidence};
 pub use crate::verdict::failures::UnjudgedFailures;
-pub use crate::verdict::load::{DirectedLoad, SentLoad, VuStalls};
+pub use crate::verdict::load::{SentLoad, VuStalls};
 pub use crate::verdict::{max_missing, verdict};
-pub use crate::views::{DatacenterFigures, GapView, RowsView, gap_view, rows_views};
+pub use crate::views::{DatacenterFigures, GapView, RowsView, rows_views};
 pub use crate::worker_statistics::{JobNames, WorkerFindings, WorkerStatistics};
 pub use crate::workers::WorkerSummary;
 

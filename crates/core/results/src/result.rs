@@ -12,6 +12,7 @@ use crate::charts::Charts;
 use crate::idle::IdleView;
 use crate::number::millis;
 use crate::summary::Summary;
+use crate::timeline::StageView;
 
 /// The format of [`JobResult`]. `hyperscale-migrate` reads earlier ones.
 pub const RESULT_FORMAT: Format = Format { name: "the result", version: 2 };
@@ -44,9 +45,12 @@ pub struct JobResult {
     /// The job time at which each of the plan's workflows first started.
     #[serde(default)]
     pub workflow_starts_ms: Vec<Option<u64>>,
-    /// Times in which the job waited or was paused.
+    /// Times in which the job waited, ran its setup, or was paused.
     #[serde(default)]
     pub idle: Vec<IdleView>,
+    /// The stages of each workflow's load. Results of 0.3.0 and earlier have none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stages: Vec<StageView>,
     /// Metrics over time; each request counts at its end.
     pub series: Vec<SeriesPoint>,
     /// A sample of failed requests with their responses.

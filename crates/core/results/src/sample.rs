@@ -6,11 +6,11 @@ use hyperscale_metrics::{
     CheckIndex, Exchange, Histogram, MetricKind, Recorder, Sample, SeriesKey, Stats, StepIndex,
     Tags, Unit,
 };
-use hyperscale_model::{EndStatus, JobId, NodeId, Outcome, ShardId, Verdict, WallTime};
+use hyperscale_model::{EndStatus, JobId, Outcome, Verdict, WallTime};
 use hyperscale_results::{
     EventRecord, JobResult, SeriesPoint, Summary, SummaryInput, ThresholdView,
 };
-use hyperscale_wire::{Gap, LoadCause};
+use hyperscale_wire::LoadCause;
 use hyperscale_yaml::{CompileOptions, compile};
 
 const TEST: &str = r#"
@@ -116,21 +116,18 @@ pub(crate) fn result() -> JobResult {
         },
     ];
     let job = JobId::from_parts(1, 1);
-    let gap = Gap {
-        shard: ShardId {
-            job,
-            part: Default::default(),
-            workflow: Default::default(),
-            shard: Default::default(),
-        },
-        from: Duration::from_millis(2_000),
-        to: Duration::from_millis(2_500),
+    let gap = hyperscale_results::GapView {
+        workflow: plan.workflows[0].name.clone(),
+        shard: 0,
+        from_ms: 2_000,
+        to_ms: 2_500,
         starts: 20,
         vu_seconds: 0.0,
         cause: LoadCause::WorkerLost,
-        worker: NodeId(7),
-        worker_name: String::new(),
-        range: None,
+        text: LoadCause::WorkerLost.description().sentence.to_owned(),
+        worker: "eu-worker-7".to_owned(),
+        datacenter: 0,
+        unreported_ms: None,
     };
     let summary = Summary::build(SummaryInput {
         job,
@@ -138,7 +135,7 @@ pub(crate) fn result() -> JobResult {
         status: &EndStatus::Completed,
         verdict: Verdict::Failed,
         thresholds: &thresholds,
-        gaps: &[hyperscale_results::gap_view(&plan, &gap, "eu-worker-7".to_owned())],
+        gaps: &[gap],
         rows: &[],
         late_requests: 0,
         inconclusive: None,
@@ -156,6 +153,7 @@ pub(crate) fn result() -> JobResult {
         written_by: None,
         client: Some("ann".into()),
         workflow_starts_ms: vec![Some(0)],
+        stages: Vec::new(),
         summary,
         plan,
         started: Some(WallTime(1_795_486_185_000)),

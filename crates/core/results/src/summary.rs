@@ -23,6 +23,7 @@ use crate::number::millis;
 use crate::standard_metrics::is_standard_metric;
 use crate::step_summary::StepSummary;
 use crate::threshold::ThresholdView;
+use crate::timeline::SetupAndTeardown;
 use crate::totals::{Latency, MetricSummary, Totals};
 use crate::verdict::forced_stop_reason;
 use crate::views::{DatacenterFigures, GapView, RowsView, rows_views};
@@ -91,6 +92,9 @@ pub struct Summary {
     pub late_requests: u64,
     /// Duration of the load in milliseconds.
     pub duration_ms: u64,
+    /// Present if the test has a setup or a teardown, and `duration_ms` does not include them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub setup_and_teardown: Option<SetupAndTeardown>,
     /// Time before and between workflows, in which the job waited for cores and prepared.
     #[serde(default)]
     pub waited_ms: u64,
@@ -296,6 +300,7 @@ impl Summary {
 
             // The gate, the analysis of the series, or a comparison fills these in later.
             unjudged_failures: None,
+            setup_and_teardown: None,
             waited_ms: 0,
             paused_ms: 0,
             apart: None,

@@ -3,10 +3,9 @@
 use hyperscale_metrics::{Histogram, Stats, combined_times};
 use hyperscale_model::{EndStatus, Outcome};
 use hyperscale_plan::{DataIndex, OnEnd, Pick, Plan};
-use hyperscale_wire::{Gap, LoadCause, RowsUsed};
+use hyperscale_wire::{LoadCause, RowsUsed};
 use serde::{Deserialize, Serialize};
 
-use crate::number::millis;
 use crate::totals::Latency;
 
 /// Metrics of a datacenter.
@@ -136,26 +135,6 @@ pub struct RowsView {
     pub left: u64,
     /// Rows that a lost worker may or may not have used.
     pub possibly_sent: u64,
-}
-
-/// Prepares a gap for display; `worker` is the name of the lost worker.
-#[must_use]
-pub fn gap_view(plan: &Plan, gap: &Gap, worker: String) -> GapView {
-    GapView {
-        workflow: plan
-            .workflow(gap.shard.workflow)
-            .map_or_else(String::new, |workflow| workflow.name.clone()),
-        shard: gap.shard.shard.0,
-        from_ms: millis(gap.from),
-        to_ms: millis(gap.to),
-        starts: gap.starts,
-        vu_seconds: gap.vu_seconds,
-        cause: gap.cause,
-        text: gap.cause.description().sentence.to_owned(),
-        worker,
-        datacenter: gap.shard.part.0,
-        unreported_ms: None,
-    }
 }
 
 /// The usage of unique rows, summed over the reports of all parts.

@@ -10,6 +10,7 @@ use crate::period::PeriodStats;
 use crate::result::{JobResult, SeriesPoint};
 use crate::step_summary::times_of;
 use crate::summary::{AfterWarmup, checks_of, steps_of, totals_of};
+use crate::timeline::{Lifecycle, replace_rates};
 use crate::totals::{Latency, MetricSummary};
 
 impl AfterWarmup {
@@ -41,7 +42,7 @@ impl AfterWarmup {
         }
 
         let scope = hyperscale_metrics::DatacenterMetrics { datacenter: "", stats, vus: 0 };
-        Some(Self {
+        let mut after_warmup = Self {
             warmup_ms: millis(plan.run.warmup),
             during_ms: (start_ms, end_ms),
             totals: totals_of(stats),
@@ -51,7 +52,17 @@ impl AfterWarmup {
             workers: Vec::new(),
             datacenters: Vec::new(),
             metrics: MetricSummary::all(plan, scope, after.length()),
-        })
+        };
+
+        if result.summary.setup_and_teardown.is_some() {
+            let over = Duration::from_millis(after_warmup.duration_ms(result));
+            let mut of_load = stats.clone();
+            Lifecycle::of_plan(plan).remove_from(plan, &mut of_load);
+
+            replace_rates(&mut after_warmup.metrics, plan, &of_load, over);
+            after_warmup.steps = steps_of(plan, stats, |_| over);
+        }
+        Some(after_warmup)
     }
 }
 

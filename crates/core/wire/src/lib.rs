@@ -34,6 +34,7 @@ mod coordinator;
 mod exit_probe;
 mod frame;
 mod handshake;
+mod history;
 mod ledger;
 mod message;
 mod part;
@@ -57,6 +58,7 @@ pub use frame::{
     decode_value, encode_frame, encode_message, encode_value,
 };
 pub use handshake::{Hello, HelloError, PROTOCOL_MAX, PROTOCOL_MIN, ProcessStamp};
+pub use history::{AttemptHistory, EarlyEnd, ShardHistory, ShardOrigin, WorkflowHistory};
 pub use hyperscale_metrics::LoadCause;
 pub use ledger::{ChunkAssembler, LEDGER_BYTES_MAX, ledger_chunks};
 pub use message::{
@@ -64,9 +66,7 @@ pub use message::{
     ManagerToGate, ManagerToWorker, Message, ReplicaPosition, WorkerToManager,
 };
 pub use part::{PartOffer, PartTerms, RefusePart, StopMode, StopReason};
-pub use part_report::{
-    Gap, GapRange, PartReport, PartResult, RowsUsed, WorkflowReport, WorkflowState,
-};
+pub use part_report::{PartReport, PartResult, RowsUsed, WorkflowReport, WorkflowState};
 pub use peers::{HistoryTransfer, PeerProgress};
 pub use published::{PublishLimitError, check_published, enforce_publish_limit};
 pub use read::ReadError;

@@ -3,15 +3,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use hyperscale_metrics::LoadCause;
 use hyperscale_model::{
-    AttemptId, AttemptNumber, DeltaSeq, EndStatus, Fence, NodeId, PartId, ProgressSeq, ShardId,
-    WallTime, WorkflowIndex,
+    AttemptId, DeltaSeq, EndStatus, Fence, PartId, ProgressSeq, WallTime, WorkflowIndex,
 };
-use hyperscale_plan::{Context, DataIndex, LoadKind, Pauses};
+use hyperscale_plan::{Context, DataIndex, Pauses};
 use serde::{Deserialize, Serialize};
 
-use crate::{PartScheduling, WorkPoolReport};
+use crate::{PartScheduling, WorkPoolReport, WorkflowHistory};
 
 /// The progress of a part. Each report is complete, not incremental.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -24,8 +22,9 @@ pub struct PartReport {
     pub seq: ProgressSeq,
     /// The workflows, in the plan's order.
     pub workflows: Vec<WorkflowReport>,
-    /// Load that was not sent, as far as that is known.
-    pub gaps: Vec<Gap>,
+    /// The workflows whose load was interrupted.
+    #[serde(alias = "gaps")]
+    pub interrupted: Vec<WorkflowHistory>,
     /// Consumption of unique rows.
     pub rows: Vec<RowsUsed>,
     /// Workers of the datacenter that take part.
@@ -107,75 +106,6 @@ pub enum WorkflowState {
     Running,
     /// It has a final status.
     Ended(EndStatus),
-}
-
-/// Load that was planned and not sent.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Gap {
-    /// The affected shard.
-    pub shard: ShardId,
-    /// Start, in job time.
-    pub from: Duration,
-    /// End, in job time.
-    pub to: Duration,
-    /// Missing iterations, for an arrival rate or a fixed number of iterations.
-    pub starts: u64,
-    /// Missing VU-seconds, for looping VUs.
-    pub vu_seconds: f64,
-    /// The reason for the gap.
-    pub cause: LoadCause,
-    /// The worker that was lost.
-    pub worker: NodeId,
-    /// The worker's display name; empty if unknown.
-    #[serde(default)]
-    pub worker_name: String,
-    /// Its position in the planned load. Leaders before 0.2.0 do not report it.
-    #[serde(rename = "stretch", default)]
-    pub range: Option<GapRange>,
-}
-
-impl Gap {
-    /// Stands for the worker of a gap that is not due to any known worker.
-    pub const NO_WORKER: NodeId = NodeId(0);
-
-    /// The missing amount, in iterations or, for looping VUs, in VU-microseconds.
-    #[must_use]
-    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a positive time")]
-    pub fn amount(&self) -> u64 {
-        self.starts.saturating_add((self.vu_seconds * 1e6).round() as u64)
-    }
-
-    /// Sets the missing amount, given in iterations or, for looping VUs, in VU-microseconds.
-    #[must_use]
-    #[expect(clippy::cast_precision_loss, reason = "amounts stay below 2^53")]
-    pub fn with_amount(self, kind: LoadKind, amount: u64) -> Self {
-        match kind {
-            LoadKind::Looping => Self { starts: 0, vu_seconds: amount as f64 / 1e6, ..self },
-            LoadKind::Iterations | LoadKind::Arrivals => {
-                Self { starts: amount, vu_seconds: 0.0, ..self }
-            }
-        }
-    }
-}
-
-/// The position of a gap in the planned load of its shard, in iterations or VU-microseconds.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-pub struct GapRange {
-    /// The attempt that the gap follows.
-    pub attempt: AttemptNumber,
-    /// Planned load before the beginning of that attempt.
-    pub begins_at: u64,
-    /// Planned load before the end of the gap.
-    pub until: u64,
-    /// The factor by which the user had scaled the planned load.
-    pub scale: f64,
-    /// The VUs of the shard, if it has a fixed number of iterations.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub vus: Option<u64>,
-    /// The job times between which load was wanted, if the gap begins or ends while the user has
-    /// scaled the shard to nothing, or ends after a stop.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub wanted: Option<(Duration, Duration)>,
 }
 
 /// Consumption of a unique source with `on_end: stop`. All other rows are unused.

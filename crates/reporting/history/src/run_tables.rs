@@ -76,9 +76,9 @@ pub(crate) fn test_hash(JobResult { summary, plan, .. }: &JobResult) -> Result<S
 
 /// The time at which a run ended. A job that never started counts from its creation.
 pub(crate) fn end_time(result: &JobResult) -> WallTime {
-    let Summary { job, waited_ms, duration_ms, paused_ms, .. } = result.summary;
+    let Summary { job, waited_ms, paused_ms, .. } = result.summary;
     let started = result.started.unwrap_or(job.created());
-    let elapsed_ms = waited_ms.saturating_add(duration_ms).saturating_add(paused_ms);
+    let elapsed_ms = waited_ms.saturating_add(result.summary.run_ms()).saturating_add(paused_ms);
     WallTime(started.as_millis().saturating_add(elapsed_ms))
 }
 

@@ -18,9 +18,11 @@ pub fn steps_csv(result: &JobResult) -> String {
 
     let mut text = STEP_HEADER.to_owned();
     for step in measured.steps {
-        text += &step_row(&step.name, &step.totals, &step.latency_us, measured.duration_ms);
+        let duration_ms = measured.duration_ms;
+        let rate = (duration_ms > 0).then(|| per_second(step.totals.requests, duration_ms));
+        text += &step_row(&step.name, &step.totals, &step.latency_us, rate);
     }
-    text + &step_row("TOTAL", measured.totals, &measured.latency, measured.duration_ms)
+    text + &step_row("TOTAL", measured.totals, &measured.latency, measured.throughput())
 }
 
 /// Renders one row for each step and cause of failed requests, the most frequent first.
@@ -32,10 +34,10 @@ pub fn errors_csv(result: &JobResult) -> String {
 }
 
 #[expect(clippy::cast_precision_loss, reason = "a fraction needs few digits")]
-fn step_row(name: &str, totals: &Totals, latency_us: &Latency, duration_ms: u64) -> String {
+fn step_row(name: &str, totals: &Totals, latency_us: &Latency, rate: Option<f64>) -> String {
     let ended = totals.ended();
     let failed_fraction = (ended > 0).then(|| nine_digits(totals.failed as f64 / ended as f64));
-    let rate = (duration_ms > 0).then(|| nine_digits(per_second(totals.requests, duration_ms)));
+    let rate = rate.map(nine_digits);
     let mut fields = vec![
         text_field(name),
         totals.requests.to_string(),
@@ -102,8 +104,8 @@ mod tests {
         let totals = Totals { requests: 4_000, failed: 1_000, ..Totals::default() };
         let latency = Latency { count: 4_000, max: 1_500.0, ..Latency::default() };
 
-        let measured = step_row("a", &totals, &latency, 2_000);
-        let unknown = step_row("a", &Totals::default(), &Latency::default(), 0);
+        let measured = step_row("a", &totals, &latency, Some(2_000.0));
+        let unknown = step_row("a", &Totals::default(), &Latency::default(), None);
 
         assert_eq!(measured, "a,4000,1000,0.25,0,2000,0,0,0,0,0,0,0,1.5,0,0\n");
         assert_eq!(unknown, "a,0,0,,0,,,,,,,,,,0,0\n");

@@ -12,12 +12,13 @@ use hyperscale_metrics::{LoadCause, WindowStats};
 use hyperscale_model::{
     AttemptId, DeltaSeq, EndStatus, Fence, JobId, NodeId, ProgressSeq, SlowWork, Time, Verdict,
 };
+use hyperscale_plan::Slice;
 use hyperscale_plan::{ScaleLevel, Supply};
 use hyperscale_results::{JobResult, max_missing, verdict};
 use hyperscale_wire::{
-    Assignment, AttemptPhase, BetweenPeers, DatacenterStatus, GateToGate, GateToManager,
-    InheritedProgress, ManagerToGate, ManagerToWorker, Message, PartResult, RefusePart, StopReason,
-    WorkerReport, WorkerToManager,
+    Assignment, AttemptHistory, AttemptPhase, BetweenPeers, DatacenterStatus, GateToGate,
+    GateToManager, InheritedProgress, ManagerToGate, ManagerToWorker, Message, PartReport,
+    PartResult, RefusePart, StopReason, WorkerReport, WorkerToManager,
 };
 
 use super::Mutation;
@@ -162,27 +163,37 @@ impl Tampering {
     ) -> Option<ManagerToGate> {
         match (mutation, &mut message) {
             (Mutation::ForgetGaps, ManagerToGate::PartEnded(result)) => {
-                result.report.gaps.clear();
+                result.report.interrupted.clear();
             }
             (Mutation::BlameNeighbor, ManagerToGate::PartEnded(result)) => {
-                result.report.gaps.iter_mut().for_each(|gap| gap.worker.0 ^= 1);
+                attempts_in(&mut result.report).for_each(|attempt| attempt.worker.id.0 ^= 1);
             }
             (Mutation::ShortenGaps, ManagerToGate::PartEnded(result)) => {
-                for gap in &mut result.report.gaps {
-                    gap.to = gap.to.saturating_sub(GAP_ERROR).max(gap.from);
+                for attempt in
+                    attempts_in(&mut result.report).filter(|attempt| attempt.number.0 > 1)
+                {
+                    attempt.started = attempt.started.map(|at| at.saturating_sub(GAP_ERROR));
                 }
             }
             (Mutation::DoubleDirectedGaps, ManagerToGate::PartEnded(result)) => {
-                result.report.gaps.iter_mut().for_each(|gap| gap.vu_seconds *= 2.0);
+                let shards =
+                    result.report.interrupted.iter_mut().flat_map(|history| &mut history.shards);
+                shards.for_each(|shard| shard.slice = Slice::whole());
             }
             (Mutation::StretchGaps, ManagerToGate::PartEnded(result)) => {
-                result.report.gaps.iter_mut().for_each(|gap| gap.to += GAP_ERROR);
+                for attempt in
+                    attempts_in(&mut result.report).filter(|attempt| attempt.number.0 > 1)
+                {
+                    attempt.started = attempt.started.map(|at| at + GAP_ERROR);
+                }
             }
             (Mutation::IgnoreLostRequests, ManagerToGate::PartEnded(result)) => {
-                // A gap is a period of missing load. One in which unreported requests may have been
-                // sent, as on a lost worker, now looks like load that never ran.
-                let lost = result.report.gaps.iter_mut().filter(|gap| gap.cause.hides_requests());
-                lost.for_each(|gap| gap.cause = LoadCause::NotPlaced);
+                // A gap in which unreported requests may have been sent, as on a lost worker, now
+                // looks like load that never ran.
+                let ends = attempts_in(&mut result.report)
+                    .filter_map(|attempt| attempt.early_end.as_mut());
+                ends.filter(|end| end.cause.hides_requests())
+                    .for_each(|end| end.cause = LoadCause::NotPlaced);
             }
             // `possibly_sent` counts the unique data rows that lost attempts may have used.
             (Mutation::ForgetLostRows, ManagerToGate::PartReport(report)) => {
@@ -446,6 +457,12 @@ fn tamper_metrics(mutation: Mutation, window: &mut WindowStats) {
         Mutation::ForgetMissing => window.load.iter_mut().for_each(|counts| counts.missing.clear()),
         _ => {}
     }
+}
+
+/// The attempts of all interrupted shards in a report.
+fn attempts_in(report: &mut PartReport) -> impl Iterator<Item = &mut AttemptHistory> {
+    let shards = report.interrupted.iter_mut().flat_map(|history| &mut history.shards);
+    shards.flat_map(|shard| &mut shard.attempts)
 }
 
 /// Gives the left-out datacenters in an entry of the gates' ledger a key that no gate reads.

@@ -172,6 +172,31 @@ fn check_breakdowns(id: JobId, result: &JobResult) -> CheckResult {
                  {series} over time"
         ));
     }
+    check_stages(id, result)
+}
+
+/// The stages of a workflow add up to its account.
+fn check_stages(id: JobId, result: &JobResult) -> CheckResult {
+    // The account of a test that runs until it is stopped leaves out the load after the stop.
+    if result.plan.policies().runs_until_stopped {
+        return Ok(());
+    }
+
+    for account in &result.summary.account {
+        let stages: Vec<_> =
+            result.stages.iter().filter(|stage| stage.workflow == account.workflow).collect();
+        let planned: f64 = stages.iter().map(|stage| stage.planned).sum();
+        let missing: f64 = stages.iter().map(|stage| stage.missing).sum();
+
+        let adds_up =
+            (planned - account.planned).abs() < 0.01 && (missing - account.missing).abs() < 0.01;
+        if !stages.is_empty() && !adds_up {
+            return Err(violation!(
+                AccountAddsUp,
+                "{id} has the stages {stages:?}, but {account:?}"
+            ));
+        }
+    }
     Ok(())
 }
 

@@ -3,13 +3,10 @@
 use std::time::Duration;
 
 use hyperscale_metrics::{SparseHistogram, TargetMetrics, Values};
-use hyperscale_model::{JobId, WorkflowIndex};
-use hyperscale_plan::{Load, ScaleLevel};
-use hyperscale_results::{ChartPlan, ChartWindow, Charts, Schedule, Share, metrics_over_time};
+use hyperscale_results::{ChartPlan, ChartWindow, Charts, Schedule, metrics_over_time};
 
 use crate::chart_update::{ChartCursor, ChartUpdate};
 use crate::owner::OwnedJob;
-use crate::owner::clock::pauses;
 use crate::state::Job;
 
 /// The target's metrics are sent whole, with one in this many windows.
@@ -20,60 +17,27 @@ const TARGET_EVERY: u64 = 8;
 const CHART_CELLS_MAX: usize = 2_000;
 
 impl OwnedJob {
-    /// The job's datacenters with their shares of the load.
-    fn shares(state: &Job) -> Vec<Share> {
-        let parts = state.parts.iter().map(|(target, _)| Share {
-            name: target.datacenter.to_string(),
-            share: if target.cleanup.is_some() { 0.0 } else { target.slice.share() },
-        });
-        parts.collect()
-    }
-
-    /// The planned load so far, including all load changes.
-    fn schedule<'a>(&'a self, state: &'a Job, datacenters: &'a [Share]) -> Schedule<'a> {
-        let starts =
-            (0..self.plan.workflows.len()).map(|index| self.workflow_start(index)).collect();
-        let pauses = pauses(&self.reports().collect::<Vec<_>>());
-
-        let mut scalings = Vec::new();
-        for (_, steer) in &state.steers {
-            let started = state.started.unwrap_or(steer.at);
-            let at = Duration::from_millis(steer.at.0.saturating_sub(started.0));
-            for &(workflow, amount) in &steer.amounts {
-                scalings.push((at, workflow, self.scale_factor(workflow, amount)));
-            }
-        }
-        Schedule::new(&self.plan, starts, pauses, scalings, datacenters)
-            .with_directed_vus(&state.direction.records)
-    }
-
-    /// The factor by which an amount scales a workflow. Unlike a rate, VUs only scale to integers.
-    fn scale_factor(&self, workflow: WorkflowIndex, amount: ScaleLevel) -> f64 {
-        let load = self.plan.workflow(workflow).map(|workflow| &workflow.load);
-        if load.is_some_and(|load| load.arrivals().is_some()) {
-            return amount.share();
-        }
-        let vus = load.map_or(0, Load::vus_max);
-        f64::from(amount.scale_vus(vus)) / f64::from(vus.max(1))
-    }
-
     /// All charts of a job, for its result.
-    pub(super) fn all_charts(&self, state: &Job) -> Charts {
-        let datacenters = Self::shares(state);
-        let schedule = self.schedule(state, &datacenters);
+    pub(super) fn all_charts(&self, schedule: &Schedule<'_>) -> Charts {
         let points = self.statistics.charts().iter();
         let windows =
             points.map(|(at, length, point)| schedule.window(at, length, point)).collect();
-        Charts { windows, datacenters }
+        Charts { windows, datacenters: schedule.datacenters().to_vec() }
     }
 
     /// The next update of the charts for a client that has received everything up to `seen`.
-    pub(super) fn new_charts(&self, job: JobId, state: &Job, seen: ChartCursor) -> ChartUpdate {
-        let datacenters = Self::shares(state);
-        let (windows, cursor) = self.new_windows(&self.schedule(state, &datacenters), seen);
+    pub(super) fn new_charts(
+        &self,
+        state: &Job,
+        elapsed: Duration,
+        seen: ChartCursor,
+    ) -> ChartUpdate {
+        let schedule = self.live_timeline(state, elapsed).schedule();
+        let (windows, cursor) = self.new_windows(&schedule, seen);
 
+        let datacenters = schedule.datacenters().to_vec();
         let is_first = seen.is_at_start();
-        let plan = is_first.then(|| ChartPlan::of(job, &self.plan, state.started, datacenters));
+        let plan = is_first.then(|| ChartPlan::of(self.id, &self.plan, state.started, datacenters));
 
         let carries_target = |window: &ChartWindow| {
             (window.at_ms / window.length_ms.max(1)).is_multiple_of(TARGET_EVERY)

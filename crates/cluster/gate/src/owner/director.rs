@@ -3,8 +3,9 @@
 
 use std::time::Duration;
 
-use hyperscale_model::{JobId, Time};
-use hyperscale_plan::{DIRECTOR_SILENCE_MAX, Load, Plan, Rounding, Slice, Stage, VuRecord};
+use hyperscale_model::{JobId, Time, WorkflowIndex};
+use hyperscale_plan::{DIRECTOR_SILENCE_MAX, Load, Plan, PlannedLoad, Rounding, Stage};
+use hyperscale_results::timeline::Timeline;
 
 use crate::owner::OwnedJob;
 use crate::state::{DirectionEnd, Entry, Job};
@@ -52,38 +53,40 @@ impl Gate {
 impl OwnedJob {
     /// Gives a result's plan the stages that the director has set. A planned load that it has only
     /// taken over gets none, because such a job is like a scaled one.
-    pub(super) fn with_directed_stages(&self, mut plan: Plan, state: &Job) -> Plan {
+    pub(super) fn with_directed_stages(
+        &self,
+        mut plan: Plan,
+        state: &Job,
+        timeline: &Timeline<'_>,
+    ) -> Plan {
         let mut loads = self.plan.workflows.iter().map(|workflow| &workflow.load);
-        if !loads.all(|load| matches!(load, Load::ExternallyControlled { .. })) {
+        if !state.direction.has_taken_over()
+            || !loads.all(|load| matches!(load, Load::ExternallyControlled { .. }))
+        {
             return plan;
         }
 
-        let workflows = plan.workflows.iter_mut().zip(&state.direction.records);
-        for (index, (workflow, record)) in workflows.enumerate() {
-            if let Some(start) = self.workflow_start(index) {
-                workflow.load = directed_ramp(&workflow.load, record, start);
+        for (workflow, index) in plan.workflows.iter_mut().zip((0..).map(WorkflowIndex)) {
+            if let Some(planned) = timeline.planned_load(index) {
+                workflow.load = directed_ramp(&planned);
             }
         }
         plan
     }
 }
 
-/// The ramp that commands have made of a constant load, which began at the job time `start`. This
-/// ignores pauses, because the ramp of a paused job is not analyzed.
+/// The ramp that commands have made of a constant load.
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "VUs fit in a u32")]
-fn directed_ramp(load: &Load, record: &VuRecord, start: Duration) -> Load {
-    let start_vus = load.vus_at(Duration::ZERO).unwrap_or(0);
-    let periods = record.periods(&Slice::whole(), load.duration(), |at| at.saturating_sub(start));
-    let first_command = periods.first().map_or(load.duration(), |period| period.time.start);
-
-    let mut stages = vec![Stage { to: start_vus, over: first_command }];
-    for period in periods {
-        let to = period.vus.round() as u32;
+fn directed_ramp(planned: &PlannedLoad<'_>) -> Load {
+    let mut stages = Vec::new();
+    for segment in planned.segments(Duration::ZERO..Duration::MAX) {
+        let to = segment.to.round() as u32;
         stages.push(Stage { to, over: Duration::ZERO });
-        stages.push(Stage { to, over: period.time.end.saturating_sub(period.time.start) });
+        stages.push(Stage { to, over: segment.time.end.saturating_sub(segment.time.start) });
     }
+
     Load::RampingVus {
-        start_vus,
+        start_vus: planned.schedule().vus_at(Duration::ZERO).unwrap_or(0),
         stages,
         graceful_ramp_down: Duration::ZERO,
         rounding: Rounding::Nearest,
@@ -92,6 +95,8 @@ fn directed_ramp(load: &Load, record: &VuRecord, start: Duration) -> Load {
 
 #[cfg(test)]
 mod tests {
+    use hyperscale_plan::ScaleLevel;
+
     use super::*;
 
     const SECOND: Duration = Duration::from_secs(1);
@@ -99,12 +104,12 @@ mod tests {
     #[test]
     fn commands_become_steps_that_count_from_the_start_of_the_load() {
         let load = Load::ExternallyControlled { vus: 0, max_vus: 1, duration: 6 * SECOND };
-        let mut record = VuRecord::default();
+        let mut planned = PlannedLoad::new(&load, 10 * SECOND);
         for (second, vus) in [(11_u32, 5), (13, 20), (14, 2)] {
-            record.push(second * SECOND, vus, &[]);
+            planned.change_level(second * SECOND, Some(ScaleLevel::Directed(vus)).into());
         }
 
-        let ramp = directed_ramp(&load, &record, 10 * SECOND);
+        let ramp = directed_ramp(&planned);
 
         let middles = (0..6_u32).map(|second| second * SECOND + SECOND / 2);
         let vus: Vec<u32> = middles.filter_map(|at| ramp.vus_at(at)).collect();

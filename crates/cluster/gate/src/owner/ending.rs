@@ -98,8 +98,8 @@ impl Gate {
         let interval = self.config.evaluation_interval * self.evaluation_slowdown();
         let Some(owned) = self.owned_jobs.get_mut(&job) else { return };
         owned.next_evaluation = now + interval;
-        // Thresholds that cover only a period need the metrics of that period to be retained.
-        owned.keep_periods(elapsed, true);
+        let clock = owned.live_timeline(state, elapsed).clock().clone();
+        owned.keep_periods(&clock);
         // `None` means that this is not the final evaluation.
         let aborting = owned.evaluate_thresholds(state, elapsed, None);
 
@@ -177,15 +177,8 @@ impl Gate {
 
         let Some(owned) = self.owned_jobs.get_mut(&job) else { return };
         owned.drop_wait_for_cleanup(state);
-        // The job's length excludes the wait for the last reports and metrics, if the datacenters
-        // have reported when their workflows ended.
-        let length = owned.load_time().unwrap_or(elapsed);
-
-        // The periods that thresholds cover shift with waits and pauses, so they are updated once
-        // more.
-        owned.keep_periods(length, true);
         owned.add_job_event(elapsed, "ended", format!("the job ended: {}", status.as_str()));
-        let closing = Closing { job, status: &status, length, elapsed, is_incomplete };
+        let closing = Closing { status: &status, elapsed, is_incomplete };
         let (mut result, partial) =
             owned.result(state, closing, &|node| self.datacenters.name_of(node));
         result.summary.script_warnings.extend(warnings);

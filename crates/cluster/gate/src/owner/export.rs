@@ -95,16 +95,17 @@ impl Gate {
         };
 
         let is_over = state.ended.is_some();
+        let elapsed = owned.statistics.series().newest();
         let update = match owned.exporting.pending.take().filter(|claim| claim.after == after) {
             // An ended job gets no further owner, so its windows need no claim.
-            _ if is_over => Some(owned.new_charts(job, state, after)),
+            _ if is_over => Some(owned.new_charts(state, elapsed, after)),
             Some(claim) if claim.is_stored_by_majority(&owned.replication) => Some(claim.update),
             Some(claim) => {
                 owned.exporting.pending = Some(claim);
                 None
             }
             None => {
-                let update = owned.new_charts(job, state, after);
+                let update = owned.new_charts(state, elapsed, after);
                 if !update.windows.is_empty() {
                     owned.claim(after, update);
                 }

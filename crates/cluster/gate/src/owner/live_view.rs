@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use hyperscale_model::{DatacenterId, JobId, Time, WorkflowIndex};
-use hyperscale_plan::{LoadKind, Steering, VuRecord};
+use hyperscale_plan::{LoadKind, VuRecord};
+use hyperscale_results::timeline::Clock;
 use hyperscale_results::{
     DatacenterFigures, ErrorSummary, GeneratorSaturation, IdleView, Latency, LiveView,
     MetricSummary, ScaleView,
@@ -11,7 +12,6 @@ use hyperscale_results::{
 use hyperscale_wire::WorkflowState;
 
 use crate::Gate;
-use crate::owner::clock::{Clock, pauses};
 use crate::owner::{OwnedJob, millis};
 use crate::state::Job;
 use crate::statistics::{Statistics, WindowSummary};
@@ -74,7 +74,8 @@ impl Gate {
         // `after` is the last event that a watcher has, and `charts` is its position in the charts,
         // if it wants them.
         for (watcher, WatchRequest { after, charts, .. }) in watchers {
-            let charts = charts.zip(state).map(|(seen, state)| owned.new_charts(job, state, seen));
+            let charts =
+                charts.zip(state).map(|(seen, state)| owned.new_charts(state, elapsed, seen));
             let update = JobUpdate {
                 events: owned.events.iter().filter(|event| event.id > after).cloned().collect(),
                 view: view.clone().map(Box::new),
@@ -120,8 +121,8 @@ impl Gate {
         let merged = statistics.merged();
         let latency = merged.latency();
         let outcomes = merged.outcomes();
-        // An attempt is one run of a piece of the load on a worker.
-        let attempts = owned.running_attempts(state);
+        let timeline = owned.live_timeline(state, elapsed);
+        let attempts = timeline.running_attempts();
         let current = owned.rates.current_rates(now, attempts.iter().copied());
         let with_arrival_rate = attempts.into_iter().filter(|attempt| {
             let workflow = plan.workflow(attempt.shard.workflow);
@@ -152,20 +153,20 @@ impl Gate {
         };
 
         // A gap is planned load that was not sent, for example because a worker was lost.
-        let gaps = owned.live_gaps(state, elapsed, &|worker| self.datacenters.name_of(worker));
+        let gaps = timeline.gaps(&|worker| self.datacenters.name_of(worker));
         // For data files whose rows may be used only once, the view shows how many were sent.
         let unique_row_usage = hyperscale_results::rows_views(plan, &owned.rows(state));
 
         // The steering is the combined effect of all requests to pause, resume, or scale the job.
         let steering = state.steering();
         // The clock gives the test time, which excludes waits and pauses, unlike `elapsed`.
-        let clock = owned.clock(elapsed);
+        let clock = timeline.clock();
         Some(LiveView {
             job,
             name: state.name.clone(),
             state: self.job_state(job, state),
             elapsed_ms: millis(elapsed),
-            planned_ms: owned.expected_end(&clock, elapsed).map(millis),
+            planned_ms: owned.expected_end(clock, elapsed).map(millis),
             // There is a total only if every workflow has a known number of iterations.
             planned_iterations: plan
                 .workflows
@@ -179,7 +180,7 @@ impl Gate {
             } else {
                 plan.workflows.iter().map(|workflow| workflow.load.vus_max()).sum()
             },
-            planned_rate: owned.planned_rate(&steering, elapsed),
+            planned_rate: if steering.is_paused { 0.0 } else { timeline.planned_rate() },
             // The `sum` of no values would be -0.
             request_rate: current.requests.values().fold(0.0, |sum, rate| sum + rate),
             iteration_rate: current.iterations,
@@ -194,7 +195,7 @@ impl Gate {
             latency_us: Latency::of(&latency),
             recent,
             steps: Statistics::live_steps(plan, &merged, &current),
-            metrics: MetricSummary::recorded(plan, &merged, clock.now),
+            metrics: MetricSummary::recorded(plan, &merged, clock.run_time()),
             thresholds: owned.thresholds.clone(),
             gaps,
             rows: unique_row_usage,
@@ -243,29 +244,6 @@ impl OwnedJob {
             (workflow.name.clone(), label.to_owned())
         });
         states.collect()
-    }
-
-    /// The iterations per second that arrival rates should start now, after pausing and scaling.
-    fn planned_rate(&self, steering: &Steering, elapsed: Duration) -> f64 {
-        let pauses = pauses(&self.reports().collect::<Vec<_>>());
-
-        let mut total = 0.0;
-        for (index, workflow) in self.plan.workflows.iter().enumerate() {
-            let Some(started) = self.workflow_reports(index).find_map(|report| report.started)
-            else {
-                continue;
-            };
-            let Some(arrivals) = workflow.load.arrivals() else { continue };
-
-            let index = WorkflowIndex(u16::try_from(index).unwrap_or(u16::MAX));
-            let scale = if steering.is_paused {
-                0.0
-            } else {
-                steering.amounts.get(&index).map_or(1.0, |amount| amount.share())
-            };
-            total += arrivals.rate_at(pauses.load_time(started, elapsed)) * scale;
-        }
-        total
     }
 
     /// The job time at which the load will end if there are no further waits or pauses.

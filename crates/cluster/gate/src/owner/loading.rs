@@ -75,6 +75,7 @@ impl Gate {
         // A leader may know its part but lack the secrets, or still report to the previous owner.
         let needs_offer = !is_new || !secrets.is_empty();
         let mut owned = OwnedJob {
+            id: job,
             fence,
             statistics,
             rates: RateTracker::default(),

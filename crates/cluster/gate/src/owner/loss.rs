@@ -222,8 +222,8 @@ impl Gate {
         } else {
             owned.rows_of_lost(state, part.part)
         };
-        let gaps = report.map(|report| report.gaps.clone()).unwrap_or_default();
-        let end = PartEnd { is_missing: true, loss, gaps, rows, ..PartEnd::new(status) };
+        let interrupted = report.map(|report| report.interrupted.clone()).unwrap_or_default();
+        let end = PartEnd { is_missing: true, loss, interrupted, rows, ..PartEnd::new(status) };
 
         let may_move = self.may_continue_elsewhere(now, state, &target.datacenter, loss);
         // `report.may_move` confirms that the datacenter had committed to the terms that allow a

@@ -175,7 +175,7 @@ impl Gate {
             is_missing: false,
             loss: None,
             was_returned: false,
-            gaps: result.report.gaps.clone(),
+            interrupted: result.report.interrupted.clone(),
             rows: result.report.rows.clone(),
             late_requests: result.report.late_requests,
             attempts: result.attempts.clone(),

@@ -1,18 +1,17 @@
 //! The events of a job that follow from the reports of its datacenters.
-//!
-//! A *part* is the share of a job that runs in one datacenter. It divides each workflow into
-//! *shards*. An *attempt* is one run of a shard on a worker, and a *gap* is a period in which a
-//! shard had no running attempt.
 
+use std::collections::BTreeMap;
+
+use hyperscale_model::AttemptId;
 use hyperscale_model::{EndStatus, NodeId, SlowWork};
 use hyperscale_plan::units::show_duration;
 use hyperscale_plan::{Load, Plan, Slice, Workflow};
+use hyperscale_results::timeline::GapStart;
 use hyperscale_wire::{
-    Extension, Gap, LoadCause, PartReport, PartScheduling, StopReason, WorkflowState,
+    Extension, LoadCause, PartReport, PartScheduling, StopReason, WorkflowHistory, WorkflowState,
 };
 
 use super::WORKFLOW_ENDED;
-use super::account::worker_of;
 use super::placement_notes::{describe_wait, new_interruptions, new_shortfalls, wait_reason};
 
 /// An event of a job, before it gets its time and ID.
@@ -21,12 +20,14 @@ pub(super) struct ReportEvent {
     pub(super) text: String,
 }
 
-/// The events that follow from the difference between two reports of a part.
+/// The events that follow from the difference between two reports of a part. `gaps` are those of the
+/// later one.
 pub(super) fn events_between(
     plan: &Plan,
     slice: &Slice,
     before: Option<&PartReport>,
     report: &PartReport,
+    gaps: &[GapStart],
     name_of: impl Fn(NodeId) -> String,
 ) -> Vec<ReportEvent> {
     let mut events = Vec::new();
@@ -50,14 +51,11 @@ pub(super) fn events_between(
         }
     }
 
-    // Gaps are ordered by shard, not by time, so new ones can be anywhere.
-    let key = |gap: &Gap| (gap.shard, gap.worker, gap.range.map(|stretch| stretch.attempt));
-    for gap in &report.gaps {
-        let is_known =
-            before.is_some_and(|before| before.gaps.iter().any(|old| key(old) == key(gap)));
-        if !is_known {
-            events.extend(gap_event(plan, report, gap, &worker_of(gap, &name_of)));
-        }
+    let histories = before.iter().flat_map(|before| &before.interrupted);
+    let known: BTreeMap<AttemptId, LoadCause> =
+        histories.flat_map(WorkflowHistory::early_ends).collect();
+    for gap in gaps.iter().filter(|gap| !known.contains_key(&gap.attempt)) {
+        events.extend(gap_event(plan, report, gap, &worker_name(gap, &name_of)));
     }
 
     let initial_share = PartScheduling::default();
@@ -114,16 +112,23 @@ fn workflow_event(report: &PartReport, name: &str, state: &WorkflowState) -> Opt
     Some(ReportEvent { kind, text })
 }
 
+/// The name of the worker that a gap is due to.
+pub(super) fn worker_name(gap: &GapStart, name_of: &impl Fn(NodeId) -> String) -> String {
+    let worker = &gap.worker;
+    if worker.name.is_empty() { name_of(worker.id) } else { worker.name.clone() }
+}
+
 /// The event for a new interruption of the load on a worker.
-fn gap_event(plan: &Plan, report: &PartReport, gap: &Gap, worker: &str) -> Option<ReportEvent> {
-    let Workflow { name, load, .. } = plan.workflow(gap.shard.workflow)?;
-    // Shards that result from a split have a gap before their first attempt.
-    if gap.range.is_some_and(|stretch| stretch.attempt.0 == 0) {
-        return None;
-    }
+fn gap_event(
+    plan: &Plan,
+    report: &PartReport,
+    gap: &GapStart,
+    worker: &str,
+) -> Option<ReportEvent> {
+    let Workflow { name, load, .. } = plan.workflow(gap.attempt.shard.workflow)?;
 
     let why = format!("{} ({worker})", gap.cause.description().sentence);
-    let from = gap.from.as_secs_f64();
+    let from = gap.at.as_secs_f64();
 
     let (kind, text) = match (load, gap.cause) {
         (_, LoadCause::Moved) => return Some(move_event(report, name, worker)),
@@ -134,7 +139,7 @@ fn gap_event(plan: &Plan, report: &PartReport, gap: &Gap, worker: &str) -> Optio
         (_, LoadCause::WorkerDrained) => {
             ("handover", format!("{worker} is draining, and stopped running {name}"))
         }
-        _ if report.pauses.is_open() && report.pauses.is_paused(gap.from) => {
+        _ if report.pauses.is_open() && report.pauses.is_paused(gap.at) => {
             ("gap", format!("{why} while {name} was paused"))
         }
         _ => ("gap", format!("{why}; {name} is missing load from +{from:.1} s")),

@@ -197,15 +197,11 @@ impl Gate {
         // The next checkpoint copies the report to the other gates, for a later owner.
         owned.queue_report(&report);
 
-        // The notice of a worker's last activity can arrive before its gap is announced.
-        for gap in &mut report.gaps {
-            gap.from = owned.end_of_sending(gap);
-        }
-
+        let gaps = owned.live_timeline(state, elapsed).gap_starts(part);
         let Some(target) = state.target(part) else { return };
         let name_of = |node| self.datacenters.name_of(node);
         let events =
-            events_between(&owned.plan, &target.slice, previous.as_ref(), &report, name_of);
+            events_between(&owned.plan, &target.slice, previous.as_ref(), &report, &gaps, name_of);
         if has_new_end(previous.as_ref(), &report) {
             owned.resend_all(); // Other datacenters may wait for that workflow.
         }
@@ -299,7 +295,8 @@ impl Gate {
             return;
         }
 
-        let ended = self.state.jobs.get(&shard.job).and_then(|job| job.part_end(shard.part));
+        let Some(state) = self.state.jobs.get(&shard.job) else { return };
+        let ended = state.part_end(shard.part);
         if ended.is_some_and(|end| end.is_missing) {
             return self.on_delta_of_lost_part(&delta);
         }
@@ -317,7 +314,7 @@ impl Gate {
         }
 
         // Replicas count the delta without the plan, so it has to carry the end of the warm-up.
-        delta.stats.warmup_windows = owned.warmup_windows(&delta);
+        delta.stats.warmup_windows = owned.warmup_windows(state, &delta);
         if owned.statistics.add(&delta) {
             owned.rates.add(now, &delta, owned.statistics.series().window());
             owned.changes.push(Change::Delta(delta));

@@ -1,9 +1,4 @@
 //! The result of a job: at its end, or so far, for a client that may lose the gate.
-//!
-//! A *part* is the share of a job that runs in one datacenter. The *accounts* compare planned and
-//! actual load, and their *gaps* are periods in which some load was not running. The *skew* is how
-//! far one datacenter lagged behind the others. An *overdue* request was interrupted so late that
-//! its age counts as a timing.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -12,19 +7,18 @@ use std::time::Duration;
 
 use hyperscale_api::RequestErrorKind;
 use hyperscale_metrics::{Histogram, SparseHistogram, Stats};
-use hyperscale_model::{EndStatus, JobId, NodeId, PartIndex, RELEASE, Verdict};
-use hyperscale_plan::{Capabilities, IdleCause, Load, Plan, Secrets, Split, TimeBase};
+use hyperscale_model::{EndStatus, JobId, NodeId, PartIndex, RELEASE, Verdict, WorkflowIndex};
+use hyperscale_plan::{Capabilities, IdleCause, Load, Plan, Secrets, Split};
+use hyperscale_results::timeline::{Clock, JobProgress, StageView};
 use hyperscale_results::{
-    DatacenterFigures, DatacenterSkew, GapView, GeneratorSaturation, IdleView, JobNames, JobResult,
-    RESULT_FORMAT, SeriesPoint, Summary, SummaryInput, UnjudgedFailures, job_time, max_missing,
-    unreached_peak, verdict,
+    AccountView, Charts, DatacenterFigures, DatacenterSkew, GapView, GeneratorSaturation, IdleView,
+    JobNames, JobResult, RESULT_FORMAT, SeriesPoint, Summary, SummaryInput, UnjudgedFailures,
+    job_time, max_missing, unreached_peak, verdict,
 };
 use hyperscale_wire::RowsUsed;
 
 use crate::Gate;
-use crate::owner::account::Accounts;
-use crate::owner::clock::{Clock, length_of};
-use crate::owner::evidence::FinalMetrics;
+use crate::owner::final_metrics::FinalMetrics;
 use crate::owner::iteration_counters::{collect_warnings, evaluation_failure};
 use crate::owner::thresholds::{FinalEvaluation, cause_of_lost_metrics, is_interrupted};
 use crate::owner::{OwnedJob, PartProgress, millis};
@@ -35,10 +29,7 @@ use crate::state::{DirectionEnd, Job, LeftOut, PartEnd};
 /// How a job ends whose parts all have an end.
 #[derive(Clone, Copy)]
 pub(super) struct Closing<'a> {
-    pub(super) job: JobId,
     pub(super) status: &'a EndStatus,
-    /// The job time at which its load ends.
-    pub(super) length: Duration,
     /// The present job time, which includes any wait for a lost datacenter.
     pub(super) elapsed: Duration,
     /// Set if metrics of some part have not arrived.
@@ -47,14 +38,17 @@ pub(super) struct Closing<'a> {
 
 /// The intermediate results from which a job's verdict and summary are built.
 struct FinishedRun<'a> {
-    job: JobId,
     state: &'a Job,
     status: &'a EndStatus,
-    accounts: Accounts,
+    accounts: Vec<AccountView>,
     gaps: Vec<GapView>,
     clock: Clock,
     metrics: FinalMetrics,
     skew: Option<DatacenterSkew>,
+    charts: Charts,
+    workflow_starts: Vec<Option<Duration>>,
+    /// The plan with the stages that a director has set, which are too many to list in reports.
+    analyzed_plan: Plan,
     /// The failed requests that no threshold selects.
     unjudged: UnjudgedFailures,
     is_partial: bool,
@@ -76,7 +70,7 @@ impl Gate {
         for (index, (_, end)) in state.parts.iter_mut().enumerate() {
             let report = owned.report(index);
             end.get_or_insert_with(|| PartEnd {
-                gaps: report.map(|report| report.gaps.clone()).unwrap_or_default(),
+                interrupted: report.map(|report| report.interrupted.clone()).unwrap_or_default(),
                 rows: report.map(|report| report.rows.clone()).unwrap_or_default(),
                 ..PartEnd::new(status.clone())
             });
@@ -88,8 +82,7 @@ impl Gate {
         let mut copy = owned.interim(reason.clone());
         copy.add_job_event(length, "ended", reason);
         // The result is incomplete, because it lacks the metrics that have not arrived yet.
-        let closing =
-            Closing { job, status: &status, length, elapsed: length, is_incomplete: true };
+        let closing = Closing { status: &status, elapsed: length, is_incomplete: true };
         let (result, _) = copy.result(&state, closing, &|worker| self.datacenters.name_of(worker));
         self.reply(id, Reply::Results(Arc::new(result)));
     }
@@ -131,38 +124,36 @@ impl OwnedJob {
     pub(super) fn result(
         &mut self,
         state: &Job,
-        Closing { job, status, length, elapsed, is_incomplete }: Closing<'_>,
+        Closing { status, elapsed, is_incomplete }: Closing<'_>,
         name_of: &impl Fn(NodeId) -> String,
     ) -> (JobResult, bool) {
-        let mut accounts = self.account(state);
-        let gaps = self.final_gaps(state, &accounts, elapsed.max(length), name_of);
+        let progress =
+            if self.cut_short.is_some() { JobProgress::CutShort } else { JobProgress::Ended };
+        let timeline = self.timeline(state, elapsed, progress);
+
+        let gaps = timeline.gaps(name_of);
         let is_partial = is_incomplete
             || !state.left_out.is_empty()
             || !gaps.is_empty()
-            || self.has_lost_metrics(state)
+            || timeline.has_lost_metrics()
             || state.part_ends().any(|end| end.is_missing);
 
-        // Time after the last load would lower all rates, so it is removed before the clock is
-        // read. That is the time in which VUs only waited to learn that no work was left, and the
-        // time that the stop listeners of a locustfile took.
-        let is_shorter = self.drop_last_waits(state, &accounts);
-        let length = if is_shorter { self.load_time().unwrap_or(length) } else { length };
-        // A leader may also have recorded the end late. In an interim result, the load continues.
-        let actual_end = self.last_actual_end().filter(|_| self.cut_short.is_none());
-        let length = actual_end.map_or(length, |end| end.min(length));
-        self.drop_stop_listeners();
-        let clock = self.clock(length);
+        let clock = timeline.clock().clone();
+        let load_end = timeline.load_end();
+        let skew = timeline.largest_skew();
+        let metrics = FinalMetrics::of(self, &timeline);
+        let accounts = timeline.account_views(&metrics.sent);
+        let charts = self.all_charts(&timeline.schedule());
+        let workflows = (0..).map(WorkflowIndex).take(self.plan.workflows.len());
+        let workflow_starts = workflows.map(|index| timeline.start_of(index)).collect();
+        let analyzed_plan = self.with_directed_stages(self.plan_of_result(state), state, &timeline);
+        drop(timeline);
 
-        let names = state.datacenter_names();
-        let skew = self.largest_skew(&names);
-        let metrics = self.final_metrics(state, &accounts, &clock);
-        accounts.views = self.final_account_views(state, &metrics.sent);
-        self.evaluate_thresholds(
-            state,
-            length,
-            Some(FinalEvaluation { status, metrics: &metrics }),
-        );
-        let unjudged = self.unjudged_failures(&names, &clock, &metrics);
+        self.keep_periods(&clock);
+        let end = FinalEvaluation { status, metrics: &metrics, clock: &clock, load_end };
+        self.evaluate_thresholds(state, clock.elapsed, Some(end));
+        let unjudged = self.unjudged_failures(&state.datacenter_names(), &clock, &metrics);
+
         if self.cut_short.is_some() {
             for threshold in &mut self.thresholds {
                 threshold.passed = false;
@@ -171,12 +162,11 @@ impl OwnedJob {
         } else if *status == EndStatus::Completed {
             // Even without thresholds, a job fails if it cannot have tested its target, for example
             // because it sent no request.
-            self.add_load_failures(&metrics.totals, &unjudged, &accounts.views);
+            self.add_load_failures(&metrics.totals, &unjudged, &accounts);
             self.thresholds.extend(evaluation_failure(&self.plan, &metrics.totals));
         }
 
         let run = FinishedRun {
-            job,
             state,
             status,
             accounts,
@@ -184,10 +174,13 @@ impl OwnedJob {
             clock,
             metrics,
             skew,
+            charts,
+            workflow_starts,
+            analyzed_plan,
             unjudged,
             is_partial,
         };
-        (self.assemble_result(&run), is_partial)
+        (self.assemble_result(run), is_partial)
     }
 
     /// The verdict, with the reason if it is inconclusive.
@@ -203,7 +196,7 @@ impl OwnedJob {
         // With best effort, the test accepts that its datacenters do not run at the same time.
         let skew = if self.plan.run.best_effort.is_some() { None } else { run.skew.as_ref() };
         let max_missing = max_missing(&self.plan);
-        match verdict(&self.thresholds, &run.accounts.views, skew, max_missing) {
+        match verdict(&self.thresholds, &run.accounts, skew, max_missing) {
             (Verdict::Passed | Verdict::NotEvaluated | Verdict::Inconclusive, _)
                 if run.state.direction.end == Some(DirectionEnd::Lost) =>
             {
@@ -219,14 +212,6 @@ impl OwnedJob {
         }
     }
 
-    /// The duration by which the summary divides its counts.
-    fn summary_duration(&self, clock: &Clock) -> Duration {
-        if self.plan.policies().time_base == TimeBase::WholeTest {
-            return clock.now;
-        }
-        length_of(clock.sending.iter().flatten().copied()).unwrap_or(clock.now)
-    }
-
     fn summary(&self, run: &FinishedRun<'_>) -> Summary {
         let FinishedRun { state, clock, metrics, unjudged, .. } = run;
         let (verdict, inconclusive) = self.final_verdict(run);
@@ -234,21 +219,22 @@ impl OwnedJob {
         let parts: Vec<_> = metrics.parts.iter().map(to_dense).collect();
         let datacenters = self.datacenters(state, |part| parts.get(usize::from(part.0)));
 
+        let totals = to_dense(&metrics.totals);
         let input = SummaryInput {
-            job: run.job,
+            job: self.id,
             plan: &self.plan,
             status: run.status,
             verdict,
             inconclusive: inconclusive.as_deref(),
-            account: &run.accounts.views,
+            account: &run.accounts,
             thresholds: &self.thresholds,
             gaps: &run.gaps,
             rows: &rows,
             late_requests: state.part_ends().map(|end| end.late_requests).sum(),
             is_incomplete: run.is_partial,
-            duration: self.summary_duration(clock),
-            running: &clock.sending,
-            stats: &to_dense(&metrics.totals),
+            duration: clock.duration(),
+            running: &clock.workflow_lengths(),
+            stats: &totals,
             datacenters: &datacenters,
             busiest_core: self.statistics.busiest_core(),
             limited: GeneratorSaturation::of(
@@ -257,8 +243,8 @@ impl OwnedJob {
         };
 
         let mut summary = Summary {
-            waited_ms: millis(clock.idle_time(IdleCause::Waiting)),
-            paused_ms: millis(clock.idle_time(IdleCause::Paused)),
+            waited_ms: millis(clock.test.idle_time(IdleCause::Waiting)),
+            paused_ms: millis(clock.test.idle_time(IdleCause::Paused)),
             // These failures are only shown if they are a significant fraction of some workflow's
             // requests.
             unjudged_failures: unjudged
@@ -267,6 +253,7 @@ impl OwnedJob {
             apart: run.skew.as_ref().map(ToString::to_string),
             ..Summary::build(input)
         };
+        summary.separate_lifecycle(&self.plan, clock, &totals);
         if let Some(warning) = self.statistics.screenshots.warning()
             && !summary.script_warnings.iter().any(|known| known == warning)
         {
@@ -274,7 +261,7 @@ impl OwnedJob {
         }
 
         // A step without metrics may have run on a worker that was lost.
-        if run.accounts.views.iter().any(|account| cause_of_lost_metrics(account).is_some()) {
+        if run.accounts.iter().any(|account| cause_of_lost_metrics(account).is_some()) {
             summary.never_ran.clear();
         }
 
@@ -297,14 +284,20 @@ impl OwnedJob {
     }
 
     /// Combines the summary with the time series, the events, and the findings.
-    fn assemble_result(&self, run: &FinishedRun<'_>) -> JobResult {
+    fn assemble_result(&self, mut run: FinishedRun<'_>) -> JobResult {
+        let charts = std::mem::take(&mut run.charts);
+        let run = &run;
         let FinishedRun { state, clock, metrics, .. } = run;
+
+        // Findings and stages count each request at the time at which it was due, not at its end.
+        let by_due =
+            SeriesPoint::all(self.statistics.series(), |point| metrics.with_overdue(point.due()));
+
         let mut result = JobResult {
             format: RESULT_FORMAT.version,
             written_by: Some(RELEASE.to_owned()),
-            workflow_starts_ms: (0..self.plan.workflows.len())
-                .map(|index| self.workflow_start(index).map(millis))
-                .collect(),
+            workflow_starts_ms: run.workflow_starts.iter().map(|start| start.map(millis)).collect(),
+            stages: StageView::all(&self.plan, clock, &metrics.sent, &by_due),
             idle: IdleView::all(&clock.test),
             summary: self.summary(run),
             client: Some(state.key.client.clone()),
@@ -315,7 +308,7 @@ impl OwnedJob {
             }),
             exchanges: self.statistics.exchanges().to_vec(),
             events: self.events.iter().cloned().collect(),
-            charts: self.all_charts(state),
+            charts,
             // `add_analysis` fills this in below, from the metrics scraped from the target.
             target_metrics: None,
             screenshots: self.statistics.screenshots.complete().cloned().collect(),
@@ -334,15 +327,10 @@ impl OwnedJob {
             result.count_vus();
         }
 
-        // Findings count each request at the time at which it was due, not at its end.
-        let by_due =
-            SeriesPoint::all(self.statistics.series(), |point| metrics.with_overdue(point.due()));
         result.add_errors(self.statistics.errors.table());
 
-        // The analysis reads the load from the plan, but a director's steps are too many to list in
-        // reports.
-        let analyzed_plan = self.with_directed_stages(result.plan.clone(), state);
-        let stored_plan = std::mem::replace(&mut result.plan, analyzed_plan);
+        // The analysis reads the load from the plan.
+        let stored_plan = std::mem::replace(&mut result.plan, run.analyzed_plan.clone());
         result.add_analysis(&by_due, &self.statistics.slowest, &self.statistics.scraped);
         result.plan = stored_plan;
 
@@ -437,13 +425,6 @@ impl OwnedJob {
         });
         let cleanups = state.cleanup_parts().filter(|part| state.listed_under(*part) == *part);
         state.current_parts().chain(cleanups).filter_map(stats).chain(left_out).collect()
-    }
-
-    /// From the job's start to the end of its last workflow, as the datacenters report it.
-    pub(super) fn load_time(&self) -> Option<Duration> {
-        let workflows = self.reports().flat_map(|report| &report.workflows);
-        let last_end = workflows.filter_map(|workflow| workflow.ended).max()?;
-        Some(last_end.max(self.unfinished_until()))
     }
 }
 

@@ -4,13 +4,15 @@
 //! the limit is only a failure if it *counts*. For example, it does not count before the load has
 //! begun, or while there are too few samples.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use hyperscale_metrics::{
     DatacenterMetrics, LoadCause, SparseHistogram, Stats, ThresholdResult, evaluate,
 };
-use hyperscale_model::{EndStatus, WorkflowIndex};
+use hyperscale_model::{EndStatus, PartIndex, WorkflowIndex};
 use hyperscale_plan::{Aggregate, BuiltIn, Comparison, Load, Threshold};
+use hyperscale_results::timeline::{Clock, Lifecycle, Timeline};
 use hyperscale_results::{
     AccountView, Assessment, Evidence, ThresholdView, UnjudgedFailures, is_request_name_guard,
     max_missing, threshold_label, workflows_without_requests,
@@ -18,8 +20,7 @@ use hyperscale_results::{
 use hyperscale_wire::{WorkflowReport, WorkflowState};
 
 use crate::owner::OwnedJob;
-use crate::owner::clock::{Clock, length_of};
-use crate::owner::evidence::FinalMetrics;
+use crate::owner::final_metrics::FinalMetrics;
 use crate::state::Job;
 use crate::statistics::{Times, threshold_view};
 
@@ -34,6 +35,11 @@ pub(super) const fn is_interrupted(status: &EndStatus) -> bool {
     matches!(status, EndStatus::Cancelled { .. } | EndStatus::TimedOut)
 }
 
+/// Whether a threshold is on a rate that covers only the time of the load.
+fn is_rate_of_load(threshold: &Threshold) -> bool {
+    threshold.aggregate == Aggregate::Rate && !threshold.uses_k6_rules
+}
+
 /// Whether a threshold requires a minimum rate, or a minimum count by a certain time.
 fn is_minimum_over_time(threshold: &Threshold) -> bool {
     let depends_on_time = threshold.aggregate == Aggregate::Rate
@@ -46,6 +52,9 @@ fn is_minimum_over_time(threshold: &Threshold) -> bool {
 pub(super) struct FinalEvaluation<'a> {
     pub(super) status: &'a EndStatus,
     pub(super) metrics: &'a FinalMetrics,
+    pub(super) clock: &'a Clock,
+    /// The job time at which the load ended.
+    pub(super) load_end: Option<Duration>,
 }
 
 /// The inputs that all thresholds of one evaluation share.
@@ -103,15 +112,17 @@ impl OwnedJob {
         elapsed: Duration,
         end: Option<FinalEvaluation<'_>>,
     ) -> Option<String> {
+        let timeline = self.live_timeline(state, elapsed);
         let round = Round {
             names: state.datacenter_names(),
-            clock: self.clock(elapsed),
+            clock: end.map_or(timeline.clock(), |end| end.clock).clone(),
             elapsed,
             knows_vus: self.knows_vus(elapsed),
-            load_end: if end.is_some() { self.load_end() } else { None },
+            load_end: end.and_then(|end| end.load_end),
             end,
         };
-        let measured = end.is_none().then(|| self.measured_rounds(state, &round));
+        let measured = end.is_none().then(|| self.measured_rounds(&timeline, &round));
+        drop(timeline);
 
         let mut aborting = None;
         let mut views = Vec::new();
@@ -172,14 +183,18 @@ impl OwnedJob {
         aborting
     }
 
-    fn measured_rounds<'a>(&self, state: &Job, round: &Round<'a>) -> MeasuredRounds<'a> {
+    fn measured_rounds<'a>(
+        &self,
+        timeline: &Timeline<'_>,
+        round: &Round<'a>,
+    ) -> MeasuredRounds<'a> {
         let newest = self.statistics.series().newest().min(round.elapsed);
-        let awaited_from = self.metrics_awaited_from(state, round.elapsed);
+        let awaited_from = timeline.metrics_awaited_from();
         let complete = awaited_from.map_or(newest, |from| from.min(newest));
 
         let round_at = |elapsed| Round {
             names: round.names.clone(),
-            clock: self.past_clock(elapsed),
+            clock: timeline.clock_at(elapsed),
             elapsed,
             ..*round
         };
@@ -225,6 +240,7 @@ impl OwnedJob {
         let is_of_vus = threshold.metric == BuiltIn::Vus.definition().name;
         let has_begun =
             clock.has_begun() && threshold.during.is_none_or(|(from, _)| from < clock.now);
+        let time_for_abort = if threshold.uses_k6_rules { clock.run_time() } else { clock.now };
         let counts = match round.end {
             Some(end) if is_interrupted(end.status) => {
                 has_begun && !self.lacks_load(threshold, result.value)
@@ -232,7 +248,7 @@ impl OwnedJob {
             Some(_) => true,
             None if is_of_vus && !round.knows_vus => false,
             // A result is tentative while it has too few samples.
-            None => has_begun && clock.now >= threshold.after && !result.is_tentative,
+            None => has_begun && time_for_abort >= threshold.after && !result.is_tentative,
         };
 
         let is_final = round.end.is_some();
@@ -251,7 +267,7 @@ impl OwnedJob {
     }
 
     /// Computes a threshold's value. Only the final evaluation also considers missing load.
-    fn assess(&self, threshold: &Threshold, times: Times, round: &Round<'_>) -> Assessment {
+    fn assess(&self, threshold: &Threshold, times: Times<'_>, round: &Round<'_>) -> Assessment {
         let names = &round.names;
         if let Some(FinalEvaluation { metrics, .. }) = round.end {
             let evidence =
@@ -287,7 +303,7 @@ impl OwnedJob {
         let has_data = self.with_scopes(&probe, &round.names, times, end.metrics, |scopes| {
             evaluate(&probe, self.plan.names(), scopes, times.run, true).value.is_some()
         });
-        let outlasted_warmup = round.clock.running.iter().flatten().any(|(_, end)| *end > from);
+        let outlasted_warmup = round.clock.has_run_after(from);
         (has_data && outlasted_warmup).then_some(restricted)
     }
 
@@ -296,17 +312,20 @@ impl OwnedJob {
         &self,
         threshold: &Threshold,
         names: &[&str],
-        times: Times,
+        times: Times<'_>,
         metrics: &FinalMetrics,
         read: impl FnOnce(&[DatacenterMetrics<'_, SparseHistogram>]) -> T,
     ) -> T {
-        let Some(period) = times.during else {
+        if times.covers_totals() {
             let stats = names.iter().copied().zip(&metrics.parts);
             return read(&self.statistics.scopes(threshold, stats, times, true));
-        };
+        }
 
-        let due = self.statistics.due_in(period, names).into_iter();
-        let due: Vec<_> = due.map(|(name, stats)| (name, metrics.with_overdue(stats))).collect();
+        let totals = |part: PartIndex| metrics.parts.get(usize::from(part.0)).cloned();
+        let mut due = self.statistics.selected(&self.plan, names, times, totals);
+        if times.during.is_some() {
+            due.iter_mut().for_each(|(_, stats)| metrics.overdue.classify(stats));
+        }
         let stats = due.iter().map(|(name, stats)| (*name, stats));
         read(&self.statistics.scopes(threshold, stats, times, true))
     }
@@ -360,14 +379,6 @@ impl OwnedJob {
             && !self.statistics.has_end_after(since)
     }
 
-    /// When the last load ended in its first datacenter.
-    fn load_end(&self) -> Option<Duration> {
-        let first_end = |reports: Vec<&WorkflowReport>| {
-            reports.iter().filter_map(|report| report.started.and(report.ended)).min()
-        };
-        self.loads().filter_map(first_end).max()
-    }
-
     /// Whether load that never began explains a value: it is absent, or only the setup was counted.
     fn lacks_load(&self, threshold: &Threshold, value: Option<f64>) -> bool {
         let has_any_begun = self.loads().flatten().any(|report| report.started.is_some());
@@ -382,24 +393,48 @@ impl OwnedJob {
         !have_all_begun && value.is_none_or(is_short)
     }
 
-    fn times(&self, threshold: &Threshold, clock: &Clock, elapsed: Duration) -> Times {
-        if let Some((from, to)) = threshold.during {
-            let run = clock.end_of_rates(from).min(to).saturating_sub(from);
-            return Times { elapsed, load_end: None, run, during: Some(clock.in_job((from, to))) };
+    fn times<'c>(&self, threshold: &Threshold, clock: &'c Clock, elapsed: Duration) -> Times<'c> {
+        let run = match threshold.during {
+            Some((from, to)) => clock.end_of_rates(from).min(to).saturating_sub(from),
+            None => self.time_after(threshold, clock, Duration::ZERO),
+        };
+
+        Times {
+            elapsed,
+            load_end: None,
+            run,
+            during: threshold.during.map(|range| clock.in_job(range)),
+            left_out: self.left_out_of(threshold, clock),
         }
-        let run = self.time_after(threshold, clock, Duration::ZERO);
-        Times { elapsed, load_end: None, run, during: None }
     }
 
-    /// The time from `from` on by which a threshold divides a count.
+    /// The time from the test time `from` on by which a threshold divides a count.
     fn time_after(&self, threshold: &Threshold, clock: &Clock, from: Duration) -> Duration {
+        if is_rate_of_load(threshold) {
+            let workflows = self.workflows_with_steps(threshold);
+            return clock.rate_time(|workflow| workflows.contains(&workflow), from);
+        }
         // k6 divides by the time of the whole test.
-        let is_rate = threshold.aggregate == Aggregate::Rate && !threshold.uses_k6_rules;
-        let steps =
-            self.plan.steps.iter().filter(|step| is_rate && threshold.filter.matches_step(step));
-        let running = steps.filter_map(|step| *clock.sending.get(usize::from(step.workflow.0))?);
-        let run = length_of(running.map(|(start, end)| (start.max(from), end.max(from))));
-        run.unwrap_or(clock.now.saturating_sub(from))
+        if from.is_zero() { clock.run_time() } else { clock.now.saturating_sub(from) }
+    }
+
+    /// The workflows of the steps that a threshold selects.
+    fn workflows_with_steps(&self, threshold: &Threshold) -> BTreeSet<WorkflowIndex> {
+        let steps = self.plan.steps.iter().filter(|step| threshold.filter.matches_step(step));
+        steps.map(|step| step.workflow).collect()
+    }
+
+    /// The setup and the teardown, if a threshold must not count them.
+    fn left_out_of<'c>(&self, threshold: &Threshold, clock: &'c Clock) -> Option<&'c Lifecycle> {
+        let lifecycle = &clock.lifecycle;
+        if lifecycle.is_empty() || !is_rate_of_load(threshold) {
+            return None;
+        }
+
+        let workflows = self.workflows_with_steps(threshold);
+        let is_about_lifecycle =
+            !workflows.is_empty() && workflows.iter().all(|workflow| lifecycle.includes(*workflow));
+        (!is_about_lifecycle).then_some(lifecycle)
     }
 
     /// Fails a completed job that cannot have tested its target, whatever its thresholds say: no

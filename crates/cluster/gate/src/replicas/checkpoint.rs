@@ -104,7 +104,7 @@ pub(crate) enum Change {
 /// Reads stored metrics, and upgrades those that an earlier release has written.
 fn of_any_release<'a, 'de, D: Deserializer<'de>>(from: D) -> Result<Cow<'a, Statistics>, D::Error> {
     let mut statistics = Statistics::deserialize(from)?;
-    statistics.account_for_totals();
+    statistics.complete_stored_accounts();
     Ok(Cow::Owned(statistics))
 }
 

@@ -97,7 +97,7 @@ impl Direction {
         }
         for (record, &vus) in self.records.iter_mut().zip(&command.vus) {
             if record.current_vus() != Some(vus) {
-                record.push(self.job_time, vus, &[]);
+                record.push(self.job_time, vus);
                 self.version = index;
             }
         }

@@ -1,5 +1,7 @@
 //! A change of a running job's load, as the ledger records it.
 
+use std::time::Duration;
+
 use hyperscale_model::{WallTime, WorkflowIndex};
 use hyperscale_plan::{Plan, ScaleLevel};
 use serde::{Deserialize, Serialize};
@@ -11,6 +13,9 @@ pub struct Steer {
     pub by: String,
     /// Time of the request.
     pub at: WallTime,
+    /// The same as a job time. Releases up to 0.3.0 have not stored it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub elapsed: Option<Duration>,
     /// Pause (`true`) or resume (`false`) the load; unchanged if absent.
     pub pause: Option<bool>,
     /// New amounts of load, by workflow.
@@ -18,6 +23,12 @@ pub struct Steer {
 }
 
 impl Steer {
+    /// The job time of the request, in a job whose load has `started` then.
+    pub(crate) fn job_time(&self, started: Option<WallTime>) -> Duration {
+        let by_wall_clock = self.at.0.saturating_sub(started.unwrap_or(self.at).0);
+        self.elapsed.unwrap_or(Duration::from_millis(by_wall_clock))
+    }
+
     /// Text of the event for this change.
     pub(crate) fn in_words(&self, plan: &Plan) -> String {
         let pause =

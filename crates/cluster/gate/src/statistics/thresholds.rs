@@ -9,6 +9,7 @@ use hyperscale_metrics::{
 };
 use hyperscale_model::PartIndex;
 use hyperscale_plan::{BuiltIn, DatacenterFilter, Plan, Threshold};
+use hyperscale_results::timeline::Lifecycle;
 use hyperscale_results::{ThresholdView, is_implicit_threshold, threshold_scope};
 
 use crate::statistics::Statistics;
@@ -18,7 +19,7 @@ const END_REPORTED_WITHIN: Duration = Duration::from_millis(250);
 
 /// Times that a threshold evaluation depends on.
 #[derive(Clone, Copy)]
-pub(crate) struct Times {
+pub(crate) struct Times<'a> {
     /// The job's time.
     pub(crate) elapsed: Duration,
     /// The end of the load, if the job is over.
@@ -27,6 +28,15 @@ pub(crate) struct Times {
     pub(crate) run: Duration,
     /// The threshold's `during`, in the job's time.
     pub(crate) during: Option<Period>,
+    /// Set if the setup and the teardown do not count.
+    pub(crate) left_out: Option<&'a Lifecycle>,
+}
+
+impl Times<'_> {
+    /// Whether the threshold reads the totals as they are.
+    pub(crate) const fn covers_totals(self) -> bool {
+        self.during.is_none() && self.left_out.is_none()
+    }
 }
 
 impl Statistics {
@@ -36,10 +46,10 @@ impl Statistics {
         threshold: &Threshold,
         plan: &Plan,
         names: &[&str],
-        times: Times,
+        times: Times<'_>,
     ) -> ThresholdResult {
-        if let Some(period) = times.during {
-            let stats = self.due_in(period, names);
+        if !times.covers_totals() {
+            let stats = self.selected(plan, names, times, |part| self.sparse_totals(part));
             let stats = stats.iter().map(|(name, stats)| (*name, stats));
             let scopes = self.scopes(threshold, stats, times, false);
             return evaluate(threshold, plan.names(), &scopes, times.run, false);
@@ -61,20 +71,14 @@ impl Statistics {
         threshold: &Threshold,
         plan: &Plan,
         names: &[&str],
-        times: Times,
+        times: Times<'_>,
     ) -> Option<ThresholdResult> {
         // The age of a request can only prove that an upper limit on the latency is exceeded, and
         // is only used for thresholds that abort the job.
         if !threshold.aborts_on_pending_requests() {
             return None;
         }
-        let totals_of =
-            |part| self.of_part(PartIndex(part)).map(Stats::to_sparse).unwrap_or_default();
-        let mut by_datacenter = match times.during {
-            Some(period) => self.due_in(period, names),
-            None => names.iter().copied().zip((0..).map(totals_of)).collect(),
-        };
-
+        let mut by_datacenter = self.selected(plan, names, times, |part| self.sparse_totals(part));
         let (from, to) = times.during.unwrap_or((Duration::ZERO, Duration::MAX));
         for (attempt, source) in &self.sources {
             // A period may have a single entry for all datacenters.
@@ -97,8 +101,39 @@ impl Statistics {
         (!result.passes).then_some(result)
     }
 
+    /// The metrics that a threshold covers: those of its period, or else the `totals` of each part.
+    pub(crate) fn selected<'n>(
+        &self,
+        plan: &Plan,
+        names: &[&'n str],
+        times: Times<'_>,
+        totals: impl Fn(PartIndex) -> Option<Stats<SparseHistogram>>,
+    ) -> Vec<(&'n str, Stats<SparseHistogram>)> {
+        if let Some(period) = times.during {
+            let mut due = self.due_in(period, names);
+            if let Some(lifecycle) = times.left_out {
+                due.iter_mut().for_each(|(_, stats)| lifecycle.remove_from(plan, stats));
+            }
+            return due;
+        }
+
+        let mut by_part = Vec::new();
+        for (name, part) in names.iter().zip((0..).map(PartIndex)) {
+            let mut stats = totals(part).unwrap_or_default();
+            if let Some(lifecycle) = times.left_out {
+                lifecycle.remove_from_totals(plan, Some(part), &mut stats);
+            }
+            by_part.push((*name, stats));
+        }
+        by_part
+    }
+
+    fn sparse_totals(&self, part: PartIndex) -> Option<Stats<SparseHistogram>> {
+        self.of_part(part).map(Stats::to_sparse)
+    }
+
     /// Metrics of the requests due in a period: by datacenter if available, otherwise merged.
-    pub(crate) fn due_in<'n>(
+    fn due_in<'n>(
         &self,
         (from, to): Period,
         names: &[&'n str],
@@ -116,7 +151,7 @@ impl Statistics {
         &self,
         threshold: &Threshold,
         by_datacenter: impl Iterator<Item = (&'a str, &'a Stats<H>)>,
-        times: Times,
+        times: Times<'_>,
         is_final: bool,
     ) -> Vec<DatacenterMetrics<'a, H>> {
         let is_of_vus = threshold.metric == BuiltIn::Vus.definition().name;
@@ -140,7 +175,12 @@ impl Statistics {
 
     /// The VUs of one part, or of all parts: the current number while the threshold's period lasts,
     /// and afterward the last number above zero in that period.
-    fn threshold_vus(&self, part: Option<PartIndex>, times: Times, is_final: bool) -> Option<u32> {
+    fn threshold_vus(
+        &self,
+        part: Option<PartIndex>,
+        times: Times<'_>,
+        is_final: bool,
+    ) -> Option<u32> {
         let (from, to) = times.during.unwrap_or((Duration::ZERO, Duration::MAX));
         if !is_final && times.elapsed < to {
             let current =

@@ -4,9 +4,11 @@ use std::ops::Range;
 
 use hyperscale_metrics::{LoadCause, LoadCounts, WorkerLabel};
 use hyperscale_model::{ShardIndex, WorkflowIndex};
-use hyperscale_plan::Director;
+use hyperscale_plan::{Director, Pauses, Slice};
 use hyperscale_results::GapView;
-use hyperscale_wire::{GapRange, PartResult, RefusePart};
+use hyperscale_wire::{
+    AttemptHistory, EarlyEnd, PartResult, RefusePart, ShardHistory, WorkflowHistory,
+};
 
 use super::*;
 
@@ -47,33 +49,65 @@ fn report_load(rig: &mut Rig, attempt: AttemptId, vus: u64, windows: Range<u64>)
     }
 }
 
-/// The leader's report that a worker with one VU was lost.
-fn loss(attempt: AttemptId, period: Range<u64>) -> Gap {
-    Gap {
-        shard: attempt.shard,
-        from: seconds(period.start),
-        to: seconds(period.end),
-        starts: 0,
-        vu_seconds: 0.0,
-        cause: LoadCause::WorkerLost,
-        worker: NodeId(10),
-        worker_name: "w0".to_owned(),
-        range: Some(GapRange {
-            attempt: attempt.number,
-            begins_at: period.start * MICROS,
-            until: period.end * MICROS,
-            scale: 1.0,
-            vus: None,
-            wanted: None,
-        }),
+/// The leader's report that an attempt with the whole load was closed, and that the next one started
+/// at the end of the period.
+pub(super) fn interruption(
+    attempt: AttemptId,
+    cause: LoadCause,
+    period: Range<Duration>,
+) -> WorkflowHistory {
+    let early_end = EarlyEnd { cause, reported_until: period.start, used: None, is_pooled: false };
+    let closed = AttemptHistory {
+        number: attempt.number,
+        worker: WorkerLabel { id: NodeId(10), name: "w0".to_owned() },
+        started: Some(Duration::ZERO),
+        load_sent: Duration::ZERO,
+        early_end: Some(early_end),
+    };
+    let next = AttemptHistory {
+        number: AttemptNumber(attempt.number.0 + 1),
+        started: Some(period.end),
+        early_end: None,
+        ..closed.clone()
+    };
+
+    let attempts = vec![closed, next];
+    let shard = ShardHistory {
+        id: attempt.shard,
+        slice: Slice::whole(),
+        origin: None,
+        split_at: None,
+        attempts,
+    };
+    WorkflowHistory {
+        started: Duration::ZERO,
+        stopped: None,
+        known_until: seconds(600),
+        pauses: Pauses::default(),
+        shards: vec![shard],
     }
 }
 
-/// Ends the job with the leader's gaps, and returns those of the result.
-fn finish(rig: &mut Rig, part: PartId, gaps: Vec<Gap>) -> Vec<GapView> {
+fn loss(attempt: AttemptId, period: Range<u64>) -> WorkflowHistory {
+    interruption(attempt, LoadCause::WorkerLost, seconds(period.start)..seconds(period.end))
+}
+
+fn drain(attempt: AttemptId, period: Range<u64>) -> WorkflowHistory {
+    interruption(attempt, LoadCause::WorkerDrained, seconds(period.start)..seconds(period.end))
+}
+
+fn attempts_of(history: &mut WorkflowHistory) -> &mut Vec<AttemptHistory> {
+    &mut history.shards[0].attempts
+}
+
+/// Ends the job with the leader's history, and returns the gaps of the result.
+fn finish(rig: &mut Rig, part: PartId, mut interrupted: Vec<WorkflowHistory>) -> Vec<GapView> {
+    interrupted.iter_mut().for_each(|history| history.pauses = rig.pauses.clone());
     let status = EndStatus::Completed;
-    let report = rig.report(part, 1, 2, WorkflowState::Ended(status.clone()));
-    let result = PartResult { report: PartReport { gaps, ..report }, status, attempts: Vec::new() };
+    let report = rig.report(part, 1, 9, WorkflowState::Ended(status.clone()));
+    let result =
+        PartResult { report: PartReport { interrupted, ..report }, status, attempts: Vec::new() };
+
     rig.message(ManagerToGate::PartEnded(result.into()).into());
     rig.gate.results[&part.job].summary.gaps.clone()
 }
@@ -87,8 +121,7 @@ fn the_gap_of_a_drain_includes_the_wait_for_the_slowest_vu() {
     let (mut rig, part) = start(4);
     let drained = attempt(part, 0, 1);
     report_load(&mut rig, drained, 4, 0..5);
-    let mut gap = Gap { cause: LoadCause::WorkerDrained, vu_seconds: 4.0, ..loss(drained, 7..8) };
-    gap.range = gap.range.map(|range| GapRange { begins_at: 0, until: 32 * MICROS, ..range });
+    let gap = drain(drained, 7..8);
 
     let gaps = finish(&mut rig, part, vec![gap]);
 
@@ -136,12 +169,9 @@ fn a_drain_that_delays_fixed_iterations_is_a_gap_only_if_it_is_slow() {
         let part = rig.submit(&plan);
         rig.report(part, 1, 1, WorkflowState::Running);
 
-        let handover = Gap {
-            from: seconds(5),
-            to: Duration::from_millis(resumed_ms),
-            cause: LoadCause::WorkerDrained,
-            ..loss(attempt(part, 0, 1), 0..0)
-        };
+        let period = seconds(5)..Duration::from_millis(resumed_ms);
+        let handover = interruption(attempt(part, 0, 1), LoadCause::WorkerDrained, period);
+
         let gaps = finish(&mut rig, part, vec![handover]);
 
         assert_eq!(gaps.len(), gap_count, "{gaps:?}");
@@ -184,7 +214,8 @@ fn a_worker_that_is_replaced_within_a_pause_leaves_no_gap() {
     let (mut rig, part) = start(1);
     rig.pauses.pause(seconds(5));
     rig.pauses.resume(seconds(30));
-    let gap = Gap { from: seconds(7), to: seconds(19), ..loss(attempt(part, 0, 1), 5..5) };
+    report_load(&mut rig, attempt(part, 0, 1), 1, 0..5);
+    let gap = loss(attempt(part, 0, 1), 7..19);
 
     assert_eq!(finish(&mut rig, part, vec![gap]), []);
 }
@@ -192,10 +223,13 @@ fn a_worker_that_is_replaced_within_a_pause_leaves_no_gap() {
 #[test]
 fn a_gap_ends_when_its_shard_is_scaled_to_nothing() {
     let (mut rig, part) = start(1);
-    let mut gap = loss(attempt(part, 0, 1), 5..17);
-    gap.range.as_mut().unwrap().wanted = Some((seconds(5), seconds(8)));
+    report_load(&mut rig, attempt(part, 0, 1), 1, 0..5);
+    scale_at(&mut rig, part, 8, "0");
 
-    assert_eq!(periods(&finish(&mut rig, part, vec![gap])), [("w0", 5_000..8_000)]);
+    let gaps = finish(&mut rig, part, vec![loss(attempt(part, 0, 1), 5..17)]);
+
+    assert_eq!(periods(&gaps), [("w0", 5_000..8_000)]);
+    assert_eq!(amounts(&gaps), [(LoadCause::WorkerLost, 3.0)]);
 }
 
 #[test]
@@ -203,9 +237,12 @@ fn the_last_of_repeated_gaps_lasts_until_a_late_replacement_really_starts() {
     let (mut rig, part) = start(1);
     report_load(&mut rig, attempt(part, 0, 1), 1, 0..5);
     report_load(&mut rig, attempt(part, 0, 3), 1, 14..60);
-    let losses = vec![loss(attempt(part, 0, 1), 5..7), loss(attempt(part, 0, 2), 7..9)];
+    let mut losses = loss(attempt(part, 0, 1), 5..7);
+    let mut second = loss(attempt(part, 0, 2), 7..9);
+    attempts_of(&mut second)[0].started = Some(seconds(7));
+    attempts_of(&mut losses).splice(1.., attempts_of(&mut second).drain(..));
 
-    let gaps = finish(&mut rig, part, losses);
+    let gaps = finish(&mut rig, part, vec![losses]);
 
     assert_eq!(periods(&gaps), [("w0", 5_000..7_000), ("w0", 7_000..14_000)]);
 }
@@ -282,7 +319,7 @@ fn the_last_event_about_a_gap_has_its_corrected_start() {
         let lost = attempt(part, 0, 1);
         let mut report = rig.report(part, 1, 2, WorkflowState::Running);
         report.seq = hyperscale_model::ProgressSeq(3);
-        report.gaps.push(loss(lost, 5..17));
+        report.interrupted.push(loss(lost, 5..17));
         let report = ManagerToGate::PartReport(report.into());
         let notice = ManagerToGate::LastActive { attempt: lost, at: seconds(15) };
 
@@ -436,8 +473,7 @@ fn a_later_command_does_not_shorten_the_gap_of_a_drain() {
     let part = rig.run_directed(Director::Optional);
     let drained = attempt(part, 0, 1);
     report_load(&mut rig, drained, 2, 0..5);
-    let mut gap = Gap { cause: LoadCause::WorkerDrained, vu_seconds: 2.0, ..loss(drained, 7..8) };
-    gap.range = gap.range.map(|range| GapRange { begins_at: 0, until: 16 * MICROS, ..range });
+    let gap = drain(drained, 7..8);
 
     rig.wait(seconds(10));
     rig.set_vus(part.job, 1, 3);
@@ -466,9 +502,179 @@ fn the_gap_of_a_directed_drain_includes_the_wait_for_the_slowest_vu() {
     let stats = WindowStats { load: Some(load), ..Default::default() };
     let delta = Delta { attempt: drained, seq: DeltaSeq(6), window: 5, span: 2, stats };
     rig.message(Message::Delta(delta.into()));
-    let mut gap = Gap { cause: LoadCause::WorkerDrained, vu_seconds: 2.0, ..loss(drained, 7..8) };
-    gap.range = gap.range.map(|range| GapRange { begins_at: 0, until: 16 * MICROS, ..range });
+    let gap = drain(drained, 7..8);
     let gaps = finish(&mut rig, part, vec![gap]);
 
     assert_eq!((gaps[0].from_ms, gaps[0].to_ms, gaps[0].vu_seconds), (6_000, 8_000, 4.0));
+}
+
+fn scale_at(rig: &mut Rig, part: PartId, second: u64, amount: &str) {
+    rig.wait(seconds(second).saturating_sub(rig.gate.elapsed(rig.now, part.job)));
+    rig.steer(part.job, None, &[("a", amount)]);
+}
+
+#[test]
+fn scaling_down_shrinks_only_the_later_part_of_a_gap() {
+    let (mut rig, part) = start(10);
+    report_load(&mut rig, attempt(part, 0, 1), 10, 0..5);
+    scale_at(&mut rig, part, 7, "1");
+
+    let gaps = finish(&mut rig, part, vec![loss(attempt(part, 0, 1), 5..9)]);
+
+    assert_eq!(amounts(&gaps), [(LoadCause::WorkerLost, 22.0)]);
+}
+
+#[test]
+fn a_shard_that_was_scaled_to_no_vus_misses_nothing() {
+    let (mut rig, part) = start(2);
+    scale_at(&mut rig, part, 1, "1");
+    let mut losses = Vec::new();
+    for (half, shard) in Slice::whole().split_evenly(2).into_iter().zip(0..) {
+        report_load(&mut rig, attempt(part, shard, 1), 1, 0..5);
+        losses.push(loss(attempt(part, shard, 1), 5..20));
+        losses[usize::from(shard)].shards[0].slice = half;
+    }
+
+    let gaps = finish(&mut rig, part, losses);
+
+    assert_eq!(amounts(&gaps), [(LoadCause::WorkerLost, 15.0)]);
+}
+
+#[test]
+fn scaling_applies_to_a_gap_until_the_first_command() {
+    let mut rig = Rig::new();
+    rig.ends = seconds(600);
+    let part = rig.run_directed(Director::Optional);
+    scale_at(&mut rig, part, 5, "1");
+    report_load(&mut rig, attempt(part, 0, 1), 2, 0..5);
+    set_vus_at(&mut rig, part, 10, 3);
+
+    let gaps = finish(&mut rig, part, vec![loss(attempt(part, 0, 1), 5..20)]);
+
+    assert_eq!(amounts(&gaps), [(LoadCause::WorkerLost, 35.0)]);
+}
+
+#[test]
+fn a_gap_ends_with_a_stop_but_keeps_the_load_that_its_worker_may_have_sent() {
+    let (mut rig, part) = start(1);
+    report_load(&mut rig, attempt(part, 0, 1), 1, 0..5);
+    let mut lost = WorkflowHistory {
+        stopped: Some(seconds(8)),
+        known_until: seconds(16),
+        ..loss(attempt(part, 0, 1), 5..0)
+    };
+    attempts_of(&mut lost).truncate(1);
+
+    let gaps = finish(&mut rig, part, vec![lost]);
+
+    assert_eq!(periods(&gaps), [("w0", 5_000..8_000)]);
+    assert_eq!(amounts(&gaps), [(LoadCause::WorkerLost, 11.0)]);
+}
+
+#[test]
+fn a_replacement_that_dies_before_its_start_prolongs_the_gap_of_the_first_worker() {
+    let (mut rig, part) = start(1);
+    report_load(&mut rig, attempt(part, 0, 1), 1, 0..5);
+    let mut lost = loss(attempt(part, 0, 1), 5..0);
+    let [first, replacement] = &mut attempts_of(&mut lost)[..] else { unreachable!() };
+    replacement.started = None;
+    replacement.early_end = first.early_end.clone();
+
+    let gaps = finish(&mut rig, part, vec![lost]);
+
+    assert_eq!(periods(&gaps), [("w0", 5_000..60_000)]);
+}
+
+#[test]
+fn the_gap_of_an_arrival_rate_lasts_until_the_replacement_stops_skipping_iterations() {
+    let mut plan = plan(vec![workflow("a")]);
+    let distribution = hyperscale_plan::Distribution::Even;
+    plan.workflows[0].load =
+        Load::ConstantArrivalRate { rate: 1.0, duration: seconds(60), max_vus: 1, distribution };
+    let mut rig = Rig::new();
+    let part = rig.submit(&plan);
+    let mut lost = loss(attempt(part, 0, 1), 0..2);
+    attempts_of(&mut lost)[0].load_sent = seconds(16);
+
+    let gaps = finish(&mut rig, part, vec![lost]);
+
+    assert_eq!((periods(&gaps), gaps[0].starts), (vec![("w0", 0..16_000)], 16));
+}
+
+#[test]
+fn a_move_that_costs_each_vu_a_millisecond_is_not_a_gap() {
+    for (length_ms, gap_count) in [(1, 0), (100, 1)] {
+        let (mut rig, part) = start(4);
+        report_load(&mut rig, attempt(part, 0, 1), 4, 0..5);
+        let period = seconds(5)..seconds(5) + Duration::from_millis(length_ms);
+
+        let gaps = finish(
+            &mut rig,
+            part,
+            vec![interruption(attempt(part, 0, 1), LoadCause::Moved, period)],
+        );
+
+        assert_eq!(gaps.len(), gap_count, "{gaps:?}");
+    }
+}
+
+#[test]
+fn a_lost_worker_is_called_by_its_name() {
+    let (mut rig, part) = start(2);
+    let mut report = rig.report(part, 1, 2, WorkflowState::Running);
+    report.seq = hyperscale_model::ProgressSeq(3);
+    for (shard, id) in [(0, NodeId(7)), (1, NodeId(8))] {
+        let mut lost = loss(attempt(part, shard, 1), 1..2);
+        attempts_of(&mut lost)[0].worker = WorkerLabel { id, name: String::new() };
+        report.interrupted.push(lost);
+    }
+
+    rig.message(ManagerToGate::PartReport(report.into()).into());
+
+    let texts: Vec<String> = rig.news(part.job, 0).into_iter().map(|event| event.text).collect();
+    let is_told =
+        |name: &str| texts.iter().any(|text| text.contains(&format!("was lost ({name})")));
+    assert!(is_told("eu-worker-7"), "{texts:?}");
+    assert!(is_told("node_0000000000000008"), "one without a name has its ID: {texts:?}");
+}
+
+#[test]
+fn a_gap_that_an_earlier_release_has_stored_keeps_its_times_and_its_amount() {
+    #[derive(serde::Serialize)]
+    struct Position {
+        attempt: AttemptNumber,
+        begins_at: u64,
+        until: u64,
+        scale: f64,
+    }
+    #[derive(serde::Serialize)]
+    struct StoredGap {
+        shard: ShardId,
+        from: Duration,
+        to: Duration,
+        vu_seconds: f64,
+        cause: LoadCause,
+        worker: NodeId,
+        worker_name: &'static str,
+        stretch: Position,
+    }
+    let (mut rig, part) = start(4);
+    let lost = attempt(part, 0, 1);
+    report_load(&mut rig, lost, 1, 0..5);
+    let stored = StoredGap {
+        shard: lost.shard,
+        from: seconds(5),
+        to: seconds(17),
+        vu_seconds: 12.0,
+        cause: LoadCause::WorkerLost,
+        worker: NodeId(10),
+        worker_name: "w0",
+        stretch: Position { attempt: lost.number, begins_at: 0, until: 17 * MICROS, scale: 1.0 },
+    };
+
+    let history = hyperscale_wire::decode_value(&hyperscale_wire::encode_value(&stored).unwrap());
+    let gaps = finish(&mut rig, part, vec![history.unwrap()]);
+
+    assert_eq!(periods(&gaps), [("w0", 5_000..17_000)]);
+    assert_eq!(amounts(&gaps), [(LoadCause::WorkerLost, 12.0)]);
 }

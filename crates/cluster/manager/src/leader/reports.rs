@@ -16,7 +16,7 @@ use hyperscale_wire::{
 use super::worker_shortfall::worker_shortfalls;
 use super::workflow_view::WorkflowView;
 use super::{EndBackoff, Leading};
-use crate::gap::{gaps, trim_to_stop};
+use crate::history::interrupted_workflows;
 use crate::rows::rows_used;
 use crate::state::{Part, cores_held_by, shard_id};
 use crate::{Event, Leadership, Manager};
@@ -181,12 +181,9 @@ impl Manager {
             rows: rows_used(leading, id, part, plan),
             work_pools: self.work_pool_reports(now, id),
 
-            // Missing load and metrics. A gap is an interruption of a shard's load. Late requests
-            // were reported after their attempt had been closed, and are not counted.
-            gaps: gaps(id, part, plan, elapsed)
-                .into_iter()
-                .map(|gap| trim_to_stop(gap, part, plan, self.config.stop_limit))
-                .collect(),
+            // Missing load and metrics. Late requests were reported after their attempt had been
+            // closed, and are not counted.
+            interrupted: interrupted_workflows(id, part, plan, elapsed, self.config.stop_limit),
             late_requests: late.map(|(_, deltas)| deltas.requests).sum(),
             progress_requests: unsynced_attempts(leading, id),
         })

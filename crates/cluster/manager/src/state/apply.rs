@@ -326,8 +326,6 @@ impl Part {
             stop: None,
             ends_by: None,
             steering: Steering::default(),
-            scale_histories: BTreeMap::new(),
-            directed_vus: BTreeMap::new(),
             pauses: Pauses::default(),
             load_version: 0,
             workflows: vec![Workflow::default(); usize::from(*workflows)],
@@ -358,20 +356,6 @@ impl Part {
         Some(())
     }
 
-    /// The job times at which the attempts of a workflow have started or ended.
-    fn attempt_bounds(&self, index: WorkflowIndex) -> Vec<Duration> {
-        let shards = self.workflow(index).into_iter().flat_map(|workflow| &workflow.shards);
-
-        let mut bounds = Vec::new();
-        for attempt in shards.flat_map(|shard| &shard.attempts) {
-            bounds.extend(attempt.started);
-            bounds.extend(attempt.closed.as_ref().map(|closed| closed.until));
-        }
-        bounds.sort_unstable();
-        bounds.dedup();
-        bounds
-    }
-
     fn steer(&mut self, steering: &Steering, at: Duration) -> Option<()> {
         require(steering.version > self.steering.version && self.stop.is_none())?;
 
@@ -382,18 +366,6 @@ impl Part {
             self.pauses.resume(at);
         }
 
-        let indices: Vec<_> = self.indexed_workflows().map(|(index, _)| index).collect();
-        for index in indices {
-            let previous = self.steering.amounts.get(&index);
-            let level = steering.amounts.get(&index);
-            if previous != level && !self.directed_vus.contains_key(&index) {
-                self.scale_histories.entry(index).or_default().push(previous.copied(), at);
-            }
-            if let Some(vus) = level.and_then(|level| level.directed_vus()) {
-                let gap_bounds = self.attempt_bounds(index);
-                self.directed_vus.entry(index).or_default().push(at, vus, &gap_bounds);
-            }
-        }
         self.steering = steering.clone();
         Some(())
     }

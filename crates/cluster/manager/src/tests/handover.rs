@@ -6,7 +6,10 @@ use hyperscale_model::Electorate;
 use hyperscale_plan::Distribution;
 use hyperscale_wire::Assignment;
 
+use hyperscale_wire::WorkflowHistory;
+
 use super::*;
+use crate::history::interrupted_workflows;
 use crate::state::Origin;
 
 const OTHER: NodeId = NodeId(11);
@@ -240,49 +243,32 @@ fn a_successor_waits_for_the_cores_that_it_replaces_if_the_client_may_hold_no_mo
 }
 
 #[test]
-fn load_that_is_refused_after_its_start_is_a_gap_until_it_continues() {
+fn load_that_is_refused_after_its_start_is_interrupted_until_it_continues() {
     let mut bench = Bench::new();
     let attempt = bench.run_load(rate());
     let why = RefuseAttempt::BadPlan { message: "no threads".to_owned() };
 
     bench.message(WORKER, WorkerToManager::AttemptRefused { attempt, fence: Fence(1), why }.into());
 
-    let plan = plan(vec![Workflow { load: rate(), ..workflow("a", After::default()) }]);
-    let gaps = |bench: &Bench| -> Vec<_> {
-        let gaps = crate::gap::gaps(part(), bench.part(), &plan, 5 * SECOND);
-        gaps.iter().map(|gap| (gap.cause, gap.to.as_secs())).collect()
-    };
-    assert_eq!(gaps(&bench), [(hyperscale_wire::LoadCause::NotPlaced, 5)]);
+    let refused = bench.history_of(rate()).early_ends().collect::<Vec<_>>();
+    assert_eq!(refused, [(attempt, hyperscale_wire::LoadCause::NotPlaced)]);
 
     bench.wait(2 * SECOND);
     let [(next, worker)] = bench.open()[..] else { panic!("{:?}", bench.open()) };
     bench.accept(worker, next);
-    assert_eq!(gaps(&bench), [(hyperscale_wire::LoadCause::NotPlaced, 2)]);
+    let restarted = bench.history_of(rate()).shards[0].attempts[1].started;
+    assert_eq!(restarted.map(|at| at.as_secs()), Some(2));
 }
 
-#[test]
-fn scaling_down_shrinks_only_the_later_part_of_a_gap() {
-    let mut bench = Bench::new();
-    let attempt = bench.run_load(rate());
-    let why = RefuseAttempt::BadPlan { message: "no threads".to_owned() };
-    bench.message(WORKER, WorkerToManager::AttemptRefused { attempt, fence: Fence(1), why }.into());
-    bench.wait(2 * SECOND);
-
-    let a_tenth = hyperscale_plan::ScaleLevel::Share(100_000);
-    let amounts = [(attempt.shard.workflow, a_tenth)].into();
-    bench.steer(hyperscale_plan::Steering { version: 1, is_paused: false, amounts });
-
-    let plan = plan(vec![Workflow { load: rate(), ..workflow("a", After::default()) }]);
-    let gaps = crate::gap::gaps(part(), bench.part(), &plan, 4 * SECOND);
-    let scale = gaps[0].range.unwrap().scale;
-    assert!((0.5..0.65).contains(&scale), "half of the gap had the full load: {gaps:?}");
+fn history_of(state: &crate::state::Part, load: Load) -> WorkflowHistory {
+    let plan = plan(vec![Workflow { load, ..workflow("a", After::default()) }]);
+    interrupted_workflows(part(), state, &plan, 90 * SECOND, 60 * SECOND).remove(0)
 }
 
 impl Bench {
-    /// The gaps of the only workflow, up to a job time.
-    fn gaps_of(&self, load: Load, elapsed: Duration) -> Vec<hyperscale_wire::Gap> {
-        let plan = plan(vec![Workflow { load, ..workflow("a", After::default()) }]);
-        crate::gap::gaps(part(), self.part(), &plan, elapsed)
+    /// The history of the only workflow.
+    fn history_of(&self, load: Load) -> WorkflowHistory {
+        history_of(self.part(), load)
     }
 
     fn has_sent_last_active(&self, attempt: AttemptId, at: Duration) -> bool {
@@ -300,7 +286,8 @@ fn a_gap_begins_when_a_core_fails_and_not_at_the_end_of_that_window() {
 
     bench.attempt_ended(WORKER, attempt, AttemptEnd::CoreLost { message: "killed".to_owned() });
 
-    assert_eq!(bench.gaps_of(rate(), 5 * SECOND)[0].from, SECOND * 5 / 4);
+    let end = bench.history_of(rate()).shards[0].attempts[0].early_end.clone().unwrap();
+    assert_eq!(end.reported_until, SECOND * 5 / 4);
 }
 
 #[test]
@@ -345,7 +332,7 @@ fn a_manager_without_the_part_or_the_lead_forwards_when_an_attempt_was_last_acti
 }
 
 #[test]
-fn a_replacement_that_dies_before_its_start_prolongs_the_gap_of_the_first_worker() {
+fn a_replacement_that_dies_before_its_start_is_reported_without_one() {
     let load = Load::ConstantVus { vus: 4, duration: 60 * SECOND };
     let mut bench = Bench::new();
     bench.run_load(load.clone());
@@ -356,13 +343,15 @@ fn a_replacement_that_dies_before_its_start_prolongs_the_gap_of_the_first_worker
     bench.wait(15 * SECOND);
     bench.hand_over(NodeId(3));
 
-    let [gap] = &bench.gaps_of(load, 90 * SECOND)[..] else { panic!("expected one gap") };
-    assert_eq!(gap.worker, WORKER);
-    assert_eq!(gap.to, gap.from + 60 * SECOND, "it ends with the load");
+    let history = bench.history_of(load);
+    let attempts = history.shards[0].attempts.iter().filter(|attempt| attempt.early_end.is_some());
+    let starts: Vec<_> =
+        attempts.map(|attempt| (attempt.worker.id, attempt.started.is_some())).collect();
+    assert_eq!(starts, [(WORKER, true), (OTHER, false)]);
 }
 
 #[test]
-fn the_load_of_a_lost_worker_is_wanted_only_until_the_job_is_stopped() {
+fn the_history_of_a_lost_worker_says_when_the_job_was_stopped() {
     let mut bench = Bench::new();
     bench.run_load(Load::ConstantVus { vus: 2, duration: 60 * SECOND });
     bench.wait(SECOND * 7 / 2);
@@ -370,43 +359,17 @@ fn the_load_of_a_lost_worker_is_wanted_only_until_the_job_is_stopped() {
     bench.stop(StopMode::Graceful);
     bench.wait(20 * SECOND);
 
-    let gaps = bench.take().into_iter().find_map(|(_, message)| match message {
-        Message::ManagerToGate(ManagerToGate::PartEnded(result)) => Some(result.report.gaps),
+    let histories = bench.take().into_iter().find_map(|(_, message)| match message {
+        Message::ManagerToGate(ManagerToGate::PartEnded(result)) => Some(result.report.interrupted),
         _ => None,
     });
-    let Some([gap]) = gaps.as_deref() else { panic!("expected one gap: {gaps:?}") };
-    assert!(gap.to > 5 * SECOND, "the workflow ends only with the worker's lease");
-    assert_eq!(gap.range.unwrap().wanted.map(|(_, to)| to.as_secs()), Some(3));
+    let Some([history]) = histories.as_deref() else { panic!("expected one: {histories:?}") };
+    assert!(history.known_until > 5 * SECOND, "the workflow ends only with the worker's lease");
+    assert_eq!(history.stopped.map(|at| at.as_secs()), Some(3));
 }
 
 #[test]
-fn a_shard_that_was_scaled_to_no_vus_misses_nothing() {
-    let load = Load::ConstantVus { vus: 2, duration: 60 * SECOND };
-    let mut bench = Bench::new();
-    bench.connect_gate();
-    bench.connect_worker(WORKER);
-    bench.connect_worker(OTHER);
-    let main = Workflow { load: load.clone(), ..workflow("a", After::default()) };
-    let run = RunSettings { workers: Some(2), ..RunSettings::default() };
-    bench.offer(&Plan { run, ..plan(vec![main]) });
-    bench.start();
-    for (attempt, worker) in bench.open() {
-        bench.accept(worker, attempt);
-    }
-    bench.wait(5 * SECOND);
-
-    let amounts = [(WorkflowIndex(0), hyperscale_plan::ScaleLevel::Users(1))].into();
-    bench.steer(hyperscale_plan::Steering { version: 1, is_paused: false, amounts });
-    bench.wait(15 * SECOND);
-
-    let [busy, idle] = &bench.gaps_of(load, 20 * SECOND)[..] else { panic!("expected two gaps") };
-    assert_eq!((busy.vu_seconds.round(), idle.vu_seconds.round()), (20.0, 5.0));
-    assert_eq!(busy.range.unwrap().wanted, None);
-    assert_eq!(idle.range.unwrap().wanted.map(|(_, to)| to.as_secs()), Some(5));
-}
-
-#[test]
-fn a_directed_load_starts_on_all_workers_and_their_loss_misses_the_directed_vus() {
+fn a_directed_load_starts_on_all_workers() {
     let load = Load::ExternallyControlled { vus: 0, max_vus: 1, duration: 60 * SECOND };
     let capabilities = Capabilities::from_iter([Capabilities::DIRECTED]);
     let mut bench = Bench { capabilities, ..Bench::new() };
@@ -422,33 +385,15 @@ fn a_directed_load_starts_on_all_workers_and_their_loss_misses_the_directed_vus(
     for (attempt, worker) in bench.open() {
         bench.accept(worker, attempt);
     }
-    bench.wait(5 * SECOND);
+    bench.wait(20 * SECOND);
 
-    let amounts = [(WorkflowIndex(0), hyperscale_plan::ScaleLevel::Directed(3))].into();
-    bench.steer(hyperscale_plan::Steering { version: 1, is_paused: false, amounts });
-    bench.wait(15 * SECOND);
-
-    let gaps = bench.gaps_of(load, 20 * SECOND);
-    let missing: Vec<f64> = gaps.iter().map(|gap| gap.vu_seconds.round()).collect();
-    assert_eq!(missing, [30.0, 15.0]);
-}
-
-#[test]
-fn scaling_applies_to_a_gap_until_the_first_command() {
-    use hyperscale_plan::{ScaleLevel, Steering};
-    let load = Load::ConstantVus { vus: 4, duration: 60 * SECOND };
-    let mut bench = Bench::new();
-    bench.run_load(load.clone());
-
-    for (version, level) in [(1, ScaleLevel::Users(1)), (2, ScaleLevel::Directed(3))] {
-        let amounts = [(WorkflowIndex(0), level)].into();
-        bench.steer(Steering { version, is_paused: false, amounts });
-        bench.wait(10 * SECOND);
-    }
-
-    let gaps = bench.gaps_of(load, 20 * SECOND);
-    let missing: Vec<f64> = gaps.iter().map(|gap| gap.vu_seconds.round()).collect();
-    assert_eq!(missing, [40.0]);
+    let history = bench.history_of(load);
+    let shards: Vec<_> = history
+        .shards
+        .iter()
+        .map(|shard| (shard.slice.count(3), shard.attempts[0].started.is_some()))
+        .collect();
+    assert_eq!(shards, [(2, true), (1, true)]);
 }
 
 #[test]
@@ -474,8 +419,8 @@ fn shards_that_were_split_at_the_same_time_each_name_their_own_worker() {
     }
     shards.extend(children);
 
-    let plan = plan(vec![Workflow { load: rate(), ..workflow("a", After::default()) }]);
-    let gaps = crate::gap::gaps(part(), &state, &plan, 5 * SECOND);
+    let history = history_of(&state, rate());
 
-    assert_eq!(gaps.iter().map(|gap| gap.worker).collect::<Vec<_>>(), [WORKER, OTHER]);
+    let left = history.shards.iter().filter_map(|shard| shard.origin.as_ref()?.left.as_ref());
+    assert_eq!(left.map(|worker| worker.id).collect::<Vec<_>>(), [WORKER, OTHER]);
 }

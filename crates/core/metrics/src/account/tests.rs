@@ -1,6 +1,5 @@
 use super::LoadCause::{
-    Cancelled, EarlierRelease, NoFreeVu, NoLeader, ScaledDown, Unexplained, WorkerDrained,
-    WorkerLost,
+    Cancelled, EarlierRelease, NoFreeVu, NoLeader, Unexplained, WorkerDrained, WorkerLost,
 };
 use super::*;
 
@@ -10,7 +9,7 @@ fn attempt(begins_at: u64, due: u64, finished: u64) -> AttemptTotals {
 }
 
 fn gap(cause: LoadCause, number: u32, begins_at: u64, until: u64) -> Interruption {
-    Interruption { cause, range: Some(((0, number), begins_at, until)), estimate: 7, scale: 1.0 }
+    Interruption { attempt: (0, number), cause, begins_at, stops_at: begins_at, resumes_at: until }
 }
 
 fn account(
@@ -130,24 +129,6 @@ fn a_setup_that_runs_again_is_repeated_even_if_its_first_run_was_never_reported(
 }
 
 #[test]
-fn a_gap_in_a_scaled_load_misses_only_the_scaled_share() {
-    let lost = Interruption { scale: 0.25, ..gap(WorkerLost, 1, 0, 100) };
-
-    let found = account(HUNDRED, &[(1, &attempt(0, 20, 20))], &[lost], Unexplained);
-
-    assert_eq!(found.missing, [(WorkerLost, 20), (ScaledDown, 60)]);
-}
-
-#[test]
-fn a_gap_in_a_raised_load_misses_the_raised_amount() {
-    let lost = Interruption { scale: 1.5, ..gap(WorkerLost, 1, 0, 100) };
-
-    let found = account(HUNDRED, &[(1, &attempt(0, 20, 20))], &[lost], Unexplained);
-
-    assert_eq!((found.planned, found.missing), (140, vec![(WorkerLost, 120)]));
-}
-
-#[test]
 fn a_single_iteration_that_was_refused_has_not_run_twice() {
     let repeated = |cause| {
         let (second, first) = (attempt(0, 1, 1), gap(cause, 1, 0, 0));
@@ -173,7 +154,9 @@ fn windows_of_an_earlier_release_give_an_estimate() {
     let mut old = AttemptTotals::default();
     old.add(&window, true, 1_000);
 
-    let found = account(HUNDRED, &[(1, &old)], &[gap(WorkerLost, 1, 0, 99)], Unexplained);
+    let lost = Interruption { stops_at: 92, ..gap(WorkerLost, 1, 0, 99) };
+
+    let found = account(HUNDRED, &[(1, &old)], &[lost], Unexplained);
 
     assert_eq!(found.missing, [(NoFreeVu, 10), (WorkerLost, 7), (EarlierRelease, 3)]);
 }

@@ -138,7 +138,7 @@ fn measure_trial(result: &JobResult, order: &Order, measured: &PeriodStats<'_>) 
         // A trial starts single tasks, whose duration says nothing about the pace of a user.
         iteration_s: mean_iteration_seconds(result)
             .filter(|_| !result.plan.policies().iterations_are_tasks),
-        took_s: Duration::from_millis(summary.waited_ms + summary.duration_ms).as_secs_f64(),
+        took_s: Duration::from_millis(summary.waited_ms + summary.run_ms()).as_secs_f64(),
         broke: Vec::new(),
         excess: None,
     }

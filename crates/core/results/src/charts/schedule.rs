@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hyperscale_metrics::{ChartCell, ChartPoint, ChartSource};
-use hyperscale_model::{Outcome, WorkflowIndex};
-use hyperscale_plan::{Pauses, Plan, Split, VuRecord};
+use hyperscale_model::Outcome;
+use hyperscale_plan::{LoadKind, Plan, PlannedLoad, Split};
 
 use crate::charts::planned::{PlannedRequests, is_load};
 use crate::charts::{
@@ -13,19 +13,13 @@ use crate::charts::{
 };
 use crate::number::millis;
 
-/// A change of scale: its job time, the workflow, and the share of the planned load from then on.
-pub type ScaleChange = (Duration, WorkflowIndex, f64);
-
-/// The planned load at each moment, based on the actual start times of the workflows.
+/// The planned load of a job, in the unit of its charts.
 #[derive(Debug)]
 pub struct Schedule<'a> {
     plan: &'a Plan,
     requests: PlannedRequests,
-    starts: Vec<Option<Duration>>,
-    pauses: Pauses,
-    scale_changes: Vec<ScaleChange>,
-    directed_vus: &'a [VuRecord],
-    datacenters: &'a [Share],
+    loads: Vec<Option<PlannedLoad<'a>>>,
+    datacenters: Vec<Share>,
 }
 
 /// The load that is planned for one window.
@@ -36,69 +30,40 @@ struct WindowLoad {
 }
 
 impl<'a> Schedule<'a> {
-    /// `starts` has the actual start of each workflow in job time, if it has started.
+    /// `loads` has the whole load of each workflow that has started.
     #[must_use]
     pub fn new(
         plan: &'a Plan,
-        starts: Vec<Option<Duration>>,
-        pauses: Pauses,
-        scale_changes: Vec<ScaleChange>,
-        datacenters: &'a [Share],
+        loads: Vec<Option<PlannedLoad<'a>>>,
+        datacenters: Vec<Share>,
     ) -> Self {
-        Self {
-            plan,
-            requests: PlannedRequests::of(plan),
-            starts,
-            pauses,
-            scale_changes,
-            directed_vus: &[],
-            datacenters,
-        }
+        Self { plan, requests: PlannedRequests::of(plan), loads, datacenters }
     }
 
-    /// Lets the VUs that a director has set for each workflow replace the planned ones.
+    /// The datacenters, in the order that windows use.
     #[must_use]
-    pub fn with_directed_vus(self, directed_vus: &'a [VuRecord]) -> Self {
-        Self { directed_vus, ..self }
+    pub fn datacenters(&self) -> &[Share] {
+        &self.datacenters
     }
 
     /// The mean load of a workflow between two times, in VUs or iterations per second.
     fn mean_load(&self, index: usize, from: Duration, to: Duration) -> f64 {
-        let (Some(workflow), Some(Some(start))) =
-            (self.plan.workflows.get(index), self.starts.get(index))
-        else {
-            return 0.0;
-        };
-        if !is_load(workflow) || to <= from {
+        let workflow = self.plan.workflows.get(index).filter(|workflow| is_load(workflow));
+        let (Some(_), Some(Some(planned))) = (workflow, self.loads.get(index)) else { return 0.0 };
+        if to <= from {
             return 0.0;
         }
 
-        let last_change = self
-            .scale_changes
-            .iter()
-            .rfind(|(at, scaled, _)| usize::from(scaled.0) == index && *at <= from);
-        let scale = last_change.map_or(1.0, |(.., scale)| *scale);
-
-        // Converts job time to the time for which this workflow has run, without pauses.
-        let time = |at: Duration| self.pauses.load_time(*start, at);
-        let directed = self.directed_vus.get(index).and_then(|record| record.vus_at(from));
-        let mean = match (self.requests.unit, workflow.load.arrivals()) {
-            // VUs are sampled at the start of the window. Before the workflow starts and during a
-            // pause, its time does not advance, so `vus_at` would still report VUs.
-            (LoadUnit::Users, _) if to <= *start || self.pauses.is_paused(from) => 0.0,
-            (LoadUnit::Users, _) if let Some(vus) = directed => {
-                return if time(from) < workflow.load.duration() { vus } else { 0.0 };
+        match (self.requests.unit, planned.schedule().kind()) {
+            // The VUs of an arrival rate depend on the target.
+            (LoadUnit::Users, LoadKind::Arrivals) => 0.0,
+            // VUs are sampled at the start of the window, or at that of a workflow within it.
+            (LoadUnit::Users, _) => {
+                let started = planned.job_time(Duration::ZERO).filter(|started| *started < to);
+                started.map_or(0.0, |started| planned.intensity(from.max(started)))
             }
-            (LoadUnit::Users, _) => workflow.load.vus_at(time(from)).map_or(0.0, f64::from),
-            (_, Some(arrivals)) => {
-                // The area under the rate is the number of iterations planned up to a time.
-                let starts = arrivals.area_at(time(to)) - arrivals.area_at(time(from));
-                starts / (to - from).as_secs_f64()
-            }
-            // The chart shows a rate, and a workflow of looping VUs has no planned rate.
-            (_, None) => 0.0,
-        };
-        mean * scale
+            _ => planned.arrivals_between(from..to) / (to - from).as_secs_f64(),
+        }
     }
 
     /// Combines the measured metrics of a window with its planned load.

@@ -60,6 +60,7 @@ impl Test {
         let planned = vu_micros(vus, seconds(duration));
         let mut sent = SentLoad {
             account: Account { planned, done: planned, ..Account::default() },
+            segments: plan.workflows[0].load.segments(),
             running: (Duration::ZERO, seconds(duration)),
             ..SentLoad::default()
         };

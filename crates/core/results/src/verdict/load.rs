@@ -9,7 +9,7 @@
 use std::time::Duration;
 
 use hyperscale_metrics::{Account, LoadCause, Shortfall, vu_micros};
-use hyperscale_plan::{Load, LoadKind, Slice, Stage, VuPeriod};
+use hyperscale_plan::{Load, LoadKind, LoadSegment, Slice};
 
 /// The peak is where the planned load is at least this share of its highest value.
 const PEAK_FROM: f64 = 0.9;
@@ -51,6 +51,8 @@ impl TimeRange {
 pub struct SentLoad {
     /// The workflow's load account in this datacenter.
     pub account: Account,
+    /// The shape of the planned load, in load time. A fixed number of iterations has none.
+    pub segments: Vec<LoadSegment>,
     /// When the workflow started in its first datacenter, and when it ended in its last.
     pub running: (Duration, Duration),
     /// Delay of the start in the first datacenter, while other workflows kept the test's clock
@@ -65,47 +67,6 @@ pub struct SentLoad {
     pub unreported: Vec<Shortfall>,
     /// Present if the workflow has a fixed number of iterations.
     pub stalls: Option<VuStalls>,
-    /// Present if a director has changed or ended the load.
-    pub directed: Option<DirectedLoad>,
-}
-
-/// The load that a director has set for one datacenter. Times count from the workflow's start.
-#[derive(Debug, Clone, PartialEq)]
-pub struct DirectedLoad {
-    /// The datacenter's fraction of the plan, which applies until the first period.
-    pub share: f64,
-    /// The datacenter's VUs from the first command on.
-    pub periods: Vec<VuPeriod>,
-    /// The end of the load.
-    pub end: Duration,
-}
-
-impl DirectedLoad {
-    /// The load of a workflow that started at `start`, in VU-microseconds per second.
-    fn segments(&self, load: &Load, start: Duration) -> Vec<Segment> {
-        let planned = if let Load::RampingVus { start_vus, stages, .. } = load {
-            stage_segments(start, *start_vus, stages)
-        } else {
-            let vus = load.vus_at(Duration::ZERO).unwrap_or(0);
-            stage_segments(start, vus, &[Stage { to: vus, over: load.duration() }])
-        };
-        let takeover = self.periods.first().map_or(self.end, |period| period.time.start);
-
-        let mut segments = Vec::new();
-        for segment in planned {
-            let time = segment.time.overlap(TimeRange::between(start, start + takeover));
-            let [start_level, end_level] =
-                [time.from, time.to].map(|at| segment.level_at(at) * self.share * 1e6);
-            segments.push(Segment { time, start_level, end_level });
-        }
-        for VuPeriod { time, vus } in &self.periods {
-            let time = TimeRange::between(start + time.start, start + time.end);
-            segments.push(Segment { time, start_level: vus * 1e6, end_level: vus * 1e6 });
-        }
-
-        segments.retain(|segment| segment.time.length() > 0.0);
-        segments
-    }
 }
 
 impl SentLoad {
@@ -179,29 +140,6 @@ impl Segment {
     }
 }
 
-/// Converts the stages of a load to segments.
-fn stage_segments<T: Copy + Into<f64>>(
-    start: Duration,
-    initial_level: T,
-    stages: &[Stage<T>],
-) -> Vec<Segment> {
-    let mut segments = Vec::new();
-    let mut from = start.as_secs_f64();
-    let mut start_level = initial_level.into();
-
-    for stage in stages {
-        let to = from + stage.over.as_secs_f64();
-        let end_level = stage.to.into();
-        // A stage without a duration only makes the level jump.
-        if from < to {
-            segments.push(Segment { time: TimeRange { from, to }, start_level, end_level });
-        }
-        from = to;
-        start_level = end_level;
-    }
-    segments
-}
-
 /// The planned load of a workflow in a datacenter over time, in the unit of its account per second.
 #[derive(Debug, Clone)]
 pub(crate) struct Profile<'a> {
@@ -217,17 +155,22 @@ impl<'a> Profile<'a> {
     #[expect(clippy::cast_precision_loss, reason = "amounts stay below 2^53")]
     pub(crate) fn new(load: &Load, sent: &'a SentLoad) -> Self {
         let (start, end) = sent.running;
-        let steady = |over| stage_segments(start, 1.0, &[Stage { to: 1.0, over }]);
-        let segments = match load {
-            Load::RampingVus { start_vus, stages, .. } => stage_segments(start, *start_vus, stages),
-            Load::RampingArrivalRate { start_rate, stages, .. } => {
-                stage_segments(start, *start_rate, stages)
-            }
-            // A fixed number of iterations has no schedule, so spread it over the time that it
-            // took.
-            _ if load.kind() == LoadKind::Iterations => steady(end.saturating_sub(start)),
-            _ => steady(load.duration()),
+        let in_test_time = |LoadSegment { time, from, to }: &LoadSegment| Segment {
+            time: TimeRange::between(start + time.start, start + time.end),
+            start_level: *from,
+            end_level: *to,
         };
+
+        let mut segments: Vec<Segment> = sent.segments.iter().map(in_test_time).collect();
+        // A fixed number of iterations has no schedule, so spread it over the time that it took.
+        if load.kind() == LoadKind::Iterations && start < end {
+            segments.push(Segment {
+                time: TimeRange::between(start, end),
+                start_level: 1.0,
+                end_level: 1.0,
+            });
+        }
+
         let mut profile = Self {
             kind: load.kind(),
             segments,
@@ -235,11 +178,6 @@ impl<'a> Profile<'a> {
             behind: sent.behind.as_secs_f64(),
             sent,
         };
-
-        if let Some(directed) = &sent.directed {
-            profile.segments = directed.segments(load, start);
-            return profile;
-        }
 
         // So far, the segments have only the shape of the load. Scale them so that their area is
         // the amount that was planned for this datacenter.
@@ -275,7 +213,7 @@ impl<'a> Profile<'a> {
         Self { segments, shortfalls: &[], behind: late, ..*self }
     }
 
-    fn planned(&self, range: TimeRange) -> f64 {
+    pub(crate) fn planned(&self, range: TimeRange) -> f64 {
         self.segments.iter().map(|segment| segment.area(range)).sum()
     }
 
@@ -286,6 +224,13 @@ impl<'a> Profile<'a> {
         });
         let missing: f64 = overlapping.map(|shortfall| self.amount_within(shortfall, range)).sum();
         self.planned(range.earlier_by(self.behind)) - missing
+    }
+
+    /// The load of a range that is missing for any cause. Neighboring ranges share none of it.
+    pub(crate) fn missing_within(&self, range: TimeRange) -> f64 {
+        let own =
+            self.shortfalls.iter().filter(|shortfall| shortfall.from.as_secs_f64() < range.to);
+        own.map(|shortfall| self.amount_within(shortfall, range)).sum()
     }
 
     /// The datacenter's share of the whole load.
@@ -505,13 +450,12 @@ mod tests {
         let spike = 100 * SECOND..102 * SECOND;
         let cause = LoadCause::WorkerLost;
         let loss = Shortfall { from: spike.start, to: spike.end, cause, amount: 50_000_000 };
-        let directed = DirectedLoad {
-            share: 1.0,
-            end: spike.end,
-            periods: vec![VuPeriod { time: spike, vus: 50.0 }],
+        let sent = SentLoad {
+            account: Account { planned: 100_000_000, ..Account::default() },
+            segments: vec![LoadSegment { time: spike, from: 50.0, to: 50.0 }],
+            shortfalls: vec![loss],
+            ..SentLoad::default()
         };
-        let sent =
-            SentLoad { shortfalls: vec![loss], directed: Some(directed), ..SentLoad::default() };
 
         let profiles = [vec![Profile::new(&load, &sent)]];
         let missing = missing_at_peak(&profiles, TimeRange::WHOLE_TEST, &|_| true);

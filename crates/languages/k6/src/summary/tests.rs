@@ -81,6 +81,7 @@ fn ended(code: &str) -> (JobResult, Script) {
         plan,
         started: None,
         workflow_starts_ms: Vec::new(),
+        stages: Vec::new(),
         series: vec![point],
         exchanges: Vec::new(),
         events: Vec::new(),

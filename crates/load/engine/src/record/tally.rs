@@ -9,7 +9,7 @@
 use std::time::Duration;
 
 use hyperscale_metrics::{LoadCause, LoadCounts, vu_micros};
-use hyperscale_plan::{Load, LoadKind, ScaleLevel, Slice};
+use hyperscale_plan::{Demand, LoadKind, PlannedLoad};
 
 use super::row_waits::RowWaits;
 
@@ -42,21 +42,6 @@ pub(crate) struct Tally {
     pub(crate) finishing: Option<u64>,
 }
 
-/// A core's share of the load, with the scaling that the user has set.
-#[derive(Clone, Copy)]
-pub(crate) struct Share<'a> {
-    pub(crate) load: &'a Load,
-    pub(crate) slice: &'a Slice,
-    pub(crate) amount: Option<ScaleLevel>,
-}
-
-impl Share<'_> {
-    /// The core's VUs, if a director has set their number.
-    fn directed_vus(self) -> Option<u64> {
-        Some(self.slice.count(self.amount?.directed_vus()?.into()))
-    }
-}
-
 /// The load time between two counts.
 #[derive(Clone, Copy)]
 struct Interval {
@@ -80,14 +65,6 @@ impl Interval {
     }
 }
 
-/// The VU-microseconds that looping VUs should have run in an interval.
-struct Demand {
-    /// According to the plan.
-    due: u64,
-    /// After the user's scaling.
-    wanted: u64,
-}
-
 impl Tally {
     /// Starts to count at the load time `position`, before which `begins_at` of the load was due.
     pub(crate) fn begin(&mut self, begins_at: u64, position: Duration, lapsed: Duration) {
@@ -103,33 +80,30 @@ impl Tally {
     }
 
     /// Counts looping VUs as missing up to the load time `to`.
-    pub(crate) fn skip_until(&mut self, share: Share<'_>, to: Duration, cause: LoadCause) {
+    pub(crate) fn skip_until(&mut self, planned: &PlannedLoad<'_>, to: Duration, cause: LoadCause) {
         if let Some(from) = self.position.filter(|from| *from < to) {
-            let due = share.load.due_between(share.slice, from, to);
-            let time = to.min(share.load.duration()).saturating_sub(from);
-            let wanted = share.directed_vus().map_or(due, |vus| vu_micros(vus, time));
-
-            self.replace_planned(Demand { due, wanted });
-            self.counts.count_missing(cause, wanted);
+            let demand = planned.demand(from..to);
+            self.count_demand(demand);
+            self.counts.count_missing(cause, demand.wanted);
             self.position = Some(to);
         }
     }
 
-    /// Counts the wanted load as planned, in place of the load that was due. The latter still gives
-    /// the attempt's position in its shard.
-    fn replace_planned(&mut self, Demand { due, wanted }: Demand) {
-        self.counts.due += due;
-        self.counts.surplus += wanted.cast_signed() - due.cast_signed();
+    /// Counts the planned load of an interval, and the part of it that scaling has left out.
+    fn count_demand(&mut self, demand: Demand) {
+        self.counts.due += demand.scheduled;
+        self.counts.surplus += demand.surplus();
+        self.counts.count_missing(LoadCause::ScaledDown, demand.omitted);
     }
 
     /// Counts the interval up to the load time `to`, in which only the lease may have changed.
     /// `lapsed` is the core's total time without a lease so far.
-    pub(crate) fn advance(&mut self, share: Share<'_>, to: Duration, lapsed: Duration) {
+    pub(crate) fn advance(&mut self, planned: &PlannedLoad<'_>, to: Duration, lapsed: Duration) {
         let newly_lapsed = lapsed.saturating_sub(self.lapsed);
         self.lapsed = lapsed;
         let frozen = std::mem::take(&mut self.frozen);
 
-        let to = to.min(share.load.duration());
+        let to = to.min(planned.schedule().duration());
         let Some(from) = self.position.filter(|from| *from < to) else { return };
         self.position = Some(to);
 
@@ -140,18 +114,18 @@ impl Tally {
         // A frozen thread cannot renew its lease, and that time must not count twice.
         let frozen = frozen.saturating_sub(without_lease);
         let interval = Interval { from, to, without_lease, frozen };
-        match share.load.kind() {
-            LoadKind::Looping => self.count_looping_vus(share, interval),
-            LoadKind::Iterations => self.count_pauses(share, interval),
+        match planned.schedule().kind() {
+            LoadKind::Looping => self.count_looping_vus(planned, interval),
+            LoadKind::Iterations => self.count_pauses(planned, interval),
             LoadKind::Arrivals => {}
         }
     }
 
     /// Counts the time in which VUs with a fixed number of iterations could not run. Their
     /// iterations run later, so no load is missing.
-    fn count_pauses(&mut self, share: Share<'_>, interval: Interval) {
+    fn count_pauses(&mut self, planned: &PlannedLoad<'_>, interval: Interval) {
         let Interval { from, to, without_lease, frozen } = interval;
-        let vus = share.load.cores_max(share.slice);
+        let vus = planned.vus_max();
         self.counts.record_pause(LoadCause::NoLeader, vus, without_lease);
         self.counts.record_pause(LoadCause::GeneratorLate, vus, frozen.min(to - from));
 
@@ -168,21 +142,21 @@ impl Tally {
     }
 
     /// Divides the VU time of an interval among the causes of missing load. The remainder was sent.
-    fn count_looping_vus(&mut self, share: Share<'_>, interval: Interval) {
-        let Demand { due, wanted } = Self::demand(share, interval, self.finishing);
-        if self.finishing.is_some() {
-            let without_stop = Self::demand(share, interval, None);
-            self.counts.stopped_vu_time += without_stop.wanted.saturating_sub(wanted);
+    fn count_looping_vus(&mut self, planned: &PlannedLoad<'_>, interval: Interval) {
+        let mut demand = planned.demand(interval.from..interval.to);
+        if let Some(vus) = self.finishing {
+            // After a stop, only the VUs that finish an iteration count. The attempt's position in
+            // its shard then falls behind, unless a director has replaced the schedule anyway.
+            let finishing = demand.wanted.min(interval.vu_time(vus));
+            self.counts.stopped_vu_time += demand.wanted - finishing;
+            demand = if planned.is_directed_at(interval.from) {
+                Demand { wanted: finishing, ..demand }
+            } else {
+                let finishing = finishing.min(demand.scheduled);
+                Demand { scheduled: finishing, wanted: finishing, omitted: 0 }
+            };
         }
-
-        if share.directed_vus().is_some() {
-            self.replace_planned(Demand { due, wanted });
-        } else {
-            self.counts.due += due;
-            // The surplus is the load that the user has added by scaling beyond the plan.
-            self.counts.surplus += wanted.saturating_sub(due).cast_signed();
-            self.counts.count_missing(LoadCause::ScaledDown, due.saturating_sub(wanted));
-        }
+        self.count_demand(demand);
 
         // Some VUs ran no iterations at all. After a stop, `wanted` covers only the VUs that still
         // finish one, so ended and starved VUs are not subtracted. If the core had no lease, no
@@ -195,7 +169,7 @@ impl Tally {
         let failing = in_vu_time(self.failing_vus());
         let losses = ended.iter().copied().map(in_vu_time).chain(long_wait).chain([failing]);
 
-        let mut remaining = wanted;
+        let mut remaining = demand.wanted;
         for (cause, vu_time) in losses {
             let missing = vu_time.min(remaining);
             self.counts.count_missing(cause, missing);
@@ -215,7 +189,7 @@ impl Tally {
             remaining -= missing;
         }
 
-        let vus = share.load.cores_max(share.slice);
+        let vus = planned.vus_max();
         let brief_waits = self.row_waits.take_missing_load(vus, remaining);
         self.counts.count_missing(LoadCause::RowsLate, brief_waits);
         self.counts.vu_time += remaining - brief_waits;
@@ -240,33 +214,6 @@ impl Tally {
         Some((cause, vu_time))
     }
 
-    /// After a stop, the demand is limited to the `finishing` VUs.
-    fn demand(share: Share<'_>, interval: Interval, finishing: Option<u64>) -> Demand {
-        let Share { load, slice, amount } = share;
-        let Interval { from, to, .. } = interval;
-        let due = load.due_between(slice, from, to);
-        if let Some(directed) = share.directed_vus() {
-            let running = finishing.map_or(directed, |finishing| finishing.min(directed));
-            return Demand { due, wanted: interval.vu_time(running) };
-        }
-
-        let midpoint = from + (to - from) / 2;
-        let wanted = match load.scaled_vus_at(midpoint, amount) {
-            Some(vus) if amount.is_some() => interval.vu_time(slice.count(u64::from(vus))),
-            Some(_) | None => due,
-        };
-
-        if let Some(vus) = finishing {
-            let finishing = due.min(wanted).min(interval.vu_time(vus));
-            return Demand { due: finishing, wanted: finishing };
-        }
-
-        // The midpoint is only an estimate for a ramp, and must not create a surplus by itself.
-        let is_scaled_up = amount.is_some_and(|amount| amount.share() > 1.0);
-        let may_exceed_plan = is_scaled_up || matches!(load, Load::ExternallyControlled { .. });
-        Demand { due, wanted: if may_exceed_plan { wanted } else { wanted.min(due) } }
-    }
-
     /// The cause and the number of VUs whose setup is being retried.
     pub(crate) fn failing_vus(&self) -> (LoadCause, u64) {
         (self.failure_cause.unwrap_or(LoadCause::VuFailed), self.failing)
@@ -281,6 +228,8 @@ impl Tally {
 
 #[cfg(test)]
 mod tests {
+    use hyperscale_plan::{Load, ScaleLevel, Slice};
+
     use super::*;
 
     const SECOND: Duration = Duration::from_secs(1);
@@ -294,7 +243,11 @@ mod tests {
         let mut tally = Tally::default();
         tally.begin(0, Duration::ZERO, Duration::ZERO);
         change(&mut tally);
-        tally.advance(Share { load: &load, slice: &slice, amount }, 9 * SECOND, lapsed * SECOND);
+        tally.advance(
+            &PlannedLoad::new(&load, Duration::ZERO).of_slice(&slice).at_level(amount),
+            9 * SECOND,
+            lapsed * SECOND,
+        );
         tally.take()
     }
 
@@ -328,7 +281,7 @@ mod tests {
     /// returns those that were counted as missing. Waits of 700 ms or more are marked as long.
     fn missing_after_waits(waits_ms: &[u64]) -> Vec<u64> {
         let load = Load::ConstantVus { vus: 10, duration: 60 * SECOND };
-        let share = Share { load: &load, slice: &Slice::whole(), amount: None };
+        let planned = &PlannedLoad::new(&load, Duration::ZERO);
         let mut tally = Tally::default();
         tally.begin(0, Duration::ZERO, Duration::ZERO);
         let mut missing_ms = Vec::new();
@@ -336,7 +289,7 @@ mod tests {
         for (&wait_ms, second) in waits_ms.iter().zip(1..) {
             tally.late_vu_time = wait_ms * 10_000;
             tally.starved = (wait_ms >= 700).then_some((LoadCause::RowsLate, 10));
-            tally.advance(share, second * SECOND, Duration::ZERO);
+            tally.advance(planned, second * SECOND, Duration::ZERO);
 
             let counts = tally.take();
             let missing = counts.missing_for(LoadCause::RowsLate);
@@ -363,11 +316,7 @@ mod tests {
         let mut tally = Tally { frozen: 3 * SECOND, ..Tally::default() };
         tally.begin(0, Duration::ZERO, Duration::ZERO);
 
-        tally.advance(
-            Share { load: &load, slice: &Slice::whole(), amount: None },
-            9 * SECOND,
-            SECOND,
-        );
+        tally.advance(&PlannedLoad::new(&load, Duration::ZERO), 9 * SECOND, SECOND);
 
         let counts = tally.take();
         assert_eq!(counts.missing, []);
@@ -384,8 +333,8 @@ mod tests {
         let mut tally = Tally { starved, late_vu_time: 5_000_000, ..Tally::default() };
         tally.begin(0, Duration::ZERO, Duration::ZERO);
 
-        let share = Share { load: &load, slice: &Slice::whole(), amount: None };
-        tally.advance(share, 2 * SECOND, Duration::ZERO);
+        let planned = &PlannedLoad::new(&load, Duration::ZERO);
+        tally.advance(planned, 2 * SECOND, Duration::ZERO);
 
         assert_eq!(tally.take().paused_vu_time, [(LoadCause::RowsLate, 5_000_000)]);
     }

@@ -1,13 +1,15 @@
 //! Keeps the tally of a run: the load that was due, and the part of it that is missing.
 
+use std::borrow::Cow;
+
 use std::time::Instant;
 
 use hyperscale_metrics::{LoadCause, LoadCounts, WaitEnd, WaitSource};
 use hyperscale_net::clock;
-use hyperscale_plan::LoadKind;
+use hyperscale_plan::{LoadKind, PlannedLoad};
 
 use super::Run;
-use crate::record::tally::{Share, Tally};
+use crate::record::tally::Tally;
 use crate::record::waits::is_long;
 
 impl Run {
@@ -75,8 +77,15 @@ impl Run {
         self.extras.waits.borrow_mut().confirm(due, self.work.window, &self.clock);
     }
 
-    pub(crate) fn share(&self) -> Share<'_> {
-        Share { load: &self.workflow().load, slice: &self.slice, amount: self.clock.amount() }
+    /// Calls `read` with this core's share of the load. The current level stands for all earlier
+    /// ones, because the load before a command is counted when the command arrives.
+    pub(crate) fn with_planned_load<T>(&self, read: impl FnOnce(&PlannedLoad<'_>) -> T) -> T {
+        let steering = self.clock.steering.borrow();
+        let planned = PlannedLoad::new(&self.workflow().load, self.clock.load_start())
+            .of_slice(&self.slice)
+            .with_pauses(Cow::Borrowed(&steering.pauses))
+            .at_level(steering.amount);
+        read(&planned)
     }
 
     /// Counts the load up to now, and then applies a change that affects only later load.
@@ -85,7 +94,9 @@ impl Run {
         let mut tally = self.tally.borrow_mut();
         tally.starved = self.rows.starved(now);
         tally.late_vu_time = self.rows.take_late_vu_time(now);
-        tally.advance(self.share(), self.clock.load_time(now), self.lease.lapsed(now));
+        self.with_planned_load(|planned| {
+            tally.advance(planned, self.clock.load_time(now), self.lease.lapsed(now));
+        });
         change(&mut tally);
     }
 

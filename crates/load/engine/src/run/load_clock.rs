@@ -52,6 +52,11 @@ impl LoadClock {
         self.load_time(clock::now()) + self.shift.get()
     }
 
+    /// The job time at which the load started; zero before the start.
+    pub(crate) fn load_start(&self) -> Duration {
+        self.origins.get().map_or(Duration::ZERO, ClockOrigins::load_start)
+    }
+
     /// The scaling of the load, if any.
     pub(crate) fn amount(&self) -> Option<ScaleLevel> {
         self.steering.borrow().amount

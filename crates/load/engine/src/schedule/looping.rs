@@ -205,13 +205,12 @@ impl VuPool {
     }
 
     fn count_missing_until(&self, load_time: Duration, cause: LoadCause) {
-        self.run.tally.borrow_mut().skip_until(self.run.share(), load_time, cause);
+        let mut tally = self.run.tally.borrow_mut();
+        self.run.with_planned_load(|planned| tally.skip_until(planned, load_time, cause));
     }
 
     fn wanted_vus(&self, now: Instant) -> u64 {
-        let planned =
-            self.load.scaled_vus_at(self.run.clock.load_time(now), self.run.clock.amount());
-        self.run.slice.count(u64::from(planned.unwrap_or(0)))
+        self.run.with_planned_load(|planned| planned.vus_at(self.run.clock.load_time(now)))
     }
 }
 

@@ -1,5 +1,6 @@
 //! Selects the statistics for people, which exclude the warm-up as thresholds do.
 
+use hyperscale_metrics::BuiltIn;
 use hyperscale_results::{CheckSummary, JobResult, Latency, MetricSummary, StepSummary, Totals};
 
 /// The caption of a table for which only the statistics of the whole test are known.
@@ -13,6 +14,8 @@ pub(crate) struct Measured<'a> {
     pub(crate) checks: &'a [CheckSummary],
     pub(crate) metrics: &'a [MetricSummary],
     pub(crate) duration_ms: u64,
+    /// Set if the totals include a setup or a teardown, and the duration does not.
+    has_lifecycle: bool,
     pub(crate) peak_vus: u32,
 }
 
@@ -27,6 +30,7 @@ impl<'a> Measured<'a> {
                 checks: &summary.checks,
                 metrics: &summary.metrics,
                 duration_ms: summary.duration_ms,
+                has_lifecycle: summary.setup_and_teardown.is_some(),
                 peak_vus: peak_vus(result, 0),
             };
         };
@@ -39,8 +43,25 @@ impl<'a> Measured<'a> {
             checks: &after.checks,
             metrics: &after.metrics,
             duration_ms: after.duration_ms(result),
+            has_lifecycle: summary.setup_and_teardown.is_some(),
             peak_vus: peak_vus(result, warmup_end_ms),
         }
+    }
+
+    /// The requests per second of the load; `None` if it took no time.
+    #[expect(clippy::cast_precision_loss, reason = "rates are shown with few digits")]
+    pub(crate) fn throughput(&self) -> Option<f64> {
+        if self.has_lifecycle {
+            let name = BuiltIn::Requests.definition().name;
+            return self
+                .metrics
+                .iter()
+                .find(|metric| metric.name == name)?
+                .values
+                .get("rate")
+                .copied();
+        }
+        (self.duration_ms > 0).then(|| self.totals.requests as f64 * 1e3 / self.duration_ms as f64)
     }
 }
 

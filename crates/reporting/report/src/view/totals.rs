@@ -20,13 +20,9 @@ pub(crate) struct Item {
     pub(crate) value: String,
 }
 
-#[expect(clippy::cast_precision_loss, reason = "rates are shown with few digits")]
 pub(super) fn key_metrics(measured: &Measured<'_>) -> Vec<Item> {
     let Measured { totals, latency, duration_ms, .. } = *measured;
-    let throughput = match duration_ms {
-        0 => UNKNOWN.to_owned(),
-        _ => rate(totals.requests as f64 * 1e3 / duration_ms as f64),
-    };
+    let throughput = measured.throughput().map_or_else(|| UNKNOWN.to_owned(), rate);
     // VUs are counted at the end of each window, and a very short test is over by then.
     let peak_vus = match measured.peak_vus {
         0 => UNKNOWN.to_owned(),

@@ -25,7 +25,7 @@ pub(in crate::owner) fn cleanup_status(cleanup: &Cleanup, report: &PartReport) -
 
 /// The state before the first report of a cleanup part, from which only its own workflows differ.
 pub(in crate::owner) fn report_before_cleanup(cleanup: &Cleanup, first: &PartReport) -> PartReport {
-    let mut before = PartReport { gaps: Vec::new(), ..first.clone() };
+    let mut before = PartReport { interrupted: Vec::new(), ..first.clone() };
     for (workflow, index) in before.workflows.iter_mut().zip((0..).map(WorkflowIndex)) {
         if cleanup.includes(index) {
             workflow.state = WorkflowState::Waiting;

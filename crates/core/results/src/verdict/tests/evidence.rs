@@ -61,6 +61,7 @@ workflows:
         let sent = ["eu", "us"].into_iter().zip(halves).map(|(name, half)| {
             let workflows = plan.workflows.iter().map(|workflow| SentLoad {
                 account: Account { planned: workflow.load.total_due(&half), ..Account::default() },
+                segments: workflow.load.segments(),
                 running: (Duration::ZERO, seconds(100.0)),
                 ..SentLoad::default()
             });

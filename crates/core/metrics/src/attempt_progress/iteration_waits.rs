@@ -6,7 +6,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use hyperscale_metrics::{LoadCause, WindowStats};
+use crate::{LoadCause, WindowStats};
 use serde::{Deserialize, Serialize};
 
 use super::STALLS_MAX;
@@ -15,10 +15,11 @@ use super::STALLS_MAX;
 /// about this long before the first window that has one.
 const REPORT_DELAY: Duration = Duration::from_millis(500);
 
+/// The waits of one attempt.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(super) struct IterationWaits {
+pub struct IterationWaits {
     /// In job time.
-    pub(super) periods: Vec<Range<Duration>>,
+    pub periods: Vec<Range<Duration>>,
     /// The mean number of waiting VUs in the last window that had any, rounded up.
     waiting_vus: u64,
 }

@@ -1,0 +1,156 @@
+//! Removes the setup and the teardown from the counts of which rates are computed.
+//!
+//! A rate covers only the time of the load. A setup that creates a thousand accounts would otherwise
+//! raise the throughput by its requests.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use hyperscale_metrics::{DatacenterMetrics, Histogram, MetricKind, Stats, StepIndex};
+use hyperscale_model::{PartIndex, WorkflowIndex};
+use hyperscale_plan::{IdleCause, Phase, Plan};
+use serde::{Deserialize, Serialize};
+
+use super::clock::Clock;
+use super::facts::Facts;
+use crate::{MetricSummary, Summary, millis};
+
+/// The workflows that run before or after all load.
+#[derive(Debug, Clone, Default)]
+pub struct Lifecycle {
+    workflows: BTreeSet<WorkflowIndex>,
+    /// Their completed iterations in each part. Metrics count those only for the whole part.
+    iterations: BTreeMap<PartIndex, u64>,
+}
+
+/// What ran before and after the load. The summary's duration and its rates leave that out.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline))]
+pub struct SetupAndTeardown {
+    /// Duration of the setup in milliseconds.
+    pub setup_ms: u64,
+    /// Duration of the teardown in milliseconds.
+    pub teardown_ms: u64,
+    /// The requests of both, which the totals include.
+    pub requests: u64,
+}
+
+impl Summary {
+    /// Restricts the rates to the load, if the clock's duration covers only that. `totals` are the
+    /// metrics from which the summary was built.
+    pub fn separate_lifecycle(&mut self, plan: &Plan, clock: &Clock, totals: &Stats<Histogram>) {
+        if clock.lifecycle.is_empty() || !clock.separates_lifecycle() {
+            return;
+        }
+
+        let mut of_load = totals.clone();
+        clock.lifecycle.remove_from_totals(plan, None, &mut of_load);
+        replace_rates(&mut self.metrics, plan, &of_load, clock.duration());
+
+        self.setup_and_teardown = Some(SetupAndTeardown {
+            setup_ms: millis(clock.test.idle_time(IdleCause::Setup)),
+            teardown_ms: millis(clock.teardown_time()),
+            requests: totals.requests() - of_load.requests(),
+        });
+    }
+
+    /// The milliseconds for which the job ran its setup, its load, and its teardown.
+    #[must_use]
+    pub fn run_ms(&self) -> u64 {
+        let SetupAndTeardown { setup_ms, teardown_ms, .. } =
+            self.setup_and_teardown.unwrap_or_default();
+        self.duration_ms.saturating_add(setup_ms).saturating_add(teardown_ms)
+    }
+}
+
+/// Replaces the rate of each counter by that of the load alone.
+pub(crate) fn replace_rates(
+    metrics: &mut [MetricSummary],
+    plan: &Plan,
+    of_load: &Stats<Histogram>,
+    over: Duration,
+) {
+    let rated = MetricSummary::all(
+        plan,
+        DatacenterMetrics { datacenter: "", stats: of_load, vus: 0 },
+        over,
+    );
+
+    for metric in metrics.iter_mut().filter(|metric| metric.kind == MetricKind::Counter) {
+        let has_own_series = of_load.series.iter().any(|(key, _)| {
+            key.metric == metric.name
+                && metric.tags.iter().all(|(name, value)| key.tags.get(name) == Some(value))
+        });
+        let with_name = || rated.iter().filter(|other| other.name == metric.name);
+
+        // If the load has only one series of a metric, that is not listed beside the metric's sum.
+        let same = with_name().find(|other| other.tags == metric.tags);
+        let same = same.or_else(|| with_name().next().filter(|_| has_own_series));
+        let rate = same.map_or(Some(0.0), |same| same.values.get("rate").copied());
+        if let Some((own, rate)) = metric.values.get_mut("rate").zip(rate) {
+            *own = rate;
+        }
+    }
+}
+
+impl Lifecycle {
+    /// The setups and teardowns of a plan, without their iterations.
+    pub(crate) fn of_plan(plan: &Plan) -> Self {
+        let phases = (0..).map(WorkflowIndex).zip(plan.phases());
+        let outside = phases.filter(|(_, phase)| *phase != Phase::Load).map(|(index, _)| index);
+        Self { workflows: outside.collect(), iterations: BTreeMap::new() }
+    }
+
+    pub(super) fn of(facts: &Facts<'_>) -> Self {
+        let mut lifecycle = Self::of_plan(facts.plan);
+        for part in &facts.parts {
+            let runs = lifecycle.workflows.iter().map(|workflow| (part.index, *workflow));
+            let attempts = runs.flat_map(|run| facts.attempts_of(run));
+            let iterations = attempts.map(|(_, progress)| progress.iterations).sum();
+            lifecycle.iterations.insert(part.index, iterations);
+        }
+        lifecycle
+    }
+
+    /// Whether the test has neither a setup nor a teardown.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.workflows.is_empty()
+    }
+
+    /// Whether a workflow is a setup or a teardown.
+    #[must_use]
+    pub fn includes(&self, workflow: WorkflowIndex) -> bool {
+        self.workflows.contains(&workflow)
+    }
+
+    /// Removes their requests and custom metrics.
+    pub fn remove_from<H>(&self, plan: &Plan, stats: &mut Stats<H>) {
+        let is_of_load = |step: StepIndex| {
+            plan.steps.get(step.get()).is_none_or(|step| !self.includes(step.workflow))
+        };
+        let workflows = self.workflows.iter().filter_map(|index| plan.workflow(*index));
+        let names: Vec<&str> = workflows.map(|workflow| workflow.name.as_str()).collect();
+
+        stats.steps.retain(|(step, _)| is_of_load(*step));
+        stats.parts.retain(|(key, _)| is_of_load(key.step));
+        stats
+            .series
+            .retain(|(key, _)| key.tags.get("workflow").is_none_or(|name| !names.contains(&name)));
+    }
+
+    /// Like [`Self::remove_from`], for the totals of one part, or of all parts. It also removes their
+    /// iterations.
+    pub fn remove_from_totals<H>(
+        &self,
+        plan: &Plan,
+        part: Option<PartIndex>,
+        stats: &mut Stats<H>,
+    ) {
+        self.remove_from(plan, stats);
+
+        let own =
+            self.iterations.iter().filter(|(index, _)| part.is_none_or(|part| part == **index));
+        stats.iterations = stats.iterations.saturating_sub(own.map(|(_, count)| count).sum());
+    }
+}
