@@ -176,7 +176,7 @@ impl Leader {
             }
         });
         let report = WorkerReport {
-            capabilities: Some(Default::default()),
+            capabilities: Default::default(),
             version: Version(self.version),
             cores: 1,
             is_draining: false,

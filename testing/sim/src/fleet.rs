@@ -8,7 +8,7 @@ use hyperscale_plan::{Capabilities, Plan};
 use crate::random::{between, one_of};
 
 /// The capabilities that only some workers have.
-const OPTIONAL: [&str; 4] =
+pub(crate) const OPTIONAL: [&str; 4] =
     [Capabilities::PYTHON, Capabilities::BROWSER, "step.kafka", Capabilities::LONG_GRACEFUL_STOP];
 
 /// The distribution of a world's workers. By default, they are all alike.

@@ -114,7 +114,7 @@ pub(crate) struct CorePool {
     /// Sorted by worker.
     pub(crate) candidates: Vec<Candidate>,
     /// What each worker has advertised, including the workers that take no load at the moment.
-    pub(crate) capabilities: BTreeMap<NodeId, Option<Capabilities>>,
+    pub(crate) capabilities: BTreeMap<NodeId, Capabilities>,
     /// Set if the leader is so new that some workers may not have found it yet.
     pub(crate) expects_unknown_workers: bool,
     pub(crate) expected_workers: Vec<ExpectedWorker>,
@@ -243,9 +243,7 @@ impl CorePool {
     /// that the job fails at once with the worker's explanation, such as a missing
     /// `--allow-python`. The job first waits for any expected worker that may be able to run it.
     fn worker_filter(&self, claimant: Claimant<'_>) -> impl Fn(&Candidate) -> bool {
-        let is_capable = move |advertised: &Option<Capabilities>| {
-            advertised.as_ref().is_none_or(|supported| supported.covers(claimant.needs))
-        };
+        let is_capable = move |supported: &Capabilities| supported.covers(claimant.needs);
         let expects_fit_worker = self.expects_fit_worker(claimant);
         let needs_capabilities = claimant.waits_for_fit_worker
             || expects_fit_worker

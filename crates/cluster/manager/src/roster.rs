@@ -302,7 +302,7 @@ impl Manager {
             if is_recent && !is_leaving && self.as_candidate(now, worker, view).is_none() {
                 expected.push(ExpectedWorker {
                     process: (worker, view.incarnation),
-                    capabilities: report.and_then(|report| report.capabilities.clone()),
+                    capabilities: report.map(|report| report.capabilities.clone()),
                 });
             }
         }

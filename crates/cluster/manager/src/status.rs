@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use hyperscale_model::{AttemptId, JobId, NodeId, OverloadState, Role, Time};
-use hyperscale_plan::Capabilities;
 use hyperscale_resilience::ManagerHealthCounts;
 use hyperscale_wire::{
     DatacenterStatus, Demand, NODES_LISTED_MAX, NodeLoad, NodeState, NodeStatus, SOFTWARE,
@@ -70,7 +69,7 @@ impl Manager {
 
         let mut groups: Vec<WorkerGroup> = Vec::new();
         for worker in self.present_workers(now).filter(|worker| !worker.report.is_draining) {
-            let capabilities = worker.report.capabilities.clone()?;
+            let capabilities = worker.report.capabilities.clone();
             let free_cores = free_by_worker.get(&worker.node).copied().unwrap_or(0);
 
             if let Some(group) = groups.iter_mut().find(|group| group.capabilities == capabilities)
@@ -186,7 +185,7 @@ impl Manager {
             // older than this leadership, the result is too high until the next one arrives.
             leaves_in_ms: report.leaves_in.map(|left| millis(left.saturating_sub(silent_for))),
             moved_within_ms: if is_lost { longest_gap.map(millis) } else { None },
-            capabilities: report.capabilities.as_ref().map(Capabilities::labels),
+            capabilities: Some(report.capabilities.labels()),
             ..NodeLoad::of(view.health.signals(is_alive))
         };
 

@@ -186,7 +186,7 @@ impl Bench {
         self.version += 1;
         let version = Version(self.version);
         let report = WorkerReport {
-            capabilities: Some(self.capabilities.clone()),
+            capabilities: self.capabilities.clone(),
             version,
             cores: self.cores,
             is_draining: self.draining == Some(worker),

@@ -102,7 +102,7 @@ impl Worker {
             name: self.config.name.clone(),
             attempts: attempts.collect(),
             health: self.health(),
-            capabilities: Some(self.config.capabilities.clone()),
+            capabilities: self.config.capabilities.clone(),
             // Lets other nodes prove that this process has exited, so that its load can move before
             // the lease expires.
             process: self.config.process.clone(),

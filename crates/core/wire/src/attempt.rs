@@ -40,8 +40,8 @@ pub struct WorkerReport {
     /// Whether it is ready and makes progress.
     #[serde(default)]
     pub health: OwnHealth,
-    /// The plan features that the worker supports. With `None`, it counts as supporting all.
-    pub capabilities: Option<Capabilities>,
+    /// The plan features that the worker supports.
+    pub capabilities: Capabilities,
     /// Identifies the worker's process, if other nodes can confirm its exit.
     #[serde(default)]
     pub process: Option<ProcessIdentity>,

@@ -431,7 +431,7 @@ fn tamper_worker_report(mutation: Mutation, report: &mut WorkerReport) {
         report.cores *= 2;
     }
     if mutation == Mutation::IgnoreCapabilities {
-        report.capabilities = None;
+        report.capabilities.merge(&crate::fleet::OPTIONAL.into_iter().collect());
     }
 
     for attempt in &mut report.attempts {

@@ -72,7 +72,7 @@ impl Manager {
             self.state.open_attempts_of(id).map(|(_, attempt)| attempt.worker).collect();
         let advertised: BTreeMap<NodeId, &Capabilities> = self
             .present_workers(now)
-            .filter_map(|worker| Some((worker.node, worker.report.capabilities.as_ref()?)))
+            .map(|worker| (worker.node, &worker.report.capabilities))
             .collect();
 
         let mut details = WaitDetails::default();

@@ -85,8 +85,7 @@ impl Manager {
         let mut former = BTreeSet::new();
         for (&worker, view) in &self.workers {
             let Some(report) = &view.report else { continue };
-            let is_capable =
-                report.capabilities.as_ref().is_none_or(|supported| supported.covers(&plan.needs));
+            let is_capable = report.capabilities.covers(&plan.needs);
             // A dismissed worker has restarted under a new ID, or an operator has removed it.
             let is_gone = !view.is_dismissed && (report.is_draining || !self.is_alive(now, view));
             // For the length of a lease, a user may still see a dead worker in the list of nodes.

@@ -32,7 +32,7 @@ impl Bench {
     fn drain(&mut self, attempt: AttemptReport) -> Vec<AttemptId> {
         self.version += 1;
         let report = WorkerReport {
-            capabilities: Some(Capabilities::default()),
+            capabilities: Capabilities::default(),
             version: Version(self.version),
             cores: 2,
             is_draining: true,

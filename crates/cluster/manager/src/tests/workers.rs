@@ -119,7 +119,7 @@ fn reg_02_a_worker_that_comes_back_is_a_new_one_in_every_way() {
     assert_eq!(bench.manager.workers[&WORKER].incarnation, incarnation);
     // Its report versions start again, and it has a different number of cores.
     let report = WorkerReport {
-        capabilities: Some(Capabilities::default()),
+        capabilities: Capabilities::default(),
         version: Version(1),
         cores: 1,
         is_draining: false,
