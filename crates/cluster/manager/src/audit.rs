@@ -61,6 +61,7 @@ pub(crate) fn audit_record(index: u64, entry: &Entry) -> Option<Decision> {
         | Entry::DeadlineAligned { .. }
         | Entry::WorkflowStopAsked { .. }
         | Entry::PartSteered { .. }
+        | Entry::PauseReceived { .. }
         | Entry::PartResumed { .. }
         | Entry::WorkflowEnded { .. }
         | Entry::WorkflowSettled { .. }

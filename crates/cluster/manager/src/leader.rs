@@ -68,7 +68,6 @@ use self::proposals::PendingProposals;
 use self::standby::Replacement;
 use self::supply::{DrawState, SupplyState};
 use crate::forecast::Wait;
-use crate::known_pauses::KnownPauses;
 use crate::relay::Relay;
 use crate::state::State;
 use crate::{Leadership, Manager};
@@ -170,11 +169,10 @@ pub(crate) struct LiveAttempt {
     hands_over_at: Option<Duration>,
     /// The iteration numbers from which its successor continues.
     iteration_counts: Option<IterationCounts>,
-    /// The newest steering version that its worker has confirmed.
+    /// The newest steering version that its worker has confirmed, or was offered with it.
     pub(crate) steering_version: u64,
-    /// The load time that it had reached when that version arrived, if its worker reports this.
+    /// The load time that it had reached when that version arrived, if the job was ever paused.
     pub(crate) steered_at: Option<Duration>,
-    pub(crate) known_pauses: KnownPauses,
     pub(crate) relay: Relay,
     usage: Usage,
     /// Time of the first report that it is preparing or, later, that it is running.
@@ -200,7 +198,6 @@ impl LiveAttempt {
             iteration_counts: None,
             steering_version: 0,
             steered_at: None,
-            known_pauses: KnownPauses::default(),
             relay,
             usage: Usage::default(),
             phase_since: None,

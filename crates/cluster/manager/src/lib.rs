@@ -58,7 +58,6 @@ mod history;
 mod home_cores;
 mod interface;
 mod job_time;
-mod known_pauses;
 mod leader;
 mod ledger;
 mod messages;

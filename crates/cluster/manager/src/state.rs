@@ -191,6 +191,12 @@ pub struct Part {
     pub steering: Steering,
     /// Pauses of the load.
     pub pauses: Pauses,
+    /// For each pause, the version with which it last began. A withdrawn resumption begins it again.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pause_versions: Vec<u64>,
+    /// The pauses that all workers are known to have received.
+    #[serde(default)]
+    pub pause_receipt: PauseReceipt,
     /// Version of the pauses and the scale. Workers apply the highest one that they receive.
     #[serde(rename = "turn")]
     pub load_version: u64,
@@ -220,6 +226,15 @@ pub struct Part {
     /// Set if it has taken over from another part, which may have run more than it reported.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_successor: bool,
+}
+
+/// The fact that the workers of all open attempts have received the pauses up to a version.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct PauseReceipt {
+    /// As in [`Part::load_version`].
+    pub version: u64,
+    /// For each workflow, the highest load time that an attempt had reached by then.
+    pub reached: BTreeMap<WorkflowIndex, Duration>,
 }
 
 /// Committed state of a workflow.
@@ -349,6 +364,12 @@ impl Part {
             .checked_sub(self.window)
             .is_some_and(|earlier| clock.test_time(earlier) == clock.test_time(at));
         if has_waited { clock.next_aligned_time(at, self.window) } else { at }
+    }
+
+    /// The version that a worker must have received to know of a pause. A snapshot of 0.3.0 or
+    /// earlier has none, so only the current version is certain to include its pauses.
+    pub(crate) fn pause_version(&self, index: usize) -> u64 {
+        self.pause_versions.get(index).copied().unwrap_or(self.load_version)
     }
 
     /// The pauses and scale of a workflow's load, as sent to workers.

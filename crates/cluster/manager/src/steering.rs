@@ -7,6 +7,7 @@
 //! *Job time* counts from the start of the job. *Load time* counts from the start of a workflow,
 //! and does not advance during pauses.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hyperscale_model::{AttemptId, NodeId, PartId, Time};
@@ -14,7 +15,7 @@ use hyperscale_plan::{LoadSteering, Plan, Steering};
 use hyperscale_wire::{AttemptEnd, ManagerToWorker, WorkerReport};
 
 use crate::leader::LiveAttempt;
-use crate::state::Entry;
+use crate::state::{Entry, PauseReceipt};
 use crate::{Leadership, Manager};
 
 /// Allowance for the time in which a pause gets from a worker to the cores of its engine.
@@ -68,7 +69,6 @@ impl Manager {
     /// Sends the current steering to the workers of a part.
     pub(crate) fn steer_attempts(&mut self, part: PartId) {
         let Some(fence) = self.leading() else { return };
-        self.note_changed_pauses(part);
 
         let targets: Vec<(AttemptId, NodeId)> = self
             .state
@@ -84,17 +84,6 @@ impl Manager {
         }
     }
 
-    fn note_changed_pauses(&mut self, id: PartId) {
-        let Some(part) = self.state.parts.get(&id) else { return };
-        let Leadership::Leading(leading) = &mut self.leadership else { return };
-
-        for (attempt, _) in self.state.open_attempts_of(id) {
-            if let Some(live) = leading.live_attempts.get_mut(&attempt) {
-                live.known_pauses.on_change(&part.pauses);
-            }
-        }
-    }
-
     /// The steering of an attempt, if it is newer than the version that its worker has confirmed.
     pub(crate) fn steering_after(
         &self,
@@ -106,24 +95,39 @@ impl Manager {
     }
 
     /// Records the steering versions that a worker's report confirms.
-    pub(crate) fn note_steered(&mut self, now: Time, report: &WorkerReport) {
-        for reported in &report.attempts {
-            let Some(elapsed) = self.elapsed(now, reported.attempt.shard.part_id()) else {
-                continue;
-            };
-            let Some(part) = self.state.part_of(reported.attempt) else { continue };
-            let Leadership::Leading(leading) = &mut self.leadership else { return };
+    pub(crate) fn note_steered(&mut self, report: &WorkerReport) {
+        let Leadership::Leading(leading) = &mut self.leadership else { return };
 
+        for reported in &report.attempts {
             if let Some(live) = leading.live_attempts.get_mut(&reported.attempt)
-                && reported.steering_version > live.steering_version
+                && reported.steering_version >= live.steering_version
             {
                 live.steering_version = reported.steering_version;
                 live.steered_at = reported.steered_at;
-                if live.steering_version >= part.load_version {
-                    live.known_pauses.confirm(&part.pauses, elapsed);
-                }
             }
         }
+    }
+
+    /// Commits that all workers have received the last pause. Without that fact, the next leader
+    /// would have to assume that a lost worker has kept sending.
+    pub(crate) fn review_pause_receipt(&mut self, id: PartId) {
+        let Some(part) = self.state.parts.get(&id) else { return };
+        let Leadership::Leading(leading) = &self.leadership else { return };
+        let Some(last_pause) = part.pauses.iter().count().checked_sub(1) else { return };
+        let version = part.pause_version(last_pause);
+        if part.pause_receipt.version >= version {
+            return;
+        }
+
+        let mut receipt = PauseReceipt { version, reached: BTreeMap::new() };
+        for (attempt, _) in self.state.open_attempts_of(id) {
+            let live = leading.live_attempts.get(&attempt);
+            let Some(live) = live.filter(|live| live.steering_version >= version) else { return };
+
+            let reached = receipt.reached.entry(attempt.shard.workflow).or_default();
+            *reached = live.steered_at.unwrap_or_default().max(*reached);
+        }
+        self.propose(Entry::PauseReceived { part: id, receipt });
     }
 
     /// The load time up to which a closing attempt may have run ahead of the plan; zero if its
@@ -166,8 +170,16 @@ impl Manager {
         // A worker that hears nothing loses its lease before this, even allowing for slow commits.
         let overrun_max = self.config.execution_lease * 2;
 
+        // What this leader has heard itself, or else what an earlier one has committed.
+        let receipt = &part.pause_receipt;
+        let (known_version, steered_at) = if live.steering_version >= receipt.version {
+            (live.steering_version, live.steered_at)
+        } else {
+            (receipt.version, receipt.reached.get(&attempt.shard.workflow).copied())
+        };
+
         let mut highest = None;
-        for (paused_at, resumed_at) in part.pauses.iter() {
+        for (index, (paused_at, resumed_at)) in part.pauses.iter().enumerate() {
             let overlaps_workflow = paused_at < elapsed && resumed_at.is_none_or(|at| at > started);
             if !overlaps_workflow {
                 continue;
@@ -175,19 +187,12 @@ impl Manager {
 
             let overrun_start = paused_at.max(started);
             let planned_stop = part.pauses.load_time(started, overrun_start);
-            let running_until =
-                |end: Duration| planned_stop + end.saturating_sub(overrun_start).min(overrun_max);
-
-            let reached = match (live.known_pauses.confirmed_at(paused_at), live.steered_at) {
-                (Some(_), Some(steered_at)) => {
-                    planned_stop.max(steered_at.saturating_add(ENGINE_DELAY))
-                }
-                // An older worker does not report where it stopped.
-                (Some(confirmed_at), None) => {
-                    running_until(confirmed_at.min(resumed_at.unwrap_or(elapsed)))
-                }
+            let reached = if known_version >= part.pause_version(index) {
+                steered_at
+                    .map_or(planned_stop, |at| planned_stop.max(at.saturating_add(ENGINE_DELAY)))
+            } else {
                 // A worker that has missed a pause keeps sending, even past the end of the pause.
-                (None, _) => running_until(elapsed),
+                planned_stop + elapsed.saturating_sub(overrun_start).min(overrun_max)
             };
             highest = highest.max(Some(reached));
         }

@@ -10,7 +10,6 @@ use hyperscale_model::{AttemptId, Fence, NodeId, PartId, Time, WorkflowIndex, ex
 use hyperscale_wire::{ManagerToGate, ManagerToWorker};
 
 use super::LiveAttempt;
-use crate::known_pauses::KnownPauses;
 use crate::relay::Relay;
 use crate::state::{Applied, Attempt, CloseReason, Closed, Entry};
 use crate::{Event, Leadership, Manager};
@@ -87,6 +86,7 @@ impl Manager {
             | Entry::DeadlineAligned { .. }
             | Entry::StopAsked { .. }
             | Entry::WorkflowStopAsked { .. }
+            | Entry::PauseReceived { .. }
             | Entry::PartForgotten { .. } => {}
         }
     }
@@ -138,7 +138,7 @@ impl Manager {
         let open = self.state.open_attempts_of(part);
         for (attempt, _) in open.filter(|(id, _)| id.shard.workflow == workflow) {
             leading.live_attempts.entry(attempt).or_insert_with(|| LiveAttempt {
-                known_pauses: KnownPauses::offered(&committed.pauses),
+                steering_version: committed.load_version,
                 ..LiveAttempt::new(Relay::fresh())
             });
         }

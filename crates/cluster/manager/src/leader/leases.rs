@@ -102,7 +102,7 @@ impl Manager {
         }
         leading.note_reported_attempts(now, worker, report, &self.state);
         leading.note_absent_attempts(now, self.by_worker.on(worker), report, &self.state);
-        self.note_steered(now, report);
+        self.note_steered(report);
     }
 
     /// Whether a worker still runs an attempt whose closing entry is pending.

@@ -27,6 +27,7 @@ impl Manager {
         self.resume_if_stopping(now, id);
         // A resumption that the user has requested waits until the paused load has cores again.
         self.review_resumption(now, id, &plan);
+        self.review_pause_receipt(id);
 
         // Before a part has started, only a stop can change its workflows.
         let Some(part) = self.state.parts.get(&id) else { return };

@@ -98,6 +98,7 @@ enum ProposalSubject {
     /// Includes the mode, so that a stricter stop need not wait for a pending one.
     PartStop(PartId, StopMode),
     PartSteering(PartId),
+    PauseReceipt(PartId),
     PartResumption(PartId),
     PartEnd(PartId),
     PartRemoval(PartId),
@@ -124,6 +125,7 @@ impl ProposalSubject {
             Entry::PartStarted { part, .. } => Self::PartStart(*part),
             Entry::StopAsked { part, mode, .. } => Self::PartStop(*part, *mode),
             Entry::PartSteered { part, .. } => Self::PartSteering(*part),
+            Entry::PauseReceived { part, .. } => Self::PauseReceipt(*part),
             Entry::PartResumed { part, .. } => Self::PartResumption(*part),
             Entry::PartEnded { part, .. } => Self::PartEnd(*part),
             Entry::PartForgotten { part } => Self::PartRemoval(*part),
@@ -178,6 +180,7 @@ fn placed_by(entry: &Entry) -> &[Placement] {
         | Entry::StopAsked { .. }
         | Entry::WorkflowStopAsked { .. }
         | Entry::PartSteered { .. }
+        | Entry::PauseReceived { .. }
         | Entry::PartResumed { .. }
         | Entry::WorkflowEnded { .. }
         | Entry::WorkflowSettled { .. }

@@ -21,8 +21,8 @@ use hyperscale_plan::{Context, Pauses, Steering};
 use hyperscale_wire::{InheritedProgress, StopMode, StopReason, Tenant};
 
 use super::{
-    Attempt, Entry, ExtensionGrant, Origin, Part, Placement, Shard, State, WorkPool, Workflow,
-    first_attempt, number_of, shard_id,
+    Attempt, Entry, ExtensionGrant, Origin, Part, PauseReceipt, Placement, Shard, State, WorkPool,
+    Workflow, first_attempt, number_of, shard_id,
 };
 
 /// Forgotten parts that are remembered, so that a late offer does not bring one back.
@@ -75,6 +75,7 @@ impl State {
             Entry::PartSteered { part, steering, at } => {
                 self.live_part(*part)?.steer(steering, *at)
             }
+            Entry::PauseReceived { part, receipt } => self.live_part(*part)?.note_receipt(receipt),
             Entry::PartResumed { part, at } => self.live_part(*part)?.resume_for_cleanup(*at),
             Entry::DeadlineExtended { part, earlier, grant } => {
                 self.live_part(*part)?.extend_deadline(*earlier, *grant)
@@ -327,6 +328,8 @@ impl Part {
             ends_by: None,
             steering: Steering::default(),
             pauses: Pauses::default(),
+            pause_versions: Vec::new(),
+            pause_receipt: PauseReceipt::default(),
             load_version: 0,
             workflows: vec![Workflow::default(); usize::from(*workflows)],
             context: Context::default(),
@@ -362,11 +365,21 @@ impl Part {
         self.load_version += 1;
         if steering.is_paused && !self.steering.is_paused {
             self.pauses.pause(at);
+            let earlier_pauses = self.pauses.iter().count() - 1;
+            self.pause_versions.resize(earlier_pauses, self.load_version);
+            self.pause_versions.push(self.load_version);
         } else if !steering.is_paused && self.steering.is_paused {
             self.pauses.resume(at);
         }
 
         self.steering = steering.clone();
+        Some(())
+    }
+
+    fn note_receipt(&mut self, receipt: &PauseReceipt) -> Option<()> {
+        require(receipt.version > self.pause_receipt.version)?;
+
+        self.pause_receipt = receipt.clone();
         Some(())
     }
 

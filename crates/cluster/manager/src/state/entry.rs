@@ -11,7 +11,7 @@ use hyperscale_plan::{Context, Slice, Steering};
 use hyperscale_wire::{InheritedProgress, PartTerms, StopMode, StopReason, Tenant, Transfer};
 use serde::{Deserialize, Serialize};
 
-use super::{Closed, ExtensionGrant, Placement};
+use super::{Closed, ExtensionGrant, PauseReceipt, Placement};
 
 /// An entry of the datacenter's ledger.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -165,6 +165,8 @@ pub enum Entry {
         /// Time since the start of the job at which load is paused or resumed, if it is.
         at: Duration,
     },
+    /// All workers of a part have confirmed its last pause.
+    PauseReceived { part: PartId, receipt: PauseReceipt },
     /// A stopping part resumes its paused load, because clean-up steps would never end otherwise.
     PartResumed {
         part: PartId,

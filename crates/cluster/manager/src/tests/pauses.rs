@@ -70,3 +70,16 @@ fn a_new_leader_learns_from_the_worker_how_far_it_ran_into_a_pause() {
     let skipped = skipped_after(&bench, report.attempt);
     assert!((2 * SECOND..3 * SECOND).contains(&skipped), "{skipped:?}");
 }
+
+#[test]
+fn a_new_leader_knows_of_a_pause_that_a_lost_worker_has_confirmed_to_the_old_one() {
+    let (mut bench, report) = paused_bench();
+    bench.steer(steering(2, false));
+    bench.renew(WORKER, vec![report]);
+
+    bench.regain_leadership();
+    bench.acknowledge(report.attempt, 0);
+    bench.lose_worker();
+
+    assert!(skipped_after(&bench, report.attempt) < SECOND);
+}
