@@ -38,8 +38,9 @@ pub use self::facts::{
     Scaling,
 };
 pub use self::gaps::GapStart;
+pub use self::lifecycle::Lifecycle;
+pub use self::rates::SetupAndTeardown;
 pub(crate) use self::rates::replace_rates;
-pub use self::rates::{Lifecycle, SetupAndTeardown};
 use self::runs::Runs;
 pub use self::stages::StageView;
 use crate::charts::schedule::Schedule;
@@ -51,6 +52,7 @@ mod evidence;
 mod facts;
 mod gaps;
 mod interruptions;
+mod lifecycle;
 mod lost_datacenter;
 mod planned;
 mod rates;
@@ -83,7 +85,8 @@ impl<'a> Timeline<'a> {
 
         // Time after the last load would lower all rates, so the end of a job is moved back to it.
         if facts.progress != JobProgress::Running {
-            runs.drop_last_waits(&facts, accounts.get_or_init(|| Accounts::of(&facts, &runs)));
+            let accounts = accounts.get_or_init(|| Accounts::of(&facts, &runs));
+            runs.drop_last_waits(&facts, |workflow| accounts.lacks_only_rows(workflow));
             if facts.progress == JobProgress::Ended {
                 length = runs.last_end().unwrap_or(length);
             }
@@ -202,10 +205,10 @@ impl<'a> Timeline<'a> {
         gaps::gap_views(&self.facts, self.accounts(), name_of)
     }
 
-    /// The start of each interruption in a datacenter, whether or not load is missing yet.
+    /// The start of each interruption in a datacenter, even if no load is missing yet.
     #[must_use]
     pub fn gap_starts(&self, part: PartIndex) -> Vec<GapStart> {
-        gaps::gap_starts(&self.facts, &self.runs, part)
+        gaps::gap_starts(&self.facts, &self.runs, part, self.clock.origin())
     }
 
     /// The sent and missing load of each datacenter that the test asked for, over test time.

@@ -19,7 +19,7 @@ use super::interruptions::{self, Interruption};
 use super::planned;
 use super::runs::Runs;
 use super::shared_iterations::{DroppedIterations, assign_shared_iterations};
-use super::shortage::{Correction, explain_shortage};
+use super::shortage::{Correctable, Correction, explain_shortage};
 
 /// The accounts of a job.
 #[derive(Debug)]
@@ -63,6 +63,12 @@ impl<'a> Accounts<'a> {
 
     pub(super) fn of_run(&self, (part, workflow): RunKey) -> Option<&RunAccount<'a>> {
         self.of_workflow(workflow).iter().find(|run| run.part == part)
+    }
+
+    /// Whether no load of a workflow is missing, except that for which no rows were left.
+    pub(super) fn lacks_only_rows(&self, workflow: WorkflowIndex) -> bool {
+        let mut missing = self.of_workflow(workflow).iter().flat_map(|run| &run.account.missing);
+        missing.all(|(cause, _)| *cause == LoadCause::RowsUsedUp)
     }
 
     pub(super) fn runs(&self) -> impl Iterator<Item = &RunAccount<'a>> {
@@ -109,7 +115,8 @@ fn workflow_accounts<'a>(
         balance_replay(&mut accounts, rows.saturating_add_signed(added_by_commands));
     }
 
-    explain_shortage(facts, index, &mut accounts);
+    let mut correctable: Vec<_> = accounts.iter_mut().map(RunAccount::correctable).collect();
+    explain_shortage(facts, index, &mut correctable);
     accounts
 }
 
@@ -155,6 +162,14 @@ impl<'a> RunAccount<'a> {
 
     pub(super) const fn key(&self) -> RunKey {
         (self.part, self.workflow)
+    }
+
+    const fn correctable(&mut self) -> Correctable<'_> {
+        Correctable {
+            key: self.key(),
+            account: &mut self.account,
+            correction: &mut self.correction,
+        }
     }
 
     /// The load that is missing for a cause, apart from the interruptions.

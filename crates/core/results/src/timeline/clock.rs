@@ -11,7 +11,7 @@ use hyperscale_plan::{IdleCause, LoadKind, Phase, TestClock, TimeBase, longest_f
 
 use super::Span;
 use super::facts::Facts;
-use super::rates::Lifecycle;
+use super::lifecycle::Lifecycle;
 use super::runs::Runs;
 
 /// Longer than any test.
@@ -128,6 +128,20 @@ impl Clock {
     #[must_use]
     pub fn in_job(&self, (from, to): Span) -> Period {
         [from, to].map(|time| self.test.job_time(time, self.window)).into()
+    }
+
+    /// The job time from which reports count: the start of the window in which test time starts.
+    #[must_use]
+    pub fn origin(&self) -> Duration {
+        let mut start = Duration::ZERO;
+        for idle in self.test.idle() {
+            if idle.from <= start {
+                start = idle.to;
+            }
+        }
+
+        let windows = start.as_nanos() / self.window.as_nanos().max(1);
+        self.window.saturating_mul(u32::try_from(windows).unwrap_or(u32::MAX))
     }
 
     /// The test time after the warm-up. Until that has begun, it lies in the far future.

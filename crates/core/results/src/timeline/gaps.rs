@@ -15,11 +15,11 @@ use std::time::Duration;
 
 use hyperscale_metrics::{LoadCause, WorkerLabel};
 use hyperscale_model::{AttemptId, NodeId, PartIndex};
-use hyperscale_plan::{Load, LoadKind, Plan, PlannedLoad};
+use hyperscale_plan::{Load, LoadKind, Plan};
 
 use super::account::{Accounts, RunAccount};
 use super::facts::Facts;
-use super::interruptions::{self, Interruption};
+use super::interruptions::{self, Gap, Interruption};
 use super::lost_datacenter::add_lost_datacenters;
 use super::runs::Runs;
 use crate::{GapView, millis};
@@ -46,21 +46,8 @@ pub struct GapStart {
     pub cause: LoadCause,
     /// The job time at which it stopped sending load.
     pub at: Duration,
-}
-
-/// Missing load of one shard, from the end of its metrics on.
-#[derive(Debug, Clone)]
-pub(super) struct Gap<'a> {
-    /// The attempt that it follows.
-    pub(super) after: AttemptId,
-    pub(super) worker: Option<&'a WorkerLabel>,
-    pub(super) cause: LoadCause,
-    pub(super) job_times: Range<Duration>,
-    pub(super) amount: u64,
-    /// The time at which the workflow was told to stop.
-    pub(super) stopped: Option<Duration>,
-    /// Tells in which times load was wanted.
-    pub(super) planned: &'a PlannedLoad<'a>,
+    /// The same as the time since the load started.
+    pub since_load_start: Duration,
 }
 
 /// All gaps of a job, by their start.
@@ -85,7 +72,12 @@ pub(super) fn gap_views(
 }
 
 /// The starts of the interruptions that follow an attempt in a datacenter.
-pub(super) fn gap_starts(facts: &Facts<'_>, runs: &Runs<'_>, part: PartIndex) -> Vec<GapStart> {
+pub(super) fn gap_starts(
+    facts: &Facts<'_>,
+    runs: &Runs<'_>,
+    part: PartIndex,
+    origin: Duration,
+) -> Vec<GapStart> {
     let Some(part) = facts.part(part) else { return Vec::new() };
 
     let mut starts = Vec::new();
@@ -95,7 +87,13 @@ pub(super) fn gap_starts(facts: &Facts<'_>, runs: &Runs<'_>, part: PartIndex) ->
         {
             if let Some(worker) = worker.filter(|_| after.number.0 > 0) {
                 let at = end_of_sending(facts, after, cause, &job_times);
-                starts.push(GapStart { attempt: after, worker: worker.clone(), cause, at });
+                starts.push(GapStart {
+                    attempt: after,
+                    worker: worker.clone(),
+                    cause,
+                    at,
+                    since_load_start: at.saturating_sub(origin),
+                });
             }
         }
     }

@@ -40,6 +40,21 @@ pub(super) struct Interruption<'a> {
     pub(super) planned: PlannedLoad<'a>,
 }
 
+/// Missing load of one shard, from the end of its metrics on.
+#[derive(Debug, Clone)]
+pub(super) struct Gap<'a> {
+    /// The attempt that it follows.
+    pub(super) after: AttemptId,
+    pub(super) worker: Option<&'a WorkerLabel>,
+    pub(super) cause: LoadCause,
+    pub(super) job_times: Range<Duration>,
+    pub(super) amount: u64,
+    /// The time at which the workflow was told to stop.
+    pub(super) stopped: Option<Duration>,
+    /// Tells in which times load was wanted.
+    pub(super) planned: &'a PlannedLoad<'a>,
+}
+
 /// The interruptions of a workflow in a datacenter, by shard and attempt.
 pub(super) fn of_run<'a>(
     facts: &Facts<'a>,

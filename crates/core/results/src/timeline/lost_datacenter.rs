@@ -13,7 +13,7 @@ use hyperscale_wire::InheritedProgress;
 
 use super::account::{Accounts, RunAccount};
 use super::facts::{Facts, JobProgress, PartFacts, PartRole};
-use super::gaps::Gap;
+use super::interruptions::Gap;
 
 /// A started workflow in a datacenter that was given up.
 struct LostRun<'a> {

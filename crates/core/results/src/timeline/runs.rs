@@ -6,15 +6,15 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use hyperscale_metrics::{Aggregate, Filter, LoadCause, USERS_ENDED, series_values};
+use hyperscale_metrics::{Aggregate, Filter, USERS_ENDED, series_values};
 use hyperscale_model::{AttemptId, EndStatus, PartIndex, WorkflowIndex};
 use hyperscale_plan::{LoadKind, Pauses, TimeBase, WorkflowTimes};
 use hyperscale_wire::{PartReport, WorkflowState};
 
-use super::account::Accounts;
 use super::facts::Facts;
-use super::shortage::KNOWN_WITHIN;
 
+/// Without a fault, every attempt learns within this time that its work is used up.
+pub(super) const KNOWN_WITHIN: Duration = Duration::from_secs(2);
 /// An end that is recorded within this time after the last window is on time. It is then more
 /// precise than the windows.
 const END_RECORDED_WITHIN: Duration = Duration::from_millis(500);
@@ -109,15 +109,17 @@ impl<'a> Runs<'a> {
 
     /// Ends a workflow with its last iteration, if its VUs then only waited to hear that no work is
     /// left, as they do while a datacenter is cut off.
-    pub(super) fn drop_last_waits(&mut self, facts: &Facts<'_>, accounts: &Accounts<'_>) {
+    pub(super) fn drop_last_waits(
+        &mut self,
+        facts: &Facts<'_>,
+        lacks_only_rows: impl Fn(WorkflowIndex) -> bool,
+    ) {
         let pools = || facts.parts.iter().flat_map(|part| part.work_pools);
 
         for ((index, workflow), runs) in facts.workflows().zip(&mut self.by_workflow) {
-            let mut missing =
-                accounts.of_workflow(index).iter().flat_map(|run| &run.account.missing);
             let has_used_up_work = workflow.load.kind() == LoadKind::Iterations
                 && pools().any(|pool| pool.readers.contains(&index))
-                && missing.all(|(cause, _)| *cause == LoadCause::RowsUsedUp);
+                && lacks_only_rows(index);
             if !has_used_up_work {
                 continue;
             }

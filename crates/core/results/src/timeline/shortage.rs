@@ -5,15 +5,12 @@
 
 use std::time::Duration;
 
-use hyperscale_metrics::{LoadCause, Shortfall};
+use hyperscale_metrics::{Account, LoadCause, Shortfall};
 use hyperscale_model::WorkflowIndex;
 use hyperscale_plan::{LoadKind, Slice, UniqueRows};
 
-use super::account::RunAccount;
-use super::facts::{Facts, PartFacts, periods_of};
-
-/// Without a fault, every attempt learns within this time that its work is used up.
-pub(super) const KNOWN_WITHIN: Duration = Duration::from_secs(2);
+use super::facts::{Facts, PartFacts, RunKey, periods_of};
+use super::runs::KNOWN_WITHIN;
 
 /// Missing load whose cause is another one than its workers have reported.
 #[derive(Debug, Clone, Copy)]
@@ -46,11 +43,18 @@ impl Correction {
     }
 }
 
-impl RunAccount<'_> {
+/// The account of a run, and the place for its correction.
+pub(super) struct Correctable<'a> {
+    pub(super) key: RunKey,
+    pub(super) account: &'a mut Account,
+    pub(super) correction: &'a mut Option<Correction>,
+}
+
+impl Correctable<'_> {
     /// Applies a correction as far as this account has such load, and returns the corrected amount.
     fn correct(&mut self, wanted: Correction) -> u64 {
         let amount = self.account.reassign(wanted.reported, wanted.cause, wanted.amount);
-        self.correction = Some(Correction { amount, ..wanted });
+        *self.correction = Some(Correction { amount, ..wanted });
         amount
     }
 }
@@ -59,7 +63,7 @@ impl RunAccount<'_> {
 pub(super) fn explain_shortage(
     facts: &Facts<'_>,
     workflow: WorkflowIndex,
-    accounts: &mut [RunAccount<'_>],
+    accounts: &mut [Correctable<'_>],
 ) {
     match lost_rows(facts, workflow) {
         0 => correct_late_rows(facts, accounts),
@@ -90,7 +94,7 @@ fn correct_lost_rows(
     facts: &Facts<'_>,
     workflow: WorkflowIndex,
     rows: u64,
-    accounts: &mut [RunAccount<'_>],
+    accounts: &mut [Correctable<'_>],
 ) {
     // Looping VUs are accounted in VU time, so a row is worth the time of an average iteration.
     let done: u64 = accounts.iter().map(|run| run.account.done).sum();
@@ -124,17 +128,17 @@ fn correct_lost_rows(
 
 /// Corrects the waits for rows around the time at which the rows ran out. Workers have reported
 /// these rows as late, but none were left.
-fn correct_late_rows(facts: &Facts<'_>, accounts: &mut [RunAccount<'_>]) {
+fn correct_late_rows(facts: &Facts<'_>, accounts: &mut [Correctable<'_>]) {
     let shortfalls = |run, cause| {
         periods_of(facts.measured.shortfalls, run).filter(move |shortfall| shortfall.cause == cause)
     };
 
-    let used_up = accounts.iter().flat_map(|run| shortfalls(run.key(), LoadCause::RowsUsedUp));
+    let used_up = accounts.iter().flat_map(|run| shortfalls(run.key, LoadCause::RowsUsedUp));
     let Some(first_used_up) = used_up.map(|shortfall| shortfall.to).min() else { return };
     let since = first_used_up.saturating_sub(KNOWN_WITHIN);
 
     for run in accounts {
-        let amount = shortfalls(run.key(), LoadCause::RowsLate)
+        let amount = shortfalls(run.key, LoadCause::RowsLate)
             .filter(|shortfall| shortfall.to >= since)
             .map(|shortfall| shortfall.amount)
             .sum();
