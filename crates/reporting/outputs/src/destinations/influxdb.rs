@@ -150,9 +150,11 @@ impl PointWriter<'_> {
     }
 
     fn write_load(&mut self, load: &DatacenterStats) {
-        let DatacenterStats { datacenter, vus, busy_share, lag_ms, .. } = load;
+        let DatacenterStats { datacenter, vus, busy_share, lag_ms, sent, in_flight, .. } = load;
 
-        let fields = format!("vus={vus}i,busy={busy_share:.3},lag={lag_ms:.3}");
+        let fields = format!(
+            "vus={vus}i,busy={busy_share:.3},lag={lag_ms:.3},sent={sent}i,in_flight={in_flight}i"
+        );
         self.write_point("hyperscale_load", &[("datacenter", datacenter)], &Tags::new(), &fields);
     }
 

@@ -124,6 +124,8 @@ impl LineWriter<'_> {
             let series = self.names.datacenter(&batch.run, &load.datacenter);
             self.write_value(&series, "vus", Value::Gauge(f64::from(load.vus)));
             self.write_value(&series, "busy", Value::Gauge(load.busy_share));
+            self.write_value(&series, "sent", Value::count(load.sent, load.sent_increase));
+            self.write_value(&series, "in_flight", Value::Gauge(f64::from(load.in_flight)));
         }
 
         for metric in &batch.metrics {

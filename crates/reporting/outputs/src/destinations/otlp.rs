@@ -190,7 +190,12 @@ impl Otlp {
     fn add_load(&mut self, load: &DatacenterStats) {
         let attributes = vec![("datacenter".to_owned(), load.datacenter.clone())];
         self.add_point("hyperscale.vus", "{vu}", attributes.clone(), Point::Gauge(load.vus.into()));
-        self.add_point("hyperscale.busy", "1", attributes, Point::Gauge(load.busy_share));
+        self.add_point("hyperscale.busy", "1", attributes.clone(), Point::Gauge(load.busy_share));
+
+        let sent = Point::Count(load.sent_increase);
+        self.add_point("hyperscale.requests.sent", "{request}", attributes.clone(), sent);
+        let in_flight = Point::Gauge(load.in_flight.into());
+        self.add_point("hyperscale.requests.in_flight", "{request}", attributes, in_flight);
     }
 
     fn add_custom_metric(&mut self, metric: &SeriesStats) {

@@ -186,8 +186,10 @@ impl Prometheus {
         let labels = |name| series_labels(name, &batch.run, &built_in, &Tags::new());
 
         self.increment(labels("hyperscale_iterations_total"), load.iterations as f64);
+        self.increment(labels("hyperscale_sent_requests_total"), load.sent_increase as f64);
         for (name, value) in [
             ("hyperscale_vus", f64::from(load.vus)),
+            ("hyperscale_requests_in_flight", f64::from(load.in_flight)),
             ("hyperscale_busy_ratio", load.busy_share),
             ("hyperscale_lag_seconds", load.lag_ms / 1e3),
         ] {

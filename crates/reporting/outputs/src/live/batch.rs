@@ -86,6 +86,12 @@ pub(crate) struct DatacenterStats {
     pub(crate) lag_ms: f64,
     /// Iterations since the previous batch of this second.
     pub(crate) iterations: u64,
+    /// Requests that started in this second, even if they have not ended.
+    pub(crate) sent: u64,
+    /// Those of them that no previous batch of this second has counted.
+    pub(crate) sent_increase: u64,
+    /// Unfinished requests at the end of the second.
+    pub(crate) in_flight: u32,
 }
 
 /// Metadata of the running test.

@@ -71,6 +71,8 @@ fn load_row(batch: &Batch, load: &DatacenterStats) -> Value {
         "vus": load.vus,
         "busy_share": load.busy_share,
         "lag_ms": load.lag_ms,
+        "sent": load.sent,
+        "in_flight": load.in_flight,
     })
 }
 

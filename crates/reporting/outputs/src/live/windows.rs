@@ -129,9 +129,17 @@ struct Second {
     has_changed: bool,
     /// The totals of the last batch, by step and datacenter index.
     sent_steps: BTreeMap<(String, u16), Counts>,
-    /// The iterations as of the last batch, by datacenter index.
-    sent_iterations: BTreeMap<usize, u64>,
+    /// The counts as of the last batch, by datacenter index.
+    sent_loads: BTreeMap<u16, LoadCounts>,
     sent_metrics: SentSeries,
+}
+
+/// The counts of a datacenter in one second, which late data can raise.
+#[derive(Clone, Copy, Default, PartialEq)]
+struct LoadCounts {
+    iterations: u64,
+    started_requests: u64,
+    in_flight: u32,
 }
 
 impl Second {
@@ -195,33 +203,44 @@ impl Second {
         steps
     }
 
-    /// Returns the datacenters that are new in this second, or that have more iterations than at
+    /// Returns the datacenters that are new in this second, or whose counts have changed since
     /// the last call. Each has its latest number of VUs, and its peak utilization and lag.
     /// Utilization is that of the busiest core, and lag is the p99 of the delay behind the
     /// schedule.
     fn take_loads(&mut self, datacenters: &[String]) -> Vec<DatacenterStats> {
         let mut loads = Vec::new();
 
-        for (index, name) in datacenters.iter().enumerate() {
+        for (index, name) in (0..).zip(datacenters) {
             // A window has `None` for a datacenter that has not reported in it.
             let reports: Vec<_> = self
                 .windows
                 .values()
-                .filter_map(|window| window.datacenters.get(index)?.as_ref())
+                .filter_map(|window| window.datacenters.get(usize::from(index))?.as_ref())
                 .collect();
             let Some(latest) = reports.last() else { continue };
 
-            let total_iterations: u64 = reports.iter().map(|report| report.iterations).sum();
-            let previous = self.sent_iterations.insert(index, total_iterations);
-            let new_iterations = total_iterations.saturating_sub(previous.unwrap_or(0));
+            let cells = self.windows.values().flat_map(|window| &window.cells);
+            let own_cells = cells.filter(|cell| cell.datacenter == index);
+            let counts = LoadCounts {
+                iterations: reports.iter().map(|report| report.iterations).sum(),
+                started_requests: own_cells.map(|cell| cell.sent.unwrap_or(cell.requests)).sum(),
+                in_flight: latest.in_flight.unwrap_or(0),
+            };
+            let previous = self.sent_loads.insert(index, counts);
 
-            if previous.is_none() || new_iterations > 0 {
+            if previous != Some(counts) {
+                let previous = previous.unwrap_or_default();
                 loads.push(DatacenterStats {
                     datacenter: name.clone(),
                     vus: latest.vus,
                     busy_share: reports.iter().map(|report| report.busy_share).fold(0.0, f64::max),
                     lag_ms: reports.iter().map(|report| report.lag_ms).fold(0.0, f64::max),
-                    iterations: new_iterations,
+                    iterations: counts.iterations.saturating_sub(previous.iterations),
+                    sent: counts.started_requests,
+                    sent_increase: counts
+                        .started_requests
+                        .saturating_sub(previous.started_requests),
+                    in_flight: counts.in_flight,
                 });
             }
         }

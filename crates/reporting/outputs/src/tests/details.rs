@@ -36,6 +36,27 @@ fn late_checks_and_metrics_are_added_or_replaced_as_the_receiver_needs() {
 }
 
 #[test]
+fn a_hang_shows_as_sent_requests_that_are_in_flight() {
+    let hanging = |requests: u32| {
+        let mut window = window(0, 0);
+        window.cells[0].sent = Some(requests.into());
+        window.datacenters[0].as_mut().unwrap().in_flight = Some(requests);
+        window
+    };
+    let mut windows = tagged(&[]);
+
+    // The second batch adds the requests of a worker that has reported late.
+    let batches = [20, 30].map(|requests| windows.add(&hanging(requests)).remove(0));
+
+    let statsd = encode("statsd", "localhost", &batches[1..]);
+    assert!(statsd.contains("fra_1.sent:10|c\n"), "{statsd}");
+    assert!(statsd.contains("fra_1.in_flight:30|g\n"), "{statsd}");
+    let influxdb = encode("influxdb", "http://localhost/write?db=t", &batches[1..]);
+    assert!(influxdb.contains(",sent=30i,in_flight=30i "), "{influxdb}");
+    assert!(batches.iter().all(|batch| batch.steps.is_empty()));
+}
+
+#[test]
 fn tags_checks_and_metrics_are_in_rows_and_lines() {
     let batch = [tagged(&["w/script"]).add(&detailed_window(0, &[("w/GET /a", 4)])).remove(0)];
     let directory = tempfile::tempdir().unwrap();

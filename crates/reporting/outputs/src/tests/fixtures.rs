@@ -55,8 +55,13 @@ pub(crate) fn window(second: u64, requests: u64) -> ChartWindow {
         is_one_way: false,
         checks: [].into(),
     };
-    let datacenter =
-        ChartDatacenter { vus: 5, busy_share: 0.25, lag_ms: 0.5, iterations: requests };
+    let datacenter = ChartDatacenter {
+        vus: 5,
+        in_flight: Some(0),
+        busy_share: 0.25,
+        lag_ms: 0.5,
+        iterations: requests,
+    };
     ChartWindow {
         at_ms: second * 1_000,
         length_ms: 1_000,

@@ -64,7 +64,7 @@ fn steps_checks_load_and_custom_metrics_have_separate_measurements() {
         "hyperscale_checks,test=t,run=JOB,step=w/a,datacenter=fra\\ 1,check=is\\ ok,\
          commit=a\\=b,stage=qa passed=20i,failed=0i",
         "hyperscale_load,test=t,run=JOB,datacenter=fra\\ 1,commit=a\\=b \
-         vus=5i,busy=0.250,lag=0.500",
+         vus=5i,busy=0.250,lag=0.500,sent=20i,in_flight=0i",
         "hyperscale_metrics,test=t,run=JOB,metric=orders,commit=a\\=b,workflow=w sum=20",
         "hyperscale_metrics,test=t,run=JOB,metric=stock,commit=a\\=b,workflow=w \
          last=-2,min=-2,max=-2",
