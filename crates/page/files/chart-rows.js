@@ -3,8 +3,8 @@
 
 import { Chart, GUTTER } from "./chart.js";
 import { Cursor } from "./cursor.js";
-import { moment } from "./format.js";
-import { timeTicks, wholeTicks } from "./scale.js";
+import { moment, timeOrigin } from "./format.js";
+import { momentTicks, wholeTicks } from "./scale.js";
 
 /**
  * Rows are { height, isLog, range(), ticks(), label, under(chart, isTime), draw(chart, isTime) }; `under` is drawn
@@ -28,7 +28,7 @@ export class ChartRows {
           c.inside(() => under(c, isTime));
           c.grid(ticks(), label);
           c.inside(() => draw(c, isTime));
-          if (hasAxis && isTime) c.axis(timeTicks(span(), c.width / 70), moment);
+          if (hasAxis && isTime) c.axis(momentTicks(span(), c.width / 70, timeOrigin.seconds), moment);
           else if (hasAxis) c.axis(wholeTicks(peak), load, "right");
         },
       });

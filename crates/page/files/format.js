@@ -37,8 +37,13 @@ export function span(seconds) {
   const [h, m, s] = [seconds / 3600, (seconds / 60) % 60, seconds % 60].map(Math.floor);
   return h ? `${h}:${two(m)}:${two(s)}` : `${m}:${two(s)}`;
 }
-/** A moment of the run: +06:52. */
-export const moment = seconds => "+" + span(Math.max(0, seconds)).padStart(5, "0");
+/** The job time at which the load of the document's run started. Moments count from it. */
+export const timeOrigin = { seconds: 0 };
+/** A moment of the run: +06:52, or −00:03 in its setup. */
+export function moment(at) {
+  const seconds = Math.floor(Math.max(0, at) - timeOrigin.seconds + 1e-6);
+  return (seconds < 0 ? "−" : "+") + span(Math.abs(seconds)).padStart(5, "0");
+}
 
 /** The time of day of ms since 1970, as 02:14:22. Always UTC: a run's datacenters have several zones. */
 export const clock = ms => new Date(ms).toISOString().slice(11, 19);

@@ -1,6 +1,6 @@
-// The times in which a run waited or was paused. Its plan is in the test's time, and its charts are in the job's.
+// The times in which a run waited, ran its setup, or was paused. Its plan is in the test's time, and its charts are in the job's.
 
-/** @typedef {{ from: number, to: number, cause: "waiting" | "paused" }} Idle In seconds of the job, in order. */
+/** @typedef {{ from: number, to: number, cause: "waiting" | "setup" | "paused" }} Idle In seconds of the job, in order. */
 /** @typedef {[from: number, to: number, text: string]} Stage */
 
 /** Every run prepares for a moment. Times from this many seconds on are named. */
@@ -56,7 +56,7 @@ export function chapters(idle, stages) {
  * @param {Idle[]} idle
  */
 export function idleTotals(idle) {
-  const totals = { waiting: 0, paused: 0 };
+  const totals = { waiting: 0, setup: 0, paused: 0 };
   for (const { from, to, cause } of idle) totals[cause] += to - from;
   return Object.entries(totals).filter(([, seconds]) => seconds >= IDLE_NAMED);
 }

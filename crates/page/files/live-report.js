@@ -44,7 +44,7 @@ export function liveReport(run) {
     scope: view.warmup ? warmupScope : null,
     key_metrics: [
       { label: "Requests", value: count(metrics.sent) },
-      { label: "Throughput", value: rate(metrics.sent / metrics.seconds) },
+      { label: "Throughput", value: rate(metrics.throughput) },
       { label: "Error rate", value: share(metrics.failures / metrics.ended) },
       { label: "p95 latency", value: duration(metrics.percentile(0.95)) },
       { label: "Peak VUs", value: count(run.peakVus) },

@@ -45,7 +45,7 @@ export function measuresOf({ plan, view, total, step, datacenter }) {
       ),
       marks: [
         ...(isCounted(plan) ? [{ name: "planned", value: m => planned(m) / m.seconds, ...dashed }] : []),
-        { name: "sent", value: m => m.sent / m.seconds, tone: "data", width: 1.75 },
+        { name: "sent", value: m => m.throughput, tone: "data", width: 1.75 },
         { name: "responses", value: m => m.answered / m.seconds, tone: "data", alpha: 0.13 },
       ],
     },
@@ -68,9 +68,11 @@ export function measuresOf({ plan, view, total, step, datacenter }) {
     },
     {
       title: "VUs",
-      height: 56, parts: 1, show: count, top: points => Math.ceil(most(m => m.users)(points)),
+      height: 56, parts: 1, show: count, top: points => Math.ceil(most(m => Math.max(m.users, step === ALL ? m.inFlight : 0))(points)),
       marks: [
         { name: "active", value: m => m.users, tone: "data", width: 1.5 },
+        // Results of earlier releases have none, and they are not known by step.
+        ...(step === ALL && total.inFlight ? [{ name: "requests in flight", value: m => m.inFlight, tone: "data", alpha: 0.13 }] : []),
         ...(hasPlannedVus ? [{ name: "planned", value: m => m.load / m.seconds, ...dashed }] : []),
         { name: "limit", value: () => plan.users },
       ],

@@ -37,7 +37,7 @@ const nameColumn = title => ({ title, kind: "label", cell: ({ name }) => ({ text
 /** @param {number} rank From 0 to 100. */
 const percentileColumn = (rank, title = "p" + rank) => numberColumn(title, duration, metrics => metrics.percentile(rank / 100));
 
-const THROUGHPUT_COLUMN = numberColumn("Throughput", rate, metrics => metrics.sent / metrics.seconds);
+const THROUGHPUT_COLUMN = numberColumn("Throughput", rate, metrics => metrics.throughput);
 const ERROR_RATE_COLUMN = numberColumn("Errors", share, metrics => metrics.failures / metrics.ended);
 
 const STEP_COLUMNS = [

@@ -2,9 +2,9 @@
 
 import { Chart, GUTTER } from "./chart.js";
 import { $, h, show } from "./dom.js";
-import { digits, duration, moment, share } from "./format.js";
+import { digits, duration, moment, share, timeOrigin } from "./format.js";
 import { latency, rowHead, svg, table } from "./parts.js";
-import { roundUp, timeTicks } from "./scale.js";
+import { roundUp, momentTicks } from "./scale.js";
 import { rankedSeries } from "./target-rank.js";
 import { shadeWarmup } from "./warmup.js";
 
@@ -191,7 +191,7 @@ export class TargetCharts {
         c.line(data.points, (/** @type {TargetPoint} */ point) => point.value, { tone: "data", width: 1.5 });
         if (this.cursor.at != null) c.upright(this.cursor.at, { tone: "ink" });
       });
-      if (c.foot) c.axis(timeTicks([this.run.span[0], this.run.span[1]], c.width / 70), moment);
+      if (c.foot) c.axis(momentTicks(this.run.span, c.width / 70, timeOrigin.seconds), moment);
     };
     const foot = this.#rows.size % TARGETS_SHOWN === 0 ? 22 : 0,
       range = () => [data.range[0], data.range[1] * 1.04],

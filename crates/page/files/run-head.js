@@ -38,7 +38,7 @@ function progress({ plan, view, stages, windows: { end } }, at) {
   if (isOver(view)) return `after ${span(end || view.elapsed)}${idle && ` (${idle})`}, ${day(plan.started, Date.now())} ${from} to ${to} UTC`;
   const now = view.state === "running" ? end : view.elapsed, // Without cores, no window arrives.
     [, , stage] = stages.findLast(([since, until]) => since < now && until > now - 1) ?? [],
-    until = view.ends && ` of ${span(view.ends)}`;
+    until = view.ends && ` of ${span(Math.max(0, view.ends - (view.origin ?? 0)))}`;
   return [moment(now), until, stage && ", " + stage.replace(/^to/, "ramp to")];
 }
 

@@ -3,6 +3,7 @@
 import { paintUnseen, painter } from "./chart.js";
 import { $, h, show } from "./dom.js";
 import { failed, onKeys, query, remember, report } from "./frame.js";
+import { timeOrigin } from "./format.js";
 import { chapters, inJob, testTime } from "./idle.js";
 import { drawLanes } from "./lanes.js";
 import { liveReport } from "./live-report.js";
@@ -59,6 +60,7 @@ class Run {
   }
   changed() {
     this.#known = {};
+    timeOrigin.seconds = this.view?.origin ?? 0;
     this.redraw();
   }
 

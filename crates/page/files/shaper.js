@@ -93,6 +93,7 @@ export class Shaper {
       seconds: seconds(d.length_ms),
       load: d.load,
       users: each(place => place.vus),
+      inFlight: each(place => place.in_flight ?? 0),
       busy: each(place => place.busy_share),
       lag: each(place => place.lag_ms),
       cells: d.cells.map(cell),
@@ -133,6 +134,7 @@ export class Shaper {
       late: d.generator_limited ? {} : null,
       lag: d.lag_p99_us / 1000,
       elapsed: seconds(d.elapsed_ms),
+      origin: seconds(d.load_started_ms ?? 0),
       idle: idleOf(d),
       ends: d.planned_ms == null ? null : seconds(d.planned_ms),
       iterations: d.iterations,
@@ -186,6 +188,7 @@ export class Shaper {
   summary(d) {
     const steps = [];
     for (const { name, latency_us } of d.steps) if (this.steps.has(name)) steps[this.steps.get(name)] = exact(latency_us);
+    const { setup_ms: setup = 0, teardown_ms: teardown = 0, requests: outside = 0 } = d.setup_and_teardown ?? {};
     const place = ({ name }) => exact(d.datacenters.find(place => place.name === name)?.latency_us);
     this.last = {
       state: d.tool_exit ? "finished" : { completed: "finished", cancelled: "stopped" }[d.status] ?? "failed",
@@ -193,8 +196,10 @@ export class Shaper {
       waits: null,
       thresholds: this.#thresholds(d.thresholds),
       lag: d.lag_us.p99 / 1000,
-      elapsed: seconds((d.waited_ms ?? 0) + d.duration_ms + (d.paused_ms ?? 0)),
+      elapsed: seconds((d.waited_ms ?? 0) + setup + d.duration_ms + (d.paused_ms ?? 0) + teardown),
+      origin: seconds(d.load_started_ms ?? 0),
       whole: {
+        outside,
         seconds: seconds(d.duration_ms),
         isCut: d.status !== "completed",
         lag: d.lag_us.p99 / 1000,

@@ -19,6 +19,8 @@ export class Figures {
   userSeconds = 0;
   longest = 0;
   busy = 0;
+  inFlight = 0; // The most requests in flight at the end of a window, of all steps.
+  outside = 0; // Requests of the setup and the teardown that `sent` includes, and `seconds` does not.
   lag = 0; // The highest p99 of all windows: that of all together is at most this, unless `isLagExact`.
   isLagExact = false;
   whole = null; // Exact percentiles, if these are the figures of a whole run that has ended.
@@ -32,6 +34,9 @@ export class Figures {
   }
   get answered() {
     return this.plan.causes.reduce((left, cause, i) => left - (cause.isAnswered ? 0 : this.failed[i]), this.requests);
+  }
+  get throughput() {
+    return (this.sent - this.outside) / this.seconds;
   }
   get users() {
     return this.userSeconds / this.seconds;
@@ -50,11 +55,14 @@ export class Figures {
       last = datacenter === ALL ? columns - 1 : datacenter;
     this.seconds += window.seconds;
     this.load += window.load * window.seconds;
+    let inFlight = 0;
     for (let d = Math.max(0, datacenter); d <= last; d++) {
+      inFlight += window.inFlight[d] ?? 0;
       this.busy = Math.max(this.busy, window.busy[d]);
       this.lag = Math.max(this.lag, window.lag[d]);
       this.#addCell(window, (step + 1) * columns + d);
     }
+    this.inFlight = Math.max(this.inFlight, inFlight);
     return this;
   }
   #addCell({ start, numbers }, cell) {
@@ -79,7 +87,7 @@ export class Figures {
     const { failed, histogram } = other;
     for (const name of ["seconds", "load", "planned", "sent", "ended", "requests", "writes", "userSeconds"])
       this[name] += other[name];
-    for (const name of ["longest", "busy", "lag"]) this[name] = Math.max(this[name], other[name]);
+    for (const name of ["longest", "busy", "lag", "inFlight"]) this[name] = Math.max(this[name], other[name]);
     for (let i = 0; i < failed.length; i++) this.failed[i] += failed[i];
     for (let i = 0; i < histogram.length; i++) this.histogram[i] += histogram[i];
     return this;
@@ -90,7 +98,7 @@ export class Figures {
  * Packs the cells of a window: those of all steps together, which are shown most of the time, then those of each
  * step, by datacenter. Single precision: seven digits are more than anyone reads.
  */
-function pack({ at, seconds, end = at + seconds, load, busy, lag }, cells) {
+function pack({ at, seconds, end = at + seconds, load, busy, lag, inFlight = busy.map(() => 0) }, cells) {
   const start = new Uint32Array(cells.length + 1),
     numbers = [];
   cells.forEach((cell, i) => {
@@ -100,7 +108,7 @@ function pack({ at, seconds, end = at + seconds, load, busy, lag }, cells) {
     }
     start[i + 1] = numbers.length;
   });
-  return { at, seconds, end, load, busy, lag, start, numbers: Float32Array.from(numbers) };
+  return { at, seconds, end, load, busy, lag, inFlight, start, numbers: Float32Array.from(numbers) };
 }
 
 export class Windows {
@@ -182,7 +190,7 @@ export class Windows {
     });
     const { seconds, load } = whole,
       time = { at: windows[0].at, end: windows.at(-1).end, seconds };
-    return pack({ ...time, load: load / seconds, busy: highest("busy"), lag: highest("lag") }, cells);
+    return pack({ ...time, load: load / seconds, busy: highest("busy"), lag: highest("lag"), inFlight: highest("inFlight") }, cells);
   }
 
   /** Everything that was counted in [from, to). */
@@ -203,7 +211,7 @@ export class Windows {
   }
   /** Windows only have buckets, and the last one is longer than the load was: the gate knows better. */
   #exactly(sum, step, datacenter) {
-    const { seconds, isCut, lag, all, steps, datacenters } = this.#whole,
+    const { seconds, outside = 0, isCut, lag, all, steps, datacenters } = this.#whole,
       isEverywhere = datacenter === ALL || datacenters.length === 1,
       part = seconds / sum.seconds;
     sum.seconds *= part;
@@ -211,6 +219,7 @@ export class Windows {
     // Planned VUs are those at the start of a window. And a plan goes on when its run is stopped.
     if (isCut || this.plan.counts === "users") sum.load *= part;
     if (isCut) sum.planned *= part;
+    if (step === ALL && isEverywhere) sum.outside = outside;
     if (isEverywhere) Object.assign(sum, { lag, isLagExact: true });
     sum.whole = step === ALL ? (isEverywhere ? all : datacenters[datacenter]) : isEverywhere ? steps[step] : null;
     return sum;

@@ -15,7 +15,7 @@ const plan = {
 };
 
 test("the charts mark the limit of the result, and no second one", () => {
-  assert.equal(limitMark(plan, { ramp: { holds: 20, fails: 22 } }, 30).at, 40);
+  assert.equal(limitMark(plan, { ramp: { holds: 20, holds_in_charts: 40, fails: 22 } }, 30).at, 40);
   assert.equal(limitMark(plan, { ramp: { holds: null, fails: 2 } }, 30), null);
   assert.equal(limitMark(plan, { report: { findings: [] } }, 30), null);
   assert.equal(limitMark(plan, {}, 30).at, 30);

@@ -130,7 +130,8 @@ impl Api {
         }
 
         if let Some(view) = view.as_deref() {
-            let error_table = charts.is_some().then(|| error_table(&view.errors));
+            let error_table =
+                charts.is_some().then(|| error_table(&view.errors, view.load_started_ms));
             encoded.push(self.sse_event(job, "view", &ViewEvent { view, error_table }));
         }
         Ok(update)

@@ -58,3 +58,80 @@ fn a_successful_setup_does_not_hide_that_the_whole_load_failed() {
     assert!(run.stdout.contains("all requests outside the setup and teardown failed"), "{run}");
     assert!(run.stderr.contains("main: 2 VUs × 2 iterations"), "{run}");
 }
+
+/// Runs a test against the practice server, and returns its JSON summary.
+fn summary_of(test: &str, exit_code: i32) -> serde_json::Value {
+    let world = World::new();
+    let target = world.target();
+    world.write("test.yaml", format!("target: {}{test}", target.url("")));
+
+    world.run(["run", "test.yaml", "--out", "json=summary.json"]).expect(exit_code);
+    hyperscale_testkit::read_json(&world.path("summary.json"))
+}
+
+#[test]
+fn a_time_window_counts_from_the_end_of_the_setup() {
+    let test = "
+setup:
+  - get: /json
+  - pause: 2s
+workflows:
+  calm:
+    load: { rate: 10/s, duration: 1s }
+    steps:
+      - get: /json
+  spike:
+    start_after: 1s
+    load: { rate: 10/s, duration: 1s }
+    steps:
+      - get: /status/500
+thresholds:
+  - expect: failed < 50%
+    during: 1s..2s
+";
+
+    let summary = summary_of(test, 99);
+
+    assert!(summary["thresholds"][0]["value"].as_f64() > Some(0.5), "{summary}");
+    assert!(summary["load_started_ms"].as_u64() >= Some(2_000), "{summary}");
+}
+
+#[test]
+fn rates_leave_out_the_time_and_the_requests_of_the_setup_and_the_teardown() {
+    let test = "
+setup:
+  - repeat:
+      times: 50
+      steps:
+        - get: /json
+  - pause: 1s
+workflows:
+  main:
+    load: { rate: 20/s, duration: 1s }
+    steps:
+      - get: /json
+teardown:
+  - pause: 1s
+  - get: /json
+thresholds:
+  - requests.rate > 0/s
+  - iterations.rate > 0/s
+";
+
+    let summary = summary_of(test, 0);
+
+    let outside = &summary["setup_and_teardown"];
+    assert_eq!(outside["requests"], 51);
+    assert!(
+        outside["setup_ms"].as_u64() >= Some(1_000)
+            && outside["teardown_ms"].as_u64() >= Some(1_000)
+    );
+
+    let metrics = summary["metrics"].as_array().unwrap();
+    let requests = metrics.iter().find(|metric| metric["name"] == "requests").unwrap();
+    let seconds = summary["duration_ms"].as_f64().unwrap() / 1e3;
+    let thresholds = &summary["thresholds"];
+    for rate in [&requests["values"]["rate"], &thresholds[0]["value"], &thresholds[1]["value"]] {
+        assert_eq!((rate.as_f64().unwrap() * seconds).round(), 20.0, "{summary}");
+    }
+}

@@ -41,7 +41,4 @@ pub struct ChartUpdate {
     pub target: Option<hyperscale_metrics::TargetMetrics>,
     /// Position for the next request.
     pub seen: ChartCursor,
-    /// Job time up to which a previous owner may have exported metrics; gates of 0.2.0 read it.
-    #[serde(default)]
-    pub inherited: Duration,
 }

@@ -114,6 +114,9 @@ pub struct ChartSource {
     pub datacenter: PartIndex,
     /// Active VUs.
     pub vus: u32,
+    /// The most requests in flight at the end of a window.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub in_flight: u32,
     /// Utilization of the busiest core, in thousandths.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub busiest_core: u16,
@@ -261,7 +264,10 @@ impl IntervalData for ChartPoint {
         let datacenter = delta.attempt.shard.part;
         self.add(datacenter, &window.stats, added_vus, window.busiest_core);
 
-        // Nodes before 0.2.0 report neither their load nor the starts of requests.
+        let source = self.source(datacenter);
+        source.in_flight = source.in_flight.saturating_add(window.in_flight);
+
+        // A window that was stored before 0.2.0 has neither its load nor the starts of requests.
         let reports_starts = window.load.is_some();
         for (step, part, stats) in window.stats.steps_and_parts() {
             let sent = if reports_starts { stats.started } else { stats.outcomes.total() };
@@ -285,6 +291,7 @@ impl IntervalData for ChartPoint {
         for source in &other.sources {
             let merged = self.source(source.datacenter);
             merged.vus = merged.vus.max(source.vus);
+            merged.in_flight = merged.in_flight.max(source.in_flight);
             merged.busiest_core = merged.busiest_core.max(source.busiest_core);
             merged.lag.merge(&source.lag);
             merged.iterations += source.iterations;

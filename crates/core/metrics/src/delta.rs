@@ -29,13 +29,13 @@ pub struct WindowStats {
     pub busiest_core: u16,
     /// Examples of failed requests.
     pub exchanges: Vec<Exchange>,
-    /// Failed requests by cause. Older nodes neither send nor forward them.
+    /// Failed requests by cause.
     #[serde(default, skip_serializing_if = "ErrorTable::is_empty")]
     pub errors: ErrorTable,
     /// Limits that slowed the most constrained core.
     #[serde(default)]
     pub strain: Strain,
-    /// Load accounting. Nodes before 0.2.0 neither send nor forward this and later fields.
+    /// Load accounting. A checkpoint from before 0.2.0 lacks this and later fields.
     #[serde(default)]
     pub load: Option<LoadCounts>,
     /// Requests in flight at the end of the window.
@@ -65,7 +65,7 @@ pub struct WindowStats {
     /// Saved values and failed requests, for the client's files.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub saved_rows: Vec<RowBatch>,
-    /// The worker that ran the attempt. The manager sets it, unless its release is too old.
+    /// The worker that ran the attempt. The manager sets it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub worker: Option<Box<WorkerLabel>>,
     /// The number of the job's windows that begin before the end of its warm-up. The gate that owns

@@ -102,12 +102,14 @@ fn migrate_result(
     current: Result<JobResult, ReadError>,
     untyped: impl FnOnce() -> Result<Value, ReadError>,
 ) -> Result<JobResult, ReadError> {
-    if let Ok(result) = &current
-        && result.plan.format != 1
-    {
-        RESULT_FORMAT.check(result.format, result.written_by.as_deref())?;
-        return current;
-    }
+    let current = match current {
+        Ok(mut result) if result.plan.format != 1 => {
+            RESULT_FORMAT.check(result.format, result.written_by.as_deref())?;
+            result.locate_ramp_limit();
+            return Ok(result);
+        }
+        other => other,
+    };
 
     let json = untyped()?;
     if let Ok(Stamp { format, written_by }) = Stamp::deserialize(&json) {

@@ -144,7 +144,7 @@ pub struct ChartWindow {
     pub length_ms: u64,
     /// Planned load, in the plan's unit.
     pub load: f64,
-    /// VUs, busiest core, and lag of each datacenter; null if it did not report.
+    /// VUs, requests in flight, busiest core, and lag of each datacenter; null if it did not report.
     #[cfg_attr(feature = "schemas", schemars(with = "hyperscale_model::opaque::Array"))]
     pub datacenters: Vec<Option<ChartDatacenter>>,
     /// Metrics by step and datacenter. `latency` contains buckets, each followed by its count: 16
@@ -178,6 +178,10 @@ pub fn metrics_over_time(
 pub struct ChartDatacenter {
     /// Active VUs.
     pub vus: u32,
+    /// Requests that had started and not ended at the end of the window. Results of 0.3.0 and
+    /// earlier lack it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub in_flight: Option<u32>,
     /// Utilization of the busiest core, from 0 to 1.
     pub busy_share: f64,
     /// 99th percentile of the schedule lag.

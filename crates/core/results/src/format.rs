@@ -213,7 +213,7 @@ pub fn shortened_name(name: &str, width: usize) -> String {
     name.chars().take(start).chain(['…']).chain(end).collect()
 }
 
-/// Formats a job time, as in `+02:14`.
+/// Formats a time since some start, as in `+02:14`.
 #[must_use]
 pub fn job_time(millis: u64) -> String {
     let seconds = millis / 1_000;
@@ -221,6 +221,15 @@ pub fn job_time(millis: u64) -> String {
         format!("+{}:{:02}:{:02}", seconds / 3_600, seconds / 60 % 60, seconds % 60)
     } else {
         format!("+{:02}:{:02}", seconds / 60, seconds % 60)
+    }
+}
+
+/// Formats a job time as the time since the load started. A time in the setup is negative.
+#[must_use]
+pub fn moment(job_ms: u64, load_started_ms: u64) -> String {
+    match job_ms.checked_sub(load_started_ms) {
+        Some(since_start) => job_time(since_start),
+        None => job_time((load_started_ms - job_ms).next_multiple_of(1_000)).replacen('+', "-", 1),
     }
 }
 

@@ -101,8 +101,8 @@ pub use crate::comparison::{Change, Comparison, Mismatch, MismatchKind, short_pe
 pub use crate::connections::ConnectionSummary;
 pub use crate::errors::ErrorSummary;
 pub use crate::format::{
-    aligned_duration, amount, bytes, count, decimal, duration, job_time, length, plain, pluralize,
-    rate, share, shortened, shortened_name, us, utc,
+    aligned_duration, amount, bytes, count, decimal, duration, job_time, length, moment, plain,
+    pluralize, rate, share, shortened, shortened_name, us, utc,
 };
 pub use crate::generator::GeneratorView;
 pub use crate::idle::{DatacenterSkew, IdleView, workflows_without_requests};

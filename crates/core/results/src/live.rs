@@ -23,6 +23,10 @@ pub struct LiveView {
     pub state: JobState,
     /// Milliseconds since the start of the job.
     pub elapsed_ms: u64,
+    /// The job time at which the load started, after any wait and the setup. Until then, it
+    /// follows `elapsed_ms`.
+    #[serde(default)]
+    pub load_started_ms: u64,
     /// Planned duration in milliseconds; null while only fixed numbers of iterations are left.
     pub planned_ms: Option<u64>,
     /// Planned number of iterations, if it is fixed for all workflows.
@@ -111,6 +115,14 @@ pub struct LiveView {
     /// What some of the load is waiting for, such as `cores` or `a worker that can run Python`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waiting_for: Option<String>,
+}
+
+impl LiveView {
+    /// Formats a job time as the time since the load started.
+    #[must_use]
+    pub fn moment(&self, job_ms: u64) -> String {
+        crate::moment(job_ms, self.load_started_ms)
+    }
 }
 
 /// Formats one of a view's rates, or `no data` while a worker is not reporting.

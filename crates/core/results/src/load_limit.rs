@@ -12,6 +12,9 @@ pub struct Ramp {
     pub unit: RampUnit,
     /// The highest load at which the thresholds passed; null if no load is known to pass.
     pub holds: Option<f64>,
+    /// The same load in the unit of the charts, which can be requests per second.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub holds_in_charts: Option<f64>,
     /// The load from which they failed, if they did.
     pub fails: Option<f64>,
     /// The result as a sentence.

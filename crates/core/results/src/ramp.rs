@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use hyperscale_metrics::LoadCause;
-use hyperscale_plan::{Load, Split, Threshold, Workflow};
+use hyperscale_plan::{Load, LoadKind, PlannedLoad, Split, Threshold};
 
 use crate::format::{pluralize, rate};
 use crate::idle::IdleView;
@@ -61,21 +61,24 @@ impl<'a> LoadCurve<'a> {
     /// The total load at a job time, over the selected workflows that have this unit.
     pub(crate) fn at(&self, ms: u64) -> f64 {
         let JobResult { plan, workflow_starts_ms, summary, .. } = self.result;
-        let load = |(Workflow { load, .. }, start): (&Workflow, &Option<u64>)| {
-            let at = Duration::from_millis(ms.checked_sub((*start)?)?);
-            match self.unit {
-                _ if at >= load.duration() || load.iterations().is_some() => None,
-                RampUnit::IterationsPerSecond => Some(load.arrivals()?.rate_at(at)),
-                RampUnit::Vus => load.vus_at(at).map(f64::from),
-            }
+        let kind = match self.unit {
+            RampUnit::IterationsPerSecond => LoadKind::Arrivals,
+            RampUnit::Vus => LoadKind::Looping,
         };
 
+        let mut sum = 0.0;
+        for (index, (workflow, start_ms)) in
+            plan.workflows.iter().zip(workflow_starts_ms).enumerate()
+        {
+            let is_selected =
+                self.workflow.is_none_or(|only| only == index) && workflow.load.kind() == kind;
+            if let Some(start_ms) = start_ms.filter(|_| is_selected) {
+                let planned = PlannedLoad::new(&workflow.load, Duration::from_millis(start_ms));
+                sum += planned.intensity(Duration::from_millis(ms));
+            }
+        }
+
         let copies = if plan.run.split == Split::Each { summary.datacenters.len() } else { 1 };
-        let mut workflows = plan.workflows.iter().zip(workflow_starts_ms);
-        let sum: f64 = match self.workflow {
-            Some(index) => workflows.nth(index).and_then(load).unwrap_or(0.0),
-            None => workflows.filter_map(load).sum(),
-        };
         sum * f64::from(u32::try_from(copies).unwrap_or(u32::MAX))
     }
 
@@ -88,6 +91,18 @@ impl<'a> LoadCurve<'a> {
 
         let mean = area / time.max(1e-3);
         if self.unit == RampUnit::Vus { mean.round() } else { (mean * 10.0).round() / 10.0 }
+    }
+
+    /// The planned load of the charts at the time when the curve first reaches `load`.
+    fn in_chart_unit(&self, load: f64) -> Option<f64> {
+        if self.unit == RampUnit::Vus {
+            return Some(load);
+        }
+
+        self.result.charts.windows.iter().find_map(|window| {
+            let reached = self.at(window.at_ms + window.length_ms / 2);
+            (reached >= load).then(|| (window.load * load / reached * 10.0).round() / 10.0)
+        })
     }
 
     /// The time that a change of the load takes to reach all steps. The last step of an iteration
@@ -161,6 +176,18 @@ impl LoadLevel {
     }
 }
 
+impl JobResult {
+    /// Adds [`Ramp::holds_in_charts`] to a result that was stored without it.
+    pub fn locate_ramp_limit(&mut self) {
+        let ramp = self.summary.ramp.as_ref().filter(|ramp| ramp.holds_in_charts.is_none());
+        let located = ramp.and_then(|ramp| LoadCurve::of(self)?.in_chart_unit(ramp.holds?));
+
+        if let Some(ramp) = &mut self.summary.ramp {
+            ramp.holds_in_charts = ramp.holds_in_charts.or(located);
+        }
+    }
+}
+
 impl Ramp {
     /// Evaluates each period of a ramp separately. If most later periods pass, failing ones are
     /// mentioned but do not set the limit. `series` counts each request at the time at which it was
@@ -209,6 +236,7 @@ impl Ramp {
         Some(Self {
             unit: curve.unit,
             holds,
+            holds_in_charts: holds.and_then(|holds| curve.in_chart_unit(holds)),
             // If the generator or the cluster was the limit, no load is known to fail.
             fails: limit.filter(|limit| limit.has_target_failed()).map(|limit| limit.load),
             text: describe_ramp(&curve, holds, &levels[..limit_index], limit),

@@ -95,6 +95,10 @@ pub struct Summary {
     /// Present if the test has a setup or a teardown, and `duration_ms` does not include them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub setup_and_teardown: Option<SetupAndTeardown>,
+    /// The job time at which the load started, after any wait and the setup. Reports for people count
+    /// their times from here.
+    #[serde(default)]
+    pub load_started_ms: u64,
     /// Time before and between workflows, in which the job waited for cores and prepared.
     #[serde(default)]
     pub waited_ms: u64,
@@ -301,6 +305,7 @@ impl Summary {
             // The gate, the analysis of the series, or a comparison fills these in later.
             unjudged_failures: None,
             setup_and_teardown: None,
+            load_started_ms: 0,
             waited_ms: 0,
             paused_ms: 0,
             apart: None,

@@ -39,6 +39,9 @@ const STEP_COLUMNS: [&str; 19] = [
 ];
 /// Columns for the tags and the checks of a row.
 const CHECK_COLUMNS: &str = "tags,checks_passed,checks_failed,checks";
+/// The last columns, which count requests by their start.
+const SENT_COLUMNS: [&str; 3] = ["sent", "sent_per_second", "in_flight"];
+
 /// Aggregates of custom metrics, by name.
 const AGGREGATES: [&str; 13] = [
     "count", "rate", "share", "last", "min", "avg", "med", "max", "sd", "p90", "p95", "p99",
@@ -55,6 +58,9 @@ const AGGREGATES: [&str; 13] = [
 /// last rows are those of each of them, with `STEP{datacenter=NAME}` for the step. `vus` and
 /// `busiest_core_permille` are those of the whole window and repeat in each of its rows. A run that
 /// was compared with a baseline has one more column, `baseline`.
+///
+/// `requests` counts requests when they end, and `sent` when they start. `in_flight` is that of the
+/// whole window.
 #[must_use]
 pub fn csv(result: &JobResult) -> String {
     let mut writer = SeriesWriter::new(result);
@@ -77,6 +83,14 @@ struct SeriesWriter<'a> {
     /// The `baseline` field of the next row, or `None` if there is no such column. Only the first
     /// row has the comparison, so the string is empty afterwards.
     baseline: Option<String>,
+}
+
+/// The requests that started in a window.
+#[derive(Clone, Copy)]
+struct Sent {
+    requests: u64,
+    length_ms: u64,
+    in_flight: u32,
 }
 
 impl<'a> SeriesWriter<'a> {
@@ -102,6 +116,9 @@ impl<'a> SeriesWriter<'a> {
         if self.baseline.is_some() {
             self.field(&"baseline");
         }
+        for column in SENT_COLUMNS {
+            self.field(&column);
+        }
         self.text.push('\n');
     }
 
@@ -110,6 +127,7 @@ impl<'a> SeriesWriter<'a> {
     fn write_step_rows(&mut self, point: &SeriesPoint) {
         let plan = &self.result.plan;
         let mut unwritten_checks = checks_by_step(plan, point);
+        let in_flight = in_flight_at(self.result, point.at_ms);
 
         // A locustfile names its requests while it runs. Each name is recorded as a part of a step,
         // and gets a row instead of that step.
@@ -122,8 +140,8 @@ impl<'a> SeriesWriter<'a> {
         for (index, part, stats) in rows {
             // Only the first row of a step gets its checks, so that they are counted once.
             let checks = unwritten_checks.remove(&index).unwrap_or_default();
-            // A step whose requests have only started has nothing to show yet.
-            if stats.outcomes.total() + stats.retries == 0 && checks.is_empty() {
+            let has_results = stats.outcomes.total() + stats.retries > 0 || !checks.is_empty();
+            if !has_results && stats.started == 0 {
                 continue;
             }
 
@@ -131,14 +149,25 @@ impl<'a> SeriesWriter<'a> {
             let name =
                 if is_in_plan { plan.names().step_or_part(index, part) } else { String::new() };
             self.start_row(point.at_ms, point.length_ms, &name);
-            self.write_step_fields(point, stats);
+            self.write_step_fields(point, stats, has_results);
             self.skip_fields(AGGREGATES.len());
-            self.end_row(&step_tags(plan, index), &checks);
+            self.write_checks(&step_tags(plan, index), &checks);
+            self.end_row(in_flight.map(|in_flight| Sent {
+                requests: stats.started,
+                length_ms: point.length_ms,
+                in_flight,
+            }));
         }
     }
 
-    /// Writes the [`STEP_COLUMNS`] and the outcomes.
-    fn write_step_fields(&mut self, point: &SeriesPoint, stats: &StepStats<SparseHistogram>) {
+    /// Writes the [`STEP_COLUMNS`] and the outcomes. A step whose requests have only started has no
+    /// results yet, and so no latencies.
+    fn write_step_fields(
+        &mut self,
+        point: &SeriesPoint,
+        stats: &StepStats<SparseHistogram>,
+        has_results: bool,
+    ) {
         let requests = stats.outcomes.total();
         self.field(&requests);
         self.field(&stats.outcomes.failed());
@@ -154,7 +183,7 @@ impl<'a> SeriesWriter<'a> {
         for micros in
             [min, mean, p50, p90, p95, p99, p99_9, max, service_time.p50, service_time.p99]
         {
-            self.field(&micros);
+            if has_results { self.field(&micros) } else { self.skip_fields(1) }
         }
 
         self.field(&point.vus);
@@ -174,7 +203,8 @@ impl<'a> SeriesWriter<'a> {
             self.start_row(point.at_ms, point.length_ms, &name);
             self.skip_fields(STEP_COLUMNS.len() + Outcome::ALL.len());
             self.write_aggregates(values, Duration::from_millis(point.length_ms));
-            self.end_row(&key.tags.iter().collect(), &BTreeMap::new());
+            self.write_checks(&key.tags.iter().collect(), &BTreeMap::new());
+            self.end_row(None);
         }
     }
 
@@ -200,7 +230,8 @@ impl<'a> SeriesWriter<'a> {
             plan.steps.iter().map(|step| (step.name.as_str(), &step.tags)).collect();
 
         for window in &charts.windows {
-            for cell in window.cells.iter().filter(|cell| cell.requests > 0) {
+            for cell in window.cells.iter().filter(|cell| cell.requests > 0 || cell.sent > Some(0))
+            {
                 let index = usize::from(cell.datacenter);
                 let datacenter =
                     charts.datacenters.get(index).map_or("", |datacenter| &datacenter.name);
@@ -212,7 +243,14 @@ impl<'a> SeriesWriter<'a> {
                 self.write_datacenter_fields(cell, window.length_ms, generator);
                 self.write_datacenter_outcomes(cell);
                 self.skip_fields(AGGREGATES.len());
-                self.end_row(&tags.unwrap_or_default(), &cell.checks);
+                self.write_checks(&tags.unwrap_or_default(), &cell.checks);
+
+                let counts = cell.sent.zip(generator.and_then(|generator| generator.in_flight));
+                self.end_row(counts.map(|(sent, in_flight)| Sent {
+                    requests: sent,
+                    length_ms: window.length_ms,
+                    in_flight,
+                }));
             }
         }
     }
@@ -278,7 +316,11 @@ impl<'a> SeriesWriter<'a> {
 
     /// Writes the [`CHECK_COLUMNS`] and the baseline. Names are free text, so tags and checks are
     /// JSON.
-    fn end_row(&mut self, tags: &BTreeMap<&str, &str>, checks: &BTreeMap<String, CheckCounts>) {
+    fn write_checks(
+        &mut self,
+        tags: &BTreeMap<&str, &str>,
+        checks: &BTreeMap<String, CheckCounts>,
+    ) {
         if tags.is_empty() {
             self.skip_fields(1);
         } else {
@@ -296,6 +338,17 @@ impl<'a> SeriesWriter<'a> {
         if let Some(comparison) = self.baseline.as_mut().map(std::mem::take) {
             self.field(&csv_field(&comparison));
         }
+    }
+
+    /// Writes the [`SENT_COLUMNS`], if a row has them.
+    fn end_row(&mut self, sent: Option<Sent>) {
+        if let Some(Sent { requests, length_ms, in_flight }) = sent {
+            self.field(&requests);
+            self.field(&nine_digits(per_second(requests, length_ms)));
+            self.field(&in_flight);
+        } else {
+            self.skip_fields(SENT_COLUMNS.len());
+        }
         self.text.push('\n');
     }
 
@@ -308,6 +361,15 @@ impl<'a> SeriesWriter<'a> {
     fn skip_fields(&mut self, count: usize) {
         self.text.extend(std::iter::repeat_n(',', count));
     }
+}
+
+/// The requests in flight at the end of a window, in all datacenters. Results of 0.3.0 and earlier
+/// do not have them.
+fn in_flight_at(result: &JobResult, at_ms: u64) -> Option<u32> {
+    let windows = &result.charts.windows;
+    let window = &windows[windows.binary_search_by_key(&at_ms, |window| window.at_ms).ok()?];
+    let counts = window.datacenters.iter().flatten().map(|datacenter| datacenter.in_flight);
+    counts.reduce(|sum, count| Some(sum? + count?))?
 }
 
 /// The tags of a step. They override those of a script's options and scenario.

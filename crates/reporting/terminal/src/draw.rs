@@ -94,7 +94,7 @@ fn job_screen(view: &LiveView, state: &State, width: usize, height: usize) -> Ve
 /// The default panel. Each of its parts gets the room that the more important ones above it leave.
 fn steps_panel(view: &LiveView, state: &State, width: usize, room: usize) -> Vec<Line<'static>> {
     // Thresholds get at most half of the room, so that they cannot hide all steps.
-    let mut lines = threshold_grid(&view.thresholds, width, (room / 2).max(1));
+    let mut lines = threshold_grid(view, width, (room / 2).max(1));
     lines.extend(step_table(view, width, room.saturating_sub(lines.len())));
     lines.extend(step_errors(view, width, room.saturating_sub(lines.len())));
 

@@ -65,6 +65,7 @@ pub(crate) struct ChartSample {
     pub(crate) at_ms: u64,
     pub(crate) request_rate: f64,
     pub(crate) p95_us: f64,
+    pub(crate) in_flight: f64,
 }
 
 /// Something that happened to the job, such as the loss of a worker.
@@ -119,7 +120,8 @@ impl State {
     pub fn on_view(&mut self, view: LiveView) {
         self.connection_problem = None;
         self.history.push_back(ChartSample {
-            at_ms: view.elapsed_ms,
+            at_ms: view.elapsed_ms.saturating_sub(view.load_started_ms),
+            in_flight: u32::try_from(view.in_flight).unwrap_or(u32::MAX).into(),
             request_rate: view.request_rate,
             p95_us: view.recent.last().map_or(0.0, |(_, _, p95)| *p95),
         });

@@ -117,6 +117,8 @@ pub(super) struct Lines {
     interrupt: Interrupt,
     /// The job time of the latest progress line.
     last_ms: u64,
+    /// The job time from which events count, as of the last view.
+    load_started_ms: u64,
     interrupts: u32,
     /// The last error, so that it is printed only once. The next event clears it.
     last_error: String,
@@ -129,6 +131,7 @@ impl Lines {
             is_quiet,
             interrupt,
             last_ms: 0,
+            load_started_ms: 0,
             interrupts: 0,
             last_error: String::new(),
             wait_notice: WaitNotice::default(),
@@ -156,11 +159,17 @@ impl Lines {
         self.last_error.clear();
         // A wait for a datacenter without a reason looks like a hang.
         if !self.is_quiet || kind == "datacenter" {
-            say(&format!("{} {}", job_time(*at_ms), plain(text)));
+            say(&format!(
+                "{} {}",
+                job_time(at_ms.saturating_sub(self.load_started_ms)),
+                plain(text)
+            ));
         }
     }
 
     fn view(&mut self, view: &LiveView) {
+        self.load_started_ms = view.load_started_ms;
+
         // Without `--quiet`, an event has already explained the wait.
         if self.is_quiet
             && let Some(reason) =
@@ -186,8 +195,8 @@ fn progress_line(view: &LiveView) -> String {
     // The planned duration is shown without the plus sign of a job time.
     let planned = view
         .planned_ms
-        .map_or_else(String::new, |planned| format!(" of {}", &job_time(planned)[1..]));
-    let time = job_time(view.elapsed_ms);
+        .map_or_else(String::new, |planned| format!(" of {}", &view.moment(planned)[1..]));
+    let time = view.moment(view.elapsed_ms);
     let LiveView { vus, vus_max, .. } = view;
     let line = format!("{time}{planned}  VUs {vus}/{vus_max}  requests {}", count(view.requests));
 

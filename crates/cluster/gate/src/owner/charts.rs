@@ -46,13 +46,7 @@ impl OwnedJob {
         let target =
             if is_target_due { self.statistics.scraped.values().map(rounded) } else { None };
 
-        ChartUpdate {
-            plan,
-            windows,
-            target,
-            seen: cursor,
-            inherited: self.exporting.inherited.at_most,
-        }
+        ChartUpdate { plan, windows, target, seen: cursor }
     }
 
     /// The complete windows that are new or changed since `seen`, up to [`CHART_CELLS_MAX`], and

@@ -70,7 +70,7 @@ impl Gate {
         let text = format!(
             "{worker} kept sending after its last report; {} is missing load from +{:.1} s",
             workflow.name,
-            gap.at.as_secs_f64()
+            gap.since_load_start.as_secs_f64()
         );
         self.add_job_event(now, shard.job, "gap", text);
     }

@@ -166,6 +166,7 @@ impl Gate {
             name: state.name.clone(),
             state: self.job_state(job, state),
             elapsed_ms: millis(elapsed),
+            load_started_ms: millis(clock.origin()),
             planned_ms: owned.expected_end(clock, elapsed).map(millis),
             // There is a total only if every workflow has a known number of iterations.
             planned_iterations: plan

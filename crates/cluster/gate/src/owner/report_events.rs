@@ -128,7 +128,7 @@ fn gap_event(
     let Workflow { name, load, .. } = plan.workflow(gap.attempt.shard.workflow)?;
 
     let why = format!("{} ({worker})", gap.cause.description().sentence);
-    let from = gap.at.as_secs_f64();
+    let from = gap.since_load_start.as_secs_f64();
 
     let (kind, text) = match (load, gap.cause) {
         (_, LoadCause::Moved) => return Some(move_event(report, name, worker)),

@@ -13,7 +13,7 @@ use hyperscale_results::timeline::{Clock, JobProgress, StageView};
 use hyperscale_results::{
     AccountView, Charts, DatacenterFigures, DatacenterSkew, GapView, GeneratorSaturation, IdleView,
     JobNames, JobResult, RESULT_FORMAT, SeriesPoint, Summary, SummaryInput, UnjudgedFailures,
-    job_time, max_missing, unreached_peak, verdict,
+    max_missing, moment, unreached_peak, verdict,
 };
 use hyperscale_wire::RowsUsed;
 
@@ -77,8 +77,10 @@ impl Gate {
         }
 
         let length = owned.statistics.series().newest();
-        let reason =
-            format!("the gate was lost, and the metrics end at {}", job_time(millis(length)));
+        let reason = format!(
+            "the gate was lost, and the metrics end at {}",
+            moment(millis(length), millis(owned.live_timeline(&state, length).clock().origin()))
+        );
         let mut copy = owned.interim(reason.clone());
         copy.add_job_event(length, "ended", reason);
         // The result is incomplete, because it lacks the metrics that have not arrived yet.
@@ -243,6 +245,7 @@ impl OwnedJob {
         };
 
         let mut summary = Summary {
+            load_started_ms: millis(clock.origin()),
             waited_ms: millis(clock.test.idle_time(IdleCause::Waiting)),
             paused_ms: millis(clock.test.idle_time(IdleCause::Paused)),
             // These failures are only shown if they are a significant fraction of some workflow's

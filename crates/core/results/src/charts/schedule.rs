@@ -188,6 +188,8 @@ fn datacenter_metrics(point: &ChartPoint, index: usize) -> Option<ChartDatacente
     let source = point.sources.iter().find(|source| usize::from(source.datacenter.0) == index)?;
     Some(ChartDatacenter {
         vus: source.vus,
+        // Only metrics that count the starts of requests know which are in flight.
+        in_flight: point.cells.iter().all(|cell| cell.sent.is_some()).then_some(source.in_flight),
         busy_share: f64::from(source.busiest_core) / 1e3,
         lag_ms: as_ms(source.lag.percentile(99.0)),
         iterations: source.iterations,

@@ -62,6 +62,7 @@ mod tests {
         aborted.cause_kind = Some("threshold".to_owned());
         aborted.duration_ms = 4_030;
         aborted.ramp = Some(Ramp {
+            holds_in_charts: None,
             unit: RampUnit::IterationsPerSecond,
             holds: Some(20.0),
             fails: Some(50.0),

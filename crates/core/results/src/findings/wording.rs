@@ -15,7 +15,7 @@ use super::plateau::Plateau;
 use super::rises::{LATENCY_FACTOR, Rise, Subject};
 use super::target_metrics::{MetricChange, changed_metrics};
 use crate::breakdown::{NAMED_FROM, NAMED_MAX, TimingGrowth, mean_request_us, phases_us};
-use crate::format::{job_time, length, pluralize, rate, share, us};
+use crate::format::{length, moment, pluralize, rate, share, us};
 use crate::period::{PeriodStats, known_success_latency};
 use crate::ramp::LoadCurve;
 use crate::result::{JobResult, SeriesPoint};
@@ -49,7 +49,7 @@ impl Wording<'_> {
     pub(super) fn outage(&self, group: &[&Outage]) -> String {
         let outage = group[0];
         let names = self.subject_names(group.iter().map(|outage| &outage.subject));
-        let at = job_time(outage.time_ms.start);
+        let at = self.moment(outage.time_ms.start);
 
         let event = match outage.kind {
             OutageKind::Errors => {
@@ -72,9 +72,9 @@ impl Wording<'_> {
         let test_end_ms = last_request.map_or(0, |point| point.at_ms);
         match outage.recovered_ms {
             Some(end_ms) if outage.kind == OutageKind::Overload => {
-                format!("{event} Requests succeeded again at {}.", job_time(end_ms))
+                format!("{event} Requests succeeded again at {}.", self.moment(end_ms))
             }
-            Some(end_ms) => format!("{event} The target recovered at {}.", job_time(end_ms)),
+            Some(end_ms) => format!("{event} The target recovered at {}.", self.moment(end_ms)),
             None if group.iter().any(|outage| outage.time_ms.end + EDGE_MS >= test_end_ms) => {
                 format!("{event} The target did not recover before the test ended.")
             }
@@ -236,12 +236,12 @@ impl Wording<'_> {
     /// Says what rose, when, where, and by how much. It has no final period.
     fn headline(&self, rise: &Rise) -> String {
         let name = self.name(&rise.subject);
-        let at = job_time(rise.onset_ms.start);
+        let at = self.moment(rise.onset_ms.start);
         let load = self.ramp_load_clause(rise).unwrap_or_default();
 
         let Levels { statistic, normal, high } = Levels::of(rise);
         let until =
-            rise.recovered_ms.map(|at| format!(" until {}", job_time(at))).unwrap_or_default();
+            rise.recovered_ms.map(|at| format!(" until {}", self.moment(at))).unwrap_or_default();
         let verb = if is_spike(rise) { "spiked" } else { "rose" };
         let event = format!("{verb} at {at} in {name}{load}");
         let change = format!("went from {normal} to {high}{until}");
@@ -252,6 +252,10 @@ impl Wording<'_> {
         } else {
             format!("Latency {event}: {statistic} of successful requests {change}")
         }
+    }
+
+    fn moment(&self, job_ms: u64) -> String {
+        moment(job_ms, self.result.summary.load_started_ms)
     }
 
     fn name(&self, subject: &Subject) -> String {

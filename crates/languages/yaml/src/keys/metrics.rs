@@ -56,13 +56,13 @@ pub(super) static THRESHOLD: Section = Section {
             "after",
             Duration,
             "0s",
-            "Delays the evaluation of the threshold until the test has run for this time",
+            "Delays the evaluation of the threshold until the load has run for this time",
         ),
         key(
             "during",
             Text,
             "",
-            "Evaluates only this period of the test. A request belongs to the period if it was scheduled to start in the period",
+            "Evaluates only this period, counted from the start of the load. A request belongs to the period if it was scheduled to start in the period",
         ),
         key(
             "for",

@@ -18,7 +18,7 @@ const DISTINCT_REASONS_MAX: usize = 4;
 /// The table of failed requests, for a running or a finished job. Each row is one cause of failure
 /// in one step. A narrow view puts the `Detail` below its row.
 #[must_use]
-pub fn error_table(errors: &[ErrorSummary]) -> Table {
+pub fn error_table(errors: &[ErrorSummary], load_started_ms: u64) -> Table {
     let columns = [
         ("Step", Label),
         ("Error", Label),
@@ -35,15 +35,14 @@ pub fn error_table(errors: &[ErrorSummary]) -> Table {
         // An example is useless if it is empty or only repeats the cause.
         let examples = [&error.recent_example, &error.first_example];
         let example = examples.into_iter().find(|example| !error.cause.contains(example.as_str()));
-        // `fraction` is relative to the step's completed requests. The times count from the job's
-        // start.
+        // `fraction` is relative to the step's completed requests.
         table.rows.push(vec![
             Cell::text(&error.step),
             Cell::text(&error_name(error)),
             Cell::count(error.count),
             Cell::fraction(error.fraction),
-            Cell::job_time(error.first_ms),
-            Cell::job_time(error.last_ms),
+            Cell::moment(error.first_ms, load_started_ms),
+            Cell::moment(error.last_ms, load_started_ms),
             Cell::text(example.map_or("", String::as_str)),
         ]);
     }

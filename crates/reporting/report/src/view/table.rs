@@ -3,7 +3,7 @@
 #![expect(clippy::cast_precision_loss, reason = "the values only sort rows")]
 
 use hyperscale_metrics::Unit;
-use hyperscale_results::{Latency, amount, count, job_time, plain, share, us};
+use hyperscale_results::{Latency, amount, count, moment, plain, share, us};
 use serde::Serialize;
 
 /// The text of a value that was not measured.
@@ -80,9 +80,11 @@ impl Cell {
         Self { text: us(micros), value: Some(micros) }
     }
 
-    pub(super) fn job_time(millis: Option<u64>) -> Self {
+    pub(super) fn moment(millis: Option<u64>, load_started_ms: u64) -> Self {
         match millis {
-            Some(millis) => Self { text: job_time(millis), value: Some(millis as f64) },
+            Some(millis) => {
+                Self { text: moment(millis, load_started_ms), value: Some(millis as f64) }
+            }
             None => Self::text(UNKNOWN),
         }
     }

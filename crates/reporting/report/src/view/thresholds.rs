@@ -1,7 +1,7 @@
 //! The thresholds of a report.
 
 use hyperscale_metrics::Unit;
-use hyperscale_results::{ThresholdView, amount, job_time, nine_digits, plain};
+use hyperscale_results::{ThresholdView, amount, moment, nine_digits, plain};
 use serde::Serialize;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -41,7 +41,11 @@ pub(crate) struct ThresholdRow {
 
 /// One row for each threshold. `not_judged` is the reason why a threshold is inconclusive. A row
 /// does not repeat a reason that the headline or the previous inconclusive row has given.
-pub(super) fn rows(thresholds: &[ThresholdView], headline: &str) -> Vec<ThresholdRow> {
+pub(super) fn rows(
+    thresholds: &[ThresholdView],
+    headline: &str,
+    load_started_ms: u64,
+) -> Vec<ThresholdRow> {
     let mut rows = Vec::new();
     let mut previous_reason = None;
     for threshold in thresholds {
@@ -59,7 +63,7 @@ pub(super) fn rows(thresholds: &[ThresholdView], headline: &str) -> Vec<Threshol
             && let Some(since_ms) = threshold.broken_since_ms
         {
             // The threshold has been failing since this time, which counts from the job's start.
-            remarks.push(format!("detected at {}", job_time(since_ms)));
+            remarks.push(format!("detected at {}", moment(since_ms, load_started_ms)));
         }
         // Hyperscale adds implicit thresholds, such as a limit on failed iterations. They can fail
         // a test, but cannot make it pass.

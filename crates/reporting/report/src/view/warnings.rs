@@ -6,7 +6,7 @@ use hyperscale_metrics::{LoadCause, Side};
 use hyperscale_model::Outcome;
 use hyperscale_results::{
     AccountView, GapView, GeneratorView, JobResult, PeriodStats, StepSummary, Summary, duration,
-    job_time, plain, pluralize, share,
+    moment, plain, pluralize, share,
 };
 
 use crate::failures::loops_at_max;
@@ -31,7 +31,7 @@ pub(super) fn beside_headline(result: &JobResult, headline: &str) -> Vec<String>
     // the planned load was not sent.
     let mut warnings: Vec<String> =
         summary.account.iter().flat_map(|account| load_texts(account, headline)).collect();
-    warnings.extend(summary.gaps.iter().map(gap_text));
+    warnings.extend(summary.gaps.iter().map(|gap| gap_text(gap, summary.load_started_ms)));
     // `apart` says that a datacenter ran later than the others, which the verdict may already say.
     if summary.apart != summary.inconclusive {
         warnings.extend(summary.apart.clone());
@@ -98,8 +98,8 @@ pub(super) fn limited(sentences: impl Iterator<Item = String>) -> Vec<String> {
     sentences
 }
 
-fn gap_text(gap: &GapView) -> String {
-    let mut text = format!("gap at {}", job_time(gap.from_ms));
+fn gap_text(gap: &GapView, load_started_ms: u64) -> String {
+    let mut text = format!("gap at {}", moment(gap.from_ms, load_started_ms));
     // A handover has no length: VUs end one by one while the next worker starts them.
     if gap.from_ms < gap.to_ms {
         text += &format!(" for {}", duration(Duration::from_millis(gap.to_ms - gap.from_ms)));

@@ -25,6 +25,12 @@ const THROUGHPUT_CHART: BarChart = BarChart {
 const LATENCY_CHART: BarChart =
     BarChart { title: "latency p95", value_of: |sample| sample.p95_us, format_value: us };
 
+const IN_FLIGHT_CHART: BarChart = BarChart {
+    title: "in flight",
+    value_of: |sample| sample.in_flight,
+    format_value: |requests| format!("{requests:.0}"),
+};
+
 /// One character for each value, scaled from zero to the largest value. Zero gets the lowest
 /// visible block, so that the line has no holes.
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "from 0 to 7")]
@@ -38,20 +44,25 @@ pub(super) fn sparkline(values: &[f64]) -> String {
     line
 }
 
-/// The throughput of the whole test so far. A wide terminal has the latency beside it.
+/// The throughput of the whole test so far. A wide terminal has the latency beside it, and a still
+/// wider one the requests in flight.
 pub(super) fn history_charts(
     samples: &VecDeque<ChartSample>,
     width: usize,
     height: usize,
 ) -> Vec<Line<'static>> {
-    if width < WIDE_COLUMNS {
-        return THROUGHPUT_CHART.lines(samples, width, height);
-    }
+    let beside: &[BarChart] = match width * 2 / WIDE_COLUMNS {
+        0 | 1 => &[],
+        2 => &[LATENCY_CHART],
+        _ => &[LATENCY_CHART, IN_FLIGHT_CHART],
+    };
+    let width = width / (beside.len() + 1);
 
-    let mut lines = THROUGHPUT_CHART.lines(samples, width / 2, height);
-    let right_half = LATENCY_CHART.lines(samples, width / 2, height);
-    for (left, right) in lines.iter_mut().zip(right_half) {
-        left.spans.extend(right.spans);
+    let mut lines = THROUGHPUT_CHART.lines(samples, width, height);
+    for chart in beside {
+        for (left, right) in lines.iter_mut().zip(chart.lines(samples, width, height)) {
+            left.spans.extend(right.spans);
+        }
     }
     lines
 }

@@ -1,7 +1,7 @@
 //! The details panel, and the list of events.
 
 use hyperscale_report::metric_text;
-use hyperscale_results::{GapView, LiveView, count, job_time, plain, pluralize, share, us};
+use hyperscale_results::{GapView, LiveView, count, moment, plain, pluralize, share, us};
 use ratatui_core::text::Line;
 
 use super::layout::{paragraph, styled_line};
@@ -41,7 +41,7 @@ pub(super) fn detail_lines(
         lines.push(styled_line(" gaps: planned load that was not sent", STRONG));
     }
     for gap in &view.gaps {
-        lines.extend(paragraph(&gap_text(gap), WARN, width));
+        lines.extend(paragraph(&gap_text(view, gap), WARN, width));
     }
 
     if lines.len() > room {
@@ -72,14 +72,14 @@ fn datacenter_details(view: &LiveView, width: usize) -> Vec<Line<'static>> {
 }
 
 /// Describes a time in which one shard, which is a slice of a workflow's load, did not run.
-fn gap_text(gap: &GapView) -> String {
+fn gap_text(view: &LiveView, gap: &GapView) -> String {
     // The load of looping VUs has no planned number of iterations.
     let missing = if gap.starts > 0 {
         pluralize(gap.starts, "iteration")
     } else {
         format!("{:.1} VU-seconds", gap.vu_seconds)
     };
-    let period = format!("{} to {}", job_time(gap.from_ms), job_time(gap.to_ms));
+    let period = format!("{} to {}", view.moment(gap.from_ms), view.moment(gap.to_ms));
     let workflow = plain(&gap.workflow);
     let cause = gap.cause.description().sentence;
 
@@ -92,9 +92,15 @@ fn gap_text(gap: &GapView) -> String {
 
 /// The latest events that fit completely, the oldest first.
 pub(super) fn latest_events(state: &State, width: usize, room: usize) -> Vec<Line<'static>> {
+    let load_started_ms = state.view.as_ref().map_or(0, |view| view.load_started_ms);
+
     let mut lines = Vec::new();
     for JobEvent { at_ms, text } in state.events.iter().rev() {
-        let entry = paragraph(&format!(" {} {}", job_time(*at_ms), plain(text)), SOFT, width);
+        let entry = paragraph(
+            &format!(" {} {}", moment(*at_ms, load_started_ms), plain(text)),
+            SOFT,
+            width,
+        );
         if lines.len() + entry.len() > room {
             break;
         }

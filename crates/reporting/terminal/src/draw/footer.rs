@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use hyperscale_model::JobState;
-use hyperscale_results::{DatacenterFigures, LiveView, duration, job_time, plain, pluralize, us};
+use hyperscale_results::{DatacenterFigures, LiveView, duration, plain, pluralize, us};
 use ratatui_core::text::{Line, Span};
 
 use super::layout::{WIDE_COLUMNS, side_by_side, styled_line, wrap};
@@ -61,7 +61,7 @@ fn status_items(view: &LiveView, state: &State, width: usize) -> Vec<Span<'stati
     if let Some(gap) = view.gaps.last() {
         let length = Duration::from_millis(gap.to_ms.saturating_sub(gap.from_ms));
         let gaps = pluralize(view.gaps.len() as u64, "gap");
-        let start = job_time(gap.from_ms);
+        let start = view.moment(gap.from_ms);
         let last = format!("! {gaps}, last at {start} for {}", duration(length));
         spans.push(Span::styled(last, WARN));
     }

@@ -2,7 +2,7 @@
 
 use hyperscale_model::JobState;
 use hyperscale_results::{
-    Latency, LiveView, count, in_flight, job_time, live_rate, plain, rate, share, shortened, us,
+    Latency, LiveView, count, in_flight, live_rate, plain, rate, share, shortened, us,
 };
 use ratatui_core::text::{Line, Span};
 
@@ -82,10 +82,10 @@ fn job_state_label(view: &LiveView, label_width: usize) -> Span<'static> {
 
 /// For example `+02:14 of 07:30`.
 fn elapsed_text(view: &LiveView) -> String {
-    let elapsed = job_time(view.elapsed_ms);
+    let elapsed = view.moment(view.elapsed_ms);
     match view.planned_ms {
         Some(planned_ms) if has_started(view) => {
-            format!("{elapsed} of {}", job_time(planned_ms).trim_start_matches('+'))
+            format!("{elapsed} of {}", view.moment(planned_ms).trim_start_matches('+'))
         }
         _ => elapsed,
     }

@@ -152,6 +152,7 @@ fn view() -> LiveView {
         paused: false,
         scales: Vec::new(),
         idle: Vec::new(),
+        load_started_ms: 0,
     }
 }
 

@@ -1,7 +1,7 @@
 //! The current state of the thresholds, above the table of steps.
 
 use hyperscale_report::threshold_value;
-use hyperscale_results::{ThresholdView, job_time, plain, shortened, shortened_name};
+use hyperscale_results::{LiveView, ThresholdView, moment, plain, shortened, shortened_name};
 use ratatui_core::text::{Line, Span};
 
 use super::layout::{styled_line, text_width};
@@ -17,14 +17,13 @@ const SIGN_COLUMNS: usize = 3;
 
 /// Arranges the thresholds in a grid of at most `room` lines. Those that pass come last, so they
 /// are the first to be cut off.
-pub(super) fn threshold_grid(
-    thresholds: &[ThresholdView],
-    width: usize,
-    room: usize,
-) -> Vec<Line<'static>> {
-    let mut ordered: Vec<&ThresholdView> = thresholds.iter().collect();
+pub(super) fn threshold_grid(view: &LiveView, width: usize, room: usize) -> Vec<Line<'static>> {
+    let mut ordered: Vec<&ThresholdView> = view.thresholds.iter().collect();
     ordered.sort_by_key(|threshold| threshold.passed);
-    let cells: Vec<_> = ordered.iter().map(|threshold| threshold_cell(threshold, width)).collect();
+    let cells: Vec<_> = ordered
+        .iter()
+        .map(|threshold| threshold_cell(threshold, view.load_started_ms, width))
+        .collect();
 
     let widest = cells.iter().map(|cell| cell.content.chars().count()).max().unwrap_or(0);
     let per_line = (width / (widest + GAP_COLUMNS)).clamp(1, PER_LINE_MAX);
@@ -49,7 +48,7 @@ fn grid_row(cells: &[Span<'_>], cell_width: usize) -> Line<'static> {
 }
 
 /// For example `✗ failed < 0.3%   0.4 %  since +01:52`.
-fn threshold_cell(threshold: &ThresholdView, width: usize) -> Span<'static> {
+fn threshold_cell(threshold: &ThresholdView, load_started_ms: u64, width: usize) -> Span<'static> {
     let is_inconclusive = threshold.not_judged.is_some();
     let (sign, style) = if threshold.passed {
         // A threshold that has no data yet does not deserve a check mark.
@@ -66,7 +65,7 @@ fn threshold_cell(threshold: &ThresholdView, width: usize) -> Span<'static> {
     } else if !threshold.passed
         && let Some(failing_since_ms) = threshold.broken_since_ms
     {
-        value.push_str(&format!("  since {}", job_time(failing_since_ms)));
+        value.push_str(&format!("  since {}", moment(failing_since_ms, load_started_ms)));
     }
 
     // A long label gives way, so that the value is always visible.
