@@ -4,10 +4,11 @@ from dataclasses import dataclass
 from enum import StrEnum
 from random import Random
 
+from ..nodes import LEASE_SECONDS, Python, Role, Topology, Worker
+
 RATE = 20
 VUS = 6
 PAUSE_SECONDS = 0.2
-LEASE_SECONDS = 5
 DATACENTERS = ("eu", "us")
 # With this value, the first 24 cases, which CI runs, have a wide variety of faults.
 SALT = 407
@@ -34,18 +35,6 @@ class Placement(StrEnum):
     SPLIT = "named datacenters"
 
 
-class Python(StrEnum):
-    USABLE = "with Python"
-    MISSING = "without Python"
-    FORBIDDEN = "without --allow-python"
-
-
-class Role(StrEnum):
-    WORKER = "worker"
-    MANAGER = "manager"
-    GATE = "gate"
-
-
 class Moment(StrEnum):
     UNSUBMITTED = "before the submission"
     ACCEPTED = "after the acceptance"
@@ -53,14 +42,6 @@ class Moment(StrEnum):
     LOAD = "during load"
     BETWEEN = "between phases"
     TEARDOWN = "during teardown"
-
-
-@dataclass(frozen=True)
-class Worker:
-    name: str
-    datacenter: str
-    cores: int
-    python: Python = Python.USABLE
 
 
 @dataclass(frozen=True)
@@ -123,6 +104,12 @@ class Case:
         if self.extra_worker:
             workers.append(Worker("extra-worker", DATACENTERS[0], 1, self.extra_worker))
         return workers
+
+    @property
+    def topology(self) -> Topology:
+        """Only the group that loses a node for good has three voters."""
+        replicated = frozenset() if self.fault.is_sole else frozenset([self.fault.role])
+        return Topology(self.datacenters, tuple(self.workers), replicated, self.fault.needs_lease)
 
     @property
     def may_lack_workers(self) -> bool:

@@ -3,7 +3,8 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
-from .case import PAUSE_SECONDS, Case, Load, Phase, Role
+from ..nodes import Role
+from .case import PAUSE_SECONDS, Case, Load, Phase
 from .holes import Period, find_holes, merge_periods
 from .target import Entry, entries_of
 from .trial import Observation, Victim

@@ -9,11 +9,11 @@ from collections import Counter
 from pathlib import Path
 
 from ..campaign import Campaign, CaseResult
+from ..nodes import Nodes
 from ..options import REPOSITORY, add_at_once, add_cases, add_hyperscale, add_program
 from ..processes import CannotCompare
 from .case import Case, generate
 from .gaps import compare_gaps
-from .nodes import Nodes
 from .rules import account_problems, ending_problems, identity_problems, recovery_problems
 from .trial import Trial, TrialFailed
 
@@ -60,9 +60,9 @@ def examine(options: argparse.Namespace, case: Case, folder: Path, gap_errors: d
     """If the job has gaps, this adds their largest error to `gap_errors`."""
     (folder / "case.txt").write_text(pprint.pformat(case, width=120))
     try:
-        with Nodes(case, options.hyperscale, options.python, folder) as nodes:
+        with Nodes(case.topology, options.hyperscale, options.python, folder) as nodes:
             nodes.start()
-            seen = Trial(nodes).run()
+            seen = Trial(case, nodes).run()
     except TimeoutError as error:
         last_error = f" (last error: {error.__cause__!r})" if error.__cause__ else ""
         return CaseResult([f"{error}{last_error}"], Counter(["problems: hangs"]))

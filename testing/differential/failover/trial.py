@@ -8,12 +8,12 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from random import Random
 
+from ..nodes import Nodes, Role
 from ..processes import Process, start_in, until
 from ..recording import RecordingServer
 from ..reports import Json
-from .case import Case, Language, Load, Moment, Role
+from .case import Case, Language, Load, Moment
 from .languages import write_test
-from .nodes import Nodes
 from .target import Entry, Target, entries_of
 
 # No step of a case takes this long, even if it includes all load and the expiry of a lease.
@@ -42,10 +42,10 @@ class Observation:
 
 
 class Trial:
-    def __init__(self, nodes: Nodes) -> None:
+    def __init__(self, case: Case, nodes: Nodes) -> None:
         self.nodes = nodes
-        self.case = nodes.case
-        self.fault = nodes.case.fault
+        self.case = case
+        self.fault = case.fault
         self.folder = nodes.folder
         self.target = Target(held_phase(self.case))
         self.client: Process | None = None

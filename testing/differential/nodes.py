@@ -4,17 +4,47 @@ import json
 import signal
 import threading
 from contextlib import ExitStack
+from dataclasses import dataclass
+from enum import StrEnum
 from pathlib import Path
 from typing import Any, ClassVar
 from urllib.request import urlopen
 
-from ..cluster import START_SECONDS
-from ..daemons import Program, free_port
-from ..options import program_path
-from ..processes import output_of, until
-from .case import DATACENTERS, LEASE_SECONDS, Case, Python, Role, Worker
+from .cluster import START_SECONDS
+from .daemons import Program, free_port
+from .options import program_path
+from .processes import output_of, until
 
+LEASE_SECONDS = 5
 SHORT_LEASE = (f"--execution-lease={LEASE_SECONDS}s", "--renewal=500ms", "--leader-lease=1s")
+
+
+class Python(StrEnum):
+    USABLE = "with Python"
+    MISSING = "without Python"
+    FORBIDDEN = "without --allow-python"
+
+
+class Role(StrEnum):
+    WORKER = "worker"
+    MANAGER = "manager"
+    GATE = "gate"
+
+
+@dataclass(frozen=True)
+class Worker:
+    name: str
+    datacenter: str
+    cores: int
+    python: Python = Python.USABLE
+
+
+@dataclass(frozen=True)
+class Topology:
+    datacenters: tuple[str, ...]  # The gates are in the first one.
+    workers: tuple[Worker, ...]
+    replicated: frozenset[Role]  # The roles with three voters in the first datacenter. All other groups have one.
+    needs_lease: bool = False  # No node can prove a worker's death, as if each had its own machine.
 
 
 class Nodes(ExitStack):
@@ -24,9 +54,9 @@ class Nodes(ExitStack):
     reserved_ports: ClassVar[set[int]] = set()
     ports_lock = threading.Lock()
 
-    def __init__(self, case: Case, hyperscale: str, python: str, folder: Path) -> None:
+    def __init__(self, topology: Topology, hyperscale: str, python: str, folder: Path) -> None:
         super().__init__()
-        self.case = case
+        self.topology = topology
         self.hyperscale = hyperscale
         self.python = python
         self.folder = folder
@@ -35,15 +65,15 @@ class Nodes(ExitStack):
 
     def start(self) -> None:
         output_of(self.hyperscale, "cert", "init", "--out=ca", cwd=self.folder)
-        joins = [flag for datacenter in self.case.datacenters for flag in self.start_datacenter(datacenter)]
+        joins = [flag for name in self.topology.datacenters for flag in self.start_datacenter(name)]
 
-        addresses = self.voter_addresses(Role.GATE, DATACENTERS[0])
+        addresses = self.voter_addresses(Role.GATE, self.topology.datacenters[0])
         gates = [f"--gates={address}" for address in addresses]
         for number, address in enumerate(addresses):
             name = f"gate-{number}"
             self.api_addresses[name] = self.reserve_address()
             flags = [f"--listen={address}", f"--api={self.api_addresses[name]}", "--api-rate=100", *gates, *joins]
-            self.start_node(Role.GATE, name, DATACENTERS[0], flags)
+            self.start_node(Role.GATE, name, self.topology.datacenters[0], flags)
 
         until("the cluster is ready", self.is_ready, START_SECONDS)
 
@@ -58,7 +88,7 @@ class Nodes(ExitStack):
             self.start_node(Role.MANAGER, f"{datacenter}-manager-{number}", datacenter, [f"--listen={address}", *peers])
 
         joins = [f"--join={address}" for address in addresses]
-        for worker in self.case.workers:
+        for worker in self.topology.workers:
             if worker.datacenter == datacenter:
                 self.start_worker(worker, joins)
         return joins
@@ -82,7 +112,7 @@ class Nodes(ExitStack):
 
         # A node can prove the death of a worker only if they share their temporary directory.
         temporary = self.folder
-        if self.case.fault.needs_lease:
+        if self.topology.needs_lease:
             temporary = home
             command += SHORT_LEASE
 
@@ -90,9 +120,7 @@ class Nodes(ExitStack):
         self.callback(self.programs[name].stop, signal.SIGKILL)
 
     def voter_addresses(self, role: Role, datacenter: str) -> list[str]:
-        """Only the group that loses a node for good has three."""
-        fault = self.case.fault
-        is_replicated = role == fault.role and datacenter == DATACENTERS[0] and not fault.is_sole
+        is_replicated = role in self.topology.replicated and datacenter == self.topology.datacenters[0]
         return [self.reserve_address() for _ in range(3 if is_replicated else 1)]
 
     def reserve_address(self) -> str:
@@ -120,7 +148,7 @@ class Nodes(ExitStack):
         return self.programs[name].process.poll() is None
 
     def worker_pids(self) -> dict[str, int]:
-        return {worker.name: self.programs[worker.name].process.pid for worker in self.case.workers}
+        return {worker.name: self.programs[worker.name].process.pid for worker in self.topology.workers}
 
     def get(self, route: str, gate: str | None = None) -> Any:
         """Reads from the API of `gate`, or of any gate that runs."""
@@ -136,4 +164,4 @@ class Nodes(ExitStack):
     def leading_manager(self) -> str:
         cluster = self.get("cluster")
         leaders = {each["datacenter"]: each["leader"] for each in cluster["datacenters"]}
-        return str(cluster["names"][leaders[DATACENTERS[0]]])
+        return str(cluster["names"][leaders[self.topology.datacenters[0]]])
