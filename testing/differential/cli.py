@@ -14,6 +14,7 @@ from .models import suite as models
 from .processes import CannotCompare, Process, clean_own_environment
 from .servers import suite as servers
 from .sessions import suite as sessions
+from .timeline import suite as timeline
 from .tls import suite as tls
 from .verdicts import suite as verdicts
 from .wire import suite as wire
@@ -24,6 +25,7 @@ SUITES = {
     "verdicts": verdicts,
     "errors": errors,
     "failover": failover,
+    "timeline": timeline,
     "imports": imports,
     "servers": servers,
     "tls": tls,
