@@ -234,12 +234,8 @@ pub(crate) fn result(target: &Target, plan: Plan, log: &Log, job: JobId) -> JobR
         busiest_core: 100,
         limited: saturation(&by_end),
     });
-    let stop = log.stopped.map(|at| EventRecord {
-        id: 1,
-        at_ms: (at * 1e3) as u64,
-        kind: "stopping".to_owned(),
-        text: String::new(),
-    });
+    let stop =
+        log.stopped.map(|at| EventRecord::new(1, (at * 1e3) as u64, "stopping", String::new()));
     let mut result = JobResult {
         format: RESULT_FORMAT.version,
         written_by: None,

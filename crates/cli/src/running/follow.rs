@@ -173,12 +173,8 @@ mod tests {
     ];
 
     fn shown_events(mut filter: EventFilter) -> Vec<String> {
-        let events = EVENTS.into_iter().map(|(kind, text)| EventRecord {
-            id: 0,
-            at_ms: 0,
-            kind: kind.to_owned(),
-            text: text.to_owned(),
-        });
+        let events =
+            EVENTS.into_iter().map(|(kind, text)| EventRecord::new(0, 0, kind, text.to_owned()));
         events.filter(|event| filter.admits(event)).map(|event| event.text).collect()
     }
 

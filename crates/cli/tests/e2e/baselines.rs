@@ -73,7 +73,7 @@ fn baseline_runs_are_the_newest_good_runs() {
     let mut runs = good_runs(8);
     runs[3].summary.verdict = Verdict::Failed;
     runs[4].summary.generator.limited = true;
-    let scaled = EventRecord { id: 99, at_ms: 500, kind: "scaled".to_owned(), text: String::new() };
+    let scaled = EventRecord::new(99, 500, "scaled", String::new());
     runs[6].events.push(scaled);
     let world = world_with_history(&runs);
 

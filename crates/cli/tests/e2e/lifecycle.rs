@@ -70,6 +70,27 @@ fn summary_of(test: &str, exit_code: i32) -> serde_json::Value {
 }
 
 #[test]
+fn events_count_from_the_start_of_the_load() {
+    let world = World::new();
+    let target = world.target();
+    let test = "
+setup:
+  - pause: 2s
+workflows:
+  main:
+    load: { vus: 1, iterations: 1 }
+    steps:
+      - get: /json
+";
+    world.write("test.yaml", format!("target: {}{test}", target.url("")));
+
+    let run = world.run(["run", "test.yaml"]);
+
+    run.expect(0);
+    assert!(run.stderr.contains("+00:00 main started"), "{run}");
+}
+
+#[test]
 fn a_time_window_counts_from_the_end_of_the_setup() {
     let test = "
 setup:

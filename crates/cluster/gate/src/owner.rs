@@ -303,8 +303,7 @@ impl OwnedJob {
     pub(crate) fn add_job_event(&mut self, at: Duration, kind: &str, text: String) {
         self.statistics.is_dirty = true;
         self.last_event += 1;
-        let event =
-            EventRecord { id: self.last_event, at_ms: millis(at), kind: kind.to_owned(), text };
+        let event = EventRecord::new(self.last_event, millis(at), kind, text);
         self.changes.push(Change::Event(event.clone()));
         keep_event(&mut self.events, event);
     }

@@ -738,7 +738,7 @@ mod tests {
     fn changes_are_batched_within_the_frame_limit() {
         let event = |id| {
             let text = "x".repeat(100_000);
-            Change::Event(EventRecord { id, at_ms: 0, kind: String::new(), text })
+            Change::Event(EventRecord::new(id, 0, "", text))
         };
         let packed = pack((1..=20).map(event).collect()).unwrap();
 

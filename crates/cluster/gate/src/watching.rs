@@ -59,6 +59,16 @@ impl JobUpdate {
     }
 }
 
+/// The events that a watcher lacks, with the origin of the times that it shows.
+pub(crate) fn events_after<'a>(
+    events: impl IntoIterator<Item = &'a EventRecord>,
+    after: u64,
+    load_started_ms: Option<u64>,
+) -> Vec<EventRecord> {
+    let new_events = events.into_iter().filter(|event| event.id > after);
+    new_events.map(|event| EventRecord { load_started_ms, ..event.clone() }).collect()
+}
+
 impl Gate {
     /// Serves a client's watch request: as the owner, from the result of an ended job, or by
     /// forwarding the request to the owner.
@@ -81,9 +91,9 @@ impl Gate {
                 return self.reply_error(id, RequestErrorKind::NotReady, message);
             }
 
-            let result = self.results.get(&job);
-            let events = result.iter().flat_map(|result| &result.events);
-            let events = events.filter(|event| event.id > after).cloned().collect();
+            let events = self.results.get(&job).map_or_else(Vec::new, |result| {
+                events_after(&result.events, after, Some(result.summary.load_started_ms))
+            });
             return self
                 .reply(id, Reply::JobUpdate { events, view: None, charts: None, is_over: true });
         }

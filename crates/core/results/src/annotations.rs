@@ -103,6 +103,6 @@ pub fn notes_as_events<'a>(
         let text = format!("{text} ({})", note.by);
 
         let is_known = events.iter().any(|event| event.at_ms == at_ms && event.text == text);
-        (!is_known).then(|| EventRecord { id, at_ms, kind: "note".to_owned(), text })
+        (!is_known).then(|| EventRecord::new(id, at_ms, "note", text))
     })
 }

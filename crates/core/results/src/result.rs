@@ -130,6 +130,17 @@ pub struct EventRecord {
     pub kind: String,
     /// Human-readable description.
     pub text: String,
+    /// In the stream of a job's events, the job time from which displays count, as in the summary.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub load_started_ms: Option<u64>,
+}
+
+impl EventRecord {
+    /// An event as it is stored.
+    #[must_use]
+    pub fn new(id: u64, at_ms: u64, kind: &str, text: String) -> Self {
+        Self { id, at_ms, kind: kind.to_owned(), text, load_started_ms: None }
+    }
 }
 
 impl SeriesPoint {

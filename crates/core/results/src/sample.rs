@@ -170,12 +170,7 @@ pub(crate) fn result() -> JobResult {
             answer: "HTTP/1.1 503 Service Unavailable\r\n\r\nbusy".to_owned(),
             error: "the answer has status 503".to_owned(),
         }],
-        events: vec![EventRecord {
-            id: 1,
-            at_ms: 0,
-            kind: "accepted".to_owned(),
-            text: "accepted for eu".to_owned(),
-        }],
+        events: vec![EventRecord::new(1, 0, "accepted", "accepted for eu".to_owned())],
         charts: hyperscale_results::Charts::default(),
         target_metrics: None,
         screenshots: Vec::new(),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use hyperscale_results::{
-    EventRecord, LiveView, count, duration, in_flight, job_time, live_rate, plain, share,
+    EventRecord, LiveView, count, duration, in_flight, job_time, live_rate, moment, plain, share,
 };
 use hyperscale_terminal::{Command, Interrupt, RunContext, Screen, State, TerminalInput};
 
@@ -117,8 +117,6 @@ pub(super) struct Lines {
     interrupt: Interrupt,
     /// The job time of the latest progress line.
     last_ms: u64,
-    /// The job time from which events count, as of the last view.
-    load_started_ms: u64,
     interrupts: u32,
     /// The last error, so that it is printed only once. The next event clears it.
     last_error: String,
@@ -131,7 +129,6 @@ impl Lines {
             is_quiet,
             interrupt,
             last_ms: 0,
-            load_started_ms: 0,
             interrupts: 0,
             last_error: String::new(),
             wait_notice: WaitNotice::default(),
@@ -155,21 +152,16 @@ impl Lines {
         Command::Stop { now }
     }
 
-    fn event(&mut self, EventRecord { at_ms, kind, text, .. }: &EventRecord) {
+    fn event(&mut self, EventRecord { at_ms, kind, text, load_started_ms, .. }: &EventRecord) {
         self.last_error.clear();
         // A wait for a datacenter without a reason looks like a hang.
         if !self.is_quiet || kind == "datacenter" {
-            say(&format!(
-                "{} {}",
-                job_time(at_ms.saturating_sub(self.load_started_ms)),
-                plain(text)
-            ));
+            let time = moment(*at_ms, load_started_ms.unwrap_or(0));
+            say(&format!("{time} {}", plain(text)));
         }
     }
 
     fn view(&mut self, view: &LiveView) {
-        self.load_started_ms = view.load_started_ms;
-
         // Without `--quiet`, an event has already explained the wait.
         if self.is_quiet
             && let Some(reason) =

@@ -15,7 +15,7 @@ use crate::Gate;
 use crate::owner::{OwnedJob, millis};
 use crate::state::Job;
 use crate::statistics::{Statistics, WindowSummary};
-use crate::watching::{JobUpdate, WatchRequest, Watcher};
+use crate::watching::{JobUpdate, WatchRequest, Watcher, events_after};
 
 /// Period over which the live view assesses generator saturation.
 const SATURATION_PERIOD: Duration = Duration::from_secs(10);
@@ -70,6 +70,7 @@ impl Gate {
         let state = self.state.jobs.get(&job);
         let is_over = state.is_none_or(|job| job.ended.is_some());
         let Some(owned) = self.owned_jobs.get(&job) else { return };
+        let load_started_ms = view.as_ref().map(|view| view.load_started_ms);
         let mut updates = Vec::new();
         // `after` is the last event that a watcher has, and `charts` is its position in the charts,
         // if it wants them.
@@ -77,7 +78,7 @@ impl Gate {
             let charts =
                 charts.zip(state).map(|(seen, state)| owned.new_charts(state, elapsed, seen));
             let update = JobUpdate {
-                events: owned.events.iter().filter(|event| event.id > after).cloned().collect(),
+                events: events_after(&owned.events, after, load_started_ms),
                 view: view.clone().map(Box::new),
                 charts: charts.map(Box::new),
                 is_over,

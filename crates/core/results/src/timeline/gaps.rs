@@ -46,7 +46,7 @@ pub struct GapStart {
     pub cause: LoadCause,
     /// The job time at which it stopped sending load.
     pub at: Duration,
-    /// The same as the time since the load started.
+    /// The time from which load is missing, counted from the start of the load.
     pub since_load_start: Duration,
 }
 
@@ -82,17 +82,18 @@ pub(super) fn gap_starts(
 
     let mut starts = Vec::new();
     for (workflow, _) in facts.workflows() {
-        for Interruption { after, worker, cause, job_times, .. } in
+        for Interruption { after, worker, cause, job_times, planned, .. } in
             interruptions::of_run(facts, runs, part, workflow)
         {
             if let Some(worker) = worker.filter(|_| after.number.0 > 0) {
                 let at = end_of_sending(facts, after, cause, &job_times);
+                let missing_from = planned.without_idle_ends(at..job_times.end).start;
                 starts.push(GapStart {
                     attempt: after,
                     worker: worker.clone(),
                     cause,
                     at,
-                    since_load_start: at.saturating_sub(origin),
+                    since_load_start: missing_from.saturating_sub(origin),
                 });
             }
         }
