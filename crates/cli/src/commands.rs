@@ -12,8 +12,6 @@ mod demo;
 mod history;
 mod import;
 mod jobs;
-mod k6;
-mod locust;
 mod new;
 mod nodes;
 mod ping;
@@ -37,13 +35,16 @@ use std::ffi::OsString;
 
 use clap::{CommandFactory as _, Parser, Subcommand};
 use hyperscale_model::Role;
+use hyperscale_runner::exit::{EXIT_CODES, Exit, Failure};
+use hyperscale_runner::frontend::report;
 use hyperscale_system::signals::check_runtime_descriptors;
 use hyperscale_system::{UnixOnly, require_unix};
 
 use crate::console::ignored_gate::IgnoredBy;
-use crate::exit::{EXIT_CODES, Exit, Failure};
 use crate::flags::gate::{JobArgs, ListArgs, WatchArgs};
 use crate::flags::global::{ConfigArgs, LogArgs};
+use crate::k6::command as k6;
+use crate::locust::command as locust;
 
 /// Distributed load testing: the same test on a laptop or across continents.
 #[derive(Debug, Parser)]
@@ -265,7 +266,7 @@ pub(crate) fn run_as_locust(line: &[OsString]) -> Option<std::process::ExitCode>
     }
 
     let outcome = block_on(Box::pin(locust::locust(words)));
-    let code = outcome.unwrap_or_else(|failure| failure.report().code_in_locust());
+    let code = outcome.unwrap_or_else(|failure| report(&failure).code_in_locust());
     Some(code.into())
 }
 

@@ -14,13 +14,13 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, CommandFactory as _, FromArgMatches as _};
 use hyperscale_outputs::redact_credentials;
+use hyperscale_runner::exit::{Exit, Failure};
 
 use crate::commands::{self, Args};
 use crate::config::file::{File, Position};
 use crate::console::groups::with_groups;
 use crate::console::ignored_gate::GATE_VARIABLE;
 use crate::console::usage::is_test;
-use crate::exit::{Exit, Failure};
 
 /// The type of a setting in the file, and how it is displayed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

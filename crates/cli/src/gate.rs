@@ -1,15 +1,13 @@
-//! The gate's API client, and the conversion of its errors to command failures.
+//! The gate and the job that the flags of a command name.
 
-use hyperscale_client::{Api, ApiError, DEFAULT_GATE, SubmitError};
+use hyperscale_client::{Api, DEFAULT_GATE};
 use hyperscale_model::JobId;
 use hyperscale_plan::RunSettings;
 use hyperscale_provision::kubernetes::forward_to_service;
-use hyperscale_yaml::Compiled;
+use hyperscale_runner::exit::{Exit, Failure};
+use hyperscale_runner::outputs::history;
 
-use crate::console::print::say;
-use crate::exit::{Exit, Failure};
 use crate::flags::gate::GateArgs;
-use crate::input::uploads::{total_of, uploads_of};
 
 /// The Service that `--gate kubernetes://NAMESPACE` refers to.
 const DEFAULT_SERVICE: &str = "hyperscale-api";
@@ -54,22 +52,15 @@ pub(crate) fn job_id(job: &str) -> Result<JobId, Failure> {
     })
 }
 
-/// Converts any error of a request to the gate.
-pub(crate) fn api_failure(error: &ApiError) -> Failure {
-    match error {
-        ApiError::Unreachable { source, .. } => {
-            Failure::new(Exit::Refused, format!("{error}: {source}"))
-        }
-        ApiError::NotHttp { .. } => Failure::new(Exit::Refused, error.to_string()),
-        ApiError::Authority { .. } => Failure::invalid(error),
-        ApiError::Refused(problem) => Failure::new(Exit::Refused, problem.detail.clone()),
-        ApiError::Broken(_)
-        | ApiError::Silent
-        | ApiError::NoResponse(_)
-        | ApiError::Unreadable(_) => {
-            Failure::caused(Exit::Refused, "the request to the gate failed", error)
-        }
+/// The job that an argument names: an ID, or `last` for the last run on this machine, or at a gate
+/// if one is given.
+pub(crate) async fn resolve_job(job: &str, args: &GateArgs) -> Result<JobId, Failure> {
+    if job != "last" {
+        return job_id(job);
     }
+    let last =
+        if args.gate.is_empty() { history::last()? } else { history::last_at(&api(args)).await? };
+    last.ok_or_else(|| Failure::invalid("nothing has run there yet"))
 }
 
 /// Writes `--workers` into the plan. `cores_flag` is the flag that has set the plan's cores.
@@ -88,33 +79,6 @@ pub(crate) fn request_workers(
 
     run.workers = workers;
     Ok(())
-}
-
-/// Prints the number and size of the files to upload, and submits the test.
-pub(crate) async fn submit(api: &Api, test: Compiled) -> Result<JobId, Failure> {
-    announce_uploads(&test)?;
-
-    let job = Box::pin(api.submit(test.plan, test.blobs, test.secrets)).await;
-    job.map_err(|error| not_submitted(&error))
-}
-
-pub(crate) fn announce_uploads(test: &Compiled) -> Result<(), Failure> {
-    let uploads = uploads_of(test)?;
-    if !uploads.is_empty() {
-        say(&format!(
-            "uploading {}; `hyperscale plan` lists the files of a test",
-            total_of(&uploads)
-        ));
-    }
-    Ok(())
-}
-
-pub(crate) fn not_submitted(error: &SubmitError) -> Failure {
-    match error {
-        SubmitError::Invalid(why) => Failure::invalid(why),
-        SubmitError::Refused(error) => api_failure(error),
-        SubmitError::NoKey(cause) => Failure::internal("the system gives no random numbers", cause),
-    }
 }
 
 #[cfg(test)]

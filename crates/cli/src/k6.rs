@@ -1,26 +1,30 @@
 //! Compiles a k6 script with the flags and variables of a command, and shows its log and summary.
+//! [`command`] is `hyperscale k6`.
 //!
 //! A script runs in one of two dialects. `Dialect::K6` follows k6 exactly, as `hyperscale k6` must.
 //! `Dialect::Own` has the messages and exit codes of `hyperscale run`.
 
 mod adjusting;
+pub(crate) mod command;
 mod console;
+mod ending;
 mod summary;
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
 pub(crate) use console::Console;
+pub(crate) use ending::show as show_ending;
 use hyperscale_k6::{
     CompileError, Dialect, Form, Loaded, Notice, Script, Setting, Settings, Values,
 };
 use hyperscale_plan::units;
+use hyperscale_runner::exit::{Exit, Failure};
 use hyperscale_yaml::Compiled;
 use serde_json::{Value, json};
-pub(crate) use summary::{report_exceptions, report_marked_failures, show as show_summary};
+pub(crate) use summary::{report_exceptions, report_marked_failures};
 
 use crate::console::print::say;
-use crate::exit::{Exit, Failure};
 use crate::flags::load::{BehaviorArgs, LoadArgs, ScriptArgs};
 
 /// Compiles a script for `run` and `submit`. `piped` is its content, if it came from standard

@@ -11,45 +11,47 @@
 //!
 //! 1. `config` merges the `flags` with environment variables and the configuration file.
 //! 2. `commands` has one module for each command, which drives the remaining steps.
-//! 3. `input` compiles a URL or a file into a plan. `k6` and `locust` add what their scripts need.
-//! 4. `running` starts nodes or connects to a `gate`, and follows the job to its end.
-//! 5. `outputs` writes the result to files, metrics backends and the history.
+//! 3. `input` compiles a URL or a file into a plan. `k6` and `locust` add what their scripts need,
+//!    and have the commands of those tools.
+//! 4. The crate `runner` takes the test to its conclusion, and shows it through the `frontend`.
 //!
 //! `console` prints messages and help, `nodes` lists what the nodes of this build can run, and
-//! `system` deals with signals, process limits and the surrounding Kubernetes pod.
+//! `system` deals with process limits and the surrounding Kubernetes pod.
 
 mod commands;
 mod config;
 mod console;
-mod exit;
+mod debug;
 mod flags;
+mod frontend;
 mod gate;
 mod input;
 mod k6;
 mod locust;
 mod nodes;
-mod outputs;
 #[cfg(test)]
 mod refusal_tests;
-mod running;
+mod suite;
 mod system;
 
 use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;
 
+use hyperscale_runner::exit::Failure;
+use hyperscale_runner::frontend::report;
 use hyperscale_system::paths::without_program_extension;
 
 use crate::commands::Command;
 use crate::config::ParseError;
 use crate::console::print::{print, say};
 use crate::console::{logging, run_help, usage};
-use crate::exit::Failure;
 
 /// Runs the command that the arguments of this process name.
 #[must_use]
 pub fn main() -> ExitCode {
-    dispatch(std::env::args_os().collect()).unwrap_or_else(|failure| exit::report(&failure))
+    frontend::install();
+    dispatch(std::env::args_os().collect()).unwrap_or_else(|failure| report(&failure).into())
 }
 
 /// Chooses the parser for a command line, and runs its command.

@@ -1,25 +1,20 @@
-//! Compiles a locustfile with the flags of a command.
+//! Compiles a locustfile with the flags of any command. [`command`] is `hyperscale locust`.
 //!
 //! A Python process imports the file and describes its user classes, from which the plan is built.
 //! That process stays alive in [`Test::locustfile`], because it later coordinates or runs the
 //! users.
 
-mod attendant;
-mod cluster;
-mod relay;
+pub(crate) mod command;
 
-pub(crate) use attendant::{Attendant, MasterEnd, exit_code_of};
-pub(crate) use cluster::{fit_deadline_to_gate, live_control_on, try_submit};
 use hyperscale_loader::Test;
 use hyperscale_locust::{
-    EXIT_CODE_OF_FAILURES, FirstProcess, Invocation, LiveControl, LoadError, Locustfile, Pace,
-    PlanOptions, RunSettings,
+    EXIT_CODE_OF_FAILURES, FirstProcess, Invocation, LiveControl, Locustfile, Pace, PlanOptions,
+    RunSettings,
 };
 use hyperscale_plan::{OwnVerdict, Plan, Policies, units};
-pub(crate) use relay::Relay;
+use hyperscale_runner::exit::Failure;
 
-use crate::console::print::{ProgressStyle, log_line, say};
-use crate::exit::{Exit, Failure};
+use crate::console::print::{log_line, say};
 use crate::flags::load::LoadArgs;
 use crate::flags::locust::LocustfileMode;
 use crate::k6::pairs;
@@ -27,20 +22,6 @@ use crate::k6::pairs;
 /// A placeholder rate for a capacity search. Each trial sets its own rate, and keeps only the ratio
 /// between the user classes.
 const SEARCH_RATE: f64 = 10.0;
-
-impl From<LoadError> for Failure {
-    fn from(error: LoadError) -> Self {
-        match error {
-            LoadError::Code(_) | LoadError::Crashed { .. } => {
-                Self::new(Exit::ScriptFailed, error.to_string())
-            }
-            LoadError::Refused(_)
-            | LoadError::Ended(_)
-            | LoadError::Spawn(_)
-            | LoadError::Io(_) => Self::invalid(error),
-        }
-    }
-}
 
 /// Refuses locustfiles on Windows, even for a cluster, because the client always imports the file.
 pub(crate) fn require_supported_system() -> Result<(), Failure> {
@@ -193,16 +174,6 @@ pub(crate) fn require_own_verdict(
         OwnVerdict::Awaited
     };
     plan.stated_policies = Some(Policies { own_verdict: Some(own_verdict), ..plan.policies() });
-}
-
-/// Avoids the full-screen view if it would hide a prompt of the locustfile, and take the input.
-pub(crate) fn progress_style(wanted: ProgressStyle, file: Option<&Locustfile>) -> ProgressStyle {
-    match wanted {
-        ProgressStyle::Screen { .. } if file.is_some_and(Locustfile::may_prompt) => {
-            ProgressStyle::Lines
-        }
-        _ => wanted,
-    }
 }
 
 pub(crate) fn all_cores() -> u32 {

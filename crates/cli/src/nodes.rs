@@ -8,9 +8,8 @@ use hyperscale_locust_runtime::PythonRuntime;
 use hyperscale_model::Role;
 use hyperscale_node::{NodeError, Runtimes};
 use hyperscale_plan::Capabilities;
+use hyperscale_runner::exit::{Failure, exit_of_node};
 use hyperscale_yaml_runtime::StepRuntime;
-
-use crate::exit::{Exit, Failure};
 
 const YAML_RUNTIME: StepRuntime = StepRuntime { scripts: Some(&K6Runtime) };
 
@@ -61,32 +60,9 @@ pub(crate) fn confined_capabilities() -> Capabilities {
     capabilities
 }
 
-/// Converts an error that has kept a node from starting.
-pub(crate) fn start_failure(error: &NodeError) -> Failure {
-    Failure::caused(exit_of(error), "cannot start the node", error)
-}
-
 /// Converts an error that has stopped a running node.
 pub(crate) fn run_failure(error: &NodeError) -> Failure {
-    Failure::caused(exit_of(error), "the node has stopped", error)
-}
-
-pub(crate) const fn exit_of(error: &NodeError) -> Exit {
-    match error {
-        NodeError::Config(_) => Exit::Invalid,
-        NodeError::Listen { .. } => Exit::ApiFailed,
-        NodeError::Disk { .. }
-        | NodeError::LedgerLost { .. }
-        | NodeError::Ledger(_)
-        | NodeError::LedgerFailed(_)
-        | NodeError::History(_)
-        | NodeError::Outdated { .. }
-        | NodeError::Cloned { .. }
-        | NodeError::Newer { .. }
-        | NodeError::Unreadable { .. }
-        | NodeError::Io { .. } => Exit::Io,
-        _ => Exit::Internal,
-    }
+    Failure::caused(exit_of_node(error), "the node has stopped", error)
 }
 
 /// Prints a line that scripts may wait for.

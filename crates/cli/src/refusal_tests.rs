@@ -3,11 +3,11 @@
 use std::ffi::OsString;
 use std::fs;
 
+use hyperscale_runner::exit::{Exit, Failure};
 use tempfile::{TempDir, tempdir};
 
 use crate::config::{self, ParseError};
 use crate::console::usage::usage_hint;
-use crate::exit::{Exit, Failure};
 
 const URL: &str = "http://127.0.0.1:1";
 

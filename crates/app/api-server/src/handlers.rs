@@ -18,7 +18,7 @@ use hyperscale_gate::{Reply, Request as GateRequest};
 use hyperscale_history::HistoryRequest;
 use hyperscale_model::{ClientId, EndStatus, JobId, JobState, NodeId, Verdict};
 use hyperscale_node::Component;
-use hyperscale_results::{Annotation, ClientVerdict, JobResult, RunOutcome, notes_as_events};
+use hyperscale_results::{Annotation, JobResult, RunOutcome, notes_as_events};
 use hyperscale_wire::StopMode;
 
 use crate::connections::Peer;
@@ -241,13 +241,11 @@ pub(crate) async fn result_of(
 ) -> Result<Arc<JobResult>, Problem> {
     let problem = match api.ask(client, GateRequest::Results { job }).await {
         Ok(Reply::Results(mut result)) => {
-            // A client can change the verdict with a note, for example after a comparison with a
-            // baseline. The history includes such verdicts, but a result in memory does not.
-            // Only this gate's history is read, so a note that has not reached it yet is missed.
-            let notes = api.read_history(move |history| history.notes(job)).await?;
-            // Only the notes of the client that submitted the job can have a verdict.
-            for verdict in Vec::from_iter(ClientVerdict::noted(&result, &notes)) {
-                verdict.apply(&mut Arc::make_mut(&mut result).summary);
+            // The history includes the verdicts of the run's client, but a result in memory does not.
+            // Only this gate's history is read, so a verdict that has not reached it yet is missed.
+            let verdicts = api.read_history(move |history| history.client_verdicts(job)).await?;
+            if !verdicts.is_empty() {
+                verdicts.add_to(Arc::make_mut(&mut result));
             }
             return Ok(result);
         }

@@ -326,6 +326,23 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         handler: || post(runs::add_note),
     },
     Operation {
+        id: "add_verdict",
+        method: "post",
+        path: "/api/v1/jobs/{job}/verdicts",
+        needs: Some(Access::Run),
+        is_limited: true,
+        class: PriorityClass::Control,
+        summary: "Lower the verdict of a finished run that you have submitted, for example because it is worse than a baseline.",
+        query: &[],
+        body: Some("ClientVerdict"),
+        response: Success {
+            status: 204,
+            content: Content::Nothing,
+            text: "The gates have committed the verdict.",
+        },
+        handler: || post(runs::add_verdict),
+    },
+    Operation {
         id: "list_tests",
         method: "get",
         path: "/api/v1/tests",

@@ -9,12 +9,12 @@ use hyperscale_gate::{Reply, Request as GateRequest};
 use hyperscale_history::HistoryRequest;
 use hyperscale_model::{ClientId, JobId};
 use hyperscale_node::{Component, History, HistoryError, HistoryQueryError};
-use hyperscale_results::AnnotationContent;
 use hyperscale_results::compare::{Comparison, Tolerance};
+use hyperscale_results::{AnnotationContent, ClientVerdict};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use crate::handlers::{JobPath, unexpected_reply};
+use crate::handlers::{JobPath, result_of, unexpected_reply};
 use crate::query::query;
 use crate::{Access, Api, Caller, body};
 
@@ -178,5 +178,33 @@ pub(crate) async fn add_note(
     }
     api.annotate(client, job, AnnotationContent::Note { at_ms, text: text.trim().to_owned() })
         .await?;
+    Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+/// Adds a part to the verdict of a run, such as that of a baseline.
+pub(crate) async fn add_verdict(
+    State(api): State<Api>,
+    Extension(Caller { client, .. }): Extension<Caller>,
+    JobPath(job): JobPath,
+    request: Request,
+) -> HandlerResult {
+    let verdict = body::read::<ClientVerdict>(request, &api.shared.limits).await?;
+    let mut verdict = verdict.ok_or_else(|| {
+        Problem::new(
+            StatusCode::UNPROCESSABLE_ENTITY,
+            "bad-body",
+            "set `kind` to the kind of verdict",
+        )
+    })?;
+    verdict.shorten(NOTE_CHARS_MAX);
+
+    let result = result_of(&api, client.clone(), job).await?;
+    if result.client.as_ref() != Some(&client) {
+        let message = "only the client that submitted a run can add to its verdict";
+        return Err(Problem::new(StatusCode::FORBIDDEN, "not-yours", message));
+    }
+
+    let at_ms = result.summary.load_started_ms + result.summary.duration_ms;
+    api.annotate(client, job, AnnotationContent::Verdict { at_ms, verdict }).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }

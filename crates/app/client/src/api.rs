@@ -15,7 +15,7 @@ use hyperscale_net::tls_files::TlsFile;
 use hyperscale_net::{Stream, control};
 use hyperscale_plan::Tls;
 use hyperscale_resilience::{Backoff, Retry, RetryDecision};
-use hyperscale_results::JobResult;
+use hyperscale_results::{ClientVerdict, JobResult};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
@@ -358,6 +358,11 @@ impl Api {
     /// Adds a note to a run.
     pub async fn note(&self, job: JobId, note: &Note) -> Result<(), ApiError> {
         self.send_json(&format!("/jobs/{job}/notes"), note).await.map(drop)
+    }
+
+    /// Adds this client's part to the verdict of a run that it has submitted.
+    pub async fn add_verdict(&self, job: JobId, verdict: &ClientVerdict) -> Result<(), ApiError> {
+        self.send_json(&format!("/jobs/{job}/verdicts"), verdict).await.map(drop)
     }
 
     /// The result of a job that has ended.

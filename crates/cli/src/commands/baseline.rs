@@ -3,13 +3,13 @@
 use hyperscale_api::Run;
 use hyperscale_model::JobId;
 use hyperscale_results::{Annotation, AnnotationContent, plain};
+use hyperscale_runner::exit::{Exit, Failure};
+use hyperscale_runner::gate::api_failure;
+use hyperscale_runner::outputs::history;
 
 use crate::console::print::say;
-use crate::exit::{Exit, Failure};
 use crate::flags::gate::GateArgs;
 use crate::gate;
-use crate::gate::api_failure;
-use crate::outputs::history;
 
 /// Flags of `baseline`.
 #[derive(Debug, clap::Args)]
@@ -24,7 +24,7 @@ pub(crate) struct BaselineArgs {
 }
 
 pub(crate) async fn baseline(args: BaselineArgs) -> Result<Exit, Failure> {
-    let job = history::resolve_job(&args.job, &args.gate).await?;
+    let job = gate::resolve_job(&args.job, &args.gate).await?;
     let (name, scope) = match mark_locally(job)? {
         Some(name) => (name, "on this machine"),
         None => (mark_at_gate(job, &args.gate).await?, "in this cluster"),

@@ -4,10 +4,10 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 use hyperscale_protocol_browser::{Setup, set_up};
+use hyperscale_runner::browser::installed;
+use hyperscale_runner::exit::{Exit, Failure};
 
 use crate::console::print::say;
-use crate::exit::{Exit, Failure};
-use crate::system::browser::installed;
 
 /// What `browser` does.
 #[derive(Debug, Subcommand)]

@@ -1,12 +1,12 @@
 //! `hyperscale cancel`: stops a job, or one of its workflows.
 
 use hyperscale_api::{Cancellation, JobView};
+use hyperscale_runner::exit::{Exit, Failure};
+use hyperscale_runner::gate::api_failure;
 
 use crate::console::job_line;
-use crate::exit::{Exit, Failure};
 use crate::flags::gate::ListArgs;
 use crate::gate;
-use crate::gate::api_failure;
 
 /// Flags of `cancel`.
 #[derive(Debug, clap::Args)]

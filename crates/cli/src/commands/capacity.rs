@@ -11,13 +11,19 @@ use std::time::Duration;
 
 use clap::builder::TypedValueParser;
 use clap::parser::ValueSource;
-use hyperscale_history::History;
 use hyperscale_plan::{Search, SearchTime, TrialTemplate, UnitError, VuLimit};
-use hyperscale_results::{ClientVerdict, duration, exact_rate, plain, pluralize, threshold_label};
+use hyperscale_results::{duration, exact_rate, plain, pluralize, threshold_label};
+use hyperscale_runner::ending::RunOptions;
+use hyperscale_runner::exit::{Exit, Failure};
+use hyperscale_runner::outputs::files::Out;
+use hyperscale_runner::outputs::{files, row_paths};
+use hyperscale_runner::own_nodes::RunLocation;
+use hyperscale_runner::reach;
+use hyperscale_runner::reach::Checker;
+use hyperscale_runner::search::{Searcher, minutes};
 use hyperscale_yaml::Compiled;
 
-use crate::console::print::{note_unoptimized_build, say};
-use crate::exit::{Exit, Failure};
+use crate::console::print::say;
 use crate::flags::adjust::AdjustArgs;
 use crate::flags::gate::GateArgs;
 use crate::flags::load::{BehaviorArgs, LoadArgs};
@@ -29,17 +35,6 @@ use crate::flags::values::{self, ValueError};
 use crate::gate;
 use crate::input::source;
 use crate::input::system_support::check_local_worker;
-use crate::outputs::baseline::{self, Baseline, BaselineOutcome, HistoryLocation};
-use crate::outputs::files::Out;
-use crate::outputs::{files, history, row_paths};
-use crate::running::local::LocalCluster;
-use crate::running::platform::prepare_cluster;
-use crate::running::reach::Checker;
-use crate::running::runner::RunLocation;
-use crate::running::search::{SearchFindings, SearchReport, Searcher, TrialNodes, minutes};
-use crate::running::series::JobSeries;
-use crate::running::{cores, reach, watching};
-use crate::system::signals;
 
 /// The warm-up of each trial, unless the test or a flag has another.
 const WARM_UP: Duration = Duration::from_secs(2);
@@ -203,8 +198,7 @@ pub(crate) async fn capacity(mut args: Box<CapacityArgs>) -> Result<Exit, Failur
     }
 
     // With `uses_gate`, the location is `Local`, and is not used.
-    let Some(location) = RunLocation::of(&args.platform, args.cores, args.force, &mut test).await?
-    else {
+    let Some(location) = args.platform.location(args.cores, args.force, &mut test).await? else {
         return Ok(Exit::Passed); // `--dry-run` has printed the Kubernetes objects.
     };
 
@@ -215,141 +209,34 @@ pub(crate) async fn capacity(mut args: Box<CapacityArgs>) -> Result<Exit, Failur
     let searcher = args.searcher(test, load)?;
     // This only builds the first trial's test, so that it can be checked before nodes start.
     let first_trial = searcher.first();
-    source::check_protocols(&first_trial.plan)?;
+    hyperscale_runner::gate::check_protocols(&first_trial.plan)?;
     // The baseline is the earlier run to compare the result with, if the flags ask for one.
-    let baseline = Baseline::of(&args.outputs, Some(&first_trial.plan))?;
+    let baseline = args.outputs.baseline(Some(&first_trial.plan))?;
     row_paths::warn_of_shared_files(&outs);
 
     // Remove the files of an earlier run, except for one that is this search's baseline.
-    files::clear(&files::without_baseline(&outs, &args.outputs, &first_trial)?)?;
-    let reporter = Reporter { baseline, outs, is_colorless: args.outputs.is_colorless() };
+    files::clear(&files::without_baseline(
+        &outs,
+        &args.outputs.outs,
+        args.outputs.baseline_paths(),
+        &first_trial,
+    )?)?;
 
+    let options = RunOptions::new(&outs, args.outputs.view(), baseline);
     if uses_gate {
-        return search_at_gate(&args.gate, &searcher, reporter).await;
+        return Box::pin(searcher.run_at_gate(&gate::api(&args.gate), options)).await;
     }
-
-    let history = history::open_or_create();
-    match location {
-        RunLocation::Local { cores } => {
-            if !args.force {
-                // This probes the target from this machine, and fails if it does not respond.
-                reach::check(&first_trial.plan, &first_trial.secrets, Checker::Client).await?;
-            }
-            Box::pin(search_locally(&args, cores, &searcher, reporter, history.as_ref())).await
-        }
-        RunLocation::Platform { settings, wanted, is_forced } => {
-            // With `None`, the test's log is not shown.
-            let mut remote = Box::pin(prepare_cluster(settings, wanted, is_forced, None)).await?;
-
-            let search = async {
-                let report = remote.search(&searcher, args.outputs.display()).await?;
-                Box::pin(reporter.store_and_show(report, history.as_ref())).await
-            };
-            // The nodes must be removed even if the search fails.
-            let exit = Box::pin(search).await.unwrap_or_else(|failure| failure.report());
-            remote.remove().await;
-            Ok(exit)
-        }
+    if matches!(location, RunLocation::Local { .. }) && !args.force {
+        // This probes the target from this machine, and fails if it does not respond.
+        reach::check(
+            &first_trial.plan,
+            &first_trial.secrets,
+            hyperscale_protocols::ALL,
+            Checker::Client,
+        )
+        .await?;
     }
-}
-
-async fn search_at_gate(
-    gate: &GateArgs,
-    searcher: &Searcher,
-    reporter: Reporter,
-) -> Result<Exit, Failure> {
-    let api = gate::api(gate);
-    let report = run_trials(searcher, TrialNodes::Cluster(JobSeries::new(api.clone()))).await?;
-    reporter.show(report, HistoryLocation::Gate(&api), Some(&watching::results_command(&api))).await
-}
-
-async fn search_locally(
-    args: &CapacityArgs,
-    cores: Option<u32>,
-    searcher: &Searcher,
-    reporter: Reporter,
-    history: Option<&History>,
-) -> Result<Exit, Failure> {
-    if !args.outputs.quiet {
-        note_unoptimized_build();
-    }
-
-    // The local gate does not get the history, because it would store every trial there.
-    let local = LocalCluster::start(cores::of(cores), None, None, None).await?;
-    let report = run_trials(searcher, TrialNodes::Local(&local)).await?;
-    let page = format!("run.html?run={}", report.result.summary.job);
-    let exit = Box::pin(reporter.store_and_show(report, history)).await?;
-
-    if args.open {
-        local.open(&page);
-        signals::until_stopped().await?;
-    }
-    local.stop()?;
-    Ok(exit)
-}
-
-async fn run_trials(searcher: &Searcher, nodes: TrialNodes<'_>) -> Result<SearchReport, Failure> {
-    let mut findings = SearchFindings::default();
-    let end = Box::pin(searcher.run(nodes, &mut findings)).await;
-    findings.report(end)
-}
-
-/// Presents the result of a search.
-struct Reporter {
-    baseline: Option<Baseline>,
-    outs: Vec<Out>,
-    is_colorless: bool,
-}
-
-impl Reporter {
-    /// Stores the failing trial and the result in this machine's history, and shows the result.
-    async fn store_and_show(
-        self,
-        report: SearchReport,
-        history: Option<&History>,
-    ) -> Result<Exit, Failure> {
-        let mut results_command = None;
-        if let Some(history) = history {
-            if let Some(failing_trial) = &report.result.failing_trial {
-                history::store(history, failing_trial);
-            }
-            history::store(history, &report.result);
-            results_command = Some("hyperscale results");
-        }
-
-        self.show(report, HistoryLocation::Local, results_command).await
-    }
-
-    /// Compares the result with the baseline, writes the outputs, and prints the summary.
-    /// `results_command` shows a stored run again; it is `None` if nothing was stored.
-    async fn show(
-        self,
-        SearchReport { mut result, failure }: SearchReport,
-        location: HistoryLocation<'_>,
-        results_command: Option<&str>,
-    ) -> Result<Exit, Failure> {
-        let mut error_exit = failure.map(|failure| failure.report());
-
-        // A search that was cut short has no capacity to compare, and its gate may be gone.
-        let baseline = self.baseline.filter(|_| error_exit.is_none());
-        let compared = baseline::evaluate_and_store(baseline, &mut result, location).await;
-        let comparison = compared.unwrap_or_else(|failure| {
-            let reason = format!("the search could not be compared with a baseline: {failure}");
-            ClientVerdict::Inconclusive(reason).apply(&mut result.summary);
-            error_exit = Some(failure.report());
-            BaselineOutcome::default()
-        });
-
-        let exit = files::finish(&self.outs, &result, self.is_colorless, results_command)?;
-
-        if let Some(command) = results_command
-            && let Some(failing_trial) = &result.failing_trial
-        {
-            say(&format!("the trial that failed: {command} {}", failing_trial.summary.job));
-        }
-        comparison.show()?;
-        Ok(error_exit.unwrap_or(exit))
-    }
+    Box::pin(searcher.run_on_own_nodes(location, options, args.open)).await
 }
 
 impl CapacityArgs {
@@ -378,7 +265,7 @@ impl CapacityArgs {
     /// one file serves both `run` and `capacity`.
     fn result_outputs(&self, test: &Compiled) -> Result<Vec<Out>, Failure> {
         let from_flags = files::parse(&self.outputs.outs)?;
-        if from_flags.iter().any(|out| out.is_streaming() || out.rows().is_some()) {
+        if from_flags.iter().any(|out| out.is_streaming() || out.has_rows()) {
             return Err(invalid(
                 "`capacity` writes only the outputs html, json, csv, junit and markdown",
             ));
@@ -389,7 +276,7 @@ impl CapacityArgs {
             say("warning: the test's live outputs get no metrics from a search");
         }
 
-        let logs_failures = outs.extract_if(.., |out| out.rows().is_some()).count() > 0;
+        let logs_failures = outs.extract_if(.., |out| out.has_rows()).count() > 0;
         if logs_failures || !test.plan.saved_files().is_empty() {
             say("warning: a search writes neither saved values nor a log of failed requests");
         }
@@ -436,12 +323,17 @@ impl CapacityArgs {
             say(&format!("{}; its time limit is {}", estimate_text(time), minutes(search.left_s)));
         }
 
-        // Each trial imports a locustfile again, so the searcher needs its path and flags.
-        let locustfile =
-            hyperscale_locust::is_locustfile(&self.source).then(|| (self.source.clone(), load));
+        let source = self.source.clone();
+        let import_locustfile = Box::new(move || {
+            if !hyperscale_locust::is_locustfile(&source) {
+                return Ok(None);
+            }
+            Ok(source::load_test(&source, &load)?.locustfile)
+        });
+
         Ok(Searcher {
             test,
-            locustfile,
+            import_locustfile,
             template,
             search,
             order,

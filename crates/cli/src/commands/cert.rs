@@ -11,9 +11,9 @@ use clap::Subcommand;
 use hyperscale_certs::{CertError, make_authority, make_node, revoke};
 use hyperscale_model::Role;
 use hyperscale_node::NodeError;
+use hyperscale_runner::exit::{Exit, Failure, exit_of_node};
 
-use crate::exit::{Exit, Failure};
-use crate::nodes::{announce, exit_of, role};
+use crate::nodes::{announce, role};
 
 const DAY: Duration = Duration::from_secs(24 * 3_600);
 
@@ -110,7 +110,7 @@ pub(crate) fn cert(command: CertCommand) -> Result<Exit, Failure> {
 /// Describes a failed operation, with the exit code that a node has for the same error.
 fn cert_failure(what: &str, error: CertError) -> Failure {
     let error = NodeError::from(error);
-    Failure::caused(exit_of(&error), what, &error)
+    Failure::caused(exit_of_node(&error), what, &error)
 }
 
 #[cfg(test)]

@@ -14,9 +14,9 @@ mod voters;
 use std::time::Duration;
 
 use clap::Subcommand;
+use hyperscale_runner::exit::{Exit, Failure};
 pub(crate) use keys::keys;
 
-use crate::exit::{Exit, Failure};
 use crate::flags::gate::ListArgs;
 
 /// Interval at which a subcommand checks whether its change has taken effect.

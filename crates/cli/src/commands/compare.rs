@@ -6,18 +6,18 @@ use hyperscale_api::{Page, Query, Run};
 use hyperscale_model::JobId;
 use hyperscale_results::compare::{Comparison, Tolerance, compare_with_runs};
 use hyperscale_results::{RunOutcome, plain};
+use hyperscale_runner::exit::{Exit, Failure};
+use hyperscale_runner::gate::api_failure;
+use hyperscale_runner::outputs::baseline::NO_EARLIER_RUN;
+use hyperscale_runner::outputs::history;
+use hyperscale_runner::outputs::recent_runs::RunSource;
+use hyperscale_runner::result_file;
+use hyperscale_runner::result_file::StoredRun;
 
 use crate::console::print::{print, print_json};
-use crate::exit::{Exit, Failure};
 use crate::flags::gate::GateArgs;
 use crate::flags::outputs::AcceptArgs;
 use crate::gate;
-use crate::gate::api_failure;
-use crate::input::result_file;
-use crate::input::result_file::StoredRun;
-use crate::outputs::baseline::NO_EARLIER_RUN;
-use crate::outputs::history;
-use crate::outputs::recent_runs::RunSource;
 
 /// Maximum number of skipped runs that are listed.
 const SKIPPED_RUNS_MAX: usize = 5;
@@ -206,7 +206,7 @@ async fn load_run(argument: &str, gate: &GateArgs) -> Result<StoredRun, Failure>
     if is_file(argument) {
         return result_file::read(Path::new(argument));
     }
-    let job = history::resolve_job(argument, gate).await?;
+    let job = gate::resolve_job(argument, gate).await?;
     let result = match history::result(job)? {
         Some(result) => result,
         None => gate::api(gate).results(job).await.map_err(|error| api_failure(&error))?,
@@ -221,9 +221,9 @@ async fn compare_in_history(
     after: &str,
     args: &CompareArgs,
 ) -> Result<Option<Comparison>, Failure> {
-    let after = history::resolve_job(after, &args.gate).await?;
+    let after = gate::resolve_job(after, &args.gate).await?;
     let before = match before {
-        Some(before) => Some(history::resolve_job(before, &args.gate).await?),
+        Some(before) => Some(gate::resolve_job(before, &args.gate).await?),
         None => None,
     };
 
@@ -241,7 +241,7 @@ async fn compare_in_history(
 /// Says why the history has no run to compare the run `after` with.
 async fn explain_missing_baseline(after: &str, gate: &GateArgs) -> Result<String, Failure> {
     // `after` is a job ID or `last`.
-    let job = history::resolve_job(after, gate).await?;
+    let job = gate::resolve_job(after, gate).await?;
     // `find` searches several fields, such as labels, so other runs can match too.
     let by_id = Query { find: Some(job.to_string()), ..Query::default() };
     let found = list_runs(job, &by_id, gate).await?;

@@ -2,7 +2,7 @@
 
 use std::io::Write as _;
 
-use crate::exit::{Exit, Failure};
+use hyperscale_runner::exit::{Exit, Failure};
 
 /// Flags of `completions`.
 #[derive(Debug, clap::Args)]

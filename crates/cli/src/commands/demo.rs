@@ -2,16 +2,16 @@
 
 use hyperscale_demo_server::Target;
 use hyperscale_loader::Test;
+use hyperscale_runner::ending::{RunOptions, RunOutcome};
+use hyperscale_runner::exit::{Exit, Failure};
+use hyperscale_runner::outputs::row_paths;
+use hyperscale_runner::own_nodes;
+use hyperscale_runner::own_nodes::RunLocation;
 use hyperscale_yaml::{CompileOptions, Compiled, compile};
 
 use crate::console::print::{print, say};
-use crate::exit::{Exit, Failure};
 use crate::flags::outputs::OutputArgs;
 use crate::flags::values;
-use crate::outputs::baseline::Baseline;
-use crate::outputs::row_paths;
-use crate::running::runner;
-use crate::running::runner::RunLocation;
 
 const TEST: &str = include_str!("../../../../examples/demo.yaml");
 
@@ -58,14 +58,12 @@ pub(crate) async fn demo(mut args: DemoArgs) -> Result<Exit, Failure> {
     say(&format!("target at {url}"));
 
     // The baseline is the earlier run to compare the result with, if the flags ask for one.
-    let baseline = Baseline::of(&args.outputs, Some(&test.compiled.plan))?;
+    let baseline = args.outputs.baseline(Some(&test.compiled.plan))?;
     let location = RunLocation::Local { cores: None };
-    let view = (&args.outputs).into();
+    let options = RunOptions::new(&outs, args.outputs.view(), baseline);
     let opens_web_ui = false;
-    // This starts nodes in this process, runs the test, and shows the result. The last argument
-    // receives the result, which is not needed here.
     let exit =
-        Box::pin(runner::run(location, baseline, test, view, &outs, opens_web_ui, &mut None))
+        Box::pin(own_nodes::run(location, test, options, opens_web_ui, &mut RunOutcome::default()))
             .await?;
 
     say(&format!("the target counted {} requests", server.stats().requests));

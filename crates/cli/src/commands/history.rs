@@ -7,15 +7,15 @@ use hyperscale_api::{Page, Query, Run};
 use hyperscale_client::Api;
 use hyperscale_history::History;
 use hyperscale_results::{RunOutcome, plain, pluralize, share, utc};
+use hyperscale_runner::exit::{Exit, Failure};
+use hyperscale_runner::gate::api_failure;
+use hyperscale_runner::local::LocalCluster;
+use hyperscale_runner::outputs::history;
+use hyperscale_runner::signals;
 
 use crate::console::print::{print, print_json, say};
-use crate::exit::{Exit, Failure};
 use crate::flags::gate::GateArgs;
 use crate::gate;
-use crate::gate::api_failure;
-use crate::outputs::history;
-use crate::running::local::LocalCluster;
-use crate::system::signals;
 
 /// Flags of `history`.
 #[derive(Debug, clap::Args)]

@@ -4,8 +4,8 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use hyperscale_import::{INPUT_BYTES_MAX, Replay};
+use hyperscale_runner::exit::{Exit, Failure};
 
-use crate::exit::{Exit, Failure};
 use crate::input::importing::{ImportFlags, Input, import_to_file, verify_existing_test};
 
 /// Flags of `import`.

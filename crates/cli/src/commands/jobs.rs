@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use hyperscale_api::{JobView, Steering};
 use hyperscale_model::WallTime;
+use hyperscale_runner::exit::{Exit, Failure};
+use hyperscale_runner::gate::api_failure;
 
 use crate::console::job_line;
 use crate::console::print::{print, print_json, say};
-use crate::exit::{Exit, Failure};
 use crate::flags::gate::{JobArgs, ListArgs};
 use crate::gate;
-use crate::gate::api_failure;
 
 /// Number of finished jobs listed without `--all`.
 const ENDED_SHOWN: usize = 20;

@@ -4,12 +4,12 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use hyperscale_locust::is_locustfile;
+use hyperscale_runner::exit::{Exit, Failure};
 use hyperscale_system::shell;
 use hyperscale_yaml::{TEMPLATES, Template, nearest};
 use serde_json::json;
 
 use crate::console::print::{print, print_json, say};
-use crate::exit::{Exit, Failure};
 use crate::input::importing::write_schema_beside;
 
 /// Flags of `new`.

@@ -2,13 +2,13 @@
 
 use hyperscale_api::{ClusterView, NodeView};
 use hyperscale_results::plain;
+use hyperscale_runner::exit::{Exit, Failure};
+use hyperscale_runner::gate::api_failure;
 use hyperscale_wire::NodeState;
 
 use crate::console::print::{print, print_json};
-use crate::exit::{Exit, Failure};
 use crate::flags::gate::ListArgs;
 use crate::gate;
-use crate::gate::api_failure;
 
 pub(crate) async fn nodes(args: ListArgs) -> Result<Exit, Failure> {
     let nodes: Vec<NodeView> =

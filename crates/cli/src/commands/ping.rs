@@ -13,12 +13,12 @@ use std::time::{Duration, Instant};
 
 use hyperscale_plan::redact_credentials;
 use hyperscale_results::plain;
+use hyperscale_runner::exit::{Exit, Failure};
 use url::Url;
 
 use self::hop::{Hop, PhaseError, hop_text};
 use self::request::{PingRequest, first_request};
 use crate::console::print::{print, print_json};
-use crate::exit::{Exit, Failure};
 use crate::flags::values;
 
 const REDIRECTS_MAX: usize = 10;

@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use hyperscale_report::{Assumptions, Estimate, Outline, Point, WorkflowOutline, outline_with};
 use hyperscale_results::{bytes, count, plain, pluralize};
+use hyperscale_runner::cores;
+use hyperscale_runner::exit::{Exit, Failure};
+use hyperscale_runner::uploads::{Upload, total_of, uploads_of};
 
 use crate::console::print::{print, print_json, say};
-use crate::exit::{Exit, Failure};
 use crate::flags::load::LoadArgs;
 use crate::flags::locust::LocustfileMode;
 use crate::flags::values;
 use crate::input::source;
-use crate::input::uploads::{Upload, total_of, uploads_of};
-use crate::running::cores;
 
 /// Flags of `plan`.
 #[derive(Debug, clap::Args)]

@@ -8,12 +8,12 @@ use hyperscale_playground::{
     ControlRequest, ControlServer, ErrorKind, Fault, Playground, PlaygroundState, Topology,
     WorkerOptions, prepare_directory, send_request,
 };
+use hyperscale_runner::exit::{Exit, Failure};
+use hyperscale_runner::signals::Signals;
 use hyperscale_system::{paths, shell};
 
 use crate::console::print::{print, print_json, say};
-use crate::exit::{Exit, Failure};
 use crate::flags::values::{self, ValueError};
-use crate::system::signals::Signals;
 
 /// Maximum time for all nodes to become ready.
 const READY_WITHIN: Duration = Duration::from_secs(90);
@@ -208,7 +208,7 @@ async fn send_command(command: PlaygroundCommand) -> Result<Exit, Failure> {
     };
 
     // The playground listens on a Unix socket in its directory.
-    let (message, state) = send_request(&directory(&place)?, &request).await?;
+    let (message, state) = send_request(&directory(&place)?, &request).await.map_err(failure_of)?;
     match request {
         ControlRequest::List if as_json => print_json(&state)?,
         ControlRequest::List => print(&table(&state))?,
@@ -227,17 +227,18 @@ async fn run(
     let directory = directory(place)?;
     let is_temporary = place.dir.is_none();
     // This clears a dead playground's files from the default directory. A `--dir` must be empty.
-    prepare_directory(&directory, is_temporary).await?;
+    prepare_directory(&directory, is_temporary).await.map_err(failure_of)?;
     // Removes the default directory on every exit path.
     let _cleanup = is_temporary.then(|| RemoveOnDrop(directory.clone()));
 
     // Subcommands such as `playground kill` arrive on this Unix socket.
-    let mut control = ControlServer::listen(&directory)?;
-    let mut cluster = Playground::start(shape, worker_options, &directory).await?;
+    let mut control = ControlServer::listen(&directory).map_err(failure_of)?;
+    let mut cluster =
+        Playground::start(shape, worker_options, &directory).await.map_err(failure_of)?;
     tokio::select! {
         ready = tokio::time::timeout(READY_WITHIN, cluster.until_ready()) => match ready {
-            Ok(ready) => ready?,
-            Err(_timed_out) => return Err(cluster.not_ready(READY_WITHIN).into()),
+            Ok(ready) => ready.map_err(failure_of)?,
+            Err(_timed_out) => return Err(failure_of(cluster.not_ready(READY_WITHIN))),
         },
         () = signals.next() => {
             say("interrupted before the cluster was ready; all nodes are stopped");
@@ -246,7 +247,7 @@ async fn run(
     }
 
     // If this process is killed, the next playground uses the state file to detect leftover nodes.
-    cluster.write_state()?;
+    cluster.write_state().map_err(failure_of)?;
     print(&introduction(&cluster.state(), shape, place.dir.as_deref()))?;
     serve_commands(&mut cluster, &mut control, &mut signals).await;
 
@@ -281,17 +282,15 @@ async fn serve_commands(
     }
 }
 
-impl From<hyperscale_playground::Error> for Failure {
-    fn from(error: hyperscale_playground::Error) -> Self {
-        let exit = match error.kind {
-            ErrorKind::Invalid => Exit::Invalid,
-            ErrorKind::Io => Exit::Io,
-            ErrorKind::Listen => Exit::ApiFailed,
-            ErrorKind::Unreachable => Exit::Refused,
-            ErrorKind::Internal => Exit::Internal,
-        };
-        Self::caused(exit, &error.to_string(), &error)
-    }
+fn failure_of(error: hyperscale_playground::Error) -> Failure {
+    let exit = match error.kind {
+        ErrorKind::Invalid => Exit::Invalid,
+        ErrorKind::Io => Exit::Io,
+        ErrorKind::Listen => Exit::ApiFailed,
+        ErrorKind::Unreachable => Exit::Refused,
+        ErrorKind::Internal => Exit::Internal,
+    };
+    Failure::caused(exit, &error.to_string(), &error)
 }
 
 /// Removes a directory on drop.

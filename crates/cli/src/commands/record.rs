@@ -9,14 +9,14 @@ use std::process::Child;
 use std::time::SystemTime;
 
 use hyperscale_import::Recorder;
+use hyperscale_runner::browser::installed;
+use hyperscale_runner::exit::{Exit, Failure};
+use hyperscale_runner::signals::Signals;
 use hyperscale_system::devtools::{self, DevToolsPipes};
 use tokio::sync::mpsc;
 
 use crate::console::print::say;
-use crate::exit::{Exit, Failure};
 use crate::input::importing::{ImportFlags, Input, import_to_file, is_web_url, write_file};
-use crate::system::browser::installed;
-use crate::system::signals::Signals;
 
 /// How much of the end of the browser's standard error is shown if it does not start.
 const LOG_BYTES_SHOWN: usize = 1_000;

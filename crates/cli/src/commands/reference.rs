@@ -1,9 +1,9 @@
 //! `hyperscale reference`: the manual of test files.
 
+use hyperscale_runner::exit::{Exit, Failure};
 use hyperscale_yaml::{ReferencePage, ReferenceTopic};
 
 use crate::console::print::print;
-use crate::exit::{Exit, Failure};
 
 /// Flags of `reference`.
 #[derive(Debug, clap::Args)]

@@ -1,12 +1,14 @@
 //! `hyperscale results`: the result of a finished job.
 
-use crate::exit::{Exit, Failure};
+use hyperscale_runner::ending::{Ending, RunOutcome};
+use hyperscale_runner::exit::{Exit, Failure};
+use hyperscale_runner::gate::api_failure;
+use hyperscale_runner::outputs::history::HistoryLocation;
+use hyperscale_runner::outputs::{files, history, row_paths};
+use hyperscale_runner::watching;
+
 use crate::flags::gate::WatchArgs;
 use crate::gate;
-use crate::gate::api_failure;
-use crate::outputs::baseline::{Baseline, HistoryLocation};
-use crate::outputs::{baseline, files, history, row_files, row_paths};
-use crate::running::watching;
 
 /// Shows a result again: that of a local run, or else that of a gate.
 pub(crate) async fn results(args: WatchArgs) -> Result<Exit, Failure> {
@@ -18,10 +20,10 @@ pub(crate) async fn results(args: WatchArgs) -> Result<Exit, Failure> {
     }
     row_paths::warn_of_shared_files(&outs);
 
-    let job = history::resolve_job(&args.job, &args.gate).await?;
-    let baseline = Baseline::of(&args.outputs, None)?;
+    let job = gate::resolve_job(&args.job, &args.gate).await?;
+    let baseline = args.outputs.baseline(None)?;
     let api = gate::api(&args.gate);
-    let (mut result, location, results_command) = match history::result(job)? {
+    let (result, location, results_command) = match history::result(job)? {
         Some(result) => (result, HistoryLocation::Local, "hyperscale results".to_owned()),
         None => {
             let result = api.results_with_notes(job).await.map_err(|error| api_failure(&error))?;
@@ -29,8 +31,10 @@ pub(crate) async fn results(args: WatchArgs) -> Result<Exit, Failure> {
         }
     };
 
-    let comparison = baseline::evaluate(baseline, &mut result, location).await?;
-    let exit = files::finish(&outs, &result, args.outputs.is_colorless(), Some(&results_command))?;
-    row_files::write(&outs, &result, Some(&results_command))?;
-    comparison.show().map(|()| exit)
+    let ending = Ending {
+        baseline,
+        is_replay: true,
+        ..Ending::new(&outs, args.outputs.view(), location, Some(&results_command))
+    };
+    Box::pin(ending.conclude(result, &mut RunOutcome::default())).await
 }

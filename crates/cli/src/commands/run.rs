@@ -1,10 +1,17 @@
 //! `hyperscale run`: runs a test from start to result.
 
 use hyperscale_loader::Test;
-use hyperscale_results::JobResult;
+use hyperscale_runner::ending::{RunOptions, RunOutcome};
+use hyperscale_runner::exit::{Exit, Failure};
+use hyperscale_runner::outputs::files::{self, Out};
+use hyperscale_runner::outputs::row_paths;
+use hyperscale_runner::own_nodes::RunLocation;
+use hyperscale_runner::reach::Checker;
+use hyperscale_runner::signals::Signals;
+use hyperscale_runner::suite::{NextTest, SuiteLocation, interrupt_before_start};
+use hyperscale_runner::{own_nodes, reach};
 
 use crate::console::print::say;
-use crate::exit::{Exit, Failure};
 use crate::flags::load::LoadArgs;
 use crate::flags::locust::LocustfileMode;
 use crate::flags::outputs::OutputArgs;
@@ -13,14 +20,7 @@ use crate::input::smoke::refuse_comparison;
 use crate::input::source;
 use crate::input::system_support::check_local_worker;
 use crate::k6;
-use crate::outputs::baseline::Baseline;
-use crate::outputs::files::{self, Out};
-use crate::outputs::row_paths;
-use crate::running::reach::Checker;
-use crate::running::runner::RunLocation;
-use crate::running::suite::{self, NextTest, SuiteArgs, SuiteLocation};
-use crate::running::{reach, runner};
-use crate::system::signals::Signals;
+use crate::suite::{self, SuiteArgs};
 
 /// Flags of `run`.
 #[derive(Debug, clap::Args)]
@@ -85,22 +85,24 @@ pub(crate) async fn run(mut args: Box<RunArgs>) -> Result<Exit, Failure> {
 
     if args.debug {
         check_debug_run(&args, &test, &outs)?;
-        return Box::pin(crate::running::debug::debug(test, args.step.as_deref(), &args.outputs))
-            .await;
+        return Box::pin(crate::debug::debug(test, args.step.as_deref(), &args.outputs)).await;
     }
 
-    let baseline = Baseline::of(&args.outputs, Some(&test.compiled.plan))?;
+    let baseline = args.outputs.baseline(Some(&test.compiled.plan))?;
     // Files of an earlier run are stale, except for one that is this run's baseline.
     // `prepare_location` removes the stale files, but keeps those of `save` steps.
-    let stale = files::without_baseline(&outs, &args.outputs, &test.compiled)?;
+    let stale = files::without_baseline(
+        &outs,
+        &args.outputs.outs,
+        args.outputs.baseline_paths(),
+        &test.compiled,
+    )?;
     // There is no location after `--dry-run`, which only prints the Kubernetes objects.
     let Some(location) = prepare_location(&args, &mut test, &stale).await? else {
         return Ok(Exit::Passed);
     };
-    let view = (&args.outputs).into();
-    // This starts nodes, runs the test, and shows the result. The last argument receives the
-    // result, which only a suite needs.
-    Box::pin(runner::run(location, baseline, test, view, &outs, args.open, &mut None)).await
+    let options = RunOptions::new(&outs, args.outputs.view(), baseline);
+    Box::pin(own_nodes::run(location, test, options, args.open, &mut RunOutcome::default())).await
 }
 
 async fn run_suite(args: &RunArgs) -> Result<Exit, Failure> {
@@ -127,20 +129,21 @@ impl SuiteLocation for OwnNodes<'_> {
         &mut self,
         NextTest { mut test, outs, baseline, view }: NextTest,
         signals: &mut Signals,
-        result: &mut Option<JobResult>,
+        ended: &mut RunOutcome,
     ) -> Result<Exit, Failure> {
         // No stale output files are passed here. The suite has removed them at its start, but only
         // for the tests that it could compile then. For a local run without `--force`, this also
         // checks that the target responds, which can take a while.
         let location = tokio::select! {
             location = prepare_location(self.args, &mut test, &[]) => location?,
-            failure = suite::interrupt_before_start(signals) => return Err(failure),
+            failure = interrupt_before_start(signals) => return Err(failure),
         };
         // Only `--dry-run` yields no location, and the suite has rejected that flag.
         let Some(location) = location else { return Ok(Exit::Passed) };
 
         let opens_web_ui = false;
-        Box::pin(runner::run(location, baseline, test, view, &outs, opens_web_ui, result)).await
+        let options = RunOptions::new(&outs, view, baseline);
+        Box::pin(own_nodes::run(location, test, options, opens_web_ui, ended)).await
     }
 }
 
@@ -170,7 +173,7 @@ async fn prepare_location(
     Test { compiled, .. }: &mut Test,
     stale: &[Out],
 ) -> Result<Option<RunLocation>, Failure> {
-    let location = RunLocation::of(&args.platform, args.load.cores, args.force, compiled).await?;
+    let location = args.platform.location(args.load.cores, args.force, compiled).await?;
     let Some(location) = location else { return Ok(None) };
 
     let is_local = matches!(location, RunLocation::Local { .. });
@@ -180,7 +183,8 @@ async fn prepare_location(
 
     files::clear(stale)?;
     if is_local && !args.force {
-        reach::check(&compiled.plan, &compiled.secrets, Checker::Client).await?;
+        reach::check(&compiled.plan, &compiled.secrets, hyperscale_protocols::ALL, Checker::Client)
+            .await?;
     }
     Ok(Some(location))
 }

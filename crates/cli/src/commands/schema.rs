@@ -2,9 +2,8 @@
 
 use std::io::Write as _;
 
+use hyperscale_runner::exit::{Exit, Failure};
 use hyperscale_yaml::json_schema;
-
-use crate::exit::{Exit, Failure};
 
 pub(crate) fn schema() -> Result<Exit, Failure> {
     let text = serde_json::to_string_pretty(&json_schema(hyperscale_protocols::ALL))

@@ -17,15 +17,15 @@ use hyperscale_gate::Allowances;
 use hyperscale_model::Role;
 use hyperscale_node::{ApiCertificate, Node};
 use hyperscale_playground::OWNED_VARIABLE;
+use hyperscale_runner::exit::{Exit, Failure, start_failure};
+use hyperscale_runner::signals::Signals;
 
 use self::admission::Admission;
 use self::certificates::Identity;
 use self::endpoints::Endpoints;
 use crate::console::print::{UNOPTIMIZED_BUILD, say};
-use crate::exit::{Exit, Failure};
-use crate::nodes::{announce, role, run_failure, start_failure};
+use crate::nodes::{announce, role, run_failure};
 use crate::system::process;
-use crate::system::signals::Signals;
 
 const ALL_ROLES: [Role; 3] = [Role::Gate, Role::Manager, Role::Worker];
 

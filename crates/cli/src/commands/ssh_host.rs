@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 use hyperscale_playground::OWNED_VARIABLE;
 use hyperscale_provision::ssh::{self, WorkerSupport};
+use hyperscale_runner::exit::{Exit, Failure};
 
-use crate::exit::{Exit, Failure};
 use crate::system::process;
 
 /// Arguments of `ssh-watchdog`.

@@ -1,12 +1,12 @@
 //! `hyperscale status`: shows the status of a job.
 
 use hyperscale_api::JobView;
+use hyperscale_runner::exit::{Exit, Failure};
+use hyperscale_runner::gate::api_failure;
 
 use crate::console::job_line;
-use crate::exit::{Exit, Failure};
 use crate::flags::gate::JobArgs;
 use crate::gate;
-use crate::gate::api_failure;
 
 pub(crate) async fn status(args: JobArgs) -> Result<Exit, Failure> {
     let path = format!("/jobs/{}", gate::job_id(&args.job)?);

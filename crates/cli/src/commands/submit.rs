@@ -1,29 +1,30 @@
 //! `hyperscale submit`: submits a test to a gate, or runs a suite on its cluster.
 
-use hyperscale_client::PROPAGATION_TIMEOUT;
 use hyperscale_k6::Script;
 use hyperscale_loader::Test;
 use hyperscale_locust::{LiveControl, is_locustfile};
 use hyperscale_model::JobId;
 use hyperscale_plan::RunSettings;
-use hyperscale_results::JobResult;
+use hyperscale_runner::ending::{RunOptions, RunOutcome};
+use hyperscale_runner::exit::{Exit, Failure};
+use hyperscale_runner::locust::{live_control_on, try_submit};
+use hyperscale_runner::outputs::baseline::Baseline;
+use hyperscale_runner::outputs::{files, row_files, row_paths, samples};
+use hyperscale_runner::series::{JobSeries, STOP_TIMEOUT};
+use hyperscale_runner::signals::Signals;
+use hyperscale_runner::suite::{NextTest, SuiteLocation, interrupt_before_start};
+use hyperscale_runner::watching::{self, ClientCode, Watcher};
+use hyperscale_terminal::Interrupt;
 use hyperscale_yaml::Compiled;
 
 use crate::console::print::{print, say};
-use crate::exit::{Exit, Failure};
 use crate::flags::gate::GateArgs;
 use crate::flags::load::LoadArgs;
 use crate::flags::locust::LocustfileMode;
 use crate::flags::outputs::OutputArgs;
 use crate::input::smoke::refuse_comparison;
 use crate::input::source;
-use crate::outputs::baseline::Baseline;
-use crate::outputs::{files, row_files, row_paths, samples};
-use crate::running::runner::RunOutcome;
-use crate::running::series::{JobSeries, STOP_TIMEOUT};
-use crate::running::suite::{self, NextTest, SuiteArgs, SuiteLocation};
-use crate::running::watching::{self, ClientCode};
-use crate::system::signals::Signals;
+use crate::suite::{self, SuiteArgs};
 use crate::{gate, k6, locust};
 
 /// Flags of `submit`.
@@ -70,7 +71,7 @@ pub(crate) async fn submit(mut args: Box<SubmitArgs>) -> Result<Exit, Failure> {
         locust::require_supported_system()?;
 
         // Ctrl-C only stops the watching, so the job should not depend on this client.
-        args.load.live_control = match locust::live_control_on(&api).await {
+        args.load.live_control = match live_control_on(&api).await {
             LiveControl::Unavailable => LiveControl::Unavailable,
             LiveControl::LastResort | LiveControl::IfNeeded | LiveControl::ForKeyboard => {
                 LiveControl::LastResort
@@ -84,7 +85,7 @@ pub(crate) async fn submit(mut args: Box<SubmitArgs>) -> Result<Exit, Failure> {
     let outs = row_paths::outputs_for(&args.outputs.outs, &mut compiled, source)?;
     check_script_flags(&args, script.as_ref())?;
 
-    let baseline = Baseline::of(&args.outputs, Some(&compiled.plan))?;
+    let baseline = args.outputs.baseline(Some(&compiled.plan))?;
     if !args.watch && baseline.as_ref().is_some_and(Baseline::is_strict) {
         let message = "--baseline-runs, --baseline=FILE and --tolerance need the result of the \
                        job; add --watch";
@@ -97,7 +98,7 @@ pub(crate) async fn submit(mut args: Box<SubmitArgs>) -> Result<Exit, Failure> {
     locust::require_own_verdict(&mut compiled.plan, locustfile.as_ref(), args.load.usage);
     print_notes(&args, &compiled);
 
-    let Some(job) = locust::try_submit(&api, compiled).await? else {
+    let Some(job) = try_submit(&api, compiled).await? else {
         drop(locustfile);
         args.load.live_control = LiveControl::Unavailable;
         return Box::pin(submit(args)).await;
@@ -111,26 +112,10 @@ pub(crate) async fn submit(mut args: Box<SubmitArgs>) -> Result<Exit, Failure> {
     }
 
     say(&job.to_string());
-    let view = (&args.outputs).into();
-    if locustfile.is_some() {
-        // Locust's coordinating process runs here until the job ends, and has an exit code too.
-        let mut ended = RunOutcome::default();
-        let exit =
-            watching::watch_locust_job(&api, job, view, outs, baseline, locustfile, &mut ended)
-                .await?;
-        return Ok(ended.exit(exit));
-    }
-    // A new job takes a moment to reach all gates, so "unknown job" is retried for this timeout.
-    Box::pin(watching::watch_job(
-        &api,
-        job,
-        PROPAGATION_TIMEOUT,
-        view,
-        outs,
-        baseline,
-        script.as_ref(),
-    ))
-    .await
+    let code = ClientCode { script, locustfile };
+    let watcher = Watcher::Submitter { code, interrupt: Interrupt::Detaches };
+    let options = RunOptions::new(&outs, args.outputs.view(), baseline);
+    Box::pin(watching::watch_job(&api, job, watcher, options, &mut RunOutcome::default())).await
 }
 
 async fn run_suite(args: &SubmitArgs) -> Result<Exit, Failure> {
@@ -163,12 +148,12 @@ impl SuiteLocation for PermanentCluster<'_> {
         &mut self,
         NextTest { test, outs, baseline, view }: NextTest,
         signals: &mut Signals,
-        result: &mut Option<JobResult>,
+        ended: &mut RunOutcome,
     ) -> Result<Exit, Failure> {
         if let Some(earlier) = self.unfinished_job {
             tokio::select! {
                 ended = Box::pin(self.series.until_job_ended(earlier)) => ended?,
-                failure = suite::interrupt_before_start(signals) => return Err(failure),
+                failure = interrupt_before_start(signals) => return Err(failure),
             }
             self.unfinished_job = None;
         }
@@ -176,14 +161,15 @@ impl SuiteLocation for PermanentCluster<'_> {
         let Test { mut compiled, script, locustfile } = test;
         locust::require_own_verdict(&mut compiled.plan, locustfile.as_ref(), self.args.load.usage);
         print_notes(self.args, &compiled);
-        gate::announce_uploads(&compiled)?;
-        let job = self.series.submit(compiled, suite::interrupt_before_start(signals)).await?;
+        hyperscale_runner::gate::announce_uploads(&compiled)?;
+        let job = self.series.submit(compiled, interrupt_before_start(signals)).await?;
         say(&job.to_string());
 
         let api = self.series.api();
         let code = ClientCode { script, locustfile };
-        let mut ended = RunOutcome::default();
-        let watch = watching::watch_attended_job(api, job, view, outs, baseline, code, &mut ended);
+        let watcher = Watcher::Submitter { code, interrupt: Interrupt::Stops };
+        let watch =
+            watching::watch_job(api, job, watcher, RunOptions::new(&outs, view, baseline), ended);
         // The suite's own listener must keep its signal, so that the remaining tests do not start.
         let exit = tokio::select! {
             exit = Box::pin(watch) => exit,
@@ -193,9 +179,7 @@ impl SuiteLocation for PermanentCluster<'_> {
             }
         };
 
-        let exit = exit.map(|exit| ended.exit(exit));
         self.unfinished_job = ended.result.is_none().then_some(job);
-        *result = ended.result;
         exit
     }
 }

@@ -5,12 +5,12 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use hyperscale_demo_server::{Target, acceptor};
+use hyperscale_runner::exit::{Exit, Failure};
+use hyperscale_runner::signals::Signals;
 use hyperscale_system::files::create_output;
 use hyperscale_system::process::Signal;
 
-use crate::exit::{Exit, Failure};
 use crate::flags::values;
-use crate::system::signals::Signals;
 
 /// Flags of `target`.
 #[derive(Debug, clap::Args)]

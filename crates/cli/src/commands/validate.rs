@@ -2,16 +2,16 @@
 
 use hyperscale_loader::{Purpose, Test};
 use hyperscale_results::pluralize;
+use hyperscale_runner::exit::{Exit, Failure};
+use hyperscale_runner::frontend::report;
+use hyperscale_runner::outputs::files;
 use hyperscale_yaml::Compiled;
 
 use crate::console::print::print;
-use crate::exit;
-use crate::exit::{Exit, Failure};
 use crate::flags::adjust::AdjustArgs;
 use crate::flags::load::LoadArgs;
 use crate::input::source;
 use crate::input::suite_files::SuiteFiles;
-use crate::outputs::files;
 
 /// Flags of `validate`.
 #[derive(Debug, clap::Args)]
@@ -46,7 +46,7 @@ pub(crate) fn validate(args: &ValidateArgs) -> Result<Exit, Failure> {
             // Report each failure now, except for the last one, which is returned.
             Err(failure) => {
                 if let Some(earlier) = last_failure.replace(failure) {
-                    exit::report(&earlier);
+                    report(&earlier);
                 }
             }
         }

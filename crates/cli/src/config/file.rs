@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::io::Read as _;
 use std::path::Path;
 
+use hyperscale_runner::exit::{Exit, Failure};
 use hyperscale_yaml::nearest;
 use toml::de::{DeTable, DeValue};
 
 use super::{Kind, SETTINGS};
-use crate::exit::{Exit, Failure};
 
 const FILE_BYTES_MAX: u64 = 1 << 20;
 

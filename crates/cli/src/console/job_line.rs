@@ -3,9 +3,9 @@
 use hyperscale_api::JobView;
 use hyperscale_model::JobState;
 use hyperscale_results::plain;
+use hyperscale_runner::exit::{Exit, Failure};
 
 use crate::console::print::{print, print_json};
-use crate::exit::{Exit, Failure};
 
 /// Returns the ID, the name, and the state of a job.
 pub(crate) fn of(job: &JobView) -> String {
@@ -42,7 +42,7 @@ pub(crate) mod tests {
     use hyperscale_model::{ClientId, JobId, WallTime};
 
     use super::*;
-    use crate::exit::for_terminal;
+    use crate::console::print::for_terminal;
 
     pub(crate) fn job(number: u64, ended: Option<u64>) -> JobView {
         JobView {

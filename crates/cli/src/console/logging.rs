@@ -4,13 +4,13 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use hyperscale_node::JOINED_LOG_TARGET;
+use hyperscale_runner::exit::{Exit, Failure};
 use hyperscale_terminal::Log;
 use tracing::level_filters::LevelFilter;
 use tracing::{Level, Metadata};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::writer::MakeWriterExt as _;
 
-use crate::exit::{Exit, Failure};
 use crate::flags::global::LogArgs;
 
 static HIDES_LOSS_WARNINGS: AtomicBool = AtomicBool::new(false);

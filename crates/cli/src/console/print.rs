@@ -2,25 +2,15 @@
 
 use std::io::Write as _;
 
+use hyperscale_results::plain;
+use hyperscale_runner::exit::{Exit, Failure};
 use serde::Serialize;
 
 use crate::console::k6_log::{K6Log, Level};
-use crate::exit::{Exit, Failure, for_terminal};
 
 /// What a development build says before it sends load.
 pub(crate) const UNOPTIMIZED_BUILD: &str = "this build is not optimized for heavy load; get one \
     that is with `cargo install --locked --path crates/cli`";
-
-/// How a job is shown as it runs.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ProgressStyle {
-    /// Not at all.
-    Quiet,
-    /// A line every few seconds, and one for every event.
-    Lines,
-    /// The interactive full-screen view.
-    Screen { has_colors: bool },
-}
 
 /// Writes a message to standard error, or to k6's log if that has been started.
 pub(crate) fn say(text: &str) {
@@ -30,6 +20,17 @@ pub(crate) fn say(text: &str) {
     }
     // If standard error is closed, the error cannot be reported.
     drop(writeln!(std::io::stderr(), "{}", for_terminal(text)));
+}
+
+/// Writes the message of a command that has failed.
+pub(crate) fn say_failure(failure: &Failure) {
+    match K6Log::started() {
+        Some(log) => log.write(Level::Error, failure.message(), &[]),
+        // If standard error is closed, only the exit code is left.
+        None => {
+            drop(writeln!(std::io::stderr(), "hyperscale: {}", for_terminal(failure.message())))
+        }
+    }
 }
 
 /// Writes a line to standard error while a test runs. The full-screen view buffers it until it
@@ -71,4 +72,10 @@ pub(crate) fn print_json(value: &impl Serialize) -> Result<(), Failure> {
     let text = serde_json::to_string_pretty(value)
         .map_err(|error| Failure::internal("cannot write the response", &error))?;
     write(&text)
+}
+
+/// Removes control characters other than line breaks, so that untrusted text cannot inject terminal
+/// escapes.
+pub(crate) fn for_terminal(text: &str) -> String {
+    text.split('\n').map(plain).collect::<Vec<_>>().join("\n")
 }

@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use hyperscale_provision::{UploadProgress, UploadTotals};
 use hyperscale_results::bytes;
+use hyperscale_runner::frontend::{LocalFuture, ProgressStyle, UploadDisplay};
 use tokio::time::{Instant, sleep};
 
-use crate::console::print::{ProgressStyle, say};
+use crate::console::print::say;
 
 const REDRAW_EVERY: Duration = Duration::from_millis(100);
 const LINE_EVERY: Duration = Duration::from_secs(5);
@@ -21,34 +22,18 @@ const WRAPPING_OFF: &str = "\x1b[?7l";
 const WRAPPING_ON: &str = "\x1b[?7h";
 
 /// One progress bar for all uploads on a terminal, and a line every few seconds elsewhere.
-pub(crate) struct UploadDisplay {
+pub(crate) struct UploadBar {
     progress: UploadProgress,
     style: ProgressStyle,
     is_bar_visible: Cell<bool>,
 }
 
-impl UploadDisplay {
+impl UploadBar {
     pub(crate) const fn new(progress: UploadProgress, style: ProgressStyle) -> Self {
         Self { progress, style, is_bar_visible: Cell::new(false) }
     }
 
-    /// Shows the progress until `work` is done. Meanwhile, print messages with [`Self::say`].
-    pub(crate) async fn show_during<T>(&self, work: impl Future<Output = T>) -> T {
-        let output = tokio::select! {
-            output = work => output,
-            never = self.keep_showing() => match never {},
-        };
-        self.erase_bar();
-        output
-    }
-
-    /// Prints a message above the bar.
-    pub(crate) fn say(&self, text: &str) {
-        self.erase_bar();
-        say(text);
-    }
-
-    async fn keep_showing(&self) -> Infallible {
+    async fn redraw_forever(&self) -> Infallible {
         let mut next_line_at = Instant::now();
         loop {
             sleep(REDRAW_EVERY).await;
@@ -82,8 +67,18 @@ impl UploadDisplay {
     }
 }
 
-/// Ctrl-C drops the display in the middle of an upload.
-impl Drop for UploadDisplay {
+impl UploadDisplay for UploadBar {
+    fn keep_showing(&self) -> LocalFuture<'_, Infallible> {
+        Box::pin(self.redraw_forever())
+    }
+
+    fn say(&self, text: &str) {
+        self.erase_bar();
+        say(text);
+    }
+}
+
+impl Drop for UploadBar {
     fn drop(&mut self) {
         self.erase_bar();
     }

@@ -8,9 +8,10 @@ use clap::error::{ContextKind, ContextValue};
 use hyperscale_k6::{Form, Setting};
 use hyperscale_loader::is_script;
 use hyperscale_locust::is_locustfile;
+use hyperscale_runner::exit::Exit;
 use hyperscale_system::shell;
 
-use crate::exit::{Exit, for_terminal};
+use crate::console::print::for_terminal;
 use crate::flags::values;
 
 /// Prints a usage error, or the requested help.

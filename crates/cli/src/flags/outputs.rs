@@ -3,9 +3,12 @@
 use std::path::PathBuf;
 
 use clap::builder::FalseyValueParser;
+use hyperscale_plan::Plan;
 use hyperscale_results::compare::{MismatchKind, Tolerance};
+use hyperscale_runner::exit::Failure;
+use hyperscale_runner::frontend::{ProgressStyle, ViewOptions};
+use hyperscale_runner::outputs::baseline::{Baseline, BaselineOptions};
 
-use crate::console::print::ProgressStyle;
 use crate::console::style::disables_colors;
 use crate::flags::values::ValueError;
 
@@ -72,6 +75,28 @@ impl OutputArgs {
     /// The files and folders of `--baseline`.
     pub(crate) fn baseline_paths(&self) -> &[PathBuf] {
         self.baseline.as_deref().unwrap_or_default()
+    }
+
+    /// Reads the baseline, if the flags ask for one. With the `plan` of a run that is yet to start, a
+    /// file of another test is refused.
+    pub(crate) fn baseline(&self, plan: Option<&Plan>) -> Result<Option<Baseline>, Failure> {
+        let options = BaselineOptions {
+            paths: self.baseline_paths(),
+            recent_runs: self.baseline_runs,
+            tolerance: self.tolerance,
+            accepted: &self.accept.accept,
+            is_stdout_taken: self.outs.iter().any(|out| out.ends_with("=-")),
+        };
+        self.compares().then(|| Baseline::read(options, plan)).transpose()
+    }
+
+    /// How a run is shown.
+    pub(crate) fn view(&self) -> ViewOptions {
+        ViewOptions {
+            display: self.display(),
+            is_colorless: self.is_colorless(),
+            is_stdout_taken: false,
+        }
     }
 
     /// How a job is shown as it runs.

@@ -7,15 +7,17 @@ mod ssh;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use hyperscale_provision::kubernetes::{Cpu, Settings as KubernetesSettings};
-use hyperscale_provision::ssh::Settings as SshSettings;
-use hyperscale_provision::{ClusterSpec, DatacenterSpec};
+use hyperscale_provision::kubernetes::{Cpu, Kubernetes};
+use hyperscale_provision::{ClusterSpec, DatacenterSpec, Keys};
+use hyperscale_runner::exit::{Exit, Failure};
+use hyperscale_runner::own_nodes::RunLocation;
+use hyperscale_runner::platform::PlatformSettings;
 use hyperscale_system::{UnixOnly, require_unix};
 use hyperscale_yaml::Compiled;
 
 use self::kubernetes::{CommonSettings, KubernetesArgs};
 use self::ssh::SshArgs;
-use crate::exit::{Exit, Failure};
+use crate::console::print::{print_json, say};
 use crate::flags::gate::GateArgs;
 use crate::flags::values::{self, ValueError};
 
@@ -23,12 +25,6 @@ const HEADING: &str = "Temporary workers";
 const KUBERNETES: &str = "Kubernetes";
 /// The port on which pods connect to each other.
 const POD_LINK_PORT: u16 = 7700;
-
-/// The settings of the platform that `--on` selects.
-pub(crate) enum PlatformSettings {
-    Kubernetes(Box<KubernetesSettings>),
-    Ssh(Box<SshSettings>),
-}
 
 /// Flags for where a test runs.
 #[derive(Debug, clap::Args)]
@@ -74,6 +70,34 @@ pub(crate) struct PlatformArgs {
 }
 
 impl PlatformArgs {
+    /// The location that the flags select; `None` after `--dry-run` has printed its objects.
+    pub(crate) async fn location(
+        &self,
+        cores: Option<u32>,
+        is_forced: bool,
+        test: &mut Compiled,
+    ) -> Result<Option<RunLocation>, Failure> {
+        if self.on.is_none() {
+            return Ok(Some(RunLocation::Local { cores }));
+        }
+
+        let (settings, wanted) = self.settings(test)?;
+        if cores.is_some() {
+            say(
+                "warning: --cores has no effect with --on; --worker-cpu sets the cores of each worker",
+            );
+        }
+
+        if self.dry_run
+            && let PlatformSettings::Kubernetes(settings) = &settings
+        {
+            let platform =
+                Kubernetes::new(settings, &Keys::new(&wanted.datacenter_names())?, None).await?;
+            return print_json(&platform.objects()).map(|()| None);
+        }
+        Ok(Some(RunLocation::Platform { settings, wanted, is_forced }))
+    }
+
     /// Rejects flags that cannot work where the test runs. The argument parser cannot do that: it
     /// does not see a gate in the configuration file, and waives `requires = "on"` beside `--gate`.
     pub(crate) fn check_location(&self, gate: &GateArgs) -> Result<(), PlatformFlagError> {
@@ -195,18 +219,6 @@ pub(crate) enum PlatformFlagError {
 impl From<PlatformFlagError> for Failure {
     fn from(error: PlatformFlagError) -> Self {
         Self::new(Exit::Invalid, error.to_string())
-    }
-}
-
-impl From<hyperscale_provision::Error> for Failure {
-    fn from(error: hyperscale_provision::Error) -> Self {
-        use hyperscale_provision::Error;
-        let exit = match error {
-            Error::Invalid(_) => Exit::Invalid,
-            Error::Platform(_) | Error::Missing(_) => Exit::NoNodes,
-            Error::Keys(_) => Exit::Io,
-        };
-        Self::new(exit, error.to_string())
     }
 }
 

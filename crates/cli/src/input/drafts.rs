@@ -5,8 +5,8 @@ use std::ffi::OsString;
 use hyperscale_api::Draft;
 use hyperscale_api_server::{COMPILE_DRAFT, DraftCompiler, compile_draft};
 use hyperscale_loader::Upload;
+use hyperscale_runner::exit::{Exit, Failure};
 
-use crate::exit::{Exit, Failure};
 use crate::input::system_support::check_system;
 
 pub(crate) const COMPILER: DraftCompiler = DraftCompiler {
@@ -27,4 +27,32 @@ pub(crate) fn compile_for_gate(line: &[OsString]) -> Option<Result<(), Failure>>
 fn upload(Draft { name, text, variables, files, like_k6, key: _ }: Draft) -> Upload {
     let files = files.into_iter().map(|(path, blob)| (path, blob.0)).collect();
     Upload { name, text, variables, files, is_like_k6: like_k6 }
+}
+
+#[cfg(windows)]
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use hyperscale_runner::local::LocalCluster;
+
+    #[tokio::test]
+    async fn the_web_ui_starts_no_job_for_a_browser_test() {
+        crate::frontend::install();
+        let local = LocalCluster::start(1, None, None, None).await.unwrap();
+        let test = "
+workflows:
+  main:
+    load: { vus: 1, iterations: 1 }
+    steps:
+      - browser: { open: 'http://127.0.0.1:1/' }
+";
+        let draft = json!({ "key": "first", "text": test });
+
+        let response = local.api().post::<Value>("/tests/run", &draft).await;
+        local.stop().unwrap();
+
+        let error = response.unwrap_err();
+        assert!(error.to_string().contains("does not support browser tests"), "{error}");
+    }
 }

@@ -14,6 +14,7 @@ use hyperscale_import::{
 };
 use hyperscale_plan::Plan;
 use hyperscale_results::{count, plain, pluralize};
+use hyperscale_runner::exit::{Exit, Failure};
 use hyperscale_system::files::{
     check_names, create_output, create_private, is_device, restrict_to_owner,
 };
@@ -22,7 +23,6 @@ use hyperscale_system::shell;
 
 use self::verifying::Mode;
 use crate::console::print::say;
-use crate::exit::{Exit, Failure};
 use crate::input::source;
 
 /// Flags of the commands that write an imported test.

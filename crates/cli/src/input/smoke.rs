@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use hyperscale_plan::{DEADLINE_DEFAULT, Load};
+use hyperscale_runner::exit::Failure;
 use hyperscale_yaml::Compiled;
 
-use crate::exit::Failure;
 use crate::flags::load::LoadArgs;
 use crate::flags::outputs::OutputArgs;
 

@@ -16,6 +16,7 @@ use hyperscale_loader::Test;
 use hyperscale_locust::is_locustfile;
 use hyperscale_plan::Plan;
 use hyperscale_plan::limits::NAME_CHARS_MAX;
+use hyperscale_runner::exit::Failure;
 use hyperscale_yaml::{Compiled, is_k6_script};
 
 use self::from_url::compile_url;
@@ -23,7 +24,6 @@ use self::load_flags::{has_load_flags, load_override, replaced_load_warning};
 pub(crate) use self::settings::parse_headers;
 use self::settings::{TestKind, setting_overrides};
 pub(crate) use self::test_file::TestFile;
-use crate::exit::Failure;
 use crate::flags::load::LoadArgs;
 use crate::flags::locust::LocustfileArgs;
 use crate::input::request_aliases::alias_warning;
@@ -112,12 +112,6 @@ fn name_partial_run(plan: &mut Plan, args: &LoadArgs) {
 
     let room = NAME_CHARS_MAX - suffix.chars().count();
     plan.name = plan.name.chars().take(room).chain(suffix.chars()).collect();
-}
-
-/// Runs the check that a gate applies to plans submitted over HTTP.
-pub(crate) fn check_protocols(plan: &Plan) -> Result<(), Failure> {
-    hyperscale_protocol_http::check(plan)
-        .map_err(|problem| Failure::invalid(format!("the plan is invalid: {problem}")))
 }
 
 /// Compiles the test in a file of any language. The source `-` is standard input.

@@ -4,12 +4,12 @@ use std::path::{Path, PathBuf};
 
 use hyperscale_locust::is_locustfile;
 use hyperscale_report::SkippedTest;
+use hyperscale_runner::exit::{Exit, Failure};
 use hyperscale_system::paths::{comparison_key, with_slashes};
 use hyperscale_yaml::FileRole;
 
 use super::source::{TestFile, as_url};
 use crate::console::print::say;
-use crate::exit::{Exit, Failure};
 use crate::flags::load::LoadArgs;
 
 /// Subfolders are searched to this depth, because symbolic links can form a cycle.

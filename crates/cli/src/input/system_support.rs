@@ -2,10 +2,10 @@
 
 use hyperscale_model::built_without;
 use hyperscale_plan::{Action, Capabilities, Plan, walk};
+use hyperscale_runner::exit::Failure;
 use hyperscale_system::{UnixOnly, require_unix};
 use hyperscale_yaml::Compiled;
 
-use crate::exit::Failure;
 use crate::nodes::local_capabilities;
 
 /// Refuses a test that the worker of a local run cannot run.

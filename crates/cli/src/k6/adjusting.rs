@@ -2,10 +2,10 @@
 
 use hyperscale_k6::{Dialect, Loaded, Script, leave_out_thresholds};
 use hyperscale_plan::Policies;
+use hyperscale_runner::exit::Failure;
 use hyperscale_yaml::Compiled;
 
 use super::{compile, warn};
-use crate::exit::Failure;
 use crate::flags::load::LoadArgs;
 
 /// Compiles the selected scenarios of a script, with the thresholds that the flags ask for.

@@ -7,19 +7,20 @@ use std::path::Path;
 use hyperscale_k6::{Dialect, HttpDebug, Script};
 use hyperscale_plan::Secrets;
 use hyperscale_results::plain;
+use hyperscale_runner::exit::{Exit, Failure};
+use hyperscale_runner::frontend::TestConsole;
 use hyperscale_system::files::{append_to_output, create_output};
 use hyperscale_terminal::Log;
 
 use crate::console::k6_log::{K6Log, Level};
-use crate::console::print::say;
-use crate::exit::{Exit, Failure, for_terminal};
+use crate::console::print::{for_terminal, say};
 
 /// The destination of a test's log lines.
 #[derive(Debug, Default)]
 pub(crate) struct Console {
     /// The file of `--console-output`.
     file: Option<File>,
-    pub(crate) http_debug: Option<HttpDebug>,
+    http_debug: Option<HttpDebug>,
     /// The number of logged requests, which is also the ID of the latest one.
     requests: u64,
 }
@@ -44,10 +45,16 @@ impl Console {
             .map_err(|error| Failure::caused(Exit::Io, &format!("cannot write {path}"), &error))?;
         Ok(Self { file: Some(file), ..Self::default() })
     }
+}
+
+impl TestConsole for Console {
+    fn shows_exchanges(&self) -> bool {
+        self.http_debug.is_some()
+    }
 
     /// Logs a line to the file of `--console-output`. Without that file, or once a write to it has
     /// failed, lines go to the command's own log.
-    pub(crate) fn line(&mut self, workflow: &str, text: &str) {
+    fn line(&mut self, workflow: &str, text: &str) {
         let (level, message) = Level::split_prefix(text);
         if let Some(file) = &mut self.file {
             let line = match K6Log::started() {
@@ -66,7 +73,7 @@ impl Console {
     }
 
     /// Logs a request with its response, which is empty if there was none.
-    pub(crate) fn exchange(&mut self, workflow: &str, request: &str, response: &str) {
+    fn exchange(&mut self, workflow: &str, request: &str, response: &str) {
         self.requests += 1;
         let id = self.requests.to_string();
         for (title, text) in [("Request", request), ("Response", response)] {

@@ -8,12 +8,13 @@ use hyperscale_k6::{
     Dialect, HttpRequest, HttpResponse, Script, ScriptFailures, ScriptIo, SummaryOptions,
 };
 use hyperscale_results::{JobResult, plain};
+use hyperscale_runner::exit::{Exit, Failure};
+use hyperscale_runner::frontend::TestConsole as _;
 use hyperscale_system::files::create_output;
 
 use super::console::Console;
 use crate::console::k6_log::{K6Log, Level};
 use crate::console::print::{print_bytes, say};
-use crate::exit::{Exit, Failure};
 
 /// Gives `handleSummary()` access to this machine's network and terminal.
 struct LocalHost {
@@ -142,13 +143,11 @@ pub(crate) fn report_exceptions(result: &JobResult) {
     }
 }
 
-/// Prints the reasons why a script marked the test as failed, and returns whether it did.
-pub(crate) fn report_marked_failures(result: &JobResult) -> bool {
-    let reasons = ScriptFailures::of(result).fails;
-    for why in &reasons {
+/// Prints the reasons why a script marked the test as failed.
+pub(crate) fn report_marked_failures(result: &JobResult) {
+    for why in &ScriptFailures::of(result).fails {
         say(&format!("the script marked the test as failed: {}", plain(why)));
     }
-    !reasons.is_empty()
 }
 
 fn write(path: &str, bytes: &[u8]) -> Result<(), Failure> {

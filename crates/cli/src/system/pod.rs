@@ -10,10 +10,9 @@ use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
 use hyper::{Method, Request, StatusCode};
 use hyperscale_net::{Origin, control};
 use hyperscale_plan::Tls;
+use hyperscale_runner::exit::{Exit, Failure};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-
-use crate::exit::{Exit, Failure};
 
 /// Where Kubernetes mounts the credentials of a pod.
 const ACCOUNT_DIRECTORY: &str = "/var/run/secrets/kubernetes.io/serviceaccount";

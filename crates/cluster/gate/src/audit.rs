@@ -92,6 +92,7 @@ pub(crate) fn decision(index: u64, entry: &Entry) -> Decision {
             let (what, detail) = match what {
                 AnnotationContent::Baseline { name } => ("baseline_set", name.clone()),
                 AnnotationContent::Note { text, .. } => ("run_noted", text.clone()),
+                AnnotationContent::Verdict { verdict, .. } => ("run_noted", verdict.event_text()),
             };
             Decision { by: Some(by.to_string()), detail, ..about_job(what, job) }
         }

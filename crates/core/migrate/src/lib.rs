@@ -8,8 +8,12 @@
 //! because ledgers name them by their hashes. `docs/internals/formats.md` lists the formats, and
 //! `crates/cli/tests/golden` has data of each.
 
+mod client_verdicts;
 mod plan_1;
 mod result_1;
+#[cfg(test)]
+#[path = "../../results/src/sample.rs"]
+mod sample;
 mod stats_1;
 mod untyped;
 
@@ -21,6 +25,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+pub use crate::client_verdicts::{restore_client_part, verdict_in_note};
 use crate::untyped::Untyped;
 
 /// Untyped JSON takes many times its size in memory. A plan of format 1 has up to 1 MiB, and
@@ -106,6 +111,7 @@ fn migrate_result(
         Ok(mut result) if result.plan.format != 1 => {
             RESULT_FORMAT.check(result.format, result.written_by.as_deref())?;
             result.locate_ramp_limit();
+            restore_client_part(&mut result.summary);
             return Ok(result);
         }
         other => other,

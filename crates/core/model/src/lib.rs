@@ -60,7 +60,7 @@ pub use order::{DeltaSeq, Fence, Incarnation, ProgressSeq, ProposalId, Version};
 pub use random::SplitMix;
 pub use signals::{Fitness, OwnHealth, Signals};
 pub use status::{
-    Abort, EndStatus, FailureCause, JobState, Outcome, OutcomeCounts, Refusal, Verdict,
+    Abort, EndStatus, FailureCause, FailureKind, JobState, Outcome, OutcomeCounts, Refusal, Verdict,
 };
 pub use time::{JobClock, Time, WallTime};
 pub use timings::Timings;

@@ -78,17 +78,51 @@ pub enum Abort {
     TeardownTimedOut,
 }
 
-impl FailureCause {
-    /// The cause as one word, for programs.
+/// A [`FailureCause`] without its details.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline))]
+#[serde(rename_all = "snake_case")]
+pub enum FailureKind {
+    /// A threshold with `abort` failed.
+    Threshold,
+    /// No worker could run the load.
+    Placement,
+    /// A shard made too many workers fail.
+    Poison,
+    /// The test itself asked to stop.
+    Test,
+    /// A value that a later workflow needs was never published.
+    Context,
+    /// The state of the job or its part was lost.
+    Lost,
+}
+
+impl FailureKind {
+    /// The kind as one word, for programs.
     #[must_use]
-    pub const fn kind(&self) -> &'static str {
+    pub const fn as_str(self) -> &'static str {
         match self {
-            Self::Threshold { .. } => "threshold",
-            Self::Placement { .. } => "placement",
-            Self::Poison { .. } => "poison",
-            Self::Test { .. } => "test",
-            Self::Context { .. } => "context",
-            Self::Lost { .. } => "lost",
+            Self::Threshold => "threshold",
+            Self::Placement => "placement",
+            Self::Poison => "poison",
+            Self::Test => "test",
+            Self::Context => "context",
+            Self::Lost => "lost",
+        }
+    }
+}
+
+impl FailureCause {
+    /// The cause without its details.
+    #[must_use]
+    pub const fn kind(&self) -> FailureKind {
+        match self {
+            Self::Threshold { .. } => FailureKind::Threshold,
+            Self::Placement { .. } => FailureKind::Placement,
+            Self::Poison { .. } => FailureKind::Poison,
+            Self::Test { .. } => FailureKind::Test,
+            Self::Context { .. } => FailureKind::Context,
+            Self::Lost { .. } => FailureKind::Lost,
         }
     }
 }

@@ -1,9 +1,12 @@
 //! Outcomes of runs, and users' annotations on them.
 
-use hyperscale_model::{ClientId, JobId, Verdict, WallTime};
+use hyperscale_model::{ClientId, JobId, WallTime};
 use serde::{Deserialize, Serialize};
 
+use crate::client_verdict::ClientVerdict;
+use crate::conclusion::Conclusion;
 use crate::result::EventRecord;
+use crate::status::RunStatus;
 use crate::summary::Summary;
 
 /// A one-word outcome of a run, combining its status and verdict.
@@ -28,14 +31,14 @@ impl RunOutcome {
     pub const ALL: [Self; 5] =
         [Self::Passed, Self::Failed, Self::Finished, Self::Stopped, Self::Inconclusive];
 
-    /// Derives the outcome from a summary's status and verdict.
+    /// The outcome of a run. A user who has cancelled it looks for it as stopped, even if it has failed.
     #[must_use]
     pub fn of(summary: &Summary) -> Self {
-        match (summary.status.as_str(), summary.verdict) {
-            ("completed", Verdict::Passed) => Self::Passed,
-            ("completed", Verdict::NotEvaluated) => Self::Finished,
-            ("completed", Verdict::Inconclusive) => Self::Inconclusive,
-            ("cancelled", _) => Self::Stopped,
+        match summary.conclusion() {
+            Conclusion::Passed => Self::Passed,
+            Conclusion::Finished => Self::Finished,
+            Conclusion::Inconclusive => Self::Inconclusive,
+            _ if summary.status == RunStatus::Cancelled => Self::Stopped,
             _ => Self::Failed,
         }
     }
@@ -89,17 +92,27 @@ pub enum AnnotationContent {
         /// Text of the note.
         text: String,
     },
+    /// A part of the run's verdict. It counts only if it is from the client that submitted the run.
+    Verdict {
+        /// The job time at which it is shown.
+        at_ms: u64,
+        /// The verdict.
+        verdict: ClientVerdict,
+    },
 }
 
-/// Converts notes to events, except those added while the job ran, which are events already.
+/// Converts notes and verdicts to events, except those added while the job ran, which are events already.
 pub fn notes_as_events<'a>(
     notes: &'a [Annotation],
     events: &'a [EventRecord],
 ) -> impl Iterator<Item = EventRecord> + 'a {
     let last_id = events.last().map_or(0, |event| event.id);
     notes.iter().zip(last_id + 1..).filter_map(|(note, id)| {
-        let AnnotationContent::Note { at_ms, text } = &note.what else { return None };
-        let at_ms = *at_ms;
+        let (at_ms, text) = match &note.what {
+            AnnotationContent::Note { at_ms, text } => (*at_ms, text.clone()),
+            AnnotationContent::Verdict { at_ms, verdict } => (*at_ms, verdict.event_text()),
+            AnnotationContent::Baseline { .. } => return None,
+        };
         let text = format!("{text} ({})", note.by);
 
         let is_known = events.iter().any(|event| event.at_ms == at_ms && event.text == text);

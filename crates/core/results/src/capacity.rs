@@ -24,6 +24,7 @@ use crate::format::{decimal, share, us};
 use crate::load_limit::Capacity;
 use crate::period::PeriodStats;
 use crate::result::JobResult;
+use crate::status::RunStatus;
 use crate::summary::Summary;
 use crate::threshold::ThresholdView;
 
@@ -45,7 +46,7 @@ pub fn conclude_trial(result: &mut JobResult) -> Option<Search> {
     // trial is then already evaluated, unless the gate is of an earlier release.
     if let Some(known) = &result.summary.capacity {
         search.trials.clone_from(&known.trials);
-    } else if matches!(result.summary.status.as_str(), "completed" | "cancelled") {
+    } else if matches!(result.summary.status, RunStatus::Completed | RunStatus::Cancelled) {
         let (trial, thresholds) = trial::evaluate(result, searching);
         set_verdict(&mut result.summary, &trial, thresholds);
         // `broke` describes what gave way in the target. It is empty unless the trial failed.
@@ -93,8 +94,8 @@ pub fn end_search(result: &mut JobResult, search: &Search, end: SearchEnd) {
         | SearchEnd::Error => (Verdict::Inconclusive, Some(capacity.text.clone())),
     };
     (summary.status, summary.cause) = match end {
-        SearchEnd::Stopped => ("cancelled".to_owned(), Some(capacity.text.clone())),
-        _ => ("completed".to_owned(), None),
+        SearchEnd::Stopped => (RunStatus::Cancelled, Some(capacity.text.clone())),
+        _ => (RunStatus::Completed, None),
     };
 
     // The findings are about the last trial, which says nothing about the limit.

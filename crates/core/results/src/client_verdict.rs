@@ -1,53 +1,51 @@
-//! The effect of a baseline, of a locustfile's master, or of a script on the verdict of a run.
+//! What a client adds to the verdict of a job: that of a baseline, a locustfile, or a script.
 //!
-//! A client learns these after its gate has stored the run. It tells the gate in a note, which all
-//! gates and backups get. A test with a verdict of its own is inconclusive until that note arrives.
+//! A client learns these after the gate has stored the run, so a summary keeps the job's own verdict
+//! beside them. The final verdict follows from both, in whichever order the client's parts arrive.
 
 use hyperscale_model::Verdict;
-use hyperscale_plan::OwnVerdict;
+use serde::{Deserialize, Serialize};
 
-use crate::annotations::{Annotation, AnnotationContent};
-use crate::format::{count, pluralize};
-use crate::result::JobResult;
-use crate::summary::Summary;
-use crate::threshold::ThresholdView;
+use crate::format::{count, pluralize, shortened};
 use crate::totals::Totals;
 
-// The prefixes of reasons, by which a summary recognizes the pseudo-thresholds that were added
-// here.
-const WORSE_THAN: &str = "worse than ";
-const EXIT_CODE: &str = "the locustfile ended with exit code ";
-const MARKED_FAILED: &str = "the script marked the test as failed";
-
-pub(crate) const MASTER_LOST: &str = "the locustfile's master was lost";
-
-// The reasons why a gate withholds a pass. Stored results are recognized by the first one.
-const AWAITED: &str =
-    "the locustfile sets its own exit code, but the command that submitted it has not reported one";
-const UNAVAILABLE: &str =
-    "the locustfile sets its own exit code, which needs a master; submit it with --watch";
-
-// The prefixes of notes. Stored notes are parsed by them, so they must not change.
-const WORSE: &str = "failed by its baseline: ";
-const INCONCLUSIVE: &str = "inconclusive by its baseline: ";
-const REJECTED: &str = "failed by its locustfile: ";
-const ACCEPTED: &str = "accepted by its locustfile";
-const MARKED: &str = "failed by its script: ";
-const UNATTENDED: &str = "inconclusive by its locustfile: ";
-
-/// A verdict that a client gives, with its reason.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// A verdict that a client gives. It can only lower that of the job.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
+#[serde(tag = "kind", rename_all = "snake_case")]
 pub enum ClientVerdict {
-    /// Something got worse.
-    Worse(String),
-    /// The run could not be compared.
-    Inconclusive(String),
-    /// A locustfile has ended with an exit code other than 0.
-    Rejected(String),
+    /// The run is worse than its baseline.
+    Worse {
+        /// A sentence that names the baseline, and what got worse.
+        reason: String,
+    },
+    /// The run had to be compared with a baseline, but could not be.
+    NotCompared {
+        /// A sentence that says why.
+        reason: String,
+        /// Whether that could hide a regression, so that the run must not become a baseline.
+        #[serde(default)]
+        is_alarming: bool,
+    },
     /// A script has called `exec.test.fail()`.
-    Marked(String),
-    /// The master of a locustfile was lost, or has missed a part of the test.
-    MasterLost(String),
+    MarkedFailed,
+    /// A locustfile has set an exit code other than 0.
+    ExitCode {
+        /// That code.
+        code: u8,
+    },
+    /// A locustfile without thresholds had failures.
+    Failures {
+        /// A sentence that counts them.
+        reason: String,
+    },
+    /// The master of a locustfile was lost.
+    MasterLost,
+    /// The master of a locustfile has missed a part of the test, or of its planned load.
+    Unproven {
+        /// A sentence that says what is missing.
+        reason: String,
+    },
     /// A locustfile has seen the whole test, and has not failed it.
     Accepted,
 }
@@ -56,13 +54,7 @@ impl ClientVerdict {
     /// The verdict that a run is worse than a baseline with this name.
     #[must_use]
     pub fn worse(baseline: &str, reason: &str) -> Self {
-        Self::Worse(format!("{WORSE_THAN}{baseline}: {reason}"))
-    }
-
-    /// The verdict of a locustfile's exit code, unless that is 0.
-    #[must_use]
-    pub fn of_exit_code(code: u8) -> Option<Self> {
-        (code > 0).then(|| Self::Rejected(format!("{EXIT_CODE}{code}")))
+        Self::Worse { reason: format!("worse than {baseline}: {reason}") }
     }
 
     /// The verdict of a locustfile without thresholds, for which Locust has counted failures.
@@ -74,223 +66,122 @@ impl ClientVerdict {
                 format!("{} of {} failed", count(failed), pluralize(totals.ended(), "request"))
             }
         };
-        Self::Rejected(format!("{what}; to allow failures, add --threshold 'failed < 1%'"))
-    }
-
-    /// The verdict of a script that has marked its test as failed.
-    #[must_use]
-    pub fn marked_failed() -> Self {
-        Self::Marked(MARKED_FAILED.to_owned())
-    }
-
-    /// The verdict of a locustfile whose master was lost.
-    #[must_use]
-    pub fn master_lost() -> Self {
-        Self::MasterLost(MASTER_LOST.to_owned())
-    }
-
-    /// Lowers the verdict of a summary, or ends its wait for a locustfile's verdict. Returns whether
-    /// that has changed it.
-    pub fn apply(&self, summary: &mut Summary) -> bool {
-        let is_of_locustfile =
-            matches!(self, Self::Accepted | Self::Rejected(_) | Self::MasterLost(_));
-        let ends_wait = is_of_locustfile && summary.awaits_client();
-        if ends_wait {
-            summary.verdict = summary.verdict_without_wait();
-            summary.inconclusive = None;
+        Self::Failures {
+            reason: format!("{what}; to allow failures, add --threshold 'failed < 1%'"),
         }
-        if self.is_redundant_for(summary) {
-            return ends_wait;
-        }
+    }
 
+    /// The sentence that reports show for it.
+    #[must_use]
+    pub fn reason(&self) -> String {
         match self {
-            Self::Accepted => {}
-            Self::Worse(reason) | Self::Rejected(reason) | Self::Marked(reason) => {
-                summary.thresholds.push(ThresholdView::of_load(reason.clone()));
-                summary.verdict = Verdict::Failed;
-            }
-            Self::Inconclusive(reason) => {
-                summary.verdict = Verdict::Inconclusive;
-                summary.inconclusive = Some(reason.clone());
-                summary.not_compared = Some(reason.clone());
-            }
-            Self::MasterLost(reason) => {
-                // The client cancels a job that has lost its master, so no user has stopped it.
-                if summary.status == "cancelled" && reason == MASTER_LOST {
-                    summary.cause = Some(reason.clone());
-                }
-                summary.verdict = Verdict::Inconclusive;
-                summary.inconclusive = Some(reason.clone());
-            }
-        }
-        true
-    }
-
-    fn is_redundant_for(&self, summary: &Summary) -> bool {
-        match self {
-            Self::Accepted => true,
-            // A regression is listed even if the run has already failed, but only once.
-            Self::Worse(reason) => {
-                summary.thresholds.iter().any(|threshold| threshold.expression == *reason)
-            }
-            Self::MasterLost(_) if summary.status == "cancelled" => {
-                summary.verdict == Verdict::Failed
-            }
-            Self::Rejected(_) | Self::Marked(_) => summary.verdict == Verdict::Failed,
-            Self::Inconclusive(_) | Self::MasterLost(_) => {
-                matches!(summary.verdict, Verdict::Failed | Verdict::Inconclusive)
-            }
+            Self::Worse { reason }
+            | Self::NotCompared { reason, .. }
+            | Self::Failures { reason }
+            | Self::Unproven { reason } => reason.clone(),
+            Self::MarkedFailed => "the script marked the test as failed".to_owned(),
+            Self::ExitCode { code } => format!("the locustfile ended with exit code {code}"),
+            Self::MasterLost => "the locustfile's master was lost".to_owned(),
+            Self::Accepted => "accepted by its locustfile".to_owned(),
         }
     }
 
-    /// The text of its note.
+    /// Its line in the run's events.
     #[must_use]
-    pub fn note(&self) -> String {
-        match self {
-            Self::Worse(reason) => format!("{WORSE}{reason}"),
-            Self::Inconclusive(reason) => format!("{INCONCLUSIVE}{reason}"),
-            Self::Rejected(reason) => format!("{REJECTED}{reason}"),
-            Self::Marked(reason) => format!("{MARKED}{reason}"),
-            Self::MasterLost(reason) => format!("{UNATTENDED}{reason}"),
-            Self::Accepted => ACCEPTED.to_owned(),
-        }
-    }
-
-    /// The verdict in the text of a note, if it has one.
-    #[must_use]
-    pub fn of_note(text: &str) -> Option<Self> {
-        let after = |start| text.strip_prefix(start).map(str::to_owned);
-        (after(WORSE).map(Self::Worse))
-            .or_else(|| after(INCONCLUSIVE).map(Self::Inconclusive))
-            .or_else(|| after(REJECTED).map(Self::Rejected))
-            .or_else(|| after(MARKED).map(Self::Marked))
-            .or_else(|| after(UNATTENDED).map(Self::MasterLost))
-            .or_else(|| (text == ACCEPTED).then_some(Self::Accepted))
-    }
-
-    /// The verdicts in the notes of a run. Only the client that submitted the run can give one.
-    pub fn noted<'a>(
-        result: &'a JobResult,
-        notes: &'a [Annotation],
-    ) -> impl Iterator<Item = Self> + 'a {
-        let own = notes.iter().filter(|note| result.client.as_ref() == Some(&note.by));
-        own.filter_map(|note| match &note.what {
-            AnnotationContent::Note { text, .. } => Self::of_note(text),
-            AnnotationContent::Baseline { .. } => None,
-        })
-    }
-}
-
-impl Summary {
-    /// Makes a successful run inconclusive if the test's own code could still fail it.
-    pub(crate) fn withhold_pass(&mut self, own_verdict: Option<OwnVerdict>) {
-        let reason = match own_verdict {
-            None => return,
-            Some(OwnVerdict::Awaited) => AWAITED,
-            Some(OwnVerdict::Unavailable) => UNAVAILABLE,
+    pub fn event_text(&self) -> String {
+        let effect = match self {
+            Self::Worse { .. } => "failed by its baseline",
+            Self::NotCompared { .. } => "inconclusive by its baseline",
+            Self::MarkedFailed => "failed by its script",
+            Self::ExitCode { .. } | Self::Failures { .. } => "failed by its locustfile",
+            Self::MasterLost | Self::Unproven { .. } => "inconclusive by its locustfile",
+            Self::Accepted => return self.reason(),
         };
+        format!("{effect}: {}", self.reason())
+    }
 
-        let is_success = matches!(self.verdict, Verdict::Passed | Verdict::NotEvaluated);
-        if is_success && self.status == "completed" {
-            self.verdict = Verdict::Inconclusive;
-            self.inconclusive = Some(reason.to_owned());
+    /// Limits the length of its reason.
+    pub fn shorten(&mut self, chars_max: usize) {
+        match self {
+            Self::Worse { reason }
+            | Self::NotCompared { reason, .. }
+            | Self::Failures { reason }
+            | Self::Unproven { reason } => *reason = shortened(reason, chars_max),
+            Self::MarkedFailed | Self::ExitCode { .. } | Self::MasterLost | Self::Accepted => {}
         }
     }
 
-    /// Whether the run cannot pass until the client that submitted it reports its verdict.
-    #[must_use]
-    pub fn awaits_client(&self) -> bool {
-        self.inconclusive.as_deref() == Some(AWAITED)
+    pub(crate) const fn is_of_baseline(&self) -> bool {
+        matches!(self, Self::Worse { .. } | Self::NotCompared { .. })
     }
 
-    /// The verdict that the run would have if it did not await its client.
-    fn verdict_without_wait(&self) -> Verdict {
-        if self.awaits_client() && self.verdict == Verdict::Inconclusive {
-            return self.verdict_of_success();
-        }
-        self.verdict
-    }
-
-    /// Only the user's own thresholds can make a run pass.
-    fn verdict_of_success(&self) -> Verdict {
-        let has_own = self.thresholds.iter().any(|view| !view.is_implicit);
-        if has_own { Verdict::Passed } else { Verdict::NotEvaluated }
-    }
-
-    /// Whether the run has failed, and only because its locustfile or its script has said so.
-    #[must_use]
-    pub fn has_failed_only_by_exit_code(&self) -> bool {
-        let failed: Vec<_> = self.thresholds.iter().filter(|view| view.has_failed()).collect();
-        let [view] = failed[..] else { return false };
-        view.is_about_load
-            && (view.expression.starts_with(EXIT_CODE) || view.expression == MARKED_FAILED)
-    }
-
-    /// Takes back the verdict of an earlier comparison, so that another one can give its own.
-    pub fn forget_comparison(&mut self) {
-        let count_before = self.thresholds.len();
-        self.thresholds
-            .retain(|view| !(view.is_about_load && view.expression.starts_with(WORSE_THAN)));
-        let was_worse = self.thresholds.len() < count_before;
-
-        let was_inconclusive =
-            self.not_compared.take().is_some_and(|reason| self.inconclusive == Some(reason));
-        if was_inconclusive {
-            self.inconclusive = None;
-        }
-
-        // Restore the run's own verdict, if the comparison had lowered it.
-        let has_failed = self.thresholds.iter().any(ThresholdView::has_failed);
-        if was_inconclusive || (was_worse && !has_failed) {
-            self.verdict = match self.inconclusive {
-                Some(_) => Verdict::Inconclusive,
-                None => self.verdict_of_success(),
-            };
-        }
-        self.comparison = None;
+    const fn is_of_locustfile(&self) -> bool {
+        !self.is_of_baseline() && !matches!(self, Self::MarkedFailed)
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+/// The verdict of the job itself, and what its client has added.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline))]
+pub struct ClientPart {
+    /// The verdict without the client's part.
+    pub job_verdict: Verdict,
+    /// The reason, if that verdict is inconclusive.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub job_inconclusive: Option<String>,
+    /// True if the run cannot pass without the verdict of its locustfile.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_required: bool,
+    /// The verdicts that the client has given.
+    pub verdicts: Vec<ClientVerdict>,
+}
 
-    fn withheld_pass(own_verdict: OwnVerdict) -> Summary {
-        let mut summary = crate::sample::result().summary;
-        summary.thresholds.clear();
-        summary.verdict = Verdict::NotEvaluated;
-        summary.withhold_pass(Some(own_verdict));
-        summary
+/// Why a client's part makes a run inconclusive.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Doubt<'a> {
+    /// The locustfile's verdict has not arrived.
+    Awaited,
+    Given(&'a ClientVerdict),
+}
+
+impl ClientPart {
+    /// The verdict by which the test's own code fails the run, unless the job has failed anyway.
+    pub(crate) fn failure_by_code(&self) -> Option<&ClientVerdict> {
+        use ClientVerdict::{ExitCode, Failures, MarkedFailed};
+
+        let is_failure = |verdict: &&ClientVerdict| {
+            matches!(verdict, MarkedFailed | ExitCode { .. } | Failures { .. })
+        };
+        self.verdicts.iter().find(is_failure).filter(|_| self.job_verdict != Verdict::Failed)
     }
 
-    #[test]
-    fn only_the_note_of_the_locustfile_ends_the_wait_for_its_verdict() {
-        for (given, verdict, reason) in [
-            (ClientVerdict::Accepted, Verdict::NotEvaluated, None),
-            (ClientVerdict::of_exit_code(3).unwrap(), Verdict::Failed, None),
-            (ClientVerdict::master_lost(), Verdict::Inconclusive, Some(MASTER_LOST)),
-            (
-                ClientVerdict::Inconclusive("no baseline".to_owned()),
-                Verdict::Inconclusive,
-                Some(AWAITED),
-            ),
-        ] {
-            let mut summary = withheld_pass(OwnVerdict::Awaited);
+    /// The verdicts that fail the run. A regression is one of them even if the job has failed.
+    pub(crate) fn failures(&self) -> impl Iterator<Item = &ClientVerdict> {
+        let regressions =
+            self.verdicts.iter().filter(|verdict| matches!(verdict, ClientVerdict::Worse { .. }));
+        self.failure_by_code().into_iter().chain(regressions)
+    }
 
-            ClientVerdict::of_note(&given.note()).unwrap().apply(&mut summary);
+    /// The doubt that counts. A job that is inconclusive keeps its own reason, unless it
+    /// `is_cancelled`: the client cancels a job whose master is lost, so that loss is the cause.
+    pub(crate) fn doubt(&self, is_cancelled: bool) -> Option<Doubt<'_>> {
+        use ClientVerdict::{MasterLost, NotCompared, Unproven};
 
-            assert_eq!(summary.verdict, verdict, "{given:?}");
-            assert_eq!(summary.inconclusive.as_deref(), reason, "{given:?}");
+        if self.job_verdict == Verdict::Failed || self.failure_by_code().is_some() {
+            return None;
         }
-    }
 
-    #[test]
-    fn acceptance_does_not_remove_another_doubt() {
-        let mut summary = withheld_pass(OwnVerdict::Unavailable);
-
-        let has_changed = ClientVerdict::Accepted.apply(&mut summary);
-
-        assert!(!has_changed);
-        assert_eq!(summary.verdict, Verdict::Inconclusive);
+        let mut verdicts = self.verdicts.iter();
+        let of_locustfile =
+            verdicts.clone().find(|verdict| matches!(verdict, MasterLost | Unproven { .. }));
+        if self.job_verdict == Verdict::Inconclusive {
+            return of_locustfile.filter(|_| is_cancelled).map(Doubt::Given);
+        }
+        if self.is_required && !verdicts.clone().any(ClientVerdict::is_of_locustfile) {
+            return Some(Doubt::Awaited);
+        }
+        of_locustfile
+            .or_else(|| verdicts.find(|verdict| matches!(verdict, NotCompared { .. })))
+            .map(Doubt::Given)
     }
 }

@@ -50,11 +50,12 @@ use self::spread::Spread;
 use self::tolerance::ToleranceRange;
 pub use self::tolerance::{InvalidTolerance, Tolerance, usual_change};
 pub use self::uncertainty::Flaw;
-use self::uncertainty::{SUSPECT_ADVICE, Uncertainty};
+use self::uncertainty::Uncertainty;
+use crate::client_verdict::ClientVerdict;
 pub use crate::{Change, Comparison, MismatchKind};
 use crate::{Mismatch, Summary};
 
-/// Follows the mismatches in a reason. Stored runs are recognized by it.
+/// Follows the mismatches in a reason.
 const ACCEPT_ADVICE: &str = "if that is intended, add --accept";
 
 /// Compares two runs. The default tolerance follows the noise within the runs and among
@@ -104,11 +105,12 @@ pub fn compare_with_runs(
 /// Whether a stored run's own comparison was inconclusive in a way that could hide a regression.
 #[must_use]
 pub fn may_have_regressed(run: &Summary) -> bool {
-    match (&run.comparison, &run.not_compared) {
-        (Some(comparison), _) => comparison.is_alarming(),
-        // A gate stores only the reason.
-        (None, Some(reason)) => reason.contains(ACCEPT_ADVICE) || reason.contains(SUSPECT_ADVICE),
-        (None, None) => false,
+    // A gate stores only the verdict of a comparison.
+    let is_alarming =
+        |verdict| matches!(verdict, &ClientVerdict::NotCompared { is_alarming: true, .. });
+    match &run.comparison {
+        Some(comparison) => comparison.is_alarming(),
+        None => run.client_verdicts().iter().any(is_alarming),
     }
 }
 

@@ -34,7 +34,7 @@
 //! reads the policies in its plan. Results contain sentences, but their layout is left to
 //! `hyperscale-report`.
 
-// The tests of `hyperscale-report` share the file `sample.rs`.
+// The tests of other crates share the file `sample.rs`.
 #[cfg(test)]
 extern crate self as hyperscale_results;
 
@@ -47,6 +47,7 @@ mod client_verdict;
 pub mod compare;
 mod comparison;
 mod conclude;
+mod conclusion;
 mod connections;
 mod error_rows;
 mod errors;
@@ -68,6 +69,7 @@ mod saturation;
 mod stalls;
 mod standard_metrics;
 mod statistics;
+mod status;
 mod step_summary;
 mod summary;
 mod threshold;
@@ -96,8 +98,9 @@ pub use crate::charts::{
     ChartDatacenter, ChartLoad, ChartPlan, ChartStep, ChartWindow, Charts, Limit, LoadUnit,
     PlannedStep, Share, metrics_over_time,
 };
-pub use crate::client_verdict::ClientVerdict;
+pub use crate::client_verdict::{ClientPart, ClientVerdict};
 pub use crate::comparison::{Change, Comparison, Mismatch, MismatchKind, short_percent};
+pub use crate::conclusion::Conclusion;
 pub use crate::connections::ConnectionSummary;
 pub use crate::errors::ErrorSummary;
 pub use crate::format::{
@@ -116,6 +119,7 @@ pub use crate::saturation::GeneratorSaturation;
 pub use crate::stalls::StallEvidence;
 pub use crate::standard_metrics::is_standard_metric;
 pub use crate::statistics::{count_rise, share_rise};
+pub use crate::status::RunStatus;
 pub use crate::step_summary::StepSummary;
 pub use crate::summary::{
     AfterWarmup, Better, CheckSummary, SUMMARY_SCHEMA, Summary, ToolExit, stopped_by,

@@ -91,6 +91,7 @@ pub(crate) fn result() -> JobResult {
         ThresholdView {
             expression: "latency.p95 < 300ms".to_owned(),
             is_about_load: false,
+            is_from_client: false,
             is_implicit: false,
             is_value_assumed: false,
             scope: "browse/list".to_owned(),
@@ -104,6 +105,7 @@ pub(crate) fn result() -> JobResult {
         ThresholdView {
             expression: "failed < 1%".to_owned(),
             is_about_load: false,
+            is_from_client: false,
             is_implicit: false,
             is_value_assumed: false,
             scope: String::new(),

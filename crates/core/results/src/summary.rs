@@ -7,12 +7,13 @@ use hyperscale_metrics::{
     BuiltIn, DatacenterMetrics, Histogram, SCRIPT_WARNINGS, Stats, StepIndex, StepStats, Values,
     combined_times,
 };
-use hyperscale_model::{Abort, EndStatus, FailureCause, JobId, Verdict};
+use hyperscale_model::{Abort, EndStatus, FailureCause, FailureKind, JobId, Verdict};
 use hyperscale_plan::{Action, Plan, Step, walk};
 use serde::{Deserialize, Serialize};
 
 use crate::account::AccountView;
 use crate::breakdown::{phases_us, server_timing};
+use crate::client_verdict::ClientPart;
 use crate::comparison::Comparison;
 use crate::connections::ConnectionSummary;
 use crate::errors::ErrorSummary;
@@ -21,6 +22,7 @@ use crate::input::SummaryInput;
 use crate::load_limit::{Capacity, Ramp};
 use crate::number::millis;
 use crate::standard_metrics::is_standard_metric;
+use crate::status::RunStatus;
 use crate::step_summary::StepSummary;
 use crate::threshold::ThresholdView;
 use crate::timeline::SetupAndTeardown;
@@ -44,18 +46,13 @@ pub struct Summary {
     pub name: String,
     /// The job's labels.
     pub labels: BTreeMap<String, String>,
-    /// Final status: `completed`, `failed`, `cancelled`, `timed_out`.
-    #[cfg_attr(
-        feature = "schemas",
-        schemars(extend("enum" = ["completed", "failed", "cancelled", "timed_out"]))
-    )]
-    pub status: String,
+    /// Final status.
+    pub status: RunStatus,
     /// Human-readable cause, if the job did not complete.
     pub cause: Option<String>,
-    /// Machine-readable cause, if the job failed: `threshold`, `placement`, `poison`, `test`,
-    /// `context`, or `lost`.
+    /// Machine-readable cause, if the job failed.
     #[serde(default)]
-    pub cause_kind: Option<String>,
+    pub cause_kind: Option<FailureKind>,
     /// The way in which the test stopped its job, if it did.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub abort: Option<Abort>,
@@ -68,6 +65,9 @@ pub struct Summary {
     /// The reason, if a requested comparison with a baseline was not possible.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub not_compared: Option<String>,
+    /// Present if `verdict` also depends on the run's client: on a baseline, a locustfile, or a script.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client_part: Option<ClientPart>,
     /// Set by `hyperscale k6` and `hyperscale locust` if they follow the original tool, and so exit
     /// with a code that `status` and `verdict` do not explain.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -262,9 +262,9 @@ impl Summary {
             job: input.job,
             name: plan.name.clone(),
             labels: plan.labels.clone(),
-            status: input.status.as_str().to_owned(),
+            status: input.status.into(),
             cause: describe_end(input.status),
-            cause_kind: failure.map(|cause| cause.kind().to_owned()),
+            cause_kind: failure.map(FailureCause::kind),
             abort: match failure {
                 Some(FailureCause::Test { abort, .. }) => *abort,
                 _ => None,
@@ -319,6 +319,7 @@ impl Summary {
             scrape_problems: Vec::new(),
             after_warmup: None,
             not_compared: None,
+            client_part: None,
             tool_exit: None,
             comparison: None,
         }

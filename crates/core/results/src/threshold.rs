@@ -18,6 +18,9 @@ pub struct ThresholdView {
     /// describes a problem with the load itself.
     #[serde(default)]
     pub is_about_load: bool,
+    /// True if `expression` is the reason for which the run's client has failed it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_from_client: bool,
     /// True if Hyperscale has added the threshold. It can fail a test, but cannot make it pass.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_implicit: bool,
@@ -52,6 +55,7 @@ impl ThresholdView {
         Self {
             expression: sentence,
             is_about_load: true,
+            is_from_client: false,
             is_implicit: false,
             scope: String::new(),
             passed: false,

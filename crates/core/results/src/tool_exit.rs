@@ -7,7 +7,7 @@ use hyperscale_metrics::Side;
 use hyperscale_model::Verdict;
 
 use crate::account::MissingView;
-use crate::client_verdict::MASTER_LOST;
+use crate::status::RunStatus;
 use crate::summary::Summary;
 use crate::verdict::verdict;
 
@@ -15,9 +15,9 @@ impl Summary {
     /// Whether the verdict gives the outcome of the run. Otherwise, the cause of its early end does.
     #[must_use]
     pub fn is_decided_by_verdict(&self) -> bool {
-        self.status == "completed"
+        self.status == RunStatus::Completed
             || self.tool_exit.is_some()
-            || self.cause.as_deref() == Some(MASTER_LOST)
+            || self.was_cancelled_for_lost_master()
     }
 
     /// The tool by whose rules the command succeeds, although the verdict is failed or inconclusive.
@@ -55,7 +55,7 @@ impl Summary {
             }
         }
 
-        self.status == "completed"
+        self.status == RunStatus::Completed
             && self.verdict == Verdict::Inconclusive
             && by_target > by_others
             && self.apart.is_none()

@@ -1,7 +1,10 @@
-//! Annotations of runs: notes, and the baseline that a user has set for a test.
+//! Annotations of runs: notes, their clients' verdicts, and the baseline that a user has set for a test.
 
-use hyperscale_model::{JobId, WallTime};
-use hyperscale_results::{Annotation, AnnotationContent, ClientVerdict};
+use hyperscale_migrate::verdict_in_note;
+use hyperscale_model::{ClientId, JobId, WallTime};
+use hyperscale_results::{Annotation, AnnotationContent, ClientVerdict, JobResult};
+use rusqlite::Error::{FromSqlConversionFailure, ToSqlConversionFailure};
+use rusqlite::types::Type;
 use rusqlite::{Connection, OptionalExtension as _, Row, params};
 
 use crate::History;
@@ -10,11 +13,13 @@ use crate::sql::{as_count, as_int, job_at};
 
 /// The query whose rows [`note_from_row`] reads.
 const SELECT_NOTES: &str = "SELECT at, text, client, written, job FROM notes";
+/// The query whose rows [`verdict_from_row`] reads.
+const SELECT_VERDICTS: &str = "SELECT at, verdict, client, written, job FROM verdicts";
 /// The query whose rows [`baseline_from_row`] reads.
 const SELECT_BASELINES: &str = "SELECT name, job, client, written FROM baselines";
 
 impl History {
-    /// Stores a note or a baseline. Idempotent; a baseline does not replace a later one.
+    /// Stores a note, a verdict, or a baseline. Idempotent; a baseline does not replace a later one.
     ///
     /// # Errors
     ///
@@ -32,6 +37,14 @@ impl History {
                 "INSERT OR IGNORE INTO notes VALUES (?1, ?2, ?3, ?4, ?5)",
                 params![job.to_string(), as_int(*at_ms), text, by.as_str(), written],
             )?,
+            AnnotationContent::Verdict { at_ms, verdict } => {
+                let json = serde_json::to_string(verdict)
+                    .map_err(|error| ToSqlConversionFailure(error.into()))?;
+                self.db().execute(
+                    "INSERT OR IGNORE INTO verdicts VALUES (?1, ?2, ?3, ?4, ?5)",
+                    params![job.to_string(), as_int(*at_ms), json, by.as_str(), written],
+                )?
+            }
         };
 
         self.apply_noted_verdicts(*job)
@@ -47,7 +60,7 @@ impl History {
         Ok(self.db().query_row(query, [name], |row| job_at(row, 0)).optional()?)
     }
 
-    /// The notes of a run, ordered by job time.
+    /// The notes of a run, ordered by job time, followed by its verdicts.
     ///
     /// # Errors
     ///
@@ -57,16 +70,38 @@ impl History {
         let mut query =
             db.prepare(&format!("{SELECT_NOTES} WHERE job = ?1 ORDER BY at, written, text"))?;
         let notes = query.query_map([job.to_string()], note_from_row)?;
-        Ok(notes.collect::<rusqlite::Result<_>>()?)
+        let mut notes: Vec<_> = notes.collect::<rusqlite::Result<_>>()?;
+
+        // A file of an earlier release lacks the table if it is opened read-only.
+        if db.table_exists(None, "verdicts")? {
+            let mut query =
+                db.prepare(&format!("{SELECT_VERDICTS} WHERE job = ?1 ORDER BY written, verdict"))?;
+            for verdict in query.query_map([job.to_string()], verdict_from_row)? {
+                notes.push(verdict?);
+            }
+        }
+        Ok(notes)
     }
 
-    /// Updates a stored run with the verdicts in its notes.
+    /// The verdicts that clients have given for a run, including those in the notes of earlier releases.
     ///
-    /// Some verdicts, such as a regression against a baseline, are reached by the client, which
-    /// reports them in a note. The note and the run can arrive in any order, so both call this.
+    /// # Errors
+    ///
+    /// If the history cannot be read.
+    pub fn client_verdicts(&self, job: JobId) -> Result<ClientVerdicts> {
+        let verdict_of = |Annotation { by, what, .. }| match what {
+            AnnotationContent::Verdict { verdict, .. } => Some((by, verdict)),
+            AnnotationContent::Note { text, .. } => Some((by, verdict_in_note(&text)?)),
+            AnnotationContent::Baseline { .. } => None,
+        };
+        Ok(ClientVerdicts(self.notes(job)?.into_iter().filter_map(verdict_of).collect()))
+    }
+
+    /// Updates a stored run with its client's verdicts. A verdict and its run can arrive in any
+    /// order, so both call this.
     pub(crate) fn apply_noted_verdicts(&self, job: JobId) -> Result<()> {
-        let notes = self.notes(job)?;
-        if !notes.iter().any(is_verdict) {
+        let verdicts = self.client_verdicts(job)?;
+        if verdicts.is_empty() {
             return Ok(());
         }
 
@@ -77,31 +112,55 @@ impl History {
             Ok(None) | Err(HistoryError::Damaged(_)) => return Ok(()),
             Err(error) => return Err(error),
         };
+        if verdicts.add_to(&mut result) { self.store(&result) } else { Ok(()) }
+    }
+}
 
-        let verdicts: Vec<_> = ClientVerdict::noted(&result, &notes).collect();
+/// The verdicts that clients have given for a run.
+#[derive(Debug)]
+pub struct ClientVerdicts(Vec<(ClientId, ClientVerdict)>);
+
+impl ClientVerdicts {
+    /// Whether there are none.
+    #[must_use]
+    pub const fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Adds those of the client that submitted the run. Returns whether any of them was new.
+    pub fn add_to(self, result: &mut JobResult) -> bool {
         let mut has_changed = false;
-        for verdict in verdicts {
-            has_changed |= verdict.apply(&mut result.summary);
+        for (client, verdict) in self.0 {
+            if result.client.as_ref() == Some(&client) {
+                has_changed |= result.summary.add_client_verdict(verdict);
+            }
         }
-        if has_changed { self.store(&result) } else { Ok(()) }
+        has_changed
     }
 }
 
-fn is_verdict(annotation: &Annotation) -> bool {
-    match &annotation.what {
-        AnnotationContent::Note { text, .. } => ClientVerdict::of_note(text).is_some(),
-        AnnotationContent::Baseline { .. } => false,
-    }
-}
-
-/// Reads all baselines, followed by all notes.
+/// Reads all baselines, followed by all notes and verdicts.
 pub(crate) fn all_annotations(db: &Connection) -> rusqlite::Result<Vec<Annotation>> {
     let mut baseline_query = db.prepare(SELECT_BASELINES)?;
     let mut note_query = db.prepare(SELECT_NOTES)?;
 
     let baselines = baseline_query.query_map([], baseline_from_row)?;
     let notes = note_query.query_map([], note_from_row)?;
-    baselines.chain(notes).collect()
+    let mut annotations: Vec<_> = baselines.chain(notes).collect::<rusqlite::Result<_>>()?;
+
+    if db.table_exists(None, "verdicts")? {
+        for verdict in db.prepare(SELECT_VERDICTS)?.query_map([], verdict_from_row)? {
+            annotations.push(verdict?);
+        }
+    }
+    Ok(annotations)
+}
+
+fn verdict_from_row(row: &Row<'_>) -> rusqlite::Result<Annotation> {
+    let verdict = serde_json::from_slice(row.get::<_, String>(1)?.as_bytes())
+        .map_err(|error| FromSqlConversionFailure(1, Type::Text, error.into()))?;
+    let what = AnnotationContent::Verdict { at_ms: as_count(row.get(0)?), verdict };
+    Ok(Annotation { what, ..note_from_row(row)? })
 }
 
 fn note_from_row(row: &Row<'_>) -> rusqlite::Result<Annotation> {

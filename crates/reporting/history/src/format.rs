@@ -15,6 +15,9 @@ use crate::sql::begin_write;
 /// `MIGRATIONS[n]` takes the tables from version `n` to `n + 1`. Released ones never change.
 const MIGRATIONS: [&str; 2] = [include_str!("schema.sql"), include_str!("schema-2.sql")];
 
+/// Tables that earlier releases can ignore, and that therefore need no new version.
+const ADDITIONS: &str = include_str!("additions.sql");
+
 /// The format of the tables, which the file has in `PRAGMA user_version`.
 pub const HISTORY_FORMAT: Format = Format { name: "the history", version: 2 };
 
@@ -44,6 +47,7 @@ pub(crate) fn migrate(db: &mut Connection) -> Result<()> {
         transaction.execute("UPDATE format SET written_by = ?1", [RELEASE])?;
         transaction.pragma_update(None, "user_version", HISTORY_FORMAT.version)?;
     }
+    transaction.execute_batch(ADDITIONS)?;
     Ok(transaction.commit()?)
 }
 

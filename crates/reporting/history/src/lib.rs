@@ -34,6 +34,7 @@ use hyperscale_results::JobResult;
 use hyperscale_system::files::create_private;
 use rusqlite::{Connection, OpenFlags, OptionalExtension as _};
 
+pub use crate::annotations::ClientVerdicts;
 pub use crate::archive::{Archive, BACKUP_FORMAT, Merged};
 pub use crate::catalog::{Catalog, Retention};
 pub use crate::error::HistoryError;

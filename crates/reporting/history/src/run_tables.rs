@@ -52,6 +52,7 @@ pub(crate) fn record_import(transaction: &Transaction<'_>, job: &str) -> Result<
 pub(crate) fn remove_run(transaction: &Transaction<'_>, job: &str) -> Result<()> {
     remove_result(transaction, job)?;
     transaction.execute("DELETE FROM notes WHERE job = ?1", [job])?;
+    transaction.execute("DELETE FROM verdicts WHERE job = ?1", [job])?;
     Ok(())
 }
 

@@ -444,20 +444,20 @@ fn an_archive_with_a_changed_result_adds_nothing() {
 fn a_run_gets_the_verdict_that_its_own_client_notes_before_or_after_it() {
     let run = slow_run(1, 40);
     let job = run.summary.job;
-    let note = |by: &str| {
-        let text = ClientVerdict::worse("main.json", "it is slower").note();
-        Annotation {
-            job,
-            by: by.into(),
-            at: WallTime(NOW),
-            what: AnnotationContent::Note { at_ms: 0, text },
-        }
-    };
-    for (by, is_first, outcome) in [
-        ("ann", true, RunOutcome::Failed),
-        ("ann", false, RunOutcome::Failed),
-        ("bob", false, RunOutcome::Passed),
+    let verdict = ClientVerdict::worse("main.json", "it is slower");
+    let typed = AnnotationContent::Verdict { at_ms: 0, verdict };
+    let text = "failed by its baseline: worse than main.json: it is slower".to_owned();
+    let of_earlier_release = AnnotationContent::Note { at_ms: 0, text };
+
+    for (by, what, is_first, outcome) in [
+        ("ann", &typed, true, RunOutcome::Failed),
+        ("ann", &typed, false, RunOutcome::Failed),
+        ("ann", &of_earlier_release, true, RunOutcome::Failed),
+        ("ann", &of_earlier_release, false, RunOutcome::Failed),
+        ("bob", &typed, false, RunOutcome::Passed),
     ] {
+        let note =
+            |by: &str| Annotation { job, by: by.into(), at: WallTime(NOW), what: what.clone() };
         let history = History::in_memory().unwrap();
 
         if is_first {

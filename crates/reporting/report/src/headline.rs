@@ -10,7 +10,7 @@ mod tests;
 use hyperscale_metrics::{FlowMetric, LoadCause};
 use hyperscale_model::{Outcome, Verdict};
 use hyperscale_results::{
-    AccountView, MetricSummary, Summary, ToolExit, Totals, count, plain, pluralize,
+    AccountView, MetricSummary, RunStatus, Summary, ToolExit, Totals, count, plain, pluralize,
     required_request_name, share,
 };
 
@@ -40,7 +40,7 @@ pub fn headline(summary: &Summary) -> String {
         caveats = success_caveats(summary);
     }
     // The reason why the run was not compared with its baseline may already be the verdict's.
-    if summary.not_compared != summary.inconclusive {
+    if !summary.is_inconclusive_by_baseline() {
         caveats.extend(summary.not_compared.as_deref().map(plain));
     }
     if !caveats.is_empty() {
@@ -58,7 +58,7 @@ pub fn headline(summary: &Summary) -> String {
 }
 
 fn is_cancelled_before_load(summary: &Summary) -> bool {
-    summary.status == "cancelled"
+    summary.status == RunStatus::Cancelled
         && summary.totals.requests == 0
         && summary.account.iter().all(|account| account.missing >= account.planned)
 }
@@ -253,13 +253,13 @@ fn failure_reason(summary: &Summary) -> String {
 
 /// The headline of a job that ended early.
 fn status_text(summary: &Summary) -> String {
-    let mut line = summary.status.to_uppercase().replace('_', " ");
+    let mut line = summary.status.as_str().to_uppercase().replace('_', " ");
     if let Some(cause) = &summary.cause {
         line += &format!(": {cause}");
     }
 
     // A failed threshold gives the exit code even if the job was cancelled or has timed out.
-    if summary.verdict == Verdict::Failed && summary.status != "failed" {
+    if summary.verdict == Verdict::Failed && summary.status != RunStatus::Failed {
         line += &format!("; FAILED: {}", plain(&failure_reason(summary)));
     }
     line

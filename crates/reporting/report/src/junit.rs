@@ -213,7 +213,7 @@ fn job_case(summary: &Summary) -> TestCase<'_> {
         CaseOutcome::Passed
     } else if !summary.is_decided_by_verdict() {
         CaseOutcome::Error {
-            kind: &summary.status,
+            kind: summary.status.as_str(),
             message: summary.cause.clone().unwrap_or_default(),
         }
     } else if let Some(reason) = &summary.inconclusive {
@@ -229,7 +229,7 @@ fn job_case(summary: &Summary) -> TestCase<'_> {
 fn baseline_case(summary: &Summary) -> Option<TestCase<'_>> {
     // If the lack of a comparison makes the job inconclusive, the job's own case says so.
     let outcome = if let Some(reason) = &summary.not_compared
-        && summary.not_compared != summary.inconclusive
+        && !summary.is_inconclusive_by_baseline()
     {
         CaseOutcome::Skipped(reason.clone())
     } else if summary.comparison.is_some() {
@@ -339,6 +339,8 @@ fn escape(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use hyperscale_results::RunStatus;
+
     use super::*;
     use crate::sample;
 
@@ -354,7 +356,7 @@ mod tests {
     #[test]
     fn problems_have_their_message_as_text() {
         let mut result = sample::result();
-        result.summary.status = "failed".to_owned();
+        result.summary.status = RunStatus::Failed;
         result.summary.cause = Some("a <cause>".to_owned());
 
         let text = junit(&result);
@@ -376,7 +378,7 @@ mod tests {
     #[test]
     fn a_job_that_did_not_complete_is_an_error() {
         let mut result = sample::result();
-        result.summary.status = "timed_out".to_owned();
+        result.summary.status = RunStatus::TimedOut;
         result.summary.cause = Some("its \"time\" <was> over\u{0}".to_owned());
 
         let text = junit(&result);

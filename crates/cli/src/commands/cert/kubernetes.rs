@@ -13,13 +13,13 @@ use std::{fs, io};
 use hyperscale_certs::{make_authority, make_node};
 use hyperscale_charset::hex;
 use hyperscale_model::Role;
+use hyperscale_runner::exit::{Exit, Failure};
 use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, Issuer, KeyPair};
 use tempfile::TempDir;
 use time::OffsetDateTime;
 
 use super::DAY;
 use super::secrets::{Files, Secrets};
-use crate::exit::{Exit, Failure};
 use crate::flags::values::ValueError;
 use crate::nodes::{announce, role};
 use crate::system::pod::object_name;

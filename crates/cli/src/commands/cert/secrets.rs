@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hyper::Method;
+use hyperscale_runner::exit::{Exit, Failure};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::json;
 
-use crate::exit::{Exit, Failure};
 use crate::system::pod::{ApiServer, Call};
 
 const GROUP: &str = "api/v1";

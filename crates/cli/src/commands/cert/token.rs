@@ -7,11 +7,11 @@ use clap::Subcommand;
 use hyperscale_certs::join::{JoinToken, Registry, TokenId};
 use hyperscale_certs::{CertError, revoke};
 use hyperscale_results::utc;
+use hyperscale_runner::exit::{Exit, Failure};
 
 use super::cert_failure;
 use crate::console::join_command::{join_command, wall_time};
 use crate::console::print::{print, say};
-use crate::exit::{Exit, Failure};
 use crate::flags::values;
 
 /// Subcommands of `cert token`.

@@ -1,10 +1,10 @@
 //! `hyperscale cluster add`: gives spares a vote.
 
 use hyperscale_api::Resize;
+use hyperscale_runner::exit::{Exit, Failure};
 
 use super::voters::{self, ChangeArgs, Ledger, Member};
 use crate::console::print::say;
-use crate::exit::{Exit, Failure};
 use crate::gate;
 
 /// Flags of `cluster add`.

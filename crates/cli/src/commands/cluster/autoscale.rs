@@ -7,19 +7,19 @@ use hyper::Method;
 use hyperscale_api::DatacenterView;
 use hyperscale_client::Api;
 use hyperscale_results::pluralize;
+use hyperscale_runner::exit::{Exit, Failure};
+use hyperscale_runner::signals::Signals;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::json;
 use tokio::time::Instant;
 
-use crate::console::print::say;
-use crate::exit::{Exit, Failure, for_terminal};
+use crate::console::print::{for_terminal, say};
 use crate::flags::gate::GateArgs;
 use crate::flags::values;
 use crate::gate;
 use crate::nodes::announce;
 use crate::system::pod::{ApiServer, Call, object_name};
-use crate::system::signals::Signals;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const GROUP: &str = "apis/apps/v1";
@@ -139,8 +139,11 @@ impl Scaler {
     /// Returns the gate's report on the workers' datacenter, unless it is outdated.
     async fn fetch_datacenter(&self) -> Result<DatacenterView, Failure> {
         let name = &self.args.place;
-        let views: Vec<DatacenterView> =
-            self.api.get("/datacenters").await.map_err(|error| gate::api_failure(&error))?;
+        let views: Vec<DatacenterView> = self
+            .api
+            .get("/datacenters")
+            .await
+            .map_err(|error| hyperscale_runner::gate::api_failure(&error))?;
 
         let current =
             views.into_iter().find(|view| view.datacenter.as_str() == name && view.is_fresh);

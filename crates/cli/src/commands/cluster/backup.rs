@@ -6,15 +6,15 @@ use std::path::{Path, PathBuf};
 use hyperscale_history::{Archive, BACKUP_FORMAT};
 use hyperscale_model::RELEASE;
 use hyperscale_results::pluralize;
+use hyperscale_runner::exit::{Exit, Failure};
+use hyperscale_runner::gate::api_failure;
 use hyperscale_system::files::create_private;
 use serde::{Deserialize, Serialize};
 use tempfile::NamedTempFile;
 
 use crate::console::print::print;
-use crate::exit::{Exit, Failure};
 use crate::flags::gate::GateArgs;
 use crate::gate;
-use crate::gate::api_failure;
 
 /// Flags of `cluster backup`.
 #[derive(Debug, clap::Args)]

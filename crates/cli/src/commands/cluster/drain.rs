@@ -5,17 +5,17 @@ use std::time::Duration;
 use hyperscale_api::{NodeRef, NodeView};
 use hyperscale_client::{Api, ApiError};
 use hyperscale_model::{NodeId, Role};
+use hyperscale_runner::exit::{Exit, Failure};
+use hyperscale_runner::gate::api_failure;
 use hyperscale_wire::NodeState;
 use tokio::time::Instant;
 
 use super::POLL_INTERVAL;
 use super::voters::{ambiguous_name_message, fetch_cluster};
 use crate::console::print::print;
-use crate::exit::{Exit, Failure};
 use crate::flags::gate::ListArgs;
 use crate::flags::values;
 use crate::gate;
-use crate::gate::api_failure;
 
 /// The drain request can be lost, so it is repeated until the node has left.
 const RESEND_INTERVAL: Duration = Duration::from_secs(5);

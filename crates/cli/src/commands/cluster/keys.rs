@@ -4,10 +4,10 @@ use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
 use hyperscale_certs::{CertError, GossipKeys, KeyId, KeyStep, change_keys};
+use hyperscale_runner::exit::{Exit, Failure};
 use serde::Serialize;
 
 use crate::console::print::{print, print_json};
-use crate::exit::{Exit, Failure};
 
 /// Subcommands of `cluster keys`.
 #[derive(Debug, Subcommand)]

@@ -6,15 +6,15 @@ use std::time::Duration;
 use hyperscale_api::{ClusterView, NodeRef};
 use hyperscale_client::Api;
 use hyperscale_model::NodeId;
+use hyperscale_runner::exit::{Exit, Failure};
+use hyperscale_runner::gate::api_failure;
 use tokio::time::Instant;
 
 use super::POLL_INTERVAL;
 use super::voters::{self, Ledger, Member};
 use crate::console::print::{print, print_json, say};
-use crate::exit::{Exit, Failure};
 use crate::flags::gate::ListArgs;
 use crate::gate;
-use crate::gate::api_failure;
 
 /// Maximum time to wait for a committed removal to take effect.
 const REMOVAL_WITHIN: Duration = Duration::from_secs(30);

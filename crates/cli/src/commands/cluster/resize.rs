@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use hyperscale_api::Resize;
 use hyperscale_model::{DatacenterId, NodeId, VOTERS_MAX};
+use hyperscale_runner::exit::{Exit, Failure};
 
 use super::voters::{self, ChangeArgs, Ledger};
-use crate::exit::{Exit, Failure};
 use crate::gate;
 
 /// Flags of `cluster resize`.

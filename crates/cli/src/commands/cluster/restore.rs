@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 
 use hyperscale_history::{Archive, BACKUP_FORMAT, Merged};
 use hyperscale_results::pluralize;
+use hyperscale_runner::exit::{Exit, Failure};
+use hyperscale_runner::gate::api_failure;
 
 use super::backup::Header;
 use crate::console::print::{print, say};
-use crate::exit::{Exit, Failure};
 use crate::flags::gate::GateArgs;
 use crate::gate;
-use crate::gate::api_failure;
 
 /// Limits what is read from a file that is not a backup.
 const HEADER_BYTES_MAX: u64 = 4_096;

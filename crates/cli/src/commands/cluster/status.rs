@@ -8,10 +8,10 @@ use hyperscale_api::{
 };
 use hyperscale_model::{DatacenterHealth, Fence, NodeId};
 use hyperscale_results::{count, plain, pluralize};
+use hyperscale_runner::exit::{Exit, Failure};
 
 use super::voters::fetch_cluster;
 use crate::console::print::{print, print_json};
-use crate::exit::{Exit, Failure};
 use crate::flags::gate::ListArgs;
 use crate::gate;
 

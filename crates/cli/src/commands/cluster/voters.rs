@@ -10,14 +10,14 @@ use hyperscale_api::{ClusterView, Resize};
 use hyperscale_client::Api;
 use hyperscale_model::{DatacenterId, NodeId};
 use hyperscale_results::plain;
+use hyperscale_runner::exit::{Exit, Failure};
+use hyperscale_runner::gate::api_failure;
 use tokio::time::Instant;
 
 use super::POLL_INTERVAL;
 use crate::console::print::{print, print_json, say};
-use crate::exit::{Exit, Failure};
 use crate::flags::gate::ListArgs;
 use crate::flags::values;
-use crate::gate::api_failure;
 
 /// Flags of commands that change the number of voters.
 #[derive(Debug, clap::Args)]

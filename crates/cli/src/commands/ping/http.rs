@@ -13,12 +13,12 @@ use hyperscale_plan::Tls;
 use hyperscale_protocol::{Answer, Keep, KeptResponse, Trace};
 use hyperscale_protocol_http::{Connection, DeferredBody};
 use hyperscale_results::duration;
+use hyperscale_runner::reach::tls_hint;
 
 use super::hop::{Hop, PhaseError};
 use super::request::{PingRequest, head_lines, mask_credentials, redirect_request};
 use super::tls::tls_details;
 use super::{PingArgs, mask_password, now, plain_text};
-use crate::running::reach::tls_hint;
 
 /// Only the size of the body is shown.
 const BODY_BYTES_KEPT: usize = 0;

@@ -2,11 +2,11 @@
 
 use hyperscale_protocol_http::Redirect;
 use hyperscale_results::plain;
+use hyperscale_runner::exit::{Exit, Failure};
 use url::Url;
 
 use super::hop::PhaseError;
 use super::{PingArgs, plain_text};
-use crate::exit::{Exit, Failure};
 use crate::input::source;
 
 /// The request to send, which each redirect replaces.

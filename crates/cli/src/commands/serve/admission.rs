@@ -10,13 +10,13 @@ use hyperscale_certs::CertError;
 use hyperscale_certs::join::{FirstNode, Registry, TOKEN_TTL};
 use hyperscale_model::Role;
 use hyperscale_node::{Certificates, PluginRule};
+use hyperscale_runner::exit::{Failure, start_failure};
 use hyperscale_system::interface_addresses;
 
 use super::flags::NodeArgs;
 use crate::console::join_command::{join_command, wall_time};
 use crate::console::print::say;
-use crate::exit::Failure;
-use crate::nodes::{announce, start_failure};
+use crate::nodes::announce;
 
 const DEFAULT_LISTEN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 7700);
 

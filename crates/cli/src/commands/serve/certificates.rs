@@ -8,13 +8,12 @@ use hyperscale_certs::join::ClusterNames;
 use hyperscale_certs::{make_authority, make_node};
 use hyperscale_model::Role;
 use hyperscale_node::{Certificates, NodeError};
+use hyperscale_runner::exit::{Exit, Failure, start_failure};
 use tempfile::TempDir;
 
 use super::ALL_ROLES;
 use super::flags::NodeArgs;
 use crate::console::print::say;
-use crate::exit::{Exit, Failure};
-use crate::nodes::start_failure;
 
 /// Validity of development certificates.
 const VALIDITY: Duration = Duration::from_secs(365 * 24 * 3_600);

@@ -8,10 +8,10 @@ use hyperscale_api_server::{
 };
 use hyperscale_model::ClientId;
 use hyperscale_node::{ApiCertificate, GateHandle, Node};
+use hyperscale_runner::exit::{Exit, Failure};
 use tokio::net::TcpListener;
 
 use super::flags::NodeArgs;
-use crate::exit::{Exit, Failure};
 use crate::input::drafts::COMPILER;
 use crate::nodes::announce;
 

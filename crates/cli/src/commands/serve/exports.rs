@@ -12,9 +12,8 @@ use hyperscale_model::{ClientId, Fence, JobId};
 use hyperscale_node::{GateHandle, NodeError};
 use hyperscale_outputs::{Exporter, Output};
 use hyperscale_results::{AnnotationContent, JobResult};
-
-use crate::exit::{Exit, Failure};
-use crate::outputs::files::{self, Out};
+use hyperscale_runner::exit::{Exit, Failure};
+use hyperscale_runner::outputs::files::{self, Out};
 
 /// Maximum time to flush the outputs at the end of a test.
 const FINISH_MAX: Duration = Duration::from_secs(10);

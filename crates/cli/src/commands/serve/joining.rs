@@ -14,14 +14,13 @@ use hyperscale_certs::join::{
 };
 use hyperscale_model::Role;
 use hyperscale_node::{Certificates, JoinCause, JoinError, NodeError, request_certificate};
+use hyperscale_runner::exit::{Exit, Failure, exit_of_node, start_failure};
 use tempfile::TempDir;
 
 use super::certificates::Identity;
 use super::flags::NodeArgs;
 use super::node_config::node_name;
 use crate::console::print::say;
-use crate::exit::{Exit, Failure};
-use crate::nodes::{exit_of, start_failure};
 
 const RETRY_EVERY: Duration = Duration::from_secs(1);
 
@@ -227,5 +226,5 @@ fn default_directory(token: &JoinToken, name: &str) -> Option<PathBuf> {
 
 fn file_failure(error: CertError) -> Failure {
     let error = NodeError::from(error);
-    Failure::caused(exit_of(&error), "cannot start the worker", &error)
+    Failure::caused(exit_of_node(&error), "cannot start the worker", &error)
 }

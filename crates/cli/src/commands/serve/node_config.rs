@@ -9,13 +9,13 @@ use hyperscale_gate::Allowances;
 use hyperscale_model::{DatacenterId, Role};
 use hyperscale_node::{NodeConfig, Quota, Retention, Targets, Timers};
 use hyperscale_provision::transcript;
+use hyperscale_runner::cores;
+use hyperscale_runner::exit::Failure;
+use hyperscale_runner::outputs::worker_samples;
 
 use super::certificates::Identity;
 use super::flags::NodeArgs;
-use crate::exit::Failure;
 use crate::nodes::{CONFINED_RUNTIMES, RUNTIMES, capabilities, confined_capabilities};
-use crate::outputs::worker_samples;
-use crate::running::cores;
 
 /// How far ahead a start is scheduled, so that all workers start together.
 const START_MARGIN: Duration = Duration::from_millis(200);

@@ -5,8 +5,8 @@ use hyperscale_gate::{Allowances, PerClient};
 use hyperscale_model::ClientId;
 use hyperscale_node::Sizing;
 use hyperscale_plan::Priority;
+use hyperscale_runner::exit::{Exit, Failure};
 
-use crate::exit::{Exit, Failure};
 use crate::flags::values::ValueError;
 
 /// A value of the form `[CLIENT=]VALUE`.

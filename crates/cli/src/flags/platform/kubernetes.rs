@@ -8,12 +8,12 @@ use std::time::Duration;
 use hyperscale_plan::RunSettings;
 use hyperscale_provision::Binaries;
 use hyperscale_provision::kubernetes::{Context, Cpu, Memory, ParseSettingError, Patch, Settings};
+use hyperscale_runner::exit::{Exit, Failure};
 use hyperscale_yaml::Compiled;
 
 use self::image::{Image, ImageError, ImageOptions};
 use super::datacenters::{DatacenterMismatch, required_datacenters, use_all_datacenters};
 use crate::console::print::say;
-use crate::exit::{Exit, Failure};
 use crate::flags::values::ValueError;
 
 const HEADING: &str = "Kubernetes";

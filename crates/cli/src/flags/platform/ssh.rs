@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use hyperscale_plan::{Capabilities, Plan, RunSettings};
 use hyperscale_provision::Binaries;
 use hyperscale_provision::ssh::{Datacenter, Settings, read_hosts};
+use hyperscale_runner::exit::{Exit, Failure};
 
 use super::datacenters::{required_datacenters, use_all_datacenters};
-use crate::exit::{Exit, Failure};
 
 const HEADING: &str = "SSH";
 const DEFAULT_DATACENTER: &str = "ssh";

@@ -7,15 +7,15 @@
 use hyperscale_import::{Format, Imported, PLACEHOLDER, Replayed, Report};
 use hyperscale_plan::{Action, Plan, Step};
 use hyperscale_results::plain;
+use hyperscale_runner::exit::{Exit, Failure};
 use hyperscale_system::shell;
 use hyperscale_yaml::Compiled;
 
 use super::deletions::{HeldBack, hold_back_deletions};
 use super::{ImportFlags, Input, directory_of, translate, write};
 use crate::console::print::say;
-use crate::exit::{Exit, Failure};
+use crate::debug::{self, Verification};
 use crate::input::source;
-use crate::running::debug::{self, Verification};
 
 /// Maximum number of sessions. Each can get one request further than the one before.
 const SESSIONS_MAX: usize = 10;

@@ -7,11 +7,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::Parser as _;
 use hyperscale_plan::Load;
+use hyperscale_runner::exit::Failure;
 use hyperscale_yaml::Compiled;
 
 use crate::commands::{Args, Command};
 use crate::console::usage::translate_k6_flags;
-use crate::exit::Failure;
 
 const SHOP: &str = "\
 target: http://127.0.0.1

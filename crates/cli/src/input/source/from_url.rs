@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use hyperscale_plan::redact_credentials;
+use hyperscale_runner::exit::{Exit, Failure};
 use hyperscale_yaml::{Compiled, Diagnostic, Diagnostics, Severity};
 use serde_json::{Value, json};
 use url::Url;
@@ -10,7 +11,6 @@ use url::Url;
 use super::load_flags::load_for_url;
 use super::settings::{TestKind, settings_from_flags};
 use super::test_file::{AUTH_VARIABLE, TestFile};
-use crate::exit::{Exit, Failure};
 use crate::flags::load::LoadArgs;
 use crate::input::basic_auth::AuthenticatedUrl;
 

@@ -4,10 +4,10 @@
 //! Loads are written as JSON, which the compiler reads as YAML.
 
 use hyperscale_plan::{Load, Plan, Workflow};
+use hyperscale_runner::exit::Failure;
 use hyperscale_yaml::{Compiled, Diagnostic, Severity};
 use serde_json::{Value, json};
 
-use crate::exit::Failure;
 use crate::flags::load::LoadArgs;
 
 /// The defaults of `--vus` and `--duration` for a URL.

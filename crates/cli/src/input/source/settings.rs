@@ -1,10 +1,10 @@
 //! Converts flags such as `--header` and `--insecure` into the settings of a test file, and refuses
 //! the flags that only k6 scripts support.
 
+use hyperscale_runner::exit::Failure;
 use hyperscale_system::shell::{DISCARD_OUTPUT, SET_VARIABLE};
 use serde_json::{Value, json};
 
-use crate::exit::Failure;
 use crate::flags::load::{LoadArgs, ScriptArgs, ScriptOptionArgs};
 use crate::k6;
 

@@ -4,9 +4,9 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use hyperscale_loader::{Changes, LoadError, Purpose};
+use hyperscale_runner::exit::Failure;
 use hyperscale_yaml::{Adjustments, Compiled, Diagnostics, FileRole, url_without_scheme};
 
-use crate::exit::Failure;
 use crate::flags::load::LoadArgs;
 
 /// Read limit. It exceeds the compiler's size limit, so that the compiler reports oversized files.

@@ -308,7 +308,7 @@ fn only_a_graceful_cancel_cleans_up_after_a_silent_datacenter() {
         run.cluster.wait(65);
 
         let summary = if mode == StopMode::Graceful { run.clean_up_in(US) } else { run.summary() };
-        assert_eq!(summary.status, "cancelled");
+        assert_eq!(summary.status.as_str(), "cancelled");
     }
 }
 

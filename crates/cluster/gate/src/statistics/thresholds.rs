@@ -222,6 +222,7 @@ pub(crate) fn threshold_view(
     ThresholdView {
         expression: threshold.expression.clone(),
         is_about_load: false,
+        is_from_client: false,
         is_implicit: is_implicit_threshold(threshold),
         is_value_assumed: false,
         scope: threshold_scope(threshold),

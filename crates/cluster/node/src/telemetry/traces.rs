@@ -399,7 +399,7 @@ fn status_attributes(status: &EndStatus) -> Vec<Attribute> {
 /// A cancellation is not an error.
 fn failure_of(status: &EndStatus) -> Option<Failure> {
     match status {
-        EndStatus::Failed { cause } => Some(failure(cause.kind(), cause)),
+        EndStatus::Failed { cause } => Some(failure(cause.kind().as_str(), cause)),
         EndStatus::TimedOut => Some(failure("timed_out", "exceeded its deadline")),
         EndStatus::Completed | EndStatus::Cancelled { .. } | EndStatus::Skipped { .. } => None,
     }

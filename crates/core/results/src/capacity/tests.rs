@@ -264,7 +264,7 @@ fn a_trial_without_data_fails_no_rate() {
     result.plan.thresholds[0].filter.step = vec!["rare".to_owned()];
     (result.summary.thresholds[0].passed, result.summary.thresholds[0].value) = (false, None);
     let mut stopped = JobResult { series: Vec::new(), ..result.clone() };
-    stopped.summary.status = "cancelled".to_owned();
+    stopped.summary.status = RunStatus::Cancelled;
     let mut apart = result.clone();
     apart.summary.apart = Some("us was late".to_owned());
 

@@ -35,6 +35,7 @@ use crate::format::{share, us};
 use crate::number::millis;
 use crate::period::{PeriodStats, iteration_seconds, mean_iteration_seconds};
 use crate::result::JobResult;
+use crate::status::RunStatus;
 use crate::summary::Summary;
 use crate::threshold::{ThresholdView, metric_label};
 use crate::totals::Latency;
@@ -274,7 +275,7 @@ impl Evaluation<'_> {
     }
 
     fn was_stopped(&self) -> bool {
-        self.result.summary.status != "completed"
+        self.result.summary.status != RunStatus::Completed
     }
 
     /// The client stops a trial that looks overloaded. Once may be chance, but a second stop of the

@@ -1,5 +1,7 @@
 //! Explains runs that a threshold has stopped, as at the end of a breakpoint test.
 
+use hyperscale_model::FailureKind;
+
 use crate::Summary;
 use crate::format::rate;
 use crate::load_limit::RampUnit;
@@ -30,7 +32,7 @@ pub(super) fn describe_aborted_runs(runs: [&Summary; 2]) -> Vec<String> {
 }
 
 fn is_aborted(run: &Summary) -> bool {
-    run.cause_kind.as_deref() == Some("threshold")
+    run.cause_kind == Some(FailureKind::Threshold)
 }
 
 fn sustained_load(run: &Summary) -> Option<String> {
@@ -59,7 +61,7 @@ mod tests {
     fn an_aborted_ramp_shows_its_load_and_the_command_that_compares_it() {
         let completed = sample::result().summary;
         let mut aborted = completed.clone();
-        aborted.cause_kind = Some("threshold".to_owned());
+        aborted.cause_kind = Some(FailureKind::Threshold);
         aborted.duration_ms = 4_030;
         aborted.ramp = Some(Ramp {
             holds_in_charts: None,

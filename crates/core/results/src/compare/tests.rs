@@ -3,12 +3,12 @@ mod verdicts;
 
 use std::time::Duration;
 
-use crate::{JobResult, Latency, SeriesPoint};
 use hyperscale_metrics::{Histogram, SparseHistogram, Stats, StepIndex, StepStats, Strain};
 use hyperscale_model::{Outcome, SplitMix, Verdict};
 
 use super::*;
-use crate::sample;
+use crate::RunStatus;
+use crate::{JobResult, Latency, SeriesPoint, sample};
 
 /// A run with two steps, with `rate` requests of each in each second. `ms` gives a latency by step
 /// and second.
@@ -215,7 +215,7 @@ fn an_unsound_run_on_either_side_is_inconclusive() {
     type Spoil = fn(&mut Summary);
     let flaws: [(Spoil, &str); 4] = [
         (|run| run.generator.limited = true, "bottleneck"),
-        (|run| run.status = "timed_out".to_owned(), "ended as timed out"),
+        (|run| run.status = RunStatus::TimedOut, "ended as timed out"),
         (|run| run.inconclusive = Some("load is missing".to_owned()), "is inconclusive"),
         (|run| run.steps.iter_mut().for_each(|step| step.name.push('2')), "no step in common"),
     ];

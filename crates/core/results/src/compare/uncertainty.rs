@@ -5,17 +5,18 @@ use hyperscale_model::Verdict;
 use crate::compare::measured::RunLatencies;
 use crate::compare::noise::REQUESTS_MIN;
 use crate::compare::percentiles::PercentileResult;
+use crate::status::RunStatus;
 use crate::{Change, Summary, short_percent};
 
-/// Ends the reason for a suspect change. Stored runs are recognized by it.
-pub(super) const SUSPECT_ADVICE: &str = "which may be chance; run the test longer";
+/// Ends the reason for a suspect change.
+const SUSPECT_ADVICE: &str = "which may be chance; run the test longer";
 
 /// Reason why a comparison is inconclusive.
 pub(super) enum Uncertainty<'a> {
     /// One of the runs says nothing about its target.
     Run {
         which: &'static str,
-        flaw: Flaw<'a>,
+        flaw: Flaw,
     },
     NoCommonStep,
     FewRequests,
@@ -32,9 +33,9 @@ pub(super) enum Uncertainty<'a> {
 
 /// Reason why the latencies of a run say nothing about its target.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Flaw<'a> {
+pub enum Flaw {
     /// It has this status instead of `completed`.
-    Incomplete(&'a str),
+    Incomplete(RunStatus),
     /// The test did not run as planned.
     Inconclusive,
     /// The generator was the bottleneck.
@@ -45,19 +46,17 @@ pub enum Flaw<'a> {
     Unanswered,
 }
 
-impl<'a> Flaw<'a> {
+impl Flaw {
     /// The first flaw of a run, if any.
     #[must_use]
-    pub fn of(summary: &'a Summary) -> Option<Self> {
+    pub fn of(summary: &Summary) -> Option<Self> {
         // A run that is inconclusive only because of its own comparison is sound; otherwise no file
         // could replace a bad baseline.
-        let is_inconclusive = match &summary.inconclusive {
-            Some(reason) => summary.not_compared.as_ref() != Some(reason),
-            None => summary.verdict == Verdict::Inconclusive,
-        };
+        let is_inconclusive = !summary.is_inconclusive_by_baseline()
+            && (summary.inconclusive.is_some() || summary.verdict == Verdict::Inconclusive);
 
         let flaws = [
-            (summary.status != "completed", Self::Incomplete(&summary.status)),
+            (summary.status != RunStatus::Completed, Self::Incomplete(summary.status)),
             (is_inconclusive, Self::Inconclusive),
             (summary.generator.limited, Self::Limited),
             (summary.totals.has_only_failures(), Self::OnlyFailures),
@@ -70,7 +69,9 @@ impl<'a> Flaw<'a> {
     #[must_use]
     pub fn in_words(self, run: &str) -> String {
         match self {
-            Self::Incomplete(status) => format!("{run} ended as {}", status.replace('_', " ")),
+            Self::Incomplete(status) => {
+                format!("{run} ended as {}", status.as_str().replace('_', " "))
+            }
             Self::Inconclusive => format!("{run} is inconclusive"),
             Self::Limited => format!("the load generator was the bottleneck in {run}"),
             Self::Unanswered => format!("requests of {run} went unanswered"),

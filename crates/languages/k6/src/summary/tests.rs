@@ -34,6 +34,7 @@ fn ended(code: &str) -> (JobResult, Script) {
     let passed = |threshold: &hyperscale_metrics::Threshold| ThresholdView {
         expression: threshold.expression.clone(),
         is_about_load: false,
+        is_from_client: false,
         is_implicit: false,
         is_value_assumed: false,
         scope: String::new(),

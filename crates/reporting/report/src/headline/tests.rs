@@ -34,7 +34,7 @@ fn with_missing(policies: Policies, missing: &[(LoadCause, u64)]) -> JobResult {
 #[test]
 fn a_test_that_is_cancelled_before_its_load_is_not_done() {
     let mut summary = with_missing(Policies::default(), &[(LoadCause::Cancelled, 1_000)]).summary;
-    summary.status = "cancelled".to_owned();
+    summary.status = RunStatus::Cancelled;
     summary.totals = Totals::default();
     summary.tool_exit = Some(ToolExit { tool: "Locust".to_owned(), code: 0 });
 
@@ -165,11 +165,9 @@ fn a_pass_mentions_iterations_that_threw() {
 fn a_script_that_marks_its_test_as_failed_does_not_pass() {
     let mut summary = passed().summary;
 
-    let stored = ClientVerdict::of_note(&ClientVerdict::marked_failed().note()).unwrap();
-    stored.apply(&mut summary);
+    summary.add_client_verdict(ClientVerdict::MarkedFailed);
 
     assert_eq!(headline(&summary), "FAILED: the script marked the test as failed");
-    assert!(summary.has_failed_only_by_exit_code());
 }
 
 #[test]
@@ -192,7 +190,7 @@ fn only_load_that_the_target_has_cost_is_left_to_the_original_tool() {
 #[test]
 fn the_headline_and_junit_follow_the_exit_code_of_the_original_tool() {
     let mut result = with_missing(Policies::default(), &[(LoadCause::Aborted, 600)]);
-    result.summary.status = "failed".to_owned();
+    result.summary.status = RunStatus::Failed;
     result.summary.cause = Some("the locustfile ended the test".to_owned());
 
     for (code, start) in

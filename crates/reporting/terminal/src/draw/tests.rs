@@ -67,6 +67,7 @@ fn view() -> LiveView {
     let threshold = |expression: &str, passed, (value, unit), since| ThresholdView {
         expression: expression.to_owned(),
         is_about_load: false,
+        is_from_client: false,
         is_implicit: false,
         is_value_assumed: false,
         scope: String::new(),

@@ -1,0 +1,19 @@
+//! Where the results of a test go: the destinations of `--out`, the history, and the baseline.
+//!
+//! There are four kinds of output. [`files`] parses all of them, and writes the reports at the end
+//! of a job. [`stream`] exports aggregated metrics while the job runs. [`samples`] records each
+//! single measurement, as k6 does. [`row_files`] writes the values of `save` steps and the log of
+//! failed requests, which arrive as rows in the result.
+
+pub mod baseline;
+pub mod dashboard;
+pub mod files;
+pub mod history;
+pub mod recent_runs;
+pub mod row_files;
+mod row_formats;
+pub mod row_paths;
+pub mod samples;
+pub mod screenshots;
+pub(crate) mod stream;
+pub mod worker_samples;

@@ -1,0 +1,235 @@
+//! Parses the values of `--out` and the `outputs` of a test, and checks them before any load
+//! starts.
+
+use std::path::{Path, PathBuf};
+
+use hyperscale_outputs::{Output, SampleOutput, Variables, redact_credentials};
+use hyperscale_system::files::{follow_links, is_device};
+use hyperscale_system::paths::{canonicalize, comparison_key};
+use hyperscale_yaml::Compiled;
+
+use super::{Kind, Out, RowOutput, check_writable};
+use crate::exit::{Exit, Failure};
+use crate::frontend::say;
+use crate::outputs::dashboard;
+
+/// Parses and checks the values of `--out`, which have the form `KIND=ARGUMENT`.
+pub fn parse(outs: &[String]) -> Result<Vec<Out>, Failure> {
+    let mut parsed = Vec::new();
+    for out in outs {
+        let (kind, argument) = out.split_once('=').unwrap_or((out, ""));
+        match parse_k6_output(kind, argument)? {
+            Some(k6_outs) => parsed.extend(k6_outs),
+            None => parsed.push(parse_own(out)?),
+        }
+    }
+
+    let is_shared = |file: &&Path| {
+        parsed.iter().filter(|out| comparison_key(&out.path) == comparison_key(file)).count() > 1
+    };
+    if let Some(file) = Out::sampling(&parsed).filter_map(SampleOutput::file).find(is_shared) {
+        let message = format!("only one --out can go to `{}`", file.display());
+        return Err(Failure::invalid(message));
+    }
+    if parsed.iter().filter(|out| out.is_stdout()).count() > 1 {
+        let message = "only one --out can go to standard output (`-`)";
+        return Err(Failure::invalid(message));
+    }
+    Ok(parsed)
+}
+
+/// Parses the values of `--out`, and adds the kinds and paths from the `outputs` of the file
+/// `test`. A flag replaces the test's output of the same kind.
+pub fn parse_for_test(
+    flags: &[String],
+    test_outputs: &[(String, String)],
+    test: &str,
+) -> Result<Vec<Out>, Failure> {
+    let mut outs = parse(flags)?;
+
+    let folder = Path::new(test).parent().unwrap_or(Path::new(""));
+    let mut test_flags = Vec::new();
+    for (kind, path) in test_outputs {
+        // For `http` and `webhook`, the path names a template for the requests that they send.
+        if Output::reads_file(kind) {
+            // Like every file that a test reads, a request template is relative to the test file.
+            test_flags.push(format!("{kind}={}", folder.join(path).display()));
+        } else {
+            test_flags.push(format!("{kind}={path}"));
+        }
+    }
+    let mut from_test = parse(&test_flags)?;
+    // Streams match by name alone, so one flag replaces all of the test's backends of that kind.
+    from_test.retain(|out| outs.iter().all(|from_flag| from_flag.kind != out.kind));
+    outs.extend(from_test);
+
+    if let Some(out) = outs.iter().find(|out| is_same_file(&out.path, Path::new(test))) {
+        let message = format!("--out would overwrite the test file {}", out.path.display());
+        return Err(Failure::invalid(message));
+    }
+    Ok(outs)
+}
+
+/// Validates the request files that a test's outputs refer to.
+pub fn check_requests(test: &str, outputs: &[(String, String)]) -> Result<(), Failure> {
+    let requests = outputs.iter().filter(|(kind, _)| Output::reads_file(kind));
+    parse_for_test(&[], &requests.cloned().collect::<Vec<_>>(), test).map(drop)
+}
+
+/// The outputs that do not replace a baseline file, which must outlive a run without a result.
+pub fn without_baseline(
+    outs: &[Out],
+    out_flags: &[String],
+    baseline: &[PathBuf],
+    test: &Compiled,
+) -> Result<Vec<Out>, Failure> {
+    let from_flags = out_flags.iter().filter_map(|out| out.split_once('='));
+    let from_test = test.outputs.iter().map(|(kind, path)| (kind.as_str(), path.as_str()));
+    let to_baseline: Vec<String> = from_flags
+        .chain(from_test)
+        .filter(|(_, path)| is_in_baseline(Path::new(path), baseline))
+        .map(|(kind, path)| format!("{kind}={path}"))
+        .collect();
+
+    let to_baseline = parse(&to_baseline)?;
+    Ok(outs.iter().filter(|out| !to_baseline.contains(out)).cloned().collect())
+}
+
+/// Whether a file is one of the baseline's paths, or a result in one of its folders.
+fn is_in_baseline(file: &Path, baseline: &[PathBuf]) -> bool {
+    let is_json = file.extension().is_some_and(|extension| extension == "json");
+    let name = file.file_name().unwrap_or_default();
+    baseline
+        .iter()
+        .any(|path| is_same_file(file, path) || (is_json && is_same_file(file, &path.join(name))))
+}
+
+/// Whether both paths lead to the same existing file. URLs, devices, and new files equal nothing.
+fn is_same_file(left: &Path, right: &Path) -> bool {
+    if is_device(left) {
+        return false;
+    }
+    matches!((canonicalize(left), canonicalize(right)), (Ok(left), Ok(right)) if left == right)
+}
+
+/// Parses an output that also reads k6's environment variables: a sample output, or the dashboard,
+/// which can be both a live page and a report. Returns `None` for any other kind. A sample output,
+/// such as `k6-json`, records each single measurement.
+fn parse_k6_output(kind: &str, argument: &str) -> Result<Option<Vec<Out>>, Failure> {
+    let mut variables = Variables::from_env();
+    let mut outs = Vec::new();
+
+    if kind == dashboard::KIND {
+        let dashboard = dashboard::parse(argument, &mut variables)
+            .map_err(|error| invalid_output(kind, &error))?;
+        if let Some(page) = dashboard.page {
+            outs.push(Out { kind: Kind::Page(page), path: PathBuf::new() });
+        }
+        if let Some(path) = dashboard.report_path {
+            outs.push(parse_own(&format!("html={path}"))?);
+        }
+    } else if let Some(output) = SampleOutput::parse(kind, argument, &mut variables) {
+        let output = output.map_err(|error| invalid_output(kind, &error))?;
+        // Its file is checked by creating it, here or on a worker, before any load.
+        let path = output.file().map(Path::to_owned).unwrap_or_default();
+        outs.push(Out { kind: Kind::Samples(output.into()), path });
+    } else {
+        return Ok(None);
+    }
+
+    // Parsing has collected these warnings, for example about settings without an effect.
+    for warning in variables.warnings() {
+        say(&format!("warning: --out {kind}: {warning}"));
+    }
+    Ok(Some(outs))
+}
+
+fn invalid_output(kind: &str, error: &dyn std::error::Error) -> Failure {
+    Failure::invalid(format!("--out {kind}: {error}"))
+}
+
+/// Parses one of Hyperscale's own outputs, and checks its path.
+fn parse_own(out: &str) -> Result<Out, Failure> {
+    let (name, path) = out.split_once('=').unwrap_or((out, ""));
+
+    // Redact credentials, because error messages end up in logs.
+    let subject = match path {
+        "" => format!("--out `{}`", redact_credentials(out)),
+        path => format!("--out `{name}={}`", redact_credentials(path)),
+    };
+    let kind = kind_named(name).ok_or_else(|| unknown_kind(&subject))?;
+
+    // A stream may go to a network address, which needs no check of the file system.
+    let mut is_file = true;
+    if let Kind::Stream(name) = kind
+        && let Some(output) = Output::parse(name, path)
+    {
+        is_file = output.map_err(|error| invalid_output(name, &error))?.is_file();
+    }
+
+    let out = Out { kind, path: PathBuf::from(path) };
+    if is_file {
+        check_path(&out, &subject)?;
+    }
+    Ok(out)
+}
+
+fn kind_named(name: &str) -> Option<Kind> {
+    if let Some(stream) = Output::kinds().find(|stream| *stream == name) {
+        return Some(Kind::Stream(stream));
+    }
+    Some(match name {
+        "json" => Kind::Json,
+        "csv" => Kind::Csv,
+        "steps" => Kind::Steps,
+        "errors" => Kind::Errors,
+        "html" => Kind::Html,
+        "junit" => Kind::Junit,
+        "markdown" => Kind::Markdown,
+        "failures" => Kind::Rows(RowOutput::Failures),
+        "saved" => Kind::Rows(RowOutput::Folder),
+        _ => return None,
+    })
+}
+
+fn unknown_kind(subject: &str) -> Failure {
+    let streams = Output::kinds().collect::<Vec<_>>().join(", ");
+    let samples = SampleOutput::kinds().collect::<Vec<_>>().join(", ");
+    Failure::invalid(format!(
+        "{subject}: expected json=PATH, csv=PATH, html=PATH, junit=PATH or markdown=PATH; or one \
+         of {streams}, with the address of a metrics backend; or one of {samples}, {}; or \
+         steps=PATH or errors=PATH for a table of the summary as CSV, failures=PATH for failed \
+         requests, or saved=FOLDER for the files of `save` steps",
+        dashboard::KIND
+    ))
+}
+
+/// Checks that a path suits its kind of output. Each message begins with `subject`.
+fn check_path(out: &Out, subject: &str) -> Result<(), Failure> {
+    let path = out.path();
+    if path.as_os_str().is_empty() {
+        return Err(Failure::invalid(format!("{subject} has no path")));
+    }
+
+    match out.rows() {
+        Some(RowOutput::Failures) if path.extension().is_some_and(|end| end == "csv") => {
+            Err(Failure::invalid(format!(
+                "{subject}: failed requests are logged as JSON Lines; write failures={}, or \
+                 errors=PATH for a CSV file with their counts",
+                path.with_extension("jsonl").display()
+            )))
+        }
+        Some(RowOutput::Folder) if path.exists() && !path.is_dir() => {
+            let message = format!("{subject} names a file; name a directory, such as saved=.");
+            Err(Failure::new(Exit::Io, message))
+        }
+        // A missing folder is created once its files are known.
+        Some(RowOutput::Folder) => Ok(()),
+        _ if out.is_written_atomically() => {
+            let file =
+                follow_links(path).map_err(|error| Failure::caused(Exit::Io, subject, &error))?;
+            check_writable(&file, subject)
+        }
+        _ => check_writable(path, subject),
+    }
+}

@@ -1,0 +1,95 @@
+//! Connects the crate `runner` to the terminal, and to the languages and protocols of this build.
+
+use hyperscale_k6::{Dialect, Script};
+use hyperscale_plan::Plan;
+use hyperscale_provision::UploadProgress;
+use hyperscale_runner::exit::Failure;
+use hyperscale_runner::frontend::{
+    Frontend, Program, ProgressDisplay, ProgressStyle, ShownRun, TestConsole, UploadDisplay,
+};
+use hyperscale_terminal::{Interrupt, RunContext};
+
+use crate::console::k6_log::K6Log;
+use crate::console::progress::Progress;
+use crate::console::summary::print_summary;
+use crate::console::upload::UploadBar;
+use crate::console::{iteration_note, logging, print};
+use crate::input::drafts::COMPILER;
+use crate::input::system_support::check_local_worker;
+use crate::k6;
+use crate::nodes::{RUNTIMES, local_capabilities};
+
+pub(crate) fn install() {
+    hyperscale_runner::frontend::install(Program {
+        frontend: &Terminal,
+        runtimes: RUNTIMES,
+        protocols: hyperscale_protocols::ALL,
+        capabilities: local_capabilities,
+        check_worker: check_local_worker,
+        compiler: COMPILER,
+    });
+}
+
+struct Terminal;
+
+impl Frontend for Terminal {
+    fn say(&self, text: &str) {
+        print::say(text);
+    }
+
+    fn log_line(&self, text: &str) {
+        print::log_line(text);
+    }
+
+    fn say_failure(&self, failure: &Failure) {
+        print::say_failure(failure);
+    }
+
+    fn print(&self, text: &str) -> Result<(), Failure> {
+        print::print(text)
+    }
+
+    fn dialect(&self) -> Dialect {
+        if K6Log::started().is_some() { Dialect::K6 } else { Dialect::Own }
+    }
+
+    fn announce_test(&self, plan: &Plan) {
+        iteration_note::announce(plan);
+    }
+
+    fn announce_local_load(&self) {
+        print::note_unoptimized_build();
+    }
+
+    fn hide_loss_warnings(&self) {
+        logging::hide_loss_warnings();
+    }
+
+    fn upload_display(
+        &self,
+        progress: UploadProgress,
+        style: ProgressStyle,
+    ) -> Box<dyn UploadDisplay> {
+        Box::new(UploadBar::new(progress, style))
+    }
+
+    fn progress_display(
+        &self,
+        style: ProgressStyle,
+        interrupt: Interrupt,
+        context: &RunContext,
+    ) -> Box<dyn ProgressDisplay> {
+        Box::new(Progress::open(style, interrupt, context))
+    }
+
+    fn test_console(&self, script: Option<&Script>) -> Result<Box<dyn TestConsole>, Failure> {
+        Ok(Box::new(script.map(k6::Console::of).transpose()?.unwrap_or_default()))
+    }
+
+    fn show_summary(&self, run: &ShownRun<'_>) -> Result<(), Failure> {
+        match run.script {
+            Some(script) => k6::show_ending(script, run),
+            None => print_summary(run, run.viewing.is_stdout_taken),
+        }
+    }
+}
