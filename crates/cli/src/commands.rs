@@ -42,6 +42,7 @@ use hyperscale_system::{UnixOnly, require_unix};
 
 use crate::console::ignored_gate::IgnoredBy;
 use crate::flags::gate::{JobArgs, ListArgs, WatchArgs};
+use crate::flags::given::GivenFlags;
 use crate::flags::global::{ConfigArgs, LogArgs};
 use crate::k6::command as k6;
 use crate::locust::command as locust;
@@ -173,6 +174,16 @@ impl Command {
             Self::Submit(args) => args.load.note_aliases(line),
             Self::Plan(args) => args.load.note_aliases(line),
             _ => {}
+        }
+    }
+
+    /// The place for the flags of a command that records them with its run.
+    pub(crate) const fn given_flags(&mut self) -> Option<&mut GivenFlags> {
+        match self {
+            Self::Run(args) => Some(&mut args.load.given),
+            Self::Submit(args) => Some(&mut args.load.given),
+            Self::Capacity(args) => Some(&mut args.given),
+            _ => None,
         }
     }
 

@@ -21,6 +21,7 @@ use crate::config::file::{File, Position};
 use crate::console::groups::with_groups;
 use crate::console::ignored_gate::GATE_VARIABLE;
 use crate::console::usage::is_test;
+use crate::flags::given::GivenFlags;
 
 /// The type of a setting in the file, and how it is displayed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -190,6 +191,13 @@ pub(crate) fn parse(
     let selected = SelectedCommand::find(&root, &matches);
     let effective = selected.effective_settings(&sources);
     note_explicit_settings(&mut args.command, &effective);
+    if let Some(given) = args.command.given_flags() {
+        *given = GivenFlags::of_matches(
+            selected.definition.get_name(),
+            selected.definition,
+            selected.matches,
+        );
+    }
 
     let ignored_gate = args.command.gate_ignored_by().zip(sources.gate_setting());
     let gate_warning = ignored_gate.map(|(ignored_by, setting)| ignored_by.warning(&setting));

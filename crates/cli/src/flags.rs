@@ -3,6 +3,7 @@
 pub(crate) mod adjust;
 pub(crate) mod bandwidth;
 pub(crate) mod gate;
+pub(crate) mod given;
 pub(crate) mod global;
 pub(crate) mod load;
 pub(crate) mod locust;

@@ -9,6 +9,9 @@ import { base64, canBeTest, dropped, isScript, mentions, readChosen, size, testA
 
 const CHECK_AFTER = 250; // Milliseconds without a key.
 
+const NO_OVERRIDES = { sets: [], thresholds: [], workflows: [] };
+const OVERRIDE_FLAGS = { sets: "--set", thresholds: "--threshold", workflows: "--workflow" };
+
 const newKey = () => crypto.getRandomValues(new Uint32Array(4)).join("-"); // `randomUUID` needs HTTPS.
 
 export function page(source) {
@@ -16,6 +19,7 @@ export function page(source) {
     values = {}; // What was typed for the variables of the file.
   let name = null, // The path of the test, if it came from a file.
     files = [], // The others: { path, bytes, base64 }.
+    overrides = NO_OVERRIDES, // Those of the run that is repeated.
     found = null, // What the last check said.
     names = [], // The variables that are shown.
     checking = null,
@@ -23,6 +27,7 @@ export function page(source) {
     key = null; // The same draft starts only once, even if the gate's answer was lost.
   const draft = () => ({
     text: input.value,
+    ...overrides,
     ...(name && { name }),
     ...(isCode() && $("like-k6").checked && { like_k6: true }),
     variables: Object.fromEntries(names.filter(name => name in values).map(name => [name, values[name]])),
@@ -61,9 +66,22 @@ export function page(source) {
     $("like-k6-row").hidden = !isCode();
     ink();
     drawFiles(name, files, { rename, remove, edit });
+    drawOverrides(overrides, removeOverride);
   }
   function write(text, path = name) {
     [input.value, name] = [text, path];
+    changed();
+  }
+  /** Starts from a template, or from the test of a run with its overrides and variables. */
+  function restore({ text, sets = [], thresholds = [], workflows = [], variables = {}, missing = [] }) {
+    overrides = { sets, thresholds, workflows };
+    Object.assign(values, variables);
+    names = Object.keys(variables);
+    show("missing", missing.map(sentence => h("li", h("span.sign.ours", "!"), coded(sentence))));
+    write(text, null);
+  }
+  function removeOverride(kind, value) {
+    overrides = { ...overrides, [kind]: overrides[kind].filter(other => other !== value) };
     changed();
   }
   /** Puts in what was suggested. */
@@ -80,6 +98,8 @@ export function page(source) {
     files = [...files.filter(other => other !== file), ...before];
     found = null;
     $("from").value = "";
+    overrides = NO_OVERRIDES;
+    show("missing");
     write(text, file.path);
   }
   /** Takes files; `choose` says which of them is the test, if any. */
@@ -123,12 +143,21 @@ export function page(source) {
     const wanted = Math.max(0, tests.findIndex(({ name }) => name === query.get("from"))),
       text = ({ name, about }) => (about ? `${name}: ${about}` : `${name}: last run`);
     show("from", h("option", { value: "", disabled: true }, "your files"), tests.map((test, i) => h("option", { value: i }, text(test))));
-    $("from").onchange = () => write(tests[$("from").value].text, null);
-    $("from").value = input.value ? "" : wanted;
-    if (!input.value) write(tests[wanted].text, null);
-    else changed();
+    // Another choice may have been made while the test of a run was loading.
+    const choose = async () => {
+      const chosen = $("from").value,
+        test = tests[chosen],
+        restored = test.job ? await source.testOf(test.job) : test;
+      if ($("from").value === chosen) restore(restored);
+    };
+    $("from").onchange = choose;
+
+    const job = query.get("run");
+    $("from").value = input.value || job ? "" : wanted;
+    if (job) return source.testOf(job).then(restore);
+    return input.value ? changed() : choose();
   };
-  source.tests().then(begin, failed("because", () => location.reload()));
+  source.tests().then(begin).catch(failed("because", () => location.reload()));
   for (const [id, choose] of [["file", testAmong], ["folder", testAmong], ["add", () => null]]) {
     $(id).onchange = ({ target }) => {
       const chosen = [...target.files].map(file => ({ path: file.webkitRelativePath || file.name, file }));
@@ -162,6 +191,14 @@ function drawFiles(name, files, { rename, remove, edit }) {
       h("span.quiet", size(file.bytes.length)),
       canBeTest(file.path) && h("button.plain.data", { onclick: () => edit(file), "aria-label": `Use as test: ${file.path}` }, "Use as test"),
       h("button.plain.data", { onclick: () => remove(file), "aria-label": `Remove ${file.path}` }, "Remove"))));
+}
+
+function drawOverrides(overrides, remove) {
+  const rows = Object.entries(OVERRIDE_FLAGS).flatMap(([kind, flag]) => overrides[kind].map(value =>
+    h("li", h("code", `${flag} ${value}`),
+      h("button.plain.data", { onclick: () => remove(kind, value), "aria-label": `Remove ${flag} ${value}` }, "Remove"))));
+  $("overrides-section").hidden = rows.length === 0;
+  show("overrides", rows);
 }
 
 // ---- The text ----
@@ -214,7 +251,15 @@ function select({ line, at, width }) {
 function drawUnknown(verdict) {
   show("verdict", verdict);
   show("because");
+  show("target");
   Object.assign($("start"), { disabled: false, title: "" });
+}
+
+/** The servers that a test names, and a remark if it may reach others. */
+function targetsOf({ targets, hasOtherTargets }) {
+  const named = targets.flatMap((target, i) => [i > 0 && ", ", h("b", target)]);
+  if (!hasOtherTargets) return targets.length ? named : "none";
+  return targets.length ? [named, ", and other servers that the test names"] : "the servers that the test names";
 }
 
 function drawAnswer(found, isCode, mend) {
@@ -235,11 +280,13 @@ function drawAnswer(found, isCode, mend) {
       peak = hasLine ? saidLoad(plan, peakRate(plan)) : many(plan.users, "VU");
     show("verdict", "✓ Ready: " + (isCode ? `a script with up to ${peak}${length.replace(" in ", " for ")}` : total));
     show("because", `${flows}, at most ${peak}, from ${places}.`);
+    show("target", "Target: ", targetsOf(found));
     show("load-say", unitOf(plan));
     drawLoad(plan);
   } else {
     show("verdict", h("span.bad", "✗ "), many(errors.length, "error"), errors.length > 1 && place && ", the first", place, ": ", coded(first.text));
     show("because", coded(first.notes.join(". ")));
+    show("target");
     show("load-say", "available once the errors are fixed");
     show("load");
   }
@@ -267,7 +314,7 @@ function drawAnswer(found, isCode, mend) {
 function drawVariables(names, values, changed) {
   show("variables-say", names.length ? "empty ones are not set" : "none");
   show("variables", names.map(name => {
-    const isSecret = /secret|token|password|key/i.test(name),
+    const isSecret = /secret|token|password|key|^__masked_/i.test(name),
       oninput = ({ target }) => {
         values[name] = target.value;
         changed();

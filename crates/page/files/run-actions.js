@@ -16,7 +16,7 @@ export function drawActions(run, source) {
     view.scales?.some(({ amount }) => amount != null) && button("Scale…", scaleLoad),
     button("Stop…", stop),
   ];
-  const again = plan.file && h("a.button", { href: "new.html?from=" + encodeURIComponent(plan.name) }, "Run again"),
+  const again = plan.file && h("a.button", { href: "new.html?run=" + plan.id }, "Run again"),
     compare = h("a.button", { href: "compare.html?after=" + plan.id }, "Compare");
   return [isOver(view) ? [again, compare] : whileItRuns, button("Share…", keep)];
 }

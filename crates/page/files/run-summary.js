@@ -15,7 +15,7 @@ import { ErrorsSection } from "./run-errors.js";
 /** @typedef {{ state: "passed" | "failed" | "inconclusive", label: string, value: string, remark: string }} ThresholdRow */
 /**
  * The parts of `ReportView` (in the crate `report`) that follow the headline.
- * @typedef {{ scope: string | null, key_metrics: Item[], totals: Item[], thresholds: ThresholdRow[], steps: Table,
+ * @typedef {{ tested: Item[], scope: string | null, key_metrics: Item[], totals: Item[], thresholds: ThresholdRow[], steps: Table,
  *   errors: Table, iteration_errors: Table, checks: Table, datacenters: Table, workers: Table, metrics: string[],
  *   warnings: string[], findings: string[], notes: string[] }} Report
  */
@@ -66,6 +66,7 @@ export class RunSummary {
   update() {
     const { report, view } = this.run;
     const trial = view.capacity?.trials.at(-1);
+    show("effective", report.tested.map(({ label, value }) => h("span", `${label}: `, h("code", value), " ")));
     show("key-metrics", itemList(report.key_metrics));
     show("statistics-scope", trial && `This page shows the trial at ${rate(trial.rate)}. `, report.scope);
 

@@ -6,8 +6,8 @@ const UNANSWERED = ["timeout", "connect", "dns", "tls", "reset"];
 export const BUCKETS = { lowest: 0.000256, parts: 16, ratio: 2 ** (1 / 16), count: 512 };
 
 const seconds = ms => ms / 1000;
-/** How to repeat a test with the same random values. */
-const again = (file, seed) => (file ? [["Repeat", `hyperscale run FILE --set run.seed=${seed}`]] : []);
+/** The command that repeats a test, or what keeps it from being known. */
+const again = repeat => ["Repeat", repeat ?? "An earlier release started this run, and did not record its flags and variables."];
 
 export class Shaper {
   /** From the API's plan to that of the page. */
@@ -16,7 +16,7 @@ export class Shaper {
       this.known.started ??= d.started;
       return [];
     }
-    const { job: id, name, started, load: counts, datacenters, vus_max: users, file, seed, labels } = d;
+    const { job: id, name, started, load: counts, datacenters, vus_max: users, file, seed, labels, repeat } = d;
     this.known = {
       id, name, started, counts, datacenters, users, file,
       seconds: seconds(d.planned_ms),
@@ -26,7 +26,7 @@ export class Shaper {
       causes: d.outcomes.map(name => ({ name, isAnswered: !UNANSWERED.includes(name) })),
       isPartial: d.workflows.some(workflow => workflow.is_unpredictable), // The planned load lacks a workflow.
       buckets: BUCKETS,
-      facts: [["Job", id], ["Seed", String(seed)], ...Object.entries(labels), ...again(file, seed)],
+      facts: [["Job", id], ["Seed", String(seed)], ...Object.entries(labels), again(repeat)],
     };
     this.steps = new Map(d.steps.map(({ name }, i) => [name, i]));
     this.limits = new Map(d.thresholds.map(limit => [labelOf(limit), this.#limit(limit)]));

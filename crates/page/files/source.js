@@ -90,8 +90,11 @@ export async function compare(before, after) {
 
 // ---- Test files ----
 
-/** Tests to start from: [{ name, about, text }]. */
+/** Tests to start from: [{ name, about, text, job }]. Only those that have run have a job. */
 export const tests = () => get("tests");
+
+/** The test of a run as a draft, with `missing`: the sentences that say what was not stored. */
+export const testOf = job => get(`jobs/${encodeURIComponent(job)}/test`);
 
 /**
  * What is wrong with a test, and what it would need. A draft is { name, text, variables, files }, with files in Base64
@@ -107,6 +110,8 @@ export async function check(draft, signal) {
   return {
     problems: found.problems.map(problem),
     variables: found.variables,
+    targets: found.targets,
+    hasOtherTargets: found.has_other_targets,
     plan: shaper.known ?? null,
     requests: found.requests,
     isExact: found.is_exact,

@@ -50,5 +50,6 @@ pub fn plan(workflows: Vec<Workflow>) -> Plan {
         stated_policies: None,
         needs: Default::default(),
         source: None,
+        invocation: None,
     }
 }

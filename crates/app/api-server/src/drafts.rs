@@ -1,6 +1,7 @@
 //! Handlers for drafts (tests as text): validation, resource estimates, and submission.
 
 pub(crate) mod compiler;
+pub(crate) mod stored;
 
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use compiler::{Outcome, Test, compile};
 use hyperscale_api::{Checked, DatacenterView, Draft, KnownTest, Needed, Problem, Submission};
 use hyperscale_gate::{Reply, Request as GateRequest};
 use hyperscale_model::JobId;
-use hyperscale_plan::{Datacenters, Plan, Split};
+use hyperscale_plan::{Datacenters, Plan, Split, blanks};
 use hyperscale_report::{Assumptions, outline};
 use hyperscale_results::{ChartPlan, Share};
 use hyperscale_yaml::TEMPLATES;
@@ -91,6 +92,8 @@ fn check_response(
     let mut checked = Checked {
         problems,
         variables,
+        targets: Vec::new(),
+        has_other_targets: false,
         plan: None,
         requests: 0,
         is_exact: false,
@@ -98,6 +101,10 @@ fn check_response(
     };
 
     if let Ok(Test { plan, .. }) = test {
+        let named = hyperscale_protocol_http::named_origins(&plan);
+        checked.targets = named.origins.into_iter().collect();
+        checked.has_other_targets = named.has_others;
+
         // An outline estimates the requests and cores of a test without running it. The 1 is the
         // number of cores per worker; the resulting number of workers is not used here.
         let outline = outline(&plan, Assumptions::new(ASSUMED_LATENCY, 1));
@@ -112,7 +119,7 @@ fn check_response(
         // A `ChartPlan` has what the client needs to draw the planned load. The job does not exist
         // yet, so it has a placeholder ID and no start time. The client has the file already.
         let plan = ChartPlan::of(JobId::from_u128(0), &plan, None, shares);
-        checked.plan = Some(ChartPlan { file: None, ..plan });
+        checked.plan = Some(ChartPlan { file: None, repeat: None, ..plan });
     }
     checked
 }
@@ -140,11 +147,17 @@ fn internal(error: &dyn std::error::Error) -> Problem {
 /// Lists the test files that ran last, followed by the templates.
 pub(crate) async fn list(State(api): State<Api>) -> HandlerResult {
     let recent = api.read_history(|history| history.recent_test_sources(RECENT_MAX)).await?;
-    let recent = recent.into_iter().map(|(name, text)| KnownTest { name, about: None, text });
+    let recent = recent.into_iter().map(|(name, text, job)| KnownTest {
+        name,
+        about: None,
+        text: blanks::replace_masks(&text),
+        job: Some(job),
+    });
     let templates = TEMPLATES.iter().map(|template| KnownTest {
         name: template.name.to_owned(),
         about: Some(template.about.to_owned()),
         text: template.text.to_owned(),
+        job: None,
     });
     Ok(Json(recent.chain(templates).collect::<Vec<_>>()).into_response())
 }

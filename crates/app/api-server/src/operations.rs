@@ -200,6 +200,23 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         handler: || get(handlers::results),
     },
     Operation {
+        id: "get_test",
+        method: "get",
+        path: "/api/v1/jobs/{job}/test",
+        needs: Some(Access::View),
+        is_limited: true,
+        class: PriorityClass::Progress,
+        summary: "Show the YAML test of a finished job with its overrides, in order to run it again.",
+        query: &[],
+        body: None,
+        response: Success {
+            status: 200,
+            content: Content::Json("StoredTest"),
+            text: "The fields of a draft that repeats the run.",
+        },
+        handler: || get(drafts::stored::show),
+    },
+    Operation {
         id: "get_report",
         method: "get",
         path: "/api/v1/jobs/{job}/report",

@@ -9,11 +9,10 @@ use std::time::Duration;
 
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure as NetFailure, FailureKind, Origin, Traffic};
-use hyperscale_plan::expr::Piece;
 use hyperscale_plan::{Action, Plan, RequestStep, Secrets, Step};
 use hyperscale_protocol::{Answer, Keep, KeptResponse, Registry, Trace};
 use hyperscale_protocol_http::{
-    HttpCall, HttpSettings, HttpVersion, PlannedCall, PreparedCall, Protocols, Sessions,
+    HttpCall, HttpSettings, HttpVersion, PlannedCall, PreparedCall, Protocols, Sessions, known_url,
 };
 use tokio::task::LocalSet;
 use url::Url;
@@ -49,7 +48,7 @@ pub enum Checker {
 fn target(plan: &Plan) -> Option<(&RequestStep, Url)> {
     let request =
         plan.workflows.iter().flat_map(|workflow| &workflow.steps).find_map(first_request)?;
-    Some((request, url_of(request)?))
+    Some((request, known_url(request)?))
 }
 
 /// Whether [`check`] has anything to check.
@@ -192,16 +191,6 @@ async fn send(
     }
 }
 
-/// Where a request goes, if its host is known before the test runs.
-fn url_of(request: &RequestStep) -> Option<Url> {
-    let request = HttpCall::read(&request.call).ok()??;
-    let Some(Piece::Text(start)) = request.url.0.first() else { return None };
-    let is_whole = request.url.0.len() == 1;
-    // Until the path begins, a placeholder could be part of the host.
-    let has_path = start.split_once("://").is_some_and(|(_, rest)| rest.contains('/'));
-    if is_whole || has_path { Url::parse(start).ok() } else { None }
-}
-
 /// Returns the first request within a step, leaving out conditional branches.
 fn first_request(step: &Step) -> Option<&RequestStep> {
     match &step.action {
@@ -320,7 +309,7 @@ mod tests {
     fn a_host_that_is_only_known_later_is_not_checked() {
         let url = |url: &str| {
             let compiled = test(&format!("{{ get: \"{url}\" }}"));
-            compiled.plan.workflows[0].steps.iter().find_map(first_request).and_then(url_of)
+            compiled.plan.workflows[0].steps.iter().find_map(first_request).and_then(known_url)
         };
 
         assert_eq!(url("http://a${vu.id}.example/"), None);

@@ -26,6 +26,7 @@ use hyperscale_yaml::Compiled;
 use crate::console::print::say;
 use crate::flags::adjust::AdjustArgs;
 use crate::flags::gate::GateArgs;
+use crate::flags::given::GivenFlags;
 use crate::flags::load::{BehaviorArgs, LoadArgs};
 use crate::flags::locust::{LocustfileArgs, LocustfileMode};
 use crate::flags::observe::ObserveArgs;
@@ -109,6 +110,10 @@ pub(crate) struct CapacityArgs {
     gate: GateArgs,
     #[command(flatten)]
     pub(crate) platform: PlatformArgs,
+
+    /// All flags of the command, for the record of the run.
+    #[arg(skip)]
+    pub(crate) given: GivenFlags,
 }
 
 /// The value of `--time-limit`.
@@ -251,6 +256,7 @@ impl CapacityArgs {
             locust: self.locust.clone(),
             usage: LocustfileMode::Search,
             cores: self.cores,
+            given: self.given.clone(),
             ..LoadArgs::default()
         };
 

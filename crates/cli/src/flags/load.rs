@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use crate::flags::adjust::AdjustArgs;
+use crate::flags::given::GivenFlags;
 use crate::flags::locust::{LocustfileArgs, LocustfileMode};
 use crate::flags::observe::ObserveArgs;
 use crate::flags::values;
@@ -89,6 +90,10 @@ pub(crate) struct LoadArgs {
     pub(crate) script: ScriptArgs,
     #[command(flatten)]
     pub(crate) locust: LocustfileArgs,
+    /// All flags of the command, for the record of the run.
+    #[arg(skip)]
+    pub(crate) given: GivenFlags,
+
     #[arg(skip)]
     pub(crate) usage: LocustfileMode,
     #[arg(skip)]

@@ -24,9 +24,11 @@ pub(crate) fn compile_for_gate(line: &[OsString]) -> Option<Result<(), Failure>>
     Some(compiled.map_err(|error| Failure::caused(Exit::Io, "cannot compile the draft", &error)))
 }
 
-fn upload(Draft { name, text, variables, files, like_k6, key: _ }: Draft) -> Upload {
+fn upload(draft: Draft) -> Upload {
+    let Draft { name, text, variables, files, sets, thresholds, workflows, like_k6, key: _ } =
+        draft;
     let files = files.into_iter().map(|(path, blob)| (path, blob.0)).collect();
-    Upload { name, text, variables, files, is_like_k6: like_k6 }
+    Upload { name, text, variables, files, sets, thresholds, workflows, is_like_k6: like_k6 }
 }
 
 #[cfg(windows)]

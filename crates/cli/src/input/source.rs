@@ -14,8 +14,8 @@ use std::path::Path;
 
 use hyperscale_loader::Test;
 use hyperscale_locust::is_locustfile;
-use hyperscale_plan::Plan;
 use hyperscale_plan::limits::NAME_CHARS_MAX;
+use hyperscale_plan::{Argument, Plan};
 use hyperscale_runner::exit::Failure;
 use hyperscale_yaml::{Compiled, is_k6_script};
 
@@ -83,6 +83,8 @@ pub(crate) fn load_test(source: &str, args: &LoadArgs) -> Result<Test, Failure> 
         test.compiled.warnings.push(warning);
     }
     name_partial_run(&mut test.compiled.plan, args);
+    record_late_changes(&mut test.compiled.plan, args);
+    args.given.record(&mut test.compiled, Some(source));
     Ok(test)
 }
 
@@ -94,6 +96,20 @@ fn apply_run_flags(plan: &mut Plan, args: &LoadArgs) -> Result<(), Failure> {
         plan.check_warmup().map_err(|error| Failure::invalid(format!("--warmup: {error}")))?;
     }
     args.observe.apply(plan).map_err(Failure::invalid)
+}
+
+/// Records the flags that have changed the plan after it was compiled.
+fn record_late_changes(plan: &mut Plan, args: &LoadArgs) {
+    let set = |value| Argument { name: "--set".to_owned(), value: Some(value), secret: None };
+    let changes = &mut plan.invocation.get_or_insert_default().changes;
+
+    changes.extend(
+        args.max_missing.map(|fraction| set(format!("run.max_missing={}%", fraction * 100.0))),
+    );
+    changes.extend(args.warmup.map(|warmup| set(format!("warmup={}ms", warmup.as_millis()))));
+    if args.smoke {
+        changes.push(Argument { name: "--smoke".to_owned(), ..Argument::default() });
+    }
 }
 
 /// Appends the selected workflows and `(smoke run)` to the name. The history finds baselines by name,

@@ -53,7 +53,13 @@ async fn dispatch(name: &'static str, words: &[OsString]) -> Result<Exit, Failur
 
     let done = match matches.subcommand() {
         Some(("run", matches)) => {
-            return Box::pin(run::run(matches, read_settings(matches, ScriptUse::Run)?)).await;
+            let definition = root.find_subcommand("run").unwrap_or(&root);
+            return Box::pin(run::run(
+                definition,
+                matches,
+                read_settings(matches, ScriptUse::Run)?,
+            ))
+            .await;
         }
         Some(("inspect", matches)) => inspect(matches),
         Some(("archive", matches)) => archive(matches),

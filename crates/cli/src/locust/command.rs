@@ -28,6 +28,7 @@ use crate::console::ignored_gate::IgnoredBy;
 use crate::console::print::{print, say};
 use crate::console::style::disables_colors;
 use crate::flags::gate::GateArgs;
+use crate::flags::given::GivenFlags;
 use crate::flags::locust::LocustfileMode;
 use crate::flags::platform::PlatformArgs;
 use crate::flags::values;
@@ -67,6 +68,10 @@ pub(crate) struct LocustArgs {
     gate: GateArgs,
     #[command(flatten)]
     platform: PlatformArgs,
+
+    /// All arguments, including those for Locust, for the record of the run.
+    #[arg(skip)]
+    given: GivenFlags,
 }
 
 impl LocustArgs {
@@ -153,8 +158,9 @@ async fn load_and_run(words: &[OsString], mut live_control: LiveControl) -> Resu
         opened => opened?,
     };
 
-    let args = LocustArgs::try_parse_from(options.hyperscale_flags)
+    let mut args = LocustArgs::try_parse_from(options.hyperscale_flags)
         .map_err(|error| Failure::new(Exit::Invalid, error.to_string()))?;
+    args.given = GivenFlags::of_words("locust", words);
     args.platform.check_location(&args.gate)?;
     args.check_mode(options.mode)?;
 
@@ -266,6 +272,8 @@ async fn run(
     cores: Option<u32>,
     ended: &mut RunOutcome,
 ) -> Result<Option<Exit>, Failure> {
+    args.given.record(&mut test.compiled, None);
+
     // This returns all outputs of the test. If one of them logs failed requests, it also changes
     // the plan to record those. With an empty test path, files are relative to the working
     // directory.

@@ -353,7 +353,7 @@ fn two_runs_are_compared_and_a_regression_ends_with_99() {
     better.expect(0);
     assert!(better.stdout.starts_with("BETTER: "), "{better}");
     last.expect(0);
-    assert!(last.stdout.contains("! the tests differ"), "{last}");
+    assert!(last.stdout.contains("! the steps of main differ"), "{last}");
     judged.expect(99);
     assert!(judged.stdout.contains("WORSE: p"), "{judged}");
 }

@@ -1,5 +1,8 @@
 //! Responses about drafts, which are tests in the form of text.
 
+use std::collections::BTreeMap;
+
+use hyperscale_model::JobId;
 use hyperscale_results::ChartPlan;
 use serde::{Deserialize, Serialize};
 
@@ -11,8 +14,29 @@ pub struct KnownTest {
     pub name: String,
     /// Description of a template; null for recent tests.
     pub about: Option<String>,
-    /// Content of the test file.
+    /// Content of the test file. A credential is replaced by a blank, as in `StoredTest`.
     pub text: String,
+    /// The last run of a recent test, whose overrides `/jobs/{job}/test` has; null for templates.
+    pub job: Option<JobId>,
+}
+
+/// The test of a run, in the fields of a draft that repeats it.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
+pub struct StoredTest {
+    /// Content of the test file. Here and in `sets`, a credential is replaced by a blank such as
+    /// `__MASKED_PASSWORD_1__`. A draft is invalid until a variable of that name has a value.
+    pub text: String,
+    /// The overrides of the run, including its seed.
+    pub sets: Vec<String>,
+    /// The thresholds that were added.
+    pub thresholds: Vec<String>,
+    /// The workflows that were selected.
+    pub workflows: Vec<String>,
+    /// The variables that the test has read, except for secrets.
+    pub variables: BTreeMap<String, String>,
+    /// Sentences that say why the draft does not repeat the run exactly.
+    pub missing: Vec<String>,
 }
 
 /// The result of validating a test file.
@@ -23,6 +47,10 @@ pub struct Checked {
     pub problems: Vec<Mistake>,
     /// Names of the environment variables that it declares.
     pub variables: Vec<String>,
+    /// The HTTP servers that it names, such as `https://shop.test`.
+    pub targets: Vec<String>,
+    /// True if it may reach further servers, through a script, a computed URL, or another protocol.
+    pub has_other_targets: bool,
     /// The planned load; null if the file has errors.
     pub plan: Option<ChartPlan>,
     /// Planned requests.

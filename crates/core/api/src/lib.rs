@@ -28,7 +28,7 @@ pub use cluster::{
     ClusterView, DatacenterView, GateView, LedDatacenterView, NodeView, OwnerView, QuorumView,
     Standing,
 };
-pub use drafts::{Checked, KnownTest, Mistake, Needed};
+pub use drafts::{Checked, KnownTest, Mistake, Needed, StoredTest};
 pub use history::{Counts, Page, Query, Run, TestRuns};
 pub use job::JobView;
 pub use letters::{Letter, Letters};

@@ -135,6 +135,15 @@ pub struct Draft {
     /// Values of the environment variables that it declares.
     #[serde(default)]
     pub variables: BTreeMap<String, String>,
+    /// Overrides of the form `PATH=VALUE`, as for `--set`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub sets: Vec<String>,
+    /// Thresholds to add to a test file, as for `--threshold`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub thresholds: Vec<String>,
+    /// The workflows of a test file to run, as for `--workflow`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub workflows: Vec<String>,
     /// Gives a script the behavior of k6 where that of Hyperscale differs.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub like_k6: bool,

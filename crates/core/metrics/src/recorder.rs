@@ -134,6 +134,7 @@ pub struct Recorder {
     dropped: u64,
     dropped_late: u64,
     connections: Vec<(WorkflowIndex, u64)>,
+    origins: Vec<String>,
     lag: Histogram,
     unfinished: Unfinished<SparseHistogram>,
     /// The window in which the values now recorded were due, unless it is the open one.
@@ -491,6 +492,11 @@ impl Recorder {
         }
     }
 
+    /// Notes servers that were reached.
+    pub fn note_origins(&mut self, origins: &[String]) {
+        crate::stats::add_origins(&mut self.origins, origins);
+    }
+
     /// Counts dropped iterations of an arrival rate.
     pub fn count_dropped(&mut self, count: u64) {
         self.dropped += count;
@@ -532,6 +538,7 @@ impl Recorder {
             dropped: std::mem::take(&mut self.dropped),
             dropped_late: std::mem::take(&mut self.dropped_late),
             connections: std::mem::take(&mut self.connections),
+            origins: std::mem::take(&mut self.origins),
             lag: self.lag.take_sparse(),
             unfinished: std::mem::take(&mut self.unfinished),
         }

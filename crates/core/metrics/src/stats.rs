@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hyperscale_model::{Outcome, OutcomeCounts, Refusal, WorkflowIndex};
+use hyperscale_model::{ORIGINS_MAX, Outcome, OutcomeCounts, Refusal, WorkflowIndex};
 use serde::{Deserialize, Serialize};
 
 use crate::series::{AllSeries, merge_series, sparse_series, subtract_series};
@@ -153,6 +153,9 @@ pub struct Stats<H> {
     /// The number of connections that each workflow has opened, ascending.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub connections: Vec<(WorkflowIndex, u64)>,
+    /// The servers that were reached, ascending. With more than [`ORIGINS_MAX`], the list is cut short.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub origins: Vec<String>,
     /// From the intended to the actual start of iterations.
     pub lag: H,
     /// Values that are missing from the series because iterations did not finish.
@@ -485,6 +488,7 @@ impl<H: Merge> Stats<H> {
         for &(workflow, count) in &other.connections {
             *entry(&mut self.connections, workflow) += count;
         }
+        add_origins(&mut self.origins, &other.origins);
 
         merge_series(&mut self.series, &other.series);
         self.unfinished.merge(&other.unfinished);
@@ -515,6 +519,7 @@ impl Stats<Histogram> {
             dropped: self.dropped,
             dropped_late: self.dropped_late,
             connections: self.connections.clone(),
+            origins: self.origins.clone(),
             lag: self.lag.to_sparse(),
         }
     }
@@ -593,4 +598,14 @@ pub(crate) fn entry<K: Ord + Copy, V: Default>(entries: &mut Vec<(K, V)>, key: K
 
     let (_, value) = &mut entries[at];
     value
+}
+
+/// Keeps the first names in their order, so that the order of merging does not matter.
+pub(crate) fn add_origins(origins: &mut Vec<String>, more: &[String]) {
+    for origin in more {
+        if let Err(index) = origins.binary_search(origin) {
+            origins.insert(index, origin.clone());
+            origins.truncate(ORIGINS_MAX + 1);
+        }
+    }
 }

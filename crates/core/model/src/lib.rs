@@ -65,3 +65,6 @@ pub use status::{
 pub use time::{JobClock, Time, WallTime};
 pub use timings::Timings;
 pub use trace::TraceId;
+
+/// The most servers that a result lists as the targets of its run.
+pub const ORIGINS_MAX: usize = 16;

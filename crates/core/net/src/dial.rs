@@ -15,6 +15,7 @@ use hyperscale_system::socket::{describe_error, destination};
 use crate::datagram::DatagramSocket;
 use crate::failure::{Failure, FailureKind};
 use crate::proxy::{ConfiguredProxy, Environment, ProxyServer};
+use crate::reached::Reached;
 use crate::resolve::Resolver;
 use crate::slow_link::SlowLink;
 use crate::stream::{ConnectTimings, Origin, Stream};
@@ -97,7 +98,7 @@ pub struct Dialer {
     environment: OnceCell<Environment>,
     /// The dialers that differ only in their certificates share the resolver and the count.
     pub(crate) resolver: Rc<Resolver>,
-    opened_count: Rc<Cell<u64>>,
+    pub(crate) reached: Rc<Reached>,
     targets: Rc<Targets>,
     /// Whether a target was refused, which is logged once.
     has_refused: Cell<bool>,
@@ -132,7 +133,7 @@ impl Dialer {
             proxy: settings.proxy.as_ref().map(|proxy| ProxyServer::of_plan(proxy, secrets)),
             environment: OnceCell::new(),
             resolver: Rc::new(Resolver::new(settings)),
-            opened_count: Rc::default(),
+            reached: Rc::default(),
             targets: Rc::clone(targets),
             has_refused: Cell::new(false),
             tls: TlsClient::new(&settings.tls, secrets, settings.tls_timeout),
@@ -176,7 +177,7 @@ impl Dialer {
         let mut dialer = Self::new(self.owner.clone(), settings, secrets, &self.targets);
         dialer.tls.share_choices(&self.tls);
         dialer.resolver = Rc::clone(&self.resolver);
-        dialer.opened_count = Rc::clone(&self.opened_count);
+        dialer.reached = Rc::clone(&self.reached);
         dialer
     }
 
@@ -192,12 +193,21 @@ impl Dialer {
 
     /// Returns the number of connections that it has opened since the last call.
     pub fn take_opened_count(&self) -> u64 {
-        self.opened_count.take()
+        self.reached.take_connections()
+    }
+
+    /// Returns the servers that it has reached for the first time since the last call.
+    pub fn take_new_origins(&self) -> Vec<String> {
+        self.reached
+            .take_new_origins()
+            .iter()
+            .map(|origin| self.secrets.mask(origin).to_string())
+            .collect()
     }
 
     /// Counts a connection that a server has accepted.
     pub fn count_opened(&self) {
-        self.opened_count.set(self.opened_count.get() + 1);
+        self.reached.count_connection();
     }
 
     /// Sets the turn and the random seed with which it starts to choose among addresses. If these
@@ -314,6 +324,7 @@ impl Dialer {
         let mut stream =
             happy_eyeballs::first_connection(&addresses, *connect_timeout, connect).await?;
         self.count_opened();
+        self.reached.note_origin(origin, traffic != Traffic::Other);
 
         // A proxy needs a tunnel, unless it forwards each request itself.
         let is_forwarded = traffic == Traffic::Http1 && self.forwarder(origin).is_some();
@@ -483,6 +494,7 @@ impl Dialer {
             match self.open_udp(address) {
                 Ok(socket) => {
                     rotation.push(address);
+                    self.reached.note_origin(origin, false);
                     return Ok(socket);
                 }
                 Err(failure) => reported = Some(failure.or_earlier(reported)),

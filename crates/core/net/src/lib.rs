@@ -35,6 +35,7 @@ mod negotiated;
 mod proxy;
 #[cfg(feature = "http3")]
 mod quic;
+mod reached;
 mod resolve;
 mod retry_after;
 mod rustls_stream;

@@ -47,6 +47,7 @@ impl Dialer {
             .await
             .map_err(|failure| self.missing_route(&addresses).unwrap_or(failure))?;
         self.count_opened();
+        self.reached.note_origin(origin, true);
         Ok((connection, ConnectTimings { connect: clock::now() - start, tls: None }))
     }
 

@@ -20,6 +20,7 @@ pub use crate::data::*;
 use crate::expr::Value;
 pub use crate::index::*;
 use crate::invalid::InvalidPlan;
+use crate::invocation::Invocation;
 use crate::load::Load;
 use crate::net::NetSettings;
 use crate::omit::is_default;
@@ -93,6 +94,9 @@ pub struct Plan {
     /// The test file as it was written, for the report. Absent if the test came from a URL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<String>,
+    /// How the test was started. Absent in the plans of earlier releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub invocation: Option<Box<Invocation>>,
 }
 
 /// The bytes are not a valid plan of the current format.
@@ -162,6 +166,7 @@ impl Plan {
             stated_policies: None,
             needs: Capabilities::default(),
             source: None,
+            invocation: None,
         }
     }
 

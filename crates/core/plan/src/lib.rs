@@ -12,6 +12,7 @@
 //! | Which VU or iteration gets a data row? | [`VuRows`], [`WorkPool`], [`UniqueRows`] |
 //! | Which workers can run the test? | [`Capabilities`], [`CoreEstimate`] |
 //! | Which rate does a capacity search try next? | [`Search`] |
+//! | How was the test started? | [`Invocation`] |
 //! | What must reports hide? | [`Secrets`], [`credentials`] |
 //!
 //! This crate does no I/O and has no notion of nodes. The keys of a [`Call`] are opaque to it,
@@ -33,7 +34,9 @@
 //! ```
 
 mod address;
+mod argument_recorder;
 mod bandwidth;
+pub mod blanks;
 mod capabilities;
 mod clock;
 mod context;
@@ -49,6 +52,7 @@ mod home_cores;
 mod implied_policies;
 mod index;
 mod invalid;
+mod invocation;
 mod ir;
 mod iteration_counts;
 mod iteration_estimate;
@@ -86,6 +90,7 @@ mod warmup;
 mod work_pool;
 
 pub use address::redact_credentials;
+pub use argument_recorder::ArgumentRecorder;
 pub use bandwidth::{Bandwidth, BandwidthLimits, ParseBandwidthError, parse_bandwidth};
 pub use capabilities::Capabilities;
 pub use clock::{Idle, IdleCause, TestClock, WorkflowTimes};
@@ -95,6 +100,7 @@ pub use direction::{DIRECTOR_SILENCE_MAX, Director};
 pub use flow::{COLLECTED_VALUES, EVALUATION_ERRORS, failed_step_reason, limits_all_failures};
 pub use home_cores::HomeCores;
 pub use invalid::{InvalidPlan, WorkflowProblem};
+pub use invocation::{Argument, CommandLine, Invocation};
 pub use ir::*;
 pub use iteration_counts::{IterationCounts, VuIterations};
 pub use iteration_estimate::IterationEstimate;

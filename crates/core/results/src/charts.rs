@@ -70,6 +70,9 @@ pub struct ChartPlan {
     pub seed: u64,
     /// Source of the test file, if the plan includes it.
     pub file: Option<String>,
+    /// The command that repeats the test. Absent if an earlier release has started it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub repeat: Option<String>,
 }
 
 /// The unit of a planned load.

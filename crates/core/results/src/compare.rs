@@ -30,6 +30,7 @@ mod shared_noise;
 mod shares;
 mod spread;
 mod step_names;
+mod test_differences;
 #[cfg(test)]
 mod tests;
 mod tolerance;

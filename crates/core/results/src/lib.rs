@@ -72,6 +72,7 @@ mod statistics;
 mod status;
 mod step_summary;
 mod summary;
+mod tested;
 mod threshold;
 pub mod timeline;
 mod tool_exit;
@@ -124,6 +125,7 @@ pub use crate::step_summary::StepSummary;
 pub use crate::summary::{
     AfterWarmup, Better, CheckSummary, SUMMARY_SCHEMA, Summary, ToolExit, stopped_by,
 };
+pub use crate::tested::EffectiveTest;
 pub use crate::threshold::{
     ThresholdView, is_implicit_threshold, is_request_name_guard, required_request_name,
     threshold_label, threshold_scope,

@@ -24,6 +24,7 @@ use crate::number::millis;
 use crate::standard_metrics::is_standard_metric;
 use crate::status::RunStatus;
 use crate::step_summary::StepSummary;
+use crate::tested::EffectiveTest;
 use crate::threshold::ThresholdView;
 use crate::timeline::SetupAndTeardown;
 use crate::totals::{Latency, MetricSummary, Totals};
@@ -46,6 +47,9 @@ pub struct Summary {
     pub name: String,
     /// The job's labels.
     pub labels: BTreeMap<String, String>,
+    /// What was really tested. Absent in results of earlier releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub test: Option<EffectiveTest>,
     /// Final status.
     pub status: RunStatus,
     /// Human-readable cause, if the job did not complete.
@@ -262,6 +266,7 @@ impl Summary {
             job: input.job,
             name: plan.name.clone(),
             labels: plan.labels.clone(),
+            test: Some(EffectiveTest::of(input.job, plan, &stats.origins)),
             status: input.status.into(),
             cause: describe_end(input.status),
             cause_kind: failure.map(FailureCause::kind),

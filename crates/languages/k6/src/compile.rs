@@ -14,7 +14,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use hyperscale_plan::limits::METRICS_MAX;
-use hyperscale_plan::{Load, Plan, Rounding, Secrets};
+use hyperscale_plan::{ArgumentRecorder, Load, Plan, Rounding, Secrets};
 use hyperscale_script::{ARRAYS_KEY, Bundle, Dialect, Difference, SharedArray};
 use hyperscale_yaml::Compiled;
 use serde_json::{Value, json};
@@ -348,6 +348,11 @@ impl Compiler {
         let new_names: Vec<String> =
             secrets.0.keys().filter(|name| !plan.secrets.contains(name)).cloned().collect();
         plan.secrets.extend(new_names);
+
+        let recorder = ArgumentRecorder::new(plan, secrets);
+        let variables =
+            self.variables.named.iter().map(|(name, value)| recorder.variable(name, value));
+        plan.invocation.get_or_insert_default().variables.extend(variables);
         Ok(())
     }
 

@@ -14,9 +14,8 @@ use hyperscale_k6::{Files, Script};
 use hyperscale_net::TlsConfigError;
 use hyperscale_protocol::Registry;
 use hyperscale_yaml::{
-    Adjustments, CompileOptions, Compiled, Diagnostics, FileRole, compile, compile_adjusted,
+    Adjustments, CompileOptions, Compiled, Diagnostics, FileRole, compile_adjusted,
 };
-
 pub use upload::Upload;
 
 /// A compiled test file, k6 script, or locustfile.
@@ -155,8 +154,14 @@ pub fn file_role(text: &[u8], name: &str, directory: &Path, environment: Option<
     hyperscale_yaml::file_role(text, name, environment, &read_file)
 }
 
-fn compile_file(text: &[u8], options: &CompileOptions<'_>) -> Result<Compiled, LoadError> {
-    with_valid_certificate(compile(text, options).map_err(LoadError::Invalid)?)
+fn compile_file(
+    text: &[u8],
+    options: &CompileOptions<'_>,
+    adjustments: Adjustments<'_>,
+) -> Result<Compiled, LoadError> {
+    with_valid_certificate(
+        compile_adjusted(text, options, adjustments).map_err(LoadError::Invalid)?,
+    )
 }
 
 fn with_valid_certificate(compiled: Compiled) -> Result<Compiled, LoadError> {

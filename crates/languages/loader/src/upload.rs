@@ -14,7 +14,8 @@ use hyperscale_k6::{
 use hyperscale_net::TlsConfigError;
 use hyperscale_protocol::Registry;
 use hyperscale_yaml::{
-    CompileOptions, Compiled, Diagnostic, Diagnostics, Location, Severity, is_k6_script,
+    Adjustments, CompileOptions, Compiled, Diagnostic, Diagnostics, Location, Severity,
+    is_k6_script,
 };
 
 use crate::files::read_uploaded;
@@ -46,6 +47,12 @@ pub struct Upload {
     pub variables: BTreeMap<String, String>,
     /// Other files by their paths.
     pub files: BTreeMap<String, Vec<u8>>,
+    /// Overrides of the form `PATH=VALUE`.
+    pub sets: Vec<String>,
+    /// Thresholds to add to a test file.
+    pub thresholds: Vec<String>,
+    /// The workflows of a test file to run; all if it is empty.
+    pub workflows: Vec<String>,
     /// Gives a script the behavior of k6.
     pub is_like_k6: bool,
 }
@@ -71,7 +78,15 @@ impl Upload {
             Err(error) => return (Err(self.refusal(&error.to_string())), BTreeSet::new()),
         };
 
-        if hyperscale_locust::is_locustfile(self.name()) {
+        if let Some(set) = self.sets.iter().find(|set| !set.contains('=')) {
+            let why = format!("the override `{set}` has no value; write PATH=VALUE");
+            (Err(self.refusal(&why)), BTreeSet::new())
+        } else if is_script(self.name())
+            && !(self.thresholds.is_empty() && self.workflows.is_empty())
+        {
+            let why = "added thresholds and selected workflows are only for YAML tests";
+            (Err(self.refusal(why)), BTreeSet::new())
+        } else if hyperscale_locust::is_locustfile(self.name()) {
             let why = "a gate does not run Python; start a locustfile with `hyperscale submit`";
             (Err(self.refusal(why)), BTreeSet::new())
         } else if is_script(self.name()) {
@@ -80,6 +95,11 @@ impl Upload {
         } else {
             self.compile_test_file(&files, &sent_paths)
         }
+    }
+
+    fn split_sets(&self) -> Vec<(String, String)> {
+        let pairs = self.sets.iter().filter_map(|set| set.split_once('='));
+        pairs.map(|(path, value)| (path.to_owned(), value.to_owned())).collect()
     }
 
     fn name(&self) -> &str {
@@ -111,7 +131,7 @@ impl Upload {
         let options = CompileOptions {
             protocols: files.protocols,
             name: self.name(),
-            sets: &[],
+            sets: &self.split_sets(),
             environment,
             read_file,
             read_script: &|path| {
@@ -125,11 +145,17 @@ impl Upload {
             },
         };
 
-        let mut compiled =
-            compile_file(self.text.as_bytes(), &options).map_err(|error| match error {
+        let adjustments = Adjustments {
+            thresholds: &self.thresholds,
+            workflows: &self.workflows,
+            ..Adjustments::default()
+        };
+        let mut compiled = compile_file(self.text.as_bytes(), &options, adjustments).map_err(
+            |error| match error {
                 LoadError::Invalid(errors) => errors,
                 LoadError::Certificate(cause) => self.refusal(&cause.to_string()),
-            });
+            },
+        );
         self.move_foreign_locations(match &mut compiled {
             Ok(compiled) => &mut compiled.warnings,
             Err(errors) => &mut errors.items,
@@ -152,7 +178,7 @@ impl Upload {
     fn compile_script(&self, files: Files) -> Result<Compiled, ScriptError> {
         let settings = self.script_settings(files)?;
         let loaded = Loaded::new(Path::new(self.name()), None, settings, &no_fetch)?;
-        let (mut compiled, script) = hyperscale_k6::compile(loaded, &[])?;
+        let (mut compiled, script) = hyperscale_k6::compile(loaded, &self.split_sets())?;
         hyperscale_net::check_client_certificate(&compiled.plan.net.tls, &compiled.secrets)?;
 
         for notice in &script.notices {

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use hyperscale_model::BlobHash;
 use hyperscale_plan::{
-    Action, Capabilities, CoreSpread, Director, InvalidPlan, Load, LocustStep, Plan, Policies,
-    Step, TimeBase,
+    Action, ArgumentRecorder, Capabilities, CoreSpread, Director, InvalidPlan, Load, LocustStep,
+    Plan, Policies, Step, TimeBase,
 };
 use hyperscale_protocol::Registry;
 use hyperscale_yaml::{CompileOptions, Compiled, Diagnostics, no_scripts};
@@ -84,14 +84,32 @@ pub fn compile(mut test: Description, options: PlanOptions<'_>) -> Result<Compil
     allow_commands(&mut compiled.plan, &test).map_err(PlanError::Plan)?;
     compiled.files = test.files;
 
-    let masked = test.values.into_iter().filter(|(name, value)| (options.is_secret)(name, value));
+    let masked =
+        test.values.clone().into_iter().filter(|(name, value)| (options.is_secret)(name, value));
     for (name, value) in masked.chain([(PRIVATE_SETTINGS.to_owned(), test.private)]) {
         compiled.plan.secrets.push(name.clone());
         compiled.secrets.0.insert(name, value);
     }
 
+    record_variables(&mut compiled, &test.values);
     compiled.plan.validate().map_err(PlanError::Plan)?;
     Ok(compiled)
+}
+
+/// Records the variables that the file reads, and those that set Locust's own options. `values` also
+/// has the file's custom options, which are part of the command line.
+fn record_variables(compiled: &mut Compiled, values: &BTreeMap<String, String>) {
+    let recorder = ArgumentRecorder::new(&compiled.plan, &compiled.secrets);
+    let variables = &mut compiled.plan.invocation.get_or_insert_default().variables;
+
+    for (name, value) in std::env::vars_os() {
+        if let (Some(name), Some(value)) = (name.to_str(), value.to_str())
+            && (values.contains_key(name) || name.starts_with("LOCUST_"))
+        {
+            variables.push(recorder.variable(name, value));
+        }
+    }
+    variables.sort_by(|first, second| first.name.cmp(&second.name));
 }
 
 struct GeneratedFile {

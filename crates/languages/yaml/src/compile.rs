@@ -40,6 +40,7 @@ mod graphql;
 mod headers;
 mod include;
 mod interface;
+mod invocation;
 mod lifecycle;
 mod load;
 mod locals;
@@ -82,27 +83,26 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use adjustments::TreeEdits;
+pub use adjustments::{Adjustments, compile_adjusted};
+pub use bandwidth::script_bandwidth_warnings;
+pub use condition::{ThresholdError, built_in_threshold};
+pub use file_role::{FileRole, file_role};
 use hyperscale_expr::{Budget, WorkflowNames};
 use hyperscale_model::BlobHash;
 use hyperscale_plan::{
     Capabilities, CheckIndex, CheckName, DataSource, LocalIndex, Metric, Secrets, StepIndex,
     StepName, Tags,
 };
+pub use interface::{
+    CallerError, CompileOptions, Compiled, ReadFile, ReadScript, ScriptCode, no_scripts,
+};
+use secrets::MissingSecret;
 
 use crate::consts::Consts;
 use crate::diagnostics::{Collector, Diagnostics, Draft, SourceText, Span};
 use crate::yaml::Node;
 use crate::{suggestions, yaml};
-use adjustments::TreeEdits;
-use secrets::MissingSecret;
-
-pub use adjustments::{Adjustments, compile_adjusted};
-pub use bandwidth::script_bandwidth_warnings;
-pub use condition::{ThresholdError, built_in_threshold};
-pub use file_role::{FileRole, file_role};
-pub use interface::{
-    CallerError, CompileOptions, Compiled, ReadFile, ReadScript, ScriptCode, no_scripts,
-};
 
 /// A test has several source texts, which a [`Span`] refers to by number. The test file is the
 /// first, followed by each `--set`, each included file, and each `--threshold`.
@@ -140,9 +140,22 @@ fn compile_with(
         file_sizes.borrow_mut().insert(path.to_owned(), bytes.len());
         Ok(bytes)
     };
-    let options = &CompileOptions { read_file: &read_file, ..*options };
+    let read_variables = RefCell::new(BTreeMap::new());
+    let read_variable = |name: &str| {
+        let value = (options.environment)(name)?;
+        read_variables.borrow_mut().insert(name.to_owned(), value.clone());
+        Some(value)
+    };
 
     let mut collector = Collector::default();
+    let (sets, unfilled_overrides) = invocation::fill_overrides(options.sets, &read_variable);
+    let options = &CompileOptions {
+        read_file: &read_file,
+        environment: &read_variable,
+        sets: &sets,
+        ..*options
+    };
+
     let text = &*files::decode_source(text, options.name, TEST_FILE_SOURCE, &mut collector);
     let set_texts: Vec<String> =
         options.sets.iter().map(|(path, value)| format!("{path}={value}")).collect();
@@ -151,6 +164,9 @@ fn compile_with(
     let Some(mut root) = parse_test_file(text, &mut collector) else {
         return Err(into_errors(collector, &sources));
     };
+
+    unfilled_overrides.into_iter().for_each(|draft| collector.push(draft));
+    invocation::fill_tree(&mut root, options.environment, &mut collector);
 
     let next_source = u16::try_from(sources.len()).unwrap_or(u16::MAX);
     let includes =
@@ -177,7 +193,11 @@ fn compile_with(
     // The top-level `setup` and `teardown` are rewritten as workflows that run once.
     let lifecycle = lifecycle::LifecycleEntries::of(&root, &mut collector);
     let mut compiler = Compiler::new(options, &includes, missing_secret, collector);
-    let plan = compiler.build_plan(&root, &lifecycle, text, environment);
+    let environment_name = environment.as_ref().map(|environment| environment.name.clone());
+    let mut plan = compiler.build_plan(&root, &lifecycle, text, environment);
+    let variables = read_variables.take();
+    let record = invocation::record(&plan, &compiler.secrets, &sets, &variables, environment_name);
+    plan.invocation = Some(record.into());
 
     // Drop the follow-up errors on lines that use a missing environment variable.
     let uses_unset_env = |line: &str| compiler.unset_env.iter().any(|name| line.contains(name));

@@ -29,6 +29,7 @@ mod identity;
 mod liveness;
 mod llm;
 mod mcp;
+mod named_origins;
 mod payload;
 mod ready;
 mod reconnect;
@@ -83,6 +84,7 @@ pub use crate::http::settings::{
 };
 pub use crate::http::traceparent::{InvalidTraceLink, check_trace_link, sampling_ppm};
 pub use crate::http::upload::DeferredBody;
+pub use crate::named_origins::{NamedOrigins, known_url, named_origins};
 pub use crate::ready::PreparedCall;
 pub use crate::request_error::RequestError;
 pub use crate::scrape::{ScrapeUrlError, check_scrape_url, prometheus_scraper};

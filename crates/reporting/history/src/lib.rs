@@ -180,19 +180,20 @@ impl History {
         Ok(Some(json))
     }
 
-    /// Name and source text of the most recently run tests, at most `limit`.
+    /// Name, source text, and last run of the most recently run tests, at most `limit`.
     ///
     /// # Errors
     ///
     /// If the history cannot be read.
-    pub fn recent_test_sources(&self, limit: usize) -> Result<Vec<(String, String)>> {
+    pub fn recent_test_sources(&self, limit: usize) -> Result<Vec<(String, String, JobId)>> {
         let db = self.db();
         let mut query = db.prepare(
             "SELECT name, file, max(job) AS last FROM runs JOIN tests USING (test) \
              WHERE file IS NOT NULL GROUP BY name ORDER BY last DESC LIMIT ?1",
         )?;
         let limit = i64::try_from(limit).unwrap_or(i64::MAX);
-        let files = query.query_map([limit], |row| Ok((row.get(0)?, row.get(1)?)))?;
+        let files =
+            query.query_map([limit], |row| Ok((row.get(0)?, row.get(1)?, sql::job_at(row, 2)?)))?;
         Ok(files.collect::<rusqlite::Result<_>>()?)
     }
 

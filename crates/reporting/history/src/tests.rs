@@ -484,9 +484,10 @@ fn a_test_has_the_source_of_its_newest_run() {
         history.put(&result).unwrap();
     }
 
+    let recent = history.recent_test_sources(10).unwrap();
     assert_eq!(
-        history.recent_test_sources(10).unwrap(),
-        [("shop".to_owned(), "edited".to_owned())]
+        Vec::from_iter(recent.iter().map(|(name, text, _)| (&**name, &**text))),
+        [("shop", "edited")]
     );
 }
 

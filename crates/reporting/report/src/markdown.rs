@@ -27,6 +27,9 @@ pub fn markdown(result: &JobResult) -> String {
     let mut parts =
         vec![format!("### {} {}", sign(summary), inline_code(&view.name)), verdict(&view.headline)];
 
+    parts.extend(
+        view.tested.iter().map(|item| format!("{}: {}", item.label, inline_code(&item.value))),
+    );
     parts.extend(key_metric_table(&view));
     // The scope says what the statistics cover, for example that they exclude the warm-up.
     parts.extend(view.scope.as_deref().map(inline_code));

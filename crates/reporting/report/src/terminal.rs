@@ -52,6 +52,9 @@ fn lay_out(result: &JobResult, wrapping: Wrapping) -> String {
     // The string before each text or list is the prefix of its first line or of each item.
     screen.sentence("", &view.headline);
     screen.sentence(" ", &format!("{}  {}", view.name, result.summary.job));
+    for item in &view.tested {
+        screen.sentence(" ", &format!("{}: {}", item.label, item.value));
+    }
     // The scope says what the statistics cover, for example that they exclude the warm-up.
     if let Some(scope) = &view.scope {
         screen.sentence(" ", scope);

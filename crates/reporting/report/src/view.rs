@@ -15,7 +15,7 @@ pub(crate) mod thresholds;
 pub(crate) mod totals;
 pub(crate) mod warnings;
 
-use hyperscale_results::{JobResult, Summary, plain};
+use hyperscale_results::{EffectiveTest, JobResult, Summary, plain, shortened};
 use serde::Serialize;
 
 use crate::headline::headline;
@@ -24,11 +24,16 @@ use crate::view::table::Table;
 use crate::view::thresholds::ThresholdRow;
 use crate::view::totals::Item;
 
+/// A longer override, such as the body of a request, is cut short in the header.
+const OVERRIDE_CHARS_MAX: usize = 120;
+
 /// What a report says. No text in it has control characters, but any may look like markup.
 #[derive(Debug, Clone, Serialize)]
 pub struct ReportView {
     pub(crate) headline: String,
     pub(crate) name: String,
+    /// The target, the environment, and the overrides, as far as the run has them.
+    pub(crate) tested: Vec<Item>,
     /// Says what the statistics cover, unless that is simply the whole test.
     pub(crate) scope: Option<String>,
     /// Requests, throughput, error rate, p95 latency, peak VUs, and duration.
@@ -62,6 +67,7 @@ impl ReportView {
 
         Self {
             name: plain(&summary.name),
+            tested: summary.test.as_ref().map(tested).unwrap_or_default(),
             scope: notes::scope(result),
             key_metrics: totals::key_metrics(&measured),
             totals: totals::other_totals(result, &measured),
@@ -79,6 +85,21 @@ impl ReportView {
             headline,
         }
     }
+}
+
+fn tested(test: &EffectiveTest) -> Vec<Item> {
+    let overrides: Vec<String> =
+        test.settings().map(|setting| shortened(&setting, OVERRIDE_CHARS_MAX)).collect();
+    let overrides = (!overrides.is_empty()).then(|| overrides.join(", "));
+
+    [
+        ("Target", test.targets_text()),
+        ("Environment", test.environment.clone()),
+        ("Overrides", overrides),
+    ]
+    .into_iter()
+    .filter_map(|(label, value)| Some(Item { label, value: plain(&value?) }))
+    .collect()
 }
 
 fn partial_remark(summary: &Summary) -> &'static str {

@@ -17,6 +17,8 @@ mod bad_input;
 mod baselines;
 mod capacity;
 mod chaos;
+#[cfg(unix)]
+mod conclusions;
 mod connection_errors;
 mod connections;
 mod conservation;
@@ -61,6 +63,8 @@ mod pods;
 mod readme;
 mod receivers;
 mod recovery;
+#[cfg(unix)]
+mod repeating;
 mod safety;
 mod samples;
 mod saving;

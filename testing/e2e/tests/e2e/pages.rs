@@ -93,6 +93,35 @@ workflows:
     play(&mut command);
 }
 
+#[cfg(unix)]
+#[needs("chromium", "node", "npm:playwright-core")]
+#[test]
+fn run_again_asks_for_the_secrets_and_sends_the_same_requests() {
+    use crate::repeating::{Case, Language, secrets_as_json};
+
+    let world = World::new();
+    let (control, _workers) = world.system(1);
+
+    for seed in 0..4 {
+        let case = Case::draw(&world, Language::Yaml, seed);
+        let summary =
+            case.run(&world, &["submit"], &["--watch", &format!("--gate={}", control.api)]);
+        let first_count = case.request_count();
+
+        let page =
+            format!("http://{}/run.html?run={}", control.api, summary["job"].as_str().unwrap());
+        let mut command = node(&world);
+        command.arg(script("again.cjs")).arg(chromium()).args([
+            page,
+            case.target_url(),
+            secrets_as_json().to_string(),
+        ]);
+        play(&mut command);
+
+        case.expect_repetition(first_count);
+    }
+}
+
 #[needs("chromium", "node", "npm:playwright-core")]
 #[test]
 fn the_page_of_a_running_job_has_its_errors() {

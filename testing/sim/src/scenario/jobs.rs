@@ -176,6 +176,7 @@ pub(crate) fn empty_plan(name: String) -> Plan {
         stated_policies: None,
         needs: Default::default(),
         source: None,
+        invocation: None,
     }
 }
 

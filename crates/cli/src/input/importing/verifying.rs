@@ -252,7 +252,7 @@ fn has_placeholder(Compiled { plan, secrets, blobs, .. }: &Compiled) -> bool {
     };
 
     // The source text is left out, because its comments may mention the marker.
-    let plan = Plan { source: None, ..plan.clone() }.to_bytes();
+    let plan = Plan { source: None, invocation: None, ..plan.clone() }.to_bytes();
     secrets.0.values().any(|secret| contains_marker(secret.as_bytes()))
         || blobs.iter().any(|(_, bytes)| contains_marker(bytes))
         || contains_marker(&plan)

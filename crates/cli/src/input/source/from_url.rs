@@ -107,6 +107,8 @@ fn add_basic_auth(test: &mut Value) -> Result<(), Failure> {
 /// Removes all references to the generated test file, which the user has never seen.
 fn hide_generated_file(compiled: &mut Compiled, name: &str) {
     compiled.plan.source = None;
+    // The URL or `--auth` has the credentials, and the user knows no variable for them.
+    compiled.plan.invocation = None;
     compiled.files.remove(name);
 
     // There is no file that could declare secrets.

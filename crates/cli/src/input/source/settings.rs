@@ -50,6 +50,7 @@ pub(super) fn settings_from_flags(kind: TestKind, args: &LoadArgs) -> Result<Val
         max_missing: _,
         warmup: _,
         purpose: _,
+        given: _,
         observe: _,
         locust: _,
         usage: _,

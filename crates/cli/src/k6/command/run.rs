@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use clap::{ArgMatches, FromArgMatches as _};
+use clap::{ArgMatches, Command, FromArgMatches as _};
 use hyperscale_k6::{Dialect, Script, Settings};
 use hyperscale_loader::Test;
 use hyperscale_runner::ending::{RunOptions, RunOutcome};
@@ -19,6 +19,7 @@ use crate::console::ignored_gate::IgnoredBy;
 use crate::console::k6_log::{Format, K6Log};
 use crate::console::print::say;
 use crate::flags::gate::GateArgs;
+use crate::flags::given::GivenFlags;
 use crate::flags::platform::PlatformArgs;
 use crate::flags::values;
 use crate::system::process;
@@ -48,7 +49,11 @@ pub(super) struct OwnArgs {
 }
 
 /// Compiles the script and runs it. `settings` has k6's flags; Hyperscale's are read here.
-pub(super) async fn run(matches: &ArgMatches, mut settings: Settings) -> Result<Exit, Failure> {
+pub(super) async fn run(
+    definition: &Command,
+    matches: &ArgMatches,
+    mut settings: Settings,
+) -> Result<Exit, Failure> {
     let own = OwnArgs::from_arg_matches(matches).map_err(|error| usage(error.to_string()))?;
     own.platform.check_location(&own.gate).map_err(|error| usage(error.to_string()))?;
 
@@ -65,6 +70,7 @@ pub(super) async fn run(matches: &ArgMatches, mut settings: Settings) -> Result<
     k6::warn(&script.settings.unused_output_warnings(&out_flags));
 
     let source = matches.get_one::<PathBuf>("file").map(|path| path.to_string_lossy());
+    GivenFlags::of_matches("k6 run", definition, matches).record(&mut compiled, source.as_deref());
     // This returns all outputs of the test. If one of them logs failed requests, it also changes
     // the plan to record those.
     let outs = row_paths::outputs_for(&out_flags, &mut compiled, &source.unwrap_or_default())

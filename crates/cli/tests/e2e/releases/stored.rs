@@ -92,7 +92,7 @@ fn a_run_of_format_1_is_a_baseline_for_the_same_test() {
     let compared = world.run(["compare", old.as_str().unwrap(), new["job"].as_str().unwrap()]);
     compared.expect(0);
     assert!(
-        !["tests differ", "cores:"].iter().any(|note| compared.stdout.contains(note)),
+        ![" differ", "only the ", "cores:"].iter().any(|note| compared.stdout.contains(note)),
         "{compared}"
     );
 }

@@ -33,6 +33,7 @@ fn request_schemas() -> Map<String, Value> {
     generator.subschema_for::<api::Login>();
     generator.subschema_for::<api::NodeRef>();
     generator.subschema_for::<api::Note>();
+    generator.subschema_for::<api::StoredTest>();
     generator.subschema_for::<hyperscale_results::ClientVerdict>();
     generator.subschema_for::<api::Resize>();
     generator.subschema_for::<api::Steering>();

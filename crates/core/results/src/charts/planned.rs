@@ -56,6 +56,7 @@ impl ChartPlan {
             // If the test sets no seed, it is derived from the job's ID.
             seed: plan.run.seed_of(job),
             file: plan.source.clone(),
+            repeat: crate::tested::repeating_command(job, plan),
         }
     }
 }

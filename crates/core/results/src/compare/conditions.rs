@@ -8,6 +8,7 @@ use hyperscale_model::Verdict;
 use crate::compare::aborted::describe_aborted_runs;
 use crate::compare::measured::{ComparedRun, RunLatencies};
 use crate::compare::step_names::Renames;
+use crate::compare::test_differences::test_differences;
 use crate::{IDLE_SHOWN_MS, Summary, count};
 
 /// Maximum number of renamed steps that are mentioned for each run.
@@ -28,13 +29,7 @@ pub(super) fn differing_conditions(
     for (old, new) in renames.iter().flat_map(|names| names.iter().take(RENAMES_SHOWN)) {
         clauses.push(format!("{old} is compared as {new}"));
     }
-    if !is_same_test(before, after) {
-        clauses.push(if first.name == second.name {
-            "the tests differ".to_owned()
-        } else {
-            format!("the tests differ: {} and {}", first.name, second.name)
-        });
-    }
+    clauses.extend(test_differences([before, after]));
     clauses.extend(differing_labels(first, second));
     clauses.extend(differing_sizes(runs));
 
@@ -54,24 +49,6 @@ pub(super) fn differing_conditions(
     }
     clauses.extend(describe_aborted_runs([before.summary(), after.summary()]));
     clauses
-}
-
-/// Whether two runs had the same workflows and settings. Summaries have no plans, so they are
-/// matched by name.
-fn is_same_test(before: ComparedRun<'_>, after: ComparedRun<'_>) -> bool {
-    let [ComparedRun::Result(before), ComparedRun::Result(after)] = [before, after] else {
-        return before.summary().name == after.summary().name;
-    };
-
-    // Results of earlier releases still have their credentials.
-    let old = before.plan.without_credentials();
-    let new = after.plan.without_credentials();
-
-    // Another release compiles the same file with other defaults.
-    let is_same_file =
-        before.written_by != after.written_by && old.source.is_some() && old.source == new.source;
-    let has_same_settings = old.net == new.net && old.protocols == new.protocols;
-    old.workflows == new.workflows && (is_same_file || has_same_settings)
 }
 
 fn differing_labels(first: &Summary, second: &Summary) -> Vec<String> {

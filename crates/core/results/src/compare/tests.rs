@@ -7,8 +7,7 @@ use hyperscale_metrics::{Histogram, SparseHistogram, Stats, StepIndex, StepStats
 use hyperscale_model::{Outcome, SplitMix, Verdict};
 
 use super::*;
-use crate::RunStatus;
-use crate::{JobResult, Latency, SeriesPoint, sample};
+use crate::{JobResult, Latency, RunStatus, SeriesPoint, sample};
 
 /// A run with two steps, with `rate` requests of each in each second. `ms` gives a latency by step
 /// and second.

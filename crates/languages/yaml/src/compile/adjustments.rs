@@ -3,7 +3,7 @@
 //! A selection compiles the test twice. The plan of the whole test shows what the selected
 //! workflows depend on, and the second pass compiles the file without the other workflows.
 
-use hyperscale_plan::{Plan, Threshold, asks_for_load};
+use hyperscale_plan::{ArgumentRecorder, Plan, Threshold, asks_for_load};
 
 use super::compile_with;
 use super::fields::items_or_one;
@@ -37,6 +37,23 @@ pub struct Adjustments<'a> {
 ///
 /// Returns the errors in the file and in the adjustments.
 pub fn compile_adjusted(
+    text: &[u8],
+    options: &CompileOptions<'_>,
+    adjustments: Adjustments<'_>,
+) -> Result<Compiled, Diagnostics> {
+    let mut compiled = compile_selection(text, options, adjustments)?;
+
+    let mut recorder = ArgumentRecorder::new(&compiled.plan, &compiled.secrets);
+    let changes = &mut compiled.plan.invocation.get_or_insert_default().changes;
+    for (flag, values) in
+        [("--threshold", adjustments.thresholds), ("--workflow", adjustments.workflows)]
+    {
+        changes.extend(values.iter().map(|value| recorder.flag(flag, Some(value))));
+    }
+    Ok(compiled)
+}
+
+fn compile_selection(
     text: &[u8],
     options: &CompileOptions<'_>,
     adjustments: Adjustments<'_>,

@@ -189,5 +189,6 @@ fn empty_plan() -> Plan {
         stated_policies: Some(Policies::default()),
         needs: Capabilities::default(),
         source: None,
+        invocation: None,
     }
 }

@@ -129,6 +129,7 @@ impl Reporter {
         let open = run.extras.window.replace(Some(next)).unwrap_or(closed);
         let opened = run.protocols.dialer().take_opened_count();
         run.recorder.borrow_mut().count_connections(run.work.workflow(), opened);
+        run.recorder.borrow_mut().note_origins(&run.protocols.dialer().take_new_origins());
         let mut counted = run.recorder.borrow_mut().take_window(open.number, closed.number);
         counted.stats.unfinished.deliveries = run.protocols.late().deliveries.take_logs();
 

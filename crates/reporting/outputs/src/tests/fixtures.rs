@@ -36,6 +36,7 @@ pub(crate) fn plan() -> ChartPlan {
         thresholds: Vec::new(),
         seed: 1,
         file: None,
+        repeat: None,
     }
 }
 

@@ -1,0 +1,165 @@
+//! How a test was started: everything outside of its file that has shaped it.
+//!
+//! A plan carries this record into its result, so the record never contains a credential. Where a
+//! value has one, the record names a variable instead, through which a repetition must supply it.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::blanks;
+use crate::mask::MASK;
+
+/// How a test was started.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Invocation {
+    /// The command line, unless a gate or the demo has compiled the test.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub command: Option<CommandLine>,
+    /// The entry of the test's `environments` that was used.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub environment: Option<String>,
+    /// The environment variables that the test has read.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub variables: Vec<Argument>,
+    /// The names of the secrets that a test file declares.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub secrets: Vec<String>,
+    /// What has changed a test file, as `--set`, `--threshold`, and `--workflow`. Flags such as
+    /// `--rate` appear here as the `--set` that they stand for.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub changes: Vec<Argument>,
+}
+
+/// The parts of a command line that decide what a test does, and where.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct CommandLine {
+    /// The subcommand, such as `run` or `k6 run`.
+    pub name: String,
+    /// The file or the URL of the test, unless a flag names it.
+    pub test: Option<Argument>,
+    /// The flags that change the test, even if their values came from variables.
+    pub overrides: Vec<Argument>,
+    /// The flags that only choose the machines.
+    pub placement: Vec<Argument>,
+}
+
+/// A flag, an operand, or a variable, with its value.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Argument {
+    /// The flag with its dashes, or the variable. It is empty for an operand.
+    pub name: String,
+    /// The value, or the part of it before its secret. A switch has none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub value: Option<String>,
+    /// The variable that must supply the rest of the value.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub secret: Option<String>,
+}
+
+/// Shows it as it was typed, but with a mask for its secret.
+impl fmt::Display for Argument {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.name)?;
+        let Some(value) = self.shown_value() else { return Ok(()) };
+        write!(f, "{}{value}", if self.name.is_empty() { "" } else { " " })
+    }
+}
+
+impl Argument {
+    /// The value with a mask for its secret. This is for display, and never for input.
+    #[must_use]
+    pub fn shown_value(&self) -> Option<String> {
+        let mask = if self.secret.is_some() { MASK } else { "" };
+        Some(format!("{}{mask}", self.value.as_ref()?))
+    }
+}
+
+impl Invocation {
+    /// The overrides as the user has given them.
+    #[must_use]
+    pub fn overrides(&self) -> &[Argument] {
+        self.command.as_ref().map_or(&self.changes, |command| &command.overrides)
+    }
+
+    /// The command for a POSIX shell that repeats the test with the same random values. The shell
+    /// refuses it until the variable of each secret is set. Without a file name, it says `FILE`.
+    #[must_use]
+    pub fn repeating_command(&self, seed: u64) -> String {
+        let mut line = Vec::new();
+        let is_settable = |name: &str| is_shell_name(name) && !blanks::is_blank(name);
+        for variable in self.variables.iter().filter(|variable| is_settable(&variable.name)) {
+            line.push(format!("{}={}", variable.name, shell_value(variable)));
+        }
+
+        line.push("hyperscale".to_owned());
+        match &self.command {
+            Some(command) => {
+                line.push(command.name.clone());
+                line.extend(
+                    command
+                        .test
+                        .iter()
+                        .chain(&command.overrides)
+                        .chain(&command.placement)
+                        .map(shell_words),
+                );
+            }
+            None => {
+                line.push("run FILE".to_owned());
+                line.extend(self.changes.iter().map(shell_words));
+            }
+        }
+
+        let sets_seed = |flag: &Argument| {
+            flag.value.as_ref().is_some_and(|value| value.starts_with("run.seed="))
+        };
+        if !self.overrides().iter().any(sets_seed) {
+            line.push(format!("--set run.seed={seed}"));
+        }
+        line.join(" ")
+    }
+}
+
+fn is_shell_name(name: &str) -> bool {
+    !name.starts_with(|c: char| c.is_ascii_digit())
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
+}
+
+fn shell_words(argument: &Argument) -> String {
+    let Some(value) = &argument.value else { return shell_quoted(&argument.name) };
+    if argument.name.is_empty() {
+        return shell_value(argument);
+    }
+
+    // A parser would take a separate value that begins with a dash for another flag.
+    let may_begin_with_dash =
+        value.starts_with('-') || (value.is_empty() && argument.secret.is_some());
+    let is_joined = argument.name.starts_with("--") && may_begin_with_dash;
+    format!(
+        "{}{}{}",
+        shell_quoted(&argument.name),
+        if is_joined { '=' } else { ' ' },
+        shell_value(argument)
+    )
+}
+
+fn shell_value(Argument { value, secret, .. }: &Argument) -> String {
+    let value = value.as_deref().unwrap_or_default();
+    match secret {
+        Some(variable) if value.is_empty() => format!("\"${{{variable}:?}}\""),
+        Some(variable) => format!("{}\"${{{variable}:?}}\"", shell_quoted(value)),
+        None => shell_quoted(value),
+    }
+}
+
+fn shell_quoted(word: &str) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "%+,-./:=@_".contains(c);
+    if !word.is_empty() && word.chars().all(is_plain) {
+        return word.to_owned();
+    }
+    format!("'{}'", word.replace('\'', r"'\''"))
+}
