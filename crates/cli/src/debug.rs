@@ -11,7 +11,6 @@ use std::sync::mpsc::sync_channel;
 use std::time::Duration;
 
 use hyperscale_import::Replayed;
-use hyperscale_loader::Test;
 use hyperscale_model::WorkflowIndex;
 use hyperscale_plan::{
     Action, After, DEADLINE_DEFAULT, Load, Plan, RunSettings, ScriptPart, Transcript,
@@ -19,6 +18,7 @@ use hyperscale_plan::{
 };
 use hyperscale_report::flow_lines;
 use hyperscale_results::{JobResult, RunStatus, plain, pluralize};
+use hyperscale_runner::Test;
 use hyperscale_runner::ending::add_verdict_of_master;
 use hyperscale_runner::exit::{Exit, Failure};
 use hyperscale_runner::exit_rules::{ExitRules, exit_of};

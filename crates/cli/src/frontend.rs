@@ -1,13 +1,17 @@
 //! Connects the crate `runner` to the terminal, and to the languages and protocols of this build.
 
+use hyperscale_api_server::{Access, Limits, Token, Tokens};
 use hyperscale_k6::{Dialect, Script};
+use hyperscale_model::ClientId;
+use hyperscale_node::GateHandle;
 use hyperscale_plan::Plan;
 use hyperscale_provision::UploadProgress;
 use hyperscale_runner::exit::Failure;
 use hyperscale_runner::frontend::{
-    Frontend, Program, ProgressDisplay, ProgressStyle, ShownRun, TestConsole, UploadDisplay,
+    Frontend, Program, ProgressDisplay, ProgressStyle, Server, ShownRun, TestConsole, UploadDisplay,
 };
 use hyperscale_terminal::{Interrupt, RunContext};
+use tokio::net::TcpListener;
 
 use crate::console::k6_log::K6Log;
 use crate::console::progress::Progress;
@@ -26,8 +30,18 @@ pub(crate) fn install() {
         protocols: hyperscale_protocols::ALL,
         capabilities: local_capabilities,
         check_worker: check_local_worker,
-        compiler: COMPILER,
+        serve_api,
+        serve_live_page: |listener, api, job| {
+            Box::pin(hyperscale_api_server::mirror(api, job, listener))
+        },
     });
+}
+
+fn serve_api(listener: TcpListener, gate: GateHandle, client: ClientId, secret: String) -> Server {
+    let tokens = Tokens(vec![Token { client, access: Access::Admin, secret }]);
+    // No rate limit: only this process has the token.
+    let limits = Limits { rate: None, ..Limits::DEFAULT };
+    Box::pin(hyperscale_api_server::serve(listener, gate, COMPILER, tokens, limits))
 }
 
 struct Terminal;

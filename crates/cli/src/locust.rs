@@ -6,12 +6,12 @@
 
 pub(crate) mod command;
 
-use hyperscale_loader::Test;
 use hyperscale_locust::{
     EXIT_CODE_OF_FAILURES, FirstProcess, Invocation, LiveControl, Locustfile, Pace, PlanOptions,
     RunSettings,
 };
 use hyperscale_plan::{OwnVerdict, Plan, Policies, units};
+use hyperscale_runner::Test;
 use hyperscale_runner::exit::Failure;
 
 use crate::console::print::{log_line, say};

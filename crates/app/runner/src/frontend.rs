@@ -7,15 +7,17 @@ use std::pin::Pin;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use hyperscale_api_server::DraftCompiler;
+use hyperscale_client::Api;
 use hyperscale_k6::{Dialect, Script};
-use hyperscale_node::Runtimes;
+use hyperscale_model::{ClientId, JobId};
+use hyperscale_node::{GateHandle, Runtimes};
 use hyperscale_plan::{Capabilities, Plan};
 use hyperscale_protocol::Registry;
 use hyperscale_provision::UploadProgress;
 use hyperscale_results::{EventRecord, JobResult, LiveView};
 use hyperscale_terminal::{Command, Interrupt, RunContext};
 use hyperscale_yaml::Compiled;
+use tokio::net::TcpListener;
 
 use crate::exit::Failure;
 
@@ -26,6 +28,9 @@ static PROGRAM: OnceLock<Program> = OnceLock::new();
 
 /// A future that a trait object can return.
 pub type LocalFuture<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;
+
+/// A server that runs until it fails.
+pub type Server = Pin<Box<dyn Future<Output = std::io::Result<()>> + Send>>;
 
 /// The program that runs tests with this crate.
 #[derive(Clone, Copy)]
@@ -40,8 +45,10 @@ pub struct Program {
     pub capabilities: fn() -> Capabilities,
     /// Refuses a test that it cannot run.
     pub check_worker: fn(&Compiled) -> Result<(), Failure>,
-    /// Compiles the tests that the web UI sends to a gate in this process.
-    pub compiler: DraftCompiler,
+    /// Serves the API of a gate in this process, to one client with a token.
+    pub serve_api: fn(TcpListener, GateHandle, ClientId, String) -> Server,
+    /// Serves the live page of a job, without a token.
+    pub serve_live_page: fn(TcpListener, Api, JobId) -> Server,
 }
 
 /// Shows a run to the user.

@@ -1,6 +1,6 @@
 //! Takes a test from its submission to its conclusion, for every command that does so.
 //!
-//! The caller compiles a test, and chooses where it runs:
+//! The caller compiles a [`Test`], and chooses where it runs:
 //!
 //! - [`own_nodes`] starts nodes for one test, in this process ([`local`]) or on a platform (`remote`).
 //! - [`watching`] follows a job on a permanent cluster.
@@ -20,6 +20,7 @@
 
 pub mod browser;
 mod client_verdicts;
+mod compiled_test;
 mod control_nodes;
 pub mod cores;
 pub mod ending;
@@ -46,3 +47,5 @@ pub mod suite;
 mod test_log;
 pub mod uploads;
 pub mod watching;
+
+pub use compiled_test::Test;

@@ -7,7 +7,6 @@ use std::time::Duration;
 use base64::Engine as _;
 use bytes::Bytes;
 use hyperscale_api::{DatacenterView, Problem};
-use hyperscale_api_server::{Access, Limits, Token, Tokens};
 use hyperscale_client::{Api, ApiError};
 use hyperscale_gate::{Reply, Request};
 use hyperscale_history::History;
@@ -217,16 +216,14 @@ pub async fn serve(node: &Node) -> Result<(SocketAddr, String), Failure> {
     let address = listener.local_addr().map_err(cannot_listen)?;
 
     let secret = random_secret()?;
-    let client = ClientId::from(LOCAL_CLIENT);
-    let tokens = Tokens(vec![Token { client, access: Access::Admin, secret: secret.clone() }]);
-
-    let gate = gate_of(node)?;
+    let server = (program().serve_api)(
+        listener,
+        gate_of(node)?,
+        ClientId::from(LOCAL_CLIENT),
+        secret.clone(),
+    );
     tokio::spawn(async move {
-        // No rate limit: only this process has the token.
-        let limits = Limits { rate: None, ..Limits::DEFAULT };
-        if let Err(error) =
-            hyperscale_api_server::serve(listener, gate, program().compiler, tokens, limits).await
-        {
+        if let Err(error) = server.await {
             tracing::error!(%error, "the local API ended");
         }
     });

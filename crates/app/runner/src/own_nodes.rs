@@ -2,13 +2,13 @@
 
 use hyperscale_history::History;
 use hyperscale_k6::Script;
-use hyperscale_loader::Test;
 use hyperscale_locust::Locustfile;
 use hyperscale_plan::Transcript;
 use hyperscale_provision::ClusterSpec;
 use hyperscale_results::JobResult;
 use hyperscale_yaml::Compiled;
 
+use crate::compiled_test::Test;
 use crate::ending::{Ending, RunOptions, RunOutcome};
 use crate::exit::{Exit, Failure};
 use crate::frontend::{LINE_EVERY, ProgressStyle, TestConsole, ViewOptions, frontend, report, say};

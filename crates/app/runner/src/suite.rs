@@ -6,12 +6,12 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use hyperscale_loader::Test;
 use hyperscale_plan::Plan;
 use hyperscale_report::{SkippedTest, Suite, SuiteTest};
 use hyperscale_results::JobResult;
 use hyperscale_system::paths::comparison_key;
 
+use crate::compiled_test::Test;
 use crate::ending::RunOutcome;
 use crate::exit::{Exit, Failure};
 use crate::exit_rules::{ExitRules, exit_of};

@@ -1,12 +1,11 @@
 //! `hyperscale demo`: an ordinary test file against the shop of the built-in target.
 
 use hyperscale_demo_server::Target;
-use hyperscale_loader::Test;
 use hyperscale_runner::ending::{RunOptions, RunOutcome};
 use hyperscale_runner::exit::{Exit, Failure};
 use hyperscale_runner::outputs::row_paths;
-use hyperscale_runner::own_nodes;
 use hyperscale_runner::own_nodes::RunLocation;
+use hyperscale_runner::{Test, own_nodes};
 use hyperscale_yaml::{CompileOptions, Compiled, compile};
 
 use crate::console::print::{print, say};

@@ -1,6 +1,5 @@
 //! `hyperscale run`: runs a test from start to result.
 
-use hyperscale_loader::Test;
 use hyperscale_runner::ending::{RunOptions, RunOutcome};
 use hyperscale_runner::exit::{Exit, Failure};
 use hyperscale_runner::outputs::files::{self, Out};
@@ -9,7 +8,7 @@ use hyperscale_runner::own_nodes::RunLocation;
 use hyperscale_runner::reach::Checker;
 use hyperscale_runner::signals::Signals;
 use hyperscale_runner::suite::{NextTest, SuiteLocation, interrupt_before_start};
-use hyperscale_runner::{own_nodes, reach};
+use hyperscale_runner::{Test, own_nodes, reach};
 
 use crate::console::print::say;
 use crate::flags::load::LoadArgs;

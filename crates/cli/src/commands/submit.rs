@@ -1,10 +1,10 @@
 //! `hyperscale submit`: submits a test to a gate, or runs a suite on its cluster.
 
 use hyperscale_k6::Script;
-use hyperscale_loader::Test;
 use hyperscale_locust::{LiveControl, is_locustfile};
 use hyperscale_model::JobId;
 use hyperscale_plan::RunSettings;
+use hyperscale_runner::Test;
 use hyperscale_runner::ending::{RunOptions, RunOutcome};
 use hyperscale_runner::exit::{Exit, Failure};
 use hyperscale_runner::locust::{live_control_on, try_submit};

@@ -1,7 +1,8 @@
 //! `hyperscale validate`: checks tests without running them.
 
-use hyperscale_loader::{Purpose, Test};
+use hyperscale_loader::Purpose;
 use hyperscale_results::pluralize;
+use hyperscale_runner::Test;
 use hyperscale_runner::exit::{Exit, Failure};
 use hyperscale_runner::frontend::report;
 use hyperscale_runner::outputs::files;

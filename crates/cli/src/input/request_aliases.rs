@@ -1,7 +1,7 @@
 //! Warns about flags that count requests in other tools, but iterations here.
 
-use hyperscale_loader::Test;
 use hyperscale_plan::{IterationEstimate, Load};
+use hyperscale_runner::Test;
 use hyperscale_yaml::{Diagnostic, Severity};
 
 use crate::flags::load::LoadArgs;

@@ -12,10 +12,10 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::path::Path;
 
-use hyperscale_loader::Test;
 use hyperscale_locust::is_locustfile;
 use hyperscale_plan::limits::NAME_CHARS_MAX;
 use hyperscale_plan::{Argument, Plan};
+use hyperscale_runner::Test;
 use hyperscale_runner::exit::Failure;
 use hyperscale_yaml::{Compiled, is_k6_script};
 

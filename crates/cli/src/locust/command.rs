@@ -10,7 +10,6 @@ use std::ffi::OsString;
 use std::sync::Arc;
 
 use clap::{CommandFactory as _, Parser as _};
-use hyperscale_loader::Test;
 use hyperscale_locust::{
     FirstProcess, Invocation, LiveControl, LoadError, Locustfile, Mode, Pace, RunSettings,
 };
@@ -20,8 +19,8 @@ use hyperscale_runner::frontend::{ProgressStyle, ViewOptions};
 use hyperscale_runner::locust::{LocustCommand, fit_deadline_to_gate, live_control_on, try_submit};
 use hyperscale_runner::outputs::{files, row_paths, samples};
 use hyperscale_runner::own_nodes::{self};
-use hyperscale_runner::watching;
 use hyperscale_runner::watching::{ClientCode, Watcher};
+use hyperscale_runner::{Test, watching};
 use hyperscale_terminal::Interrupt;
 
 use crate::console::ignored_gate::IgnoredBy;

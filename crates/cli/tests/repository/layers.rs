@@ -299,7 +299,7 @@ fn no_command_uses_another() {
         module.strip_prefix("crate::commands::")?.split("::").next().map(str::to_owned)
     };
     let imports = imports("cli");
-    assert!(imports["crate::commands::run"].contains("crate::exit"), "imports are found");
+    assert!(imports["crate::commands::run"].contains("crate::suite"), "imports are found");
 
     for (module, used) in imports.iter().filter(|(module, _)| command(module).is_some()) {
         let other =

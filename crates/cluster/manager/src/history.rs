@@ -83,7 +83,7 @@ fn is_interrupted(shard: &Shard) -> bool {
 fn early_cause(attempt: &Attempt) -> Option<LoadCause> {
     match &attempt.closed.as_ref()?.why {
         CloseReason::Refused(_) => Some(LoadCause::NotPlaced),
-        why => why.gap_cause(),
+        why @ (CloseReason::Ended(_) | CloseReason::Lost(_)) => why.gap_cause(),
     }
 }
 

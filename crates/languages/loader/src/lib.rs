@@ -3,36 +3,20 @@
 //!
 //! The compiler of YAML test files does no I/O and knows no JavaScript. [`test_file`] connects it
 //! to the disk, the environment and the k6 bundler, and [`Upload::compile`] does the same with
-//! uploaded files. [`Test`] holds a compiled test of any language.
+//! uploaded files.
 
 mod files;
 mod upload;
 
 use std::path::Path;
 
-use hyperscale_k6::{Files, Script};
+use hyperscale_k6::Files;
 use hyperscale_net::TlsConfigError;
 use hyperscale_protocol::Registry;
 use hyperscale_yaml::{
     Adjustments, CompileOptions, Compiled, Diagnostics, FileRole, compile_adjusted,
 };
 pub use upload::Upload;
-
-/// A compiled test file, k6 script, or locustfile.
-pub struct Test {
-    /// The plan, with its files and secrets.
-    pub compiled: Compiled,
-    /// For a k6 script, the state that its end-of-test summary needs.
-    pub script: Option<Script>,
-    /// For a locustfile, the process that has read it.
-    pub locustfile: Option<hyperscale_locust::Locustfile>,
-}
-
-impl From<Compiled> for Test {
-    fn from(compiled: Compiled) -> Self {
-        Self { compiled, script: None, locustfile: None }
-    }
-}
 
 /// Whether an argument names a script, or an archive with one.
 pub fn is_script(source: &str) -> bool {

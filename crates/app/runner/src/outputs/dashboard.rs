@@ -9,7 +9,7 @@ use hyperscale_model::JobId;
 use hyperscale_outputs::{SettingsError, Variables};
 
 use crate::browser;
-use crate::frontend::say;
+use crate::frontend::{program, say};
 
 pub(crate) const KIND: &str = "k6-web-dashboard";
 
@@ -132,7 +132,7 @@ impl Page {
             if self.opens_browser {
                 browser::show(format!("http://{address}"));
             }
-            hyperscale_api_server::mirror(api, job, listener).await
+            (program().serve_live_page)(listener, api, job).await
         };
         if let Err(error) = served.await {
             say(&format!("warning: cannot serve the live page on {}: {error}", self.address));

@@ -4,13 +4,12 @@ use std::path::PathBuf;
 
 use clap::{ArgMatches, Command, FromArgMatches as _};
 use hyperscale_k6::{Dialect, Script, Settings};
-use hyperscale_loader::Test;
 use hyperscale_runner::ending::{RunOptions, RunOutcome};
 use hyperscale_runner::exit::{Exit, Failure};
 use hyperscale_runner::frontend::{ProgressStyle, ViewOptions};
 use hyperscale_runner::outputs::{files, row_paths, samples};
 use hyperscale_runner::watching::{ClientCode, Watcher};
-use hyperscale_runner::{own_nodes, watching};
+use hyperscale_runner::{Test, own_nodes, watching};
 use hyperscale_terminal::Interrupt;
 use hyperscale_yaml::Compiled;
 

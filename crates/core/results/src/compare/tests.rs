@@ -237,9 +237,8 @@ fn an_unsound_run_on_either_side_is_inconclusive() {
 #[test]
 fn a_run_whose_own_comparison_was_inconclusive_is_sound() {
     let mut summary = steady(1, 1, 40.0).summary;
-    summary.verdict = Verdict::Inconclusive;
-    summary.inconclusive = Some("there is no earlier run".to_owned());
-    summary.not_compared.clone_from(&summary.inconclusive);
+    let reason = "there is no earlier run".to_owned();
+    summary.add_client_verdict(ClientVerdict::NotCompared { reason, is_alarming: false });
 
     assert_eq!(Flaw::of(&summary), None);
 }
