@@ -168,12 +168,11 @@ impl Tampering {
             (Mutation::BlameNeighbor, ManagerToGate::PartEnded(result)) => {
                 attempts_in(&mut result.report).for_each(|attempt| attempt.worker.id.0 ^= 1);
             }
+            // The metrics of the next attempt would correct a false end of a gap.
             (Mutation::ShortenGaps, ManagerToGate::PartEnded(result)) => {
-                for attempt in
-                    attempts_in(&mut result.report).filter(|attempt| attempt.number.0 > 1)
-                {
-                    attempt.started = attempt.started.map(|at| at.saturating_sub(GAP_ERROR));
-                }
+                let ends =
+                    attempts_in(&mut result.report).flat_map(|attempt| &mut attempt.early_end);
+                ends.for_each(|end| end.reported_until += GAP_ERROR);
             }
             (Mutation::DoubleDirectedGaps, ManagerToGate::PartEnded(result)) => {
                 let shards =
