@@ -135,7 +135,7 @@ impl EventFilter {
             "threshold" => !self.has_ended,
             "accepted" | "part_accepted" | "part_ended" | "ended" => !self.is_local,
             // Every workflow passes through the queue. Only a real wait needs an explanation.
-            "workflow_queued" => !(self.is_local && event.text.ends_with("is ready to start")),
+            "workflow_queued" => !(self.is_local && event.is_routine),
             _ => true,
         }
     }
@@ -158,8 +158,10 @@ mod tests {
     ];
 
     fn shown_events(mut filter: EventFilter) -> Vec<String> {
-        let events =
-            EVENTS.into_iter().map(|(kind, text)| EventRecord::new(0, 0, kind, text.to_owned()));
+        let events = EVENTS.into_iter().map(|(kind, text)| EventRecord {
+            is_routine: text == "shop is ready to start",
+            ..EventRecord::new(0, 0, kind, text.to_owned())
+        });
         events.filter(|event| filter.admits(event)).map(|event| event.text).collect()
     }
 

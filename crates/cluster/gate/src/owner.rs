@@ -301,9 +301,16 @@ impl OwnedJob {
 
     /// Adds an event, which watchers and the result show. `at` is a job time.
     pub(crate) fn add_job_event(&mut self, at: Duration, kind: &str, text: String) {
+        self.add_event(self.next_event(at, kind, text));
+    }
+
+    fn next_event(&self, at: Duration, kind: &str, text: String) -> EventRecord {
+        EventRecord::new(self.last_event + 1, millis(at), kind, text)
+    }
+
+    fn add_event(&mut self, event: EventRecord) {
         self.statistics.is_dirty = true;
-        self.last_event += 1;
-        let event = EventRecord::new(self.last_event, millis(at), kind, text);
+        self.last_event = event.id;
         self.changes.push(Change::Event(event.clone()));
         keep_event(&mut self.events, event);
     }

@@ -132,7 +132,8 @@ pub struct ClientPart {
     /// True if the run cannot pass without the verdict of its locustfile.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_required: bool,
-    /// The verdicts that the client has given.
+    /// The verdicts that the client has given, each a `ClientVerdict`.
+    #[cfg_attr(feature = "schemas", schemars(with = "hyperscale_model::opaque::Array"))]
     pub verdicts: Vec<ClientVerdict>,
 }
 

@@ -130,6 +130,9 @@ pub struct EventRecord {
     pub kind: String,
     /// Human-readable description.
     pub text: String,
+    /// Set for a `workflow_queued` event if the workflow does not have to wait.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_routine: bool,
     /// In the stream of a job's events, the job time from which displays count, as in the summary.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub load_started_ms: Option<u64>,
@@ -139,7 +142,7 @@ impl EventRecord {
     /// An event as it is stored.
     #[must_use]
     pub fn new(id: u64, at_ms: u64, kind: &str, text: String) -> Self {
-        Self { id, at_ms, kind: kind.to_owned(), text, load_started_ms: None }
+        Self { id, at_ms, kind: kind.to_owned(), text, is_routine: false, load_started_ms: None }
     }
 }
 

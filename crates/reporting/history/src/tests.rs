@@ -157,14 +157,7 @@ fn only_a_sound_run_replaces_the_implicit_baseline() {
     let mut limited = like(5, Verdict::Passed);
     limited.summary.generator.limited = true;
     let mut scaled = like(3, Verdict::Passed);
-    let (kind, text) = ("scaled".to_owned(), String::new());
-    scaled.events.push(hyperscale_results::EventRecord {
-        id: 1,
-        at_ms: 0,
-        kind,
-        text,
-        load_started_ms: None,
-    });
+    scaled.events.push(hyperscale_results::EventRecord::new(1, 0, "scaled", String::new()));
     let mut few = like(4, Verdict::Passed);
     (few.summary.totals.requests, few.summary.steps[0].latency_us.count) = (3, 3);
     let history = History::in_memory().unwrap();

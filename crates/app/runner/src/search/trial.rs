@@ -161,7 +161,7 @@ pub(super) async fn fetch_result(api: &Api, job: JobId) -> Result<JobResult, Fai
 /// wait would look like a hang.
 fn explain_wait(event: &EventRecord) {
     // Every workflow passes through the queue, also if it does not have to wait.
-    let is_queued = event.kind == "workflow_queued" && !event.text.ends_with("is ready to start");
+    let is_queued = event.kind == "workflow_queued" && !event.is_routine;
     if is_queued || event.kind == "datacenter" {
         say(&plain(&event.text));
     }

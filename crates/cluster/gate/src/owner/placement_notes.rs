@@ -87,17 +87,16 @@ impl PartProgress {
     }
 }
 
-/// Says what a workflow that is ready to start is waiting for.
-pub(super) fn describe_wait(report: &PartReport, name: &str) -> String {
+/// Says what a workflow that is ready to start is waiting for, unless it does not have to wait.
+pub(super) fn describe_wait(report: &PartReport, name: &str) -> Option<String> {
     let seconds = report.wait.map_or(0, |wait| wait.as_secs());
     match (wait_reason(&report.scheduling).as_deref(), seconds) {
-        // The workflow only passes through this state.
-        (None, 0) => format!("{name} is ready to start"),
+        (None, 0) => None,
         // The estimate assumes that any core will do.
         (None | Some(ANY_CORES), 1..) => {
-            format!("{name} is waiting for cores, for about {seconds} s")
+            Some(format!("{name} is waiting for cores, for about {seconds} s"))
         }
-        (Some(reason), _) => format!("{name} is waiting for {reason}"),
+        (Some(reason), _) => Some(format!("{name} is waiting for {reason}")),
     }
 }
 

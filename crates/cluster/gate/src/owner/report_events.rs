@@ -18,6 +18,14 @@ use super::placement_notes::{describe_wait, new_interruptions, new_shortfalls, w
 pub(super) struct ReportEvent {
     pub(super) kind: &'static str,
     pub(super) text: String,
+    /// Set if a workflow passes through the queue without waiting.
+    pub(super) is_routine: bool,
+}
+
+impl ReportEvent {
+    const fn new(kind: &'static str, text: String) -> Self {
+        Self { kind, text, is_routine: false }
+    }
 }
 
 /// The events that follow from the difference between two reports of a part. `gaps` are those of the
@@ -62,10 +70,10 @@ pub(super) fn events_between(
     let previous_share = before.map_or(&initial_share, |before| &before.scheduling);
     events.extend(share_events(plan, previous_share, &report.scheduling));
     for text in new_interruptions(plan, previous_share, &report.scheduling) {
-        events.push(ReportEvent { kind: "workflow_queued", text });
+        events.push(ReportEvent::new("workflow_queued", text));
     }
     for text in new_shortfalls(plan, previous_share, &report.scheduling) {
-        events.push(ReportEvent { kind: "fewer_workers", text });
+        events.push(ReportEvent::new("fewer_workers", text));
     }
     events
 }
@@ -90,7 +98,12 @@ fn runs_elsewhere(workflow: &Workflow, slice: &Slice) -> bool {
 fn workflow_event(report: &PartReport, name: &str, state: &WorkflowState) -> Option<ReportEvent> {
     let (kind, text) = match state {
         WorkflowState::Waiting | WorkflowState::Placed => return None,
-        WorkflowState::Ready => ("workflow_queued", describe_wait(report, name)),
+        WorkflowState::Ready => {
+            let wait = describe_wait(report, name);
+            let is_routine = wait.is_none();
+            let text = wait.unwrap_or_else(|| format!("{name} is ready to start"));
+            return Some(ReportEvent { kind: "workflow_queued", text, is_routine });
+        }
         WorkflowState::Running => ("workflow_started", format!("{name} started")),
 
         // A part is returned if it has never had cores and another datacenter can run it sooner.
@@ -109,7 +122,7 @@ fn workflow_event(report: &PartReport, name: &str, state: &WorkflowState) -> Opt
             (WORKFLOW_ENDED, format!("{name} {}{cause}", status.as_str()))
         }
     };
-    Some(ReportEvent { kind, text })
+    Some(ReportEvent::new(kind, text))
 }
 
 /// The name of the worker that a gap is due to.
@@ -144,7 +157,7 @@ fn gap_event(
         }
         _ => ("gap", format!("{why}; {name} is missing load from +{from:.1} s")),
     };
-    Some(ReportEvent { kind, text })
+    Some(ReportEvent::new(kind, text))
 }
 
 /// The leader moves load off its cores for two reasons: to free them while the job is paused, or to
@@ -154,14 +167,14 @@ fn move_event(report: &PartReport, name: &str, worker: &str) -> ReportEvent {
         let text = format!(
             "{name} is paused, and gave its cores on {worker} to another job; its VUs will restart"
         );
-        return ReportEvent { kind: "cores_released", text };
+        return ReportEvent::new("cores_released", text);
     }
 
     let text = format!(
         "{name} was near the limit of its cores on {worker}, and continues on other cores with new \
          VUs"
     );
-    ReportEvent { kind: "spread", text }
+    ReportEvent::new("spread", text)
 }
 
 /// Events for new extensions, and for a part that starts waiting to resume.
@@ -175,7 +188,7 @@ fn share_events(plan: &Plan, before: &PartScheduling, share: &PartScheduling) ->
     }
     if share.is_resuming && !before.is_resuming {
         let text = "the load stays paused until it has cores again".to_owned();
-        events.push(ReportEvent { kind: "workflow_queued", text });
+        events.push(ReportEvent::new("workflow_queued", text));
     }
     events
 }
@@ -188,8 +201,5 @@ fn extension_event(plan: &Plan, limit: &str, extension: &Extension) -> ReportEve
         SlowWork::Once => "is still sending requests",
     };
     let by = show_duration(extension.by);
-    ReportEvent {
-        kind: "extension",
-        text: format!("{name} {work}; {limit} is extended by up to {by}"),
-    }
+    ReportEvent::new("extension", format!("{name} {work}; {limit} is extended by up to {by}"))
 }

@@ -12,6 +12,7 @@ use hyperscale_model::{
     AttemptId, BlobHash, DeltaSeq, EndStatus, FailureCause, Fence, JobClock, JobId, NodeId, PartId,
     Pressure, Time,
 };
+use hyperscale_results::EventRecord;
 use hyperscale_wire::{
     GateToManager, Message, PartReport, PartResult, RefusePart, StopMode, StopReason, WorkflowState,
 };
@@ -207,11 +208,12 @@ impl Gate {
         }
 
         let has_several_parts = state.current_parts().count() > 1 || state.is_cleaning_up();
-        for ReportEvent { kind, mut text } in events {
+        for ReportEvent { kind, mut text, is_routine } in events {
             if has_several_parts {
                 text = format!("{}: {text}", target.datacenter);
             }
-            owned.add_job_event(elapsed, kind, text);
+            let event = owned.next_event(elapsed, kind, text);
+            owned.add_event(EventRecord { is_routine, ..event });
         }
     }
 

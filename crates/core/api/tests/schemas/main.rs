@@ -33,12 +33,11 @@ fn request_schemas() -> Map<String, Value> {
     generator.subschema_for::<api::Login>();
     generator.subschema_for::<api::NodeRef>();
     generator.subschema_for::<api::Note>();
-    generator.subschema_for::<api::StoredTest>();
-    generator.subschema_for::<hyperscale_results::ClientVerdict>();
     generator.subschema_for::<api::Resize>();
     generator.subschema_for::<api::Steering>();
     generator.subschema_for::<api::Submission>();
     generator.subschema_for::<backups::Archive>();
+    generator.subschema_for::<results::ClientVerdict>();
 
     simplify::simplified(&generator.take_definitions(true))
 }
@@ -55,6 +54,7 @@ fn response_schemas() -> Map<String, Value> {
     generator.subschema_for::<api::NodeView>();
     generator.subschema_for::<api::Page>();
     generator.subschema_for::<api::Problem>();
+    generator.subschema_for::<api::StoredTest>();
     generator.subschema_for::<backups::Restored>();
     generator.subschema_for::<results::ChartWindow>();
     generator.subschema_for::<results::JobResult>();
