@@ -41,6 +41,7 @@ export function liveReport(run) {
     ? "The test is warming up. The final statistics will exclude these requests."
     : "Statistics exclude the warm-up. The errors table includes it until the test ends.";
   return {
+    tested: [],
     scope: view.warmup ? warmupScope : null,
     key_metrics: [
       { label: "Requests", value: count(metrics.sent) },

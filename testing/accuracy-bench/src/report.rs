@@ -74,6 +74,7 @@ pub(crate) fn plan(target: &Target, (from, to): (f64, f64), seconds: f64) -> Pla
         stated_policies: None,
         needs: Default::default(),
         source: None,
+        invocation: Default::default(),
     }
 }
 

@@ -158,7 +158,7 @@ impl World {
         for result in results {
             let totals = &result.summary.totals;
             let this = JobOutcome {
-                status: result.summary.status.clone(),
+                status: result.summary.status.as_str().to_owned(),
                 requests: totals.requests,
                 iterations: totals.iterations,
                 partial: result.summary.partial,

@@ -30,7 +30,7 @@ pub enum Watcher {
     /// This command has just submitted the job.
     Submitter {
         /// The code of the test that runs on this machine.
-        code: ClientCode,
+        code: Box<ClientCode>,
         /// What an interrupt does. The job of a locustfile cannot continue without its coordinator,
         /// so it always stops.
         interrupt: Interrupt,
@@ -57,7 +57,7 @@ pub async fn watch_job(
     // A new job takes a moment to reach all gates, which may report it as unknown until then.
     let (ClientCode { script, locustfile }, interrupt, unknown_grace) = match watcher {
         Watcher::Observer => (ClientCode::default(), Interrupt::Detaches, Duration::ZERO),
-        Watcher::Submitter { code, interrupt } => (code, interrupt, PROPAGATION_TIMEOUT),
+        Watcher::Submitter { code, interrupt } => (*code, interrupt, PROPAGATION_TIMEOUT),
     };
     let interrupt = if locustfile.is_some() { Interrupt::Stops } else { interrupt };
     let viewing =

@@ -113,7 +113,7 @@ pub(crate) async fn submit(mut args: Box<SubmitArgs>) -> Result<Exit, Failure> {
 
     say(&job.to_string());
     let code = ClientCode { script, locustfile };
-    let watcher = Watcher::Submitter { code, interrupt: Interrupt::Detaches };
+    let watcher = Watcher::Submitter { code: Box::new(code), interrupt: Interrupt::Detaches };
     let options = RunOptions::new(&outs, args.outputs.view(), baseline);
     Box::pin(watching::watch_job(&api, job, watcher, options, &mut RunOutcome::default())).await
 }
@@ -167,7 +167,7 @@ impl SuiteLocation for PermanentCluster<'_> {
 
         let api = self.series.api();
         let code = ClientCode { script, locustfile };
-        let watcher = Watcher::Submitter { code, interrupt: Interrupt::Stops };
+        let watcher = Watcher::Submitter { code: Box::new(code), interrupt: Interrupt::Stops };
         let watch =
             watching::watch_job(api, job, watcher, RunOptions::new(&outs, view, baseline), ended);
         // The suite's own listener must keep its signal, so that the remaining tests do not start.

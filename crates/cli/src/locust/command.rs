@@ -317,6 +317,6 @@ async fn run(
     let Some(job) = job else { return Ok(None) };
     say(&format!("submitted as {job}; what users print is in the logs of the workers"));
     let code = ClientCode { script: None, locustfile };
-    let watcher = Watcher::Submitter { code, interrupt: Interrupt::Stops };
+    let watcher = Watcher::Submitter { code: Box::new(code), interrupt: Interrupt::Stops };
     Box::pin(watching::watch_job(&api, job, watcher, options, ended)).await.map(Some)
 }

@@ -153,6 +153,6 @@ thresholds:
     let seconds = summary["duration_ms"].as_f64().unwrap() / 1e3;
     let thresholds = &summary["thresholds"];
     for rate in [&requests["values"]["rate"], &thresholds[0]["value"], &thresholds[1]["value"]] {
-        assert_eq!((rate.as_f64().unwrap() * seconds).round(), 20.0, "{summary}");
+        assert!((rate.as_f64().unwrap() * seconds - 20.0).abs() < 0.5, "{summary}");
     }
 }

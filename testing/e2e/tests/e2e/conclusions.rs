@@ -2,7 +2,7 @@
 
 use hyperscale_testkit::{Control, Ended, World, read_json};
 
-/// A test file, the first word of its headline, its outcome in the history, and its exit code.
+/// A test file's name and text, the first word of its headline, its outcome in the history, and its exit code.
 type Case = (&'static str, String, &'static str, &'static str, i32);
 
 fn cases(url: &str) -> Vec<Case> {
@@ -67,30 +67,32 @@ fn outcome_at_gate(control: &Control, job: &str) -> String {
 
 #[test]
 fn the_local_commands_agree_on_each_conclusion() {
-    let world = World::new().with_missing_load();
+    let world = World::new();
     let target = world.target();
+    let cases = cases(&target.url(""));
+    let (_, passing_test, ..) = &cases[0];
+    world.write("first-of-suite.yaml", passing_test);
 
-    for case in cases(&target.url("")) {
-        let (file, text, _, outcome, code) = &case;
-        world.write(&format!("{file}.d/{file}"), text);
-        let path = format!("{file}.d/{file}");
+    for case in &cases {
+        let (file, text, _, outcome, code) = case;
+        world.write(file, text);
 
-        let job =
-            expect_conclusion(&world, &run_with_files(&world, &["run", &path, "--quiet"]), &case);
+        let ended = run_with_files(&world, &["run", file, "--quiet"]);
+        let job = expect_conclusion(&world, &ended, case);
 
-        expect_conclusion(&world, &run_with_files(&world, &["results", &job]), &case);
+        expect_conclusion(&world, &run_with_files(&world, &["results", &job]), case);
         let history = world.run(["history", "--last", "1"]);
         assert!(history.stdout.contains(outcome), "{history}");
-        world.run(["run", &format!("{file}.d"), "--quiet"]).expect(*code);
-        if file.ends_with(".js") {
-            world.run(["k6", "run", &path]).expect(*code);
+        world.run(["run", "first-of-suite.yaml", file, "--quiet"]).expect(*code);
+        if file.contains(".js") {
+            world.run(["k6", "run", file]).expect(*code);
         }
     }
 }
 
 #[test]
 fn the_commands_of_a_cluster_agree_on_each_conclusion() {
-    let world = World::new().with_missing_load();
+    let world = World::new();
     let target = world.target();
     let (control, _workers) = world.system(1);
     let gate = format!("--gate={}", control.api);

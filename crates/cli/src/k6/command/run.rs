@@ -135,7 +135,7 @@ async fn run_at_gate(
 
     // A pipeline that ends k6 expects the load to end too.
     let code = ClientCode { script: Some(script), locustfile: None };
-    let watcher = Watcher::Submitter { code, interrupt: Interrupt::Stops };
+    let watcher = Watcher::Submitter { code: Box::new(code), interrupt: Interrupt::Stops };
     let options = RunOptions::new(&outs, view, None);
     Box::pin(watching::watch_job(&api, job, watcher, options, &mut RunOutcome::default())).await
 }

@@ -561,7 +561,7 @@ fn a_gap_ends_with_a_stop_but_keeps_the_load_that_its_worker_may_have_sent() {
     let mut lost = WorkflowHistory {
         stopped: Some(seconds(8)),
         known_until: seconds(16),
-        ..loss(attempt(part, 0, 1), 5..0)
+        ..loss(attempt(part, 0, 1), 5..9)
     };
     attempts_of(&mut lost).truncate(1);
 
@@ -575,7 +575,7 @@ fn a_gap_ends_with_a_stop_but_keeps_the_load_that_its_worker_may_have_sent() {
 fn a_replacement_that_dies_before_its_start_prolongs_the_gap_of_the_first_worker() {
     let (mut rig, part) = start(1);
     report_load(&mut rig, attempt(part, 0, 1), 1, 0..5);
-    let mut lost = loss(attempt(part, 0, 1), 5..0);
+    let mut lost = loss(attempt(part, 0, 1), 5..9);
     let [first, replacement] = &mut attempts_of(&mut lost)[..] else { unreachable!() };
     replacement.started = None;
     replacement.early_end = first.early_end.clone();

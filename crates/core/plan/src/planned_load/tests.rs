@@ -41,7 +41,9 @@ fn only_the_last_command_of_a_pause_has_an_effect() {
     planned.change_level(30 * SECOND, scaled(ScaleLevel::Users(5)));
 
     assert_eq!(in_vu_seconds(planned.demand(Duration::ZERO..Duration::MAX)), [600, 350, 250]);
-    assert_eq!([5, 35, 45].map(|at| planned.intensity(at * SECOND)), [10.0, 0.0, 5.0]);
+    for (second, vus) in [(5, 10.0), (35, 0.0), (45, 5.0)] {
+        assert!((planned.intensity(second * SECOND) - vus).abs() < 1e-9, "at {second} s");
+    }
 }
 
 #[test]
