@@ -41,6 +41,8 @@ fn load() -> String {
         number("busy_share"),
         number("lag_ms"),
         string_map("labels"),
+        count("sent"),
+        count("in_flight"),
     ])
 }
 
