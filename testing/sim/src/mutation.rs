@@ -183,7 +183,7 @@ mutations! {
     RunWithoutGates = "run-without-gates" in Failover breaks "LIV-6",
     /// Gaps name a neighbor of the worker that stopped.
     BlameNeighbor = "blame-neighbor" in Failover breaks "GAP-1",
-    /// Gaps begin two seconds late.
+    /// Gaps end two seconds early.
     ShortenGaps = "shorten-gaps" in Failover breaks "GAP-2",
     /// Gaps end two seconds late.
     StretchGaps = "stretch-gaps" in Failover breaks "GAP-2",

@@ -169,10 +169,16 @@ impl Tampering {
                 attempts_in(&mut result.report).for_each(|attempt| attempt.worker.id.0 ^= 1);
             }
             // The metrics of the next attempt would correct a false end of a gap.
+            // A gap ends when its workflow is stopped.
             (Mutation::ShortenGaps, ManagerToGate::PartEnded(result)) => {
-                let ends =
-                    attempts_in(&mut result.report).flat_map(|attempt| &mut attempt.early_end);
-                ends.for_each(|end| end.reported_until += GAP_ERROR);
+                for history in &mut result.report.interrupted {
+                    let attempts = history.shards.iter().flat_map(|shard| &shard.attempts);
+                    let replacements = attempts.filter(|attempt| attempt.number.0 > 1);
+                    if let Some(resumed) = replacements.filter_map(|attempt| attempt.started).max()
+                    {
+                        history.stopped = Some(resumed.saturating_sub(GAP_ERROR));
+                    }
+                }
             }
             (Mutation::DoubleDirectedGaps, ManagerToGate::PartEnded(result)) => {
                 let shards =
