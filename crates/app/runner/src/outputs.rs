@@ -1,8 +1,8 @@
 //! Where the results of a test go: the destinations of `--out`, the history, and the baseline.
 //!
 //! There are four kinds of output. [`files`] parses all of them, and writes the reports at the end
-//! of a job. [`stream`] exports aggregated metrics while the job runs. [`samples`] records each
-//! single measurement, as k6 does. [`row_files`] writes the values of `save` steps and the log of
+//! of a job. `stream` exports aggregated metrics while the job runs. `samples` records each
+//! single measurement, as k6 does. `row_files` writes the values of `save` steps and the log of
 //! failed requests, which arrive as rows in the result.
 
 pub mod baseline;
