@@ -11,6 +11,7 @@ from .imports import suite as imports
 from .k6 import suite as k6
 from .locust import suite as locust
 from .models import suite as models
+from .probes import suite as probes
 from .processes import CannotCompare, Process, clean_own_environment
 from .servers import suite as servers
 from .sessions import suite as sessions
@@ -23,6 +24,7 @@ SUITES = {
     "k6": k6,
     "locust": locust,
     "verdicts": verdicts,
+    "probes": probes,
     "errors": errors,
     "failover": failover,
     "timeline": timeline,
