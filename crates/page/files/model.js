@@ -156,6 +156,7 @@ const RESULTS = {
   WORSE: ["✗ Worse", "bad"],
   BETTER: ["✓ Better", ""],
   "NO CHANGE": ["✓ No change", ""],
+  "NO CLEAR CHANGE": ["✓ No clear change", ""],
   INCONCLUSIVE: ["! Inconclusive", "ours"],
   "NOT CONCLUSIVE": ["! Inconclusive", "ours"], // In the stored results of earlier releases.
   "NOT COMPARABLE": ["! Not comparable", "ours"],

@@ -306,11 +306,19 @@ fn headline(comparison: &Comparison) -> String {
     }
     // A mismatch that is not accepted would have made the comparison inconclusive.
     let accepted = if mismatches.is_empty() { "" } else { ", apart from accepted differences" };
-    if let Some(best) = main_change(changes, step_requests, |change| change.is_real) {
+    let risen = changes.iter().find(|change| is_median(change) && comparison.is_noisy_rise(change));
+    if let Some(risen) = risen {
+        return format!("NO CLEAR CHANGE: {}, which may be noise{accepted}", risen.in_words());
+    }
+    if let Some(best) = main_change(changes, step_requests, is_reliable_change) {
         return format!("BETTER: {}{accepted}", best.in_words());
     }
+    if let Some(faster) = changes.iter().find(|change| change.is_real) {
+        return format!("NO CLEAR CHANGE: {}, but the median did not{accepted}", faster.in_words());
+    }
 
-    match changes.iter().filter(|change| change.is_uncertain).count() {
+    let is_unclear = |change: &&Change| change.is_uncertain || comparison.is_noisy_rise(change);
+    match changes.iter().filter(is_unclear).count() {
         0 => format!("NO CHANGE: all metrics are within the tolerance{accepted}"),
         uncertain => format!(
             "NO CHANGE: {} of {} metrics are within the tolerance{accepted}, and {uncertain} cannot be evaluated",
@@ -318,6 +326,17 @@ fn headline(comparison: &Comparison) -> String {
             changes.len()
         ),
     }
+}
+
+fn is_median(change: &Change) -> bool {
+    change.name.starts_with("p50 of ")
+}
+
+/// One hiccup of the baseline's machine is enough to make a high percentile fall afterwards.
+fn is_reliable_change(change: &Change) -> bool {
+    let is_high_percentile =
+        ["p95 of ", "p99 of "].iter().any(|name| change.name.starts_with(name));
+    change.is_real && !is_high_percentile
 }
 
 /// The selected change that the headline names. `changes` has the largest relative change first.

@@ -166,6 +166,16 @@ impl Comparison {
                 || self.mismatches.iter().any(|mismatch| !mismatch.is_accepted))
     }
 
+    /// Whether a time rose beyond the tolerance, but by no more than the noise explains.
+    pub(crate) fn is_noisy_rise(&self, change: &Change) -> bool {
+        let seconds = self.tolerance_seconds.unwrap_or(0.0).max(Change::SECONDS_MIN);
+        let tolerated = (change.before * self.tolerance).max(seconds);
+        change.unit == Unit::SECONDS
+            && !change.is_real
+            && !change.is_uncertain
+            && change.after - change.before > tolerated
+    }
+
     /// The headline without its verdict.
     #[must_use]
     pub fn reason(&self) -> &str {
@@ -208,8 +218,9 @@ impl Comparison {
             text.push_str(&format!(" {sign} {}\n", change.in_words()));
         }
 
+        let is_unclear = |change: &Change| change.is_uncertain || self.is_noisy_rise(change);
         let mut uncertain: Vec<_> =
-            self.changes.iter().filter(|change| change.is_uncertain).collect();
+            self.changes.iter().filter(|change| is_unclear(change)).collect();
         uncertain.sort_by_key(|change| !change.is_suspect);
         for change in uncertain.into_iter().take(LINES_MAX) {
             let why = if change.noise < Change::NOISE_UNKNOWN {
@@ -221,7 +232,7 @@ impl Comparison {
         }
 
         let unchanged =
-            self.changes.iter().filter(|change| !change.is_real && !change.is_uncertain).count();
+            self.changes.iter().filter(|change| !change.is_real && !is_unclear(change)).count();
         let total = self.changes.len();
         let tolerance = self.tolerance_in_words();
         if total > 0 {

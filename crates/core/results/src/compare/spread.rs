@@ -94,17 +94,36 @@ impl Spread<'_> {
                 }
             }
 
+            self.compare_with_extremes(result, range);
+
             let usual = prediction.margin(median_budget.suspect).exp_m1().min(UNSUSPECTED_RISE_MAX);
             if usual > range.max.max(range.seconds / result.change.before).max(widest) {
                 widest = usual;
                 clause = Some(format!(
-                    "{} varies between runs, so a rise of up to {} can count as noise",
+                    "{} varies between runs, so a rise of up to {} may be noise",
                     result.change.name,
                     short_percent(usual)
                 ));
             }
         }
         clause
+    }
+
+    /// Few runs say little about the noise, so the runs themselves have the last word on a median. It
+    /// does not pass if it is slower than all of them, and has not improved unless it is faster.
+    fn compare_with_extremes(self, result: &mut PercentileResult, range: ToleranceRange) {
+        let baseline = self.logarithms(&result.step, Percentile::P50);
+        let fastest = baseline.iter().copied().fold(f64::INFINITY, f64::min);
+        let slowest = baseline.iter().copied().fold(f64::NEG_INFINITY, f64::max);
+
+        let change = &mut result.change;
+        let after = change.after.ln();
+        let allowed = allowed_rise(change, range);
+        if !change.is_real && after > slowest && after - change.before.ln() > allowed {
+            demote_to_suspect(change);
+        } else if change.is_real && !change.is_worse && fastest - after <= allowed {
+            change.is_real = false;
+        }
     }
 
     /// Whether a high percentile rests on a few requests, which one stall of a busy machine delays.

@@ -73,7 +73,8 @@ fn compared(baseline: &[Summary], after: &Summary) -> Comparison {
 
 #[test]
 fn unchanged_runs_pass_on_a_noisy_machine_with_few_or_many_steps() {
-    for (steps, noise) in [(2, 0.03), (2, 0.1), (10, 0.05)] {
+    // If the noise reaches the tolerance, a step is slower than in all five runs one time in six.
+    for (steps, noise, undecided_max) in [(2, 0.03, 100), (2, 0.1, 305), (10, 0.05, 400)] {
         let mut machine = Machine::new(steps, noise);
 
         let all: Vec<_> = (0..1_000).map(|_| machine.comparison([1.0; 5], 1.0)).collect();
@@ -81,7 +82,10 @@ fn unchanged_runs_pass_on_a_noisy_machine_with_few_or_many_steps() {
         let alarms = all.iter().filter(|found| found.is_worse).count();
         let undecided = all.iter().filter(|found| found.inconclusive.is_some()).count();
         assert!(alarms <= 20, "{steps} steps, noise {noise}: {alarms} false alarms");
-        assert!(alarms + undecided <= 100, "{steps} steps, noise {noise}: {undecided} undecided");
+        assert!(
+            alarms + undecided <= undecided_max,
+            "{steps} steps, noise {noise}: {undecided} undecided"
+        );
     }
 }
 
@@ -111,10 +115,11 @@ fn on_shared_machine(contention: f64, slowdown: f64) -> Comparison {
 
 #[test]
 fn steps_that_vary_together_pass() {
-    for contention in [0.7, 1.0, 1.4] {
+    for contention in [0.7, 1.0, 1.35] {
         let comparison = on_shared_machine(contention, 1.0);
 
-        assert!(comparison.headline.starts_with("NO CHANGE"), "{}", comparison.headline);
+        let expected = if contention > 1.0 { "NO CLEAR CHANGE" } else { "NO CHANGE" };
+        assert!(comparison.headline.starts_with(expected), "{}", comparison.headline);
     }
 }
 
@@ -139,6 +144,38 @@ fn steps_that_are_all_slower_by_more_than_half_do_not_pass() {
     let comparison = on_shared_machine(1.6, 1.0);
 
     assert!(comparison.inconclusive.unwrap().contains("rose from"));
+}
+
+#[test]
+fn a_rise_beyond_all_runs_is_inconclusive_and_one_among_them_is_shown() {
+    let mut machine = Machine::new(3, 0.0);
+    let [baseline @ .., among, beyond] =
+        [0.85, 0.92, 1.0, 1.08, 1.17, 1.15, 1.45].map(|contention| {
+            machine.contention = contention;
+            machine.run(1.0)
+        });
+    let runs: Vec<_> = baseline.iter().map(ComparedRun::Summary).collect();
+
+    let [among, beyond] = [among, beyond].map(|after| {
+        compare_with_runs(&runs, ComparedRun::Summary(&after), "10%".parse().ok()).unwrap()
+    });
+
+    assert!(among.headline.starts_with("NO CLEAR CHANGE: p50 of"), "{}", among.headline);
+    assert!(beyond.headline.starts_with("INCONCLUSIVE: p50 of"), "{}", beyond.headline);
+    for (comparison, rise) in [(among, "(+15 %)"), (beyond, "(+45 %)")] {
+        let text = comparison.in_words();
+        assert!(text.matches(rise).count() > 3, "{text}");
+    }
+}
+
+#[test]
+fn an_unchanged_build_is_not_better() {
+    let mut machine = Machine::new(5, 0.1);
+
+    let all = (0..1_000).map(|_| machine.comparison([1.0; 5], 1.0));
+
+    let better = all.filter(|found| found.headline.starts_with("BETTER")).count();
+    assert!(better <= 5, "{better}");
 }
 
 #[test]
