@@ -37,6 +37,8 @@ const FURTHER_DECLINE_MAX: f64 = 0.08;
 const SLOWDOWN_MAX: f64 = 1.3;
 /// A short trial may overstate the limit up to this multiple without being repeated.
 const OVERSTATED_MAX: f64 = 1.15;
+/// A queue that fills slowly lets short trials overstate the limit by less than this factor.
+const SLOW_LIMIT_RATIO: f64 = 1.5;
 /// A rate counts as the generator's limit after this number of trials could not send it.
 const GENERATOR_TRIALS_MIN: usize = 2;
 /// Extrapolation needs two failures whose overloads differ by more than this factor.
@@ -142,6 +144,16 @@ impl Search {
     /// Short trials are trusted until a long one fails, which shows that they miss something.
     pub(super) fn trusts_short_trials(&self) -> bool {
         !self.trials_with(TrialOutcome::Fails).any(Trial::is_long)
+    }
+
+    /// Whether a long trial has failed far below a rate that has passed. The target then has a limit
+    /// that takes time to show, such as a quota per minute.
+    pub(super) fn has_slow_limit(&self) -> bool {
+        let highest_pass = highest_rate_trial(self.trials_with(TrialOutcome::Holds));
+        highest_pass.is_some_and(|passed| {
+            self.trials_with(TrialOutcome::Fails)
+                .any(|failed| failed.is_long() && passed.rate() > failed.rate() * SLOW_LIMIT_RATIO)
+        })
     }
 
     /// Returns the trusted trial that passed at the highest rate.

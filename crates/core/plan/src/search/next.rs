@@ -16,6 +16,9 @@ const CONFIRMATION_RESOLUTION: f64 = 1.07;
 const GENERATOR_RESOLUTION: f64 = 1.2;
 /// A confirmation run is this many times as long as a long trial.
 const CONFIRMATION_LENGTH: f64 = 4.0;
+/// The seconds of a confirmation run if the limit takes time to show. A quota per minute starts anew
+/// at a time that we do not know, so only two minutes are sure to contain a whole period.
+const SLOW_LIMIT_SECONDS: f64 = 120.0;
 /// The factors by which the rate falls after each consecutive long trial that fails.
 const STEPS_DOWN: [f64; 5] = [1.04, 1.1, 1.2, 1.4, 2.0];
 /// A rate agrees with the extrapolated limit if they differ by less than this fraction.
@@ -277,7 +280,11 @@ impl Search {
     pub(super) fn confirmation_at(&self, rate: f64) -> Order {
         let prolonged = (2.0 * self.iterations_min / rate).ceil().min(PROLONGED_MAX);
         let at_low_rate = (CONFIRMATION_ITERATIONS / rate).ceil().min(CONFIRMATION_PROLONGED_MAX);
-        let measured_s = (CONFIRMATION_LENGTH * self.trial_s).max(prolonged).max(at_low_rate);
+        let for_slow_limit = if self.has_slow_limit() { SLOW_LIMIT_SECONDS } else { 0.0 };
+        let measured_s = (CONFIRMATION_LENGTH * self.trial_s)
+            .max(prolonged)
+            .max(at_low_rate)
+            .max(for_slow_limit);
         Order { measured_s, ..self.trial_at(TrialKind::Long, rate) }
     }
 }

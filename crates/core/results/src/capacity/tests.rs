@@ -324,3 +324,49 @@ fn a_search_tries_and_rests_below_one_iteration_per_second() {
     let last_rest = trials.iter().rfind(|trial| trial.order.kind == TrialKind::Recovery).unwrap();
     assert!(last_rest.order.rate < 0.4, "{last_rest:?}");
 }
+
+/// Returns the capacity that a search reports for a target that refuses all requests beyond 1,200 in
+/// each minute of its clock, which starts at `now`.
+fn capacity_under_quota(mut now: f64) -> f64 {
+    let mut search = Search {
+        start_rate: 10.0,
+        max_rate: 100.0,
+        trial_s: 15.0,
+        warm_up_s: 2.0,
+        iterations_min: 100.0,
+        left_s: 3_600.0,
+        trials: Vec::new(),
+        usual: None,
+    };
+    let template = capacity_of(&Queue::new(4, 90.0, 1).search(0.3, 20.0, 900.0)).trials[0].clone();
+
+    let mut minute = 0.0;
+    let mut used = 0;
+    while let Ok(order) = search.next() {
+        let measured_from = now + order.warm_up_s;
+        let mut trial = Trial { order, requests: 0, failed: 0, ..template.clone() };
+        while now < measured_from + order.measured_s {
+            if now >= minute + 60.0 {
+                (minute, used) = (now - now % 60.0, 0);
+            }
+            used += 1;
+            trial.requests += u64::from(now >= measured_from);
+            trial.failed += u64::from(now >= measured_from && used > 1_200);
+            now += order.rate.recip();
+        }
+
+        let holds = trial.failed * 100 < trial.requests;
+        trial.outcome = if holds { TrialOutcome::Holds } else { TrialOutcome::Fails };
+        search.trials.push(trial);
+    }
+    search.bounds().passing.map_or(0.0, |bound| bound.rate)
+}
+
+#[test]
+fn a_quota_per_minute_is_not_exceeded_whenever_its_minutes_begin() {
+    for offset in (0..60).step_by(3) {
+        let capacity = capacity_under_quota(f64::from(offset));
+
+        assert!(capacity > 0.0 && capacity <= 20.0, "{offset} s: {capacity}");
+    }
+}
