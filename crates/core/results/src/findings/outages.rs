@@ -13,6 +13,7 @@ use hyperscale_model::Outcome;
 use super::rises::{DEVIATIONS_MIN, Subject};
 use super::samples::{Sample, merge_samples, samples_by_step, with_total_samples};
 use crate::number::millis;
+use crate::period::PeriodStats;
 use crate::result::{JobResult, SeriesPoint};
 use crate::statistics::{median, share_rise};
 
@@ -167,6 +168,9 @@ impl<'a> History<'a> {
         let kind = if without_response * 2 > failures {
             let is_overload =
                 previous.is_some_and(|sample| self.has_climbed(sample, first.slowest()));
+            if !is_overload && !self.was_silent(&(first.point.at_ms..end_ms), run) {
+                return None;
+            }
             if is_overload { OutageKind::Overload } else { OutageKind::NoResponse }
         } else if (self.unavailable_count(&requests) + without_response) * 2 > failures {
             OutageKind::Errors
@@ -295,11 +299,8 @@ impl<'a> History<'a> {
         let has_own_delay = affected.iter().any(|sample| {
             sample.stats.retries > 0 || !sample.point.stats.lag.above(half.into()).is_empty()
         });
-        let inner = self.due_between(time_ms.start + MARGIN_MS, time_ms.end);
-        let has_response = inner.iter().any(|sample| {
-            sample.stats.outcomes.ended() > sample.stats.outcomes[Outcome::Timeout]
-                && sample.point.end_ms() + millis(sample.fastest()) + MARGIN_MS < time_ms.end
-        });
+        let has_response = !self.was_silent(&time_ms, affected);
+
         // A target that remains slow afterwards has slowed down, and did not hang.
         let later = self.due_between(time_ms.end, u64::MAX);
         let next_success = later.iter().find(|sample| sample.successes() > 0);
@@ -324,6 +325,31 @@ impl<'a> History<'a> {
             requests: merge_samples(affected),
             kind: OutageKind::NoResponse,
         })
+    }
+
+    /// Whether no response arrived in a time, and the `waiting` requests were not receiving one.
+    fn was_silent(&self, time_ms: &Range<u64>, waiting: &[Sample<'_>]) -> bool {
+        // The result's own series counts each request when it has ended.
+        let inner_ms = time_ms.start + MARGIN_MS..time_ms.end.saturating_sub(MARGIN_MS);
+        let points = PeriodStats::between(&self.result.series, inner_ms.start, inner_ms.end);
+        let inner = points.iter().filter(|point| point.end_ms() <= inner_ms.end);
+        let mut steps = inner.flat_map(|point| point.stats.steps_and_parts());
+        let has_response = steps.any(|(index, part, step)| {
+            let is_own = self.subject == Subject::All
+                || self.subject == Subject::Step(index, part.map(str::to_owned));
+            let outcomes = &step.outcomes;
+            is_own && outcomes.ended() > outcomes[Outcome::Timeout] + outcomes[Outcome::Connect]
+        });
+
+        // If the first byte came early, the request may have spent its time on a long transfer.
+        let was_receiving = |sample: &Sample<'_>| {
+            let (.., first_byte) = sample.stats.first_byte.sum_min_max();
+            !sample.stats.first_byte.is_empty()
+                && sample.stats.unanswered() == 0
+                && first_byte.duration() < sample.slowest() / 2
+        };
+        !has_response
+            && !waiting.iter().max_by_key(|sample| sample.slowest()).is_some_and(was_receiving)
     }
 
     /// Whether a step timed out in the `affected` samples, or took at least `wait` although it is

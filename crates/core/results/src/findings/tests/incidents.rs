@@ -1,6 +1,8 @@
 //! Tests of outages, fast failures, worker limits, and a busy generator.
 
-use hyperscale_metrics::Account;
+use std::time::Duration;
+
+use hyperscale_metrics::{Account, Stats};
 
 use super::{add_lag, findings, run, series_of, steady};
 use crate::findings::target_metrics::MetricChange;
@@ -52,6 +54,49 @@ fn timeouts_until_the_end_are_an_outage_without_recovery() {
     assert_eq!(findings(&result), [expected]);
 }
 
+/// The findings of a run whose series has each request at the time when it was due. The slowest
+/// request of each second decides when its responses arrive.
+fn findings_with_late_responses(mut result: JobResult) -> Vec<String> {
+    let by_due = result.series.clone();
+    result.series.iter_mut().for_each(|point| point.stats = Stats::default());
+    for (second, due) in by_due.iter().enumerate() {
+        let end = second + usize::try_from(due.stats.latency().max().as_secs()).unwrap();
+        if let Some(point) = result.series.get_mut(end) {
+            point.stats.merge(&due.stats);
+        }
+    }
+    crate::findings::findings(&result, &by_due)
+}
+
+#[test]
+fn a_queue_that_moves_is_no_outage() {
+    // While the requests of second 10 wait, those of second 8 are answered.
+    let result = responding(|second| match second {
+        8 => ("", 5_000),
+        10..18 => ("", (18 - second) * 1_000),
+        _ => ("", 50),
+    });
+
+    let found = findings_with_late_responses(result).join(" ");
+
+    assert!(!found.contains("Outage at +00:10"), "{found}");
+}
+
+#[test]
+fn a_long_transfer_is_no_outage() {
+    let mut result = responding(|second| match second {
+        10..18 => ("", (18 - second) * 1_000),
+        _ => ("", 50),
+    });
+    for (_, step) in result.series.iter_mut().flat_map(|point| &mut point.stats.steps) {
+        step.first_byte.record_many(Duration::from_millis(20).into(), 20);
+    }
+
+    let found = findings_with_late_responses(result).join(" ");
+
+    assert!(!found.contains("Outage"), "{found}");
+}
+
 const HANG: &str = "Outage at +00:10: the target stopped responding to `browse/list`. \
                     The target recovered at +00:18.";
 
@@ -64,7 +109,7 @@ fn a_hang_ends_when_its_responses_arrive() {
             _ => ("", 50),
         });
 
-        assert_eq!(findings(&result), [HANG]);
+        assert_eq!(findings_with_late_responses(result), [HANG]);
     }
 }
 
@@ -80,7 +125,7 @@ fn a_stall_of_looping_vus_is_an_outage() {
     account.stalls = vec![StallView { from_ms: 10_500, to_ms: 18_000 }];
     result.summary.account = vec![account];
 
-    assert_eq!(findings(&result), [HANG]);
+    assert_eq!(findings_with_late_responses(result), [HANG]);
 }
 
 #[test]
