@@ -116,6 +116,12 @@ impl UserClass {
     pub(crate) fn count_stuck(&self, time: Duration, warning: &str) {
         let run = &self.run;
         run.record(Some(counter(run, STUCK_TASKS, ("workflow", &run.workflow().name))), 1.0);
+        self.count_delay(time, warning);
+    }
+
+    /// Counts the time for which a task has just waited outside of any request as missing load.
+    pub(crate) fn count_delay(&self, time: Duration, warning: &str) {
+        let run = &self.run;
         if run.workflow().load.kind() == LoadKind::Looping
             && let Some(since) = clock::now().checked_sub(time)
         {

@@ -67,6 +67,8 @@ pub(crate) enum FromPython<'a> {
     Ended,
     /// A task was interrupted during an overdue wait that no request covers.
     Stuck(Duration, Cow<'a, str>),
+    /// A task has gone on after such a wait.
+    Delayed(Duration, Cow<'a, str>),
 }
 
 /// How a user has ended.
@@ -173,6 +175,7 @@ impl<'a> Reader<'a> {
             14 => FromPython::Unfit(self.text()),
             15 => FromPython::Ended,
             16 => FromPython::Stuck(self.time()??, self.text()),
+            17 => FromPython::Delayed(self.time()??, self.text()),
             _ => return None,
         })
     }
@@ -272,19 +275,19 @@ mod tests {
 
     #[test]
     fn any_payload_is_read_or_refused_and_only_when_it_is_complete() {
-        let (mut random, mut valid) = (SplitMix::new(1), [0; 18]);
+        let (mut random, mut valid) = (SplitMix::new(1), [0; 19]);
         for case in 0..100_000_usize {
             // Mostly zeros, so that the lengths inside are often small.
             let mut byte =
                 || if random.chance(0.9) { 0 } else { random.next_u64().to_le_bytes()[0] };
             let payload: Vec<u8> = (0..case % 91).map(|_| byte()).collect();
-            let kind = [u8::try_from(case % 18).unwrap()];
+            let kind = [u8::try_from(case % 19).unwrap()];
             let bytes = [&length(payload.len())[..], &kind, &[7, 0, 0, 0], &payload].concat();
             assert!(read(&bytes[..bytes.len() - 1]).is_none());
             let (size, number, frame) = read(&bytes).unwrap();
             assert_eq!((size, number), (bytes.len(), 7));
-            valid[case % 18] += u32::from(frame.is_some());
+            valid[case % 19] += u32::from(frame.is_some());
         }
-        assert!(valid[..17].iter().all(|count| *count > 100) && valid[17] == 0, "{valid:?}");
+        assert!(valid[..18].iter().all(|count| *count > 100) && valid[18] == 0, "{valid:?}");
     }
 }

@@ -180,6 +180,9 @@ impl PythonHost {
             FromPython::Stuck(time, text) => {
                 self.with_class(number, |class| class.count_stuck(time, &text))
             }
+            FromPython::Delayed(time, text) => {
+                self.with_class(number, |class| class.count_delay(time, &text))
+            }
             FromPython::Warning(text) => self.with_class(number, |class| class.warn(&text)),
 
             FromPython::Pong { now, idle } => self.on_pong(number, ClockReading { now, idle }),

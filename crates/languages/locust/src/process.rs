@@ -25,7 +25,8 @@ macro_rules! modules {
 const DIRECTORY_PREFIX: &str = "hyperscale-python-";
 const PACKAGE: &str = "hyperscale_host";
 const MODULES: &[(&str, &str)] = modules!(
-    "__init__" "boot" "client" "config_files" "coordinator" "dependencies" "description" "direct"
+    "__init__" "blocking" "boot" "client" "config_files" "coordinator" "dependencies" "description"
+    "direct"
     "director" "environments" "errors" "failures" "fast_path" "first" "fork_hazards" "fork_server"
     "frames" "guard" "install" "job" "keyboard" "link" "options" "own_verdict" "package" "patches"
     "planned_shape" "post" "python_clients" "recording" "responses" "runners" "schedule"

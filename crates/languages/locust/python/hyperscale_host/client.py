@@ -106,7 +106,7 @@ class Client:
             seat.note_request()
         seconds, ending, status, head_bytes, body_bytes = frames.RESPONSE_FIELDS.unpack_from(reply)
         call.milliseconds += seconds * 1000
-        seat.note_progress(ending == frames.COMPLETE)
+        seat.note_progress(ending == frames.COMPLETE, seconds)
         body_at = frames.RESPONSE_FIELDS.size + head_bytes
         head, body = reply[body_at - head_bytes : body_at], reply[body_at : body_at + body_bytes]
         if ending == frames.COMPLETE:

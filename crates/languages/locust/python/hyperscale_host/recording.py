@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 import socket
 import ssl
@@ -202,7 +203,9 @@ def send_sample(
     call: Call | None,
 ) -> None:
     if seat:
-        seat.note_progress(outcome == b"ok")
+        # A request without a response time may have taken all the time since the last one.
+        seconds, *_ = figures
+        seat.note_progress(outcome == b"ok", math.inf if math.isnan(seconds) else seconds)
         seat.note_request()
 
     *_, retries = figures

@@ -268,6 +268,7 @@ class UserHost(Role):
 
     def on_ping(self, _: int, payload: bytes) -> None:
         self.link.pong()
+        self.users.inspect_tasks()
         self.timeline.advance_to(*frames.SECONDS.unpack(payload))
         if self.timeline.now and self.timeline.is_complete(self.is_reached):
             gevent.spawn(self.follow)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import logging
-import traceback
 from collections import defaultdict, deque
 from collections.abc import Callable
 from time import monotonic
@@ -20,10 +19,9 @@ from locust.runners import STATE_CLEANUP, logger
 from locust.user.task import LOCUST_STATE_STOPPING, DefaultTaskSet, TaskSet
 
 from . import errors, frames
+from .blocking import INSPECTION_S, STUCK_S, Blocking, blocked_at, habits
 from .link import Link
 
-# A wait is overdue after this time, if it has also taken twice as long as any other of its class.
-STUCK_S = 1.0
 # A constructor waits this long for the users that Locust would have created before it.
 TURN_WAIT_S = 0.5
 REPORTED = "_hyperscale_is_reported"
@@ -36,7 +34,7 @@ class Seat:
 
     __slots__ = (
         "number kind user greenlet waiter has_grant is_in_task is_killed is_gone has_cut_call "
-        "is_dismissed has_sent calls spawned active_at"
+        "is_dismissed has_sent calls spawned active_at blocking"
     ).split()
 
     def __init__(self, number: int, kind: str) -> None:
@@ -56,25 +54,27 @@ class Seat:
         # Calls of the greenlets that it has spawned, which can outlive it.
         self.spawned: list[Any] = []
         self.active_at = monotonic()
+        self.blocking = Blocking()
 
     def note_request(self) -> None:
         if self.has_sent is False and self.is_in_task:
             self.has_sent = True
 
-    def note_progress(self, is_normal: bool) -> None:
+    def note_progress(self, is_normal: bool, response_seconds: float = 0) -> None:
         before, self.active_at = self.active_at, monotonic()
+        if self.blocking.seconds:
+            self.blocking.end_wait(self.kind, self.active_at - before - response_seconds)
         if self.active_at - before > longest_waits[self.kind] and is_normal and self.is_in_task:
             longest_waits[self.kind] = self.active_at - before
 
     def overdue_wait(self) -> str | None:
         """A call of an own client that never returns fires no event, so only its task shows it."""
-        frame, limit = self.greenlet.gr_frame, max(STUCK_S, 2 * longest_waits[self.kind])
-        if not (frame and self.is_in_task and monotonic() - self.active_at > limit) or self.spawned:
+        limit = max(STUCK_S, 2 * longest_waits[self.kind])
+        if not (self.is_in_task and monotonic() - self.active_at > limit) or self.spawned:
             return None
-        stack = list(traceback.walk_stack(frame))
-        if any(it.f_code.co_name in ("sleep", "send_counted", "request_counted") for it, _ in stack):
+        where = blocked_at(self.greenlet)
+        if where is None:
             return None
-        where = errors.place(stack)
         return f"a task was stuck{where} when its user stopped; for thresholds, that is an unanswered request"
 
     def is_working_beside(self, greenlet: Any) -> bool:
@@ -126,6 +126,7 @@ class Users:
         self.allows_stop_test = False
         # Set if the process has missed messages of the master. Its users may then stop for lack of data.
         self.lacks_messages = False
+        self.next_inspection = 0.0
         link.handlers.update({frames.START: self.on_start, frames.GRANT: self.on_grant})
         environment.events.user_error.add_listener(self.on_error)
         self.patch_tasks()
@@ -247,6 +248,24 @@ class Users:
         if not seat.has_cut_call:
             self.link.send(frames.STUCK, seat.number, frames.SECONDS.pack(waited) + frames.text(warning))
 
+    def inspect_tasks(self) -> None:
+        """Looks at the tasks that have not made progress lately. It may be called more often than needed."""
+        now = monotonic()
+        if now < self.next_inspection:
+            return
+        self.next_inspection = max(self.next_inspection + INSPECTION_S, now)
+
+        for seat in self.seats.values():
+            # The engine itself counts the time of `on_start`.
+            is_waiting = seat.is_in_task and now - seat.active_at > INSPECTION_S and seat.has_sent is not None
+            if is_waiting and not (seat.calls or seat.spawned):
+                seat.blocking.inspect(seat.greenlet)
+
+    def report_delay(self, seat: Seat) -> None:
+        blocking, seat.blocking = seat.blocking, Blocking()
+        warning = f"a task was stuck{blocking.place}, outside of any request that it reports"
+        self.link.send(frames.DELAYED, seat.number, frames.SECONDS.pack(blocking.stuck_seconds) + frames.text(warning))
+
     def patch_tasks(self) -> None:
         send, pack = self.link.send, frames.SECONDS.pack
         run, execute = TaskSet.run, TaskSet.execute_next_task
@@ -284,8 +303,12 @@ class Users:
             try:
                 execute(tasks)  # type: ignore[no-untyped-call]
                 seat.note_progress(True)
+                habits[seat.kind].tasks += 1
             finally:
                 seat.has_grant = seat.is_in_task = False
+                seat.blocking.seconds = 0.0
+                if seat.blocking.stuck_seconds:
+                    self.report_delay(seat)
 
         def sleep(tasks: Any, seconds: float) -> None:
             seat = getattr(tasks._user, "_hyperscale_seat", None)

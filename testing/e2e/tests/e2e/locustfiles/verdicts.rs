@@ -54,6 +54,25 @@ fn users_that_stop_for_lack_of_data_do_not_fill_a_rate() {
 
 #[needs("locust")]
 #[test]
+fn a_task_that_is_blocked_outside_of_its_requests_is_missing_load_but_one_that_sleeps_is_not() {
+    let (world, target) = (World::new(), Recorder::start());
+    for (wait, exit_code) in [("gevent.event.Event().wait(3)", 115), ("time.sleep(3)", 0)] {
+        let code = task(&format!(
+            "next(TURNS) in (40, 41) and {wait}; self.client.get('/'); time.sleep(0.05)"
+        ));
+        write(&world, &(code + "import itertools\nTURNS = itertools.count()"));
+
+        let (ended, summary) = run(&world, "run FILE -u 2 -d 6s --cores 1", &target.url);
+
+        ended.expect(exit_code);
+        let stuck = missing(&summary["account"][0], "task_stuck");
+        assert_eq!(stuck > 4.0, exit_code == 115, "{ended}");
+        assert_eq!(ended.stdout.contains("stuck at locustfile.py:5"), exit_code == 115, "{ended}");
+    }
+}
+
+#[needs("locust")]
+#[test]
 fn users_that_wait_for_data_are_missing_load() {
     let (world, target) = (World::new(), Recorder::start());
     let code = task("with ACCOUNT: self.client.get('/'); time.sleep(99)");
