@@ -138,7 +138,7 @@ impl LoadCause {
             Self::Stalled => (
                 Target,
                 "the target stopped responding",
-                "see the slowest requests; if they are meant to be slow, run for longer",
+                "see the target's logs; if a step is meant to be slow, allow that with a threshold on the step",
             ),
             Self::TaskStuck => {
                 (Target, "tasks of a locustfile were stuck", "check what the tasks are waiting for")

@@ -84,7 +84,10 @@ pub use fixed::Fixed;
 pub use histogram::{Histogram, InvalidHistogram, SparseHistogram};
 pub use job_errors::JobErrors;
 pub use load_counts::{BRIEF_WAITS_COUNT_FROM, Leftover, LoadCounts, vu_micros};
-pub use long_waits::{IntervalWaits, LongWaits, WaitEnd, WaitKind, WaitSource};
+pub use long_waits::{
+    CoreWaits, IntervalWaits, LONG_WAIT, LongWaits, Neighbors, RequestName, RequestOrder, Severity,
+    VuWaits, WAIT_MIN, WaitEnd, WaitKind, WaitLadder, WaitSource,
+};
 pub use merge::Merge;
 pub use metric::{BuiltIn, Definition, FlowMetric, MetricKind, Source, Unit};
 pub use names::{CheckIndex, CheckName, Names, StepIndex, StepName, series_of_script};

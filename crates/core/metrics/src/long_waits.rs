@@ -1,15 +1,21 @@
-//! The periods in which VUs waited long, from which the gate finds stalls.
+//! The periods in which VUs waited long, from which the gate estimates what users would have seen.
 //!
 //! Whether a wait was overdue is known only at the end of the job, so cores report all long ones.
 //! A slow target causes millions of them. They are therefore counted on a grid of job time, which
 //! becomes coarser as needed, and still gives the exact waiting time in each of its intervals.
 
+mod ladder;
+mod neighbors;
+
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::ladder::{LONG_WAIT, WAIT_MIN, WaitLadder};
+pub use self::neighbors::{CoreWaits, Neighbors, RequestName, RequestOrder, Severity, VuWaits};
 use crate::StepIndex;
 
 /// The length of an interval until the grid is coarsened.
@@ -25,13 +31,26 @@ const DOUBLINGS_MAX: u8 = 32;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum WaitEnd {
-    /// A response arrived, or the VU was no longer blocked.
+    /// The call succeeded, or the VU was no longer blocked.
     Answered,
+    /// The response was an error.
+    Failed,
+    /// The call failed more quickly than the VU's previous call had succeeded. The wait is that of
+    /// the previous call, since a slow target gets few requests even if it refuses some at once.
+    FailedAtOnce,
     /// The call timed out, or its connection failed.
     Unanswered,
     /// A stop interrupted the VU. Also any variant that only a later release knows.
     #[serde(other)]
     Interrupted,
+}
+
+impl WaitEnd {
+    /// Whether the call counts as a failed request.
+    #[must_use]
+    pub const fn is_failure(self) -> bool {
+        matches!(self, Self::Failed | Self::FailedAtOnce | Self::Unanswered)
+    }
 }
 
 /// What a VU has waited for. The default means that it was blocked outside of any call.
@@ -52,7 +71,7 @@ pub struct WaitKind {
     pub source: WaitSource,
     /// How they ended.
     pub end: WaitEnd,
-    /// Their length, rounded down to a power of two.
+    /// Their length, as [`WaitLadder::rounded_ms`] gives it.
     pub at_least_ms: u64,
 }
 
@@ -63,13 +82,17 @@ struct Changes {
     ended: u64,
     /// The sum of the job times of the ends, minus that of the beginnings.
     net_ms: i64,
+    /// The neighbors of the waits that began.
+    #[serde(default, skip_serializing_if = "Neighbors::is_empty")]
+    neighbors: Neighbors,
 }
 
 impl Changes {
-    const fn add(&mut self, other: Self) {
+    fn add(&mut self, other: Self) {
         self.begun = self.begun.saturating_add(other.begun);
         self.ended = self.ended.saturating_add(other.ended);
         self.net_ms = self.net_ms.saturating_add(other.net_ms);
+        self.neighbors += other.neighbors;
     }
 }
 
@@ -80,6 +103,8 @@ pub struct IntervalWaits {
     pub continued: f64,
     /// The number of waits that began.
     pub begun: u64,
+    /// The number of waits that ended.
+    pub ended: u64,
     /// The time that all VUs together have waited.
     pub vu_seconds: f64,
 }
@@ -101,16 +126,15 @@ impl LongWaits {
         self.changes.is_empty()
     }
 
-    /// Counts the wait of one VU between two job times.
-    pub fn record(&mut self, source: WaitSource, end: WaitEnd, from: Duration, to: Duration) {
-        let from_ms = millis(from);
-        let to_ms = millis(to);
-        let Some(exponent) = to_ms.saturating_sub(from_ms).checked_ilog2() else { return };
+    /// Counts the wait of one VU in a range of job time.
+    pub fn record(&mut self, kind: WaitKind, time: Range<Duration>, neighbors: Neighbors) {
+        let from_ms = millis(time.start);
+        let to_ms = millis(time.end);
 
         let interval_ms = self.interval_ms();
-        let intervals = self.intervals_of(WaitKind { source, end, at_least_ms: 1 << exponent });
-        let beginning = Changes { begun: 1, ended: 0, net_ms: -from_ms.cast_signed() };
-        let ending = Changes { begun: 0, ended: 1, net_ms: to_ms.cast_signed() };
+        let intervals = self.intervals_of(kind);
+        let beginning = Changes { begun: 1, ended: 0, net_ms: -from_ms.cast_signed(), neighbors };
+        let ending = Changes { ended: 1, net_ms: to_ms.cast_signed(), ..Changes::default() };
         intervals.entry(from_ms / interval_ms).or_default().add(beginning);
         intervals.entry(to_ms / interval_ms).or_default().add(ending);
     }
@@ -156,6 +180,17 @@ impl LongWaits {
         self.changes.keys()
     }
 
+    /// The number of waits of a kind that began in the selected intervals, and their neighbors.
+    pub fn begun(&self, kind: &WaitKind, is_selected: impl Fn(usize) -> bool) -> (u64, Neighbors) {
+        let mut sum = Changes::default();
+        for (number, changes) in self.changes.get(kind).into_iter().flatten() {
+            if usize::try_from(*number).is_ok_and(&is_selected) {
+                sum.add(*changes);
+            }
+        }
+        (sum.begun, sum.neighbors)
+    }
+
     /// The selected waits in each interval, from job time zero on. The iterator has no end.
     #[expect(clippy::cast_precision_loss, reason = "milliseconds stay below 2^53")]
     pub fn over_time(
@@ -182,7 +217,8 @@ impl LongWaits {
             let crossing_end = open * (start_ms + interval_ms);
 
             let waited_ms = changes.net_ms as f64 + crossing_end - crossing_start;
-            IntervalWaits { continued, begun: changes.begun, vu_seconds: waited_ms / 1e3 }
+            let Changes { begun, ended, .. } = changes;
+            IntervalWaits { continued, begun, ended, vu_seconds: waited_ms / 1e3 }
         })
     }
 
@@ -226,7 +262,8 @@ mod tests {
     fn one_wait(source: WaitSource, from_ms: u64, to_ms: u64) -> LongWaits {
         let mut waits = LongWaits::default();
         let [from, to] = [from_ms, to_ms].map(Duration::from_millis);
-        waits.record(source, WaitEnd::Answered, from, to);
+        let kind = WaitKind { source, end: WaitEnd::Answered, at_least_ms: 128 };
+        waits.record(kind, from..to, Neighbors::default());
         waits
     }
 

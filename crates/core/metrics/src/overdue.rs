@@ -21,8 +21,8 @@ use crate::ordinary_duration::{SuccessTimes, ordinary_duration};
 use crate::series::{AllSeries, merge_series, sparse_series, subtract_series};
 use crate::stats::entry;
 use crate::{
-    BuiltIn, CheckIndex, Comparison, Fixed, Histogram, Merge, Names, PartKey, SeriesKey,
-    SparseHistogram, Stats, StepIndex, StepStats, Threshold, Unit, Values,
+    BuiltIn, CheckIndex, Histogram, Merge, Names, PartKey, SeriesKey, SparseHistogram, Stats,
+    StepIndex, StepStats, Threshold, Values,
 };
 
 /// Minimum ordinary duration of a step without a successful request.
@@ -349,16 +349,8 @@ fn lowest_latency_limit(thresholds: &[Threshold], names: Names<'_>, step: StepIn
 
 /// The lowest upper time limit among the thresholds that apply, or else [`Duration::MAX`].
 fn lowest_limit(thresholds: &[Threshold], applies: impl Fn(&Threshold) -> bool) -> Duration {
-    let mut lowest = Duration::MAX;
-    for threshold in thresholds {
-        let is_upper_time_limit = matches!(threshold.op, Comparison::Less | Comparison::LessEqual)
-            && threshold.unit == Unit::SECONDS
-            && threshold.aggregate != crate::Aggregate::Deviation;
-        if is_upper_time_limit && applies(threshold) {
-            lowest = lowest.min(Fixed::new(threshold.value).duration());
-        }
-    }
-    lowest
+    let applying = thresholds.iter().filter(|threshold| applies(threshold));
+    applying.filter_map(Threshold::time_limit).min().unwrap_or(Duration::MAX)
 }
 
 /// The ordinary duration for steps without a success, which is borrowed from the slowest step.

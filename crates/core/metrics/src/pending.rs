@@ -43,6 +43,13 @@ impl PendingRequests {
         self.0.truncate(ENTRIES_MAX);
     }
 
+    /// The number of requests, and the age of the youngest.
+    #[must_use]
+    pub fn count_and_youngest(&self) -> (u32, Duration) {
+        let youngest = self.0.iter().map(|((_, millis), _)| *millis).min().unwrap_or(0);
+        (self.0.iter().map(|(_, count)| *count).sum(), Duration::from_millis(youngest.into()))
+    }
+
     /// Records the selected ages as latencies, as if those requests ended now.
     pub fn add_to_latencies(
         &self,

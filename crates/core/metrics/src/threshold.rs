@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{BuiltIn, MetricKind, Unit};
+use crate::{BuiltIn, Fixed, MetricKind, Unit};
 
 /// A condition over the merged values of a metric.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -130,6 +130,15 @@ pub enum Comparison {
 }
 
 impl Threshold {
+    /// The limit, if the threshold requires a time to stay below it.
+    #[must_use]
+    pub fn time_limit(&self) -> Option<Duration> {
+        let is_upper_time_limit = matches!(self.op, Comparison::Less | Comparison::LessEqual)
+            && self.unit == Unit::SECONDS
+            && self.aggregate != Aggregate::Deviation;
+        is_upper_time_limit.then(|| Fixed::new(self.value).duration())
+    }
+
     /// A condition on a built-in metric of the whole job.
     #[must_use]
     pub fn of(

@@ -66,7 +66,6 @@ mod result;
 #[cfg(test)]
 mod sample;
 mod saturation;
-mod stalls;
 mod standard_metrics;
 mod statistics;
 mod status;
@@ -79,6 +78,7 @@ mod tool_exit;
 mod totals;
 mod verdict;
 mod views;
+mod waits;
 mod warmup;
 mod worker_statistics;
 mod workers;
@@ -117,7 +117,6 @@ pub use crate::number::{millis, nine_digits};
 pub use crate::period::PeriodStats;
 pub use crate::result::{EventRecord, JobResult, RESULT_FORMAT, SeriesPoint};
 pub use crate::saturation::GeneratorSaturation;
-pub use crate::stalls::StallEvidence;
 pub use crate::standard_metrics::is_standard_metric;
 pub use crate::statistics::{count_rise, share_rise};
 pub use crate::status::RunStatus;
@@ -132,11 +131,14 @@ pub use crate::threshold::{
 };
 pub use crate::totals::{Latency, MetricSummary, Totals};
 pub use crate::verdict::assessment::{Assessment, Doubt};
+pub use crate::verdict::estimate::Estimate;
 pub use crate::verdict::evidence::{DatacenterLoad, Evidence};
 pub use crate::verdict::failures::UnjudgedFailures;
 pub use crate::verdict::load::{SentLoad, VuStalls};
 pub use crate::verdict::{max_missing, verdict};
 pub use crate::views::{DatacenterFigures, GapView, RowsView, rows_views};
+pub use crate::waits::{Hang, RunWaits};
+pub use crate::warmup::Coverage;
 pub use crate::worker_statistics::{JobNames, WorkerFindings, WorkerStatistics};
 pub use crate::workers::WorkerSummary;
 

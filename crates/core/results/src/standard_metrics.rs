@@ -1,6 +1,6 @@
 //! Tells the standard metrics from custom ones, whose names may begin in the same way.
 
-use hyperscale_metrics::BuiltIn;
+use hyperscale_metrics::{BuiltIn, Threshold};
 use hyperscale_plan::{FlowMetric, Plan};
 
 const SCRIPT_FAILURE_RATE: &str = "http_req_failed";
@@ -44,6 +44,25 @@ pub(crate) fn is_script_request_metric(name: &str) -> bool {
 
 pub(crate) fn is_script_failure_rate(name: &str) -> bool {
     without_tags(name) == SCRIPT_FAILURE_RATE
+}
+
+/// Whether a threshold is on a time that includes the wait for the target's response.
+pub(crate) fn is_response_time(threshold: &Threshold) -> bool {
+    use BuiltIn::{FirstByte, Latency, ServiceTime};
+
+    matches!(BuiltIn::named(&threshold.metric), Some(Latency | ServiceTime | FirstByte))
+        || matches!(without_tags(&threshold.metric), "http_req_duration" | "http_req_waiting")
+}
+
+/// Whether a threshold singles out some of the requests of its workflows.
+pub(crate) fn selects_some_requests(threshold: &Threshold) -> bool {
+    let Threshold { metric, filter, .. } = threshold;
+    let script_tags = metric.split_once('{').map_or("", |(_, tags)| tags);
+    let has_narrow_tag = script_tags
+        .split(',')
+        .filter_map(|tag| tag.split_once(':'))
+        .any(|(name, _)| !matches!(name.trim(), "scenario" | "expected_response" | "status"));
+    has_narrow_tag || !filter.step.is_empty() || !filter.tags.is_empty()
 }
 
 /// Removes the tags from the name of a submetric, such as `http_reqs{status:200}`.

@@ -1,10 +1,12 @@
 //! The verdict of a job. It is decided only here; outputs just display it.
 //!
 //! First, `evidence` evaluates each threshold. It asks `load` whether the threshold's scope got its
-//! planned load, and `worst_case` whether requests of unknown outcome could change the result.
+//! planned load, `worst_case` whether requests of unknown outcome could change the result, and
+//! `estimate` whether the requests that waiting VUs did not send would have changed it.
 //! Then [`verdict`] combines the thresholds with the planned and actual load of the whole job.
 
 pub(crate) mod assessment;
+pub(crate) mod estimate;
 pub(crate) mod evidence;
 pub(crate) mod failures;
 pub(crate) mod load;

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use hyperscale_metrics::BuiltIn;
+use hyperscale_metrics::{
+    BuiltIn, DatacenterMetrics, SparseHistogram, Threshold, evaluate, read_metric,
+};
+use hyperscale_plan::Plan;
 
 use crate::idle::IdleView;
 use crate::number::millis;
@@ -12,6 +15,50 @@ use crate::step_summary::times_of;
 use crate::summary::{AfterWarmup, checks_of, steps_of, totals_of};
 use crate::timeline::{Lifecycle, replace_rates};
 use crate::totals::{Latency, MetricSummary};
+
+/// The data that a threshold has in a period.
+#[derive(Debug, Clone, Copy)]
+pub struct Coverage {
+    has_value: bool,
+    /// Zero for a counter or a gauge.
+    samples: u64,
+    /// The requests of all steps.
+    requests: u64,
+}
+
+impl Coverage {
+    /// `scopes` are the metrics of the period, whose length is `over`.
+    #[must_use]
+    pub fn of(
+        threshold: &Threshold,
+        plan: &Plan,
+        scopes: &[DatacenterMetrics<'_, SparseHistogram>],
+        over: Duration,
+    ) -> Self {
+        // By k6's rules, a threshold has a value even without data.
+        let strict = Threshold { uses_k6_rules: false, ..threshold.clone() };
+        let values = read_metric(&threshold.metric, &threshold.filter, plan.names(), scopes);
+        Self {
+            has_value: evaluate(&strict, plan.names(), scopes, over, true).value.is_some(),
+            samples: values.and_then(|values| values.samples()).unwrap_or(0),
+            requests: scopes.iter().map(|scope| scope.stats.requests()).sum(),
+        }
+    }
+
+    /// Whether this data from after the warm-up is more than a few stragglers.
+    ///
+    /// If most samples lie in the warm-up, the warm-up may simply be long. So the samples must also
+    /// have become much rarer among all requests, as logins do when the last VUs have started.
+    #[must_use]
+    pub fn outlasts_warmup(self, whole_job: Self) -> bool {
+        let early_samples = whole_job.samples.saturating_sub(self.samples);
+        let early_requests = whole_job.requests.saturating_sub(self.requests);
+
+        let is_half_as_frequent = 2 * u128::from(self.samples) * u128::from(early_requests)
+            < u128::from(early_samples) * u128::from(self.requests);
+        self.has_value && !(early_samples >= self.samples && is_half_as_frequent)
+    }
+}
 
 impl AfterWarmup {
     /// The latency of all steps together.
@@ -41,7 +88,7 @@ impl AfterWarmup {
             return None;
         }
 
-        let scope = hyperscale_metrics::DatacenterMetrics { datacenter: "", stats, vus: 0 };
+        let scope = DatacenterMetrics { datacenter: "", stats, vus: 0 };
         let mut after_warmup = Self {
             warmup_ms: millis(plan.run.warmup),
             during_ms: (start_ms, end_ms),

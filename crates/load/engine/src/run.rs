@@ -43,6 +43,7 @@ use crate::record::iteration_series::IterationSeries;
 use crate::record::log::TestLog;
 use crate::record::sampler::Sampler;
 use crate::record::tally::Tally;
+use crate::record::waits::EndedWaits;
 use crate::run::load_clock::LoadClock;
 use crate::run::stop::StopState;
 use crate::run::unique_rows::RowDraws;
@@ -151,6 +152,7 @@ impl Run {
         let mut recorder = Recorder::new(plan.steps.len(), plan.checks.len());
         // `samples` is the number of failure examples to keep for each step and cause.
         let examples = RefCell::new(Examples::new(plan.run.samples));
+        let waits = RefCell::new(EndedWaits::new(plan));
 
         // Iteration numbers come from a counter of the whole attempt, or from one of this core.
         // Either counter skips its share of the iterations that earlier attempts have done.
@@ -196,7 +198,7 @@ impl Run {
             series: IterationSeries::new(&work, workflow, &mut recorder),
             recorder: RefCell::new(recorder),
             sampler: None,
-            extras: WindowExtras { examples, ..WindowExtras::default() },
+            extras: WindowExtras { examples, waits, ..WindowExtras::default() },
             tally: RefCell::default(),
             published: RefCell::default(),
             log: TestLog::default(),

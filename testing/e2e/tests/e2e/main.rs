@@ -23,6 +23,7 @@ mod connection_errors;
 mod connections;
 mod conservation;
 mod drawn_work;
+mod estimates;
 mod event_loop;
 mod everyday;
 mod evidence;

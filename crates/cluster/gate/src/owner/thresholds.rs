@@ -7,15 +7,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use hyperscale_metrics::{
-    DatacenterMetrics, LoadCause, SparseHistogram, Stats, ThresholdResult, evaluate,
-};
+use hyperscale_metrics::{DatacenterMetrics, LoadCause, SparseHistogram, Stats, ThresholdResult};
 use hyperscale_model::{EndStatus, PartIndex, WorkflowIndex};
 use hyperscale_plan::{Aggregate, BuiltIn, Comparison, Load, Threshold};
 use hyperscale_results::timeline::{Clock, Lifecycle, Timeline};
 use hyperscale_results::{
-    AccountView, Assessment, Evidence, ThresholdView, UnjudgedFailures, is_request_name_guard,
-    max_missing, threshold_label, workflows_without_requests,
+    AccountView, Assessment, Coverage, Evidence, ThresholdView, UnjudgedFailures,
+    is_request_name_guard, max_missing, threshold_label, workflows_without_requests,
 };
 use hyperscale_wire::{WorkflowReport, WorkflowState};
 
@@ -296,15 +294,17 @@ impl OwnedJob {
         let restricted = Threshold { during: Some((from, to)), ..threshold.clone() };
         let Some(end) = round.end else { return Some(restricted) };
 
-        // At the end, a threshold without data after the warm-up, such as one on a login, is
+        // At the end, a threshold whose requests belong to the warm-up, such as one on a login, is
         // evaluated over the whole job.
-        let probe = Threshold { uses_k6_rules: false, ..restricted.clone() };
-        let times = self.times(&probe, &round.clock, round.elapsed);
-        let has_data = self.with_scopes(&probe, &round.names, times, end.metrics, |scopes| {
-            evaluate(&probe, self.plan.names(), scopes, times.run, true).value.is_some()
-        });
-        let outlasted_warmup = round.clock.has_run_after(from);
-        (has_data && outlasted_warmup).then_some(restricted)
+        let coverage_of = |threshold: &Threshold| {
+            let times = self.times(threshold, &round.clock, round.elapsed);
+            self.with_scopes(threshold, &round.names, times, end.metrics, |scopes| {
+                Coverage::of(threshold, &self.plan, scopes, times.run)
+            })
+        };
+        let outlasts_warmup = round.clock.has_run_after(from)
+            && coverage_of(&restricted).outlasts_warmup(coverage_of(threshold));
+        outlasts_warmup.then_some(restricted)
     }
 
     /// Calls `read` with each datacenter's final metrics in a threshold's period.

@@ -7,10 +7,10 @@ use std::time::Duration;
 use hyperscale_metrics::{
     ChartPoint, DatacenterMetrics, Period, SparseHistogram, Stats, ThresholdResult, evaluate,
 };
-use hyperscale_model::PartIndex;
+use hyperscale_model::{PartIndex, WorkflowIndex};
 use hyperscale_plan::{BuiltIn, DatacenterFilter, Plan, Threshold};
 use hyperscale_results::timeline::Lifecycle;
-use hyperscale_results::{ThresholdView, is_implicit_threshold, threshold_scope};
+use hyperscale_results::{Hang, ThresholdView, is_implicit_threshold, threshold_scope};
 
 use crate::statistics::Statistics;
 
@@ -91,14 +91,52 @@ impl Statistics {
             }
         }
 
+        let has_hang = self.add_requests_lost_in_hangs(plan, times, &mut by_datacenter);
+
         let stats = by_datacenter.iter().map(|(name, stats)| (*name, stats));
         let is_final = false; // The job is running, so more metrics will arrive.
         let scopes = self.scopes(threshold, stats, times, is_final);
         let mut result = evaluate(threshold, plan.names(), &scopes, times.run, is_final);
         // A few VUs that hang never collect many samples, and a maximum cannot recover anyway. A
         // tentative result has too few samples to abort the job.
-        result.is_tentative &= threshold.aggregate != hyperscale_metrics::Aggregate::Max;
+        result.is_tentative &=
+            threshold.aggregate != hyperscale_metrics::Aggregate::Max && !has_hang;
         (!result.passes).then_some(result)
+    }
+
+    /// Adds the requests that VUs would have sent if all VUs of their workflow did not hang. Returns
+    /// whether there is such a workflow.
+    fn add_requests_lost_in_hangs(
+        &self,
+        plan: &Plan,
+        times: Times<'_>,
+        by_datacenter: &mut [(&str, Stats<SparseHistogram>)],
+    ) -> bool {
+        let (from, to) = times.during.unwrap_or((Duration::ZERO, Duration::MAX));
+        let mut has_hang = false;
+
+        for workflow in (0..).map(WorkflowIndex).take(plan.workflows.len()) {
+            let Some(silence) = self.silence_of(workflow) else { continue };
+            let began = times.elapsed.saturating_sub(silence);
+            let in_period = times.elapsed.min(to).saturating_sub(began.max(from));
+
+            let hang = Hang { plan, workflow, silence, in_period, period: times.run };
+            for (_, stats) in &mut *by_datacenter {
+                has_hang |= hang.add_lost_requests(stats);
+            }
+        }
+        has_hang
+    }
+
+    /// The time for which all VUs of a workflow have been waiting for their requests, if they are.
+    fn silence_of(&self, workflow: WorkflowIndex) -> Option<Duration> {
+        let attempts = self.sources.iter().filter(|(id, _)| id.shard.workflow == workflow);
+        let running = attempts.filter(|(_, source)| !source.has_ended && source.vus > 0);
+        let silences = running.map(|(_, source)| {
+            let (waiting, youngest) = source.pending.count_and_youngest();
+            if waiting >= source.vus { youngest } else { Duration::ZERO }
+        });
+        silences.min().filter(|silence| !silence.is_zero())
     }
 
     /// The metrics that a threshold covers: those of its period, or else the `totals` of each part.

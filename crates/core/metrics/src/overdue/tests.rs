@@ -1,7 +1,7 @@
 use hyperscale_model::WorkflowIndex;
 
 use super::*;
-use crate::{Aggregate, CheckName, MetricKind, Recorder, Sample, StepName, Tags};
+use crate::{Aggregate, CheckName, Comparison, MetricKind, Recorder, Sample, StepName, Tags, Unit};
 
 const STEP: StepIndex = StepIndex(0);
 

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use hyperscale_metrics::{Account, BRIEF_WAITS_COUNT_FROM, Shortfall, vu_micros};
+use hyperscale_metrics::{Account, BRIEF_WAITS_COUNT_FROM, LongWaits, Shortfall, vu_micros};
 use hyperscale_model::WorkflowIndex;
 use hyperscale_plan::{Load, LoadKind, PlannedLoad, Slice};
 
@@ -14,7 +14,8 @@ use super::interruptions::Interruption;
 use super::planned;
 use super::runs::Runs;
 use super::skew::SKEW_MIN;
-use crate::{DatacenterLoad, SentLoad, StallEvidence, VuStalls};
+use crate::waits::{RunWaits, WaitEvidence};
+use crate::{DatacenterLoad, SentLoad, VuStalls};
 
 /// One workflow in one datacenter.
 struct RunEvidence<'a> {
@@ -38,12 +39,14 @@ pub(super) fn sent_load(
     let mut datacenters = Vec::new();
     for part in facts.parts.iter().filter(|part| part.role != PartRole::Moved) {
         let mut workflows = Vec::new();
+        let mut waits = Vec::new();
         for run in accounts.runs().filter(|run| run.part == part.index) {
             let requests_per_unit = requests_per_unit(facts, accounts, run.workflow);
             let open_end = planned::open_end(facts, runs, run.workflow);
-            workflows.push(
-                RunEvidence { facts, clock, part, run, requests_per_unit, open_end }.sent_load(),
-            );
+            let (sent, run_waits) =
+                RunEvidence { facts, clock, part, run, requests_per_unit, open_end }.sent_load();
+            workflows.push(sent);
+            waits.push(run_waits);
         }
 
         datacenters.push(DatacenterLoad {
@@ -52,6 +55,7 @@ pub(super) fn sent_load(
             is_left_out: false,
             is_cleanup: part.role == PartRole::Cleanup,
             workflows,
+            waits,
         });
     }
 
@@ -103,7 +107,7 @@ fn requests_per_unit(facts: &Facts<'_>, accounts: &Accounts<'_>, workflow: Workf
 }
 
 impl<'a> RunEvidence<'a> {
-    fn sent_load(&self) -> SentLoad {
+    fn sent_load(&self) -> (SentLoad, RunWaits) {
         let running = self.clock.running(self.run.workflow).unwrap_or_default();
         let (first_start, _) = running;
 
@@ -120,7 +124,7 @@ impl<'a> RunEvidence<'a> {
         self.add_rest(&mut sent);
 
         // Only the whole course of the run shows these two causes, so no worker reports them.
-        self.add_stalls(&mut sent);
+        let waits = self.analyze_waits(&mut sent).unwrap_or_default();
         if self.is_timed() {
             sent.require_rows_until_peak(self.planned().schedule());
         }
@@ -128,7 +132,7 @@ impl<'a> RunEvidence<'a> {
         if self.part.role == PartRole::Cleanup {
             sent.stalls = None; // Its slice stands for no VUs.
         }
-        sent
+        (sent, waits)
     }
 
     const fn planned(&self) -> &'a PlannedLoad<'a> {
@@ -151,13 +155,14 @@ impl<'a> RunEvidence<'a> {
         Shortfall { from, to, ..shortfall }
     }
 
-    fn add_stalls(&self, sent: &mut SentLoad) {
+    fn analyze_waits(&self, sent: &mut SentLoad) -> Option<RunWaits> {
         let measured = self.facts.measured;
-        let Some(waits) = measured.long_waits.get(&self.run.key()) else { return };
-        let Some(stats) = measured.totals.get(&self.run.part) else { return };
+        let no_waits = LongWaits::default();
+        let waits = measured.long_waits.get(&self.run.key()).unwrap_or(&no_waits);
+        let stats = measured.totals.get(&self.run.part)?;
 
         let clock = self.clock;
-        let evidence = StallEvidence {
+        let evidence = WaitEvidence {
             plan: self.facts.plan,
             workflow: self.run.workflow,
             waits,
@@ -166,7 +171,7 @@ impl<'a> RunEvidence<'a> {
             test_time: &|job_time| clock.test.test_time(job_time),
             warmup_end: clock.warmup.map_or(Duration::ZERO, |(_, end)| end),
         };
-        evidence.add_stalls_to(sent);
+        Some(evidence.analyze(sent))
     }
 
     /// The missing load whose time is known, because an attempt has reported it or it lies in an

@@ -8,6 +8,7 @@ use hyperscale_metrics::{LoadCause, Threshold, ThresholdResult};
 use crate::account::percent;
 use crate::format::pluralize;
 use crate::threshold::is_lower_bound;
+use crate::verdict::estimate::Estimate;
 
 /// The reason why a threshold is inconclusive.
 #[derive(Debug, Clone, PartialEq)]
@@ -34,6 +35,8 @@ pub enum Doubt {
     Undelivered(u64),
     /// Up to this number of requests were lost with a worker or a datacenter.
     Unreported(u64),
+    /// It would have failed if waiting VUs had kept sending.
+    Underrepresented(Estimate),
 }
 
 impl fmt::Display for Doubt {
@@ -60,6 +63,7 @@ impl fmt::Display for Doubt {
             Self::Unsent(share) => {
                 write!(f, "the generator could not send {} of its requests", percentage(share))
             }
+            Self::Underrepresented(estimate) => estimate.fmt(f),
             Self::NoRequests => f.write_str("no request was sent in its time range"),
             Self::LeftOut(datacenter) => write!(f, "{datacenter} was left out"),
             Self::Delayed(datacenter) => {

@@ -19,12 +19,14 @@ use crate::threshold::{
     is_implicit_threshold, is_lower_bound, is_request_name_guard, metric_source,
 };
 use crate::verdict::assessment::{Assessment, Doubt};
+use crate::verdict::estimate::{CoveredRun, Measured};
 use crate::verdict::load::{
     Missing, Profile, SentLoad, TimeRange, lowered_peak, missing_at_peak, missing_in_scope,
     while_running,
 };
 use crate::verdict::worst_case::{LostRequests, MetricSamples, Unanswered, covered_steps};
 use crate::verdict::{exceeds, max_missing};
+use crate::waits::RunWaits;
 
 /// The load of a datacenter that the test asked for.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -39,6 +41,8 @@ pub struct DatacenterLoad {
     pub is_cleanup: bool,
     /// The load of each workflow, in the plan's order.
     pub workflows: Vec<SentLoad>,
+    /// For each workflow, the times for which the target kept its VUs waiting.
+    pub waits: Vec<RunWaits>,
 }
 
 /// The data of a finished job that thresholds are evaluated against.
@@ -215,6 +219,7 @@ impl Evaluation<'_> {
             .or_else(|| self.unsent_requests(&steps))
             .or_else(|| self.unanswered_requests(&samples, result))
             .or_else(|| self.unreported_requests(&samples, &profiles))
+            .or_else(|| self.underrepresented_waits(&samples))
             .or_else(|| self.pass_without_requests(&profiles, result));
         // The warning explains why the threshold passes.
         let warning = warning.filter(|_| doubt.is_none());
@@ -300,6 +305,26 @@ impl Evaluation<'_> {
         samples
             .could_fail(lost, unanswered, self.over)
             .then_some(Doubt::Unreported(unreported.ceil() as u64))
+    }
+
+    /// A doubt if the threshold passes only because VUs sent few requests while they waited.
+    fn underrepresented_waits(&self, samples: &MetricSamples<'_>) -> Option<Doubt> {
+        // An implicit threshold makes no claim about what users see.
+        let values = samples.values().filter(|_| !self.is_implicit())?;
+        let during = self.time_range().unwrap_or(TimeRange::WHOLE_TEST);
+        let plan = self.job.plan;
+
+        let mut runs = Vec::new();
+        for datacenter in &self.sent {
+            runs.extend(self.workflows.iter().filter_map(|&index| {
+                let load = &plan.workflows.get(index)?.load;
+                let profile = Profile::new(load, datacenter.workflows.get(index)?);
+                Some(CoveredRun { profile, waits: datacenter.waits.get(index)? })
+            }));
+        }
+
+        let measured = Measured { threshold: self.threshold, plan, values, during };
+        measured.failing_estimate(&runs).map(Doubt::Underrepresented)
     }
 
     /// A doubt if the threshold passes in a time range in which its workflows ran without a

@@ -32,6 +32,10 @@ impl TimeRange {
         self.to - self.from
     }
 
+    pub(crate) fn contains(self, time: Duration) -> bool {
+        (self.from..self.to).contains(&time.as_secs_f64())
+    }
+
     const fn overlap(self, other: Self) -> Self {
         Self { from: self.from.max(other.from), to: self.to.min(other.to) }
     }
@@ -219,10 +223,7 @@ impl<'a> Profile<'a> {
 
     /// The planned load of a range, without what is missing for any cause.
     pub(crate) fn sent_within(&self, range: TimeRange) -> f64 {
-        let overlapping = self.shortfalls.iter().filter(|shortfall| {
-            TimeRange::between(shortfall.from, shortfall.to).overlap(range).length() > 0.0
-        });
-        let missing: f64 = overlapping.map(|shortfall| self.amount_within(shortfall, range)).sum();
+        let missing: f64 = self.shortfalls_within(range).map(|(_, amount)| amount).sum();
         self.planned(range.earlier_by(self.behind)) - missing
     }
 
@@ -231,6 +232,23 @@ impl<'a> Profile<'a> {
         let own =
             self.shortfalls.iter().filter(|shortfall| shortfall.from.as_secs_f64() < range.to);
         own.map(|shortfall| self.amount_within(shortfall, range)).sum()
+    }
+
+    /// The load of a range that is missing for one cause.
+    pub(crate) fn missing_by(&self, cause: LoadCause, range: TimeRange) -> f64 {
+        let of_cause = self.shortfalls_within(range).filter(|(missing, _)| missing.cause == cause);
+        of_cause.map(|(_, amount)| amount).sum()
+    }
+
+    /// The shortfalls that overlap a range, each with its amount in that range.
+    pub(super) fn shortfalls_within(
+        &self,
+        range: TimeRange,
+    ) -> impl Iterator<Item = (&Shortfall, f64)> {
+        let overlapping = self.shortfalls.iter().filter(move |shortfall| {
+            TimeRange::between(shortfall.from, shortfall.to).overlap(range).length() > 0.0
+        });
+        overlapping.map(move |shortfall| (shortfall, self.amount_within(shortfall, range)))
     }
 
     /// The datacenter's share of the whole load.

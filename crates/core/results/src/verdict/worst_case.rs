@@ -136,6 +136,10 @@ impl<'a> MetricSamples<'a> {
         Self { threshold, values, unknown, reported, slowest, additions }
     }
 
+    pub(super) const fn values(&self) -> Option<&Values<Histogram>> {
+        self.values.as_ref()
+    }
+
     pub(super) fn has_data(&self) -> bool {
         self.values.as_ref().is_some_and(|values| values.samples() != Some(0))
     }

@@ -3,7 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::time::Instant;
 
-use hyperscale_metrics::{ErrorTable, Reading, RowBatch};
+use hyperscale_metrics::{CheckIndex, ErrorTable, Reading, RowBatch};
 
 use crate::record::credentials::KnownCredentials;
 use crate::record::examples::Examples;
@@ -13,12 +13,17 @@ use crate::record::slowest::Slowest;
 use crate::record::waits::EndedWaits;
 use crate::record::window::OpenWindow;
 
+/// The checks of one try, each with whether it has passed.
+pub(crate) type CheckResults = Vec<(CheckIndex, bool)>;
+
 #[derive(Debug, Default)]
 pub(crate) struct WindowExtras {
     /// The window into which the core counts, once it has started.
     pub(crate) window: Cell<Option<OpenWindow>>,
     pub(crate) open_requests: RefCell<OpenRequests>,
     pub(crate) waits: RefCell<EndedWaits>,
+    /// Present while a try is evaluated that may be repeated.
+    pub(crate) held_checks: RefCell<Option<CheckResults>>,
     pub(crate) slowest: RefCell<Slowest>,
     pub(crate) examples: RefCell<Examples>,
     pub(crate) errors: RefCell<ErrorTable>,

@@ -2,18 +2,22 @@
 
 use std::time::{Duration, Instant};
 
-use hyperscale_metrics::{PendingRequests, StepIndex};
+use hyperscale_metrics::{PendingRequests, RequestOrder, StepIndex};
 
 /// Start times in reusable slots, so that a request allocates nothing.
 #[derive(Debug, Default)]
 pub(crate) struct OpenRequests {
     slots: Vec<Option<OpenRequest>>,
     free: Vec<u32>,
+    /// The number of requests that have started. It wraps around.
+    started: u32,
 }
 
 #[derive(Debug, Clone, Copy)]
 struct OpenRequest {
     start: Instant,
+    /// The number of requests that had started before it.
+    number: u32,
     step: StepIndex,
     /// Cleared once its age may exceed its latency, for example when Python has its response.
     is_pending: bool,
@@ -30,13 +34,26 @@ impl OpenRequests {
             self.slots.push(None);
             u32::try_from(self.slots.len() - 1).unwrap_or(u32::MAX)
         });
-        self.slots[slot as usize] = Some(OpenRequest { start, step, is_pending: true });
+        self.slots[slot as usize] =
+            Some(OpenRequest { start, number: self.started, step, is_pending: true });
+        self.started = self.started.wrapping_add(1);
         RequestSlot(slot)
     }
 
     pub(crate) fn end(&mut self, RequestSlot(slot): RequestSlot) {
         self.slots[slot as usize] = None;
         self.free.push(slot);
+    }
+
+    /// The place of an open request among all others, if it ends now.
+    pub(crate) fn order(
+        &self,
+        RequestSlot(slot): RequestSlot,
+        end: Option<Duration>,
+        vus: u32,
+    ) -> RequestOrder {
+        let started = self.slots[slot as usize].map_or(self.started, |request| request.number);
+        RequestOrder { started, ended: self.started.wrapping_sub(self.count()), end, vus }
     }
 
     /// Leaves a request out of [`Self::pending`], although it stays open.

@@ -2,15 +2,16 @@
 
 use std::borrow::Cow;
 
+use std::ops::Range;
 use std::time::Instant;
 
-use hyperscale_metrics::{LoadCause, LoadCounts, WaitEnd, WaitSource};
+use hyperscale_metrics::{LoadCause, LoadCounts, Neighbors, WaitEnd, WaitSource};
 use hyperscale_net::clock;
 use hyperscale_plan::{LoadKind, PlannedLoad};
 
 use super::Run;
 use crate::record::tally::Tally;
-use crate::record::waits::is_long;
+use crate::record::waits::Wait;
 
 impl Run {
     pub(crate) fn begin_iteration(&self, vu: u64) {
@@ -57,18 +58,15 @@ impl Run {
         self.miss_since(since);
     }
 
-    /// Records the wait of a VU, if it was long.
+    /// Records the wait of a VU outside of any request, if it was long.
     #[cold]
-    pub(crate) fn note_wait(
-        &self,
-        from: Instant,
-        to: Instant,
-        end: WaitEnd,
-        source: impl FnOnce() -> WaitSource,
-    ) {
+    pub(crate) fn note_wait(&self, time: Range<Instant>, end: WaitEnd, source: WaitSource) {
+        let mut waits = self.extras.waits.borrow_mut();
+        let length = time.end.saturating_duration_since(time.start);
+
         // Without a lease, VUs wait for the cluster.
-        if is_long(to.saturating_duration_since(from), end) && self.lease.is_valid_at(to) {
-            self.extras.waits.borrow_mut().add(from..to, end, source());
+        if waits.is_long(length, end, None) && self.lease.is_valid_at(time.end) {
+            waits.add(Wait { time, end, source, neighbors: Neighbors::default() });
         }
     }
 

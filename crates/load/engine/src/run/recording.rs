@@ -47,12 +47,20 @@ impl Run {
 
     /// Counts the result of a check, and adds it to the VU's transcript notes, if given.
     pub fn count_check(&self, notes: Option<&mut Notes>, check: CheckIndex, passed: bool) {
-        self.recorder.borrow_mut().check(check, passed);
-        if let Some(sampler) = &self.sampler {
-            sampler.check(check, passed);
+        match &mut *self.extras.held_checks.borrow_mut() {
+            Some(held) => held.push((check, passed)),
+            None => self.record_check(check, passed),
         }
         if let Some(notes) = notes {
             notes.checks.push((check, passed));
+        }
+    }
+
+    #[inline]
+    pub(crate) fn record_check(&self, check: CheckIndex, passed: bool) {
+        self.recorder.borrow_mut().check(check, passed);
+        if let Some(sampler) = &self.sampler {
+            sampler.check(check, passed);
         }
     }
 

@@ -10,10 +10,11 @@
 //! Requests and pauses hold a [`DeclaredWait`]. A feature that declares nothing leaves the VU
 //! blocked, and that time counts against the test.
 
+use std::cell::RefMut;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use hyperscale_metrics::{WaitEnd, WaitSource};
+use hyperscale_metrics::{VuWaits, WaitEnd, WaitSource};
 use hyperscale_net::{SlowLink, clock};
 use hyperscale_plan::LoadKind;
 
@@ -37,6 +38,12 @@ impl DeclaredWait {
     /// Returns the VU's bandwidth limit, if it has one.
     pub(crate) fn link(&self) -> Option<SlowLink> {
         self.0.link.borrow().clone()
+    }
+
+    /// What the VU remembers of its latest requests.
+    #[inline]
+    pub(crate) fn history(&self) -> RefMut<'_, VuWaits> {
+        self.0.activity.history.borrow_mut()
     }
 
     /// Notes the end of a call, and returns the end of the VU's previous one.
@@ -72,7 +79,7 @@ impl Vu {
     #[inline]
     pub(crate) fn end_blocked_time(&self, end: WaitEnd) {
         if let Some(since) = self.control.activity.blocked_since.take() {
-            self.run.note_wait(since, clock::now(), end, WaitSource::default);
+            self.run.note_wait(since..clock::now(), end, WaitSource::default());
         }
     }
 
@@ -94,8 +101,11 @@ impl Vu {
         // Nor is a VU that receives a large message as fast as its bandwidth allows.
         let from =
             self.control.link.borrow().as_ref().map_or(from, |link| link.unsaturated_since(from));
-        self.run
-            .note_wait(from, now, end, || WaitSource { is_session: true, ..WaitSource::default() });
+        self.run.note_wait(
+            from..now,
+            end,
+            WaitSource { is_session: true, ..WaitSource::default() },
+        );
     }
 
     /// Returns when a request that starts now was due. Under an arrival rate, its latency includes

@@ -19,6 +19,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 use std::time::Instant;
 
+use hyperscale_metrics::VuWaits;
 use hyperscale_net::{SlowLink, clock};
 use hyperscale_plan::StepIndex;
 
@@ -58,6 +59,7 @@ pub(crate) struct Activity {
     pub(super) declared_waits: Cell<u32>,
     pub(super) blocked_since: Cell<Option<Instant>>,
     pub(super) last_call_end: Cell<Option<Instant>>,
+    pub(super) history: RefCell<VuWaits>,
     /// Set while the VU listens for a message outside of any request.
     pub(super) listens_since: Cell<Option<Instant>>,
 }

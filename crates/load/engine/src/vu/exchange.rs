@@ -34,6 +34,7 @@ use hyperscale_protocol::{Answer, KEPT_BYTES_MAX, Keep, Trace, cold_future};
 use hyperscale_protocol_http::PreparedCall;
 
 use crate::record::examples::{Diagnosis, Disposition};
+use crate::record::extras::CheckResults;
 use crate::record::failed_call::{Evidence, FailedCall};
 use crate::record::sampler::{Try, Unmeasured};
 use crate::record::transcript;
@@ -62,6 +63,8 @@ impl<C: Caller> Drop for PendingAnswer<'_, C> {
 /// A try that its caller has evaluated.
 struct EndedTry<T> {
     evaluation: Evaluation<T>,
+    /// Its checks, if they have not been counted yet.
+    checks: CheckResults,
     /// The cause, if the generator itself could not send it.
     unsent: Option<LoadCause>,
     end: Instant,
@@ -220,17 +223,27 @@ fn conclude_try<C: Caller>(
 ) -> ControlFlow<EndedCall<C::Output>, Instant> {
     let end = try_result.end;
     let unsent = try_result.unsent();
+
+    // A request counts once, so only the checks of its last try count.
+    let may_be_retried = caller.retry().is_some() || vu.as_mut().group.is_some();
+    if may_be_retried {
+        call.run.extras.held_checks.replace(Some(CheckResults::new()));
+    }
     let evaluation = call.run.in_window_of(call.from, || caller.evaluate_try(vu, call, try_result));
+    let checks = if may_be_retried { call.run.extras.held_checks.take() } else { None };
     let vu = vu.as_mut();
     if vu.net.notes.is_some() && call.is_request() {
         vu.transcribe(call, tries, evaluation.outcome, &evaluation.message, end);
     }
 
     if evaluation.outcome != Outcome::Ok || unsent.is_some() {
-        let ended = EndedTry { evaluation, unsent, end };
+        let ended = EndedTry { evaluation, checks: checks.unwrap_or_default(), unsent, end };
         return conclude_failed_try(vu, ready, caller, call, ended, tries);
     }
 
+    if let Some(checks) = checks {
+        call.count_checks(&checks);
+    }
     let Evaluation { outcome, limit, output, .. } = evaluation;
     if caller.retries_group() {
         vu.note_success_in_group(call);
@@ -247,7 +260,7 @@ fn conclude_failed_try<C: Caller>(
     ready: &PreparedCall,
     caller: &C,
     call: &mut InFlight,
-    EndedTry { evaluation, unsent, end }: EndedTry<C::Output>,
+    EndedTry { evaluation, checks, unsent, end }: EndedTry<C::Output>,
     tries: u32,
 ) -> ControlFlow<EndedCall<C::Output>, Instant> {
     let Evaluation { mut outcome, mut message, cause, has_failed_check, limit, output } =
@@ -300,7 +313,7 @@ fn conclude_failed_try<C: Caller>(
             // whole call, which counts if no later try completes.
             sample(failed.outcome, Try::Repeated);
             let retried = diagnose(call, &message, Disposition::Retried);
-            call.fail_try(retried, end);
+            call.fail_try(retried, checks, end);
             return ControlFlow::Continue(end + delay);
         }
 
@@ -311,12 +324,13 @@ fn conclude_failed_try<C: Caller>(
         {
             sample(failed.outcome, Try::Repeated);
             let retried = diagnose(call, &message, Disposition::Retried);
-            call.fail_try(retried, end);
+            call.fail_try(retried, checks, end);
             return ControlFlow::Break(EndedCall { outcome, diagnosis: None, end, output });
         }
 
         if caller.is_replaced() {
             sample(outcome, Try::Repeated);
+            call.count_checks(&checks);
             call.count_as_replaced(outcome);
             return ControlFlow::Break(EndedCall { outcome, diagnosis: None, end, output });
         }
@@ -326,6 +340,7 @@ fn conclude_failed_try<C: Caller>(
         vu.note_success_in_group(call);
     }
 
+    call.count_checks(&checks);
     note_last_try(vu, ready, caller, call, outcome, limit, end);
     ControlFlow::Break(EndedCall { outcome, diagnosis, end, output })
 }

@@ -11,12 +11,13 @@
 //!
 //! A *part* is a name within a step that has its own metrics.
 
+mod waiting;
+
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use hyperscale_metrics::{
-    AttemptResult, ErrorGroup, Recorder, RequestProgress, Sample, StepPartIndex, WaitEnd,
-    WaitSource,
+    AttemptResult, ErrorGroup, Recorder, RequestProgress, Sample, StepPartIndex,
 };
 use hyperscale_model::Outcome;
 use hyperscale_net::{SlowLink, clock};
@@ -25,11 +26,11 @@ use hyperscale_protocol::{Trace, server_times};
 use hyperscale_protocol_http::PreparedCall;
 
 use crate::record::examples::Diagnosis;
+use crate::record::extras::CheckResults;
 use crate::record::failed_call::{Evidence, FailedCall};
 use crate::record::open_requests::RequestSlot;
 use crate::record::sampler::Unmeasured;
 use crate::record::slowest::FinishedRequest;
-use crate::record::waits::is_long;
 use crate::run::Run;
 use crate::vu::activity::DeclaredWait;
 
@@ -64,6 +65,7 @@ pub struct InFlight {
 struct PreviousTry {
     sample: Sample,
     diagnosis: Diagnosis,
+    checks: CheckResults,
 }
 
 /// Where the start of an open request was counted.
@@ -227,11 +229,19 @@ impl InFlight {
         }
     }
 
+    /// Counts the checks of the request's last try, which were held back in case of a retry.
+    #[inline]
+    pub(crate) fn count_checks(&self, checks: &CheckResults) {
+        for &(check, passed) in checks {
+            self.run.in_window_of(self.from, || self.run.record_check(check, passed));
+        }
+    }
+
     /// Remembers a failed try that will be retried.
-    pub(crate) fn fail_try(&mut self, diagnosis: Diagnosis, end: Instant) {
+    pub(crate) fn fail_try(&mut self, diagnosis: Diagnosis, checks: CheckResults, end: Instant) {
         self.count_previous_try();
         let sample = self.sample(diagnosis.group.outcome, end);
-        self.failed = Some(Box::new(PreviousTry { sample, diagnosis }));
+        self.failed = Some(Box::new(PreviousTry { sample, diagnosis, checks }));
     }
 
     /// Ends a request whose current try has no outcome, by counting the previous try. Returns false
@@ -246,6 +256,7 @@ impl InFlight {
             service_time: last.service_time.max(current.service_time),
             ..current
         };
+        self.count_checks(&previous.checks);
         self.count(&sample, Some(&previous.diagnosis), end);
         true
     }
@@ -253,6 +264,7 @@ impl InFlight {
     /// Counts a request whose group has ended without repeating it, as its last try ended.
     pub(crate) fn give_up(mut self) {
         if let Some(last) = self.failed.take() {
+            self.count_checks(&last.checks);
             self.count(&last.sample, Some(&last.diagnosis), self.from + last.sample.latency);
         }
     }
@@ -266,8 +278,8 @@ impl InFlight {
 
     /// Closes the request, and records it in the window in which it was due.
     fn count(&mut self, sample: &Sample, diagnosis: Option<&Diagnosis>, end: Instant) {
-        let Some(Registration { slot, part }) = self.open.take() else { return };
-        self.note_wait(part, sample, end);
+        let Some(open @ Registration { slot, part }) = self.open.take() else { return };
+        self.note_wait(open, sample, end);
         if self.trace.resent.get() > 0 {
             self.count_resends(part);
         }
@@ -332,51 +344,6 @@ impl InFlight {
             for result in self.trace.take_resent_failures() {
                 recorder.retried(self.step, part, result);
             }
-        });
-    }
-
-    /// Reports the time for which the VU has waited for this request, if that was long.
-    #[inline]
-    fn note_wait(&self, part: Option<StepPartIndex>, sample: &Sample, end: Instant) {
-        let previous_end = self.waiter.as_ref().and_then(|vu| vu.replace_last_call_end(end));
-        // Unanswered waits have the lowest limit.
-        if is_long(sample.latency, WaitEnd::Unanswered) {
-            self.note_slow_request(part, sample, previous_end, end);
-        }
-    }
-
-    #[cold]
-    fn note_slow_request(
-        &self,
-        part: Option<StepPartIndex>,
-        sample: &Sample,
-        previous_end: Option<Instant>,
-        end: Instant,
-    ) {
-        let wait_end = match sample.outcome {
-            Outcome::Cancelled => WaitEnd::Interrupted,
-            Outcome::Timeout | Outcome::Dns | Outcome::Connect | Outcome::Tls => {
-                WaitEnd::Unanswered
-            }
-            _ => WaitEnd::Answered,
-        };
-        // For a stream that is held open, the VU reports only the time in which it listens.
-        if !is_long(sample.latency, wait_end) || self.is_held {
-            return;
-        }
-        // A stream that still delivers data is not waiting.
-        if wait_end != WaitEnd::Answered && self.trace.is_flowing(end) {
-            return;
-        }
-
-        // A VU with concurrent calls has waited only since the last of them ended.
-        let from = previous_end.map_or(self.from, |previous| previous.max(self.from));
-        // A transfer that uses all of the VU's bandwidth is as fast as the test allows.
-        let from = self.link().map_or(from, |link| link.unsaturated_since(from));
-        self.run.note_wait(from, end, wait_end, || WaitSource {
-            step: Some(self.step),
-            is_session: false,
-            part: part.map(|part| self.run.recorder.borrow().part_name(part)),
         });
     }
 

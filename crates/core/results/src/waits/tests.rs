@@ -1,100 +1,34 @@
 //! Looping VUs in virtual time, against targets that are healthy or stall.
 
-#![expect(clippy::cast_precision_loss, reason = "the amounts are small")]
+mod estimates;
+mod simulation;
 
-use hyperscale_metrics::{Account, StepIndex, StepStats, vu_micros};
-use hyperscale_model::{Outcome, SplitMix};
-
-use super::*;
+use self::simulation::{Test, seconds};
+use crate::SentLoad;
 
 const FAST: f64 = 0.02;
 
-/// A test with one step. All times are in seconds.
-#[derive(Debug, Clone, Copy)]
-struct Test {
-    vus: u64,
-    duration: f64,
-    think_time: f64,
-    timeout: f64,
-    warmup: f64,
-    seed: u64,
-}
-
-const TEST: Test =
-    Test { vus: 10, duration: 40.0, think_time: 0.0, timeout: 30.0, warmup: 0.0, seed: 1 };
-
-fn seconds(seconds: f64) -> Duration {
-    Duration::from_secs_f64(seconds)
-}
+const TEST: Test = Test {
+    vus: 10,
+    cores: 1,
+    steps: 1,
+    duration: 40.0,
+    think_time: 0.0,
+    timeout: 30.0,
+    warmup: 0.0,
+    thresholds: "",
+    seed: 1,
+};
 
 impl Test {
     /// `latency` is given the start of a request, and a random number below 1.
-    fn run(self, latency: impl Fn(f64, f64) -> f64) -> SentLoad {
-        let mut random = SplitMix::new(self.seed);
-        let mut waits = LongWaits::default();
-        let mut step = StepStats::<SparseHistogram>::default();
-        for _ in 0..self.vus {
-            let mut now = 0.0;
-            while now < self.duration {
-                let took = latency(now, random.unit()).min(self.timeout);
-                let (outcome, end) = if took < self.timeout {
-                    (Outcome::Ok, WaitEnd::Answered)
-                } else {
-                    (Outcome::Timeout, WaitEnd::Unanswered)
-                };
-                step.outcomes[outcome] += 1;
-                step.latency.record_many(seconds(took).into(), 1);
-                if took >= 1.0 || end == WaitEnd::Unanswered {
-                    let source = WaitSource { step: Some(StepIndex(0)), ..WaitSource::default() };
-                    waits.record(source, end, seconds(now), seconds(now + took));
-                }
-                now += took + self.think_time * (0.5 + random.unit());
-            }
-        }
-        self.account_for(&waits, &Stats { steps: vec![(StepIndex(0), step)], ..Stats::default() })
-    }
-
-    fn account_for(self, waits: &LongWaits, stats: &Stats<SparseHistogram>) -> SentLoad {
-        let Self { vus, duration, .. } = self;
-        let plan = plan_with_load(&format!("{{ vus: {vus}, duration: {duration}s }}"));
-        let planned = vu_micros(vus, seconds(duration));
-        let mut sent = SentLoad {
-            account: Account { planned, done: planned, ..Account::default() },
-            segments: plan.workflows[0].load.segments(),
-            running: (Duration::ZERO, seconds(duration)),
-            ..SentLoad::default()
-        };
-
-        let evidence = StallEvidence {
-            plan: &plan,
-            workflow: WorkflowIndex(0),
-            waits,
-            stats,
-            job_end: seconds(duration),
-            test_time: &|time| time,
-            warmup_end: seconds(self.warmup),
-        };
-        evidence.add_stalls_to(&mut sent);
-        sent
+    fn sent(self, latency: impl Fn(f64, f64) -> f64) -> SentLoad {
+        self.run(|request| latency(request.start, request.draw)).sent
     }
 
     fn stalled_share(self, latency: impl Fn(f64, f64) -> f64) -> f64 {
-        let account = self.run(latency).account;
-        1.0 - account.done as f64 / account.planned as f64
+        self.run(|request| latency(request.start, request.draw)).stalled_share()
     }
-}
-
-fn plan_with_load(load: &str) -> Plan {
-    let text = format!(
-        "
-workflows:
-  main:
-    load: {load}
-    steps:
-      - get: http://127.0.0.1/
-"
-    );
-    crate::sample::plan(&text)
 }
 
 /// The time for which a freeze holds a request that starts `now`.
@@ -122,7 +56,7 @@ fn a_freeze_is_a_stall_with_its_time_range() {
             for from in [0.0, 10.0, 30.0] {
                 let test = Test { vus, think_time, ..TEST };
 
-                let sent = test.run(|now, _| FAST + freeze(from, from + 10.0, now));
+                let sent = test.sent(|now, _| FAST + freeze(from, from + 10.0, now));
 
                 let [stall] = sent.shortfalls[..] else { panic!("{test:?}, {from}: {sent:?}") };
                 assert!(stall.from.abs_diff(seconds(from)) < seconds(1.5), "{stall:?}");
@@ -130,6 +64,30 @@ fn a_freeze_is_a_stall_with_its_time_range() {
             }
         }
     }
+}
+
+#[test]
+fn a_freeze_is_a_stall_even_if_each_vu_has_its_own_core() {
+    for vus in [3, 4, 20] {
+        let test = Test { vus, cores: vus, think_time: 0.1, ..TEST };
+
+        let share = test.stalled_share(|now, _| FAST + freeze(10.0, 20.0, now));
+
+        assert!((0.24..0.26).contains(&share), "{test:?}: {share}");
+    }
+}
+
+#[test]
+fn a_queue_that_moves_is_no_stall() {
+    let next_free = std::cell::Cell::new(0.0_f64);
+
+    // From 20 s on, the target answers only five requests per second.
+    let sent = Test { vus: 25, ..TEST }.sent(|now, _| {
+        next_free.set(if now < 20.0 { now + FAST } else { next_free.get().max(now) + 0.2 });
+        next_free.get() - now
+    });
+
+    assert_eq!(sent.shortfalls, []);
 }
 
 #[test]
@@ -190,7 +148,7 @@ fn a_freeze_of_a_slow_target_is_found_wherever_the_vus_are() {
 fn only_the_part_of_a_stall_after_the_warmup_counts() {
     let test = Test { warmup: 10.0, think_time: 0.5, ..TEST };
 
-    let within = test.run(|now, _| FAST + freeze(1.0, 9.0, now));
+    let within = test.sent(|now, _| FAST + freeze(1.0, 9.0, now));
     let beyond = test.stalled_share(|now, _| FAST + freeze(1.0, 30.0, now));
 
     assert_eq!(within.shortfalls, []);
@@ -199,9 +157,9 @@ fn only_the_part_of_a_stall_after_the_warmup_counts() {
 
 #[test]
 fn a_slow_target_and_long_polling_are_not_stalled() {
-    let slow = TEST.run(|_, draw| 2.0 + 3.0 * draw);
-    let slowing = TEST.run(|now, _| 0.5 + now / 20.0);
-    let polling = TEST.run(|now, draw| if draw < 0.7 { FAST } else { 5.01 - now % 5.0 });
+    let slow = TEST.sent(|_, draw| 2.0 + 3.0 * draw);
+    let slowing = TEST.sent(|now, _| 0.5 + now / 20.0);
+    let polling = TEST.sent(|now, draw| if draw < 0.7 { FAST } else { 5.01 - now % 5.0 });
 
     for sent in [slow, slowing, polling] {
         assert_eq!(sent.shortfalls, []);
@@ -211,11 +169,11 @@ fn a_slow_target_and_long_polling_are_not_stalled() {
 #[cfg(feature = "slow-tests")]
 #[test]
 fn at_most_one_in_a_hundred_steady_tails_is_taken_for_a_stall() {
-    let mut random = SplitMix::new(78);
+    let mut random = hyperscale_model::SplitMix::new(78);
     let mut mistaken = Vec::new();
 
     for seed in 0..500 {
-        let vus = 2 + random.below(12);
+        let vus = 2 + usize::try_from(random.below(12)).unwrap();
         let duration = 10.0 + random.below(30) as f64;
         let test = Test { vus, duration, think_time: 0.3 * random.unit().powi(2), seed, ..TEST };
         let tail_share = 0.002 + 0.1 * random.unit();
