@@ -123,28 +123,24 @@ impl RunWaits {
     }
 
     /// The fraction of the selected waits that began right after another one, more often than chance
-    /// explains. Unlike [`Neighbors`], this sees VUs that are alone on their cores.
+    /// explains. Unlike [`Neighbors`], this also sees waits on different cores.
     pub(super) fn fraction_begun_together(&self, selection: &Selection<'_>) -> f64 {
         let curve = self.curve(selection.has_kind);
         let others = curve.iter().map(|waits| waits.begun).sum::<u64>().saturating_sub(1);
-        let free_seconds: f64 = self.free_vu_seconds(selection.has_kind).iter().sum();
-        let waits_per_second = others as f64 / free_seconds.max(f64::MIN_POSITIVE);
+        let free = self.free_vu_seconds(selection.has_kind);
+        let all_free: f64 = free.iter().sum();
 
+        // By chance, waits begin evenly over the free time. So the expected number follows from the
+        // free time that lies right after a beginning.
         let mut waits = 0;
         let mut coincidences = Coincidences::default();
         for index in (0..curve.len()).filter(|index| (selection.has_slice)(*index)) {
-            let recent = index.saturating_sub(1)..=index;
             let begun = curve[index].begun;
-            let recently_begun: u64 = curve[recent.clone()].iter().map(|waits| waits.begun).sum();
-            let could_begin: f64 = recent
-                .map(|at| (self.slices[at], curve[at].continued))
-                .map(|(slice, waiting)| (slice.vu_seconds - waiting * slice.seconds()).max(0.0))
-                .sum();
-
-            // VUs that stop waiting in these slices can begin a wait too.
-            let could_begin = could_begin + begun as f64 * self.slices[index].seconds();
-            let observed = begun.min(recently_begun.saturating_sub(1));
-            coincidences.add(observed, begun, waits_per_second * could_begin);
+            let just_before = index.checked_sub(1).map_or(0, |previous| curve[previous].begun);
+            if begun + just_before > 0 {
+                let followers = begun.min(begun + just_before - 1);
+                coincidences.add(followers, others, free[index] / all_free);
+            }
             waits += begun;
         }
         coincidences.unexplained_fraction(waits)

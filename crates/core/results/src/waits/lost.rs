@@ -93,7 +93,8 @@ impl RunWaits {
             let has_kind = &|kind: &WaitKind, usual: &Usual| {
                 kind.at_least_ms >= length_ms && bad.includes(kind, usual)
             };
-            self.fraction_in_bursts(&Selection { has_kind, ..selection })
+            let selection = Selection { has_kind, ..selection };
+            self.fraction_in_bursts(&selection).max(self.fraction_begun_together(&selection))
         });
 
         let mut lost = LostLoad::default();

@@ -174,7 +174,8 @@ impl RunWaits {
     /// The VU-seconds in each slice of the silences that a long tail does not explain.
     fn troubled_time(&self, silences: &[Range<usize>], has_kind: KindFilter<'_>) -> Vec<f64> {
         let silent: BTreeSet<usize> = silences.iter().cloned().flatten().collect();
-        let has_slice = &|index| silent.contains(&index);
+        // Silences are where waits coincide, so chance must be judged over the whole run.
+        let has_slice = &|_| true;
         let from_length = |min_ms: u64| {
             move |kind: &WaitKind, usual: &Usual| {
                 has_kind(kind, usual) && kind.at_least_ms >= min_ms

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use hyperscale_metrics::{
-    BuiltIn, FlowMetric, SparseHistogram, Stats, StepStats, Threshold, Values, WaitEnd, WaitKind,
-    WaitSource,
+    BuiltIn, FlowMetric, LONG_WAIT, SparseHistogram, Stats, StepStats, Threshold, Values, WaitEnd,
+    WaitKind, WaitSource,
 };
 use hyperscale_model::Outcome;
 
@@ -28,7 +28,7 @@ pub(super) struct Usual {
     pub(super) times: Option<UsualTimes>,
     /// Set if a threshold on this step in particular allows a wait of this length.
     pub(super) is_allowed: bool,
-    /// Set if the call appears to be meant to last until the end of the test.
+    /// Set if the call appears to be a long poll, beside the workflows that the test is about.
     pub(super) is_long_poll: bool,
 }
 
@@ -73,12 +73,13 @@ impl WaitEvidence<'_> {
             return Usual::default();
         };
         let successes = calls.outcomes[Outcome::Ok];
+        let quick_responses = calls.latency.len() - calls.latency.above(LONG_WAIT.into()).len();
         Usual {
             calls: calls.outcomes.total(),
             times: usual_times(&calls.latency, successes, vus),
             is_allowed: self.response_thresholds().any(|threshold| self.allows(threshold, kind)),
-            is_long_poll: kind.end == WaitEnd::Interrupted
-                && successes as f64 <= QUICK_POLLS_MAX * vus
+            is_long_poll: !kind.end.is_failure()
+                && quick_responses as f64 <= QUICK_POLLS_MAX * vus
                 && self.is_background(),
         }
     }

@@ -167,6 +167,9 @@ fn generate(seed: u64) -> (Test, Target) {
         ..TEST
     };
 
+    // Each VU has its own core if a small test runs on a large machine.
+    let test = Test { cores: [1, 2, test.vus][usize::try_from(seed % 3).unwrap()], ..test };
+
     let length = between(random, 0.6, test.duration);
     let affected = if random.unit() < 0.5 { 1.0 } else { between(random, 0.2, 1.0) };
     let trouble = Trouble {
