@@ -94,7 +94,7 @@ def yaml_test(case: Case, url: str) -> WrittenTest:
         steps.append({"pause": ms(case.think_time)})
     workflows = {"shop": workflow(case.users, steps)}
     if case.feature == "long poll":
-        workflows["poll"] = workflow(POLLERS, [{"name": "poll", "get": "/poll?user=${vu.id}"}])
+        workflows["poll"] = workflow(POLLERS, [{"name": "poll", "get": "/poll?user=${vu.id}", "timeout": "60s"}])
 
     test = {"target": url, "workflows": workflows, "thresholds": thresholds(case, "shop", "step=shop/")}
     return WrittenTest("test.yaml", json.dumps(test, indent=2), [])

@@ -17,7 +17,7 @@ use hyperscale_plan::Plan;
 
 use crate::account::percent;
 use crate::format::amount;
-use crate::standard_metrics::{is_response_time, is_script_failure_rate, selects_some_requests};
+use crate::standard_metrics::{is_response_time, selects_some_requests};
 use crate::verdict::load::{Profile, TimeRange};
 use crate::waits::{BadWaits, LostLoad, RunWaits};
 
@@ -151,7 +151,7 @@ impl Measured<'_> {
         let bad_waits: u64 = runs.iter().map(|run| run.waits.count_ended(&bad)).sum();
         let own_share = (bad_samples as f64 / bad_waits.max(1) as f64).min(1.0);
         let weight = |end| match end {
-            WaitEnd::Interrupted => f64::from(u8::from(self.is_about_responses())),
+            WaitEnd::Interrupted => f64::from(u8::from(is_response_time(threshold))),
             _ => own_share,
         };
 
@@ -194,14 +194,6 @@ impl Measured<'_> {
             }
         }
         Some(lost)
-    }
-
-    /// Whether each request without a response is a bad sample for the threshold.
-    fn is_about_responses(&self) -> bool {
-        let metric = &self.threshold.metric;
-        is_response_time(self.threshold)
-            || is_script_failure_rate(metric)
-            || matches!(BuiltIn::named(metric), Some(BuiltIn::Failed | BuiltIn::Checks))
     }
 
     /// Only built-in metrics select their samples by the steps of the plan.

@@ -3,7 +3,7 @@
 use std::ops::AddAssign;
 use std::time::Duration;
 
-use hyperscale_metrics::{LONG_WAIT, StepIndex, WaitEnd, WaitKind, WaitLadder};
+use hyperscale_metrics::{StepIndex, WaitEnd, WaitKind, WaitLadder};
 
 use super::RunWaits;
 use super::chance::Selection;
@@ -49,11 +49,7 @@ impl BadWaits<'_> {
             return false;
         }
 
-        let length = Duration::from_millis(kind.at_least_ms);
-        let Some(limit) = self.limit else {
-            let may_never_end = kind.end == WaitEnd::Interrupted && length >= LONG_WAIT;
-            return kind.end.is_failure() || (may_never_end && usual.is_overdue(kind));
-        };
+        let Some(limit) = self.limit else { return kind.end.is_failure() };
 
         // A step that usually breaks the limit has its full weight among the samples.
         let is_usual = self.usual_time(usual) >= limit;

@@ -24,7 +24,7 @@ const SILENT_SHARE: f64 = 0.75;
 /// when one endpoint is dead.
 const TRAPPED_SHARE: f64 = 0.24;
 const TRAPPED_MS: u64 = 4_096;
-/// A single VU has no other to compare with. More long waits than this are taken for a long tail.
+/// This few waits allow no statistics, but are not enough for a long tail either.
 const LONE_WAITS_MAX: u64 = 2;
 /// A fixed number of iterations with fewer requests per VU has no steady load that could stall.
 /// And if each VU has one slow request, the p95 shows that.
@@ -183,15 +183,11 @@ impl RunWaits {
         };
 
         let fractions = self.troubled_fractions(&Selection { has_kind, has_slice }, |length_ms| {
-            if self.peak_vus() > 1.5 {
-                return self.fraction_begun_together(&Selection {
-                    has_kind: &from_length(length_ms),
-                    has_slice,
-                });
+            let has_kind = &from_length(length_ms);
+            if self.is_lone_freeze(has_kind) {
+                return 1.0;
             }
-            let similar = self.curve(from_length(length_ms));
-            let count: u64 = similar.iter().map(|waits| waits.begun).sum();
-            if count <= LONE_WAITS_MAX { 1.0 } else { 0.0 }
+            self.fraction_begun_together(&Selection { has_kind, has_slice })
         });
 
         let mut troubled = vec![0.0; self.slices.len()];
@@ -209,6 +205,16 @@ impl RunWaits {
             }
         }
         troubled
+    }
+
+    /// Whether the selected waits are too few to be called a tail, and no other VU speaks against a
+    /// freeze: either there is none, or they have all ended at once.
+    fn is_lone_freeze(&self, has_kind: KindFilter<'_>) -> bool {
+        let curve = self.curve(has_kind);
+        let count: u64 = curve.iter().map(|waits| waits.begun).sum();
+        let ends = || (0..curve.len()).filter(|index| curve[*index].ended > 0);
+        let spread = ends().next_back().zip(ends().next()).map_or(0, |(last, first)| last - first);
+        count <= LONE_WAITS_MAX && (self.peak_vus() < 1.5 || (count > 1 && spread <= 1))
     }
 
     /// The slices of each silence, with the time in which VUs got stuck in it.

@@ -78,6 +78,17 @@ fn a_freeze_is_a_stall_even_if_each_vu_has_its_own_core() {
 }
 
 #[test]
+fn a_freeze_of_two_vus_is_a_stall_even_among_few_requests() {
+    for cores in [1, 2] {
+        let test = Test { vus: 2, cores, duration: 8.0, think_time: 0.4, ..TEST };
+
+        let share = test.stalled_share(|now, _| FAST + freeze(1.0, 4.5, now));
+
+        assert!(share > 0.3, "{test:?}: {share}");
+    }
+}
+
+#[test]
 fn a_queue_that_moves_is_no_stall() {
     let next_free = std::cell::Cell::new(0.0_f64);
 
