@@ -126,10 +126,14 @@ const fn has_response(kind: &WaitKind) -> bool {
 }
 
 impl RunWaits {
-    /// Whether the VUs have sent only a few requests each, and none of them was left unanswered.
+    /// Whether the VUs have sent only a few requests each, and none of them was trapped. Such a
+    /// test may well try out a short timeout.
     fn is_smoke_test(&self, vus: u64) -> bool {
+        let is_trap = |kind: &WaitKind, usual: &Usual| {
+            !has_response(kind) && is_stalling(kind, usual) && kind.at_least_ms >= TRAPPED_MS
+        };
         self.requests < vus.saturating_mul(REQUESTS_PER_VU_MIN)
-            && self.kinds().all(|(kind, usual)| has_response(kind) || !is_stalling(kind, usual))
+            && !self.kinds().any(|(kind, usual)| is_trap(kind, usual))
     }
 
     fn longest_overdue_response_ms(&self) -> u64 {
