@@ -61,7 +61,10 @@ fn an_exception_cancels_the_open_requests() {
 fn requests_beyond_the_limit_wait_for_their_turn() {
     let code = "await Promise.all([...Array(1100)].map(() => get('/delay/100')));";
 
-    let (ended, result, (requests, connections)) = run(json!({}), code);
+    // A VU that closes idle connections would open new ones for the requests that have waited.
+    let keeps_connections = json!({"batch": 1_100, "batchPerHost": 1_100});
+
+    let (ended, result, (requests, connections)) = run(keeps_connections, code);
 
     ended.expect(0);
     assert_eq!((requests, &result["totals"]["outcomes"]["ok"]), (1_100, &json!(1_100)));
