@@ -32,6 +32,9 @@ pub struct ThresholdView {
     /// The reason, if it neither passed nor failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub not_judged: Option<String>,
+    /// True if it is inconclusive because of an estimate of what users would have seen.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_failing_estimate: bool,
     /// A problem that a script's threshold ignores, as it does in k6.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
@@ -63,6 +66,7 @@ impl ThresholdView {
             warning: None,
             value: None,
             is_value_assumed: false,
+            has_failing_estimate: false,
             unit: Unit::NONE,
             broken_since_ms: None,
         }

@@ -55,9 +55,14 @@ impl Summary {
             }
         }
 
+        // A target can also keep VUs waiting without any load being missing.
+        let doubted = || self.thresholds.iter().filter(|threshold| threshold.not_judged.is_some());
+        let has_only_estimates =
+            doubted().next().is_some() && doubted().all(|threshold| threshold.has_failing_estimate);
+
         self.status == RunStatus::Completed
             && self.verdict == Verdict::Inconclusive
-            && by_target > by_others
+            && (by_target > by_others || has_only_estimates)
             && self.apart.is_none()
             && !self.has_lost_own_load(max_missing)
     }

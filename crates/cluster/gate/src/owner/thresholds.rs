@@ -12,7 +12,7 @@ use hyperscale_model::{EndStatus, PartIndex, WorkflowIndex};
 use hyperscale_plan::{Aggregate, BuiltIn, Comparison, Load, Threshold};
 use hyperscale_results::timeline::{Clock, Lifecycle, Timeline};
 use hyperscale_results::{
-    AccountView, Assessment, Coverage, Evidence, ThresholdView, UnjudgedFailures,
+    AccountView, Assessment, Coverage, Doubt, Evidence, ThresholdView, UnjudgedFailures,
     is_request_name_guard, max_missing, threshold_label, workflows_without_requests,
 };
 use hyperscale_wire::{WorkflowReport, WorkflowState};
@@ -84,6 +84,7 @@ struct Evaluation {
     has_failed: bool,
     /// The reason that the threshold has neither passed nor failed.
     inconclusive: Option<String>,
+    has_failing_estimate: bool,
     warning: Option<String>,
     /// False if the value would look like a failure, but says nothing about the target.
     shows_value: bool,
@@ -94,6 +95,7 @@ impl Evaluation {
         ThresholdView {
             passed: !self.has_failed && self.inconclusive.is_none(),
             not_judged: self.inconclusive,
+            has_failing_estimate: self.has_failing_estimate,
             warning: self.warning,
             value: if self.shows_value { self.result.value } else { None },
             ..threshold_view(threshold, &self.result, failing_since)
@@ -250,6 +252,7 @@ impl OwnedJob {
         };
 
         let is_final = round.end.is_some();
+        let has_failing_estimate = matches!(doubt, Some(Doubt::Underrepresented(_)));
         let inconclusive = if is_final && !counts && !self.plan.policies().passes_without_data {
             Some(NEVER_BEGAN.to_owned())
         } else {
@@ -259,6 +262,7 @@ impl OwnedJob {
             result,
             has_failed: !result.passes && counts && inconclusive.is_none(),
             inconclusive,
+            has_failing_estimate,
             warning,
             shows_value: counts || result.passes || (has_begun && !is_final && !is_of_vus),
         }

@@ -263,6 +263,7 @@ pub(crate) fn threshold_view(
         is_from_client: false,
         is_implicit: is_implicit_threshold(threshold),
         is_value_assumed: false,
+        has_failing_estimate: false,
         scope: threshold_scope(threshold),
         passed: result.passes,
         not_judged: None,

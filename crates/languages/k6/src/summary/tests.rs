@@ -37,6 +37,7 @@ fn ended(code: &str) -> (JobResult, Script) {
         is_from_client: false,
         is_implicit: false,
         is_value_assumed: false,
+        has_failing_estimate: false,
         scope: String::new(),
         passed: true,
         not_judged: None,

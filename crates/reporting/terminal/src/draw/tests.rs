@@ -70,6 +70,7 @@ fn view() -> LiveView {
         is_from_client: false,
         is_implicit: false,
         is_value_assumed: false,
+        has_failing_estimate: false,
         scope: String::new(),
         passed,
         not_judged: None,
