@@ -1,6 +1,10 @@
 //! Turns the web UI's page for a run into a report that is a single file.
 
+use std::io::Write as _;
+
 use base64::Engine as _;
+use flate2::Compression;
+use flate2::write::GzEncoder;
 use hyperscale_charset::markup::Escaping;
 use hyperscale_report::{headline, messages, summary_text};
 use hyperscale_results::JobResult;
@@ -47,6 +51,9 @@ pub(crate) const MODULES: [&str; 33] = [
 ];
 /// The entry point of a report, which reads embedded data instead of calling the API.
 pub(crate) const REPORT: &str = include_str!("../files/report.js");
+
+/// Larger data is compressed, so that the report of any test is small enough to mail.
+const PLAIN_BYTES_MAX: usize = 4 << 20;
 
 /// The beginnings of the lines in `run.html` that load other files or link to other pages.
 const EXTERNAL_REFERENCES: [&str; 3] = ["<link", "<script", "  <a href="];
@@ -126,11 +133,30 @@ fn noscript_element(result: &JobResult) -> String {
 
 /// Embeds the messages that the web UI would get from the API, as a list of `[name, value]`.
 fn data_element(id: &str, result: &JobResult) -> String {
-    let pairs = messages(result).map(|(name, value)| serde_json::json!([name, value]));
+    // The windows of a large test take much memory as values, so each becomes text at once.
+    let pairs: Vec<String> = messages(result)
+        .map(|(name, value)| serde_json::json!([name, value]).to_string())
+        .collect();
+    json_element(id, &format!("[{}]", pairs.join(",")))
+}
+
+pub(crate) fn json_element(id: &str, json: &str) -> String {
+    if json.len() > PLAIN_BYTES_MAX
+        && let Ok(compressed) = gzip(json)
+    {
+        let text = base64::engine::general_purpose::STANDARD.encode(compressed);
+        return format!("<script type=\"application/gzip\" id=\"{id}\">{text}</script>\n");
+    }
 
     // Escape `<`, so that no text in the data can close the element or open a comment.
-    let json = serde_json::Value::from_iter(pairs).to_string().replace('<', "\\u003c");
+    let json = json.replace('<', "\\u003c");
     format!("<script type=\"application/json\" id=\"{id}\">{json}</script>\n")
+}
+
+fn gzip(text: &str) -> std::io::Result<Vec<u8>> {
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
+    encoder.write_all(text.as_bytes())?;
+    encoder.finish()
 }
 
 /// Strips `import` and `export` from a module, so that it can be joined with others.

@@ -1,5 +1,20 @@
 use super::*;
-use crate::report::{MODULES, REPORT, without_module_syntax};
+use crate::report::{MODULES, REPORT, json_element, without_module_syntax};
+
+#[test]
+fn large_data_is_embedded_in_compressed_form() {
+    use base64::Engine as _;
+
+    let json = serde_json::json!(vec!["</script>"; 500_000]).to_string();
+
+    let element = json_element("messages", &json);
+
+    let text = element.strip_prefix(r#"<script type="application/gzip" id="messages">"#).unwrap();
+    let text = text.strip_suffix("</script>\n").unwrap();
+    let bytes = base64::engine::general_purpose::STANDARD.decode(text).unwrap();
+    assert!(std::io::read_to_string(flate2::read::GzDecoder::new(&*bytes)).unwrap() == json);
+    assert!(element.len() < json.len() / 10);
+}
 
 #[test]
 fn every_referenced_file_is_embedded() {

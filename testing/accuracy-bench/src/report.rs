@@ -254,6 +254,7 @@ pub(crate) fn result(target: &Target, plan: Plan, log: &Log, job: JobId) -> JobR
         target_metrics: None,
         screenshots: Vec::new(),
         saved_rows: Vec::new(),
+        script_totals: Vec::new(),
         failing_trial: None,
     };
     result.add_analysis(&series(target, log, true), &[], &log.scraped);

@@ -18,9 +18,10 @@ mod chart;
 mod clock;
 mod duel;
 mod failover;
+mod fleet;
 mod http;
 mod instructions;
-mod leader;
+mod large;
 mod locust;
 mod memory;
 mod nginx;
@@ -104,10 +105,11 @@ const BENCHES: &[(&str, &str, Bench)] = &[
     ("rate", "the highest rate that is met, and how late starts are", accuracy::rate),
     ("stall", "what a stall of the target does to the figures", accuracy::stall),
     ("failover", "how soon a cluster goes on when a node is killed", failover::failover),
-    ("leader", "CPU of a leading manager, by its workers", leader::leader),
     ("cores", "the rate of two cores, relative to that of one", scale::cores),
     ("connections", "CPU and memory of 100,000 VUs with open connections", scale::connections),
-    ("workers", "CPU and memory of the gate in a job on 100 workers", scale::workers),
+    ("workers", "gates and managers with 1,000 workers, also when they are killed", large::workers),
+    ("soak", "gates in a test of seven days with 500 steps, in compressed time", large::soak),
+    ("jobs", "gates with 100 small jobs at once", large::jobs),
     (
         "instructions",
         "instructions per request, against recorded counts",

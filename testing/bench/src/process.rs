@@ -151,9 +151,18 @@ fn children() -> anyhow::Result<CpuTime> {
 
 /// Resident memory of a running process, in KiB.
 pub(crate) fn resident_kib(process: u32) -> anyhow::Result<u64> {
+    memory_kib(process, "VmRSS:")
+}
+
+/// The highest resident memory that a running process has had, in KiB.
+pub(crate) fn peak_resident_kib(process: u32) -> anyhow::Result<u64> {
+    memory_kib(process, "VmHWM:")
+}
+
+fn memory_kib(process: u32, field: &str) -> anyhow::Result<u64> {
     let path = format!("/proc/{process}/status");
     let text = std::fs::read_to_string(&path).context(path)?;
-    let line = text.lines().find_map(|line| line.strip_prefix("VmRSS:"));
+    let line = text.lines().find_map(|line| line.strip_prefix(field));
     let number = line.and_then(|line| line.trim().split(' ').next()?.parse().ok());
     number.context("the status of a process has no memory")
 }

@@ -1,4 +1,4 @@
-//! How far one worker and one gate go: with more cores, connections, and workers.
+//! How far one worker goes: with more cores, and with more connections.
 
 use std::net::UdpSocket;
 use std::process::Stdio;
@@ -8,7 +8,7 @@ use anyhow::Context as _;
 use nix::sys::resource::{Resource, getrlimit};
 
 use crate::duel::median;
-use crate::playground::{Playground, Shape, until};
+use crate::playground::until;
 use crate::process::{Core, Running, Target, cpu_time, hyperscale, resident_kib, spawn};
 use crate::{Effort, clock, peers};
 
@@ -100,49 +100,6 @@ pub(crate) fn connections(effort: Effort) -> anyhow::Result<()> {
     println!("figure connections.memory {:.0} MiB", memory / 1_024.0);
     println!("figure connections.each {:.1} KiB", memory / vus as f64);
     Ok(())
-}
-
-/// The gate and the manager of a job on 100 workers, each of which reports ten steps.
-pub(crate) fn workers(effort: Effort) -> anyhow::Result<()> {
-    const STEPS: u32 = 10;
-    const ITERATIONS_EACH: u32 = 4;
-    let workers = effort.choose(3, 100);
-    let playground =
-        Playground::start(Shape { replicas: 1, datacenters: 1, workers: workers.into() })?;
-    playground.until_healthy(true)?;
-    let targets = [Target::start(false)?];
-    let steps: Vec<String> = (0..STEPS).map(|at| format!("get: /step{at}")).collect();
-    let test = format!(
-        "target: {}\nworkflows: {{ main: {{ load: {{ rate: {}/s, duration: 10m, max_vus: {} }}, \
-         cores: {workers}, steps: [ {} ] }} }}",
-        targets[0].url,
-        workers * ITERATIONS_EACH,
-        workers * 10,
-        steps.join(", ")
-    );
-    let job =
-        playground.submit(&playground.write("test.yaml", &test)?)?.context("a refused job")?;
-    let planned = f64::from(workers * ITERATIONS_EACH * STEPS);
-    until("two seconds of load", || Ok((served(&targets)? as f64 > 2.0 * planned).then_some(())))?;
-    let cluster = playground.get("/cluster").context("no gate answers")?;
-    anyhow::ensure!(cluster["datacenters"][0]["free_cores"] == 0, "a worker has no load");
-    let state = playground.state()?;
-    let process = |role: &str| {
-        let mut nodes = state["nodes"].as_array().into_iter().flatten();
-        let node = nodes.find(|node| node["name"].as_str().is_some_and(|name| name.contains(role)));
-        let id = node.and_then(|node| u32::try_from(node["pid"].as_u64()?).ok());
-        id.with_context(|| format!("the playground has no {role}"))
-    };
-    let roles = ["gate", "manager", "worker"];
-    let processes = [process(roles[0])?, process(roles[1])?, process(roles[2])?];
-    let (rate, busy) = watch(&targets, processes, effort.choose(2, 30))?;
-    anyhow::ensure!(effort == Effort::Quick || rate > 0.95 * planned, "only {rate:.0} requests/s");
-    println!("figure workers.count {workers} workers\nfigure workers.rate {rate:.0} requests/s");
-    for ((role, process), busy) in roles.into_iter().zip(processes).zip(busy) {
-        println!("figure workers.{role}.cpu {:.1} %", 100.0 * busy);
-        println!("figure workers.{role}.memory {} MiB", resident_kib(process)? / 1_024);
-    }
-    playground.cancel(&job)
 }
 
 fn served(targets: &[Target]) -> anyhow::Result<u64> {

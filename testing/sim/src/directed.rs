@@ -21,6 +21,7 @@ mod gaps;
 mod leases;
 mod partial;
 mod recovery;
+mod scale;
 mod sharing;
 mod spillover;
 mod splits;
@@ -180,6 +181,14 @@ impl World {
             self.delivered.iter().filter(|(at, from, ..)| *from == node && *at >= since);
         delivered.filter(|(.., message)| is(message)).map(|(at, _, to, _)| (*at, *to)).collect()
     }
+}
+
+fn owner(world: &World) -> NodeId {
+    let owns = |host: &&crate::host::Host| match &host.node {
+        Some(Node::Gate { gate, .. }) => gate.owned().next().is_some(),
+        Some(Node::Manager { .. } | Node::Worker { .. }) | None => false,
+    };
+    world.hosts.values().find(owns).unwrap().id
 }
 
 /// Whether a message assigns load to a worker or lets it continue.

@@ -95,6 +95,8 @@ pub(crate) struct Activity {
     pub(crate) job_time: Duration,
     /// The attempt could start iterations: it had a lease, and was neither paused nor stopping.
     pub(crate) is_sending: bool,
+    /// It leaves out the arrivals that an earlier attempt may have sent.
+    pub(crate) is_skipping: bool,
 }
 
 /// An attempt that draws its iterations or rows from work pools.

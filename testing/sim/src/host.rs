@@ -210,6 +210,8 @@ pub(crate) struct Host {
     pub(crate) crash_after: Option<u32>,
     /// Arrival time of each request that has no response yet.
     pub(crate) pending_requests: BTreeMap<RequestId, Time>,
+    /// The computations that its gate has handed over.
+    tasks: Vec<hyperscale_gate::Task>,
     /// Events that arrived while the node was frozen.
     pub(crate) missed: Vec<Event>,
     /// End of the ledger's confirmed leadership, on the node's clock.
@@ -251,6 +253,7 @@ impl Host {
             due: None,
             crash_after: None,
             pending_requests: BTreeMap::new(),
+            tasks: Vec::new(),
             missed: Vec::new(),
             confirmed_until: Time::ZERO,
             is_leaving: false,
@@ -375,6 +378,7 @@ impl Host {
         self.crash_after = None;
         self.missed.clear();
         self.pending_requests.clear();
+        self.tasks.clear();
         self.disk.content_mut().crash();
     }
 

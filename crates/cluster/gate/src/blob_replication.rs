@@ -38,14 +38,24 @@ impl Gate {
 
     /// Handles a blob that has arrived completely.
     pub(crate) fn on_blob(&mut self, now: Time, from: NodeId, hash: BlobHash, bytes: Bytes) {
-        if self.install_full_replica(hash, &bytes) {
+        if self.decode_full_replica(now, hash, &bytes) {
             return;
         }
-        self.outputs.push(Output::StoreBlob { hash, bytes });
+        self.outputs.push(if self.is_small(bytes.len()) {
+            Output::StoreBlob { hash, bytes }
+        } else {
+            Output::TryStoreBlob { hash, bytes }
+        });
         if let Some(answer) = self.peers.on_stored(from, hash) {
             self.send(from, answer);
         }
         self.fetch_missing_blobs(now); // A plan refers to further blobs.
+    }
+
+    /// Forgets a blob that did not fit on the disk, so that this gate does not confirm it.
+    pub(crate) fn on_blob_not_stored(&mut self, now: Time, hash: BlobHash, error: &str) {
+        self.blobs.retain(|known| known != hash);
+        self.on_result_not_stored(now, hash, error);
     }
 
     /// Handles another gate's confirmation that it has stored a blob.
@@ -53,10 +63,8 @@ impl Gate {
         for pending in self.pending.values_mut() {
             pending.replication.on_kept(from, hash);
         }
-        for owned in self.owned_jobs.values_mut() {
-            if let Some(ending) = &mut owned.ending {
-                ending.replication.on_kept(from, hash);
-            }
+        for ending in self.owned_jobs.values_mut().filter_map(|owned| owned.ending.as_mut()) {
+            ending.on_kept(from, hash);
         }
         self.review_pending(now);
     }

@@ -31,6 +31,7 @@ use crate::request::Request;
 mod cleanup;
 mod exports;
 mod extensions;
+mod large_data;
 mod leaders;
 mod limits;
 mod partial;
@@ -81,6 +82,10 @@ struct Cluster {
     stopped: BTreeSet<NodeId>,
     /// `reap_voters_after` for gates that start from here on.
     reap: Option<Duration>,
+    /// Gates whose disks have no room for large blobs.
+    full_disks: BTreeSet<NodeId>,
+    /// Computations that have been handed over, and that end after the next tick.
+    tasks: Vec<(NodeId, crate::Task)>,
     /// Managers of the first datacenter that follow without a vote.
     spares: BTreeSet<NodeId>,
     /// Managers that report no workers.
@@ -106,6 +111,8 @@ impl Cluster {
             answers: BTreeMap::new(),
             events: Vec::new(),
             handed: Vec::new(),
+            full_disks: BTreeSet::new(),
+            tasks: Vec::new(),
             requests: 0,
             version: 0,
             leading: Fence(1),
@@ -246,6 +253,14 @@ impl Cluster {
         for output in outputs {
             match output {
                 Output::Send { to, message } => self.in_flight.push_back((id, to, message)),
+                Output::Compute(task) => self.tasks.push((id, task)),
+                Output::TryStoreBlob { hash, .. } if self.full_disks.contains(&id) => {
+                    self.input(id, Input::BlobNotStored { hash, error: "full".to_owned() });
+                    return; // The driver discards the confirmation that follows.
+                }
+                Output::TryStoreBlob { hash, bytes } => {
+                    self.input(id, Input::BlobStored { hash, bytes })
+                }
                 Output::Reply { id, reply } => {
                     self.replies.insert(id, reply);
                     *self.answers.entry(id).or_default() += 1;
@@ -321,6 +336,9 @@ impl Cluster {
             self.now += Duration::from_millis(250);
             let gates: Vec<NodeId> = self.gates.keys().copied().collect();
             gates.into_iter().for_each(|gate| self.input(gate, Input::Tick));
+            for (gate, task) in std::mem::take(&mut self.tasks) {
+                self.input(gate, Input::Computed(task.run()));
+            }
             self.run();
         }
     }
@@ -428,7 +446,7 @@ impl Cluster {
         let (window, span) = (seq - 1, 1);
         let delta = Delta { attempt, seq: DeltaSeq(seq), window, span, stats: figures };
         let manager = if index.0 == 0 { EU } else { US };
-        self.manager_sends(manager, Message::Delta(Box::new(delta)));
+        self.manager_sends(manager, crate::tests::batch_of(&delta));
         attempt
     }
 

@@ -81,6 +81,13 @@ pub struct GateConfig {
     pub allowances: Allowances,
     /// Maximum bytes of plans, data, and results on a gate.
     pub data_max: u64,
+    /// Checkpoints and results below this size are computed, encoded, and decoded at once. The driver
+    /// does that for larger ones, on another thread.
+    pub small_bytes: usize,
+    /// A job whose result would be larger ends with only its totals.
+    pub result_bytes_max: usize,
+    /// The same happens if the copying of its result makes no progress for this time.
+    pub result_wait: Duration,
     /// Interval between heartbeats to other gates.
     pub beat: Duration,
     /// Time without a link to the ledger's leader after which a gate loses its jobs.
@@ -140,6 +147,9 @@ impl GateConfig {
             quota: Quota::DEFAULT,
             allowances: Allowances::NONE,
             data_max: 20 << 30,
+            small_bytes: 1 << 20,
+            result_bytes_max: 256 << 20,
+            result_wait: Duration::from_secs(30),
             beat: Duration::from_secs(1),
             session_grace: Duration::from_secs(1),
             session_silence: Duration::from_secs(6),

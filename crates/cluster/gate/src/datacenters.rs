@@ -7,6 +7,7 @@
 mod capabilities;
 mod choice;
 mod health;
+mod names;
 mod outage;
 mod probing;
 
@@ -19,13 +20,12 @@ use hyperscale_resilience::{BreakerConfig, Breakers};
 use hyperscale_wire::{DatacenterStatus, ReachedLeader};
 
 use self::health::{health_of, is_idle, placement_health};
+pub(crate) use self::names::NodeNames;
 use self::outage::Outage;
 use crate::Gate;
 use crate::federation::{Federation, FederationConfig, Leader};
 use crate::router::{Candidate, DispatchLatency, Distance, Router};
 
-/// Maximum number of cached node names.
-const NAMES_MAX: usize = 10_000;
 /// Cap on the one-way latency; beyond it, a datacenter is slow rather than distant.
 const ONE_WAY_MAX: Duration = Duration::from_millis(500);
 /// Fraction of `stale_after` for which this gate offers other gates a detour to a silent leader.
@@ -53,6 +53,18 @@ pub(crate) struct DatacenterRecord {
     observed: Option<ObservedLatency>,
 }
 
+impl DatacenterRecord {
+    /// Replaces the status, but keeps the list of nodes if the new status has none.
+    fn set_status(&mut self, mut status: DatacenterStatus) -> &DatacenterStatus {
+        if status.nodes.is_empty()
+            && let Some(previous) = self.status.take()
+        {
+            status.nodes = previous.nodes;
+        }
+        self.status.insert(status)
+    }
+}
+
 /// The moving average of the time from an offer to its acceptance.
 #[derive(Debug, Clone, Copy)]
 struct ObservedLatency {
@@ -77,7 +89,7 @@ pub(crate) struct DatacenterRegistry {
     /// Leaders that this gate cannot reach, each with a gate that can.
     detours: BTreeMap<NodeId, NodeId>,
     /// Includes departed nodes, so that messages about their loss can name them.
-    names: BTreeMap<NodeId, String>,
+    names: NodeNames,
 }
 
 impl DatacenterRegistry {
@@ -91,22 +103,17 @@ impl DatacenterRegistry {
             breakers: Breakers::new(BreakerConfig::DEFAULT),
             next_probe: Time::ZERO,
             detours: BTreeMap::new(),
-            names: BTreeMap::new(),
+            names: NodeNames::default(),
         }
     }
 
     /// A node's display name, or its ID if it has none.
     pub(crate) fn name_of(&self, node: NodeId) -> String {
-        self.names.get(&node).cloned().unwrap_or_else(|| node.to_string())
+        self.names.of(node)
     }
 
-    fn learn_names(&mut self, status: &DatacenterStatus) {
-        for node in status.nodes.iter().filter(|node| !node.name.is_empty()) {
-            if self.names.len() >= NAMES_MAX && !self.names.contains_key(&node.node) {
-                self.names.pop_first();
-            }
-            self.names.insert(node.node, node.name.clone());
-        }
+    pub(crate) const fn names(&self) -> &NodeNames {
+        &self.names
     }
 
     pub(crate) fn is_linked(&self, manager: NodeId) -> bool {
@@ -147,7 +154,7 @@ impl DatacenterRegistry {
         });
         let leaders = fresh.filter_map(|(name, record)| {
             let Leader { node, fence, .. } = self.known_leader(name)?;
-            let status = DatacenterStatus { nodes: Vec::new(), ..record.status.clone()? };
+            let status = record.status.as_ref()?.without_nodes();
             Some(ReachedLeader { node, fence, status })
         });
         leaders.collect()
@@ -182,10 +189,8 @@ impl DatacenterRegistry {
             }
             self.detours.insert(*node, gate);
 
-            // A relayed status has no list of nodes, so the last known list is kept.
             if let Some(record) = self.records.get_mut(datacenter) {
-                let nodes = record.status.take().map(|status| status.nodes).unwrap_or_default();
-                record.status = Some(DatacenterStatus { nodes, ..status.clone() });
+                record.set_status(status.clone());
                 record.outage = None;
             }
         }

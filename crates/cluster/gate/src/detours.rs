@@ -83,13 +83,13 @@ impl Gate {
         }
         match message {
             Message::ManagerToGate(message) => self.on_manager_message(now, from, message),
-            Message::Delta(delta) => self.on_delta(now, from, delta),
             Message::GateToManager(_)
             | Message::WorkerToManager(_)
             | Message::ManagerToWorker(_)
             | Message::BetweenPeers(_)
             | Message::GateToGate(_)
             | Message::BlobTransfer(_)
+            | Message::Delta(_)
             | Message::DeltaAck { .. }
             | Message::ExitProbe(_)
             | Message::Drain { .. }

@@ -13,8 +13,10 @@ use hyperscale_results::{Annotation, JobResult};
 use hyperscale_wire::{FenceSubject, Message, ReplicaPosition};
 
 use crate::DatacenterChange as Change;
+use crate::replicas::CheckpointCopy;
 use crate::reply::{Reply, RequestId};
 use crate::request::Request;
+use crate::task::{Computed, Task};
 
 /// Stored metrics of a job: a full state, and the later changes in order, each with the version
 /// that it leads to.
@@ -82,6 +84,12 @@ pub enum Input {
     Blob { bytes: Bytes },
     /// A blob was stored. The bytes are now mapped from the disk and use no memory of the process.
     BlobStored { hash: BlobHash, bytes: Bytes },
+    /// The disk has no room for the blob of an [`Output::TryStoreBlob`], or cannot be written.
+    BlobNotStored { hash: BlobHash, error: String },
+    /// An [`Output::StoreCheckpoint`] was carried out, and took this many bytes.
+    CheckpointStored { job: JobId, bytes: usize },
+    /// An [`Output::Compute`] was carried out.
+    Computed(Computed),
     /// A checkpoint that was stored before the node started.
     Checkpoint { job: JobId, kept: StoredMetrics },
     /// The health of this gate changed.
@@ -91,7 +99,7 @@ pub enum Input {
 }
 
 /// Output of a gate, carried out by its driver in order.
-#[derive(Debug, PartialEq)]
+#[derive(Debug)]
 #[expect(missing_docs, reason = "most fields are explained by their names")]
 pub enum Output {
     /// Create the gates' ledger.
@@ -117,6 +125,12 @@ pub enum Output {
     Reply { id: RequestId, reply: Reply },
     /// Store a blob before carrying out the next output.
     StoreBlob { hash: BlobHash, bytes: Bytes },
+    /// The same for a large blob, whose failure does not stop the node. Respond with
+    /// [`Input::BlobStored`] or [`Input::BlobNotStored`]. After a failure, discard the confirmations
+    /// of this blob that the gate has sent in the meantime.
+    TryStoreBlob { hash: BlobHash, bytes: Bytes },
+    /// Run a task, and respond with [`Input::Computed`]. Later outputs need not wait for it.
+    Compute(Task),
     /// Delete unused blobs.
     DropBlobs {
         /// All blobs that are still in use.
@@ -124,7 +138,7 @@ pub enum Output {
     },
     /// Store the full metrics of a job before carrying out the next output. They replace earlier
     /// ones and their changes.
-    StoreCheckpoint { job: JobId, checkpoint: Vec<u8> },
+    StoreCheckpoint { job: JobId, checkpoint: CheckpointCopy },
     /// Store a change of a job's metrics before carrying out the next output.
     StoreChange {
         job: JobId,
@@ -207,6 +221,8 @@ pub enum Event {
     JobAccepted { job: JobId },
     /// A submission was refused.
     JobRefused { error: RequestError },
+    /// A job ends with only its totals, because its whole result cannot be kept.
+    ResultReduced { job: JobId, cause: String },
     /// A job ended.
     JobEnded {
         job: JobId,

@@ -25,9 +25,10 @@
 //! | Store the plan on a majority of gates | `blob_replication` |
 //! | Commit the job, which determines its owner | `proposals`, `state`, `committed` |
 //! | Offer each datacenter its part, and start the parts | `owner::parts`, `owner::decide` |
-//! | Merge and replicate the metrics | `owner::reports`, `statistics`, `replicas` |
+//! | Merge and replicate the metrics | `owner::batches`, `statistics`, `replicas` |
 //! | Take over the job if its owner is lost | `sessions`, `replicas::takeover` |
 //! | Compute the verdict, and commit the end | `owner::ending`, `owner::result` |
+//! | Keep the result on a majority of gates | `owner::publishing`, `ended` |
 
 #![warn(clippy::wildcard_enum_match_arm)]
 
@@ -43,6 +44,7 @@ mod config;
 mod datacenters;
 mod detours;
 mod directing;
+mod ended;
 mod export_progress;
 mod federation;
 mod history;
@@ -67,6 +69,7 @@ pub mod state;
 mod statistics;
 mod steering;
 mod submission;
+mod task;
 mod views;
 mod voter_replacement;
 mod waiting;
@@ -102,12 +105,14 @@ use crate::owner::OwnedJob;
 use crate::proposals::Proposals;
 pub use crate::quota::Quota;
 use crate::quota::RecentSubmissions;
+pub use crate::replicas::CheckpointCopy;
 use crate::replicas::ReplicaStore;
 pub use crate::reply::{Reply, RequestId};
 pub use crate::request::Request;
 use crate::sessions::Sessions;
 use crate::state::{Entry, IdempotencyKey, State};
 use crate::submission::PendingSubmission;
+pub use crate::task::{Computed, Task};
 use crate::voter_replacement::MissingVoters;
 use crate::waiting::WaitingClients;
 
@@ -187,6 +192,8 @@ pub struct Gate {
     results: BTreeMap<JobId, Arc<JobResult>>,
     /// Ended jobs whose results were handed to the driver's history.
     stored: BTreeSet<JobId>,
+    /// Ended jobs whose results are being decoded.
+    decoding: BTreeSet<JobId>,
     repair: Repair,
     /// Submissions that are not committed yet.
     pending: BTreeMap<IdempotencyKey, PendingSubmission>,
@@ -224,6 +231,7 @@ impl Gate {
             unknown_parts: BTreeMap::new(),
             results: BTreeMap::new(),
             stored: BTreeSet::new(),
+            decoding: BTreeSet::new(),
             repair: Repair::default(),
             pending: BTreeMap::new(),
             submitted: RecentSubmissions::default(),
@@ -244,6 +252,7 @@ impl Gate {
             return;
         }
 
+        let only_job = review::only_job_affected_by(&input);
         match input {
             Input::ManagerConnected { manager } => {
                 self.datacenters.connect(manager);
@@ -291,15 +300,22 @@ impl Gate {
                 let hash = self.blobs.insert(bytes);
                 self.peers.keep_blob(now, hash);
             }
-            Input::BlobStored { hash, bytes } => self.blobs.replace(hash, bytes),
+            Input::BlobStored { hash, bytes } => {
+                self.blobs.replace(hash, bytes);
+                self.on_result_stored(hash);
+            }
+            Input::BlobNotStored { hash, error } => self.on_blob_not_stored(now, hash, &error),
+            Input::CheckpointStored { job, bytes } => self.on_checkpoint_stored(job, bytes),
             Input::Checkpoint { job, kept } => self.read_checkpoint(job, &kept),
+
+            Input::Computed(computed) => computed.apply(self, now),
 
             // A tick only triggers the review below.
             Input::Tick => {}
         }
 
         if !self.is_halted {
-            self.review(now);
+            self.review_after_input(now, only_job);
         }
     }
 
@@ -403,8 +419,6 @@ impl Gate {
             Message::GateToGate(message) => self.on_gate_message(now, from, message),
             Message::BetweenPeers(message) => self.on_peer_message(now, from, message),
             Message::BlobTransfer(message) => self.on_blob_message(now, from, message),
-            // A delta is a numbered batch of metrics from a worker.
-            Message::Delta(delta) => self.on_delta(now, from, delta),
             Message::Drain { node } => {
                 if node == self.config.node {
                     self.outputs.push(Output::Leave);
@@ -423,6 +437,7 @@ impl Gate {
             | Message::WorkerToManager(_)
             | Message::ManagerToWorker(_)
             | Message::ExitProbe(_)
+            | Message::Delta(_)
             | Message::DeltaAck { .. } => {}
         }
     }
@@ -438,6 +453,7 @@ impl Gate {
                 self.on_part_refused(now, part, fence, why);
             }
             ManagerToGate::PartReport(report) => self.on_report(now, from, *report),
+            ManagerToGate::Batch { number, batch } => self.on_batch(now, from, number, batch),
             ManagerToGate::PartEnded(result) => self.on_part_ended(now, from, *result),
             ManagerToGate::LastActive { attempt, at } => self.on_last_active(now, attempt, at),
         }
@@ -499,6 +515,7 @@ impl Gate {
                 let answer = self.blobs.serve(hash, offset);
                 self.send(from, answer);
                 self.note_fetch(now, from, hash, offset);
+                self.note_result_fetch(now, hash, offset);
             }
             BlobTransfer::BlobChunk { hash, offset, total, bytes } => {
                 match self.blobs.on_chunk(now, hash, offset, total, &bytes) {

@@ -6,13 +6,14 @@
 //! |---|---|
 //! | Load a job after its acceptance or a takeover | `loading` |
 //! | Offer, start, stop, and give up its parts | `parts`, `decide`, `commands`, `loss`, `best_effort` |
-//! | Process what the datacenters send | `reports`, `report_events`, `last_active` |
+//! | Process what the datacenters send | `reports`, `report_events`, `batches`, `last_active` |
 //! | Keep the datacenters in step | `datacenter_sync`, `work_pools` |
 //! | Evaluate thresholds | `thresholds`, `periods`, `final_metrics` |
 //! | Serve watchers and outputs | `live_view`, `charts`, `export` |
 //! | Collect the facts for the timeline | `facts` |
-//! | End the job | `director`, `cleanup`, `ending`, `result` |
+//! | End the job | `director`, `cleanup`, `ending`, `result`, `publishing` |
 
+mod batches;
 mod best_effort;
 mod charts;
 mod cleanup;
@@ -32,6 +33,7 @@ mod loss;
 mod parts;
 mod periods;
 mod placement_notes;
+mod publishing;
 mod report_events;
 mod reports;
 mod result;
@@ -49,17 +51,17 @@ use hyperscale_model::{
 use hyperscale_plan::{Plan, Secrets};
 use hyperscale_results::{EventRecord, ThresholdView};
 use hyperscale_wire::{
-    GateToManager, PartReport, PartResult, ReplicaPosition, RowsUsed, WorkflowState,
+    GateToManager, PartReport, PartResult, ReplicaPosition, RowsUsed, StoredProgress, WorkflowState,
 };
 
 use self::cleanup::CleanupSearch;
 use self::export::Exporting;
+use self::publishing::Ending;
 use crate::Gate;
-use crate::blob_replication::BlobReplication;
 use crate::plan_error::PlanUnavailable;
 use crate::rates::RateTracker;
-use crate::replicas::{Acknowledgment, Change, Checkpoint, Replication, keep_event};
-use crate::state::{Entry, Job, Loss};
+use crate::replicas::{Change, Checkpoint, Replication, keep_event};
+use crate::state::{Job, Loss};
 use crate::statistics::Statistics;
 use crate::watching::{WatchRequest, Watcher};
 
@@ -106,15 +108,8 @@ pub(crate) struct OwnedJob {
     pub(crate) ending: Option<Ending>,
 }
 
-/// The entry that ends a job, which waits until the result is replicated.
-#[derive(Debug)]
-pub(crate) struct Ending {
-    entry: Entry,
-    pub(crate) replication: BlobReplication,
-}
-
 /// What the owner knows about one part of its job, and what it has sent to the part's datacenter.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 struct PartProgress {
     is_accepted: bool,
     /// Start of the wait for its acceptance.
@@ -160,7 +155,7 @@ struct PartProgress {
 }
 
 /// A period in which a part's datacenter has no workers.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct WorkerWait {
     since: Time,
     is_announced: bool,
@@ -241,7 +236,8 @@ impl OwnedJob {
     fn queue_report(&mut self, report: &PartReport) {
         self.changes.retain(|change| match change {
             Change::Report(known) => known.part != report.part,
-            Change::Delta(_)
+            Change::Batch(_)
+            | Change::Delta(_)
             | Change::Event(_)
             | Change::Steers(_)
             | Change::Periods { .. }
@@ -268,7 +264,7 @@ impl OwnedJob {
         self.changes.iter().filter(|change| matches!(change, Change::Report(_))).count()
     }
 
-    pub(crate) fn take_counted(&mut self) -> Vec<Acknowledgment> {
+    pub(crate) fn take_counted(&mut self) -> Vec<StoredProgress> {
         self.statistics.take_acknowledgments()
     }
 

@@ -3,14 +3,14 @@
 //! Each attempt contributes its own newest second, so clock skew and transit delays do not matter.
 //! If a running attempt is silent, the sums are marked as incomplete.
 //!
-//! An *attempt* is one run of a piece of the load on a worker. It sends its metrics in batches
-//! called *deltas*, each of which covers `span` windows: one, or more under backpressure.
+//! An *attempt* is one run of a piece of the load on a worker. Its metrics arrive in *batches*,
+//! each of which covers `span` windows: one, or more under backpressure.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use hyperscale_metrics::Delta;
+use hyperscale_metrics::Batch;
 use hyperscale_model::{AttemptId, Time};
 use hyperscale_plan::StepIndex;
 
@@ -21,7 +21,18 @@ pub(crate) type StepKey = (StepIndex, Option<Arc<str>>);
 
 /// The newest windows of each running attempt, since this gate has owned the job.
 #[derive(Debug, Default)]
-pub(crate) struct RateTracker(BTreeMap<AttemptId, RecentWindows>);
+pub(crate) struct RateTracker {
+    attempts: BTreeMap<AttemptId, RecentWindows>,
+    batches: u64,
+}
+
+/// The requests that started in a batch. A batch does not tell which attempt has started which, so
+/// all of its attempts are taken to have the same mix of steps.
+#[derive(Debug)]
+struct StepMix {
+    number: u64,
+    by_step: Vec<(StepKey, u64)>,
+}
 
 #[derive(Debug, Default)]
 struct RecentWindows {
@@ -41,7 +52,8 @@ struct Window {
     number: u64,
     length: Duration,
     iterations: u64,
-    requests: Vec<(StepKey, u64)>,
+    /// The requests that the attempt has started in each batch.
+    requests: Vec<(Arc<StepMix>, u64)>,
     /// Requests in flight at the end of the window.
     in_flight: u32,
     /// Age of the oldest request in flight.
@@ -62,32 +74,40 @@ pub(crate) struct CurrentRates {
     pub(crate) oldest: Duration,
 }
 
-impl RateTracker {
-    /// Adds a delta, which must not be a duplicate.
-    pub(crate) fn add(&mut self, now: Time, delta: &Delta, window: Duration) {
-        let recent = self.0.entry(delta.attempt).or_default();
-        recent.heard = now;
-        // Large windows come as several deltas.
-        if recent.windows.back().is_none_or(|last| last.number != delta.window) {
-            let number = delta.window;
-            let length = window.saturating_mul(delta.span);
-            recent.windows.push_back(Window { number, length, ..Window::default() });
+impl RecentWindows {
+    /// The window that a batch belongs to. Large windows come as several batches.
+    fn window_of(&mut self, batch: &Batch, window: Duration) -> Option<&mut Window> {
+        if self.windows.back().is_none_or(|last| last.number != batch.window) {
+            let length = window.saturating_mul(batch.span);
+            self.windows.push_back(Window { number: batch.window, length, ..Window::default() });
         }
 
         // Keep just enough windows to cover one second.
-        while recent.windows.iter().skip(1).map(|window| window.length).sum::<Duration>() >= SECOND
-        {
-            recent.windows.pop_front();
+        while self.windows.iter().skip(1).map(|window| window.length).sum::<Duration>() >= SECOND {
+            self.windows.pop_front();
         }
+        self.windows.back_mut()
+    }
+}
 
-        let Some(last) = recent.windows.back_mut() else { return };
-        let reported = &delta.stats;
-        last.iterations += reported.stats.iterations;
-        // Only the first piece of a split window has the requests in flight. The others add zero.
-        last.in_flight += reported.in_flight;
-        last.oldest = last.oldest.max(reported.oldest);
-        for (index, part, step) in reported.stats.steps_and_parts() {
-            last.requests.push(((index, part.map(Arc::from)), step.started));
+impl RateTracker {
+    /// Adds a batch, which must not be a duplicate.
+    pub(crate) fn add(&mut self, now: Time, batch: &Batch, window: Duration) {
+        self.batches += 1;
+        let steps = batch.stats.steps_and_parts();
+        let by_step = steps.map(|(index, part, step)| ((index, part.map(Arc::from)), step.started));
+        let mix = Arc::new(StepMix { number: self.batches, by_step: by_step.collect() });
+
+        for delta in batch.with_metrics() {
+            let recent = self.attempts.entry(delta.attempt).or_default();
+            recent.heard = now;
+            let Some(last) = recent.window_of(batch, window) else { continue };
+
+            last.iterations += delta.iterations;
+            // Only the first piece of a split window has the requests in flight. The others add zero.
+            last.in_flight += delta.in_flight;
+            last.oldest = last.oldest.max(delta.oldest);
+            last.requests.push((Arc::clone(&mix), delta.started));
         }
     }
 
@@ -99,9 +119,12 @@ impl RateTracker {
         running: impl Iterator<Item = AttemptId>,
     ) -> CurrentRates {
         let mut current = CurrentRates::default();
+        let mut by_batch: BTreeMap<u64, (&StepMix, f64)> = BTreeMap::new();
         for attempt in running {
-            let Some((recent, last)) =
-                self.0.get(&attempt).and_then(|recent| Some((recent, recent.fresh_window(now)?)))
+            let Some((recent, last)) = self
+                .attempts
+                .get(&attempt)
+                .and_then(|recent| Some((recent, recent.fresh_window(now)?)))
             else {
                 current.lacks_data = true;
                 continue;
@@ -111,12 +134,21 @@ impl RateTracker {
                 recent.windows.iter().map(|window| window.length).sum::<Duration>().as_secs_f64();
             for window in &recent.windows {
                 current.iterations += window.iterations as f64 / seconds;
-                for (step, started) in &window.requests {
-                    *current.requests.entry(step.clone()).or_default() += *started as f64 / seconds;
+                for (mix, started) in &window.requests {
+                    let (_, rate) = by_batch.entry(mix.number).or_insert((mix, 0.0));
+                    *rate += *started as f64 / seconds;
                 }
             }
             current.in_flight += u64::from(last.in_flight);
             current.oldest = current.oldest.max(last.oldest);
+        }
+
+        for (mix, rate) in by_batch.into_values() {
+            let total: u64 = mix.by_step.iter().map(|(_, started)| started).sum();
+            for (step, started) in &mix.by_step {
+                let step_rate = rate * *started as f64 / total.max(1) as f64;
+                *current.requests.entry(step.clone()).or_default() += step_rate;
+            }
         }
         current
     }
@@ -124,7 +156,7 @@ impl RateTracker {
 
 #[cfg(test)]
 mod tests {
-    use hyperscale_metrics::{LoadCounts, Recorder, WindowStats};
+    use hyperscale_metrics::{Delta, LoadCounts, Recorder, WindowStats};
     use hyperscale_model::{AttemptNumber, DeltaSeq, JobId, PartIndex, ShardId};
 
     use super::*;
@@ -136,7 +168,7 @@ mod tests {
     }
 
     /// 25 requests start, and none ends.
-    fn delta(part: u16, window: u64) -> Delta {
+    fn delta(part: u16, window: u64) -> Batch {
         let mut recorder = Recorder::new(1, 0);
         (0..25).for_each(|_| recorder.start(StepIndex(0), None));
         let figures = WindowStats {
@@ -146,7 +178,8 @@ mod tests {
             oldest: SECOND * u32::from(part + 1),
             ..WindowStats::default()
         };
-        Delta { attempt: attempt(part), seq: DeltaSeq(window), window, span: 1, stats: figures }
+        let seq = DeltaSeq(window);
+        Batch::from(&Delta { attempt: attempt(part), seq, window, span: 1, stats: figures })
     }
 
     #[test]

@@ -17,22 +17,22 @@
 
 mod checkpoint;
 mod takeover;
+mod whole;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use bytes::Bytes;
-use hyperscale_model::{
-    AttemptId, BlobHash, DeltaSeq, Fence, JobClock, JobId, NodeId, Pressure, Time,
-};
+use hyperscale_model::{Fence, JobClock, JobId, NodeId, PartId, Pressure, Time};
 use hyperscale_resilience::{PressureConfig, PressureGauge};
 use hyperscale_wire::{
-    EncodeError, FenceSubject, GateToGate, Message, ReplicaPosition, decode_value, encode_value,
+    FenceSubject, GateToGate, GateToManager, Message, ReplicaPosition, StoredProgress, decode_value,
 };
 
+pub use self::checkpoint::CheckpointCopy;
 use self::checkpoint::pack;
 pub(crate) use self::checkpoint::{Change, Checkpoint, EVENTS_MAX, keep_event};
 use self::takeover::Takeover;
+use self::whole::{OfferedReplica, OwnOffer};
 use crate::Gate;
 use crate::io::{Event, Output, StoredMetrics};
 
@@ -42,8 +42,11 @@ const BATCHES_KEPT: usize = 64;
 /// Stored changes up to this many bytes never trigger a full checkpoint.
 const CHANGES_SMALL: usize = 256 << 10;
 
+/// Maximum number of attempts in one acknowledgment.
+const ACKNOWLEDGED_MAX: usize = 5_000;
+
 /// Bytes on disk of a job's full checkpoint and of the changes after it.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct StoredBytes {
     whole: usize,
     changes: usize,
@@ -57,9 +60,6 @@ impl StoredBytes {
     }
 }
 
-/// Durably counted progress, for the manager: attempt, last delta, iterations, job time reached.
-pub(crate) type Acknowledgment = (AttemptId, DeltaSeq, u64, Duration);
-
 /// The owner's view of the replicas of one job.
 #[derive(Debug)]
 pub(crate) struct Replication {
@@ -70,7 +70,7 @@ pub(crate) struct Replication {
     kept: VecDeque<(u64, Vec<u8>)>,
     gates: BTreeMap<NodeId, ReplicaProgress>,
     /// Acknowledgments that wait for a majority to reach their position.
-    acknowledgments: VecDeque<(u64, Vec<Acknowledgment>)>,
+    acknowledgments: VecDeque<(u64, Vec<StoredProgress>)>,
     /// Fill level of that queue: workers send less often while other gates are slow.
     gauge: PressureGauge,
 }
@@ -134,7 +134,7 @@ impl Replication {
     }
 
     /// Adds changes, which are acknowledged once a majority has them.
-    pub(crate) fn add(&mut self, changes: Vec<Vec<u8>>, acknowledgments: Vec<Acknowledgment>) {
+    pub(crate) fn add(&mut self, changes: Vec<Vec<u8>>, acknowledgments: Vec<StoredProgress>) {
         for changes in changes {
             self.position += 1;
             self.kept.push_back((self.position, changes));
@@ -183,7 +183,7 @@ impl Replication {
     }
 
     /// Takes the acknowledgments whose changes this gate and `others` more have stored.
-    pub(crate) fn take_acknowledgments(&mut self, others: usize) -> Vec<Acknowledgment> {
+    pub(crate) fn take_acknowledgments(&mut self, others: usize) -> Vec<StoredProgress> {
         let safe = self.held_by(others, |_| true);
         self.promised = self.promised.max(safe);
         let mut taken = Vec::new();
@@ -238,23 +238,22 @@ pub(crate) struct ReplicaStore {
     fences: BTreeMap<JobId, Fence>,
     /// Full replicas that are being fetched.
     fetching: BTreeMap<JobId, OfferedReplica>,
+    /// Full replicas that this gate offers to others.
+    offers: BTreeMap<JobId, OwnOffer>,
     takeovers: BTreeMap<JobId, Takeover>,
     written: BTreeMap<JobId, StoredBytes>,
     /// The clock of each job, from the reports in its replica.
     clocks: BTreeMap<JobId, JobClock>,
 }
 
-/// A full replica that another gate has offered as a blob.
-#[derive(Debug, Clone, Copy)]
-struct OfferedReplica {
-    from: NodeId,
-    mark: ReplicaPosition,
-    hash: BlobHash,
-}
-
 impl ReplicaStore {
     pub(crate) fn get(&self, job: JobId) -> Option<&Checkpoint<'static>> {
         self.held.get(&job)
+    }
+
+    /// Whether this gate has a replica of a job, and is not taking the job over.
+    pub(crate) fn is_follower_of(&self, job: JobId) -> bool {
+        self.held.contains_key(&job) && !self.takeovers.contains_key(&job)
     }
 
     /// Corrects a job time from this gate's wall clock, which may differ from the datacenter's. The
@@ -317,8 +316,9 @@ impl Gate {
             }
         }
 
-        if !need_full_replica.is_empty() {
-            let Some(offer) = self.offer_full_replica(now, job) else { return };
+        if !need_full_replica.is_empty()
+            && let Some(offer) = self.offer_full_replica(now, job)
+        {
             for gate in need_full_replica {
                 self.send(gate, offer.clone());
             }
@@ -333,41 +333,21 @@ impl Gate {
     fn send_acknowledgments(
         &mut self,
         job: JobId,
-        acknowledgments: Vec<Acknowledgment>,
+        acknowledgments: Vec<StoredProgress>,
         pressure: Pressure,
     ) {
-        for (attempt, through, iterations, until) in acknowledgments {
-            if let Some(target) =
-                self.state.jobs.get(&job).and_then(|job| job.target(attempt.shard.part))
-                && let Some(leader) = self.datacenters.leader_of(&target.datacenter)
-            {
-                let ack = Message::DeltaAck { attempt, through, iterations, until, pressure };
-                self.send(leader, ack);
-            }
+        let mut by_part: BTreeMap<PartId, Vec<StoredProgress>> = BTreeMap::new();
+        for stored in acknowledgments {
+            by_part.entry(stored.attempt.shard.part_id()).or_default().push(stored);
         }
-    }
 
-    /// A job's full checkpoint, encoded for transfer and storage.
-    fn encoded(&self, job: JobId) -> Option<(ReplicaPosition, Result<Vec<u8>, EncodeError>)> {
-        if let Some(owned) = self.owned_jobs.get(&job) {
-            let checkpoint = owned.checkpoint();
-            return Some((checkpoint.mark, encode_value(&checkpoint)));
-        }
-        self.replicas.held.get(&job).map(|replica| (replica.mark, encode_value(replica)))
-    }
+        for (part, all) in by_part {
+            let target = self.state.jobs.get(&job).and_then(|job| job.target(part.part));
+            let leader = target.and_then(|target| self.datacenters.leader_of(&target.datacenter));
+            let Some(leader) = leader else { continue };
 
-    /// Stores a job's full checkpoint as a temporary blob, and returns the message that offers it.
-    fn offer_full_replica(&mut self, now: Time, job: JobId) -> Option<Message> {
-        let (mark, bytes) = self.encoded(job)?;
-        match bytes {
-            Ok(bytes) => {
-                let hash = self.blobs.insert(Bytes::from(bytes));
-                self.peers.keep_blob(now, hash);
-                Some(Message::GateToGate(GateToGate::ReplicaSnapshot { job, mark, hash }))
-            }
-            Err(error) => {
-                self.log_malformed("checkpoint", &error);
-                None
+            for attempts in all.chunks(ACKNOWLEDGED_MAX).map(<[StoredProgress]>::to_vec) {
+                self.send(leader, GateToManager::MetricsStored { part, attempts, pressure });
             }
         }
     }
@@ -460,15 +440,17 @@ impl Gate {
     }
 
     fn store_whole(&mut self, job: JobId) {
-        match self.encoded(job) {
-            None => {}
-            Some((_, Ok(checkpoint))) => {
-                self.replicas
-                    .written
-                    .insert(job, StoredBytes { whole: checkpoint.len(), changes: 0 });
-                self.outputs.push(Output::StoreCheckpoint { job, checkpoint });
-            }
-            Some((_, Err(error))) => self.log_malformed("checkpoint", &error),
+        let Some(checkpoint) = self.copy_of_metrics(job) else { return };
+
+        // The driver reports the new size once it has encoded the checkpoint.
+        self.replicas.written.entry(job).or_default().changes = 0;
+        let checkpoint = CheckpointCopy(Box::new(checkpoint));
+        self.outputs.push(Output::StoreCheckpoint { job, checkpoint });
+    }
+
+    pub(crate) fn on_checkpoint_stored(&mut self, job: JobId, bytes: usize) {
+        if let Some(written) = self.replicas.written.get_mut(&job) {
+            written.whole = bytes;
         }
     }
 
@@ -510,66 +492,6 @@ impl Gate {
         }
     }
 
-    pub(crate) fn on_replica_request(&mut self, now: Time, from: NodeId, job: JobId) {
-        if let Some(whole) = self.offer_full_replica(now, job) {
-            self.send(from, whole);
-        }
-    }
-
-    /// Fetches a full replica that another gate offers, if it is newer than the local one.
-    pub(crate) fn on_full_replica(
-        &mut self,
-        now: Time,
-        from: NodeId,
-        job: JobId,
-        mark: ReplicaPosition,
-        hash: BlobHash,
-    ) {
-        let held = self.replicas.position_of(job);
-        // During a takeover, any gate's replica is accepted; otherwise only the owner's.
-        if !self.replicas.takeovers.contains_key(&job) && !self.check_fence(from, job, mark.fence) {
-            return;
-        }
-        if mark <= held {
-            return self.send_position(from, job, mark.fence);
-        }
-
-        self.replicas.fetching.insert(job, OfferedReplica { from, mark, hash });
-        match self.blobs.get(hash).cloned() {
-            Some(bytes) => {
-                self.install_full_replica(hash, &bytes);
-            }
-            None => self.blobs.fetch(now, hash, from),
-        }
-    }
-
-    /// Installs a blob as the replica that it was announced as. False if it is not a replica.
-    pub(crate) fn install_full_replica(&mut self, hash: BlobHash, bytes: &[u8]) -> bool {
-        let offers: Vec<_> =
-            self.replicas.fetching.extract_if(.., |_, offer| offer.hash == hash).collect();
-
-        for &(job, OfferedReplica { from, mark, .. }) in &offers {
-            // The owner or this gate's replica may have changed during the transfer.
-            let is_recovering = self.replicas.takeovers.contains_key(&job);
-            let is_from_owner = self.highest_fence(job).is_some_and(|held| mark.fence >= held);
-            let held = self.replicas.position_of(job);
-            if mark <= held || !(is_recovering || is_from_owner) {
-                continue;
-            }
-
-            match decode_value::<Checkpoint<'static>>(bytes) {
-                Ok(replica) if replica.mark == mark => {
-                    self.replicas.held.insert(job, replica);
-                    self.store_whole(job);
-                    self.send_position(from, job, mark.fence);
-                }
-                Ok(_) => {}
-                Err(error) => self.log_malformed("copy", &error),
-            }
-        }
-        !offers.is_empty()
-    }
-
     /// Stores the changes since the last checkpoint, and queues them for replication.
     pub(crate) fn checkpoint(&mut self, now: Time, job: JobId) {
         if self.state.is_over(job) {
@@ -586,7 +508,7 @@ impl Gate {
             return;
         }
 
-        let changes = match pack(changes) {
+        let changes = match pack(&changes) {
             Ok(changes) => changes,
             Err(error) => return self.log_malformed("copy", &error),
         };
@@ -605,6 +527,7 @@ impl Gate {
         self.replicas.held.remove(&job);
         self.replicas.written.remove(&job);
         self.replicas.fetching.remove(&job);
+        self.replicas.offers.remove(&job);
         self.replicas.takeovers.remove(&job);
         self.outputs.push(Output::DropCheckpoint { job });
     }
@@ -644,15 +567,17 @@ mod tests {
         replicas.on_held(gate, fence, ReplicaPosition { fence, position });
     }
 
-    fn counted(seq: u64) -> Acknowledgment {
+    fn counted(seq: u64) -> StoredProgress {
         let shard = hyperscale_model::ShardId {
             job: JobId::from_parts(1, 1),
             part: Default::default(),
             workflow: Default::default(),
             shard: Default::default(),
         };
-        let attempt = AttemptId { shard, number: hyperscale_model::AttemptNumber(1) };
-        (attempt, DeltaSeq(seq), seq, Duration::ZERO)
+        let attempt =
+            hyperscale_model::AttemptId { shard, number: hyperscale_model::AttemptNumber(1) };
+        let through = hyperscale_model::DeltaSeq(seq);
+        StoredProgress { attempt, through, iterations: seq, until: Duration::ZERO }
     }
 
     #[test]
@@ -740,15 +665,18 @@ mod tests {
             let text = "x".repeat(100_000);
             Change::Event(EventRecord::new(id, 0, "", text))
         };
-        let packed = pack((1..=20).map(event).collect()).unwrap();
+        let packed = pack(&(1..=20).map(event).collect::<Vec<_>>()).unwrap();
 
-        assert!(packed.iter().all(|bytes| bytes.len() < 900_000), "a frame takes a MiB");
+        assert!(
+            packed.iter().all(|bytes| bytes.len() < 900_000),
+            "they would hold up other messages"
+        );
         let mut replica = Checkpoint::empty(Duration::from_secs(1));
         for bytes in &packed {
             let changes: Vec<Change> = decode_value(bytes).unwrap();
             changes.into_iter().for_each(|change| replica.apply(change));
         }
         assert_eq!(replica.events.len(), 20);
-        assert_eq!(pack(Vec::new()).unwrap().len(), 1, "an empty one still confirms");
+        assert_eq!(pack(&[]).unwrap().len(), 1, "an empty one still confirms");
     }
 }

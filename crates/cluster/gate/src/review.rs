@@ -2,11 +2,44 @@
 //!
 //! Each step compares what should be the case with what is known, and sends or proposes the
 //! difference. The steps keep their own timers, so it is harmless to run them often.
+//!
+//! Most inputs are about one job, and cause a review of only that job. A timer covers the others.
 
 use hyperscale_model::{JobId, NodeId, Time};
-use hyperscale_wire::Message;
+use hyperscale_wire::{GateToGate, Message};
 
-use crate::Gate;
+use crate::{Gate, Input, Request};
+
+/// The job of an input that can change nothing else.
+pub(crate) fn only_job_affected_by(input: &Input) -> Option<JobId> {
+    if let Input::Message { message, .. } = input {
+        return job_of(message);
+    }
+    if let Input::CheckpointStored { job, .. }
+    | Input::Request {
+        request: Request::Watch { job, .. } | Request::Export { job, .. },
+        ..
+    } = input
+    {
+        return Some(*job);
+    }
+    None
+}
+
+fn job_of(message: &Message) -> Option<JobId> {
+    let Message::GateToGate(between_gates) = message else { return message.job() };
+    if let GateToGate::ForwardToManager { message, .. }
+    | GateToGate::ForwardToOwner { message, .. } = between_gates
+    {
+        return message.job();
+    }
+    if let GateToGate::ReplicaUpdate { job, .. } | GateToGate::ReplicaStatus { job, .. } =
+        between_gates
+    {
+        return Some(*job);
+    }
+    None
+}
 
 impl Gate {
     /// Whether a timed review is needed.
@@ -20,8 +53,27 @@ impl Gate {
             || self.has_unlinked_session()
     }
 
+    pub(crate) fn review_after_input(&mut self, now: Time, only_job: Option<JobId>) {
+        // A takeover or an unknown job needs the steps that are about the whole gate.
+        let is_settled =
+            |job: &JobId| self.owned_jobs.contains_key(job) || self.replicas.is_follower_of(*job);
+        match only_job.filter(is_settled) {
+            Some(job) if now < self.next_review => self.review_owned_job(now, job),
+            Some(_) | None => self.review(now),
+        }
+    }
+
+    /// Stores a job's new metrics, copies them to the other gates, and advances the job.
+    fn review_owned_job(&mut self, now: Time, job: JobId) {
+        if self.owned_jobs.contains_key(&job) {
+            self.checkpoint(now, job);
+            self.review_replicas(now, job);
+            self.review_job(now, job);
+        }
+    }
+
     /// Sends and proposes whatever is missing.
-    pub(crate) fn review(&mut self, now: Time) {
+    fn review(&mut self, now: Time) {
         self.send_heartbeats(now);
         self.review_datacenters(now);
         // A session marks a gate as active, so that it can own jobs. The electorate is the set of
@@ -31,12 +83,9 @@ impl Gate {
         self.review_electorate(now);
 
         self.review_takeovers(now);
-        // For each job, store its new metrics, copy them to the other gates, and advance the job.
         let jobs: Vec<JobId> = self.owned_jobs.keys().copied().collect();
-        for job in &jobs {
-            self.checkpoint(now, *job);
-            self.review_replicas(now, *job);
-            self.review_job(now, *job);
+        for job in jobs {
+            self.review_owned_job(now, job);
         }
 
         // Clients wait for pending submissions, for other commits, and for jobs that are unknown
@@ -47,7 +96,7 @@ impl Gate {
 
         // An ended job first has its result stored, then loses its metrics, and is *forgotten*
         // (removed from the replicated state) after the retention time.
-        self.keep_results();
+        self.keep_results(now);
         self.review_history(now);
         self.drop_ended_jobs(now);
         self.forget_old_jobs(now);

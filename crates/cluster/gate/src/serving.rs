@@ -107,7 +107,9 @@ impl Gate {
                 self.reply(id, Reply::Jobs(jobs));
             }
             // An interim result is the result that the job would have if this gate were lost now.
-            Request::Interim { job } if !self.state.is_over(job) => self.interim_result(id, job),
+            Request::Interim { job } if !self.state.is_over(job) => {
+                self.interim_result(now, id, job)
+            }
             Request::Results { job } | Request::Interim { job } => self.reply_results(id, job),
             Request::Watch { job, after, charts } => {
                 self.on_watch(now, id, WatchRequest { job, after, charts });

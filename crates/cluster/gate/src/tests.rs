@@ -25,6 +25,7 @@ mod gaps;
 mod iterations;
 mod local_runs;
 mod offers;
+mod publishing;
 mod rate_periods;
 mod timeline_laws;
 mod workers;
@@ -33,6 +34,23 @@ const GATE: NodeId = NodeId(1);
 const MANAGER: NodeId = NodeId(2);
 
 /// A single gate whose proposals are committed at once, with the storage that survives its restart.
+/// The message in which a leader passes on a single delta.
+pub(crate) fn batch_of(delta: &Delta) -> Message {
+    ManagerToGate::Batch { number: delta.seq.0, batch: Box::new(delta.into()) }.into()
+}
+
+/// The last delta that a message acknowledges, if it acknowledges any.
+fn acknowledged_delta(message: &Message) -> Option<DeltaSeq> {
+    let Message::GateToManager(GateToManager::MetricsStored { attempts, .. }) = message else {
+        return None;
+    };
+    attempts.iter().map(|stored| stored.through).max()
+}
+
+pub(crate) fn acknowledges_first_delta(message: &Message) -> bool {
+    acknowledged_delta(message) == Some(DeltaSeq(1))
+}
+
 struct Rig {
     now: Time,
     incarnations: u64,
@@ -60,6 +78,8 @@ struct Rig {
     outcome: Outcome,
     /// Proposals are not committed, but end up in `refused`.
     is_cut_off: bool,
+    /// Large blobs cannot be stored.
+    is_disk_full: bool,
     refused: Vec<ProposalId>,
 }
 
@@ -90,6 +110,7 @@ impl Rig {
             pauses: Default::default(),
             outcome: Outcome::Ok,
             is_cut_off: false,
+            is_disk_full: false,
             refused: Vec::new(),
         };
         rig.lead();
@@ -138,8 +159,22 @@ impl Rig {
                     Output::StoreBlob { bytes, .. } => self.blobs.push(bytes),
                     Output::DropBlobs { needed } => self.needed.push(needed),
                     Output::StoreCheckpoint { job, checkpoint } => {
-                        self.written[0].push(checkpoint.len());
+                        let checkpoint = checkpoint.encode().unwrap();
+                        let bytes = checkpoint.len();
+                        self.written[0].push(bytes);
                         self.checkpoints.insert(job, (checkpoint, Vec::new()));
+                        self.gate.handle(self.now, Input::CheckpointStored { job, bytes });
+                    }
+                    Output::Compute(task) => {
+                        self.gate.handle(self.now, Input::Computed(task.run()))
+                    }
+                    Output::TryStoreBlob { hash, .. } if self.is_disk_full => {
+                        let error = "no space left on device".to_owned();
+                        self.gate.handle(self.now, Input::BlobNotStored { hash, error });
+                    }
+                    Output::TryStoreBlob { hash, bytes } => {
+                        self.blobs.push(bytes.clone());
+                        self.gate.handle(self.now, Input::BlobStored { hash, bytes });
                     }
                     Output::StoreChange { job, mark, change } => {
                         self.written[1].push(change.len());
@@ -287,7 +322,7 @@ impl Rig {
     fn delta_in(&mut self, part: PartId, seq: u64, window: u64) -> AttemptId {
         let delta = self.delta_with_request(part, seq, window);
         let attempt = delta.attempt;
-        self.message(Message::Delta(delta.into()));
+        self.message(batch_of(&delta));
         attempt
     }
 
@@ -558,7 +593,7 @@ fn sta_05_metrics_count_only_from_the_current_leader() {
     let mut rig = Rig::new();
     let part = rig.submit(&plan(vec![workflow("a")]));
     rig.report(part, 1, 1, WorkflowState::Running);
-    let attempt = rig.delta(part, 1);
+    rig.delta(part, 1);
     rig.wait(Duration::from_secs(4));
     rig.sent.clear();
 
@@ -566,20 +601,16 @@ fn sta_05_metrics_count_only_from_the_current_leader() {
     rig.report(part, 9, 1, WorkflowState::Running);
     rig.delta(part, 2);
     rig.wait(Duration::from_secs(4));
-    let acknowledged = |message: &Message| match message {
-        Message::DeltaAck { attempt: of, through, .. } if *of == attempt => Some(*through),
-        _ => None,
-    };
-    assert_eq!(rig.sent.iter().find_map(acknowledged), None);
+    assert_eq!(rig.sent.iter().find_map(acknowledged_delta), None);
 
     // The new leader gets all acknowledgments again, and can continue.
     rig.connect(9);
     rig.wait(Duration::from_secs(4));
-    assert_eq!(rig.sent.iter().find_map(acknowledged), Some(DeltaSeq(1)));
+    assert_eq!(rig.sent.iter().find_map(acknowledged_delta), Some(DeltaSeq(1)));
     rig.sent.clear();
     rig.delta(part, 2);
     rig.wait(Duration::from_secs(4));
-    assert_eq!(rig.sent.iter().find_map(acknowledged), Some(DeltaSeq(2)));
+    assert_eq!(rig.sent.iter().find_map(acknowledged_delta), Some(DeltaSeq(2)));
 }
 
 #[test]
@@ -640,10 +671,7 @@ fn statistics_that_are_too_late_for_the_result_are_not_acknowledged() {
     rig.heal();
     rig.wait(Duration::from_secs(5));
 
-    let acknowledged = rig.sent.iter().filter_map(|message| match message {
-        Message::DeltaAck { through, .. } => Some(*through),
-        _ => None,
-    });
+    let acknowledged = rig.sent.iter().filter_map(acknowledged_delta);
     assert_eq!(acknowledged.max(), Some(DeltaSeq(1)));
     assert_eq!(rig.gate.results[&part.job].summary.totals.requests, 1);
 }
@@ -707,6 +735,18 @@ fn api_01_nodes_are_listed_as_their_leader_reported_them() {
     let worker = (NodeId(7), Role::Worker, NodeState::Ready, true);
     assert_eq!(rows, [gate, worker]);
     assert!(!later[1].is_fresh, "no status for a minute");
+}
+
+#[test]
+fn a_status_without_nodes_leaves_the_last_list_in_place() {
+    let mut rig = Rig::new();
+    let mut status = rig.status.as_ref().unwrap().without_nodes();
+    status.version = hyperscale_model::Version(1_000);
+
+    rig.message(ManagerToGate::DatacenterStatus(status).into());
+
+    let Some(Reply::Nodes(nodes)) = rig.ask(Request::Nodes) else { panic!("no nodes") };
+    assert!(nodes.iter().any(|node| node.node == NodeId(7)));
 }
 
 #[test]

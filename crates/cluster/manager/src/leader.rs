@@ -67,6 +67,7 @@ use self::moves::Move;
 use self::proposals::PendingProposals;
 use self::standby::Replacement;
 use self::supply::{DrawState, SupplyState};
+use crate::batcher::Batcher;
 use crate::forecast::Wait;
 use crate::relay::Relay;
 use crate::state::State;
@@ -91,6 +92,7 @@ pub(crate) struct Leading {
     /// input.
     pub(crate) is_refused: bool,
     pub(crate) live_attempts: BTreeMap<AttemptId, LiveAttempt>,
+    batchers: BTreeMap<PartId, Batcher>,
     /// Job clocks, from this leader's own start of a part or from worker reports.
     pub(crate) job_clocks: BTreeMap<PartId, JobClock>,
     pub(crate) proposals: PendingProposals,
@@ -222,6 +224,7 @@ impl Leading {
             live_attempts: (state.open_attempts())
                 .map(|(attempt, _)| (attempt, LiveAttempt::new(Relay::inherited())))
                 .collect(),
+            batchers: BTreeMap::new(),
             job_clocks: BTreeMap::new(),
             proposals: PendingProposals::default(),
             unserved: Vec::new(),

@@ -1,7 +1,7 @@
 //! The manager role, which runs the *part* of a job that belongs to one datacenter.
 //!
 //! A gate offers a part. The leading manager divides each of its workflows into *shards*, starts an
-//! *attempt* of each shard on a worker, replaces lost attempts, and relays their metrics to the
+//! *attempt* of each shard on a worker, replaces lost attempts, and merges their metrics for the
 //! gate. The other managers follow the datacenter's ledger, so that one of them can take over.
 //!
 //! [`Manager`] is a state machine that does no I/O and reads no clock. Its driver passes each
@@ -37,7 +37,7 @@
 //! | Replicated state | [`state`], `ledger`, `audit` |
 //! | Reviews, leases, and failover | `leader` |
 //! | Cores | `sizing`, `placement`, `core_pool`, `forecast` |
-//! | Running load | `job_time`, `steering`, `rows`, `relay`, `history`, `supervision` |
+//! | Running load | `job_time`, `steering`, `rows`, `relay`, `batcher`, `history`, `supervision` |
 //! | Other nodes and health | `roster`, `peers`, `status`, `shedding` |
 //!
 //! # Terms
@@ -49,6 +49,7 @@
 #![warn(clippy::wildcard_enum_match_arm)]
 
 mod audit;
+mod batcher;
 mod blobs;
 mod config;
 mod core_pool;
@@ -61,6 +62,7 @@ mod job_time;
 mod leader;
 mod ledger;
 mod messages;
+mod node_listing;
 mod offers;
 mod peers;
 mod placement;
@@ -88,6 +90,7 @@ pub use crate::config::ManagerConfig;
 pub use crate::event::Event;
 pub use crate::interface::{Input, Output};
 use crate::leader::Leading;
+use crate::node_listing::NodeListing;
 use crate::offers::PendingOffer;
 use crate::roster::{AttemptsByWorker, WorkerView};
 pub use crate::sizing::Sizing;
@@ -134,6 +137,7 @@ pub struct Manager {
     last_proposal: ProposalId,
     /// Version of the last datacenter status.
     version: Version,
+    node_listing: NodeListing,
     /// Set once the ledger has delivered data that this manager cannot read.
     is_halted: bool,
     /// Set once a gate has asked the only manager of the datacenter to leave.
@@ -164,6 +168,7 @@ impl Manager {
             supervision: BTreeMap::new(),
             last_proposal: ProposalId::NONE,
             version: Version::NONE,
+            node_listing: NodeListing::default(),
             is_halted: false,
             is_last_to_leave: false,
             outputs: Vec::new(),
@@ -338,6 +343,7 @@ impl Manager {
 
     fn on_gate_connected(&mut self, now: Time, gate: NodeId) {
         self.gates.insert(gate, now);
+        self.node_listing = NodeListing::default();
         if let Leadership::Leading(leading) = &mut self.leadership {
             leading.on_gate_connected();
         }

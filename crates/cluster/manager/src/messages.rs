@@ -36,12 +36,6 @@ impl Manager {
             // Deltas carry a worker's metrics to the gate. The worker keeps them until it receives
             // the gate's acknowledgment.
             Message::Delta(delta) => self.on_delta(now, delta),
-            Message::DeltaAck { attempt, through, iterations, until, pressure } => {
-                if let Some(worker) = self.on_delta_ack(attempt, through, iterations, until) {
-                    let ack = Message::DeltaAck { attempt, through, iterations, until, pressure };
-                    self.send(worker, ack);
-                }
-            }
             Message::Drain { node } if node == self.config.node => self.on_drain(now),
             Message::Drain { node } => self.forward_drain(from, node),
 
@@ -51,6 +45,7 @@ impl Manager {
             // These are not for this role, and the link has already rejected them.
             Message::ManagerToGate(_)
             | Message::ManagerToWorker(_)
+            | Message::DeltaAck { .. }
             | Message::GateToGate(_)
             | Message::Managers { .. }
             | Message::Coordinator(_) => {}
@@ -115,6 +110,12 @@ impl Manager {
 
             // These messages carry no fencing token of an owner. An orphan is a part whose job has
             // ended without it.
+            GateToManager::MetricsStored { attempts, pressure, .. } => {
+                self.on_metrics_stored(&attempts, pressure);
+            }
+            GateToManager::BatchRefused { part, number, counted } => {
+                self.on_batch_refused(part, number, counted);
+            }
             GateToManager::OrphanPart { part } => self.on_orphan(now, part),
             GateToManager::PartEndedAck { part } => self.propose(Entry::PartForgotten { part }),
             GateToManager::Probe { number, removed, wanted, silent_leader } => {

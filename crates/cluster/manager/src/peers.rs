@@ -111,6 +111,10 @@ impl Manager {
     /// Sends the datacenter's status to all gates.
     pub(crate) fn send_status_to_gates(&mut self, now: Time) {
         let status = self.datacenter_status(now);
+        if !status.nodes.is_empty() {
+            self.node_listing.on_sent(now, &status.nodes);
+        }
+
         for gate in self.gates.keys().copied().collect::<Vec<_>>() {
             self.send(gate, ManagerToGate::DatacenterStatus(status.clone()));
         }

@@ -1,12 +1,12 @@
-//! Forwards the metrics of an attempt from its worker to the gate.
+//! Orders the metrics of an attempt on their way from its worker to the gate.
 //!
 //! Metrics are forwarded in order and without gaps, so that a closing entry defines exactly what
 //! counts. They are acknowledged to the worker only after the gate has stored them, so nothing is
 //! lost if the leader fails.
 //!
 //! ```text
-//! deltas:  1 ..... acknowledged ....... through   (missing)   ............
-//!          counted by the gate | in `waiting`   |           | `out_of_order`
+//! deltas:  1 ..... acknowledged ... sent ... through   (missing)   ............
+//!          stored by the gates |     in `waiting`    |           | `out_of_order`
 //! ```
 //!
 //! | state | reached by | meaning |
@@ -21,6 +21,7 @@ use std::time::Duration;
 use hyperscale_metrics::Delta;
 use hyperscale_model::{DeltaSeq, Pressure, Time};
 use hyperscale_resilience::{PressureConfig, PressureGauge};
+use hyperscale_wire::StoredProgress;
 
 /// Maximum number of out-of-order deltas that are buffered; the worker resends the rest.
 const OUT_OF_ORDER_MAX: usize = 256;
@@ -50,15 +51,14 @@ pub(crate) struct Relay {
     /// Deltas that cannot be forwarded until earlier ones have arrived.
     out_of_order: BTreeMap<DeltaSeq, Box<Delta>>,
     /// Received and not yet acknowledged, in order.
-    waiting: VecDeque<WaitingDelta>,
+    waiting: VecDeque<Box<Delta>>,
+    /// The last delta that the gate has counted, or that is on its way there.
+    sent: DeltaSeq,
+    /// When a delta was last sent.
+    sent_at: Time,
+    /// Whether the attempt's last window has arrived.
+    pub(crate) has_last_window: bool,
     gauge: PressureGauge,
-}
-
-#[derive(Debug)]
-struct WaitingDelta {
-    delta: Box<Delta>,
-    /// When the delta was last sent to a gate; `None` if it is due at once.
-    sent_at: Option<Time>,
 }
 
 impl Relay {
@@ -79,6 +79,9 @@ impl Relay {
             acknowledged: DeltaSeq::NONE,
             out_of_order: BTreeMap::new(),
             waiting: VecDeque::new(),
+            sent: DeltaSeq::NONE,
+            sent_at: Time::ZERO,
+            has_last_window: false,
             gauge: PressureGauge::new(PressureConfig::DEFAULT),
         }
     }
@@ -133,18 +136,14 @@ impl Relay {
                 (Some(reached), Some(load)) => Some(reached.max(load.begins_at) + load.due),
                 (None, _) | (_, None) => None,
             };
-            self.waiting.push_back(WaitingDelta { delta, sent_at: None });
+            self.has_last_window |= delta.stats.is_last;
+            self.waiting.push_back(delta);
         }
     }
 
     /// Handles the gate's acknowledgment of the deltas that it has durably counted.
-    pub(crate) fn on_ack(
-        &mut self,
-        through: DeltaSeq,
-        iterations: u64,
-        until: Duration,
-        window: Duration,
-    ) {
+    pub(crate) fn on_ack(&mut self, stored: StoredProgress, window: Duration) {
+        let StoredProgress { through, iterations, until, .. } = stored;
         if !self.is_synced || through > self.through {
             // The gate knows more than this leader, which took over or restarted.
             self.is_synced = true;
@@ -157,21 +156,39 @@ impl Relay {
         }
 
         self.acknowledged = self.acknowledged.max(through);
-        let counted =
-            self.waiting.partition_point(|waiting| waiting.delta.seq <= self.acknowledged);
+        self.sent = self.sent.max(through);
+        let counted = self.waiting.partition_point(|delta| delta.seq <= self.acknowledged);
         self.waiting.drain(..counted);
     }
 
-    /// The deltas to send to the gate now, oldest first. Marks them as sent.
-    pub(crate) fn due(&mut self, now: Time, resend: Duration) -> impl Iterator<Item = Box<Delta>> {
-        self.waiting
-            .iter_mut()
-            .take(IN_FLIGHT_MAX)
-            .filter(move |waiting| waiting.sent_at.is_none_or(|sent_at| now >= sent_at + resend))
-            .map(move |waiting| {
-                waiting.sent_at = Some(now);
-                waiting.delta.clone()
-            })
+    /// The deltas to send to the gate next, oldest first.
+    pub(crate) fn unsent(&self) -> impl Iterator<Item = &Delta> {
+        let in_flight = self.waiting.iter().take(IN_FLIGHT_MAX);
+        in_flight.map(|delta| &**delta).filter(|delta| delta.seq > self.sent)
+    }
+
+    pub(crate) const fn mark_sent(&mut self, now: Time, seq: DeltaSeq) {
+        self.sent = seq;
+        self.sent_at = now;
+    }
+
+    /// Continues after the last delta that the gate has counted.
+    pub(crate) fn rewind(&mut self, counted: DeltaSeq) {
+        self.sent = counted.min(self.through).max(self.acknowledged);
+    }
+
+    /// The time at which deltas that are in flight count as unanswered, if there are any.
+    pub(crate) fn next_resend(&self, resend: Duration) -> Option<Time> {
+        (self.sent > self.acknowledged).then(|| self.sent_at + resend)
+    }
+
+    /// Makes the newest unanswered delta due again. That suffices, because the gate then either
+    /// repeats its acknowledgment, or tells where to continue.
+    pub(crate) fn resend_if_unanswered(&mut self, now: Time, resend: Duration) {
+        let is_unanswered = self.next_resend(resend).is_some_and(|due| now >= due);
+        if is_unanswered && self.unsent().next().is_none() {
+            self.sent = DeltaSeq(self.sent.0 - 1);
+        }
     }
 
     /// The backpressure level for the number of deltas that wait for a gate.
@@ -183,15 +200,8 @@ impl Relay {
         self.gauge.level()
     }
 
-    pub(crate) fn next_resend(&self, resend: Duration) -> Option<Time> {
-        let in_flight = self.waiting.iter().take(IN_FLIGHT_MAX);
-        in_flight.map(|waiting| waiting.sent_at.map_or(Time::ZERO, |sent| sent + resend)).min()
-    }
-
     /// Call this after a link or gate changed, because sent deltas may have been lost.
     pub(crate) fn resend_all(&mut self) {
-        for waiting in &mut self.waiting {
-            waiting.sent_at = None;
-        }
+        self.rewind(DeltaSeq::NONE);
     }
 }

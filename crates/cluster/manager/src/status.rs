@@ -21,7 +21,7 @@ use crate::state::{Part, Shard};
 use crate::{Leadership, Manager};
 
 /// Maximum number of per-core job entries in a status, so that it fits in a frame with the nodes.
-pub(crate) const ALLOCATIONS_REPORTED_MAX: usize = 4_000;
+pub(crate) const ALLOCATIONS_REPORTED_MAX: usize = 20_000;
 /// Maximum number of different sets of capabilities in a status, for the same reason.
 pub(crate) const WORKER_GROUPS_MAX: usize = 16;
 
@@ -31,6 +31,7 @@ impl Manager {
         self.version = self.version.next();
 
         let pool = self.core_pool(now);
+        let nodes = self.node_statuses(now, &pool);
         let workers_lost = count(self.lost_workers(now));
         let lacks_majority = self.peers.reachable_voter_count() < self.peers.majority();
 
@@ -47,7 +48,7 @@ impl Manager {
             cores: self.present_workers(now).map(|worker| worker.report.cores).sum(),
             // Idle cores count as free, because a new job can reclaim them.
             free_cores: pool.free() + pool.reclaimable_cores(),
-            nodes: self.node_statuses(now, &pool),
+            nodes: if self.node_listing.is_due(now, &nodes) { nodes } else { Vec::new() },
             demand: Demand { workers_lost, ..self.demand(&pool) },
             // The backpressure on the metrics of workers.
             pressure: self.highest_pressure(),

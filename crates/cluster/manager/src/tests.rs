@@ -250,8 +250,10 @@ impl Bench {
     fn acknowledge(&mut self, attempt: AttemptId, through: u64) {
         let (through, iterations) = (DeltaSeq(through), 0);
         let (until, pressure) = (Duration::ZERO, Pressure::None);
-        let ack = Message::DeltaAck { attempt, through, iterations, until, pressure };
-        self.message(GATE, ack);
+        let attempts =
+            vec![hyperscale_wire::StoredProgress { attempt, through, iterations, until }];
+        let part = attempt.shard.part_id();
+        self.message(GATE, GateToManager::MetricsStored { part, attempts, pressure }.into());
     }
 
     /// The `stop` and `forget` lists of the last lease grant.

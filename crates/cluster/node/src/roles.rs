@@ -1,5 +1,6 @@
 //! Drivers, which connect the state machines of the roles to links, disks, and clocks.
 
+mod background;
 pub(crate) mod drive;
 pub(crate) mod gate;
 pub(crate) mod histories;

@@ -30,8 +30,9 @@ use bytes::Bytes;
 use hyperscale_model::{BlobHash, NodeId, Time};
 use hyperscale_wire::{BLOB_CHUNK_BYTES, BlobTransfer, Message};
 
-/// Maximum size of a blob that can be transferred.
-pub const BLOB_BYTES_MAX: u64 = 64 << 20;
+/// Maximum size of a blob that can be transferred. The largest ones are the checkpoints of jobs with
+/// many steps.
+pub const BLOB_BYTES_MAX: u64 = 512 << 20;
 
 /// Time after which a chunk is requested again.
 const RETRY_AFTER: Duration = Duration::from_secs(2);
@@ -190,9 +191,14 @@ impl Blobs {
     /// Holds these bytes and returns their hash.
     pub fn insert(&mut self, bytes: Bytes) -> BlobHash {
         let hash = BlobHash::of(&bytes);
+        self.insert_hashed(hash, bytes);
+        hash
+    }
+
+    /// Holds bytes whose hash this node has computed before.
+    pub fn insert_hashed(&mut self, hash: BlobHash, bytes: Bytes) {
         self.fetching.remove(&hash);
         self.held.insert(hash, bytes);
-        hash
     }
 
     /// Swaps the buffer of a stored blob, for example for a memory-mapped one, and frees the old

@@ -113,13 +113,7 @@ impl Bench {
     }
 
     fn acknowledge(&mut self, attempt: AttemptId, through: u64, pressure: Pressure) {
-        self.receive(Message::DeltaAck {
-            attempt,
-            through: DeltaSeq(through),
-            iterations: 0,
-            until: Duration::ZERO,
-            pressure,
-        });
+        self.receive(Message::DeltaAck { attempt, through: DeltaSeq(through), pressure });
     }
 
     fn at(&mut self, millis: u64) -> Vec<Output> {

@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::load_counts::add_to;
-use crate::{Leftover, LoadCause, LoadCounts, OwnLimit, WindowStats};
+use crate::{DeltaSummary, Leftover, LoadCause, LoadCounts, OwnLimit, Stats};
 
 /// A shard's index, and the number of one of its attempts.
 pub type AttemptKey = (u16, u32);
@@ -76,10 +76,9 @@ impl AttemptTotals {
     }
 
     /// Adds the next window, which lasted `micros`.
-    pub fn add(&mut self, window: &WindowStats, is_first: bool, micros: u64) {
-        let stats = &window.stats;
-        self.finished += stats.iterations;
-        self.cut += stats.iterations_cut;
+    pub fn add(&mut self, window: &DeltaSummary, is_first: bool, micros: u64) {
+        self.finished += window.iterations;
+        self.cut += window.iterations_cut;
         self.is_exact = window.load.is_some() && (is_first || self.is_exact);
 
         match &window.load {
@@ -93,12 +92,23 @@ impl AttemptTotals {
             }
             None => {
                 // The release that stored this window did not count its load, so estimate that.
-                let without_free_vu = stats.dropped.saturating_sub(stats.dropped_late);
-                self.counts.count_missing(LoadCause::NoFreeVu, without_free_vu);
-                self.counts.count_missing(LoadCause::GeneratorLate, stats.dropped_late);
+                self.count_dropped(window.dropped, window.dropped_late);
                 self.counts.vu_time += u64::from(window.vus).saturating_mul(micros);
             }
         }
+    }
+
+    /// The totals of the only attempt in a datacenter, from a checkpoint without an account.
+    #[must_use]
+    pub fn of_only_attempt<H>(totals: &Stats<H>) -> Self {
+        let mut only = Self { cut: totals.iterations_cut, ..Self::default() };
+        only.count_dropped(totals.dropped, totals.dropped_late);
+        only
+    }
+
+    fn count_dropped(&mut self, dropped: u64, too_late: u64) {
+        self.counts.count_missing(LoadCause::NoFreeVu, dropped.saturating_sub(too_late));
+        self.counts.count_missing(LoadCause::GeneratorLate, too_late);
     }
 
     /// The position in the shard's planned load up to which the attempt has reported.

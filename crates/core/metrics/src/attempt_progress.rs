@@ -9,8 +9,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::iteration_waits::IterationWaits;
 use crate::{
-    AttemptTotals, Delta, LoadCause, LoadCounts, PendingRequests, Watermark, WindowStats,
-    WorkerLabel,
+    AttemptTotals, DeltaSummary, LoadCause, LoadCounts, PendingRequests, Watermark, WorkerLabel,
 };
 
 mod iteration_waits;
@@ -84,14 +83,14 @@ pub struct NewestWindow {
 
 impl AttemptProgress {
     /// Adds the attempt's next delta, which has this length and lasts until `end`.
-    pub fn add(&mut self, delta: &Delta, end: Duration, length: Duration) {
-        self.iterations += delta.stats.stats.iterations;
+    pub fn add(&mut self, delta: &DeltaSummary, end: Duration, length: Duration) {
+        self.iterations += delta.iterations;
 
         // A large window comes as several deltas, of which only the first has the VUs. An attempt's
         // last window can have the same end as the window before it.
-        if end > self.until || (end == self.until && delta.stats.is_last) {
+        if end > self.until || (end == self.until && delta.is_last) {
             self.until = end;
-            self.vus = delta.stats.vus;
+            self.vus = delta.vus;
         }
 
         let is_first = delta.seq == DeltaSeq::NONE.next();
@@ -99,24 +98,23 @@ impl AttemptProgress {
             self.since = end.saturating_sub(length);
         }
         if self.worker.is_none() {
-            self.worker = delta.stats.worker.as_deref().cloned();
+            self.worker.clone_from(&delta.worker);
         }
 
         let micros = u64::try_from(length.as_micros()).unwrap_or(u64::MAX);
-        self.reported.add(&delta.stats, is_first, micros);
-        let stats = &delta.stats.stats;
-        if stats.iterations + stats.iterations_cut > 0 {
+        self.reported.add(delta, is_first, micros);
+        if delta.iterations + delta.iterations_cut > 0 {
             self.active_until = self.active_until.max(end);
         }
-        self.has_ended |= delta.stats.is_last;
+        self.has_ended |= delta.is_last;
 
         // A large window comes as several deltas, of which only the first has these requests.
-        if end != self.newest.until || delta.stats.is_last {
-            self.pending.clone_from(&delta.stats.pending);
+        if end != self.newest.until || delta.is_last {
+            self.pending.clone_from(&delta.pending);
         }
-        self.newest.add(&delta.stats, end, length);
-        self.iteration_waits.add(&delta.stats, end.saturating_sub(length), length);
-        if let Some(counts) = &delta.stats.load {
+        self.newest.add(delta, end, length);
+        self.iteration_waits.add(delta, end.saturating_sub(length), length);
+        if let Some(counts) = &delta.load {
             self.record_stall(counts, end, length);
         }
     }
@@ -157,10 +155,8 @@ impl NewestWindow {
     /// Adds a delta that lasts until `end`. A large window comes as several deltas, of which only
     /// the first has the requests in flight.
     #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
-    fn add(&mut self, window: &WindowStats, end: Duration, length: Duration) {
-        let steps =
-            window.stats.steps.iter().map(|(_, step)| step.started.max(step.outcomes.total()));
-        let rate = steps.sum::<u64>() as f64 / length.as_secs_f64().max(1e-3);
+    fn add(&mut self, window: &DeltaSummary, end: Duration, length: Duration) {
+        let rate = window.active as f64 / length.as_secs_f64().max(1e-3);
         if end == self.until && !window.is_last {
             self.rate += rate;
         } else {

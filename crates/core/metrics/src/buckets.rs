@@ -2,8 +2,8 @@
 //!
 //! JSON has a list of pairs. Binary formats have one byte string: for each bucket, its distance
 //! from the previous one and its count, both as LEB128. That is two bytes for a typical bucket.
-//! Buckets that arrive in this form keep it until they change, so a manager forwards them without
-//! decoding, and a gate stores them in an eighth of the memory.
+//! Buckets that arrive in this form keep it until they change, so managers and gates hold them
+//! in an eighth of the memory.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -104,6 +104,11 @@ impl Buckets {
                 self.list()
             }
         }
+    }
+
+    /// The binary form of valid buckets.
+    pub(crate) fn pack(list: &[(i16, u64)]) -> Self {
+        Self::Packed(pack(list).into(), list.len())
     }
 
     /// Whether the buckets ascend, and none is empty or beyond [`BUCKET_MAX`].

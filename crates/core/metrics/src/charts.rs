@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::query::{HELD_UP_WRITE, are_only_writes};
 use crate::stats::entry;
 use crate::time_series::IntervalData;
-use crate::{CheckCounts, CheckIndex, Delta, Fixed, SparseHistogram, Stats, StepIndex, StepStats};
+use crate::{Batch, CheckCounts, CheckIndex, Fixed, SparseHistogram, Stats, StepIndex, StepStats};
 
 /// A histogram with 16 buckets per power of two. The first starts at 256 ns and also holds shorter
 /// times. Each covers whole buckets of a [`SparseHistogram`], so merging is lossless.
@@ -46,12 +46,18 @@ impl CoarseHistogram {
     }
 
     fn merge_fine(&mut self, fine: &SparseHistogram) {
-        for (bucket, count) in fine.buckets() {
-            // A fine histogram has 256 buckets per power of two, so groups of 16 form one coarse
-            // bucket. The first 16 groups are below `LOWEST`, and count in the first bucket.
-            let group = bucket >> 4;
-            let coarse = u16::try_from(group - 16).unwrap_or(0);
-            self.add(coarse.min(Self::COUNT - 1), count);
+        // A fine histogram has 256 buckets per power of two, so groups of 16 form one coarse bucket.
+        // The first 16 groups are below `LOWEST`, and count in the first bucket.
+        let coarse =
+            |bucket: i16| u16::try_from((bucket >> 4) - 16).unwrap_or(0).min(Self::COUNT - 1);
+
+        let mut buckets = fine.buckets().peekable();
+        while let Some((first, mut total)) = buckets.next() {
+            while let Some((_, count)) = buckets.next_if(|(next, _)| coarse(*next) == coarse(first))
+            {
+                total += count;
+            }
+            self.add(coarse(first), total);
         }
     }
 
@@ -257,19 +263,19 @@ impl ChartPoint {
 }
 
 impl IntervalData for ChartPoint {
-    fn count(&mut self, delta: &Delta, added_vus: u32, newest: Duration) {
+    fn count(&mut self, batch: &Batch, added_vus: u32, newest: Duration) {
         self.changed_ms = u64::try_from(newest.as_millis()).unwrap_or(u64::MAX);
 
-        let window = &delta.stats;
-        let datacenter = delta.attempt.shard.part;
-        self.add(datacenter, &window.stats, added_vus, window.busiest_core);
+        let datacenter = batch.part.part;
+        self.add(datacenter, &batch.stats, added_vus, batch.busiest_core());
 
         let source = self.source(datacenter);
-        source.in_flight = source.in_flight.saturating_add(window.in_flight);
+        let in_flight = batch.deltas.iter().map(|delta| delta.in_flight);
+        source.in_flight = in_flight.fold(source.in_flight, u32::saturating_add);
 
         // A window that was stored before 0.2.0 has neither its load nor the starts of requests.
-        let reports_starts = window.load.is_some();
-        for (step, part, stats) in window.stats.steps_and_parts() {
+        let reports_starts = batch.deltas.iter().any(|delta| delta.load.is_some());
+        for (step, part, stats) in batch.stats.steps_and_parts() {
             let sent = if reports_starts { stats.started } else { stats.outcomes.total() };
             *self.cell(step, part, datacenter).sent.get_or_insert(0) += sent;
         }
@@ -297,6 +303,18 @@ impl IntervalData for ChartPoint {
             merged.iterations += source.iterations;
             merged.add_checks(&source.checks);
         }
+    }
+
+    fn estimated_bytes(&self) -> usize {
+        const PER_ENTRY: usize = 120;
+        const PER_BUCKET: usize = 6;
+
+        let cells = self.cells.iter().map(|cell| {
+            let name = cell.part.as_deref().map_or(0, str::len);
+            PER_ENTRY + name + PER_BUCKET * cell.latency.buckets().len()
+        });
+        let sources = self.sources.iter().map(|source| PER_ENTRY * (1 + source.checks.len()));
+        cells.chain(sources).sum()
     }
 }
 

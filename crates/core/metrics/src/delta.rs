@@ -1,4 +1,4 @@
-//! One window of one attempt, as sent from worker to gate.
+//! One window of one attempt, as sent from worker to manager.
 //!
 //! A *window* is one reporting interval of job time. An *attempt* is one run of a shard, which is a
 //! part of a workflow's load, on the cores of one worker.
@@ -68,8 +68,7 @@ pub struct WindowStats {
     /// The worker that ran the attempt. The manager sets it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub worker: Option<Box<WorkerLabel>>,
-    /// The number of the job's windows that begin before the end of its warm-up. The gate that owns
-    /// the job sets it for its replicas.
+    /// See [`crate::Batch::warmup_windows`]. Only deltas in checkpoints of 0.3.0 and earlier have it.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub warmup_windows: u64,
 }

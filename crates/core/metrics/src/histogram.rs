@@ -619,6 +619,25 @@ impl SparseHistogram {
         above
     }
 
+    /// Joins the buckets whose indexes differ only in their lowest bits, and gives each range's count
+    /// to the bucket in its middle. The count, sum, minimum, and maximum stay exact.
+    pub(crate) fn coarsen(&mut self, dropped_bits: u8) {
+        if self.is_empty() {
+            return;
+        }
+
+        let width = 1_i16 << dropped_bits;
+        let mut joined: Vec<(i16, u64)> = Vec::new();
+        self.buckets.for_each(|bucket, count| {
+            let middle = (bucket - bucket.rem_euclid(width) + width / 2).min(BUCKET_MAX);
+            match joined.last_mut() {
+                Some((last, total)) if *last == middle => *total += count,
+                Some(_) | None => joined.push((middle, count)),
+            }
+        });
+        self.buckets = Buckets::pack(&joined);
+    }
+
     /// Moves `min` and `max` into the buckets that remain after a subtraction.
     fn fit_extremes(&mut self) {
         let buckets = self.buckets.list();

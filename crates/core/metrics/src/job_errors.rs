@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Delta, ErrorGroup, ErrorTable, Exchange, TimeSeries};
+use crate::{Batch, ErrorGroup, ErrorTable, Exchange, TimeSeries};
 
 /// The job time between two reductions of the rows to the resolution of the timeline.
 const DOWNSAMPLING_INTERVAL: Duration = Duration::from_secs(10);
@@ -35,15 +35,15 @@ impl JobErrors {
         &self.table
     }
 
-    /// Counts the failures of a delta that `timeline` already includes. Both divide the job's time
+    /// Counts the failures of a batch that `timeline` already includes. Both divide the job's time
     /// in the same way, so that they agree on the requests that belong to the warm-up.
-    pub fn add(&mut self, delta: &Delta, timeline: &TimeSeries) {
-        if delta.stats.errors.is_empty() {
+    pub fn add(&mut self, batch: &Batch, timeline: &TimeSeries) {
+        if batch.errors.is_empty() {
             return;
         }
 
-        let windows = delta.window..delta.window.saturating_add(u64::from(delta.span));
-        for mut row in delta.stats.errors.rows().iter().cloned() {
+        let windows = batch.window..batch.end_window();
+        for mut row in batch.errors.rows().iter().cloned() {
             row.collapse_windows(&windows);
             self.table.add(row);
         }

@@ -8,9 +8,10 @@
 //! 1. Each core counts its requests in its own [`Recorder`], without locks. At the end of a window,
 //!    the recorder returns its counts and histograms as [`Stats`].
 //! 2. The worker merges the windows of its cores, and sends them as a numbered [`Delta`].
-//! 3. Deltas are resent until they are acknowledged, so a receiver drops duplicates with a
-//!    [`Watermark`]. The gate adds the other deltas to the job's totals and its [`TimeSeries`].
-//! 4. [`evaluate`] compares the merged metrics with a [`Threshold`], and an [`Account`] compares
+//! 3. The manager merges the deltas of its workers into a [`Batch`].
+//! 4. Deltas are resent until they are acknowledged, so the gate recognizes duplicates with a
+//!    [`Watermark`]. It adds the other batches to the job's totals and its [`JobSeries`].
+//! 5. [`evaluate`] compares the merged metrics with a [`Threshold`], and an [`Account`] compares
 //!    the actual load with the planned load.
 //!
 //! This crate does no I/O, reads no clock, and knows neither plans nor the protocols under test.
@@ -31,6 +32,8 @@
 
 mod account;
 mod attempt_progress;
+mod batch;
+mod bounded_histogram;
 mod buckets;
 mod cause;
 mod charts;
@@ -42,6 +45,7 @@ mod exchange;
 mod fixed;
 mod histogram;
 mod job_errors;
+mod job_series;
 mod load_counts;
 mod long_waits;
 mod merge;
@@ -53,6 +57,7 @@ mod overdue;
 mod pending;
 mod phases;
 mod plain_requests;
+mod point;
 pub mod protobuf;
 mod query;
 mod recorder;
@@ -73,6 +78,8 @@ pub use account::{
     Account, AccountInputs, AttemptKey, AttemptTotals, Interruption, LoadMeasure, Loss, Losses,
 };
 pub use attempt_progress::{AttemptProgress, IterationWaits, NewestWindow, Stall};
+pub use batch::{Batch, DeltaSummary, RequestCounts, RequestTally, latency_buckets_max};
+pub use bounded_histogram::BoundedHistogram;
 pub use cause::{CauseDescription, LoadCause, OwnLimit, Side};
 pub use charts::{ChartCell, ChartPoint, ChartSource, CoarseHistogram};
 pub use deliveries::{Audience, DeliveryLog, ListenerChanges, SentMessage, TrackedMessage};
@@ -83,6 +90,7 @@ pub use exchange::Exchange;
 pub use fixed::Fixed;
 pub use histogram::{Histogram, InvalidHistogram, SparseHistogram};
 pub use job_errors::JobErrors;
+pub use job_series::JobSeries;
 pub use load_counts::{BRIEF_WAITS_COUNT_FROM, Leftover, LoadCounts, vu_micros};
 pub use long_waits::{
     CoreWaits, IntervalWaits, LONG_WAIT, LongWaits, Neighbors, RequestName, RequestOrder, Severity,
@@ -94,6 +102,7 @@ pub use names::{CheckIndex, CheckName, Names, StepIndex, StepName, series_of_scr
 pub use overdue::{OverdueClassifier, RequestProgress, Unfinished};
 pub use pending::PendingRequests;
 pub use phases::{PhaseTotals, Phases, ServerTime};
+pub use point::{DueTimeCorrection, Point};
 pub use query::{
     AddToHistogram, DatacenterMetrics, combined_times, read_metric, request_values, series_values,
 };
@@ -113,7 +122,7 @@ pub use strain::{Strain, Unmeasured};
 pub use threshold::{
     Aggregate, Comparison, DatacenterFilter, Filter, Threshold, matches_any, matches_pattern,
 };
-pub use time_series::{DueTimeCorrection, IntervalData, Period, Point, TimeSeries};
+pub use time_series::{IntervalData, Period, TimeSeries};
 pub use watermark::{Arrival, Watermark};
 
 /// Counts the warnings of a script. The tag `error` has the warning's text.

@@ -1,41 +1,96 @@
-//! Metrics over the time of a job, in bounded memory for any duration.
+//! Metrics over the time of a job, as a list of *points* that do not overlap.
 //!
-//! Windows are numbered from the job's start, so a delta that arrives late still lands at the time
-//! at which it was recorded. Each window starts as a point in the finest of four tiers. As points
-//! age, they are merged into the longer points of the next tier. Their histograms are merged too,
-//! so percentiles at each resolution are those of all requests, and never averages.
+//! Windows are numbered from the job's start, so a batch that arrives late still lands at the time
+//! at which it was recorded. Each window starts as a point of its own. As points age, neighbors are
+//! joined into longer points. Their histograms are merged too, so percentiles at each resolution are
+//! those of all requests, and never averages. [`crate::JobSeries`] joins further points to limit the
+//! total size.
+
+mod stored;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use hyperscale_model::AttemptId;
 use serde::{Deserialize, Serialize};
 
-use crate::{Delta, SparseHistogram, Stats, Strain};
+use self::stored::StoredSeries;
+use crate::point::Level;
+use crate::{Batch, Point, SparseHistogram, Stats};
 
-/// One resolution at which points are stored.
+/// From an age on, points have at least a certain length.
 struct Tier {
-    /// The length of a point, unless the job's windows are longer.
+    age: Duration,
     resolution: Duration,
-    /// The age at which points leave the tier.
-    retention: Duration,
 }
 
-/// The tiers, from fine to coarse. The first has one point per window.
-const TIERS: [Tier; 4] = [
-    Tier { resolution: Duration::ZERO, retention: Duration::from_secs(60) },
-    Tier { resolution: Duration::from_secs(1), retention: Duration::from_secs(600) },
-    Tier { resolution: Duration::from_secs(10), retention: Duration::from_secs(3_600) },
-    Tier { resolution: Duration::from_secs(60), retention: Duration::from_secs(86_400) },
+const TIERS: [Tier; 3] = [
+    Tier { age: Duration::from_secs(60), resolution: Duration::from_secs(1) },
+    Tier { age: Duration::from_secs(600), resolution: Duration::from_secs(10) },
+    Tier { age: Duration::from_secs(3_600), resolution: Duration::from_secs(60) },
 ];
-const LAST_TIER: usize = TIERS.len() - 1;
 
-/// The place of a window in a [`TimeSeries`].
-struct Location {
-    window_start: Duration,
-    tier: usize,
-    /// The number of the point in that tier that contains the window.
-    number: u64,
+/// Start and end, in job time.
+pub type Period = (Duration, Duration);
+
+/// The data that a [`TimeSeries`] keeps for one interval.
+pub trait IntervalData: Default + Clone {
+    /// Counts a batch. `added_vus` is the number of its VUs that the interval does not include yet,
+    /// and `newest` is the end of the newest window.
+    fn count(&mut self, batch: &Batch, added_vus: u32, newest: Duration);
+
+    /// Merges another interval into this one.
+    fn join(&mut self, other: &Self);
+
+    /// The approximate size of the encoded data.
+    fn estimated_bytes(&self) -> usize;
+}
+
+/// Metrics over time, at a resolution that decreases with age. Copies share their points.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(from = "StoredSeries<P>")]
+pub struct TimeSeries<P = Point> {
+    window: Duration,
+    /// The points by their start.
+    #[serde(serialize_with = "stored::as_list", bound(serialize = "P: Serialize"))]
+    points: BTreeMap<Duration, Slot<P>>,
+    /// The end of the newest window. The age of a point is measured from here.
+    newest: Duration,
+    /// The sums of the periods that were passed to [`TimeSeries::track_periods`].
+    periods: Vec<(Period, P)>,
+    /// One entry for each attempt. Checkpoints leave it out, so after a restore, a late attempt can
+    /// count twice in the one point at which it resumes.
+    #[serde(skip)]
+    counted_vus: BTreeMap<AttemptId, CountedVus>,
+}
+
+/// A point, with what was derived from it since it last changed.
+#[derive(Debug, Clone)]
+struct Slot<P> {
+    length: Duration,
+    data: Arc<P>,
+    bytes: Option<usize>,
+    level: Option<Level>,
+    is_coarse: bool,
+}
+
+impl<P> Slot<P> {
+    fn new(length: Duration, data: impl Into<Arc<P>>) -> Self {
+        Self { length, data: data.into(), bytes: None, level: None, is_coarse: false }
+    }
+}
+
+impl<P: Clone> Slot<P> {
+    fn change(&mut self) -> &mut P {
+        self.bytes = None;
+        self.level = None;
+        self.is_coarse = false;
+        Arc::make_mut(&mut self.data)
+    }
 }
 
 /// The VUs that an attempt has added to the point of its latest delta.
@@ -46,116 +101,13 @@ struct CountedVus {
     vus: u32,
 }
 
-/// The metrics of one interval, merged over all sources.
-#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
-pub struct Point {
-    /// Requests and iterations that ended in the interval.
-    #[serde(rename = "figures")]
-    pub stats: Stats<SparseHistogram>,
-    /// The correction from grouping by end time to grouping by due time.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub shift: Option<Box<DueTimeCorrection>>,
-    /// Maximum number of active VUs at the end of any of its windows.
-    pub vus: u32,
-    /// Utilization of the busiest core, in thousandths.
-    pub busiest_core: u16,
-    /// Limits that slowed the most constrained core.
-    #[serde(default)]
-    pub strain: Strain,
-}
-
-/// Values that ended in a different interval than the one in which they were due. Most tests have
-/// few, so this is smaller than a second time series.
-#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
-pub struct DueTimeCorrection {
-    /// Values that ended in this interval, but were due in another window.
-    ended_here: Stats<SparseHistogram>,
-    /// Values that were due in this interval, but ended in another window.
-    due_here: Stats<SparseHistogram>,
-}
-
-impl Point {
-    /// The metrics of everything that was due in the interval, regardless of when it ended.
-    #[must_use]
-    pub fn due(&self) -> Stats<SparseHistogram> {
-        let mut stats = self.stats.clone();
-        if let Some(shift) = &self.shift {
-            stats.subtract(&shift.ended_here);
-            stats.merge(&shift.due_here);
-        }
-        stats
-    }
-
-    fn count_due(&mut self, stats: &Stats<SparseHistogram>) {
-        self.shift.get_or_insert_default().due_here.merge(stats);
-    }
-}
-
-/// The data that a [`TimeSeries`] keeps for one interval.
-pub trait IntervalData: Default {
-    /// Counts a delta. `added_vus` is the number of its VUs that the interval does not include yet,
-    /// and `newest` is the end of the newest window.
-    fn count(&mut self, delta: &Delta, added_vus: u32, newest: Duration);
-
-    /// Merges another interval into this one.
-    fn join(&mut self, other: &Self);
-}
-
-impl IntervalData for Point {
-    fn count(&mut self, delta: &Delta, added_vus: u32, _newest: Duration) {
-        let window = &delta.stats;
-        self.stats.merge(&window.stats);
-        for (_, subset) in &window.due_elsewhere {
-            self.shift.get_or_insert_default().ended_here.merge(subset);
-        }
-
-        // The sum of a tracked period receives the VUs of every window, which can exceed a `u32`.
-        self.vus = self.vus.saturating_add(added_vus);
-        self.busiest_core = self.busiest_core.max(window.busiest_core);
-        self.strain.join(window.strain);
-    }
-
-    fn join(&mut self, other: &Self) {
-        self.stats.merge(&other.stats);
-        if let Some(other) = &other.shift {
-            let shift = self.shift.get_or_insert_default();
-            shift.ended_here.merge(&other.ended_here);
-            shift.due_here.merge(&other.due_here);
-        }
-
-        self.vus = self.vus.max(other.vus);
-        self.busiest_core = self.busiest_core.max(other.busiest_core);
-        self.strain.extend(other.strain);
-    }
-}
-
-/// Metrics over time, at a resolution that decreases with age.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct TimeSeries<P = Point> {
-    window: Duration,
-    /// The points of each tier, numbered from the job's start.
-    tiers: [BTreeMap<u64, P>; TIERS.len()],
-    /// The end of the newest window. The age of a point is measured from here.
-    newest: Duration,
-    /// The sums of the periods that were passed to [`TimeSeries::track_periods`].
-    #[serde(default = "Vec::new", skip_serializing_if = "Vec::is_empty")]
-    periods: Vec<(Period, P)>,
-    /// One entry for each attempt. Checkpoints leave it out, so after a restore, a late attempt can
-    /// count twice in the one point at which it resumes.
-    #[serde(skip)]
-    counted_vus: BTreeMap<AttemptId, CountedVus>,
-}
-
-/// Start and end, in job time.
-pub type Period = (Duration, Duration);
-
 impl<P: IntervalData> TimeSeries<P> {
     /// A time series of windows of this length.
     #[must_use]
-    pub fn new(window: Duration) -> Self {
+    pub const fn new(window: Duration) -> Self {
         Self {
             window,
-            tiers: Default::default(),
+            points: BTreeMap::new(),
             newest: Duration::ZERO,
             periods: Vec::new(),
             counted_vus: BTreeMap::new(),
@@ -168,60 +120,159 @@ impl<P: IntervalData> TimeSeries<P> {
         self.window
     }
 
-    fn point_length(&self, tier: usize) -> Duration {
-        TIERS[tier].resolution.max(self.window)
+    /// The job time at which the window with this number starts.
+    #[must_use]
+    pub fn start_of(&self, window: u64) -> Duration {
+        self.window.saturating_mul(u32::try_from(window).unwrap_or(u32::MAX))
     }
 
-    /// Finds the point for a window, in the finest tier that still covers the window's time.
-    fn locate(&self, window: u64) -> Location {
-        let window_start = interval_start(window, self.window);
-        let tier =
-            (0..TIERS.len()).find(|&tier| window_start >= self.horizon(tier)).unwrap_or(LAST_TIER);
-        let number = interval_number(window_start, self.point_length(tier));
-        Location { window_start, tier, number }
+    /// The end of the newest window.
+    #[must_use]
+    pub const fn newest(&self) -> Duration {
+        self.newest
     }
 
-    /// The start of the point that contains a window, or `None` if that point was dropped.
-    pub(crate) fn point_start(&self, window: u64) -> Option<Duration> {
-        let Location { window_start, tier, number } = self.locate(window);
-        let start = interval_start(number, self.point_length(tier));
-        (window_start >= self.horizon(LAST_TIER)).then_some(start)
+    /// All points in chronological order: start, length, data.
+    pub fn iter(&self) -> impl Iterator<Item = (Duration, Duration, &P)> + '_ {
+        self.points.iter().map(|(&start, slot)| (start, slot.length, &*slot.data))
     }
 
-    /// Adds a delta, however late it is.
-    pub fn add(&mut self, delta: &Delta) {
-        let location = self.locate(delta.window);
-        let added_vus = self.count_new_vus(delta, &location);
-        let Location { window_start, tier, number } = location;
-        self.newest = self.newest.max(window_start + self.window * delta.span);
+    /// The points that begin in `from..to`.
+    pub fn within(&self, from: Duration, to: Duration) -> impl Iterator<Item = &P> {
+        self.points.range(from..to.max(from)).map(|(_, slot)| &*slot.data)
+    }
 
-        self.tiers[tier].entry(number).or_default().count(delta, added_vus, self.newest);
+    /// Adds a batch, however late it is. `borders` are times that no point may reach across.
+    pub(crate) fn add(&mut self, batch: &Batch, borders: &[Duration]) {
+        let window_start = self.start_of(batch.window);
+        let extent = self.extent_at(window_start);
+        let added_vus = self.count_new_vus(batch, &extent);
+
+        let previous = self.newest;
+        let newest = previous.max(self.start_of(batch.end_window()));
+        self.newest = newest;
+
+        self.point_mut(&extent).count(batch, added_vus, newest);
         for ((from, to), sum) in &mut self.periods {
             if (*from..*to).contains(&window_start) {
-                sum.count(delta, delta.stats.vus, self.newest);
+                sum.count(batch, batch.vus(), newest);
             }
         }
 
-        self.downsample_old_points();
+        for (age, length) in self.tiers() {
+            let aged = horizon(previous, age, length)..horizon(newest, age, length);
+            self.join_into_intervals(aged, length, borders);
+        }
     }
 
-    /// Records the VUs of a delta, and returns how many of them its point does not include yet.
+    /// The age at which each tier begins, and the length of its points. Each length is a multiple
+    /// of the previous one, so that no point has to be divided.
+    fn tiers(&self) -> [(Duration, Duration); TIERS.len()] {
+        let mut length = self.window;
+        TIERS.map(|tier| {
+            length = round_up(tier.resolution, length);
+            (tier.age, length)
+        })
+    }
+
+    /// The time of the point that contains a job time, whether that point exists yet or not.
+    fn extent_at(&self, at: Duration) -> Range<Duration> {
+        let previous = self.points.range(..=at).next_back();
+        let previous =
+            previous.map_or_else(Range::default, |(&start, slot)| start..start + slot.length);
+        if previous.contains(&at) {
+            return previous;
+        }
+
+        let tiers = self.tiers().into_iter();
+        let reached = tiers.rev().find(|&(age, length)| at < horizon(self.newest, age, length));
+        let length = reached.map_or(self.window, |(_, length)| length);
+        let start = round_down(at, length);
+
+        let next = self.points.range(at..).next().map_or(Duration::MAX, |(&start, _)| start);
+        start.max(previous.end)..(start + length).min(next)
+    }
+
+    fn point_mut(&mut self, extent: &Range<Duration>) -> &mut P {
+        let length = extent.end.saturating_sub(extent.start);
+        self.points.entry(extent.start).or_insert_with(|| Slot::new(length, P::default())).change()
+    }
+
+    /// The start of the point that contains a window.
+    pub(crate) fn point_start(&self, window: u64) -> Duration {
+        self.extent_at(self.start_of(window)).start
+    }
+
+    /// Records the VUs of a batch, and returns how many of them its point does not include yet.
     ///
-    /// Beyond the first tier, a point can receive several late windows of one attempt. They report
-    /// the same VUs again, so only an increase counts. An attempt's deltas arrive in order, which
-    /// makes it enough to remember its latest point. The point's total is an upper bound, because
-    /// its attempts may have peaked in different windows.
-    fn count_new_vus(&mut self, delta: &Delta, location: &Location) -> u32 {
-        let point_length = self.point_length(location.tier);
-        let counted = self.counted_vus.entry(delta.attempt).or_default();
-        let is_same_point = interval_number(counted.window_start, point_length) == location.number;
-        let included = if is_same_point { counted.vus } else { 0 };
+    /// A long point can receive several late windows of one attempt. They report the same VUs again,
+    /// so only an increase counts. An attempt's deltas arrive in order, which makes it enough to
+    /// remember its latest point. The point's total is an upper bound, because its attempts may have
+    /// peaked in different windows.
+    fn count_new_vus(&mut self, batch: &Batch, extent: &Range<Duration>) -> u32 {
+        let window_start = self.start_of(batch.window);
+        let is_single_window = extent.end <= extent.start + self.window;
 
-        let peak = included.max(delta.stats.vus);
-        *counted = CountedVus { window_start: location.window_start, vus: peak };
+        let mut added: u32 = 0;
+        for delta in batch.with_metrics() {
+            let counted = self.counted_vus.entry(delta.attempt).or_default();
+            let included = if extent.contains(&counted.window_start) { counted.vus } else { 0 };
+            let peak = included.max(delta.vus);
+            *counted = CountedVus { window_start, vus: peak };
 
-        // A point of the first tier is a single window, in which all deltas add up.
-        if location.tier == 0 { delta.stats.vus } else { peak - included }
+            added =
+                added.saturating_add(if is_single_window { delta.vus } else { peak - included });
+        }
+        added
+    }
+
+    /// Joins the points of a time into one for each interval of this length.
+    fn join_into_intervals(
+        &mut self,
+        time: Range<Duration>,
+        length: Duration,
+        borders: &[Duration],
+    ) {
+        let mut from = time.start;
+        while from < time.end
+            && let Some((&first, _)) = self.points.range(from..time.end).next()
+        {
+            let start = round_down(first, length).max(from);
+            let end = round_down(first, length) + length;
+
+            let inner_borders = borders.iter().map(|border| round_up(*border, self.window));
+            let end = inner_borders.filter(|border| *border > start).fold(end, Duration::min);
+            self.join(start..end);
+            from = end;
+        }
+    }
+
+    /// Replaces the points that lie within a time by one. That covers all of the time that no other
+    /// point does.
+    pub(crate) fn join(&mut self, time: Range<Duration>) {
+        let lies_within = |start: &Duration, slot: &mut Slot<P>| *start + slot.length <= time.end;
+        let mut inner = self.points.extract_if(time.clone(), lies_within).map(|(_, slot)| slot);
+        let Some(mut joined) = inner.next() else { return };
+        for slot in inner {
+            joined.change().join(&slot.data);
+        }
+
+        let previous = self.points.range(..time.start).next_back();
+        let start =
+            previous.map_or(time.start, |(&start, slot)| time.start.max(start + slot.length));
+        let end = self.points.range(time.clone()).next().map_or(time.end, |(&next, _)| next);
+        self.points
+            .insert(start, Slot { length: end.saturating_sub(start), level: None, ..joined });
+    }
+
+    pub(crate) fn point_count(&self) -> usize {
+        self.points.len()
+    }
+
+    /// The approximate size of the points that begin before a time.
+    pub(crate) fn bytes_before(&mut self, time: Duration) -> usize {
+        let slots = self.points.range_mut(..time).map(|(_, slot)| slot);
+        slots.map(|slot| *slot.bytes.get_or_insert_with(|| slot.data.estimated_bytes())).sum()
     }
 
     /// Keeps a running sum for each period, which stays exact to a window regardless of its age.
@@ -261,76 +312,23 @@ impl<P: IntervalData> TimeSeries<P> {
     pub fn period_sum(&self, period: Period) -> Option<&P> {
         self.periods.iter().find(|(known, _)| *known == period).map(|(_, sum)| sum)
     }
-
-    /// The points that begin in `from..to`.
-    pub fn within(&self, from: Duration, to: Duration) -> impl Iterator<Item = &P> {
-        self.iter().filter(move |(at, ..)| (from..to).contains(at)).map(|(.., point)| point)
-    }
-
-    /// Points that start before this are not kept in `tier`.
-    fn horizon(&self, tier: usize) -> Duration {
-        let oldest_retained = self.newest.saturating_sub(TIERS[tier].retention);
-
-        // Round down to a point of the next tier, so that no interval is split between two tiers.
-        let next_length = self.point_length((tier + 1).min(LAST_TIER));
-        interval_start(interval_number(oldest_retained, next_length), next_length)
-    }
-
-    /// Merges the points before each tier's horizon into the next tier.
-    fn downsample_old_points(&mut self) {
-        for tier in 0..TIERS.len() {
-            let length = self.point_length(tier);
-            let first_kept = interval_number(self.horizon(tier), length);
-
-            while let Some(oldest) = self.tiers[tier].first_entry()
-                && *oldest.key() < first_kept
-            {
-                let (number, point) = oldest.remove_entry();
-
-                // Points that leave the last tier are dropped. The job's totals still include them.
-                if tier < LAST_TIER {
-                    let start = interval_start(number, length);
-                    let coarse_number = interval_number(start, self.point_length(tier + 1));
-                    self.tiers[tier + 1].entry(coarse_number).or_default().join(&point);
-                }
-            }
-        }
-    }
-
-    /// All points in chronological order: start, length, data.
-    pub fn iter(&self) -> impl Iterator<Item = (Duration, Duration, &P)> + '_ {
-        (0..TIERS.len()).rev().flat_map(move |tier| {
-            let length = self.point_length(tier);
-            let points = self.tiers[tier].iter();
-            points.map(move |(&number, point)| (interval_start(number, length), length, point))
-        })
-    }
-
-    /// The end of the newest window.
-    #[must_use]
-    pub const fn newest(&self) -> Duration {
-        self.newest
-    }
 }
 
 impl TimeSeries {
-    /// Adds a delta, and attributes values that were due in other windows to those windows.
-    pub fn add_by_due(&mut self, delta: &Delta) {
-        self.add(delta);
+    /// Adds a batch, and attributes values that were due in other windows to those windows.
+    pub(crate) fn add_by_due(&mut self, batch: &Batch, borders: &[Duration]) {
+        self.add(batch, borders);
 
-        for (window, subset) in &delta.stats.due_elsewhere {
-            let Location { window_start, tier, mut number } = self.locate(*window);
+        for (window, subset) in &batch.due_elsewhere {
+            let window_start = self.start_of(*window);
 
-            // A delta that spans several windows is stored in the point of its first window. So if
+            // A batch that spans several windows is stored in the point of its first window. So if
             // a window that was already reported has no point, the preceding point covers it.
-            let is_reported = *window < delta.window + u64::from(delta.span);
-            if is_reported
-                && let Some((&covering, _)) = self.tiers[tier].range(..=number).next_back()
-            {
-                number = covering;
-            }
+            let preceding = self.points.range(..=window_start).next_back();
+            let covering = preceding.filter(|_| *window < batch.end_window());
+            let extent = self.extent_at(covering.map_or(window_start, |(&start, _)| start));
 
-            self.tiers[tier].entry(number).or_default().count_due(subset);
+            self.point_mut(&extent).count_due(subset);
             for ((from, to), sum) in &mut self.periods {
                 if (*from..*to).contains(&window_start) {
                     sum.count_due(subset);
@@ -339,17 +337,34 @@ impl TimeSeries {
         }
     }
 
-    /// The points of the finest resolution whose windows lie in `from..to`.
+    /// The points of single windows that lie in `from..to`.
     pub fn recent(
         &self,
         from: Duration,
         to: Duration,
     ) -> impl DoubleEndedIterator<Item = (Duration, &Point)> + '_ {
-        let first = interval_number(from, self.window);
-        let end = interval_number(to, self.window).max(first);
+        let first = round_down(from, self.window);
+        let end = round_down(to, self.window).max(first);
 
-        let points = self.tiers[0].range(first..end);
-        points.map(|(&number, point)| (interval_start(number, self.window), point))
+        let points = self.points.range(first..end).filter(|(_, slot)| slot.length == self.window);
+        points.map(|(&start, slot)| (start, &*slot.data))
+    }
+
+    /// Reduces the resolution of the histograms in the points that begin before a time.
+    pub(crate) fn coarsen_before(&mut self, time: Duration) {
+        for (_, slot) in self.points.range_mut(..time).filter(|(_, slot)| !slot.is_coarse) {
+            slot.change().coarsen();
+            slot.is_coarse = true;
+        }
+    }
+
+    /// The time and the level of each point that begins before a time.
+    pub(crate) fn levels_before(&mut self, time: Duration) -> Vec<(Range<Duration>, Level)> {
+        let levels = self.points.range_mut(..time).map(|(&start, slot)| {
+            let level = *slot.level.get_or_insert_with(|| slot.data.level(slot.length));
+            (start..start + slot.length, level)
+        });
+        levels.collect()
     }
 
     /// The metrics of everything due between two job times, exact to the stored resolution.
@@ -365,144 +380,17 @@ impl TimeSeries {
     }
 }
 
-/// The job time at which an interval starts, if all intervals have this length.
-fn interval_start(number: u64, length: Duration) -> Duration {
-    length.saturating_mul(u32::try_from(number).unwrap_or(u32::MAX))
+/// Points that start before this time belong to the tier with this age and length.
+fn horizon(newest: Duration, age: Duration, length: Duration) -> Duration {
+    round_down(newest.saturating_sub(age), length)
 }
 
-/// The number of the interval that contains a job time, if all intervals have this length.
-fn interval_number(at: Duration, length: Duration) -> u64 {
-    u64::try_from(at.as_nanos() / length.as_nanos().max(1)).unwrap_or(u64::MAX)
+fn round_down(time: Duration, step: Duration) -> Duration {
+    let excess = time.as_nanos() % step.as_nanos().max(1);
+    time.saturating_sub(Duration::from_nanos(u64::try_from(excess).unwrap_or(0)))
 }
 
-#[cfg(test)]
-mod tests {
-    use hyperscale_model::{AttemptNumber, DeltaSeq, JobId, Outcome, ShardId};
-
-    use super::*;
-    use crate::{Recorder, Sample, StepIndex, WindowStats};
-
-    fn delta(window: u64, requests: u64) -> Delta {
-        let shard = ShardId {
-            job: JobId::from_parts(0, 0),
-            part: Default::default(),
-            workflow: Default::default(),
-            shard: Default::default(),
-        };
-        let mut recorder = Recorder::new(1, 0);
-        for _ in 0..requests {
-            recorder.request(StepIndex(0), &sample());
-        }
-        Delta {
-            attempt: AttemptId { shard, number: AttemptNumber(1) },
-            seq: DeltaSeq(1),
-            window,
-            span: 1,
-            stats: WindowStats { stats: recorder.take(), vus: 1, ..Default::default() },
-        }
-    }
-
-    fn sample() -> Sample {
-        Sample {
-            outcome: Outcome::Ok,
-            status: Some(200),
-            latency: Duration::from_millis(1),
-            service_time: Duration::from_millis(1),
-            first_byte: None,
-            connect: None,
-            tls: None,
-            bytes_in: 1,
-            bytes_out: 1,
-        }
-    }
-
-    #[test]
-    fn sta_07_a_long_job_keeps_all_counts_in_bounded_memory() {
-        let mut timeline = TimeSeries::<Point>::new(Duration::from_millis(250));
-        let windows = 4 * 3_600 * 2;
-
-        for window in 0..windows {
-            timeline.add(&delta(window, 1));
-        }
-
-        let points = timeline.iter().count();
-        assert!(points < 1_500, "{points} points are kept");
-        let requests: u64 = timeline.iter().map(|(_, _, point)| point.stats.requests()).sum();
-        assert_eq!(requests, windows, "aging must move counts, not drop them");
-        let starts: Vec<Duration> = timeline.iter().map(|(at, ..)| at).collect();
-        assert!(starts.is_sorted(), "points must come in the order of time");
-    }
-
-    #[test]
-    fn late_delta_enters_the_longer_window_that_took_its_place() {
-        let mut timeline = TimeSeries::<Point>::new(Duration::from_millis(250));
-        for window in 0..4 * 120 {
-            timeline.add(&delta(window, 1));
-        }
-
-        timeline.add(&delta(3, 5));
-
-        let first = timeline.between(Duration::ZERO, Duration::from_secs(1));
-        assert_eq!(first.requests(), 4 + 5);
-    }
-
-    #[test]
-    fn late_deltas_add_their_vus_only_once_to_a_longer_point() {
-        let mut series = TimeSeries::<Point>::new(Duration::from_millis(250));
-        let mut charts = TimeSeries::<crate::ChartPoint>::new(series.window());
-        let mut report = |attempt: AttemptNumber, windows: std::ops::Range<u64>, vus: u32| {
-            for window in windows {
-                let mut delta = delta(window, 1);
-                delta.attempt.number = attempt;
-                delta.stats.vus = vus;
-                series.add(&delta);
-                charts.add(&delta);
-            }
-        };
-
-        // The second attempt is cut off within its first second, and catches up two minutes later.
-        report(AttemptNumber(2), 0..2, 10);
-        report(AttemptNumber(1), 0..4 * 120, 100);
-        report(AttemptNumber(2), 2..6, 10);
-        report(AttemptNumber(2), 6..7, 30);
-        report(AttemptNumber(2), 7..12, 20);
-
-        let in_series: Vec<u32> = series.iter().map(|(.., point)| point.vus).collect();
-        let in_charts: Vec<u32> = charts.iter().map(|(.., point)| point.sources[0].vus).collect();
-        assert_eq!(in_series[..4], [110, 130, 120, 100]);
-        assert_eq!(in_charts, in_series);
-    }
-
-    #[test]
-    fn the_vus_of_a_long_period_do_not_overflow() {
-        let end = Duration::from_secs(5_000);
-        let mut timeline = TimeSeries::<Point>::new(Duration::from_secs(1));
-        timeline.track_periods(&[(Duration::ZERO, end)]);
-
-        for window in 0..5_000 {
-            let mut delta = delta(window, 1);
-            delta.stats.vus = 1_000_000;
-            timeline.add(&delta);
-        }
-
-        assert_eq!(timeline.between(Duration::ZERO, end).requests(), 5_000);
-    }
-
-    #[test]
-    fn a_kept_period_stays_exact_while_it_moves_and_its_windows_are_merged() {
-        let second = Duration::from_secs(1);
-        let mut timeline = TimeSeries::<Point>::new(second);
-        // Its start becomes known late, its end moves both ways, and then past what was counted.
-        let moves = [(0, 3, 900), (9, 7, 904), (800, 7, 915), (850, 7, 911), (912, 7, 913)];
-
-        for window in 0..5_000 {
-            for (_, from, to) in moves.into_iter().filter(|(at, ..)| *at == window) {
-                timeline.track_periods(&[(second * from, second * to)]);
-            }
-            timeline.add(&delta(window, 1));
-        }
-        timeline.add(&delta(8, 5));
-
-        assert_eq!(timeline.between(second * 7, second * 913).requests(), 906 + 5);
-    }
+fn round_up(time: Duration, step: Duration) -> Duration {
+    let below = round_down(time, step);
+    if below == time { time } else { below.saturating_add(step) }
 }

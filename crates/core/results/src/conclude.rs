@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use hyperscale_metrics::{BuiltIn, Definition, Scraped, SlowRequest};
+use hyperscale_metrics::{BuiltIn, Definition, Scraped, SlowRequest, SparseHistogram, Stats};
 
 use crate::breakdown::SlowView;
 use crate::capacity::conclude_trial;
@@ -42,6 +42,19 @@ impl JobResult {
         self.summary.findings = crate::findings::findings(self, after_warmup);
         conclude_trial(self);
         self.summary.withhold_pass(self.plan.policies().own_verdict);
+    }
+
+    /// Replaces the metrics after the warm-up, if `by_due` has only coarse histograms for them.
+    pub fn refine_after_warmup(&mut self, by_due: &[SeriesPoint], exact: &Stats<SparseHistogram>) {
+        let Some(during_ms) = self.summary.after_warmup.as_ref().map(|after| after.during_ms)
+        else {
+            return;
+        };
+
+        let mut after = PeriodStats::in_range(by_due, self.warmup_end_ms(), u64::MAX);
+        after.stats = Stats::default();
+        after.stats.merge(exact);
+        self.summary.after_warmup = AfterWarmup::of_period(self, during_ms, &after);
     }
 
     fn add_slowest_requests(&mut self, slowest: &[SlowRequest]) {

@@ -41,6 +41,7 @@ extern crate self as hyperscale_results;
 mod account;
 mod annotations;
 mod breakdown;
+mod brief;
 mod capacity;
 mod charts;
 mod client_verdict;

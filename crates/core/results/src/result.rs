@@ -1,8 +1,8 @@
 //! Everything that a report shows.
 
 use hyperscale_metrics::{
-    Exchange, Point, RowBatch, Screenshot, SparseHistogram, Stats, Strain, TargetMetrics,
-    TimeSeries,
+    AllSeries, Exchange, Point, RowBatch, Screenshot, SparseHistogram, Stats, Strain,
+    TargetMetrics, TimeSeries,
 };
 use hyperscale_model::{ClientId, Format, WallTime};
 use hyperscale_plan::Plan;
@@ -53,6 +53,11 @@ pub struct JobResult {
     pub stages: Vec<StageView>,
     /// Metrics over time; each request counts at its end.
     pub series: Vec<SeriesPoint>,
+    /// The exact sum of a script's own metrics. It is present only if the test was so large that
+    /// `series` has coarse histograms.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(feature = "schemas", schemars(with = "hyperscale_model::opaque::Array"))]
+    pub script_totals: AllSeries<SparseHistogram>,
     /// A sample of failed requests with their responses.
     pub exchanges: Vec<Exchange>,
     /// Events, in order.

@@ -179,6 +179,7 @@ pub(crate) fn result() -> JobResult {
         target_metrics: None,
         screenshots: Vec::new(),
         saved_rows: Vec::new(),
+        script_totals: Vec::new(),
         failing_trial: None,
         idle: Vec::new(),
     }

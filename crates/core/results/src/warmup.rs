@@ -79,10 +79,21 @@ impl AfterWarmup {
     /// Returns `None` if the job has no warm-up, or ended during it. `by_due` is the job's series
     /// with each request counted at the time at which it was due.
     pub(crate) fn of(result: &JobResult, by_due: &[SeriesPoint]) -> Option<Self> {
-        let plan = &result.plan;
         let (start_ms, end_ms) = warmup_in_job_time(result, by_due)?;
+        Self::of_period(
+            result,
+            (start_ms, end_ms),
+            &PeriodStats::in_range(by_due, end_ms, u64::MAX),
+        )
+    }
 
-        let after = PeriodStats::in_range(by_due, end_ms, u64::MAX);
+    /// `after` is the time that followed a warm-up from `start_ms` to `end_ms`.
+    pub(crate) fn of_period(
+        result: &JobResult,
+        (start_ms, end_ms): (u64, u64),
+        after: &PeriodStats<'_>,
+    ) -> Option<Self> {
+        let plan = &result.plan;
         let stats = &after.stats;
         if stats.requests() + stats.iterations == 0 {
             return None;

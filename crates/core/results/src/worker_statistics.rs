@@ -1,7 +1,7 @@
 //! Collects the statistics of each worker while a job runs, and turns them into rows and warnings.
 //!
 //! The gate keeps [`WorkerStatistics`] in its checkpoints, so the fields are part of the data
-//! format. They depend only on the deltas, which gives each replica the same statistics. A worker
+//! format. They depend only on the batches, which gives each replica the same statistics. A worker
 //! of a large cluster adds about a kilobyte to a checkpoint, for any test and any duration.
 
 mod outliers;
@@ -13,13 +13,16 @@ mod tests;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use hyperscale_metrics::{Delta, Histogram, LoadCause, SparseHistogram, Stats};
+use hyperscale_metrics::{
+    Batch, DeltaSummary, Histogram, LoadCause, RequestCounts, RequestTally, SparseHistogram, Stats,
+    latency_buckets_max,
+};
 use hyperscale_model::{NodeId, PartIndex, WorkflowIndex};
 use serde::{Deserialize, Serialize};
 
 use self::outliers::find_outliers;
 use self::peers::PeerGroup;
-use self::tally::{RequestCounts, Tally};
+use self::tally::Tally;
 use crate::format::{count, plain, pluralize};
 use crate::workers::WorkerSummary;
 
@@ -29,10 +32,6 @@ const WORKERS_MAX: usize = 20_000;
 const ROWS_MAX: usize = 50;
 /// Maximum number of workers that warnings name.
 const NAMED_MAX: usize = 5;
-/// The number of latency buckets that all workers share. It keeps small clusters exact.
-const BUCKET_BUDGET: usize = 100_000;
-/// The number of latency buckets that a worker may use in a cluster of any size.
-const BUCKETS_PER_WORKER_MIN: usize = 64;
 
 /// The index of a datacenter in the job, and a worker in it.
 type WorkerKey = (PartIndex, NodeId);
@@ -100,36 +99,51 @@ impl WorkerStatistics {
         self.first_windows.is_empty()
     }
 
-    /// Counts a delta. The caller must drop duplicates.
-    pub fn add(&mut self, delta: &Delta) {
-        let shard = delta.attempt.shard;
-        let first_window = self.first_windows.entry(shard.workflow).or_insert(delta.window);
-        *first_window = delta.window.min(*first_window);
+    /// Counts a batch. The caller must drop duplicates.
+    pub fn add(&mut self, batch: &Batch) {
+        let first_window = self.first_windows.entry(batch.workflow).or_insert(batch.window);
+        *first_window = batch.window.min(*first_window);
 
-        let buckets_max = (BUCKET_BUDGET / self.workers.len().max(1)).max(BUCKETS_PER_WORKER_MIN);
-        let label = delta.stats.worker.as_deref().filter(|label| {
-            self.workers.len() < WORKERS_MAX || self.workers.contains_key(&(shard.part, label.id))
+        if batch.warmup_windows > 0 {
+            let (subtract, merge) = (Stats::subtract, Stats::merge);
+            let stats =
+                due_after_warmup(batch, &batch.stats, &batch.due_elsewhere, subtract, merge);
+            let steps = Stats { steps: stats.steps.clone(), ..Stats::default() };
+            self.datacenters.entry(batch.part.part).or_default().merge(&steps);
+            self.requests_with_warmup += batch.stats.requests();
+        }
+
+        for delta in batch.with_metrics() {
+            self.add_delta(batch, delta);
+        }
+    }
+
+    fn add_delta(&mut self, batch: &Batch, delta: &DeltaSummary) {
+        let part = batch.part.part;
+        let buckets_max = latency_buckets_max(self.workers.len());
+        let label = delta.worker.as_ref().filter(|label| {
+            self.workers.len() < WORKERS_MAX || self.workers.contains_key(&(part, label.id))
         });
         let worker = match label {
-            Some(label) => self.workers.entry((shard.part, label.id)).or_default(),
+            Some(label) => self.workers.entry((part, label.id)).or_default(),
             None => &mut self.unidentified,
         };
-        worker.total.add_requests(&delta.stats.stats, buckets_max);
-        worker.total.add_cpu(delta);
+        worker.total.ended.merge(&delta.ended, buckets_max);
+        worker.total.add_cpu(batch, delta.busiest_core);
         worker.note_unsent_causes(delta);
 
-        let is_after_warmup = delta.window >= delta.stats.warmup_windows;
-        if delta.stats.warmup_windows > 0 {
-            let stats = due_after_warmup(delta);
-            let tally = worker.after_warmup.get_or_insert_default();
-            tally.add_requests(&stats, buckets_max);
-            if is_after_warmup {
-                tally.add_cpu(delta);
-            }
+        let is_after_warmup = batch.window >= batch.warmup_windows;
+        if batch.warmup_windows > 0 {
+            let subtract = RequestTally::subtract;
+            let merge = |total: &mut RequestTally, subset: &_| total.merge(subset, buckets_max);
+            let ended =
+                due_after_warmup(batch, &delta.ended, &delta.due_elsewhere, subtract, merge);
 
-            let steps = Stats { steps: stats.steps.clone(), ..Stats::default() };
-            self.datacenters.entry(shard.part).or_default().merge(&steps);
-            self.requests_with_warmup += delta.stats.stats.requests();
+            let tally = worker.after_warmup.get_or_insert_default();
+            tally.ended.merge(&ended, buckets_max);
+            if is_after_warmup {
+                tally.add_cpu(batch, delta.busiest_core);
+            }
         }
 
         let Some(label) = label else { return };
@@ -137,7 +151,7 @@ impl WorkerStatistics {
             worker.name.clone_from(&label.name);
         }
         if is_after_warmup {
-            self.groups.entry((shard.part, shard.workflow)).or_default().add(label.id, delta);
+            self.groups.entry((part, batch.workflow)).or_default().add(label.id, batch, delta);
         }
     }
 
@@ -173,9 +187,9 @@ impl WorkerStatistics {
 
         // A gate of an earlier release counts requests only in the totals.
         let mut unidentified = self.unidentified.total.clone();
-        unidentified.counts = RequestCounts::of(totals);
+        unidentified.ended.counts = RequestCounts::of(totals);
         for worker in self.workers.values() {
-            unidentified.counts.subtract(&worker.total.counts);
+            unidentified.ended.counts.subtract(worker.total.ended.counts);
         }
 
         let mut findings = WorkerFindings {
@@ -228,7 +242,7 @@ impl WorkerStatistics {
         let has_healthy_worker = self
             .workers
             .values()
-            .any(|worker| worker.total.counts.requests > 0 && !worker.has_many_unsent());
+            .any(|worker| worker.total.ended.counts.requests > 0 && !worker.has_many_unsent());
         for (key, worker) in &self.workers {
             if has_healthy_worker && worker.has_many_unsent() {
                 differences.entry(*key).or_default().push(worker.describe_unsent());
@@ -254,10 +268,10 @@ impl WorkerStatistics {
 }
 
 impl Worker {
-    fn note_unsent_causes(&mut self, delta: &Delta) {
+    fn note_unsent_causes(&mut self, delta: &DeltaSummary) {
         use LoadCause::{NoDescriptors, NoPorts, NoRoute, TargetDenied};
 
-        let Some(load) = &delta.stats.load else { return };
+        let Some(load) = &delta.load else { return };
         for cause in [NoDescriptors, NoPorts, NoRoute, TargetDenied] {
             if load.missing_for(cause) > 0 && !self.unsent_causes.contains(&cause) {
                 self.unsent_causes.push(cause);
@@ -267,7 +281,8 @@ impl Worker {
 
     /// Whether it could not send more than one in a hundred requests.
     const fn has_many_unsent(&self) -> bool {
-        self.total.counts.unsent > (self.total.counts.requests + self.total.counts.unsent) / 100
+        self.total.ended.counts.unsent
+            > (self.total.ended.counts.requests + self.total.ended.counts.unsent) / 100
     }
 
     fn describe_unsent(&self) -> String {
@@ -278,31 +293,33 @@ impl Worker {
             [LoadCause::TargetDenied] => ", because it does not allow the target",
             _ => "",
         };
-        let RequestCounts { requests, unsent, .. } = self.total.counts;
+        let RequestCounts { requests, unsent, .. } = self.total.ended.counts;
         let attempted = pluralize(requests + unsent, "request");
         format!("could not send {} of {attempted}{reason}", count(unsent))
     }
 }
 
-/// The metrics of a delta's requests that were due after the warm-up, whenever they ended.
-fn due_after_warmup(delta: &Delta) -> Cow<'_, Stats<SparseHistogram>> {
-    let first_measured = delta.stats.warmup_windows;
-    let has_ended_after = delta.window >= first_measured;
-    let mut stats = if has_ended_after {
-        Cow::Borrowed(&delta.stats.stats)
-    } else {
-        Cow::Owned(Stats::default())
-    };
+/// Those of the requests that `ended` in a batch that were due after the warm-up.
+fn due_after_warmup<'a, T: Clone + Default>(
+    batch: &Batch,
+    ended: &'a T,
+    due_elsewhere: &[(u64, T)],
+    subtract: impl Fn(&mut T, &T),
+    merge: impl Fn(&mut T, &T),
+) -> Cow<'a, T> {
+    let has_ended_after = batch.window >= batch.warmup_windows;
+    let mut requests =
+        if has_ended_after { Cow::Borrowed(ended) } else { Cow::Owned(T::default()) };
 
-    for (window, subset) in &delta.stats.due_elsewhere {
-        let was_due_after = *window >= first_measured;
+    for (window, subset) in due_elsewhere {
+        let was_due_after = *window >= batch.warmup_windows;
         if has_ended_after && !was_due_after {
-            stats.to_mut().subtract(subset);
+            subtract(requests.to_mut(), subset);
         } else if was_due_after && !has_ended_after {
-            stats.to_mut().merge(subset);
+            merge(requests.to_mut(), subset);
         }
     }
-    stats
+    requests
 }
 
 /// Builds one row for each of the first workers, and combined rows for all other requests.
@@ -323,7 +340,8 @@ fn rows(
         });
     }
 
-    if let Some(tally) = unidentified.filter(|tally| tally.counts != RequestCounts::default()) {
+    if let Some(tally) = unidentified.filter(|tally| tally.ended.counts != RequestCounts::default())
+    {
         let name = "unidentified workers".to_owned();
         rows.push(WorkerSummary { name, ..Tally::combined_row([tally]) });
     }

@@ -6,8 +6,9 @@ use serde::de::DeserializeOwned;
 use crate::Message;
 use crate::read::{ReadError, check, read};
 
-/// Maximum size of a frame's body.
-pub const FRAME_BYTES_MAX: usize = 1 << 20;
+/// Maximum size of a frame's body. Only the merged metrics of a datacenter come near it. All other
+/// large data is sent in pieces below 1 MiB, so that it does not hold up urgent messages.
+pub const FRAME_BYTES_MAX: usize = 8 << 20;
 /// Size of the length prefix.
 const LENGTH_BYTES: usize = 4;
 /// Most frames fit into a buffer of this size without growing it.
@@ -101,6 +102,17 @@ pub fn encode_value<T: Serialize>(value: &T) -> Result<Vec<u8>, EncodeError> {
     let mut bytes = Vec::new();
     rmp_serde::encode::write_named(&mut bytes, value).map_err(EncodeError::Unwritable)?;
     Ok(bytes)
+}
+
+/// The encoding of a list whose items [`encode_value`] has produced.
+#[must_use]
+pub fn join_encoded(items: &[Vec<u8>]) -> Vec<u8> {
+    const LONG_ARRAY: u8 = 0xdd;
+
+    let mut bytes = vec![LONG_ARRAY];
+    bytes.extend(u32::try_from(items.len()).unwrap_or(u32::MAX).to_be_bytes());
+    items.iter().for_each(|item| bytes.extend_from_slice(item));
+    bytes
 }
 
 /// Decodes bytes that [`encode_value`] produced.

@@ -55,7 +55,7 @@ pub use coordinator::{COORDINATOR_MESSAGE_BYTES_MAX, CoordinatorMessage};
 pub use exit_probe::{Container, ExitProbe, ProcessIdentity};
 pub use frame::{
     DecodeError, EncodeError, FRAME_BYTES_MAX, FrameDecoder, FrameError, decode_message,
-    decode_value, encode_frame, encode_message, encode_value,
+    decode_value, encode_frame, encode_message, encode_value, join_encoded,
 };
 pub use handshake::{Hello, HelloError, PROTOCOL_MAX, PROTOCOL_MIN, ProcessStamp};
 pub use history::{AttemptHistory, EarlyEnd, ShardHistory, ShardOrigin, WorkflowHistory};
@@ -63,7 +63,7 @@ pub use hyperscale_metrics::LoadCause;
 pub use ledger::{ChunkAssembler, LEDGER_BYTES_MAX, ledger_chunks};
 pub use message::{
     BLOB_CHUNK_BYTES, BetweenPeers, BlobTransfer, FenceSubject, GateToGate, GateToManager,
-    ManagerToGate, ManagerToWorker, Message, ReplicaPosition, WorkerToManager,
+    ManagerToGate, ManagerToWorker, Message, ReplicaPosition, StoredProgress, WorkerToManager,
 };
 pub use part::{PartOffer, PartTerms, RefusePart, StopMode, StopReason};
 pub use part_report::{PartReport, PartResult, RowsUsed, WorkflowReport, WorkflowState};

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use hyperscale_metrics::Delta;
+use hyperscale_metrics::{Batch, Delta};
 use hyperscale_model::{
     AttemptId, BlobHash, DeltaSeq, EndStatus, Fence, JobId, NodeId, PartId, Pressure,
     PriorityClass, ProposalId, Role, Time, WantedVoters, WorkflowIndex,
@@ -57,11 +57,7 @@ pub enum Message {
         attempt: AttemptId,
         /// The last acknowledged delta.
         through: DeltaSeq,
-        /// Iterations in the acknowledged deltas.
-        iterations: u64,
-        /// The job time up to which they reach.
-        until: Duration,
-        /// The receiver's backpressure.
+        /// The gate's backpressure.
         pressure: Pressure,
     },
     /// Asks a node to hand over its work and leave. Sent from gates to gates and managers, and from
@@ -149,6 +145,22 @@ pub enum GateToManager {
         #[serde(default)]
         silent_leader: Option<(NodeId, Fence)>,
     },
+    /// A majority of gates has stored the metrics of these attempts.
+    MetricsStored {
+        part: PartId,
+        attempts: Vec<StoredProgress>,
+        /// The gate's backpressure.
+        pressure: Pressure,
+    },
+    /// A batch did not continue what the gate has counted, so none of it counts.
+    BatchRefused {
+        part: PartId,
+        /// Echoed from the batch.
+        number: u64,
+        /// The last delta that the gate has counted of each attempt, perhaps not durably. For an
+        /// attempt that is not listed, it is the one that was last reported as stored.
+        counted: Vec<(AttemptId, DeltaSeq)>,
+    },
     /// The part's job has ended or is unknown: end the part; its further metrics are not counted.
     OrphanPart { part: PartId },
     /// The part's end is recorded: the manager may forget it.
@@ -167,6 +179,8 @@ impl GateToManager {
             | Self::AlignPart { .. }
             | Self::PartEndedAck { .. }
             | Self::OrphanPart { .. }
+            | Self::MetricsStored { .. }
+            | Self::BatchRefused { .. }
             | Self::Probe { .. } => PriorityClass::Control,
         }
     }
@@ -181,6 +195,8 @@ impl GateToManager {
             | Self::SteerPart { part, .. }
             | Self::SupplyPart { part, .. }
             | Self::AlignPart { part, .. }
+            | Self::MetricsStored { part, .. }
+            | Self::BatchRefused { part, .. }
             | Self::OrphanPart { part }
             | Self::PartEndedAck { part } => Some(part.job),
             Self::Probe { .. } => None,
@@ -223,6 +239,12 @@ pub enum ManagerToGate {
     },
     /// The progress of a part.
     PartReport(Box<PartReport>),
+    /// The merged metrics of a part's attempts.
+    Batch {
+        /// It increases with each batch that this leader sends for the part.
+        number: u64,
+        batch: Box<Batch>,
+    },
     /// The part has ended; resent until acknowledged.
     PartEnded(Box<PartResult>),
     /// The attempt was still sending load at the job time `at`, which its counted metrics may not
@@ -238,6 +260,7 @@ impl ManagerToGate {
                 PriorityClass::Progress
             }
             Self::PartEnded(_) | Self::ProbeAck { .. } => PriorityClass::Control,
+            Self::Batch { .. } => PriorityClass::Bulk,
         }
     }
 
@@ -245,6 +268,7 @@ impl ManagerToGate {
         match self {
             Self::PartAccepted { part, .. } | Self::PartRefused { part, .. } => Some(part.job),
             Self::PartReport(report) => Some(report.part.job),
+            Self::Batch { batch, .. } => Some(batch.part.job),
             Self::LastActive { attempt, .. } => Some(attempt.shard.job),
             Self::PartEnded(result) => Some(result.report.part.job),
             Self::DatacenterStatus(_) | Self::ProbeAck { .. } => None,
@@ -641,12 +665,12 @@ impl Message {
     #[must_use]
     pub fn job(&self) -> Option<JobId> {
         match self {
-            Self::Delta(delta) => Some(delta.attempt.shard.job),
-            Self::DeltaAck { attempt, .. } => Some(attempt.shard.job),
             Self::GateToManager(message) => message.job(),
             Self::ManagerToGate(message) => message.job(),
             Self::WorkerToManager(_)
             | Self::ManagerToWorker(_)
+            | Self::Delta(_)
+            | Self::DeltaAck { .. }
             | Self::BetweenPeers(_)
             | Self::GateToGate(_)
             | Self::BlobTransfer(_)
@@ -676,9 +700,10 @@ impl Message {
                 matches!((from, to), (Manager, Manager | Worker) | (Worker, Manager))
             }
 
+            Self::Delta(_) => matches!((from, to), (Worker, Manager)),
+            Self::DeltaAck { .. } => matches!((from, to), (Manager, Worker)),
+
             // Workers and gates have no link to each other, so managers relay these messages.
-            Self::Delta(_) => matches!((from, to), (Worker, Manager) | (Manager, Gate)),
-            Self::DeltaAck { .. } => matches!((from, to), (Gate, Manager) | (Manager, Worker)),
             Self::Drain { .. } => {
                 matches!((from, to), (Gate, Gate | Manager) | (Manager, Manager | Worker))
             }
@@ -714,6 +739,19 @@ impl Message {
             Self::StaleFence { .. } => "stale_fence",
         }
     }
+}
+
+/// How far the durably counted metrics of an attempt reach.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredProgress {
+    /// The attempt.
+    pub attempt: AttemptId,
+    /// The last delta.
+    pub through: DeltaSeq,
+    /// Iterations in all deltas up to that one.
+    pub iterations: u64,
+    /// The job time up to which they reach.
+    pub until: Duration,
 }
 
 /// The position of a gate's replica of a job's metrics. Compared as (fence, position).

@@ -81,7 +81,8 @@ pub struct DatacenterStatus {
     pub cores: u32,
     /// Cores available for new load.
     pub free_cores: u32,
-    /// Its nodes: the sender first, then workers, at most [`NODES_LISTED_MAX`].
+    /// Its nodes: the sender first, then workers, at most [`NODES_LISTED_MAX`]. If the list is
+    /// empty, the previous one still applies.
     #[serde(default)]
     pub nodes: Vec<NodeStatus>,
     /// The capacity that jobs need.
@@ -108,8 +109,24 @@ pub struct WorkerGroup {
     pub free_cores: u32,
 }
 
+impl DatacenterStatus {
+    /// A copy without the list of nodes, which can be long.
+    #[must_use]
+    pub fn without_nodes(&self) -> Self {
+        Self {
+            nodes: Vec::new(),
+            datacenter: self.datacenter.clone(),
+            voters: self.voters.clone(),
+            demand: self.demand.clone(),
+            stranded: self.stranded.clone(),
+            worker_groups: self.worker_groups.clone(),
+            ..*self
+        }
+    }
+}
+
 /// Maximum number of nodes listed in a datacenter's status, so that it fits in a frame.
-pub const NODES_LISTED_MAX: usize = 1_000;
+pub const NODES_LISTED_MAX: usize = 5_000;
 
 /// The version of the software that this node runs.
 pub const SOFTWARE: &str = env!("CARGO_PKG_VERSION");

@@ -70,6 +70,7 @@ fn run_with(name: &str, minutes: u64, verdict: Verdict, series: Vec<SeriesPoint>
         target_metrics: None,
         screenshots: Vec::new(),
         saved_rows: Vec::new(),
+        script_totals: Vec::new(),
         failing_trial: None,
         idle: Vec::new(),
     }

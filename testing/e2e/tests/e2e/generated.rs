@@ -181,7 +181,7 @@ struct Observation {
 fn run(case: &Case) -> Observation {
     let (world, target) = (World::new(), Recorder::start());
     let mut cluster = SmallCluster::start(&world, case.workers);
-    let machine = StallWatch::start(&world);
+    let machine = StallWatch::start();
     let job = cluster.submit(&case.write(&world, &target.url));
     target.until_count("/begin/", 1);
     if matches!(case.fault, Fault::Kill | Fault::Drain) {

@@ -72,6 +72,8 @@ mod saving;
 mod script_protocols;
 mod scripts;
 mod sharing;
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+mod slow_disk;
 mod soak;
 mod stack;
 mod stalls;

@@ -66,6 +66,34 @@ fn a_browser_shows_how_a_run_went() {
 
 #[needs("chromium", "node", "npm:axe-core", "npm:playwright-core")]
 #[test]
+fn a_report_shows_compressed_data() {
+    use std::io::Write as _;
+
+    use base64::Engine as _;
+
+    let world = World::new();
+    let target = world.target();
+    let load = ["--vus", "1", "--iterations", "37"];
+    world
+        .run([&["run", &target.url("/"), "--out", "html=plain.html"], &load[..]].concat())
+        .expect(0);
+
+    // A test that is large enough for this form would take minutes.
+    let plain = std::fs::read_to_string(world.path("plain.html")).unwrap();
+    let (head, rest) = plain.split_once(r#"application/json" id="messages">"#).unwrap();
+    let (data, tail) = rest.split_once("</script>").unwrap();
+    let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    encoder.write_all(data.as_bytes()).unwrap();
+    let data = base64::engine::general_purpose::STANDARD.encode(encoder.finish().unwrap());
+    let compressed = format!(r#"{head}application/gzip" id="messages">{data}</script>{tail}"#);
+    world.write("compressed.html", compressed);
+
+    let address = format!("file://{}", world.path("compressed.html").display());
+    expect_shown(&world, &address, &["✓ Passed", "<dd>37</dd>", "<canvas"]);
+}
+
+#[needs("chromium", "node", "npm:axe-core", "npm:playwright-core")]
+#[test]
 fn a_report_sorts_its_steps_expands_its_errors_and_clips_nothing() {
     let world = World::new();
     let target = world.target();

@@ -5,14 +5,6 @@ use hyperscale_wire::StopMode;
 use super::*;
 use crate::scenario::jobs::Cancel;
 
-fn owner(world: &World) -> NodeId {
-    let owns = |host: &&crate::host::Host| match &host.node {
-        Some(Node::Gate { gate, .. }) => gate.owned().next().is_some(),
-        Some(Node::Manager { .. } | Node::Worker { .. }) | None => false,
-    };
-    world.hosts.values().find(owns).unwrap().id
-}
-
 /// A job whose owner crashes, and which is cancelled long after the takeover.
 fn cancelled_after_a_takeover(mutation: Option<Mutation>) -> World {
     let mut job = test(0, 3, users(4, seconds(100)));

@@ -60,6 +60,8 @@ impl Engine {
             due_at: run.due_at,
             job_time: run.job_time(now),
             is_sending: demand.is_active,
+            is_skipping: run.arrivals.is_some()
+                && run.load_done == run.preparation.assignment.load_sent,
         });
 
         let is_skipped = self.behavior.has(Mutation::SkipTeardown)

@@ -46,6 +46,10 @@ impl Host {
         settings.checkpoint = self.settings.checkpoint;
         settings.retention = self.settings.retention;
         settings.allowances.cores.all = self.settings.sharing.cores_max;
+        // The jobs of the simulator are small, so one in three gates treats them as large.
+        if self.id.0.is_multiple_of(3) {
+            settings.small_bytes = 0;
+        }
         settings.part_wait = UNREACHABLE_WAIT;
         settings.forget_after = self.settings.forget_after;
         if self.settings.mutation == Some(Mutation::AwaitSilent) {
@@ -101,6 +105,9 @@ impl Host {
             Stimulus::Tick => {
                 ledger.handle(now, LedgerInput::Tick);
                 gate.handle(now, Input::Tick);
+                for task in self.tasks.drain(..) {
+                    gate.handle(now, Input::Computed(task.run()));
+                }
             }
         }
     }
@@ -159,7 +166,7 @@ impl Host {
         for output in outputs {
             // A fault can make the node crash after a number of outputs. The rest are then lost.
             if self.crashes_at_output()
-                || self.apply_gate_output(now, output, ledger, effects).is_break()
+                || self.apply_gate_output(now, output, gate, ledger, effects).is_break()
             {
                 return PumpResult::Stopped;
             }
@@ -172,6 +179,7 @@ impl Host {
         &mut self,
         now: Time,
         output: Output,
+        gate: &mut Gate,
         ledger: &mut Ledger,
         effects: &mut Vec<Effect>,
     ) -> ControlFlow<()> {
@@ -204,19 +212,26 @@ impl Host {
                 let reply = self.resolve_stored_result(reply);
                 effects.push(Effect::Reply { id, reply });
             }
+            // A task ends with the gate's next tick, so other inputs come in between.
+            Output::Compute(task) => self.tasks.push(task),
             Output::FetchHistory { from } => effects.push(Effect::FetchHistory { from }),
 
             // Writes to the disk. They are durable at once, so a crash does not undo them.
             Output::StoreBlob { hash, bytes } => {
                 self.disk.content_mut().blobs.insert(hash, bytes);
             }
+            Output::TryStoreBlob { hash, bytes } => {
+                self.disk.content_mut().blobs.insert(hash, bytes.clone());
+                gate.handle(now, Input::BlobStored { hash, bytes });
+            }
             Output::DropBlobs { needed } => {
                 self.disk.content_mut().drop_blobs(&needed);
             }
             Output::StoreCheckpoint { job, checkpoint } => {
+                let encoded = checkpoint.encode().unwrap_or_default();
+                gate.handle(now, Input::CheckpointStored { job, bytes: encoded.len() });
                 if !self.has(Mutation::LoseCheckpoints) {
-                    let kept = (checkpoint, Vec::new());
-                    self.disk.content_mut().checkpoints.insert(job, kept);
+                    self.disk.content_mut().checkpoints.insert(job, (encoded, Vec::new()));
                 }
             }
             // A checkpoint has a job's metrics, and each change adds to the last checkpoint.

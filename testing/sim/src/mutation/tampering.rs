@@ -8,9 +8,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use hyperscale_metrics::{LoadCause, WindowStats};
+use hyperscale_metrics::{LoadCause, SparseHistogram, Stats, WindowStats};
 use hyperscale_model::{
-    AttemptId, DeltaSeq, EndStatus, Fence, JobId, NodeId, ProgressSeq, SlowWork, Time, Verdict,
+    AttemptId, DeltaSeq, EndStatus, Fence, JobId, NodeId, PartId, ProgressSeq, SlowWork, Time,
+    Verdict,
 };
 use hyperscale_plan::Slice;
 use hyperscale_plan::{ScaleLevel, Supply};
@@ -39,8 +40,10 @@ pub(crate) struct Tampering {
     first_fences: BTreeMap<JobId, Fence>,
     /// The last status from each datacenter's leader.
     statuses: BTreeMap<NodeId, DatacenterStatus>,
-    /// Each attempt's last delta that reached the gate, and duplicate metrics to count again.
-    deltas: BTreeMap<AttemptId, (DeltaSeq, Option<WindowStats>)>,
+    /// Each attempt's last delta that reached the gate.
+    deltas: BTreeMap<AttemptId, DeltaSeq>,
+    /// The metrics of each part's last repeated batch, to count again.
+    duplicates: BTreeMap<PartId, Stats<SparseHistogram>>,
     /// The workers that have reported an attempt.
     used_workers: BTreeSet<NodeId>,
 }
@@ -337,22 +340,25 @@ impl Tampering {
         Some(message)
     }
 
-    /// Makes the gate count duplicate deltas again.
+    /// Makes the gate count a repeated batch again.
     pub(crate) fn tamper_delta(&mut self, message: &mut Message) {
-        let Message::Delta(delta) = message else { return };
+        let Message::ManagerToGate(ManagerToGate::Batch { batch, .. }) = message else { return };
         if !self.is(Mutation::CountDuplicates) {
             return;
         }
 
-        // The gate drops a duplicate, so its metrics are added to the next new delta.
-        let (last, again) = self.deltas.entry(delta.attempt).or_default();
-        if delta.seq <= *last {
-            *again = Some(delta.stats.clone());
-        } else {
-            *last = delta.seq;
-            if let Some(stats) = again.take() {
-                delta.stats.join(stats, true);
-            }
+        let mut is_repeated = false;
+        for delta in &batch.deltas {
+            let last = self.deltas.entry(delta.attempt).or_default();
+            is_repeated |= delta.seq <= *last;
+            *last = delta.seq.max(*last);
+        }
+
+        // The gate refuses a duplicate, so its metrics are added to the next new batch.
+        if is_repeated {
+            self.duplicates.insert(batch.part, batch.stats.clone());
+        } else if let Some(stats) = self.duplicates.remove(&batch.part) {
+            batch.stats.merge(&stats);
         }
     }
 }

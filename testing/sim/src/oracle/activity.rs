@@ -16,6 +16,8 @@ const UNSUPERVISED_MAX: Duration = Duration::from_secs(60 + 15);
 #[derive(Debug, Clone, Copy)]
 pub(super) struct RunSpan {
     pub(super) from: Duration,
+    /// Until then, it left out the arrivals that an earlier attempt may have sent.
+    pub(super) skipped_until: Duration,
     /// The last time at which it could start iterations.
     pub(super) sending_until: Duration,
     /// `sending_until` on the world's clock.
@@ -42,12 +44,16 @@ impl Oracle {
         let is_first_step = truth.span.is_none();
         let span = truth.span.get_or_insert(RunSpan {
             from: step.due_at,
+            skipped_until: step.due_at,
             sending_until: step.due_at,
             stopped_at: now,
             until: step.job_time,
         });
         let step_length = step.job_time.saturating_sub(span.until);
         span.until = step.job_time;
+        if step.is_skipping {
+            span.skipped_until = step.job_time;
+        }
 
         if step.is_sending {
             span.sending_until = step.job_time;

@@ -134,7 +134,7 @@ impl GapCheck<'_> {
     fn check_nothing_ran(&self, shard: ShardId, gap: &GapView) -> CheckResult {
         let period = period_of(gap);
         for ran in self.attempts.iter().filter(|ran| ran.id.shard == shard) {
-            let overlap_from = period.start.max(ran.span.from);
+            let overlap_from = period.start.max(ran.span.skipped_until);
             if period.end.min(self.known_until(ran)) > overlap_from + TOLERANCE {
                 return Err(violation!(
                     GapTimes,

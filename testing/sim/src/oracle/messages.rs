@@ -1,8 +1,8 @@
 //! Checks of the messages that nodes send, and the record of the fencing tokens that they receive.
 
 use hyperscale_metrics::Delta;
-use hyperscale_model::{Fence, NodeId, Role, Time};
-use hyperscale_wire::{ManagerToWorker, Message};
+use hyperscale_model::{Fence, NodeId, Time};
+use hyperscale_wire::{GateToManager, ManagerToWorker, Message};
 
 use super::{Oracle, ReportedDelta};
 use crate::commands::commanded_part;
@@ -15,9 +15,11 @@ impl Oracle {
         check_sender_confirmed(now, host, message)?;
 
         match message {
-            Message::DeltaAck { attempt, through, .. } if host.role == Role::Gate => {
-                let truth = self.attempts.entry(*attempt).or_default();
-                truth.acknowledged = truth.acknowledged.max(through.0);
+            Message::GateToManager(GateToManager::MetricsStored { attempts, .. }) => {
+                for stored in attempts {
+                    let truth = self.attempts.entry(stored.attempt).or_default();
+                    truth.acknowledged = truth.acknowledged.max(stored.through.0);
+                }
                 Ok(())
             }
             Message::Delta(delta) => self.record_delta(host.id, delta),
@@ -30,7 +32,7 @@ impl Oracle {
     fn record_delta(&mut self, node: NodeId, delta: &Delta) -> CheckResult {
         let truth = self.attempts.entry(delta.attempt).or_default();
         if truth.runs_on.is_none_or(|(worker, _)| worker != node) {
-            return Ok(()); // A manager is forwarding the delta.
+            return Ok(());
         }
 
         // These totals already include the subsets in `due_elsewhere`.

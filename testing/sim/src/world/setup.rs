@@ -25,6 +25,8 @@ use crate::target::Route;
 
 /// Node IDs: gates count from 1; each datacenter has a block of 100 for its managers and workers.
 const DATACENTER_IDS: u64 = 100;
+/// The block for the further workers of a large datacenter.
+const LARGE_DATACENTER_IDS: u64 = 100_000;
 const FIRST_WORKER: u64 = 10;
 
 impl World {
@@ -152,7 +154,10 @@ impl World {
 
     /// The ID of a worker that a datacenter has from the start.
     pub(crate) const fn worker_id(dc_index: usize, number: usize) -> NodeId {
-        NodeId((dc_index as u64 + 1) * DATACENTER_IDS + FIRST_WORKER + number as u64)
+        // IDs stay short in traces, unless the workers would reach those of the next datacenter.
+        let offset = FIRST_WORKER + number as u64;
+        let stride = if offset < DATACENTER_IDS { DATACENTER_IDS } else { LARGE_DATACENTER_IDS };
+        NodeId((dc_index as u64 + 1) * stride + offset)
     }
 
     /// An ID for a node that joins later.

@@ -1,6 +1,6 @@
 //! The directory of one test, and the `hyperscale` processes that it starts there.
 
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -24,7 +24,7 @@ fn binary() -> PathBuf {
 /// overrides them. On drop, it checks the load account of each stored result.
 pub struct World {
     directory: TempDir,
-    settings: Vec<(&'static str, &'static str)>,
+    settings: Vec<(&'static str, OsString)>,
     has_foreign_history: bool,
     _turn: Turn,
 }
@@ -57,27 +57,33 @@ impl World {
 
     /// For a test that needs load on each worker: by default, a small load takes one core.
     pub fn on_all_cores(mut self) -> Self {
-        self.settings.push(("HYPERSCALE_SIZING", "all"));
+        self.settings.push(("HYPERSCALE_SIZING", "all".into()));
         self
     }
 
     /// Its workers run locustfiles.
     #[must_use]
     pub fn with_python(mut self) -> Self {
-        self.settings.push(("HYPERSCALE_ALLOW_PYTHON", "true"));
+        self.settings.push(("HYPERSCALE_ALLOW_PYTHON", "true".into()));
         self
     }
 
     /// Lets any amount of load be missing, so the test cannot notice a wrong "inconclusive". Use it
     /// only if timing decides whether the test's own fault costs more than `max_missing` allows.
     pub fn with_missing_load(mut self) -> Self {
-        self.settings.push(("HYPERSCALE_MAX_MISSING", "100%"));
+        self.settings.push(("HYPERSCALE_MAX_MISSING", "100%".into()));
         self
     }
 
     /// For a test that leaves a damaged history, or one of another release.
     pub fn with_foreign_history(mut self) -> Self {
         self.has_foreign_history = true;
+        self
+    }
+
+    /// Sets an environment variable for all programs of the test.
+    pub fn with_variable(mut self, name: &'static str, value: impl Into<OsString>) -> Self {
+        self.settings.push((name, value.into()));
         self
     }
 
@@ -114,7 +120,7 @@ impl World {
             }
         }
         command
-            .envs(self.settings.iter().copied())
+            .envs(self.settings.iter().cloned())
             .env("XDG_STATE_HOME", self.path("state"))
             .env("XDG_DATA_HOME", self.path("share"))
             .env("NO_COLOR", "1")

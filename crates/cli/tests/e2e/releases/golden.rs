@@ -17,8 +17,10 @@ pub(super) const THIRD: &str = "0.2.0";
 const FOURTH: &str = "ede3cb24";
 /// Data format 3 too, with errors by cause and statistics by worker.
 const FIFTH: &str = "c35b14ca";
+/// Data format 3 too, with checkpoints of format 3.
+const SIXTH: &str = "checkpoints-3";
 /// Each release adds its own files to this list, and those of earlier releases never change.
-pub(super) const RELEASES: [&str; 5] = [FIRST, SECOND, THIRD, FOURTH, FIFTH];
+pub(super) const RELEASES: [&str; 6] = [FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH];
 
 pub(super) fn file(release: &str, name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden").join(release).join(name)

@@ -100,7 +100,7 @@ impl Run {
         let load = LoadCounts { due, vu_time: due, ..LoadCounts::default() };
         let stats = WindowStats { load: Some(load), ..WindowStats::default() };
         let delta = Delta { attempt, seq: DeltaSeq(window + 1), window, span: 1, stats };
-        self.cluster.manager_sends(EU, Message::Delta(delta.into()));
+        self.cluster.manager_sends(EU, crate::tests::batch_of(&delta));
     }
 
     fn send(&mut self, manager: NodeId, message: ManagerToGate) {

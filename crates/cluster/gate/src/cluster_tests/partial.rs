@@ -81,8 +81,7 @@ fn a_new_leader_behind_a_relay_gets_all_acknowledgments() {
     cluster.leading = Fence(2);
     cluster.wait(4);
 
-    let is_ack =
-        |message: &Message| matches!(message, Message::DeltaAck { through: DeltaSeq(1), .. });
+    let is_ack = |message: &Message| crate::tests::acknowledges_first_delta(message);
     assert_eq!(cluster.owner(job), owner);
     assert!(cluster.sent.iter().any(|(_, to, message)| *to == EU && is_ack(message)));
 }

@@ -118,7 +118,7 @@ impl QueuedJob {
             ..WindowStats::default()
         };
         let delta = Delta { attempt, seq: DeltaSeq(1), window: 0, span: 1, stats: figures };
-        self.cluster.manager_sends(manager, Message::Delta(Box::new(delta)));
+        self.cluster.manager_sends(manager, crate::tests::batch_of(&delta));
         let report = report(part, 2, WorkflowState::Ended(EndStatus::Completed));
         let (status, attempts) = (EndStatus::Completed, vec![(attempt, DeltaSeq(1))]);
         let result = PartResult { report, status, attempts };

@@ -86,11 +86,10 @@ impl Gate {
             return;
         }
 
-        self.datacenters.learn_names(&status);
+        self.datacenters.names.learn(&status);
         let Some(record) = self.datacenters.records.get_mut(&datacenter) else { return };
         let previous_health = record.status.as_ref().map(|status| health_of(status).0);
-        let (health, reason) = health_of(&status);
-        record.status = Some(status);
+        let (health, reason) = health_of(record.set_status(status));
         if previous_health != Some(health) {
             let datacenter = datacenter.clone();
             self.event(Event::DatacenterHealth { datacenter, health, reason });

@@ -32,7 +32,7 @@ const DATACENTER_WAIT_AFTER_CANCEL: Duration = Duration::from_secs(3);
 pub(super) const CLEANUP_WAIT: Duration = Duration::from_secs(30);
 
 /// The owner's search for a datacenter that runs what one part has left undone.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct CleanupSearch {
     since: Option<Time>,
     /// The entry may still be committed even if its datacenter has failed since. So the owner

@@ -1,18 +1,12 @@
-//! End of a job: thresholds, deadline, completion, and retention of its results.
+//! End of a job: thresholds, deadline, and completion.
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
-
-use bytes::Bytes;
 use hyperscale_model::{EndStatus, JobId, PartId, PartIndex, Time};
 use hyperscale_plan::Plan;
-use hyperscale_results::JobResult;
-use hyperscale_wire::{GateToManager, encode_value};
+use hyperscale_wire::GateToManager;
 
-use crate::blob_replication::BlobReplication;
-use crate::io::Output;
+use crate::owner::OwnedJob;
+use crate::owner::publishing::Ending;
 use crate::owner::result::Closing;
-use crate::owner::{Ending, OwnedJob};
 use crate::state::{Entry, Job};
 use crate::{Gate, JobChange, ProposalSubject};
 
@@ -20,69 +14,14 @@ use crate::{Gate, JobChange, ProposalSubject};
 const EVALUATED_MAX: usize = 250_000;
 
 impl Gate {
-    /// On the leader, proposes to forget the jobs whose retention time has ended.
-    pub(crate) fn forget_old_jobs(&mut self, now: Time) {
-        if !self.leads() {
-            return;
-        }
-        let is_old = |job: &Job| {
-            let end = job.ended.as_ref();
-            end.is_some_and(|end| self.since(now, end.at) >= self.config.retention)
-        };
-        let old: Vec<JobId> =
-            self.state.jobs.iter().filter(|(_, job)| is_old(job)).map(|(&job, _)| job).collect();
-        for job in old {
-            self.propose(
-                now,
-                ProposalSubject::Job(JobChange::Forget, job, 0),
-                &Entry::JobForgotten { job },
-            );
-        }
-    }
-
-    /// Drops the metrics of ended jobs, whose much smaller results serve all later requests. The
-    /// delay lets watchers between two requests get the final view.
-    pub(crate) fn drop_ended_jobs(&mut self, now: Time) {
-        let is_over = |job: &JobId| {
-            let end = self.state.jobs.get(job).and_then(|state| state.ended.as_ref());
-            let is_old = end.is_some_and(|end| self.since(now, end.at) >= self.config.stale_after);
-            is_old && self.results.contains_key(job)
-        };
-        let over: Vec<JobId> = self.owned_jobs.keys().copied().filter(is_over).collect();
-        for job in over {
-            self.owned_jobs.remove(&job);
-        }
-    }
-
-    /// Hands the results of ended jobs to the driver's history.
-    pub(crate) fn keep_results(&mut self) {
-        let ended = self.state.jobs.iter().filter(|(job, _)| !self.stored.contains(job));
-        let ended = ended.filter_map(|(&job, state)| Some((job, state.ended.as_ref()?.result)));
-        let due: Vec<(JobId, Bytes)> = ended
-            .filter_map(|(job, result)| Some((job, self.blobs.get(result)?.clone())))
-            .collect();
-
-        for (job, bytes) in due {
-            self.stored.insert(job);
-            match hyperscale_migrate::result_from_blob(&bytes) {
-                Ok(mut result) => {
-                    // Results of format 1 lack the client.
-                    result.client = self.state.jobs.get(&job).map(|job| job.key.client.clone());
-                    let result = Arc::new(result);
-                    self.results.insert(job, Arc::clone(&result));
-                    self.outputs.push(Output::StoreResult { result });
-                }
-                Err(error) => self.log_malformed("result", &error),
-            }
-        }
-    }
-
     /// Evaluates the thresholds of a running job if that is due, and proposes to stop the job if a
     /// threshold with `abort` has failed.
     pub(super) fn review_thresholds(&mut self, now: Time, job: JobId) {
         // This runs for each input and job, so the cheap check comes first.
-        let is_due =
-            |owned: &OwnedJob| now >= owned.next_evaluation && !owned.plan.thresholds.is_empty();
+        let is_due = |owned: &OwnedJob| {
+            let has_work = !owned.plan.thresholds.is_empty() || !owned.plan.run.warmup.is_zero();
+            has_work && now >= owned.next_evaluation && owned.ending.is_none()
+        };
         if !self.owned_jobs.get(&job).is_some_and(is_due) {
             return;
         }
@@ -156,7 +95,7 @@ impl Gate {
         }
         // The result is computed only once. After that, only its replication and commit remain.
         if owned.ending.is_some() {
-            return self.propose_end(now, job);
+            return self.review_ending(now, job);
         }
         if self.review_cleanup(now, job) {
             return;
@@ -178,11 +117,7 @@ impl Gate {
         let Some(owned) = self.owned_jobs.get_mut(&job) else { return };
         owned.drop_wait_for_cleanup(state);
         owned.add_job_event(elapsed, "ended", format!("the job ended: {}", status.as_str()));
-        let closing = Closing { status: &status, elapsed, is_incomplete };
-        let (mut result, partial) =
-            owned.result(state, closing, &|node| self.datacenters.name_of(node));
-        result.summary.script_warnings.extend(warnings);
-        self.begin_ending(now, job, status, &result, partial);
+        self.begin_ending(now, job, Closing { status, elapsed, is_incomplete }, warnings);
     }
 
     /// Whether some ended part lacks metrics that are still worth waiting for.
@@ -202,57 +137,12 @@ impl Gate {
         })
     }
 
-    /// Stores a job's result, starts to replicate it, and prepares the entry that will refer to it.
-    fn begin_ending(
-        &mut self,
-        now: Time,
-        job: JobId,
-        status: EndStatus,
-        result: &JobResult,
-        partial: bool,
-    ) {
-        let at = self.wall_time(now);
-        let Some(owned) = self.owned_jobs.get_mut(&job) else { return };
-        let bytes = match encode_value(result) {
-            Ok(bytes) => Bytes::from(bytes),
-            Err(error) => return self.log_malformed("result", &error),
-        };
-        let hash = self.blobs.insert(bytes.clone());
-
-        let entry = Entry::JobEnded {
-            job,
-            fence: owned.fence,
-            result: hash,
-            status,
-            verdict: result.summary.verdict,
-            is_inconclusive: false,
-            partial,
-            at,
-        };
-
-        owned.ending =
-            Some(Ending { entry, replication: BlobReplication::new(BTreeSet::from([hash])) });
-        self.outputs.push(Output::StoreBlob { hash, bytes });
-        self.propose_end(now, job);
-    }
-
-    /// Ends a job once a majority of gates holds its result.
-    fn propose_end(&mut self, now: Time, job: JobId) {
-        let ending = self.owned_jobs.get_mut(&job).and_then(|owned| owned.ending.take());
-        let Some(mut ending) = ending else { return };
-        if self.replicate_blobs(now, &mut ending.replication) {
-            self.propose(now, ProposalSubject::Job(JobChange::End, job, 0), &ending.entry);
-        }
-        if let Some(owned) = self.owned_jobs.get_mut(&job) {
-            owned.ending = Some(ending);
-        }
-    }
-
     /// Lets the managers forget the parts of an ended job, and replaces its replica by its result.
     pub(crate) fn on_job_end_committed(&mut self, now: Time, job: JobId) {
         let mut to_acknowledge = Vec::new();
         if let Some(owned) = self.owned_jobs.get_mut(&job) {
             owned.next_push = now;
+            owned.ending.iter_mut().for_each(Ending::on_committed);
             for (progress, index) in owned.parts.iter().zip(0..) {
                 if let Some((_, manager)) = &progress.reported_end {
                     to_acknowledge.push((*manager, PartId { job, part: PartIndex(index) }));
@@ -264,7 +154,7 @@ impl Gate {
         }
 
         self.forget_replicas(job);
-        self.keep_results();
+        self.keep_results(now);
     }
 }
 

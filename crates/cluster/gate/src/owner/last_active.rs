@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use hyperscale_metrics::Delta;
+use hyperscale_metrics::Batch;
 use hyperscale_model::{AttemptId, Time};
 use hyperscale_plan::Load;
 use hyperscale_results::timeline::GapStart;
@@ -26,18 +26,17 @@ impl Gate {
 
     /// Handles metrics of a part that was given up. They do not count, but they show that its gap
     /// has not begun yet.
-    pub(super) fn on_delta_of_lost_part(&mut self, delta: &Delta) {
-        let Some(owned) = self.owned_jobs.get(&delta.attempt.shard.job) else { return };
-        let Some(load) = &delta.stats.load else { return };
-        let has_load = load.due > 0 || delta.stats.stats.iterations > 0;
-        if !has_load || !load.without_lease.is_zero() {
-            return;
-        }
+    pub(super) fn on_batch_of_lost_part(&mut self, batch: &Batch) {
+        let Some(owned) = self.owned_jobs.get(&batch.part.job) else { return };
+        let end = owned.statistics.series().start_of(batch.end_window());
 
-        let windows = delta.window.saturating_add(u64::from(delta.span));
-        let window = owned.statistics.series().window();
-        let end = window.saturating_mul(u32::try_from(windows).unwrap_or(u32::MAX));
-        self.record_last_active(delta.attempt, end);
+        for delta in &batch.deltas {
+            let Some(load) = &delta.load else { continue };
+            let has_load = load.due > 0 || delta.iterations > 0;
+            if has_load && load.without_lease.is_zero() {
+                self.record_last_active(delta.attempt, end);
+            }
+        }
     }
 
     fn record_last_active(&mut self, attempt: AttemptId, at: Duration) {

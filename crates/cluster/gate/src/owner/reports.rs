@@ -1,4 +1,4 @@
-//! Handles what datacenters send about their parts: responses to offers, reports, and metrics.
+//! Handles what datacenters send about their parts: responses to offers, and reports.
 //!
 //! A *part* is the share of a job that runs in one datacenter. An *attempt* is one run of a piece
 //! of that load on a worker, which sends its metrics as numbered *deltas*. A response to an offer
@@ -7,21 +7,20 @@
 
 use std::time::Duration;
 
-use hyperscale_metrics::Delta;
 use hyperscale_model::{
     AttemptId, BlobHash, DeltaSeq, EndStatus, FailureCause, Fence, JobClock, JobId, NodeId, PartId,
     Pressure, Time,
 };
 use hyperscale_results::EventRecord;
 use hyperscale_wire::{
-    GateToManager, Message, PartReport, PartResult, RefusePart, StopMode, StopReason, WorkflowState,
+    GateToManager, PartReport, PartResult, RefusePart, StopMode, StopReason, StoredProgress,
+    WorkflowState,
 };
 
 use crate::io::Event;
 use crate::owner::PartProgress;
 use crate::owner::cleanup::report_before_cleanup;
 use crate::owner::report_events::{ReportEvent, events_between, has_new_end};
-use crate::replicas::Change;
 use crate::state::{Entry, PartEnd};
 use crate::{Gate, JobChange, ProposalSubject};
 
@@ -164,15 +163,16 @@ impl Gate {
             .filter(|&attempt| owned.statistics.inquire(attempt))
             .collect();
 
-        for attempt in uncounted {
-            let ack = Message::DeltaAck {
-                attempt,
-                through: DeltaSeq::NONE,
-                iterations: 0,
-                until: Duration::ZERO,
-                pressure: Pressure::None,
-            };
-            self.send(leader, ack);
+        let nothing = |attempt| StoredProgress {
+            attempt,
+            through: DeltaSeq::NONE,
+            iterations: 0,
+            until: Duration::ZERO,
+        };
+        if !uncounted.is_empty() {
+            let attempts = uncounted.into_iter().map(nothing).collect();
+            let (part, pressure) = (report.part, Pressure::None);
+            self.send(leader, GateToManager::MetricsStored { part, attempts, pressure });
         }
     }
 
@@ -288,54 +288,6 @@ impl Gate {
         self.on_report(now, from, result.report.clone());
         let Some(progress) = self.part_progress_mut(part) else { return };
         progress.reported_end = Some((result, from));
-    }
-
-    /// Counts a batch of an attempt's metrics, and queues it for the next checkpoint.
-    pub(crate) fn on_delta(&mut self, now: Time, from: NodeId, mut delta: Box<Delta>) {
-        let shard = delta.attempt.shard;
-        if !self.accepts_metrics_from(from, shard.part_id()) {
-            return;
-        }
-
-        let Some(state) = self.state.jobs.get(&shard.job) else { return };
-        let ended = state.part_end(shard.part);
-        if ended.is_some_and(|end| end.is_missing) {
-            return self.on_delta_of_lost_part(&delta);
-        }
-
-        // The committed end of a part lists the last delta that counts for each attempt.
-        let is_beyond_end = ended.is_some_and(|end| {
-            let last = end.attempts.iter().find(|(attempt, _)| *attempt == delta.attempt);
-            last.is_none_or(|(_, last)| delta.seq > *last)
-        });
-
-        // Once the result is computed, a delta cannot enter it, and so must not be acknowledged.
-        let Some(owned) = self.owned_jobs.get_mut(&shard.job) else { return };
-        if owned.ending.is_some() || is_beyond_end {
-            return;
-        }
-
-        // Replicas count the delta without the plan, so it has to carry the end of the warm-up.
-        delta.stats.warmup_windows = owned.warmup_windows(state, &delta);
-        if owned.statistics.add(&delta) {
-            owned.rates.add(now, &delta, owned.statistics.series().window());
-            owned.changes.push(Change::Delta(delta));
-            owned.note_advance(now, shard.part);
-        }
-    }
-
-    /// Whether a manager's metrics for a part count. Those of a deposed leader do not: its
-    /// successor commits which deltas of an attempt count, based on an inquiry to this gate.
-    fn accepts_metrics_from(&self, from: NodeId, part: PartId) -> bool {
-        let index = usize::from(part.part.0);
-        let target = self.state.jobs.get(&part.job).and_then(|job| job.parts.get(index));
-        let leader =
-            target.and_then(|(target, _)| self.datacenters.known_leader(&target.datacenter));
-        let progress = self.owned_jobs.get(&part.job).and_then(|owned| owned.parts.get(index));
-        let (Some(leader), Some(progress)) = (leader, progress) else { return false };
-
-        let (reported_fence, _) = progress.last_seq;
-        leader.node == from && leader.fence >= reported_fence
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use hyperscale_api::RequestErrorKind;
 use hyperscale_metrics::{Histogram, SparseHistogram, Stats};
-use hyperscale_model::{EndStatus, JobId, NodeId, PartIndex, RELEASE, Verdict, WorkflowIndex};
+use hyperscale_model::{EndStatus, JobId, PartIndex, RELEASE, Time, Verdict, WorkflowIndex};
 use hyperscale_plan::{Capabilities, IdleCause, Load, Plan, Secrets, Split};
 use hyperscale_results::timeline::{Clock, JobProgress, StageView};
 use hyperscale_results::{
@@ -18,18 +18,18 @@ use hyperscale_results::{
 use hyperscale_wire::RowsUsed;
 
 use crate::Gate;
+use crate::datacenters::NodeNames;
 use crate::owner::final_metrics::FinalMetrics;
 use crate::owner::iteration_counters::{collect_warnings, evaluation_failure};
 use crate::owner::thresholds::{FinalEvaluation, cause_of_lost_metrics, is_interrupted};
-use crate::owner::{OwnedJob, PartProgress, millis};
+use crate::owner::{OwnedJob, millis};
 use crate::replicas::Replication;
 use crate::reply::{Reply, RequestId};
 use crate::state::{DirectionEnd, Job, LeftOut, PartEnd};
 
 /// How a job ends whose parts all have an end.
-#[derive(Clone, Copy)]
-pub(super) struct Closing<'a> {
-    pub(super) status: &'a EndStatus,
+pub(super) struct Closing {
+    pub(super) status: EndStatus,
     /// The present job time, which includes any wait for a lost datacenter.
     pub(super) elapsed: Duration,
     /// Set if metrics of some part have not arrived.
@@ -56,7 +56,7 @@ struct FinishedRun<'a> {
 
 impl Gate {
     /// Responds with the result that a running job would have if this gate were lost now.
-    pub(crate) fn interim_result(&mut self, id: RequestId, job: JobId) {
+    pub(crate) fn interim_result(&mut self, now: Time, id: RequestId, job: JobId) {
         let Some((owned, state)) = self.owned_jobs.get(&job).zip(self.state.jobs.get(&job)) else {
             let message = "the job has not finished yet, and another gate has its metrics";
             return self.reply_error(id, RequestErrorKind::NotEnded, message);
@@ -81,25 +81,23 @@ impl Gate {
             "the gate was lost, and the metrics end at {}",
             moment(millis(length), millis(owned.live_timeline(&state, length).clock().origin()))
         );
-        let mut copy = owned.interim(reason.clone());
+        let mut copy = OwnedJob { cut_short: Some(reason.clone()), ..owned.copy_for_result() };
         copy.add_job_event(length, "ended", reason);
+
         // The result is incomplete, because it lacks the metrics that have not arrived yet.
-        let closing = Closing { status: &status, elapsed: length, is_incomplete: true };
-        let (result, _) = copy.result(&state, closing, &|worker| self.datacenters.name_of(worker));
-        self.reply(id, Reply::Results(Arc::new(result)));
+        let closing = Closing { status, elapsed: length, is_incomplete: true };
+        let names = self.datacenters.names().clone();
+        let bytes = copy.statistics.estimated_bytes();
+        let build = move || copy.result(&state, &closing, &names);
+        self.compute(now, bytes, build, move |gate, _, (result, _)| {
+            gate.reply(id, Reply::Results(Arc::new(result)));
+        });
     }
 }
 
 impl OwnedJob {
-    /// A copy of all that a result needs, for a job whose metrics end early for this reason.
-    fn interim(&self, reason: String) -> Self {
-        let copy_part = |progress: &PartProgress| PartProgress {
-            report: progress.report.clone(),
-            peak_workers: progress.peak_workers,
-            peak_cores: progress.peak_cores,
-            ..PartProgress::default()
-        };
-
+    /// A copy of all that a result needs.
+    pub(super) fn copy_for_result(&self) -> Self {
         Self {
             plan: Arc::clone(&self.plan),
             plan_error: None,
@@ -109,13 +107,13 @@ impl OwnedJob {
             changes: Vec::new(),
             // The copy is never replicated, so its tracker starts empty (`true`).
             replication: Replication::new(true),
-            parts: self.parts.iter().map(copy_part).collect(),
+            parts: self.parts.clone(),
             failing_since: self.failing_since.clone(),
             thresholds: self.thresholds.clone(),
             events: self.events.clone(),
             watchers: Vec::new(),
             exporting: Default::default(),
-            cut_short: Some(reason),
+            cut_short: None,
             ending: None,
             ..*self
         }
@@ -126,14 +124,17 @@ impl OwnedJob {
     pub(super) fn result(
         &mut self,
         state: &Job,
-        Closing { status, elapsed, is_incomplete }: Closing<'_>,
-        name_of: &impl Fn(NodeId) -> String,
+        closing: &Closing,
+        names: &NodeNames,
     ) -> (JobResult, bool) {
+        let Closing { ref status, elapsed, is_incomplete } = *closing;
+        self.statistics.finish_series();
+
         let progress =
             if self.cut_short.is_some() { JobProgress::CutShort } else { JobProgress::Ended };
         let timeline = self.timeline(state, elapsed, progress);
 
-        let gaps = timeline.gaps(name_of);
+        let gaps = timeline.gaps(&|worker| names.of(worker));
         let is_partial = is_incomplete
             || !state.left_out.is_empty()
             || !gaps.is_empty()
@@ -296,6 +297,7 @@ impl OwnedJob {
         let by_due =
             SeriesPoint::all(self.statistics.series(), |point| metrics.with_overdue(point.due()));
 
+        let is_coarse = self.statistics.has_coarse_series();
         let mut result = JobResult {
             format: RESULT_FORMAT.version,
             written_by: Some(RELEASE.to_owned()),
@@ -309,6 +311,12 @@ impl OwnedJob {
             series: SeriesPoint::all(self.statistics.series(), |point| {
                 metrics.with_overdue(point.stats.clone())
             }),
+            // A script's summary adds up the series, unless it finds exact values here.
+            script_totals: if is_coarse && self.plan.policies().records_own_metrics {
+                metrics.totals.series.clone()
+            } else {
+                Vec::new()
+            },
             exchanges: self.statistics.exchanges().to_vec(),
             events: self.events.iter().cloned().collect(),
             charts,
@@ -336,6 +344,11 @@ impl OwnedJob {
         let stored_plan = std::mem::replace(&mut result.plan, run.analyzed_plan.clone());
         result.add_analysis(&by_due, &self.statistics.slowest, &self.statistics.scraped);
         result.plan = stored_plan;
+        if is_coarse && result.summary.after_warmup.is_some() {
+            let (from, to) = clock.in_job(clock.after_warmup());
+            let exact = metrics.with_overdue(self.statistics.series().between(from, to));
+            result.refine_after_warmup(&by_due, &exact);
+        }
 
         let window = self.statistics.series().window();
         result.add_errors_after_warmup(self.statistics.errors.table(), &by_due, window);

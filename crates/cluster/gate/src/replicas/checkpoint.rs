@@ -4,16 +4,16 @@ use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use hyperscale_metrics::{Delta, Period};
+use hyperscale_metrics::{Batch, Delta, Period};
 use hyperscale_model::AttemptId;
 use hyperscale_results::EventRecord;
-use hyperscale_wire::{EncodeError, PartReport, ReplicaPosition, encode_value};
+use hyperscale_wire::{EncodeError, PartReport, ReplicaPosition, encode_value, join_encoded};
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::export_progress::Exported;
 use crate::statistics::Statistics;
 
-/// Maximum bytes of changes in one message.
+/// Maximum bytes of changes in one message, unless it has only one.
 const CHANGES_BYTES: usize = 512 << 10;
 
 /// Maximum number of events kept per job, for clients that reconnect.
@@ -34,6 +34,33 @@ pub(crate) struct Checkpoint<'a> {
     pub(crate) exported: Option<Exported>,
 }
 
+impl Checkpoint<'_> {
+    /// A copy that another thread can encode. It shares the points of the time series.
+    pub(crate) fn detached(&self) -> Checkpoint<'static> {
+        Checkpoint {
+            statistics: Cow::Owned(Statistics::clone(&self.statistics)),
+            events: Cow::Owned(VecDeque::clone(&self.events)),
+            reports: self.reports.clone(),
+            ..*self
+        }
+    }
+}
+
+/// The whole state of a job at one moment, for the driver to store.
+#[derive(Debug)]
+pub struct CheckpointCopy(pub(super) Box<Checkpoint<'static>>);
+
+impl CheckpointCopy {
+    /// Encodes it. For a large job, that takes too long for the thread of the gate.
+    ///
+    /// # Errors
+    ///
+    /// If a value cannot be serialized.
+    pub fn encode(&self) -> Result<Vec<u8>, EncodeError> {
+        encode_value(&self.0)
+    }
+}
+
 impl Checkpoint<'static> {
     pub(crate) fn empty(window: Duration) -> Self {
         Self {
@@ -49,8 +76,11 @@ impl Checkpoint<'static> {
 
     pub(super) fn apply(&mut self, change: Change) {
         match change {
+            Change::Batch(batch) => {
+                self.statistics.to_mut().add(&batch);
+            }
             Change::Delta(delta) => {
-                self.statistics.to_mut().add(&delta);
+                self.statistics.to_mut().add_delta(&delta);
             }
             Change::Event(event) => {
                 if event.id > self.last_event {
@@ -82,6 +112,8 @@ impl Checkpoint<'static> {
 /// An incremental update of a [`Checkpoint`].
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) enum Change {
+    Batch(Box<Batch>),
+    /// Only releases up to 0.3.0 have written this.
     Delta(Box<Delta>),
     Event(EventRecord),
     /// New value of [`Checkpoint::steers`].
@@ -104,7 +136,7 @@ pub(crate) enum Change {
 /// Reads stored metrics, and upgrades those that an earlier release has written.
 fn of_any_release<'a, 'de, D: Deserializer<'de>>(from: D) -> Result<Cow<'a, Statistics>, D::Error> {
     let mut statistics = Statistics::deserialize(from)?;
-    statistics.complete_stored_accounts();
+    statistics.upgrade();
     Ok(Cow::Owned(statistics))
 }
 
@@ -116,20 +148,20 @@ pub(crate) fn keep_event(events: &mut VecDeque<EventRecord>, event: EventRecord)
     events.push_back(event);
 }
 
-/// Encodes changes in order, in batches that fit a message. Returns at least one batch.
-pub(super) fn pack(changes: Vec<Change>) -> Result<Vec<Vec<u8>>, EncodeError> {
-    let mut packed = Vec::new();
-    let mut batch: Vec<Change> = Vec::new();
+/// Encodes changes in order, in updates that fit a message. Returns at least one update.
+pub(super) fn pack(changes: &[Change]) -> Result<Vec<Vec<u8>>, EncodeError> {
+    let mut updates = Vec::new();
+    let mut pending = Vec::new();
     let mut bytes = 0;
     for change in changes {
-        let size = encode_value(&change)?.len();
-        if bytes + size > CHANGES_BYTES && !batch.is_empty() {
-            packed.push(encode_value(&std::mem::take(&mut batch))?);
+        let encoded = encode_value(change)?;
+        if bytes + encoded.len() > CHANGES_BYTES && !pending.is_empty() {
+            updates.push(join_encoded(&std::mem::take(&mut pending)));
             bytes = 0;
         }
-        bytes += size;
-        batch.push(change);
+        bytes += encoded.len();
+        pending.push(encoded);
     }
-    packed.push(encode_value(&batch)?);
-    Ok(packed)
+    updates.push(join_encoded(&pending));
+    Ok(updates)
 }

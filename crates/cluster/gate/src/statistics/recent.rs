@@ -16,11 +16,11 @@ impl Statistics {
     /// Summarizes the newest complete windows, oldest first.
     pub(crate) fn recent_windows(&mut self) -> Vec<WindowSummary> {
         let newest = self.complete_until();
-        let from = newest.saturating_sub(self.series.window() * RECENT_WINDOWS);
+        let from = newest.saturating_sub(self.series().window() * RECENT_WINDOWS);
         self.window_summaries.retain(|start, _| *start >= from);
 
         let mut recent = Vec::new();
-        for (start, point) in self.series.recent(from, newest) {
+        for (start, point) in self.over_time.all().recent(from, newest) {
             recent.push(*self.window_summaries.entry(start).or_insert_with(|| summarize(point)));
         }
         recent
@@ -28,7 +28,7 @@ impl Statistics {
 
     /// Drops the cached summary of a window whose metrics change.
     pub(super) fn forget_window_summary(&mut self, window: u64) {
-        let start = self.series.window().saturating_mul(u32::try_from(window).unwrap_or(u32::MAX));
+        let start = self.series().start_of(window);
         self.window_summaries.remove(&start);
     }
 }

@@ -176,8 +176,8 @@ impl Statistics {
         (from, to): Period,
         names: &[&'n str],
     ) -> Vec<(&'n str, Stats<SparseHistogram>)> {
-        let Some(by_part) = &self.series_by_part else {
-            return vec![("", self.series.between(from, to))];
+        let Some(by_part) = self.over_time.by_part() else {
+            return vec![("", self.series().between(from, to))];
         };
         let due_in_part =
             |part| by_part.get(&PartIndex(part)).map(|series| series.between(from, to));
@@ -230,7 +230,7 @@ impl Statistics {
         // Windows after the load's end have the VUs of only some datacenters, or of a cleanup
         // workflow.
         let under_load = times.load_end.and_then(|end| {
-            let last_full_window = end.saturating_sub(self.series.window() + END_REPORTED_WITHIN);
+            let last_full_window = end.saturating_sub(self.series().window() + END_REPORTED_WITHIN);
             self.last_vus(part, from, last_full_window.min(to))
         });
         under_load.or_else(|| self.last_vus(part, from, to))
@@ -246,8 +246,8 @@ impl Statistics {
                 .map(|source| source.vus)
                 .sum()
         };
-        let last_window = self.charts.period_sum(self.window_before(to));
-        self.charts.within(from, to).chain(last_window).map(vus_at).filter(|vus| *vus > 0).last()
+        let last_window = self.charts().period_sum((to.saturating_sub(self.series().window()), to));
+        self.charts().within(from, to).chain(last_window).map(vus_at).filter(|vus| *vus > 0).last()
     }
 }
 

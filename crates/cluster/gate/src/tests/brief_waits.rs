@@ -25,7 +25,7 @@ fn run_with_waits(seconds: u64, brief_ms: u64, long_ms: u64) -> Summary {
     for window in 0..seconds {
         let mut delta = rig.delta_with_request(part, window + 1, window);
         delta.stats.load = Some(load.clone());
-        rig.message(Message::Delta(delta.into()));
+        rig.message(crate::tests::batch_of(&delta));
     }
 
     rig.end(part, 2, Vec::new());

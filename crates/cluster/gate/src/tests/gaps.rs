@@ -45,7 +45,7 @@ fn report_load(rig: &mut Rig, attempt: AttemptId, vus: u64, windows: Range<u64>)
 
     for (window, seq) in windows.zip((1..).map(DeltaSeq)) {
         let delta = Delta { attempt, seq, window, span: 1, stats: stats.clone() };
-        rig.message(Message::Delta(delta.into()));
+        rig.message(crate::tests::batch_of(&delta));
     }
 }
 
@@ -188,7 +188,7 @@ fn a_long_wait_for_leased_iterations_is_a_gap() {
         load.record_pause(LoadCause::RowsLate, 3, Duration::from_millis(waited_ms));
         let stats = WindowStats { load: Some(load), ..Default::default() };
         let delta = Delta { attempt, seq: DeltaSeq(window + 1), window, span: 1, stats };
-        rig.message(Message::Delta(delta.into()));
+        rig.message(crate::tests::batch_of(&delta));
     }
     let gaps = finish(&mut rig, part, Vec::new());
 
@@ -501,7 +501,7 @@ fn the_gap_of_a_directed_drain_includes_the_wait_for_the_slowest_vu() {
     };
     let stats = WindowStats { load: Some(load), ..Default::default() };
     let delta = Delta { attempt: drained, seq: DeltaSeq(6), window: 5, span: 2, stats };
-    rig.message(Message::Delta(delta.into()));
+    rig.message(crate::tests::batch_of(&delta));
     let gap = drain(drained, 7..8);
     let gaps = finish(&mut rig, part, vec![gap]);
 

@@ -57,7 +57,7 @@ fn run_with_counter(plan: &Plan, metric: &str, (tag, value): (&str, &str), count
     rig.report(part, 1, 1, WorkflowState::Running);
     let attempt = rig.delta(part, 1);
     let seq = DeltaSeq(2);
-    rig.message(Message::Delta(Box::new(Delta { attempt, seq, window: 1, span: 1, stats })));
+    rig.message(crate::tests::batch_of(&Delta { attempt, seq, window: 1, span: 1, stats }));
     rig.end(part, 2, vec![(attempt, seq)]);
     rig.gate.results[&part.job].summary.clone()
 }

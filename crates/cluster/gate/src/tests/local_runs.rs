@@ -65,8 +65,7 @@ fn a_gate_without_checkpoints_still_acknowledges_metrics() {
     rig.delta(part, 1);
     rig.wait(Duration::from_secs(2));
 
-    let is_acknowledgment =
-        |sent: &Message| matches!(sent, Message::DeltaAck { through: DeltaSeq(1), .. });
+    let is_acknowledgment = |sent: &Message| crate::tests::acknowledges_first_delta(sent);
     assert!(rig.sent.iter().any(is_acknowledgment));
     assert!(rig.checkpoints.is_empty());
 }

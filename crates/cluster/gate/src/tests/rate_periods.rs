@@ -34,7 +34,7 @@ fn send(rig: &mut Rig, PartId { job, part }: PartId, shard: u16, window: u64, st
     let shard = ShardId { job, part, workflow: WorkflowIndex(0), shard: ShardIndex(shard) };
     let attempt = AttemptId { shard, number: AttemptNumber(1) };
     let delta = Delta { attempt, seq: DeltaSeq(window + 1), window, span: 1, stats };
-    rig.message(Message::Delta(delta.into()));
+    rig.message(crate::tests::batch_of(&delta));
 }
 
 /// Lets the windows pass. After each of them, every shard reports five iterations.

@@ -69,7 +69,7 @@ impl Case {
         while !attempts.is_empty() {
             let next = order.next().unwrap() % attempts.len();
             match attempts[next].pop_front() {
-                Some(delta) => rig.message(Message::Delta(delta.into())),
+                Some(delta) => rig.message(crate::tests::batch_of(&delta)),
                 None => drop(attempts.remove(next)),
             }
         }

@@ -22,7 +22,7 @@ fn report_request(rig: &mut Rig, part: PartId, number: u32, seq: u64, window: u6
     };
 
     let delta = Delta { attempt, seq: DeltaSeq(seq), window, span: 1, stats };
-    rig.message(Message::Delta(Box::new(delta)));
+    rig.message(crate::tests::batch_of(&delta));
     attempt
 }
 

@@ -131,6 +131,7 @@ impl Manager {
 
         if let Leadership::Leading(leading) = &mut self.leadership {
             leading.live_attempts.retain(|attempt, _| attempt.shard.part_id() != part);
+            leading.batchers.remove(&part);
             leading.late.retain(|attempt, _| attempt.shard.part_id() != part);
             leading.end_sends.remove(&part);
             leading.resuming.remove(&part);

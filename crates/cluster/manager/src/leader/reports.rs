@@ -53,7 +53,6 @@ impl Manager {
     /// Sends everything that is due: the datacenter's status, metrics, and the reports of parts.
     pub(super) fn send_to_gates(&mut self, now: Time) {
         let Leadership::Leading(leading) = &self.leadership else { return };
-        let attempts: Vec<AttemptId> = leading.live_attempts.keys().copied().collect();
         let is_report_due = now >= leading.next_report;
 
         // The status goes first: a gate accepts metrics only from a manager that it knows as the
@@ -62,14 +61,10 @@ impl Manager {
             self.report_datacenter(now);
         }
 
-        for attempt in attempts {
-            if let Some(part) = self.state.part_of(attempt) {
-                self.relay_deltas(now, attempt, part.gate);
-            }
-        }
-
         let parts: Vec<PartId> = self.state.parts.keys().copied().collect();
         for id in parts {
+            self.send_batches(now, id);
+
             let Some(part) = self.state.parts.get(&id) else { continue };
             let Some(gate) = self.gate_for(now, id.job, part.gate) else { continue };
             // The end of a part has its own backoff, independent of the report interval.

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use hyperscale_model::{AttemptId, NodeId, PartId, Time};
-use hyperscale_wire::{AttemptReport, Message, WorkerReport, WorkerToManager};
+use hyperscale_wire::{AttemptReport, GateToManager, Message, WorkerReport, WorkerToManager};
 
 use super::Leading;
 use crate::{Input, Leadership, Manager};
@@ -79,6 +79,7 @@ impl Manager {
 
         for &part in self.state.parts.keys() {
             consider(self.next_start(now, part));
+            consider(leading.batchers.get(&part).and_then(|batcher| batcher.waits_until(now)));
         }
         // The end of a part is sent again until a gate acknowledges it.
         for backoff in leading.end_sends.values() {
@@ -119,8 +120,10 @@ impl Manager {
 
         if let Message::Delta(delta) = message {
             self.is_in_progress(leading, delta.attempt)
-        } else if let Message::DeltaAck { attempt, .. } = message {
-            self.is_in_progress(leading, *attempt)
+        } else if let Message::GateToManager(GateToManager::MetricsStored { attempts, .. }) =
+            message
+        {
+            attempts.iter().all(|stored| self.is_in_progress(leading, stored.attempt))
         } else if let Message::WorkerToManager(WorkerToManager::RenewLease { report, .. }) = message
         {
             self.is_routine_report(now, leading, *from, report)

@@ -17,7 +17,7 @@ fn is_of_a_leader(message: &Message) -> bool {
             | Message::ManagerToGate(ManagerToGate::PartReport(_))
             | Message::ManagerToGate(ManagerToGate::PartEnded(_))
             | Message::ManagerToGate(ManagerToGate::PartAccepted { .. })
-            | Message::Delta(_)
+            | Message::ManagerToGate(ManagerToGate::Batch { .. })
             | Message::DeltaAck { .. }
             | Message::ManagerToGate(ManagerToGate::DatacenterStatus(_))
     )

@@ -481,10 +481,10 @@ fn a_part_whose_file_cannot_be_transferred_is_refused_with_the_reason() {
     bench.connect_gate();
     bench.offer(&plan);
 
-    let chunk = BlobTransfer::BlobChunk { hash, offset: 0, total: 65 << 20, bytes: vec![0] };
+    let chunk = BlobTransfer::BlobChunk { hash, offset: 0, total: 513 << 20, bytes: vec![0] };
     bench.message(GATE, Message::BlobTransfer(chunk));
 
-    let why = RefusePart::BadPlan { message: TransferError::TooLarge(65 << 20).to_string() };
+    let why = RefusePart::BadPlan { message: TransferError::TooLarge(513 << 20).to_string() };
     let refusal = ManagerToGate::PartRefused { part: part(), fence: FENCE, why };
     assert!(bench.take().contains(&(GATE, refusal.into())));
 }
@@ -580,4 +580,32 @@ fn a_local_job_continues_on_cores_that_are_offered_again_in_time() {
 
     let ended = &bench.part().workflows[0].ended;
     assert!(matches!(ended, Some((EndStatus::Completed, _))), "{ended:?}");
+}
+
+#[test]
+fn a_long_list_of_nodes_is_sent_when_it_changes_and_otherwise_at_intervals() {
+    let mut bench = Bench::new();
+    let workers = || (100..700).map(NodeId);
+    workers().for_each(|worker| bench.connect_worker(worker));
+    bench.connect_gate();
+    let list_lengths = |bench: &mut Bench, seconds: usize| {
+        for _ in 0..seconds {
+            workers().for_each(|worker| bench.renew(worker, Vec::new()));
+            bench.wait(Duration::from_secs(1));
+        }
+        let lengths = bench.take().into_iter().filter_map(|(_, message)| match message {
+            Message::ManagerToGate(ManagerToGate::DatacenterStatus(status)) => {
+                Some(status.nodes.len())
+            }
+            _ => None,
+        });
+        lengths.collect::<Vec<_>>()
+    };
+
+    let while_steady = list_lengths(&mut bench, 4);
+    bench.connect_worker(WORKER);
+    let after_a_change = list_lengths(&mut bench, 1);
+
+    assert_eq!(while_steady, [601, 0, 0, 601]);
+    assert_eq!(after_a_change, [602]);
 }

@@ -1,9 +1,10 @@
 //! The loop that passes inputs to a role and carries out its outputs.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use hyperscale_model::{JobId, Role, Time, TraceId};
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 
 use crate::error::NodeError;
 use crate::telemetry::observe::Observer;
@@ -33,6 +34,11 @@ pub(crate) trait Host {
 
     /// The time at which the role next needs a tick.
     fn next_deadline(&self) -> Option<Time>;
+
+    /// The signal of the role's background threads, after which it must be flushed.
+    fn wakeup(&self) -> Arc<Notify> {
+        Arc::default()
+    }
 
     /// Executes the role's pending outputs.
     fn flush(&mut self, now: Time) -> Result<Progress, NodeError>;
@@ -103,6 +109,7 @@ async fn run_loop<H: Host>(
     mut commands: mpsc::Receiver<H::Command>,
 ) -> Result<(), NodeError> {
     let clock = observer.clock();
+    let wakeup = host.wakeup();
     let mut last_health = None;
     let mut pending_tick: Option<Time> = None;
 
@@ -136,6 +143,7 @@ async fn run_loop<H: Host>(
         let input = tokio::select! {
             Some(event) = links.recv() => RoleInput::Link(event),
             Some(command) = commands.recv() => RoleInput::Command(command),
+            () = wakeup.notified() => continue,
             () = clock.sleep_until(Some(deadline)) => RoleInput::Tick,
         };
 

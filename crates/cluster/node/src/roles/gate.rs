@@ -15,6 +15,7 @@
 //! job, and the *history* holds finished runs. A *coordinator* runs beside the client, and
 //! exchanges messages with the test's processes on the workers; gates only relay them.
 
+mod disk;
 mod events;
 pub(crate) mod handle;
 
@@ -22,24 +23,23 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hyperscale_api::{RequestError, RequestErrorKind};
 use hyperscale_gate::{Gate, GateConfig, Input, Output, Reply, RequestId};
-use hyperscale_history::HistoryError;
-use hyperscale_ledger::{Input as LedgerInput, Ledger, Output as LedgerOutput};
-use hyperscale_model::{JobId, NodeId, OwnHealth, Role, Time, TraceId, Version};
+use hyperscale_ledger::{Input as LedgerInput, Output as LedgerOutput};
+use hyperscale_model::{NodeId, OwnHealth, Role, Time, Version};
 use hyperscale_wire::{CoordinatorMessage, GateToGate, Message};
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 
+use self::disk::{GateDisk, read_stored_results};
 use self::handle::{Command, GateHandle};
-use crate::error::{NodeError, chain};
+use crate::error::NodeError;
 use crate::random::random;
+use crate::roles::background::Background;
 use crate::roles::drive::{Host, Progress, UnfinishedWork};
 use crate::roles::history_transfers::Transfers;
-use crate::roles::ledger::{log_dropped, open_ledger, unreadable};
+use crate::roles::ledger::{LedgerHost, log_dropped, unreadable};
 use crate::roles::mailboxes::Mailboxes;
 use crate::security::audit::Audit;
 use crate::security::tls::Certificates;
-use crate::storage::checkpoints::Checkpoints;
 use crate::storage::directory::Storage;
 use crate::telemetry::observe::{Component, Count, Observer};
 use crate::telemetry::readiness::HealthReport;
@@ -56,13 +56,16 @@ const LEAVE_LIMIT: Duration = Duration::from_secs(5);
 pub(crate) struct GateHost {
     gate: Gate,
     node: NodeId,
-    ledger: Ledger,
-    storage: Storage,
+    ledger: LedgerHost,
+    /// Signals that a background thread has finished a job.
+    wakeup: Arc<Notify>,
+    disk: GateDisk,
+    /// Computations, and reads of the history. Their outcome can be an input of the gate.
+    tasks: Background<Option<Input>>,
     pub(crate) handle: GateHandle,
     transfers: Transfers,
     mailboxes: Mailboxes,
     pub(crate) certificates: Option<Certificates>,
-    checkpoints: Checkpoints,
     pub(crate) links: Links,
     chunks: LedgerChunks,
     /// The clients that wait for a reply.
@@ -98,11 +101,12 @@ impl GateHost {
         }
 
         let audit = Audit::new(storage.trail("gate")?, Component::Gate, Arc::clone(&observer));
-        let ledger = open_ledger(&storage, "gate", node, timers, now)?;
+        let wakeup = Arc::default();
+        let ledger = LedgerHost::open(&storage, "gate", node, timers, &wakeup, now)?;
         // The last index lets the role detect a start from an old copy of its disk. If the ledger
         // exists, the role must never create another; otherwise, the tick lets it try.
-        gate.handle(now, Input::Resumed { last_index: ledger.last_index() });
-        gate.handle(now, if ledger.is_founded() { Input::LedgerExists } else { Input::Tick });
+        gate.handle(now, Input::Resumed { last_index: ledger.get().last_index() });
+        gate.handle(now, if ledger.get().is_founded() { Input::LedgerExists } else { Input::Tick });
 
         let links = Links::new(Arc::clone(&observer));
         let handle = open_handle()?;
@@ -110,12 +114,13 @@ impl GateHost {
             gate,
             node,
             ledger,
-            storage,
+            disk: GateDisk::new(storage, checkpoints, handle.history.clone(), &wakeup),
+            tasks: Background::new("gate-tasks", &wakeup),
+            wakeup,
             transfers: Transfers::new(handle.clone()),
             handle,
             certificates: None,
             mailboxes: Mailboxes::default(),
-            checkpoints,
             links,
             chunks: LedgerChunks::default(),
             pending_replies: BTreeMap::new(),
@@ -165,16 +170,23 @@ impl GateHost {
         }
     }
 
-    /// A failed write to the history is fatal only with a data directory: the client of a local run
-    /// still gets its result.
-    fn check_saved(&self, what: &str, saved: Result<(), HistoryError>) -> Result<(), NodeError> {
-        match saved {
-            Err(error) if !self.storage.is_durable() => {
-                tracing::warn!(error = chain(&error), "{what} not saved");
-                Ok(())
-            }
-            saved => Ok(saved?),
+    /// Carries out an output of the gate, unless it must wait for an earlier write.
+    fn on_output(&mut self, now: Time, output: Output) -> Result<(), NodeError> {
+        self.disk.hold(now, output).map_or(Ok(()), |output| self.execute(now, output))
+    }
+
+    fn finish_background_work(&mut self, now: Time) -> Result<(), NodeError> {
+        for input in self.disk.take_inputs()? {
+            self.gate.handle(now, input);
         }
+        while let Some(output) = self.disk.release(now) {
+            self.execute(now, output)?;
+        }
+
+        while let Some(outcome) = self.tasks.take_outcome()? {
+            outcome.into_iter().for_each(|input| self.gate.handle(now, input));
+        }
+        Ok(())
     }
 
     /// Carries out an output of the gate. An error stops the node.
@@ -197,42 +209,29 @@ impl GateHost {
             // committed entry or a snapshot cannot be read.
             Output::Removed => return Err(NodeError::Removed),
             Output::Outdated => return Err(NodeError::Outdated { node: self.node }),
-            Output::Halt(data) => return Err(unreadable(&self.ledger, data)),
+            Output::Halt(data) => return Err(unreadable(self.ledger.get(), data)),
             Output::Leave => self.leave(now),
 
             Output::Send { to, message } => self.links.send(to, &message),
-            Output::Reply { id, reply } => self.send_reply(id, reply),
+            Output::Reply { id, reply } => self.send_reply(id, reply)?,
             Output::FetchHistory { from } => self.transfers.fetch(from),
 
-            Output::StoreBlob { hash, bytes } => {
-                // A large blob comes back as a memory mapping, which replaces the copy on the heap.
-                let mapped = self.storage.put_blob(Role::Gate, hash, &bytes)?;
-                // The manager and the worker of this process use these bytes without a transfer.
-                self.storage.shared_blobs.put(hash, mapped.as_ref().unwrap_or(&bytes));
-                if let Some(bytes) = mapped {
-                    self.gate.handle(now, Input::BlobStored { hash, bytes });
-                }
-            }
-            Output::DropBlobs { needed } => {
-                self.storage.shared_blobs.retain(&needed);
-                self.storage.drop_blobs(Role::Gate, &needed)?;
-            }
+            Output::Compute(task) => self.tasks.start(|| Some(Input::Computed(task.run())))?,
+            Output::StoreBlob { hash, bytes } => self.disk.store_blob(hash, bytes)?,
+            Output::TryStoreBlob { hash, bytes } => self.disk.try_store_blob(hash, bytes)?,
+            Output::DropBlobs { needed } => self.disk.drop_blobs(needed)?,
 
             Output::StoreCheckpoint { job, checkpoint } => {
-                self.checkpoints.put(job, &checkpoint)?;
+                self.disk.store_checkpoint(job, checkpoint)?
             }
             // A change extends the checkpoint, and `mark` is the resulting version of the metrics.
             Output::StoreChange { job, mark, change } => {
-                self.checkpoints.add(job, mark, &change)?;
+                self.disk.store_change(job, mark, change)?
             }
-            Output::DropCheckpoint { job } => self.checkpoints.forget(job)?,
-            Output::StoreResult { result } => {
-                self.check_saved("results", self.handle.history.put(&result))?
-            }
+            Output::DropCheckpoint { job } => self.disk.drop_checkpoint(job)?,
+            Output::StoreResult { result } => self.disk.store_result(result)?,
             // Here, `mark` is an annotation of a run.
-            Output::StoreMark { mark } => {
-                self.check_saved("note", self.handle.history.annotate(&mark))?
-            }
+            Output::StoreMark { mark } => self.disk.store_annotation(mark)?,
 
             Output::Decided(decision) => self.audit.note(&decision),
             Output::Event(event) => {
@@ -245,43 +244,32 @@ impl GateHost {
 
     /// Sends a reply to the client that waits for it. The state machine cannot read the history, so
     /// a reply that refers to stored results is completed here.
-    fn send_reply(&mut self, id: RequestId, reply: Reply) {
-        let reply = match reply {
-            Reply::Stored { job, otherwise } => self.read_stored_results(job, otherwise),
-            other => other,
+    fn send_reply(&mut self, id: RequestId, reply: Reply) -> Result<(), NodeError> {
+        let Some(client) = self.pending_replies.remove(&id) else { return Ok(()) };
+        let observer = Arc::clone(&self.observer);
+        let respond = move |reply| {
+            if client.send(reply).is_err() {
+                observer.count(Count::ReplyUnwanted);
+                tracing::debug!(request = id.0, "response discarded, client disconnected");
+            }
         };
 
-        if let Some(client) = self.pending_replies.remove(&id)
-            && client.send(reply).is_err()
-        {
-            self.observer.count(Count::ReplyUnwanted);
-            tracing::debug!(request = id.0, "response discarded, client disconnected");
-        }
-    }
-
-    fn read_stored_results(&self, job: JobId, if_missing: RequestError) -> Reply {
-        let error = match self.handle.history.result(job) {
-            Ok(Some(result)) => return Reply::Results(Arc::new(result)),
-            Ok(None) => return Reply::Error(if_missing),
-            Err(error) => error,
+        let Reply::Stored { job, otherwise } = reply else {
+            respond(reply);
+            return Ok(());
         };
-
-        if let Some(held_back) =
-            self.observer.record_error(Component::Gate, "failed to read a job's results", job)
-        {
-            let error = chain(&error);
-            let trace_id = TraceId::from(job);
-            tracing::error!(%job, %trace_id, error, held_back, "failed to read a job's results");
-        }
-        Reply::Error(RequestError {
-            kind: RequestErrorKind::NotFound,
-            message: "the gate cannot read the job's results; see its log".to_owned(),
+        let handle = self.handle.clone();
+        self.tasks.start(move || {
+            respond(read_stored_results(&handle, job, otherwise));
+            None
         })
     }
 
     /// Routes a message to the ledger, a history transfer, a coordinator, or the gate itself.
     fn on_message(&mut self, now: Time, from: NodeId, message: Message) {
-        let Some(message) = self.chunks.receive(now, &mut self.ledger, from, message) else {
+        let Some(message) =
+            self.chunks.receive(from, message, |input| self.ledger.handle(now, input))
+        else {
             return; // The ledger has consumed the message.
         };
 
@@ -312,14 +300,16 @@ impl GateHost {
                 self.ledger.handle(now, LedgerInput::Bootstrap { voters });
             }
 
-            let ledger_outputs: Vec<LedgerOutput> = self.ledger.drain().collect();
+            self.finish_background_work(now)?;
+            let ledger_outputs = self.ledger.drain(now)?;
             let outputs: Vec<Output> = self.gate.drain().collect();
             if ledger_outputs.is_empty() && outputs.is_empty() {
+                self.ledger.finish_start();
                 return Ok(());
             }
 
             for output in outputs {
-                self.execute(now, output)?;
+                self.on_output(now, output)?;
             }
             for output in ledger_outputs {
                 self.on_ledger(now, output)?;
@@ -415,7 +405,7 @@ impl Host for GateHost {
             is_leaving: self.leaves_at.is_some(),
             takes_part: self.gate.has_session(),
         };
-        self.links.report(now, &self.ledger, status)
+        self.links.report(now, self.ledger.get(), status)
     }
 
     fn on_health(&mut self, now: Time, health: OwnHealth) {
@@ -423,6 +413,10 @@ impl Host for GateHost {
             gossip.publish_health(health, Version::default());
         }
         self.gate.handle(now, Input::Health(health));
+    }
+
+    fn wakeup(&self) -> Arc<Notify> {
+        Arc::clone(&self.wakeup)
     }
 
     fn unfinished_work(&self) -> Vec<UnfinishedWork> {
@@ -443,8 +437,9 @@ impl Host for GateHost {
         }
 
         let awaits_successor =
-            self.gate.leads() && self.ledger.status().voters != [self.node].into();
-        if now >= leaves_at || (self.gate.has_left() && !awaits_successor) {
+            self.gate.leads() && self.ledger.get().status().voters != [self.node].into();
+        let is_settled = self.disk.is_idle() && self.ledger.is_idle();
+        if now >= leaves_at || (self.gate.has_left() && !awaits_successor && is_settled) {
             self.links.close();
             return Ok(Progress::Left);
         }

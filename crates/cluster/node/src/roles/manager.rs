@@ -9,17 +9,18 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hyperscale_ledger::{Input as LedgerInput, Ledger, Output as LedgerOutput};
+use hyperscale_ledger::{Input as LedgerInput, Output as LedgerOutput};
 use hyperscale_manager::{Input, Manager, ManagerConfig, Output};
 use hyperscale_model::{NodeId, OwnHealth, Role, Time, Version};
-use hyperscale_wire::{ExitProbe, Hello, Message, ProcessIdentity};
-use tokio::sync::mpsc;
+use hyperscale_wire::{ExitProbe, Hello, ManagerToGate, ManagerToWorker, Message, ProcessIdentity};
+use tokio::sync::{Notify, mpsc};
 
 use crate::discovery::exit_probe::{Kubernetes, PodQueryError, has_ended_here};
 use crate::discovery::members::MemberUpdate;
 use crate::error::NodeError;
+use crate::roles::background::WriteBehind;
 use crate::roles::drive::{Host, Progress, UnfinishedWork, deliver};
-use crate::roles::ledger::{log_dropped, open_ledger, unreadable};
+use crate::roles::ledger::{LedgerHost, log_dropped, unreadable};
 use crate::security::audit::Audit;
 use crate::storage::directory::Storage;
 use crate::telemetry::observe::{Component, Observer};
@@ -57,8 +58,11 @@ pub(crate) struct PodProbe {
 pub(crate) struct ManagerHost {
     manager: Manager,
     node: NodeId,
-    ledger: Ledger,
+    ledger: LedgerHost,
+    /// Signals that a background thread has finished a job.
+    wakeup: Arc<Notify>,
     storage: Storage,
+    disk: WriteBehind<Input, Output>,
     pub(crate) links: Links,
     chunks: LedgerChunks,
     observer: Arc<Observer>,
@@ -90,11 +94,13 @@ impl ManagerHost {
 
         let audit =
             Audit::new(storage.trail("manager")?, Component::Manager, Arc::clone(&observer));
-        let ledger = open_ledger(&storage, "manager", node, timers, now)?;
+        let wakeup = Arc::default();
+        let ledger = LedgerHost::open(&storage, "manager", node, timers, &wakeup, now)?;
         // The last index lets the role detect a start from an old copy of its disk. If the ledger
         // exists, the role must never create another; otherwise, the tick lets it try.
-        manager.handle(now, Input::Resumed { last_index: ledger.last_index() });
-        manager.handle(now, if ledger.is_founded() { Input::LedgerExists } else { Input::Tick });
+        manager.handle(now, Input::Resumed { last_index: ledger.get().last_index() });
+        manager
+            .handle(now, if ledger.get().is_founded() { Input::LedgerExists } else { Input::Tick });
 
         let links = Links::new(Arc::clone(&observer));
         let chunks = LedgerChunks::default();
@@ -103,6 +109,8 @@ impl ManagerHost {
             node,
             ledger,
             storage,
+            disk: WriteBehind::new("manager-disk", &wakeup),
+            wakeup,
             links,
             chunks,
             observer,
@@ -148,7 +156,7 @@ impl ManagerHost {
         }
 
         self.links.announce_leaving();
-        let is_alone = self.ledger.status().voters.len() <= 1;
+        let is_alone = self.ledger.get().status().voters.len() <= 1;
         self.leaves_at = Some(if is_alone { now } else { now + LEAVE_LIMIT });
         self.ledger.handle(now, LedgerInput::HandOver);
     }
@@ -201,6 +209,22 @@ impl ManagerHost {
         }
     }
 
+    /// Carries out an output of the manager, unless it must wait for an earlier write.
+    fn on_output(&mut self, now: Time, output: Output) -> Result<(), NodeError> {
+        let ready = if may_promise_blob(&output) { self.disk.hold(output) } else { Some(output) };
+        ready.map_or(Ok(()), |output| self.execute(now, output))
+    }
+
+    fn finish_background_work(&mut self, now: Time) -> Result<(), NodeError> {
+        for input in self.disk.take_inputs()? {
+            self.manager.handle(now, input);
+        }
+        while let Some(output) = self.disk.release() {
+            self.execute(now, output)?;
+        }
+        Ok(())
+    }
+
     /// Carries out an output of the manager. An error stops the node.
     fn execute(&mut self, now: Time, output: Output) -> Result<(), NodeError> {
         match output {
@@ -221,19 +245,26 @@ impl ManagerHost {
             // committed entry or a snapshot cannot be read.
             Output::Removed => return Err(NodeError::Removed),
             Output::Outdated => return Err(NodeError::Outdated { node: self.node }),
-            Output::Halt(data) => return Err(unreadable(&self.ledger, data)),
+            Output::Halt(data) => return Err(unreadable(self.ledger.get(), data)),
             Output::Leave => self.leave(now),
 
             Output::Send { to, message } => self.send(now, to, &message),
             Output::ConfirmExit { process, asked_by } => self.probe_exit(now, process, asked_by),
 
+            Output::StoreBlob { .. } | Output::DropBlobs { .. } if !self.storage.is_durable() => {}
             Output::StoreBlob { hash, bytes } => {
-                // A large blob comes back as a memory mapping, which replaces the copy on the heap.
-                if let Some(bytes) = self.storage.put_blob(Role::Manager, hash, &bytes)? {
-                    self.manager.handle(now, Input::BlobStored { hash, bytes });
-                }
+                let storage = self.storage.clone();
+                self.disk.write(move || {
+                    // A large blob comes back as a memory mapping, which replaces the copy on the heap.
+                    let mapped = storage.put_blob(Role::Manager, hash, &bytes)?;
+                    Ok(mapped.map(|bytes| Input::BlobStored { hash, bytes }))
+                })?;
             }
-            Output::DropBlobs { needed } => self.storage.drop_blobs(Role::Manager, &needed)?,
+            Output::DropBlobs { needed } => {
+                let storage = self.storage.clone();
+                self.disk
+                    .write(move || storage.drop_blobs(Role::Manager, &needed).map(|()| None))?;
+            }
 
             Output::Decided(decision) => self.audit.note(&decision),
             Output::Event(event) => {
@@ -263,14 +294,16 @@ impl ManagerHost {
                 self.ledger.handle(now, LedgerInput::Bootstrap { voters });
             }
 
-            let ledger_outputs: Vec<LedgerOutput> = self.ledger.drain().collect();
+            self.finish_background_work(now)?;
+            let ledger_outputs = self.ledger.drain(now)?;
             let outputs: Vec<Output> = self.manager.drain().collect();
             if ledger_outputs.is_empty() && outputs.is_empty() {
+                self.ledger.finish_start();
                 return Ok(());
             }
 
             for output in outputs {
-                self.execute(now, output)?;
+                self.on_output(now, output)?;
             }
             for output in ledger_outputs {
                 self.on_ledger(now, output)?;
@@ -297,12 +330,28 @@ impl ManagerHost {
     /// Routes a message to the ledger, toward a coordinator or its worker, or to the manager
     /// itself.
     fn on_message(&mut self, now: Time, from: NodeId, message: Message) {
-        match self.chunks.receive(now, &mut self.ledger, from, message) {
+        match self.chunks.receive(from, message, |input| self.ledger.handle(now, input)) {
             Some(Message::Coordinator(message)) => self.links.relay(from, message),
             Some(message) => self.manager.handle(now, Input::Message { from, message }),
             None => {} // The ledger has consumed the message.
         }
     }
+}
+
+/// Whether an output may tell another node that this one has stored a blob. What keeps the running
+/// load going does not.
+const fn may_promise_blob(output: &Output) -> bool {
+    if let Output::Send { message, .. } = output {
+        return !matches!(
+            message,
+            Message::ManagerToWorker(ManagerToWorker::LeaseGranted { .. })
+                | Message::DeltaAck { .. }
+                | Message::ManagerToGate(
+                    ManagerToGate::ProbeAck { .. } | ManagerToGate::Batch { .. }
+                )
+        );
+    }
+    matches!(output, Output::Propose { .. } | Output::Snapshot { .. } | Output::ChangeElectorate(_))
 }
 
 impl Host for ManagerHost {
@@ -351,7 +400,7 @@ impl Host for ManagerHost {
             is_leaving: self.leaves_at.is_some(),
             takes_part: !self.manager.is_taking_over(),
         };
-        self.links.report(now, &self.ledger, status)
+        self.links.report(now, self.ledger.get(), status)
     }
 
     fn on_health(&mut self, now: Time, health: OwnHealth) {
@@ -359,6 +408,10 @@ impl Host for ManagerHost {
             gossip.publish_health(health, Version::NONE);
         }
         self.manager.handle(now, Input::Health(health));
+    }
+
+    fn wakeup(&self) -> Arc<Notify> {
+        Arc::clone(&self.wakeup)
     }
 
     fn unfinished_work(&self) -> Vec<UnfinishedWork> {

@@ -21,9 +21,11 @@ const FULL_STATES: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("whol
 /// The changes since the full state, by job ID, fencing token, and position.
 const CHANGES: TableDefinition<'_, (&str, u64, u64), &[u8]> = TableDefinition::new("changes");
 /// The file's format and the release that wrote it, under an empty key. Commit `1349494` wrote
-/// format 2 without this table.
+/// format 2 without this table. Format 3 has other contents, but the gate reads those of both.
 const FORMAT: TableDefinition<'_, (), (u32, &str)> = TableDefinition::new("format");
-const CHECKPOINTS_FORMAT: Format = Format { name: "the file of checkpoints", version: 2 };
+const CHECKPOINTS_FORMAT: Format = Format { name: "the file of checkpoints", version: 3 };
+/// The file is read only at the start, so the default cache of 1 GiB would be wasted.
+const CACHE_BYTES: usize = 8 << 20;
 
 /// A gate's store of checkpoints. Without a data directory, it stores nothing.
 #[derive(Debug)]
@@ -50,7 +52,10 @@ impl Checkpoints {
             create(path).map_err(|error| storage_error(path, error))?;
         }
 
-        let database = Database::builder().set_check_integrity_on_open(true).create(path);
+        let database = Database::builder()
+            .set_cache_size(CACHE_BYTES)
+            .set_check_integrity_on_open(true)
+            .create(path);
         let database = database.map_err(|error| match error {
             DatabaseError::DatabaseAlreadyOpen => {
                 let error = std::io::Error::from(std::io::ErrorKind::ResourceBusy);
@@ -249,14 +254,14 @@ mod tests {
         let path = directory.path().join("checkpoints.redb");
         let database = Database::create(&path).unwrap();
         let transaction = database.begin_write().unwrap();
-        transaction.open_table(FORMAT).unwrap().insert((), (3, "9.1.0")).unwrap();
+        transaction.open_table(FORMAT).unwrap().insert((), (9, "9.1.0")).unwrap();
         transaction.commit().unwrap();
         drop(database);
 
         for _ in 0..2 {
             let error = Checkpoints::open(&path, Seal::new(&[1; 32])).unwrap_err();
             let error = crate::error::chain(&error);
-            assert!(error.contains("format 3") && error.contains("9.1.0 or later"), "{error}");
+            assert!(error.contains("format 9") && error.contains("9.1.0 or later"), "{error}");
         }
     }
 

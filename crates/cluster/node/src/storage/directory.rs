@@ -24,7 +24,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use hyperscale_certs::Seal;
-use hyperscale_ledger::{DiskStore, LEDGER_FORMAT, MemoryStore, Store, StoreError};
+use hyperscale_ledger::{DiskStore, LEDGER_FORMAT, Store, StoreError};
 use hyperscale_model::{BlobHash, Incarnation, Role};
 use hyperscale_worker::{LockId, may_keep_node_id};
 
@@ -203,9 +203,10 @@ impl Storage {
         }
     }
 
-    /// Opens the ledger of a role whose identity exists. Only the first start creates it.
-    pub(crate) fn ledger(&self, name: &str) -> Result<Box<dyn Store>, NodeError> {
-        let Some(root) = &self.root else { return Ok(Box::new(MemoryStore::default())) };
+    /// Opens the ledger of a role whose identity exists. Only the first start creates it. Returns
+    /// `None` without a data directory.
+    pub(crate) fn ledger(&self, name: &str) -> Result<Option<Box<dyn Store + Send>>, NodeError> {
+        let Some(root) = &self.root else { return Ok(None) };
         let path = root.join(format!("{name}.redb"));
         let identity_path = root.join(format!("{name}.json"));
         let Some(mut stored) = read_identity(&identity_path)? else {
@@ -234,7 +235,7 @@ impl Storage {
             write_identity(&identity_path, &stored)?;
         }
         // The wrapper encrypts the records on their way to the disk.
-        Ok(Box::new(Sealed { store, seal: Seal::new(&self.secret_key()?) }))
+        Ok(Some(Box::new(Sealed { store, seal: Seal::new(&self.secret_key()?) })))
     }
 
     /// The audit trail of a role; `None` without a data directory.

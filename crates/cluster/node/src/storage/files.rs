@@ -37,8 +37,11 @@ fn write_and_rename(
     let temporary = PathBuf::from(temporary);
 
     let mut file = create(&temporary)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
+    if let Err(error) = file.write_all(bytes).and_then(|()| file.sync_all()) {
+        // The part that was written would keep a full disk full.
+        drop(file);
+        return fs::remove_file(&temporary).and(Err(error));
+    }
 
     // The rename is durable only once the directory is synced.
     rename(&temporary, path)?;

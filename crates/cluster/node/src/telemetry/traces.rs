@@ -152,6 +152,7 @@ impl Recorder {
             | GateEvent::Datacenter { .. }
             | GateEvent::DatacenterHealth { .. }
             | GateEvent::JobRefused { .. }
+            | GateEvent::ResultReduced { .. }
             | GateEvent::StaleFence { .. }
             | GateEvent::Deposed { subject: FencedSubject::Leadership, .. }
             | GateEvent::Malformed { .. } => {}

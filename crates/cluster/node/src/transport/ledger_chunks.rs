@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use hyperscale_ledger::{Input, Ledger};
-use hyperscale_model::{NodeId, Time};
+use hyperscale_ledger::Input;
+use hyperscale_model::NodeId;
 use hyperscale_wire::{BetweenPeers, ChunkAssembler, Message, ledger_chunks};
 
 use crate::transport::links::Links;
@@ -29,13 +29,13 @@ impl LedgerChunks {
         }
     }
 
-    /// Consumes a ledger chunk, and returns any other message.
+    /// Consumes a ledger chunk, and returns any other message. A complete message of the ledger goes
+    /// to `to_ledger`.
     pub(crate) fn receive(
         &mut self,
-        now: Time,
-        ledger: &mut Ledger,
         from: NodeId,
         message: Message,
+        to_ledger: impl FnOnce(Input),
     ) -> Option<Message> {
         let Message::BetweenPeers(BetweenPeers::Ledger { number, offset, total, bytes }) = message
         else {
@@ -44,7 +44,7 @@ impl LedgerChunks {
 
         let assembly = self.assemblies.entry(from).or_default();
         if let Some(message) = assembly.add_chunk(number, offset, total, bytes) {
-            ledger.handle(now, Input::Peer { from, message });
+            to_ledger(Input::Peer { from, message });
         }
         None
     }

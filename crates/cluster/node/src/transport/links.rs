@@ -571,7 +571,7 @@ mod tests {
         let mut links = Links::new(Observer::start());
         let (up, outbox) = up(1);
         links.handle_event(up);
-        let bytes = vec![0; 4 << 20];
+        let bytes = vec![0; hyperscale_wire::FRAME_BYTES_MAX];
         let (hash, offset, total) = (BlobHash([7; 32]), 0, bytes.len() as u64);
         let too_large =
             Message::BlobTransfer(BlobTransfer::BlobChunk { hash, offset, total, bytes });

@@ -13,6 +13,8 @@ use tokio::sync::Notify;
 
 /// Maximum number of queued frames per link, not counting control frames.
 const WAITING_MAX: usize = 500;
+/// Maximum size of those frames. Merged metrics make a few of them very large.
+const WAITING_BYTES_MAX: usize = 256 << 20;
 /// Maximum number of queued control frames per link.
 const CONTROL_WAITING_MAX: usize = 10_000;
 
@@ -58,7 +60,9 @@ impl Outbox {
             if is_control { (control, CONTROL_WAITING_MAX) } else { (other, WAITING_MAX) };
 
         let mut pushed = PushOutcome::Fits;
-        if frames.len() >= max {
+        let is_too_large =
+            !is_control && frames.iter().map(Vec::len).sum::<usize>() > WAITING_BYTES_MAX;
+        if frames.len() >= max || is_too_large {
             frames.pop_front();
             pushed = PushOutcome::OldestDropped { is_control };
         }

@@ -149,10 +149,18 @@ fn a_worker_that_gave_up_without_a_lease_was_not_drained() {
 
 #[test]
 fn windows_of_an_earlier_release_give_an_estimate() {
-    let mut window = WindowStats::default();
-    (window.stats.iterations, window.stats.dropped) = (80, 10);
+    let mut stats = crate::WindowStats::default();
+    (stats.stats.iterations, stats.stats.dropped) = (80, 10);
+    let shard = hyperscale_model::ShardId {
+        job: hyperscale_model::JobId::from_parts(1, 1),
+        part: Default::default(),
+        workflow: Default::default(),
+        shard: Default::default(),
+    };
+    let attempt = hyperscale_model::AttemptId { shard, number: hyperscale_model::AttemptNumber(1) };
+    let delta = crate::Delta { attempt, seq: Default::default(), window: 0, span: 1, stats };
     let mut old = AttemptTotals::default();
-    old.add(&window, true, 1_000);
+    old.add(&crate::Batch::from(&delta).deltas[0], true, 1_000);
 
     let lost = Interruption { stops_at: 92, ..gap(WorkerLost, 1, 0, 99) };
 

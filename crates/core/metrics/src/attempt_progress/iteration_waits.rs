@@ -6,7 +6,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use crate::{LoadCause, WindowStats};
+use crate::{DeltaSummary, LoadCause};
 use serde::{Deserialize, Serialize};
 
 use super::STALLS_MAX;
@@ -30,7 +30,7 @@ impl IterationWaits {
     }
 
     /// Adds the wait in the window that begins at the job time `start`, if it has one.
-    pub(super) fn add(&mut self, window: &WindowStats, start: Duration, length: Duration) {
+    pub(super) fn add(&mut self, window: &DeltaSummary, start: Duration, length: Duration) {
         let Some(counts) = &window.load else { return };
         let mut pauses = counts.paused_vu_time.iter();
         let Some(&(_, vu_micros)) = pauses.find(|(cause, _)| *cause == LoadCause::RowsLate) else {

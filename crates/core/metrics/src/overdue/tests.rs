@@ -225,13 +225,16 @@ fn a_request_counts_in_its_due_window_however_late_it_is_reported() {
     let mut report = |recorder: &mut Recorder, open, window| {
         let (attempt, figures) =
             (AttemptId { shard, number: AttemptNumber(1) }, recorder.take_window(open, window));
-        timeline.add_by_due(&crate::Delta {
-            attempt,
-            seq: DeltaSeq::NONE,
-            window,
-            span: 1,
-            stats: figures,
-        });
+        timeline.add_by_due(
+            &crate::Batch::from(&crate::Delta {
+                attempt,
+                seq: DeltaSeq::NONE,
+                window,
+                span: 1,
+                stats: figures,
+            }),
+            &[],
+        );
     };
 
     recorder.request(STEP, &sample(Outcome::Ok, ms(5)));

@@ -5,11 +5,11 @@
 
 use std::collections::BTreeMap;
 
-use hyperscale_metrics::Delta;
+use hyperscale_metrics::{Batch, DeltaSummary, RequestTally};
 use hyperscale_model::NodeId;
 use serde::{Deserialize, Serialize};
 
-use super::tally::{CpuMeter, CpuUsage, is_one_way};
+use super::tally::{CpuMeter, CpuUsage};
 
 /// The periods double in length whenever there would be more than this.
 const PERIODS_MAX: u64 = 16;
@@ -32,13 +32,13 @@ struct Member {
 }
 
 impl PeerGroup {
-    pub(super) fn add(&mut self, worker: NodeId, delta: &Delta) {
-        self.extend_to(delta.window);
+    pub(super) fn add(&mut self, worker: NodeId, batch: &Batch, delta: &DeltaSummary) {
+        self.extend_to(batch.window);
 
-        let period = delta.window / self.period_length();
+        let period = batch.window / self.period_length();
         let member = self.members.entry(worker).or_default();
-        let cpu = member.meter.measure(delta);
-        member.add(period, &Activity::of(delta, cpu));
+        let cpu = member.meter.measure(batch, delta.busiest_core);
+        member.add(period, &Activity::of(&delta.ended, cpu));
     }
 
     pub(super) fn worker_count(&self) -> usize {
@@ -111,16 +111,11 @@ pub(super) struct Activity {
 }
 
 impl Activity {
-    fn of(delta: &Delta, cpu: CpuUsage) -> Self {
-        let mut activity = Self { cpu, ..Self::default() };
-        for (_, step) in &delta.stats.stats.steps {
-            activity.completed += step.outcomes.ended();
-            activity.failed += step.outcomes.failed();
-            if !is_one_way(step) {
-                for (bucket, count) in step.latency.buckets() {
-                    activity.add_latencies(u64::from(bucket.unsigned_abs()), count);
-                }
-            }
+    fn of(RequestTally { counts, responses, .. }: &RequestTally, cpu: CpuUsage) -> Self {
+        let completed = counts.requests.saturating_sub(counts.cancelled);
+        let mut activity = Self { cpu, completed, failed: counts.failed, ..Self::default() };
+        for (bucket, count) in responses.values().buckets() {
+            activity.add_latencies(u64::from(bucket.unsigned_abs()), count);
         }
         activity
     }

@@ -1,7 +1,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use hyperscale_metrics::{LoadCounts, StepIndex, StepStats, WindowStats, WorkerLabel};
+use hyperscale_metrics::{Delta, LoadCounts, StepIndex, StepStats, WindowStats, WorkerLabel};
 #[cfg(feature = "slow-tests")]
 use hyperscale_model::SplitMix;
 use hyperscale_model::{AttemptId, AttemptNumber, DeltaSeq, JobId, Outcome, ShardId};
@@ -71,7 +71,7 @@ impl TestJob {
     }
 
     fn add(&mut self, delta: &Delta) {
-        self.statistics.add(delta);
+        self.statistics.add(&delta.into());
         self.totals.merge(&delta.stats.stats);
     }
 
@@ -259,8 +259,9 @@ fn a_long_job_keeps_a_worker_small_and_its_percentiles_close() {
 
     for window in 0..5_000 {
         let delta = delta(0, window, Behavior { latency_ms: window + 1, ..HEALTHY });
-        tally.add_requests(&delta.stats.stats, BUCKETS_PER_WORKER_MIN);
-        group.add(NodeId(0), &delta);
+        let batch = Batch::from(&delta);
+        tally.ended.merge(&batch.deltas[0].ended, latency_buckets_max(WORKERS_MAX));
+        group.add(NodeId(0), &batch, &batch.deltas[0]);
     }
 
     let latency = Tally::combined_row([&tally]).latency_us;

@@ -259,5 +259,10 @@ pub(super) fn merged_stats(result: &JobResult) -> Stats<Histogram> {
     for point in &result.series {
         stats.merge(&point.stats);
     }
+
+    if !result.script_totals.is_empty() {
+        stats.series.clear();
+        stats.merge(&Stats { series: result.script_totals.clone(), ..Stats::default() });
+    }
     stats
 }

@@ -91,6 +91,7 @@ fn ended(code: &str) -> (JobResult, Script) {
         target_metrics: None,
         screenshots: Vec::new(),
         saved_rows: Vec::new(),
+        script_totals: Vec::new(),
         failing_trial: None,
         idle: Vec::new(),
     };

@@ -61,6 +61,9 @@ pub(super) fn log(observer: &Observer, event: &Event) {
             observer.count(ended_jobs_counter(status));
             tracing::info!(%job, trace_id = %TraceId::from(*job), ?status, "job ended");
         }
+        Event::ResultReduced { job, cause } => {
+            tracing::error!(%job, trace_id = %TraceId::from(*job), cause, "result has only the totals");
+        }
 
         // Takeovers of jobs.
         Event::JobTakenOver { job, fence } => {
