@@ -54,7 +54,7 @@ pub struct ManagerConfig {
     /// Time for which all workers may be without a usable core before workflows fail. With `None`,
     /// workflows keep waiting, because another worker may join.
     pub no_cores_limit: Option<Duration>,
-    /// Number of lost attempts after which a shard counts as poison and fails its workflow.
+    /// Number of workers that a shard must have harmed before it fails its workflow as poison.
     pub poison_after: usize,
     /// Maximum number of times that workers may refuse one shard.
     pub shard_refusals_max: usize,

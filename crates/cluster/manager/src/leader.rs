@@ -34,6 +34,7 @@ mod moves;
 mod outcome;
 mod part_placement;
 mod parts;
+mod poison;
 mod progress;
 mod proposals;
 mod queue;
@@ -179,6 +180,8 @@ pub(crate) struct LiveAttempt {
     usage: Usage,
     /// Time of the first report that it is preparing or, later, that it is running.
     phase_since: Option<Time>,
+    /// Time of the last report that has listed it.
+    reported_at: Option<Time>,
     moving: Option<Move>,
     /// Set once its worker drains.
     replacement: Option<Replacement>,
@@ -203,6 +206,7 @@ impl LiveAttempt {
             relay,
             usage: Usage::default(),
             phase_since: None,
+            reported_at: None,
             moving: None,
             replacement: None,
             draws: DrawState::default(),

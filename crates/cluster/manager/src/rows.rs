@@ -278,6 +278,7 @@ mod tests {
                 draws_made: made,
                 published: BTreeMap::new(),
                 gave_back: None,
+                vanished: Vec::new(),
             }),
             portion: None,
         }

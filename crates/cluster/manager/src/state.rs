@@ -117,6 +117,19 @@ pub struct Closed {
     /// The last draws that it gave back, which may not be committed yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gave_back: Option<(u64, u64)>,
+    /// If the attempt is lost: the workers that have vanished one after the other as soon as they
+    /// got this shard, and have not returned since.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub vanished: Vec<VanishedWorker>,
+}
+
+/// A worker process that may have been killed by the load that it had just begun.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the fields are explained by their names")]
+pub struct VanishedWorker {
+    pub worker: NodeId,
+    pub incarnation: Incarnation,
+    pub name: String,
 }
 
 /// Reason for closing an attempt.
@@ -472,27 +485,10 @@ impl Shard {
         self.slice.global(self.rows_end()).map_or(0, |end| slice.count(end))
     }
 
-    /// Number of lost attempts that the shard may be to blame for. An attempt that has run for
-    /// `harmless_after` before its worker died clears the shard of all earlier deaths.
-    #[must_use]
-    pub fn losses(&self, harmless_after: Duration) -> usize {
-        let mut worker_deaths = 0;
-        let mut other_failures = 0;
-
-        for attempt in &self.attempts {
-            let Some(closed) = &attempt.closed else { continue };
-            if matches!(closed.why, CloseReason::Lost(_)) {
-                let has_lasted =
-                    attempt.started.is_some_and(|at| closed.until >= at + harmless_after);
-                worker_deaths = if has_lasted { 0 } else { worker_deaths + 1 };
-            } else if let Some(cause) = closed.why.gap_cause()
-                && !matches!(cause, LoadCause::WorkerDrained | LoadCause::Moved)
-            {
-                other_failures += 1;
-            }
-        }
-
-        worker_deaths + other_failures
+    /// The evidence against the shard when it has last lost an attempt.
+    pub(crate) fn vanished_workers(&self) -> &[VanishedWorker] {
+        let lost = self.closed().filter(|closed| matches!(closed.why, CloseReason::Lost(_)));
+        lost.last().map_or(&[], |closed| &closed.vanished)
     }
 
     /// The reasons for which workers refused it.
@@ -680,6 +676,7 @@ mod tests {
             draws_made: Some(9),
             published: published.clone(),
             gave_back: None,
+            vanished: Vec::new(),
         };
         let context = Context::default();
         let (shards, at) = (vec![placement], Duration::ZERO);

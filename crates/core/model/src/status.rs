@@ -35,6 +35,9 @@ pub enum FailureCause {
     Poison {
         /// Number of failed workers.
         workers: u32,
+        /// What happened to each of them. Empty in data of earlier releases.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        evidence: Vec<String>,
     },
     /// The test itself asked to stop (`on_error: abort`, a panic in its steps).
     Test {
@@ -140,7 +143,10 @@ impl fmt::Display for FailureCause {
                 }
                 write!(f, "no worker could run the load: {}", distinct.join("; "))
             }
-            Self::Poison { workers } => write!(f, "it made {workers} workers fail"),
+            Self::Poison { workers, evidence } => {
+                let colon = if evidence.is_empty() { "" } else { ": " };
+                write!(f, "it made {workers} workers fail{colon}{}", evidence.join("; "))
+            }
             Self::Test { message, .. } | Self::Lost { message } => f.write_str(message),
             Self::Context { name } => write!(f, "the value `{name}` was never published"),
         }
@@ -447,7 +453,8 @@ mod tests {
 
     #[test]
     fn res_04_the_end_of_a_whole_follows_the_precedence_in_any_order() {
-        let failed = EndStatus::Failed { cause: FailureCause::Poison { workers: 3 } };
+        let failed =
+            EndStatus::Failed { cause: FailureCause::Poison { workers: 3, evidence: Vec::new() } };
         let cancelled = EndStatus::Cancelled { by: "ann".to_owned() };
         let all = [failed, cancelled, EndStatus::TimedOut, EndStatus::Completed];
         for a in &all {

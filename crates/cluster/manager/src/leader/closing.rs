@@ -77,6 +77,7 @@ impl Manager {
                 Some(summary) if matches!(why, CloseReason::Ended(_)) => summary.published.clone(),
                 Some(_) | None => BTreeMap::new(),
             };
+            let is_lost = matches!(why, CloseReason::Lost(_));
             let closed = Closed {
                 why,
                 // The deltas that arrived without a gap count. The relay has the number of the last
@@ -93,6 +94,7 @@ impl Manager {
                 // The last range of draws that the worker returned unused. It may not be committed
                 // yet, so closing frees it too.
                 gave_back: summary.and_then(|summary| summary.gave_back),
+                vanished: if is_lost { self.vanished_workers(now, id, live) } else { Vec::new() },
             };
             entries.push(Entry::AttemptClosed { attempt: id, closed });
         }

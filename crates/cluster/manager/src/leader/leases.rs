@@ -295,6 +295,7 @@ impl Leading {
 impl LiveAttempt {
     fn note_report(&mut self, now: Time, reported: &AttemptReport) {
         self.absent_since = None;
+        self.reported_at = Some(now);
         self.hands_over_at = reported.hands_over_at;
         self.usage = reported.usage;
         self.draws.note(*reported);

@@ -1,21 +1,18 @@
 //! Decides when a workflow has ended or failed, with which status, and which values it publishes.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use hyperscale_model::{Abort, EndStatus, FailureCause, PartId, Time, WorkflowIndex};
 use hyperscale_plan::expr::Value;
 use hyperscale_plan::{Action, Context, Load, OnError, Supply, TestClock};
 use hyperscale_wire::{AttemptEnd, LoadCause, enforce_publish_limit};
 
+use super::poison::poison;
 use super::workflow_view::WorkflowView;
 use crate::placement::has_work;
 use crate::refusals::{describe_refusals, is_budget_spent};
 use crate::state::{CloseReason, Closed, Entry, Shard};
 use crate::{Manager, ManagerConfig};
-
-/// A worker that dies after it has run an attempt for this long has not died of that load.
-const HARMLESS_AFTER: Duration = Duration::from_secs(15);
 
 /// The test's own request to end the job, as reported by an attempt.
 #[derive(Clone, Copy)]
@@ -230,12 +227,9 @@ impl WorkflowView<'_> {
         }
 
         // A shard that keeps taking its workers down must not be given more of them.
-        for shard in &self.workflow.shards {
-            let losses = shard.losses(HARMLESS_AFTER);
-            if losses >= config.poison_after {
-                let workers = u32::try_from(losses).unwrap_or(u32::MAX);
-                return Some(FailureCause::Poison { workers });
-            }
+        let mut shards = self.workflow.shards.iter();
+        if let Some(failure) = shards.find_map(|shard| poison(shard, config.poison_after)) {
+            return Some(failure);
         }
 
         is_budget_spent(self.part, self.workflow, config)

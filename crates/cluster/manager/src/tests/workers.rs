@@ -350,34 +350,77 @@ fn mem_07_a_worker_that_omits_one_job_from_its_reports_loses_only_that_one() {
     assert_eq!((of(&bench, kept), of(&bench, silent)), (vec![kept], vec![again]));
 }
 
-#[test]
-fn chs_05_a_shard_that_takes_three_workers_down_is_given_to_no_fourth() {
+/// How a worker is lost.
+#[derive(Clone, Copy)]
+struct Loss {
+    /// Seconds for which it has run the load by then.
+    after: u64,
+    /// Only its link has broken, and it is back before the next loss.
+    returns: bool,
+}
+
+/// Loses three workers in a row, each while it runs the same shard.
+fn after_three_losses(loss: Loss) -> Bench {
     let mut bench = Bench::new();
-    let mut lethal = plan(vec![workflow("a", After::default())]);
-    lethal.workflows[0].load = Load::ConstantVus { vus: 4, duration: Duration::from_secs(200) };
-    let mut attempt = bench.run_plan(&lethal);
-    for (victim, next) in [(WORKER, NodeId(11)), (NodeId(11), NodeId(12)), (NodeId(12), NodeId(13))]
-    {
-        bench.connect_worker(next);
-        bench.input(Input::Disconnected { node: victim });
-        for _ in 0..13 {
+    let mut long = plan(vec![workflow("a", After::default())]);
+    long.workflows[0].load = Load::ConstantVus { vus: 4, duration: Duration::from_secs(200) };
+    bench.run_plan(&long);
+    let mut alive = vec![WORKER];
+    let pass = |bench: &mut Bench, seconds: u64, alive: &[NodeId]| {
+        for _ in 0..seconds {
             bench.wait(Duration::from_secs(1));
-            let runs = bench.open().into_iter().filter(|(_, worker)| *worker == next);
-            let reports = runs.map(|(open, _)| running(open)).collect();
-            bench.renew(next, reports);
+            for &worker in alive {
+                let runs = bench.open().into_iter().filter(|(_, on)| *on == worker);
+                let reports = runs.map(|(open, _)| running(open)).collect();
+                bench.renew(worker, reports);
+            }
         }
-        if let Some((open, worker)) = bench.open().first().copied() {
-            assert_eq!((open.number.0, worker), (attempt.number.0 + 1, next));
-            bench.accept(next, open);
-            attempt = open;
+    };
+
+    for spare in [11, 12, 13].map(NodeId) {
+        pass(&mut bench, loss.after, &alive);
+        let (lost, victim) = bench.open()[0];
+        bench.connect_worker(spare);
+        bench.input(Input::Disconnected { node: victim });
+        alive.retain(|worker| *worker != victim);
+        alive.push(spare);
+
+        while bench.open().iter().any(|(open, _)| *open == lost) {
+            pass(&mut bench, 1, &alive);
+        }
+        if let Some(&(attempt, worker)) = bench.open().first() {
+            bench.accept(worker, attempt);
+        }
+        if loss.returns {
+            bench.connect_worker(victim);
+            alive.push(victim);
         }
     }
+    bench
+}
 
-    assert_eq!(attempt.number.0, 3);
+#[test]
+fn chs_05_a_shard_that_takes_three_workers_down_is_given_to_no_fourth() {
+    let mut bench = after_three_losses(Loss { after: 1, returns: false });
+
     assert_eq!(bench.open(), [], "the fourth worker gets no offer");
-    let cause = hyperscale_model::FailureCause::Poison { workers: 3 };
-    assert_eq!(bench.part().ended, Some(EndStatus::Failed { cause }));
+    let Some(EndStatus::Failed { cause }) = &bench.part().ended else {
+        panic!("it has not failed")
+    };
+    let message = cause.to_string();
+    assert!(message.starts_with("it made 3 workers fail: "), "{message}");
+    assert_eq!(message.matches("vanished within 2s of getting this load").count(), 3);
     assert_eq!(bench.free_cores(), 2, "and is free for others");
+}
+
+#[test]
+fn broken_links_and_unrelated_deaths_are_no_evidence_against_a_test() {
+    for loss in [Loss { after: 1, returns: true }, Loss { after: 4, returns: false }] {
+        let bench = after_three_losses(loss);
+
+        assert_eq!(bench.part().ended, None);
+        assert_eq!(bench.open()[0].0.number.0, 4);
+    }
 }
 
 #[test]

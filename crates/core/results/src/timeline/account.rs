@@ -366,8 +366,8 @@ fn cause_of_rest(facts: &Facts<'_>, part: &PartFacts<'_>, workflow: WorkflowInde
             FailureCause::Threshold { .. } | FailureCause::Test { .. } => LoadCause::Aborted,
             // The workflow needed a value that an earlier workflow never published.
             FailureCause::Context { .. } => LoadCause::WorkflowSkipped,
-            // `Poison` means that a shard made too many workers fail.
-            FailureCause::Placement { .. } | FailureCause::Poison { .. } => LoadCause::NotPlaced,
+            FailureCause::Placement { .. } => LoadCause::NotPlaced,
+            FailureCause::Poison { .. } => LoadCause::WorkerLost,
             FailureCause::Lost { .. } => LoadCause::DatacenterLost,
         },
     }

@@ -180,7 +180,7 @@ fn obs_01_a_part_span_records_a_leader_change() {
 fn obs_01_a_job_span_records_its_test_takeovers_and_failure() {
     let mut fixture = Fixture::new(Role::Gate);
     let (job, to) = (job(), DatacenterId::from("us"));
-    let cause = FailureCause::Poison { workers: 3 };
+    let cause = FailureCause::Poison { workers: 3, evidence: Vec::new() };
 
     fixture.traces.on_gate(ms(10), &GateEvent::JobTakenOver { job, fence: Fence(4) });
     fixture.traces.on_gate(ms(20), &GateEvent::PartMoved { job, to });
