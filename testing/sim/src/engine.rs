@@ -442,6 +442,6 @@ fn attempt_of(event: &EngineEvent) -> Option<AttemptId> {
         | EngineEvent::IterationsCounted { attempt, .. }
         | EngineEvent::Progress { attempt, .. }
         | EngineEvent::Ended { attempt, .. } => Some(*attempt),
-        EngineEvent::CoreLost { .. } => None,
+        EngineEvent::CoreLost { .. } | EngineEvent::CoreRestored { .. } => None,
     }
 }

@@ -26,6 +26,11 @@ impl Worker {
                 self.outputs.push(Output::Event(Event::CoreLost { core }));
                 self.next_renewal = now; // Inform the leader immediately.
             }
+            EngineEvent::CoreRestored { core } => {
+                self.lost_cores.remove(&core);
+                self.outputs.push(Output::Event(Event::CoreRestored { core }));
+                self.next_renewal = now;
+            }
 
             EngineEvent::Prepared { attempt } => self.on_prepared(attempt),
             EngineEvent::PreparationFailed { attempt, message } => {

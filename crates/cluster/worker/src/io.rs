@@ -141,6 +141,8 @@ pub enum EngineEvent {
     /// A load thread ended or hangs, so its core is no longer used. Its attempts end with separate
     /// events.
     CoreLost { core: u32 },
+    /// A lost core has a new thread.
+    CoreRestored { core: u32 },
     /// The attempt is prepared.
     Prepared { attempt: AttemptId },
     /// The attempt cannot run on this worker.
@@ -222,8 +224,10 @@ pub enum Event {
         /// Number of requests that are not counted.
         uncounted_requests: u64,
     },
-    /// A core is unusable until the worker restarts.
+    /// A core is unusable for as long as its thread hangs.
     CoreLost { core: u32 },
+    /// A lost core is usable again.
+    CoreRestored { core: u32 },
     /// The worker is almost out of memory and stops the attempt with the most VUs.
     MemoryShort {
         attempt: AttemptId,

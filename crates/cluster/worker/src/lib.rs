@@ -220,6 +220,12 @@ impl Worker {
         self.drain.is_some()
     }
 
+    /// Whether a restart would bring back a core whose thread hangs, without interrupting any load.
+    #[must_use]
+    pub fn needs_restart(&self) -> bool {
+        !self.lost_cores.is_empty() && self.active().next().is_none()
+    }
+
     /// Cores that no attempt holds.
     #[must_use]
     pub fn free_cores(&self) -> u32 {

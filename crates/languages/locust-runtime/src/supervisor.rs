@@ -10,6 +10,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use hyperscale_locust::Place;
+use hyperscale_metrics::LoadCause;
 use hyperscale_net::clock;
 use hyperscale_system::local_socket::{AsyncReceiver, LocalStream};
 use hyperscale_system::memory::CountedChild;
@@ -26,6 +27,8 @@ use crate::link::{BUFFER_BYTES, LinkSocket};
 const TICK: Duration = Duration::from_millis(100);
 /// After this many ticks without a frame, a task blocks the process, and its load is missing.
 const BLOCKED_TICKS: u32 = 10;
+/// After this many ticks, a process that does not even handle signals is replaced.
+const FROZEN_TICKS: u32 = 100;
 /// After this many ticks without a frame, the process is killed.
 const HUNG_TICKS: u32 = 300;
 /// The same limit once the load has ended.
@@ -40,7 +43,7 @@ pub(crate) async fn supervise(host: Rc<PythonHost>, socket: LinkSocket) {
         spawn_local(read_frames(Rc::clone(&host), socket.reader, Rc::clone(&silent_ticks)));
 
     let mut watchdog =
-        Watchdog { host: &host, silent_ticks, lapsed_at_start: None, blocked_at: String::new() };
+        Watchdog { host: &host, silent_ticks, lapsed_at_start: None, blocked_at: None };
     while host.phase() < Phase::Ended {
         clock::sleep_until(clock::now() + TICK).await;
         watchdog.tick().await;
@@ -84,8 +87,9 @@ struct Watchdog<'a> {
     silent_ticks: Rc<Cell<u32>>,
     /// The core's total time without a lease when the first user started.
     lapsed_at_start: Option<Duration>,
-    /// The line at which the process is blocked, as ` at FILE:LINE`; empty if it is unknown.
-    blocked_at: String,
+    /// The line at which the process is blocked, as ` at FILE:LINE`; empty if that is in a
+    /// library. `None` until the process has written its stack, which a frozen one cannot do.
+    blocked_at: Option<String>,
 }
 
 impl Watchdog<'_> {
@@ -163,25 +167,31 @@ impl Watchdog<'_> {
         }
 
         let message = format!("Python ended{} ({status})", host.process.take_stack_location());
-        // If it was killed from outside, as for lack of memory, another process may succeed. Only
-        // the client's own process cannot be replaced.
-        let can_retry = ending_signal(status) == Some(Signal::Kill.number())
-            && host.place != Place::FirstProcess
-            && host.phase() == Phase::Running;
-        if !can_retry {
-            return host.fail(&message);
+        // If it was killed from outside, as for lack of memory, another process may succeed.
+        if ending_signal(status) == Some(Signal::Kill.number()) && self.is_replaceable() {
+            self.replace_process(&message);
+        } else {
+            host.fail(&message);
         }
-
-        for class in host.classes() {
-            class.run.release_load(Some(message.clone()));
-        }
-        // Its child processes may still be running.
-        host.process.kill();
-        host.advance(Phase::Ended);
     }
 
-    /// Notices a process that does not respond to pings. That causes a warning and missing load at
-    /// first, and fails the job in the end.
+    /// Only the client's own process cannot be replaced.
+    fn is_replaceable(&self) -> bool {
+        self.host.place != Place::FirstProcess && self.host.phase() == Phase::Running
+    }
+
+    /// Ends the attempts of the process, so that other attempts continue their load.
+    fn replace_process(&self, reason: &str) {
+        for class in self.host.classes() {
+            class.run.release_load(Some(reason.to_owned()));
+        }
+        // Its child processes may still be running.
+        self.host.process.kill();
+        self.host.advance(Phase::Ended);
+    }
+
+    /// Notices a process that does not respond to pings, whose load is then missing. If the test has
+    /// blocked it, the job fails in the end. If it is frozen, another process continues.
     fn check_silence(&mut self, class: &UserClass) {
         let host = self.host;
         // `read_frames` resets the counter whenever bytes arrive.
@@ -192,34 +202,42 @@ impl Watchdog<'_> {
         if ticks == BLOCKED_TICKS - 1 {
             host.process.take_stack_location();
             host.process.ask_for_stack();
+            self.blocked_at = None;
         }
         if ticks < BLOCKED_TICKS {
             return;
         }
 
-        // The first tick that finds the process blocked counts the whole silence so far.
-        let is_newly_blocked = ticks == BLOCKED_TICKS;
         let silence = TICK * ticks;
+        if self.blocked_at.is_none() && host.process.has_stack() {
+            self.blocked_at = Some(host.process.take_stack_location());
+            class.warn(&self.silence_message(silence));
+        }
+
+        // The first tick that finds the process blocked counts the whole silence so far.
+        let lost_time = if ticks == BLOCKED_TICKS { silence } else { TICK };
+        let is_frozen = self.blocked_at.is_none();
+        let cause = if is_frozen { LoadCause::CoreLost } else { LoadCause::GeneratorLate };
         for class in host.classes() {
-            // No VU could run in this time, so it counts as missing load.
-            class.run.count_frozen(if is_newly_blocked { silence } else { TICK });
+            class.run.count_frozen(lost_time, cause);
         }
 
         // A class is closing once its VUs have ended, while it waits for `on_stop`.
         let ticks_max = if class.is_closing.get() { HUNG_TICKS_WHILE_CLOSING } else { HUNG_TICKS };
-        if is_newly_blocked {
-            self.blocked_at = host.process.take_stack_location();
-            class.warn(&self.blocked_message(silence));
-        } else if ticks >= ticks_max {
-            host.fail(&self.blocked_message(silence));
+        if ticks >= ticks_max {
+            host.fail(&self.silence_message(silence));
+        } else if ticks >= FROZEN_TICKS && is_frozen && self.is_replaceable() {
+            self.replace_process(&self.silence_message(silence));
         }
     }
 
-    fn blocked_message(&self, silence: Duration) -> String {
-        format!(
-            "the locustfile blocked all users of its process for over {silence:?}{}; move long \
-             computations and calls that gevent cannot patch to a thread pool",
-            self.blocked_at
-        )
+    fn silence_message(&self, silence: Duration) -> String {
+        match &self.blocked_at {
+            Some(location) => format!(
+                "the locustfile blocked all users of its process for over {silence:?}{location}; \
+                 move long computations and calls that gevent cannot patch to a thread pool"
+            ),
+            None => format!("a Python process was frozen for {silence:?}"),
+        }
     }
 }

@@ -54,6 +54,11 @@ impl Core {
         self.last_heartbeats = heartbeats;
         !self.thread.is_finished() && self.silence < silence_max
     }
+
+    /// Makes the thread end once it has executed the commands in its queue.
+    pub(crate) fn close(&mut self) {
+        (self.commands, _) = mpsc::channel(1);
+    }
 }
 
 /// Starts a core thread. It ends when the sender of its commands is dropped.

@@ -19,7 +19,7 @@ use crate::core::{Core, CoreError};
 use crate::merger::{AttemptUpdate, Merger};
 use crate::messages::{Command, CoreEvent, CoreMessage, Shared, StartTimes};
 use crate::progress::Progress;
-use crate::runtime::{Runtimes, runtime_for};
+use crate::runtime::runtime_for;
 use crate::schedule::draws::Draws;
 use crate::work::{EarlierLoad, Lane, RunEnd, Stop, Work};
 use crate::{core, progress};
@@ -33,6 +33,20 @@ pub struct LostCores {
     pub attempts: Vec<AttemptId>,
 }
 
+/// What is needed to start the thread of a core.
+#[derive(Debug)]
+struct CoreSpawner {
+    config: EngineConfig,
+    bodies: Arc<BodyBudget>,
+    events: mpsc::Sender<CoreEvent>,
+}
+
+impl CoreSpawner {
+    fn spawn(&self, core: u32) -> Result<Core, CoreError> {
+        core::spawn(core, &self.config, &self.bodies, self.events.clone())
+    }
+}
+
 /// Maximum time that counts between two heartbeat checks.
 pub(crate) const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(2);
 
@@ -43,9 +57,9 @@ const EVENTS_MAX: usize = 4_096;
 #[derive(Debug)]
 pub struct Engine {
     cores: Vec<Core>,
-    runtimes: Runtimes,
-    core_silence: Duration,
-    stop_limit: Duration,
+    spawner: CoreSpawner,
+    /// End of the execution lease, for a core that is restored.
+    leased_until: Option<Instant>,
     /// Time of the last check for hung threads.
     checked: Instant,
     attempts: BTreeMap<AttemptId, RunningAttempt>,
@@ -71,9 +85,8 @@ impl Engine {
     pub fn start(config: &EngineConfig) -> Result<(Self, mpsc::Receiver<CoreEvent>), CoreError> {
         let (events, receiver) = mpsc::channel(EVENTS_MAX);
         let bodies = Arc::new(BodyBudget::new(config.body_bytes));
-        let cores = (0..config.cores)
-            .map(|core| core::spawn(core, config, &bodies, events.clone()))
-            .collect::<Result<Vec<_>, _>>()?;
+        let spawner = CoreSpawner { config: config.clone(), bodies, events };
+        let cores = (0..config.cores).map(|core| spawner.spawn(core)).collect::<Result<_, _>>()?;
 
         // Reading the system's CAs can take hundreds of milliseconds. On a core, it would delay
         // the load of any job that already runs there.
@@ -83,9 +96,8 @@ impl Engine {
 
         let engine = Self {
             cores,
-            runtimes: config.runtimes,
-            core_silence: config.core_silence,
-            stop_limit: config.stop_limit,
+            spawner,
+            leased_until: None,
             checked: clock::now(),
             attempts: BTreeMap::new(),
             merger: Merger::default(),
@@ -139,7 +151,9 @@ impl Engine {
     fn lanes_by_core(&self, work: &Work) -> BTreeMap<u32, Vec<Lane>> {
         let workflow = work.plan.workflow(work.workflow());
         let policy = workflow
-            .and_then(|workflow| Some(runtime_for(self.runtimes, workflow)?.policy(workflow)))
+            .and_then(|workflow| {
+                Some(runtime_for(self.spawner.config.runtimes, workflow)?.policy(workflow))
+            })
             .unwrap_or_default();
 
         let mut numbers = policy.lanes_in_order(work);
@@ -185,7 +199,8 @@ impl Engine {
     ///
     /// Each core checks its own clock before each request, so a process that was frozen beyond its
     /// lease sends nothing when it resumes, whichever thread runs first.
-    pub fn lease(&self, until: Instant) {
+    pub fn lease(&mut self, until: Instant) {
+        self.leased_until = Some(until);
         for core in self.cores.iter().filter(|core| !core.is_lost) {
             if core.commands.try_send(Command::Lease { until }).is_err() {
                 // The core gets the next renewal. If it is dead, `detect_lost_cores` finds it.
@@ -278,10 +293,10 @@ impl Engine {
         let attempt = event.attempt;
         if let CoreMessage::Ended { end: RunEnd::Aborted(..), stop, .. } = event.message {
             // The test has aborted on one core, so the other cores stop too.
-            self.stop(attempt, stop.unwrap_or(Stop::Graceful), self.stop_limit);
+            self.stop(attempt, stop.unwrap_or(Stop::Graceful), self.spawner.config.stop_limit);
         } else if let CoreMessage::Ended { stop: Some(Stop::Now), .. } = event.message {
             // One core may have released its load, and only a whole attempt can be replaced.
-            self.stop(attempt, Stop::Now, self.stop_limit);
+            self.stop(attempt, Stop::Now, self.spawner.config.stop_limit);
         }
 
         let mut updates = self.merger.merge(event);
@@ -312,7 +327,7 @@ impl Engine {
 
         let mut cores = Vec::new();
         for (number, core) in (0..).zip(&mut self.cores) {
-            if !core.is_lost && !core.is_alive(passed, self.core_silence) {
+            if !core.is_lost && !core.is_alive(passed, self.spawner.config.core_silence) {
                 core.is_lost = true;
                 cores.push(number);
             }
@@ -326,7 +341,34 @@ impl Engine {
         for &attempt in &attempts {
             self.discard(attempt);
         }
+
+        // A thread that recovers finds these discards in its queue, and then ends.
+        self.cores.iter_mut().filter(|core| core.is_lost).for_each(Core::close);
         LostCores { cores, attempts }
+    }
+
+    /// Gives a new thread to each lost core whose old one has ended, and returns those cores. A
+    /// thread that still hangs may be using its core, so it is not replaced.
+    pub fn restore_cores(&mut self) -> Vec<u32> {
+        let mut restored = Vec::new();
+        for (number, core) in (0..).zip(&mut self.cores) {
+            if !(core.is_lost && core.thread.is_finished()) {
+                continue;
+            }
+            match self.spawner.spawn(number) {
+                Ok(new) => {
+                    *core = new;
+                    restored.push(number);
+                }
+                // The core stays lost, and the next call tries again.
+                Err(error) => tracing::debug!(core = number, ?error, "core not restored"),
+            }
+        }
+
+        if let Some(until) = self.leased_until.filter(|_| !restored.is_empty()) {
+            self.lease(until);
+        }
+        restored
     }
 
     fn core(&self, number: u32) -> Option<&Core> {

@@ -284,10 +284,13 @@ impl WorkerHost {
         );
     }
 
-    /// Reports lost load threads with their attempts, and the progress of the other attempts.
+    /// Reports restored and lost load threads with their attempts, and the progress of the other attempts.
     fn check_threads(&mut self, now: Time) {
         self.next_thread_check = now + THREAD_CHECK;
 
+        for core in self.engine.restore_cores() {
+            self.notify_worker(now, EngineEvent::CoreRestored { core });
+        }
         let lost = self.engine.detect_lost_cores();
         for core in lost.cores {
             self.notify_worker(now, EngineEvent::CoreLost { core });
@@ -448,7 +451,12 @@ impl Host for WorkerHost {
 
     fn report(&mut self, now: Time) -> HealthReport {
         let worker = &self.worker;
-        HealthReport::of_worker(worker.is_draining(), worker.is_registered(now), worker.health())
+        let report = HealthReport::of_worker(
+            worker.is_draining(),
+            worker.is_registered(now),
+            worker.health(),
+        );
+        HealthReport { has_hung_core: worker.needs_restart(), ..report }
     }
 
     fn on_health(&mut self, now: Time, health: OwnHealth) {

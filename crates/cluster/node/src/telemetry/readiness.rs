@@ -29,6 +29,8 @@ pub enum Unready {
     Starting,
     #[error("does not respond")]
     Stalled,
+    #[error("has a load thread that hangs, and needs a restart")]
+    HungCore,
     #[error("is draining")]
     Draining,
     #[error("has not found its own address in the list of all voters")]
@@ -91,6 +93,8 @@ pub(crate) struct HealthReport {
     pub(crate) has_quorum: bool,
     /// A voter keeps up with its ledger; all attempts of a worker make progress.
     pub(crate) is_progressing: bool,
+    /// A worker without load has a core that only a restart can bring back.
+    pub(crate) has_hung_core: bool,
 }
 
 impl VoterStatus {
@@ -100,6 +104,7 @@ impl VoterStatus {
             readiness: self.readiness(),
             has_quorum,
             is_progressing: has_quorum && self.freshness != Freshness::Behind,
+            has_hung_core: false,
         }
     }
 
@@ -134,7 +139,7 @@ impl HealthReport {
     pub(crate) const STARTING: Self = Self::unready(Unready::Starting);
 
     const fn unready(why: Unready) -> Self {
-        Self { readiness: Err(why), has_quorum: false, is_progressing: true }
+        Self { readiness: Err(why), has_quorum: false, is_progressing: true, has_hung_core: false }
     }
 
     pub(crate) const fn of_worker(
@@ -156,7 +161,7 @@ impl HealthReport {
             Ok(())
         };
 
-        Self { readiness, has_quorum: false, is_progressing: health.is_progressing }
+        Self { readiness, is_progressing: health.is_progressing, ..Self::STARTING }
     }
 
     pub(crate) const fn health(self, overload: OverloadState) -> OwnHealth {
@@ -227,6 +232,13 @@ impl HealthReports {
     }
 
     pub(crate) fn liveness(&self, now: Time) -> Result<(), ProbeError> {
+        self.responsiveness(now)?;
+
+        let hung = self.roles.iter().find(|(_, last)| last.report.has_hung_core);
+        hung.map_or(Ok(()), |(&role, _)| Err(ProbeError { role, why: Unready::HungCore }))
+    }
+
+    fn responsiveness(&self, now: Time) -> Result<(), ProbeError> {
         for (&role, last) in &self.roles {
             if last.at.is_some_and(|at| now >= at + STALLED_AFTER) {
                 return Err(ProbeError { role, why: Unready::Stalled });
@@ -236,7 +248,7 @@ impl HealthReports {
     }
 
     pub(crate) fn readiness(&self, now: Time) -> Result<(), ProbeError> {
-        self.liveness(now)?;
+        self.responsiveness(now)?;
 
         for (&role, last) in &self.roles {
             if self.is_draining {
@@ -294,7 +306,12 @@ mod tests {
             let is_progressing = has_quorum && voter.freshness != Freshness::Behind;
             assert_eq!(
                 voter.report(),
-                HealthReport { readiness: Err(why), has_quorum, is_progressing },
+                HealthReport {
+                    readiness: Err(why),
+                    has_quorum,
+                    is_progressing,
+                    has_hung_core: false
+                },
                 "{voter:?}"
             );
         }
@@ -312,6 +329,17 @@ mod tests {
         awaited.end();
         awaited.add(Time::from_secs(1), [NodeId(3)].into_iter());
         assert_eq!(awaited.count(Time::from_secs(1)), 0, "it has been ready");
+    }
+
+    #[test]
+    fn a_worker_with_a_hung_core_asks_for_a_restart_but_can_use_its_other_cores() {
+        let mut reports = HealthReports::default();
+        let report = HealthReport { has_hung_core: true, ..READY.report() };
+
+        reports.note(Role::Worker, report, Some(Time::ZERO));
+
+        let hung = Err(ProbeError { role: Role::Worker, why: Unready::HungCore });
+        assert_eq!((reports.liveness(Time::ZERO), reports.readiness(Time::ZERO)), (hung, Ok(())));
     }
 
     #[test]

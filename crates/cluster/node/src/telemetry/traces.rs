@@ -260,6 +260,7 @@ impl Recorder {
             WorkerEvent::LeaderChanged { .. }
             | WorkerEvent::StaleFence { .. }
             | WorkerEvent::CoreLost { .. }
+            | WorkerEvent::CoreRestored { .. }
             | WorkerEvent::MemoryShort { .. }
             | WorkerEvent::StopIgnored { .. }
             | WorkerEvent::Stalled { .. }

@@ -150,6 +150,22 @@ fn tmo_02_a_lost_core_is_offered_no_more() {
 }
 
 #[test]
+fn a_worker_needs_a_restart_while_it_is_idle_and_a_core_is_not_back() {
+    let mut bench = Bench::new();
+    let attempt = bench.run(1);
+
+    bench.input(Input::Engine(EngineEvent::CoreLost { core: 1 }));
+    let while_running = bench.worker.needs_restart();
+    let (end, published) = (AttemptEnd::Finished, BTreeMap::new());
+    bench.input(Input::Engine(EngineEvent::Ended { attempt, end, published, draws_made: None }));
+    let while_idle = bench.worker.needs_restart();
+    let restored = bench.input(Input::Engine(EngineEvent::CoreRestored { core: 1 }));
+
+    assert_eq!([while_running, while_idle, bench.worker.needs_restart()], [false, true, false]);
+    assert_eq!(offered(&restored), Some(2));
+}
+
+#[test]
 fn a_plan_that_needs_an_unknown_capability_is_refused() {
     let mut plan = plan();
     plan.needs.insert("step.teleport");

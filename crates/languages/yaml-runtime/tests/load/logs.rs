@@ -138,4 +138,8 @@ fn tmo_02_a_hung_core_loses_its_attempts_and_the_others_go_on() {
     assert!(figures.requests() > 60, "{} requests in 6 s", figures.requests());
     let stats = world.target.stats();
     assert_eq!(stats.requests, figures.requests(), "the hung core sends nothing when it is back");
+    assert_eq!(engine.restore_cores(), [0]);
+    assert!(engine.prepare(on_core(0, "", "")), "its new thread takes work");
+    let event = world.runtime.block_on(async { events.recv().await.unwrap() });
+    assert!(matches!(engine.merge_event(event)[..], [AttemptUpdate::Prepared]));
 }

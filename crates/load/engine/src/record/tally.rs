@@ -25,6 +25,8 @@ pub(crate) struct Tally {
     pub(crate) has_lacked_lease: bool,
     /// Time since the last count in which the core thread did not run at all.
     pub(crate) frozen: Duration,
+    /// The cause of that time, if an external process has caused it.
+    pub(crate) frozen_cause: Option<LoadCause>,
     /// Looping VUs that have ended early, by cause.
     pub(crate) ended: Vec<(LoadCause, u64)>,
     /// VUs whose setup has failed and is being retried.
@@ -51,6 +53,7 @@ struct Interval {
     without_lease: Duration,
     /// The time beyond that in which the core thread did not run.
     frozen: Duration,
+    frozen_cause: LoadCause,
 }
 
 impl Interval {
@@ -102,6 +105,7 @@ impl Tally {
         let newly_lapsed = lapsed.saturating_sub(self.lapsed);
         self.lapsed = lapsed;
         let frozen = std::mem::take(&mut self.frozen);
+        let frozen_cause = self.frozen_cause.take().unwrap_or(LoadCause::GeneratorLate);
 
         let to = to.min(planned.schedule().duration());
         let Some(from) = self.position.filter(|from| *from < to) else { return };
@@ -113,7 +117,7 @@ impl Tally {
 
         // A frozen thread cannot renew its lease, and that time must not count twice.
         let frozen = frozen.saturating_sub(without_lease);
-        let interval = Interval { from, to, without_lease, frozen };
+        let interval = Interval { from, to, without_lease, frozen, frozen_cause };
         match planned.schedule().kind() {
             LoadKind::Looping => self.count_looping_vus(planned, interval),
             LoadKind::Iterations => self.count_pauses(planned, interval),
@@ -121,13 +125,18 @@ impl Tally {
         }
     }
 
+    pub(crate) fn add_frozen(&mut self, time: Duration, cause: LoadCause) {
+        self.frozen += time;
+        self.frozen_cause = Some(cause);
+    }
+
     /// Counts the time in which VUs with a fixed number of iterations could not run. Their
     /// iterations run later, so no load is missing.
     fn count_pauses(&mut self, planned: &PlannedLoad<'_>, interval: Interval) {
-        let Interval { from, to, without_lease, frozen } = interval;
+        let Interval { from, to, without_lease, frozen, frozen_cause } = interval;
         let vus = planned.vus_max();
         self.counts.record_pause(LoadCause::NoLeader, vus, without_lease);
-        self.counts.record_pause(LoadCause::GeneratorLate, vus, frozen.min(to - from));
+        self.counts.record_pause(frozen_cause, vus, frozen.min(to - from));
 
         // A wait during those two pauses has been counted already.
         let running = (to - from).saturating_sub(without_lease + frozen);
@@ -180,7 +189,7 @@ impl Tally {
         let running = u128::from(remaining);
         let suspensions = [
             (LoadCause::NoLeader, interval.without_lease),
-            (LoadCause::GeneratorLate, interval.frozen),
+            (interval.frozen_cause, interval.frozen),
         ];
         for (cause, time) in suspensions {
             let suspended = running * time.as_micros() / interval.micros();

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use hyperscale_metrics::LoadCause;
 use hyperscale_net::clock;
 
 use super::Run;
@@ -32,8 +33,8 @@ impl Run {
     }
 
     /// Counts time in which no VU could run as missing load.
-    pub fn count_frozen(&self, time: Duration) {
-        self.tally.borrow_mut().frozen += time;
+    pub fn count_frozen(&self, time: Duration, cause: LoadCause) {
+        self.tally.borrow_mut().add_frozen(time, cause);
         self.miss_since(clock::now());
     }
 

@@ -161,6 +161,26 @@ class Shopper(HttpUser):
 
 #[needs("locust")]
 #[test]
+fn a_frozen_process_is_replaced_and_leaves_a_gap() {
+    let (world, target) = (World::new().with_python(), Recorder::start());
+    let cluster = SmallCluster::start(&world, 1);
+    write(&world, &task("self.client.get(f'/{os.getpid()}'); time.sleep(0.1)"));
+    let client = submit(&world, &cluster, "-u 2 -d 20s", &target.url);
+    target.until_count("/", 10);
+
+    let frozen = target.paths().remove(0);
+    world.of("kill").args(["-STOP", &frozen[1..]]).status().unwrap();
+    let (ended, summary) = finish(&world, client);
+
+    assert_ne!(target.paths().last(), Some(&frozen), "{ended}");
+    assert_eq!(summary["gaps"][0]["cause"], "core_lost", "{ended}");
+    let account = &summary["account"][0];
+    assert!(missing(account, "core_lost") >= 18.0, "two users have lost 10 s: {ended}");
+    assert!(missing(account, "generator_late") < 4.0, "more CPU would not help: {ended}");
+}
+
+#[needs("locust")]
+#[test]
 fn a_test_that_loses_its_coordinator_is_inconclusive() {
     let (world, target) = (World::new(), Recorder::start());
     let listener =

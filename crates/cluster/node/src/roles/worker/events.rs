@@ -95,6 +95,7 @@ pub(super) fn log(observer: &Observer, event: &Event) {
                 tracing::error!(core, held_back, "load thread ended or hung, core disabled");
             }
         }
+        Event::CoreRestored { core } => tracing::info!(core, "load thread replaced, core enabled"),
         Event::MemoryShort { attempt, used, limit } => {
             if let Some(held_back) =
                 observer.record_error(Component::Worker, "memory short", attempt)
