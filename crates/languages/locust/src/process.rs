@@ -28,7 +28,7 @@ const MODULES: &[(&str, &str)] = modules!(
     "__init__" "blocking" "boot" "client" "config_files" "coordinator" "dependencies" "description"
     "direct"
     "director" "environments" "errors" "failures" "fast_path" "first" "fork_hazards" "fork_server"
-    "frames" "guard" "install" "job" "keyboard" "link" "options" "own_verdict" "package" "patches"
+    "frames" "guard" "indexes" "install" "job" "keyboard" "link" "options" "own_verdict" "package" "patches"
     "planned_shape" "post" "python_clients" "recording" "responses" "runners" "schedule"
     "shared_state" "statistics" "stream" "system_proxies" "terminal" "uploads" "users" "worker"
     "worker_indexes"
@@ -208,6 +208,11 @@ impl Process {
     /// Makes the process write its stack, for [`Self::take_stack_location`], even if it is blocked.
     pub fn ask_for_stack(&self) {
         self.signal(Signal::User2);
+    }
+
+    /// Whether the process has written a stack since the last one was taken.
+    pub fn has_stack(&self) -> bool {
+        std::fs::metadata(self.file(STACK_FILE)).is_ok_and(|file| file.len() > 0)
     }
 
     /// Reads and clears the stack that the process has written. Returns the innermost line of the

@@ -7,6 +7,7 @@ mod clusters;
 mod connections;
 mod environments;
 mod headlines;
+mod indexes;
 mod live_control;
 mod own_verdicts;
 mod processes;

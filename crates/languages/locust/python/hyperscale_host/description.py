@@ -299,4 +299,5 @@ def launch_of(
     if settings["processes"] or not uploads:
         return launch, {"interpreter": sys.executable, "start_in": settings["start_in"], "locustfiles": paths}
     archive = code.archive(uploads, settings["directory"])
-    return {**launch, **archive, **package.packages(paths, settings["directory"])}, {}
+    packages, sources = package.packages(paths, settings["directory"])
+    return {**launch, **archive, **packages}, sources

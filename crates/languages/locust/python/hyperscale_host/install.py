@@ -13,6 +13,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
+from . import indexes
 from .dependencies import Imports, find_requirements, is_installed, report_skipped
 from .environments import guess_locustfiles, missing_modules, probe, python_of_command, pythons_of_project
 from .errors import Refusal
@@ -48,7 +49,9 @@ def python_for_worker(settings: dict[str, Any]) -> str | None:
         return None
 
     installed = None if lock else python_of_command()
-    return installed or environment(lock or settings["locust"], None, settings["directory"])
+    lines = indexes.restore_credentials(lock or settings["locust"], settings.get("package_urls", {}))
+    of_client = indexes.Indexes(**settings.get("indexes", {}))
+    return installed or environment(lines, None, settings["directory"], of_client)
 
 
 def python_for_client(arguments: list[str], directory: str) -> str | None:
@@ -93,7 +96,7 @@ def python_with_missing_imports(locustfiles: list[Path]) -> str | None:
     return None
 
 
-def environment(lines: str, requirements: Path | None, directory: str) -> str:
+def environment(lines: str, requirements: Path | None, directory: str, of_client: indexes.Indexes | None = None) -> str:
     """The interpreter of a cached environment. Of several processes, one installs it."""
     key = (sys.version + lines).encode() + (with_includes(requirements, set()) if requirements else b"")
     home = cache(directory) / hashlib.sha256(key).hexdigest()[:24]
@@ -111,10 +114,12 @@ def environment(lines: str, requirements: Path | None, directory: str) -> str:
         listed = Path(directory, "wanted.txt")
         listed.write_text(lines, encoding="utf-8")
         try:
-            create_environment(home, [listed, requirements] if requirements else [listed])
+            create_environment(home, [listed, requirements] if requirements else [listed], of_client)
         except Refusal as error:
             failure_file.write_text(f"{os.getppid()} {error}", encoding="utf-8")
             raise
+        finally:
+            listed.unlink()  # It may have credentials.
         (home / "complete").touch()
     return str(python)
 
@@ -127,7 +132,7 @@ def recent_failure(path: Path) -> str | None:
     return cause if parent == str(os.getppid()) else None
 
 
-def create_environment(home: Path, requirements: list[Path]) -> None:
+def create_environment(home: Path, requirements: list[Path], of_client: indexes.Indexes | None) -> None:
     python = str(home / "bin/python")
     if uv := find_uv():
         run("create an environment", [uv, "venv", "--quiet", "--clear", "--python", sys.executable, str(home)])
@@ -139,7 +144,15 @@ def create_environment(home: Path, requirements: list[Path]) -> None:
 
     for path in requirements:
         installer += ["-r", str(path)]
-    run("install the packages of the test", [*installer, "--quiet"])
+    installer.append("--quiet")
+    try:
+        run("install the packages of the test", installer)
+    except Refusal:
+        # A worker's own indexes come first, because the client's may be out of its reach. The hashes of the lock
+        # make sure that the packages are the same.
+        if of_client is None or not (of_client.default or of_client.extra):
+            raise
+        run("install the packages of the test", installer, indexes.environment_with(of_client))
 
 
 def with_includes(path: Path, seen: set[Path]) -> bytes:
@@ -166,12 +179,16 @@ def find_uv() -> str | None:
     return shutil.which("uv") or shutil.which("uv", path=os.path.dirname(sys.executable))
 
 
-def run(purpose: str, command: list[str]) -> None:
+def run(purpose: str, command: list[str], variables: dict[str, str] | None = None) -> None:
     import subprocess
 
-    done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace")
+    variables = variables or indexes.own_environment()
+    done = subprocess.run(
+        command, env=variables, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace"
+    )
     if done.returncode != 0:
-        raise Refusal(f"cannot {purpose}: {summarize_output(done.stdout)}")
+        output, _ = indexes.hide_credentials(done.stdout)
+        raise Refusal(f"cannot {purpose}: {summarize_output(output)}")
 
 
 def summarize_output(output: str) -> str:

@@ -7,13 +7,14 @@ import os
 import re
 import sys
 import zipfile
+from dataclasses import asdict
 from importlib.metadata import distributions
 from pathlib import Path
 from typing import Any
 
 import locust
 
-from . import install
+from . import indexes, install
 from .dependencies import requirements_for_workers
 from .errors import Refusal, is_own
 from .uploads import ARCHIVE_BYTES_MAX, Uploads
@@ -80,20 +81,42 @@ class Code:
         }
 
 
-def packages(locustfiles: list[str], directory: str) -> dict[str, Any]:
-    """Locks requirements.txt for all platforms, with the versions that are installed here if they fit."""
-    wanted, own = requirements_for_workers(locustfiles), f"locust=={locust.__version__}"
+def packages(locustfiles: list[str], directory: str) -> tuple[dict[str, Any], dict[str, Any]]:
+    """What workers install, as settings that are stored with the plan, and secret ones that say from where."""
+    wanted = requirements_for_workers(locustfiles)
     if wanted is None:
-        return {"locust": own}
-    given = wanted.read_text("utf-8-sig", "replace")
+        return {"locust": f"locust=={locust.__version__}"}, {}
+
+    given, uv = wanted.read_text("utf-8-sig", "replace"), install.find_uv()
     if "--hash=" in given and re.search(r"(?m)^locust==", given):
-        return {"lock": given}
-    uv = install.find_uv()
-    if uv is None:
+        # Without any requirements, uv only lists its indexes.
+        listed = compile_lock(uv, [Path(os.devnull)], directory) if uv else None
+        lock = given
+        sources = indexes.take_from_lock(listed)[1] if listed else indexes.pip_indexes(indexes.pip_settings())
+    elif uv:
+        more = Path(directory, "locust.txt")
+        more.write_text("locust<3", encoding="utf-8")
+        lock, sources = indexes.take_from_lock(compile_lock(uv, [wanted, more], directory))
+    else:
         raise Refusal(f"locking {wanted} for the workers needs uv; install it, or list all packages with hashes")
-    lock, more = Path(directory, "lock.txt"), Path(directory, "locust.txt")
+
+    lock, urls = indexes.hide_credentials(lock)
+    return {"lock": lock}, {"indexes": asdict(sources), "package_urls": urls}
+
+
+def compile_lock(uv: str, requirements: list[Path], directory: str) -> str:
+    """Locks packages for all platforms, with the versions that are installed here if they fit."""
+    lock = Path(directory, "lock.txt")
     lock.write_text("".join(f"{it.metadata['Name']}=={it.version}\n" for it in distributions()), encoding="utf-8")
-    more.write_text("locust<3", encoding="utf-8")
-    flags = ["--quiet", "--universal", "--generate-hashes", "--no-header", "--no-annotate", "--python", sys.executable]
-    install.run(f"lock {wanted}", [uv, "pip", "compile", *flags, "--output-file", str(lock), str(wanted), str(more)])
-    return {"lock": lock.read_text("utf-8")}
+    command = [uv, "pip", "compile", "--quiet", "--generate-hashes", "--emit-index-url", "--no-header", "--no-annotate"]
+    command += ["--python", sys.executable, "--output-file", str(lock), *map(str, requirements)]
+
+    try:
+        install.run(f"lock {requirements[0]}", [*command, "--universal"])
+    except Refusal:
+        # A private index often lacks the packages that only Windows or macOS needs.
+        install.run(f"lock {requirements[0]}", [*command, "--python-platform", "linux"])
+
+    text = lock.read_text("utf-8")
+    lock.unlink()  # It may have credentials.
+    return text
