@@ -11,6 +11,7 @@
 mod account;
 mod http;
 mod length;
+mod link;
 mod nodes;
 mod ports;
 mod process;
@@ -26,6 +27,7 @@ mod world;
 pub use account::{adds_up, missing};
 pub use http::{get_json, http, try_http};
 pub use length::{is_long, is_nightly, is_soak};
+pub use link::{Link, LinkState};
 pub use nodes::{Control, Target, TargetCounters};
 pub use ports::free_addresses;
 pub use process::{Ended, Lines, Process, WITHIN, now, until};

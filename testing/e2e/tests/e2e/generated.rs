@@ -12,7 +12,8 @@ use std::time::{Duration, Instant};
 
 use hyperscale_model::SplitMix;
 use hyperscale_testkit::{
-    Ended, LEASE, Recorder, SmallCluster, StallWatch, World, adds_up, http, missing, pass,
+    Ended, LEASE, Link, LinkState, Recorder, SmallCluster, StallWatch, World, adds_up, http,
+    missing, pass,
 };
 use rustix::process::Signal;
 use serde_json::Value;
@@ -20,6 +21,8 @@ use serde_json::Value;
 const VUS: u64 = 6;
 /// VUs of arrival rates: enough, unless the target stalls.
 const VUS_MAX: u64 = 30;
+/// The pause within each iteration, less the precision of a timer.
+const PAUSE: Duration = Duration::from_millis(195);
 const STALL: Duration = Duration::from_millis(2_500);
 
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -52,6 +55,27 @@ enum Fault {
     LostLeader,
     Pause,
     Stall,
+    /// A worker's connection is closed several times, for shorter or longer than its lease.
+    Flap,
+    /// A worker returns from a partition after another one has taken over its load.
+    Return,
+}
+
+impl Fault {
+    const ALL: [Self; 8] = [
+        Self::Kill,
+        Self::Flap,
+        Self::Drain,
+        Self::LostLeader,
+        Self::Return,
+        Self::Pause,
+        Self::Stall,
+        Self::None,
+    ];
+
+    fn breaks_link(self) -> bool {
+        matches!(self, Self::Flap | Self::Return)
+    }
 }
 
 #[derive(Debug)]
@@ -63,6 +87,8 @@ struct Case {
     /// Iterations that begin before the fault.
     after: usize,
     victim: usize,
+    /// The lengths of a flapping link's outages.
+    outages: [Duration; 4],
 }
 
 impl Case {
@@ -71,11 +97,9 @@ impl Case {
         let mut random = SplitMix::new(seed);
         let mut below = |count: usize| usize::try_from(random.below(count as u64)).unwrap();
         let seed = usize::try_from(seed).unwrap();
-        // Any 42 seeds in a row have each load with each fault.
+        // Any 56 seeds in a row have each load with each fault.
         let load = [Rate, Poisson, RampingRate, Vus, RampingVus, PerVu, Total][seed % 7];
-        let fault =
-            [Fault::Kill, Fault::Drain, Fault::LostLeader, Fault::Pause, Fault::Stall, Fault::None]
-                [seed % 6];
+        let fault = Fault::ALL[seed % 8];
         let data = match below(8) {
             0 | 1 if load != Poisson => Data::Script,
             2 => Data::PerIteration,
@@ -85,7 +109,9 @@ impl Case {
             _ => Data::None,
         };
         let workers = 1 + below(3);
-        Self { load, data, workers, fault, after: 20 + below(60), victim: below(workers) }
+        let (after, victim) = (20 + below(60), below(workers));
+        let outages = [(); 4].map(|()| Duration::from_millis([100, 500, 1_500, 4_000][below(4)]));
+        Self { load, data, workers, fault, after, victim, outages }
     }
 
     /// Iterations, or VU-seconds.
@@ -174,17 +200,21 @@ struct Observation {
     ended: Ended,
     summary: Value,
     log: Vec<(Instant, String)>,
-    /// Whether the machine itself stalled for long enough that a lease could expire.
-    has_machine_stalled: bool,
+    /// The longest time for which the machine itself has stalled.
+    machine_stall: Duration,
+    /// Whether a broken link or such a stall can have let a lease expire.
+    may_lack_lease: bool,
 }
 
 fn run(case: &Case) -> Observation {
     let (world, target) = (World::new(), Recorder::start());
-    let mut cluster = SmallCluster::start(&world, case.workers);
+    let mut cluster = SmallCluster::start(&world, 0);
+    let links: Vec<Link> = (0..case.workers).map(|_| cluster.add_linked_worker()).collect();
+    cluster.control.until_free(case.workers);
     let machine = StallWatch::start();
     let job = cluster.submit(&case.write(&world, &target.url));
     target.until_count("/begin/", 1);
-    if matches!(case.fault, Fault::Kill | Fault::Drain) {
+    if matches!(case.fault, Fault::Kill | Fault::Drain | Fault::Return) {
         cluster.add_worker();
         cluster.control.until_free(1);
     }
@@ -210,11 +240,25 @@ fn run(case: &Case) -> Observation {
             pass(STALL);
             target.stall(false);
         }
+        Fault::Flap => {
+            for outage in case.outages {
+                links[case.victim].set(LinkState::Closed);
+                pass(outage);
+                links[case.victim].set(LinkState::Up);
+                pass(Duration::from_millis(700));
+            }
+        }
+        Fault::Return => {
+            links[case.victim].set(LinkState::Silent);
+            pass(LEASE + Duration::from_millis(1_500));
+            links[case.victim].set(LinkState::Up);
+        }
     }
     let (ended, summary) = cluster.watch(&job);
     // After a stall, the leader may need an election, which takes the other half.
-    let has_machine_stalled = machine.longest() >= LEASE / 2;
-    Observation { ended, summary, log: target.requests(), has_machine_stalled }
+    let machine_stall = machine.longest();
+    let may_lack_lease = machine_stall >= LEASE / 2 || case.fault.breaks_link();
+    Observation { ended, summary, log: target.requests(), machine_stall, may_lack_lease }
 }
 
 impl Observation {
@@ -259,10 +303,9 @@ fn check_account(case: &Case, observed: &Observation, account: &Value) -> f64 {
     if account["unit"] == "vu_seconds" {
         let logged = observed.vu_seconds();
         // VUs finish their iteration after the end, a pause, or a drain, and the log does not show
-        // short gaps. Workers that a stalled machine has cut off sent load that they could not
-        // report.
+        // short gaps. Workers that were cut off sent load that they could not report.
         let unreported =
-            if observed.has_machine_stalled && case.fault != Fault::Kill { lost } else { 0.0 };
+            if observed.may_lack_lease && case.fault != Fault::Kill { lost } else { 0.0 };
         let margin = planned / 11.0; // Less than what the verdict tolerates.
         assert!(
             (-margin..margin + unreported).contains(&(logged - done)),
@@ -281,7 +324,7 @@ fn check_account(case: &Case, observed: &Observation, account: &Value) -> f64 {
 
 fn check_causes(case: &Case, observed: &Observation, account: &Value) {
     let own = match case.fault {
-        Fault::Kill => "worker_lost",
+        Fault::Kill | Fault::Flap | Fault::Return => "worker_lost",
         Fault::Drain => "worker_drained",
         Fault::LostLeader => "no_leader",
         Fault::Stall if case.has_rate() => "no_free_vu",
@@ -292,8 +335,8 @@ fn check_causes(case: &Case, observed: &Observation, account: &Value) {
     let is_gap = |cause: &Value| {
         cause == own
             || (cause == "rows_late"
-                && (case.fault == Fault::LostLeader || observed.has_machine_stalled))
-            || (observed.has_machine_stalled && (cause == "no_leader" || cause == "worker_lost"))
+                && (case.fault == Fault::LostLeader || observed.may_lack_lease))
+            || (observed.may_lack_lease && (cause == "no_leader" || cause == "worker_lost"))
     };
     let is_true = |cause: &Value| {
         is_gap(cause)
@@ -314,7 +357,9 @@ fn check_causes(case: &Case, observed: &Observation, account: &Value) {
     assert!(gaps.iter().all(|gap| is_gap(&gap["cause"])), "a false gap");
     assert_eq!(observed.summary["partial"], !gaps.is_empty());
     match case.fault {
-        Fault::Kill => assert!(gaps.iter().any(|gap| gap["worker"] == format!("w{}", case.victim))),
+        Fault::Kill | Fault::Return => {
+            assert!(gaps.iter().any(|gap| gap["worker"] == format!("w{}", case.victim)))
+        }
         Fault::LostLeader => {
             assert!(gaps.iter().any(|gap| gap["cause"] == own), "the outage is no gap")
         }
@@ -324,7 +369,7 @@ fn check_causes(case: &Case, observed: &Observation, account: &Value) {
                 "no start was dropped"
             )
         }
-        Fault::Drain | Fault::Stall | Fault::Pause | Fault::None => {}
+        Fault::Drain | Fault::Stall | Fault::Pause | Fault::Flap | Fault::None => {}
     }
     let in_gaps = gaps
         .iter()
@@ -367,6 +412,40 @@ fn check_verdict(case: &Case, observed: &Observation, account: &Value, not_recei
     assert!(code == 115 || not_received - excused <= 0.1 + blur, "{not_received} did not arrive");
 }
 
+/// No second has more than the planned load.
+fn check_peak(case: &Case, observed: &Observation) {
+    let begun = observed.requests("begin");
+
+    // Only a second worker with the same VU could shorten the pause after an iteration's begin.
+    let mut last_begin = BTreeMap::new();
+    for (at, path) in &observed.log {
+        let [_, what @ ("begin" | "end"), vu, _] = path.split('/').collect::<Vec<_>>()[..] else {
+            continue;
+        };
+        let since = last_begin.get(vu).map(|before| *at - *before);
+        assert!(since.is_none_or(|since| since >= PAUSE), "{path} came {since:?} after a begin");
+        if what == "begin" {
+            last_begin.insert(vu, *at);
+        }
+    }
+
+    let rate = match case.load {
+        Load::Rate => 30.0,
+        Load::RampingRate => 40.0,
+        // Five standard deviations.
+        Load::Poisson => 58.0,
+        Load::Vus | Load::RampingVus | Load::PerVu | Load::Total => {
+            return assert!(last_begin.len() as u64 <= VUS, "{} VUs ran", last_begin.len());
+        }
+    };
+    // A machine that stalls delays requests into the next second, and each worker rounds.
+    let allowed = rate * (1.1 + observed.machine_stall.as_secs_f64()) + case.workers as f64;
+    for (first, (from, ..)) in begun.iter().enumerate() {
+        let count = begun[first..].partition_point(|(at, ..)| (*at - *from).as_secs() < 1);
+        assert!(count as f64 <= allowed, "{count} iterations began within a second");
+    }
+}
+
 fn check_data(case: &Case, observed: &Observation) {
     match case.data {
         Data::None => {}
@@ -393,7 +472,8 @@ fn check_data(case: &Case, observed: &Observation) {
         }
     }
     // Two running VUs with the same number would share their account.
-    if case.data == Data::PerVu("unique") && case.fault != Fault::Kill {
+    if case.data == Data::PerVu("unique") && case.fault != Fault::Kill && !case.fault.breaks_link()
+    {
         let mut is_within = BTreeMap::new();
         for (_, path) in observed.log.iter().filter(|(_, path)| !path.starts_with("/signin/")) {
             let (begins, account) = (path.starts_with("/begin/"), path.rsplit('/').next());
@@ -418,6 +498,7 @@ fn check(seed: u64) -> Result<String, String> {
         let not_received = check_account(&case, &observed, account);
         check_causes(&case, &observed, account);
         check_verdict(&case, &observed, account, not_received);
+        check_peak(&case, &observed);
         check_data(&case, &observed);
     }));
     checked.map_err(|panic| {
@@ -437,7 +518,7 @@ fn check(seed: u64) -> Result<String, String> {
 
 #[test]
 fn account_verdict_and_accounts_agree_with_the_log_of_the_target() {
-    let seeds = std::env::var("HYPERSCALE_CASES").unwrap_or_else(|_| "0..12".to_owned());
+    let seeds = std::env::var("HYPERSCALE_CASES").unwrap_or_else(|_| "0..16".to_owned());
     let (from, to) = seeds.split_once("..").unwrap();
     let seeds = Mutex::new(from.parse::<u64>().unwrap()..to.parse().unwrap());
     let at_once =

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::{Control, Ended, Process, WITHIN, World, free_addresses, now, read_json, until};
+use crate::{Control, Ended, Link, Process, WITHIN, World, free_addresses, now, read_json, until};
 
 pub const LEASE: Duration = Duration::from_secs(3);
 const SETTINGS: [&str; 12] = [
@@ -43,9 +43,20 @@ impl<'a> SmallCluster<'a> {
     }
 
     pub fn add_worker(&mut self) {
+        self.add_worker_joining(&self.control.nodes.clone());
+    }
+
+    /// Adds a worker whose link the test can break.
+    pub fn add_linked_worker(&mut self) -> Link {
+        let link = Link::to(&self.control.nodes);
+        self.add_worker_joining(&link.address());
+        link
+    }
+
+    fn add_worker_joining(&mut self, address: &str) {
         let name = format!("w{}", self.workers.len());
         let words = [&["--cores", "1", "--name", &name, "--drain", "20s"][..], &SETTINGS].concat();
-        self.workers.push(self.world.worker_with(&self.control, &words));
+        self.workers.push(self.world.worker_joining(address, &words));
     }
 
     #[track_caller]

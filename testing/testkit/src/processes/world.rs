@@ -214,9 +214,14 @@ impl World {
 
     #[track_caller]
     pub fn worker_with(&self, control: &Control, more: &[&str]) -> Process {
+        self.worker_joining(&control.nodes, more)
+    }
+
+    #[track_caller]
+    pub fn worker_joining(&self, address: &str, more: &[&str]) -> Process {
         let certificates = self.path("data/development-certificates/worker");
         let mut command = self.command();
-        command.args(["worker", "--join", &control.nodes, "--certs"]).arg(certificates);
+        command.args(["worker", "--join", address, "--certs"]).arg(certificates);
         Process::start(command.args(more))
     }
 
