@@ -229,9 +229,9 @@ impl Command {
             }
             Self::Demo(demo) => block_on(demo::demo(demo)),
             Self::Serve(args) => block_on(serve::serve(args)),
-            Self::Gate(args) => block_on(serve::node(&args, &[Role::Gate])),
-            Self::Manager(args) => block_on(serve::node(&args, &[Role::Manager])),
-            Self::Worker(args) => block_on(serve::node(&args, &[Role::Worker])),
+            Self::Gate(args) => block_on(serve::node(args, &[Role::Gate])),
+            Self::Manager(args) => block_on(serve::node(args, &[Role::Manager])),
+            Self::Worker(args) => block_on(serve::node(args, &[Role::Worker])),
             Self::Cert(args) => cert::cert(args),
             Self::Submit(args) => block_on(submit::submit(args)),
             Self::Jobs(args) => block_on(jobs::jobs(args)),

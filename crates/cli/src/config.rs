@@ -204,12 +204,14 @@ pub(crate) fn parse(
     Ok(ParsedArgs { args, command: selected.full_name, effective, gate_warning })
 }
 
-/// Tells a worker which settings the user has chosen. It may learn the others from its manager.
+/// Tells a node which settings the user has chosen. It may learn the others when it joins.
 fn note_explicit_settings(command: &mut commands::Command, effective: &[EffectiveSetting]) {
     let explicit = effective.iter().filter(|value| value.origin != Origin::Default);
     let keys = explicit.map(|value| value.setting.key);
     match command {
-        commands::Command::Worker(args) => args.explicit_settings.extend(keys),
+        commands::Command::Gate(args)
+        | commands::Command::Manager(args)
+        | commands::Command::Worker(args) => args.explicit_settings.extend(keys),
         commands::Command::Serve(args) => args.node.explicit_settings.extend(keys),
         _ => {}
     }

@@ -1,19 +1,38 @@
 //! The gate and the job that the flags of a command name.
 
-use hyperscale_client::{Api, DEFAULT_GATE};
+use hyperscale_client::{Api, CONNECTED_GATE, DEFAULT_GATE};
 use hyperscale_model::JobId;
 use hyperscale_plan::RunSettings;
 use hyperscale_provision::kubernetes::forward_to_service;
 use hyperscale_runner::exit::{Exit, Failure};
 use hyperscale_runner::outputs::history;
 
+use crate::connection::{self, Connection};
 use crate::flags::gate::GateArgs;
 
 /// The Service that `--gate kubernetes://NAMESPACE` refers to.
 const DEFAULT_SERVICE: &str = "hyperscale-api";
 
-/// Creates a client for the gates that the flags name, or for the default gate.
-pub(crate) fn api(args: &GateArgs) -> Api {
+/// Creates a client for the gates that the flags name, or else for the cluster that this machine has
+/// connected to, or else for the default gate.
+pub(crate) fn api(args: &GateArgs) -> Result<Api, Failure> {
+    let is_named = args.gate == [CONNECTED_GATE];
+    if let Some(path) = connection::default_path().filter(|_| is_named || args.gate.is_empty())
+        && let Some(connection) = Connection::read(&path)?
+    {
+        let api = connection.api(Some(path), args.api_token.clone());
+        return Ok(api.reconnecting_for(args.reconnect_for));
+    }
+    if is_named {
+        return Err(Failure::invalid(
+            "this machine is not connected to a cluster; paste the command that `hyperscale cluster \
+             token create --client NAME` prints",
+        ));
+    }
+    Ok(api_of_flags(args))
+}
+
+fn api_of_flags(args: &GateArgs) -> Api {
     let default = [DEFAULT_GATE.to_owned()];
     let gates = if args.gate.is_empty() { &default[..] } else { &args.gate };
     let addresses: Vec<String> = gates
@@ -59,7 +78,7 @@ pub(crate) async fn resolve_job(job: &str, args: &GateArgs) -> Result<JobId, Fai
         return job_id(job);
     }
     let last =
-        if args.gate.is_empty() { history::last()? } else { history::last_at(&api(args)).await? };
+        if args.gate.is_empty() { history::last()? } else { history::last_at(&api(args)?).await? };
     last.ok_or_else(|| Failure::invalid("nothing has run there yet"))
 }
 
@@ -93,9 +112,9 @@ mod tests {
             api_token: None,
             reconnect_for: std::time::Duration::ZERO,
         };
-        assert_eq!(api(&args).as_flag(), "");
+        assert_eq!(api_of_flags(&args).as_flag(), "");
 
         args.gate.push(DEFAULT_GATE.to_owned());
-        assert_eq!(api(&args).as_flag(), " --gate 127.0.0.1:7780");
+        assert_eq!(api_of_flags(&args).as_flag(), " --gate 127.0.0.1:7780");
     }
 }

@@ -20,6 +20,7 @@
 
 mod commands;
 mod config;
+mod connection;
 mod console;
 mod debug;
 mod flags;

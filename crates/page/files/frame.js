@@ -155,6 +155,18 @@ function drawEnd(gate) {
   show("end", h("span.quiet.small", { id: "gate" }, gate), h("button.plain.quiet", { "aria-label": title, title, onclick: otherTheme }, "◐"));
 }
 
+/**
+ * Says above the page that its data may be outdated, for as long as the gate gives a reason.
+ * @param {string | null} reason
+ */
+export function showOutdated(reason) {
+  const text = reason && `This page may be outdated: ${reason}.`;
+  if (($("outdated")?.textContent ?? null) === text) return;
+
+  $("outdated")?.remove();
+  if (text) document.body.prepend(Object.assign(document.createElement("p"), { id: "outdated", role: "alert", textContent: text }));
+}
+
 /** Free cores, and trouble beside the link to the cluster. */
 export function drawHealth({ trouble, free }) {
   drawEnd(many(free, "core") + " free");

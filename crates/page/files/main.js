@@ -1,9 +1,10 @@
 // The entry of every page.
-import { frame, query, report, reportFailures, signIn } from "./frame.js";
+import { frame, query, report, reportFailures, showOutdated, signIn } from "./frame.js";
 import * as source from "./source.js";
 
 reportFailures();
 source.onSignIn(signIn(source));
+source.onOutdated?.(showOutdated);
 // `hyperscale run --open` gives the token behind the address, where no server and no log sees it.
 const [, token] = location.hash.match(/^#token=(.+)/) ?? [];
 if (token) {

@@ -8,8 +8,13 @@ let signIn = null,
 /** Has `ask` called when the gate wants a token. */
 export const onSignIn = ask => (signIn = ask);
 
+let tellOutdated = () => {};
+/** Has `tell` called after each read, with the reason why the gate's data may be outdated, or with null. */
+export const onOutdated = tell => (tellOutdated = tell);
+
 async function reach(path, options) {
   const answer = await fetch(`/api/v1/${path}`, options).catch(() => null);
+  if (answer?.ok && !options?.method) tellOutdated(answer.headers?.get("hyperscale-outdated") ?? null);
   if (answer?.ok) return answer;
   if (!answer) throw new Error("No response from the gate.");
   const { detail } = await answer.json().catch(() => ({})),

@@ -6,10 +6,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use axum::extract::{Request, State};
-use axum::http::StatusCode;
+use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
-use hyperscale_api::Problem;
+use hyperscale_api::{GATES_HEADER, OUTDATED_HEADER, Problem};
 use hyperscale_model::{ClientId, PriorityClass};
 use hyperscale_resilience::{Shed, ShedReason, Shedder};
 
@@ -24,8 +24,13 @@ pub(crate) async fn guard(
     mut request: Request,
     next: Next,
 ) -> Response {
+    let is_connected_client = Peer::is_at_port_for_nodes(&request);
     let response = match api.admit(operation, &mut request) {
-        Ok(_in_flight) => next.run(request).await,
+        Ok(_in_flight) => {
+            let mut response = next.run(request).await;
+            api.describe_cluster(operation, is_connected_client, response.headers_mut());
+            response
+        }
         Err(problem) => problem.into_response(),
     };
     api.shared.counts.count_response(Some(operation.id), response.status());
@@ -58,7 +63,7 @@ impl Api {
         if operation.is_limited {
             // All callers without a token have the same name, so their address tells them apart.
             // `needs` is the required access, which is `None` for a public operation.
-            let has_token = operation.needs.is_some() && !self.tokens.0.is_empty();
+            let has_token = operation.needs.is_some() && self.authenticator(request).needs_token();
             let key = if has_token {
                 RateLimitKey::Client(caller.client.clone())
             } else {
@@ -85,6 +90,29 @@ impl Api {
         Ok(in_flight)
     }
 
+    /// Tells a client that the data may be outdated, and which other gates it can ask.
+    fn describe_cluster(
+        &self,
+        operation: &Operation,
+        is_connected_client: bool,
+        headers: &mut HeaderMap,
+    ) {
+        if operation.needs.is_none() {
+            return;
+        }
+
+        // A change only succeeds with a majority of the gates.
+        if let Some(why) = self.gate.why_outdated().filter(|_| operation.method == "get") {
+            headers.insert(OUTDATED_HEADER, HeaderValue::from_static(why));
+        } else if is_connected_client {
+            let gates: Vec<String> =
+                self.gate.gate_addresses().iter().map(ToString::to_string).collect();
+            if let Ok(gates) = HeaderValue::try_from(gates.join(",")) {
+                headers.insert(GATES_HEADER, gates);
+            }
+        }
+    }
+
     /// Identifies the caller, and checks that it has the access that the operation needs.
     fn authorize(
         &self,
@@ -96,7 +124,7 @@ impl Api {
             return Ok(Caller { client: ClientId::from("anonymous"), access: Access::View });
         };
 
-        let caller = self.tokens.check(request.headers(), needed);
+        let caller = self.authenticator(request).check(request.headers(), needed);
         if caller.is_err() {
             // Failed attempts are rate-limited too, against token guessing.
             self.check_rate_limit(RateLimitKey::Address(address), "refused")?;

@@ -204,6 +204,14 @@ pub(crate) struct Peer {
     pub(crate) address: IpAddr,
     pub(crate) connection: Arc<Connection>,
     pub(crate) has_tls: bool,
+    /// The connection has arrived at the gate's `--listen` address.
+    pub(crate) is_port_for_nodes: bool,
+}
+
+impl Peer {
+    pub(crate) fn is_at_port_for_nodes(request: &axum::extract::Request) -> bool {
+        request.extensions().get::<Self>().is_some_and(|peer| peer.is_port_for_nodes)
+    }
 }
 
 #[cfg(test)]

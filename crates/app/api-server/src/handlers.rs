@@ -377,12 +377,13 @@ async fn node_in_body(request: Request, api: &Api) -> Result<NodeId, Problem> {
 /// Exchanges a token for the cookie with which the web UI authenticates.
 pub(crate) async fn login(State(api): State<Api>, request: Request) -> HandlerResult {
     let has_tls = request.extensions().get::<Peer>().is_some_and(|peer| peer.has_tls);
+    let authenticator = api.authenticator(&request);
     let Login { token } =
         body::read::<Login>(request, &api.shared.limits).await?.ok_or_else(|| {
             let message = "no token specified; set `token`";
             Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "bad-body", message)
         })?;
-    let cookie = api.tokens.login(&token)? + if has_tls { "; Secure" } else { "" };
+    let cookie = authenticator.login(&token)? + if has_tls { "; Secure" } else { "" };
     Ok((StatusCode::NO_CONTENT, [(header::SET_COOKIE, cookie)]).into_response())
 }
 

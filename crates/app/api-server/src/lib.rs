@@ -34,6 +34,7 @@ mod query;
 mod runs;
 mod server;
 mod submitted;
+mod token_handlers;
 mod tokens;
 mod updates;
 mod write_timeout;
@@ -54,6 +55,7 @@ use hyperscale_resilience::{Shedder, ShedderConfig};
 use tokio::net::TcpListener;
 
 use crate::body::Budget;
+use crate::connections::Peer;
 pub use crate::drafts::compiler::{COMPILE_DRAFT, CompiledDraft, DraftCompiler, compile_draft};
 pub use crate::limits::Limits;
 use crate::limits::RateLimiter;
@@ -63,6 +65,7 @@ use crate::operations::{OPERATIONS, methods_of};
 use crate::pages::page;
 use crate::server::ServerState;
 pub use crate::submitted::MigratedPlan;
+use crate::tokens::Authenticator;
 pub(crate) use crate::tokens::Caller;
 pub use crate::tokens::{Access, Token, Tokens};
 use crate::updates::PendingUpdates;
@@ -107,7 +110,7 @@ pub async fn serve(
     limits: Limits,
 ) -> std::io::Result<()> {
     let api = Api::new(gate, compiler, tokens, limits);
-    server::serve(listener, None, router(&api), Arc::clone(&api.shared)).await
+    server::serve(listener, None, Some(&api.gate), router(&api), Arc::clone(&api.shared)).await
 }
 
 /// Like [`serve`], over TLS. Reloads the certificate when its files change.
@@ -126,7 +129,7 @@ pub async fn serve_tls(
     let renewals = certificate.clone().reload_on_change(Arc::clone(gate.observer()));
     let api = Api::new(gate, compiler, tokens, limits);
     tokio::select! {
-        served = server::serve(listener, Some(certificate), router(&api), api.shared) => served,
+        served = server::serve(listener, Some(certificate), Some(&api.gate), router(&api), api.shared.clone()) => served,
         () = renewals => Ok(()),
     }
 }
@@ -146,6 +149,7 @@ pub async fn serve_metrics(
     let probes = probes::router(Arc::clone(&observer));
     let show = async move |headers: HeaderMap| {
         tokens
+            .alone()
             .check(&headers, Access::View)
             .map(|_caller| metrics_response(observer.prometheus_text()))
     };
@@ -153,7 +157,7 @@ pub async fn serve_metrics(
         let message = "unknown path; this address only serves /metrics, /livez, and /readyz";
         Problem::new(StatusCode::NOT_FOUND, "no-such-path", message)
     });
-    server::serve(listener, None, router, shared).await
+    server::serve(listener, None, None, router, shared).await
 }
 
 /// Serves only `/livez` and `/readyz`. The connection limit is separate and evicts idle
@@ -169,7 +173,7 @@ pub async fn serve_health(listener: TcpListener, observer: Arc<Observer>) -> std
         let message = "unknown path; this address only serves /livez and /readyz";
         Problem::new(StatusCode::NOT_FOUND, "no-such-path", message)
     });
-    server::serve(listener, None, router, shared).await
+    server::serve(listener, None, None, router, shared).await
 }
 
 /// A response in Prometheus' text format.
@@ -231,6 +235,14 @@ impl Api {
             budget: Budget::new(limits.all_body_bytes),
             pending_updates: Arc::default(),
             shared,
+        }
+    }
+
+    fn authenticator(&self, request: &Request) -> Authenticator<'_> {
+        Authenticator {
+            configured: &self.tokens,
+            gate: Some(&self.gate),
+            is_port_for_nodes: Peer::is_at_port_for_nodes(request),
         }
     }
 

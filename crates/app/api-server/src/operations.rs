@@ -5,7 +5,9 @@ use axum::routing::{MethodRouter, get, post};
 use hyperscale_model::PriorityClass;
 
 use crate::tokens::Access;
-use crate::{Api, backups, drafts, events, handlers, letters, openapi, probes, runs};
+use crate::{
+    Api, backups, drafts, events, handlers, letters, openapi, probes, runs, token_handlers,
+};
 
 /// An HTTP method at a path, with the rules for calling it.
 pub(crate) struct Operation {
@@ -492,6 +494,57 @@ pub(crate) const OPERATIONS: &[Operation] = &[
             text: "The request, after it has been committed. The cluster's status shows the progress.",
         },
         handler: || post(handlers::resize),
+    },
+    Operation {
+        id: "create_token",
+        method: "post",
+        path: "/api/v1/cluster/tokens",
+        needs: Some(Access::Admin),
+        is_limited: true,
+        class: PriorityClass::Control,
+        summary: "Create a token with which machines or a client join the cluster.",
+        query: &[],
+        body: Some("NewToken"),
+        response: Success {
+            status: 201,
+            content: Content::Json("CreatedToken"),
+            text: "The token, which cannot be shown again.",
+        },
+        handler: || post(token_handlers::create),
+    },
+    Operation {
+        id: "list_tokens",
+        method: "get",
+        path: "/api/v1/cluster/tokens",
+        needs: Some(Access::Admin),
+        is_limited: true,
+        class: PriorityClass::Progress,
+        summary: "List the tokens, without their secrets.",
+        query: &[],
+        body: None,
+        response: Success {
+            status: 200,
+            content: Content::List("TokenView"),
+            text: "Tokens, in the order of their expiry.",
+        },
+        handler: || get(token_handlers::list),
+    },
+    Operation {
+        id: "revoke_token",
+        method: "post",
+        path: "/api/v1/cluster/tokens/revoke",
+        needs: Some(Access::Admin),
+        is_limited: true,
+        class: PriorityClass::Control,
+        summary: "Revoke a token, and optionally lock out the machines that have joined with it.",
+        query: &[],
+        body: Some("TokenRevocation"),
+        response: Success {
+            status: 200,
+            content: Content::Json("TokenView"),
+            text: "The token, after its revocation has been committed.",
+        },
+        handler: || post(token_handlers::revoke),
     },
     Operation {
         id: "backup_history",

@@ -22,7 +22,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyperscale_api::Problem;
-use hyperscale_node::{ApiCertificate, Component, Observer};
+use hyperscale_node::{ApiCertificate, ClientConnection, Component, GateHandle, Observer};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
@@ -55,6 +55,14 @@ const NEEDS_TLS: &[u8] = b"HTTP/1.1 400 Bad Request\r\n\
 trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+
+/// A new connection.
+enum Arrival {
+    /// It has arrived at the server's own address, and needs a handshake if there is a certificate.
+    Direct(TcpStream, Option<ApiCertificate>),
+    /// It has arrived at the gate's port for nodes, where its handshake has run.
+    HandedOver(Box<ClientConnection>),
+}
 
 /// A response body that keeps its connection busy until it is sent.
 struct BusyBody {
@@ -116,6 +124,7 @@ impl Drop for GaugeGuard<'_> {
 pub(crate) async fn serve(
     listener: TcpListener,
     tls: Option<ApiCertificate>,
+    gate: Option<&GateHandle>,
     router: Router,
     shared: Arc<ServerState>,
 ) -> io::Result<()> {
@@ -123,9 +132,13 @@ pub(crate) async fn serve(
     let mut running = JoinSet::new();
 
     loop {
-        let (stream, from) = tokio::select! {
+        let (arrival, from) = tokio::select! {
+            Some(client) = async { Some(gate?.accept_client().await) } => {
+                let from = client.from;
+                (Arrival::HandedOver(Box::new(client)), from)
+            }
             accepted = listener.accept() => match accepted {
-                Ok(accepted) => accepted,
+                Ok((stream, from)) => (Arrival::Direct(stream, tls.clone()), from),
                 Err(error) => {
                     // Most likely out of file descriptors; wait for connections to end.
                     if let Some(held_back) = shared.observer.record_error(Component::Web, "accept", "") {
@@ -149,7 +162,7 @@ pub(crate) async fn serve(
             shared.counts.connections_refused.fetch_add(1, Ordering::Relaxed);
             // The server spends no time on an excess connection: it neither waits until it can
             // write, nor runs the handshake that a response over TLS would need.
-            if tls.is_none()
+            if let Arrival::Direct(stream, None) = arrival
                 && let Err(error) = stream.try_write(TOO_MANY_CONNECTIONS)
             {
                 tracing::debug!(%from, %error, "excess connection already closed");
@@ -162,35 +175,39 @@ pub(crate) async fn serve(
 
         let router = router.clone();
         let shared = Arc::clone(&shared);
-        let tls = tls.clone();
-        running.spawn(async move {
-            serve_connection(stream, tls, from, connection, router, &shared).await
-        });
+        running.spawn(
+            async move { serve_connection(arrival, from, connection, router, &shared).await },
+        );
     }
 }
 
 /// Serves a connection until it ends, its first request is overdue, or it is evicted while idle.
 async fn serve_connection(
-    stream: TcpStream,
-    tls: Option<ApiCertificate>,
+    arrival: Arrival,
     from: SocketAddr,
     connection: Arc<Connection>,
     router: Router,
     shared: &ServerState,
 ) {
     let _guard = GaugeGuard::new(&shared.counts.connections);
-    if let Err(error) = stream.set_nodelay(true) {
+    if let Arrival::Direct(stream, _) = &arrival
+        && let Err(error) = stream.set_nodelay(true)
+    {
         tracing::debug!(%from, %error, "client already disconnected");
         return;
     }
 
     // Each request carries this, for rate limits, connection slots, and the login cookie's `Secure`
     // attribute.
-    let peer =
-        Peer { address: from.ip(), connection: Arc::clone(&connection), has_tls: tls.is_some() };
+    let peer = Peer {
+        address: from.ip(),
+        connection: Arc::clone(&connection),
+        has_tls: !matches!(arrival, Arrival::Direct(_, None)),
+        is_port_for_nodes: matches!(arrival, Arrival::HandedOver(_)),
+    };
     // The TLS handshake counts towards the time for the first request.
     tokio::select! {
-        served = serve_http(stream, tls.as_ref(), peer, router, &shared.limits) => {
+        served = serve_http(arrival, peer, router, &shared.limits) => {
             if let Err(failure) = served {
                 log_failure(failure, from, &shared.observer);
             }
@@ -212,19 +229,23 @@ enum ConnectionFailure {
 
 /// Runs the TLS handshake if there is a certificate, and then serves HTTP/1 requests.
 async fn serve_http(
-    stream: TcpStream,
-    tls: Option<&ApiCertificate>,
+    arrival: Arrival,
     peer: Peer,
     router: Router,
     limits: &Limits,
 ) -> Result<(), ConnectionFailure> {
-    let stream: Box<dyn Stream> = match tls {
-        Some(tls) => match accept_tls(stream, tls, limits.stall_time).await {
-            Ok(Some(stream)) => stream,
-            Ok(None) => return Ok(()),
-            Err(error) => return Err(ConnectionFailure::Tls(error)),
-        },
-        None => Box::new(WriteTimeout::new(stream, limits.stall_time)),
+    let stream: Box<dyn Stream> = match arrival {
+        Arrival::Direct(stream, Some(tls)) => {
+            match accept_tls(stream, &tls, limits.stall_time).await {
+                Ok(Some(stream)) => stream,
+                Ok(None) => return Ok(()),
+                Err(error) => return Err(ConnectionFailure::Tls(error)),
+            }
+        }
+        Arrival::Direct(stream, None) => Box::new(WriteTimeout::new(stream, limits.stall_time)),
+        Arrival::HandedOver(client) => {
+            Box::new(WriteTimeout::new(client.stream, limits.stall_time))
+        }
     };
 
     let service = service_fn(move |request| serve_request(request, peer.clone(), router.clone()));

@@ -96,8 +96,13 @@ impl TestServer {
     async fn serving(node: Node, api: Api) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let task =
-            tokio::spawn(server::serve(listener, None, router(&api), Arc::clone(&api.shared)));
+        let task = tokio::spawn(server::serve(
+            listener,
+            None,
+            None,
+            router(&api),
+            Arc::clone(&api.shared),
+        ));
         Self { address, api, _node: node, task }
     }
 
@@ -296,7 +301,7 @@ fn api_03_schemas_describe_what_the_types_write() {
     let causes = [
         FailureCause::Threshold { expression: "failed < 1%".to_owned() },
         FailureCause::Placement { reasons: vec!["no cores".to_owned()] },
-        FailureCause::Poison { workers: 3 },
+        FailureCause::Poison { workers: 3, evidence: Vec::new() },
         FailureCause::Test { message: "stop".to_owned(), abort: None },
         FailureCause::Context { name: "token".to_owned() },
         FailureCause::Lost { message: "gone".to_owned() },
@@ -723,6 +728,9 @@ async fn sec_02_each_operation_requires_its_role() {
         ("get_cluster", [false, true, true, true]),
         ("remove_node", [false, false, false, true]),
         ("resize_cluster", [false, false, false, true]),
+        ("create_token", [false, false, false, true]),
+        ("list_tokens", [false, false, false, true]),
+        ("revoke_token", [false, false, false, true]),
         ("backup_history", [false, false, false, true]),
         ("restore_history", [false, false, false, true]),
         ("drain_node", [false, false, false, true]),

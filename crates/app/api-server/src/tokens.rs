@@ -6,19 +6,11 @@ use axum::http::uri::Authority;
 use axum::http::{HeaderMap, StatusCode, header};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+pub use hyperscale_api::Access;
 use hyperscale_api::Problem;
+use hyperscale_gate::state::{JoinRefusal, TokenGrant};
 use hyperscale_model::ClientId;
-
-/// The access level of a token; each includes the lower ones.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Access {
-    /// Read-only access.
-    View,
-    /// Also submit and control jobs.
-    Run,
-    /// Also manage the cluster and the jobs of other clients.
-    Admin,
-}
+use hyperscale_node::GateHandle;
 
 /// A bearer token (RFC 6750).
 #[derive(Clone)]
@@ -60,10 +52,31 @@ impl Tokens {
         found
     }
 
+    /// The rules for a server without a gate, which knows only these tokens.
+    pub(crate) const fn alone(&self) -> Authenticator<'_> {
+        Authenticator { configured: self, gate: None, is_port_for_nodes: false }
+    }
+}
+
+/// Decides who has sent a request.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Authenticator<'a> {
+    pub(crate) configured: &'a Tokens,
+    /// Knows the tokens in the gates' ledger.
+    pub(crate) gate: Option<&'a GateHandle>,
+    /// The request has arrived at a port that other machines can reach.
+    pub(crate) is_port_for_nodes: bool,
+}
+
+impl Authenticator<'_> {
+    pub(crate) const fn needs_token(self) -> bool {
+        self.is_port_for_nodes || !self.configured.0.is_empty()
+    }
+
     /// The cookie for a web page that signs in with a token.
-    pub(crate) fn login(&self, given: &str) -> Result<String, Problem> {
-        if !self.0.is_empty() && self.find(given).is_none() {
-            return Err(Problem::new(StatusCode::UNAUTHORIZED, "bad-token", "unknown token"));
+    pub(crate) fn login(self, given: &str) -> Result<String, Problem> {
+        if self.needs_token() {
+            self.holder_of(given)?;
         }
         let value = URL_SAFE_NO_PAD.encode(given);
         Ok(format!("{COOKIE}={value}; Path=/; HttpOnly; SameSite=Strict; Max-Age={COOKIE_SECONDS}"))
@@ -71,8 +84,8 @@ impl Tokens {
 
     /// Authenticates a request, and checks that it has the `needed` access. Rate limits and the
     /// ownership of jobs use the returned client.
-    pub(crate) fn check(&self, headers: &HeaderMap, needed: Access) -> Result<Caller, Problem> {
-        if self.0.is_empty() {
+    pub(crate) fn check(self, headers: &HeaderMap, needed: Access) -> Result<Caller, Problem> {
+        if !self.needs_token() {
             check_origin(headers)?;
             return Ok(Caller { client: ClientId::from("anonymous"), access: Access::Admin });
         }
@@ -87,17 +100,38 @@ impl Tokens {
             return Err(Problem::new(StatusCode::UNAUTHORIZED, "no-token", message));
         };
 
-        match self.find(&given) {
-            None => Err(Problem::new(StatusCode::UNAUTHORIZED, "bad-token", "unknown token")),
-            Some(token) if token.access < needed => {
-                let message = format!(
-                    "the token of `{}` does not allow this operation",
-                    token.client.as_str()
-                );
-                Err(Problem::new(StatusCode::FORBIDDEN, "forbidden", &message))
-            }
-            Some(token) => Ok(Caller { client: token.client.clone(), access: token.access }),
+        let caller = self.holder_of(&given)?;
+        if caller.access < needed {
+            let message = format!("the token of `{}` does not allow this operation", caller.client);
+            return Err(Problem::new(StatusCode::FORBIDDEN, "forbidden", &message));
         }
+        Ok(caller)
+    }
+
+    fn holder_of(self, given: &str) -> Result<Caller, Problem> {
+        if let Some(token) = self.configured.find(given) {
+            return Ok(Caller { client: token.client.clone(), access: token.access });
+        }
+
+        let message = match self.gate.and_then(|gate| gate.check_token(given)) {
+            Some(Ok(TokenGrant::Client { client, access })) => {
+                return Ok(Caller { client, access });
+            }
+            Some(Ok(TokenGrant::Machine { .. }) | Err(JoinRefusal::Used(_))) => {
+                "this is a join token for machines; `hyperscale cluster token create --client NAME` \
+                 creates one for the API"
+            }
+            Some(Err(JoinRefusal::Expired)) => "the token has expired; ask for a new one",
+            Some(Err(JoinRefusal::Revoked)) => "the token was revoked; ask for a new one",
+            // The other gates may know the token.
+            Some(Err(_)) if let Some(why) = self.gate.and_then(GateHandle::why_outdated) => {
+                return Err(
+                    Problem::new(StatusCode::SERVICE_UNAVAILABLE, "not-ready", why).retry_after(1)
+                );
+            }
+            Some(Err(_)) | None => "unknown token",
+        };
+        Err(Problem::new(StatusCode::UNAUTHORIZED, "bad-token", message))
     }
 }
 
@@ -199,7 +233,7 @@ mod tests {
         let tokens = Tokens(vec![token("eve", Access::View), token("ann", Access::Run)]);
 
         let status = |given: &str, needed| {
-            let checked = tokens.check(&headers(header::AUTHORIZATION, given), needed);
+            let checked = tokens.alone().check(&headers(header::AUTHORIZATION, given), needed);
             checked.map(|caller| caller.client).map_err(|problem| problem.status)
         };
 
@@ -210,28 +244,28 @@ mod tests {
         assert_eq!(status("Bearer ann-secret", Access::Admin), Err(403));
         assert_eq!(status("Bearer ann-secre", Access::View), Err(401));
         assert_eq!(status("Basic ann-secret", Access::View), Err(401));
-        assert_eq!(tokens.check(&HeaderMap::new(), Access::View).unwrap_err().status, 401);
+        assert_eq!(tokens.alone().check(&HeaderMap::new(), Access::View).unwrap_err().status, 401);
     }
 
     #[test]
     fn a_page_signs_in_and_no_other_page_can_use_that() {
         let tokens = Tokens(vec![token("ann", Access::Run)]);
 
-        let cookie = tokens.login("ann-secret").unwrap();
+        let cookie = tokens.alone().login("ann-secret").unwrap();
 
         assert!(cookie.contains("HttpOnly") && cookie.contains("SameSite=Strict"), "{cookie}");
-        assert_eq!(tokens.login("ann-secre").unwrap_err().status, 401);
+        assert_eq!(tokens.alone().login("ann-secre").unwrap_err().status, 401);
         let mut headers =
             headers(header::COOKIE, &format!("a=b; {}", cookie.split(';').next().unwrap()));
         headers.insert(header::HOST, "gate:7780".parse().unwrap());
-        assert!(tokens.check(&headers, Access::Run).is_ok());
+        assert!(tokens.alone().check(&headers, Access::Run).is_ok());
         headers.insert(header::ORIGIN, "http://gate:7780".parse().unwrap());
-        assert!(tokens.check(&headers, Access::Run).is_ok());
+        assert!(tokens.alone().check(&headers, Access::Run).is_ok());
         headers.insert(header::ORIGIN, "http://evil.example".parse().unwrap());
-        assert_eq!(tokens.check(&headers, Access::Run).unwrap_err().kind, "foreign-origin");
+        assert_eq!(tokens.alone().check(&headers, Access::Run).unwrap_err().kind, "foreign-origin");
         headers.remove(header::ORIGIN);
         headers.insert(header::COOKIE, "hyperscale_token=%%".parse().unwrap());
-        assert_eq!(tokens.check(&headers, Access::Run).unwrap_err().kind, "bad-token");
+        assert_eq!(tokens.alone().check(&headers, Access::Run).unwrap_err().kind, "bad-token");
     }
 
     #[test]
@@ -256,9 +290,10 @@ mod tests {
                 headers.insert(header::ORIGIN, origin.parse().unwrap());
             }
 
-            let open = Tokens::default().check(&headers, Access::Admin);
+            let open = Tokens::default().alone().check(&headers, Access::Admin);
             headers.insert(header::AUTHORIZATION, "Bearer ann-secret".parse().unwrap());
-            let guarded = Tokens(vec![token("ann", Access::Run)]).check(&headers, Access::Run);
+            let guarded =
+                Tokens(vec![token("ann", Access::Run)]).alone().check(&headers, Access::Run);
 
             let refusal = open.map(|_| ()).map_err(|problem| problem.kind);
             let expected = if is_served { Ok(()) } else { Err("foreign-origin".to_owned()) };

@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
 use hyper::{Method, Request, Response, StatusCode};
-use hyperscale_api::{Directive, JobView, Note, Problem};
+use hyperscale_api::{
+    Directive, GATE_DNS_NAME, GATES_HEADER, JobView, Note, OUTDATED_HEADER, Problem,
+};
 use hyperscale_model::JobId;
 use hyperscale_net::tls_files::TlsFile;
 use hyperscale_net::{Stream, control};
@@ -19,6 +21,7 @@ use hyperscale_results::{ClientVerdict, JobResult};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
+use tokio::task::JoinSet;
 
 use crate::cause::{USE_API_ADDRESS, UnreachableCause, parse_address};
 use crate::error::{ApiError, parse_json};
@@ -46,9 +49,13 @@ const RESPONSE_WAIT: Duration = Duration::from_secs(90);
 /// Uploads get more time, which is enough at this many bytes per second.
 const UPLOAD_RATE_MIN: u64 = 8 << 10;
 
+/// A machine that is switched off never refuses a connection, so the next gate is tried after this
+/// time, while the first attempt continues.
+const NEXT_GATE_AFTER: Duration = Duration::from_millis(250);
+
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
 
-/// The start of the tokens with which workers join, which are easily mistaken for API tokens.
+/// The start of the tokens that a cluster creates, for machines as well as for clients.
 const JOIN_TOKEN_PREFIX: &str = "hsj1_";
 
 /// A client for one or several gates of a cluster, each of which can serve every request.
@@ -67,6 +74,28 @@ pub struct Api {
     reconnect_for: Duration,
     /// The local ends of the addresses that are port forwards.
     tunnels: BTreeMap<String, Tunnel>,
+    connected: Option<Arc<dyn ConnectedCluster>>,
+    /// The user has been told that a gate's data is outdated.
+    has_warned: Arc<AtomicBool>,
+}
+
+/// A cluster whose gates serve this client on their ports for nodes.
+pub trait ConnectedCluster: std::fmt::Debug + Send + Sync {
+    /// The certificate of the cluster's CA, in PEM.
+    fn ca(&self) -> &str;
+
+    /// Receives the current addresses of the gates, with each response.
+    fn on_gates(&self, addresses: &[&str]);
+}
+
+/// The value of `--gate` for the cluster that this machine has connected to.
+pub const CONNECTED_GATE: &str = "connected";
+
+/// An open connection to a gate.
+struct GateConnection {
+    /// The gate's address, or the local end of its port forward.
+    address: String,
+    stream: Stream,
 }
 
 /// A port forward that leads to a gate.
@@ -100,6 +129,8 @@ impl Api {
             is_chosen_by_user: false,
             reconnect_for: RECONNECT_FOR,
             tunnels: BTreeMap::new(),
+            connected: None,
+            has_warned: Arc::default(),
         }
     }
 
@@ -147,6 +178,12 @@ impl Api {
         Self { authority, ..self }
     }
 
+    /// Trusts only the gates of this cluster, at whichever addresses they are reached.
+    #[must_use]
+    pub fn connected_to(self, cluster: Arc<dyn ConnectedCluster>) -> Self {
+        Self { connected: Some(cluster), ..self }
+    }
+
     /// Makes suggested commands name the gate, even if it has the default address.
     #[must_use]
     pub fn chosen_by_user(self) -> Self {
@@ -161,6 +198,10 @@ impl Api {
 
     /// The flags that select these gates, for suggested commands; empty if the gate is implied.
     pub fn as_flag(&self) -> String {
+        if self.connected.is_some() {
+            return format!(" --gate {CONNECTED_GATE}");
+        }
+
         let gates = self.addresses.join(",");
         let authority =
             self.authority.as_ref().map(|path| format!(" --gate-ca {}", path.display()));
@@ -208,9 +249,9 @@ impl Api {
         }
     }
 
-    /// Tries the gates in turn until one responds without a transient error. An error is transient
-    /// if the request may succeed later or at another gate, as after a failed connection. The next
-    /// request starts with the gate that responded.
+    /// Tries the gates in turn until one responds with current data, and without a transient error.
+    /// An error is transient if the request may succeed later or at another gate, as after a failed
+    /// connection. The next request starts with the gate that responded.
     async fn send_with_failover(
         &self,
         method: &Method,
@@ -218,24 +259,77 @@ impl Api {
         last_event: Option<u64>,
         body: &Bytes,
     ) -> Result<Response<Incoming>, ApiError> {
-        let mut failure = None;
-        for _ in &self.addresses {
-            let index = self.current.load(Ordering::Relaxed) % self.addresses.len();
-            let address = &self.addresses[index];
-            let sending = self.send_once(address, method.clone(), path, last_event, body.clone());
-            match sending.await {
-                Err(error) if error.is_transient() && self.addresses.len() > 1 => {
-                    tracing::debug!(%address, path, %error, "asking another gate");
-                    self.current.store(index + 1, Ordering::Relaxed);
+        let count = self.addresses.len();
+        let first = self.current.load(Ordering::Relaxed);
+        let mut untried: Vec<usize> = (first..first + count).map(|index| index % count).collect();
+        let mut failure: Option<ApiError> = None;
+        let mut outdated = None;
+
+        while let Some((index, connection)) = self.connect_to_any(&untried).await {
+            untried.retain(|other| *other != index);
+            let outcome = match connection {
+                Ok(connection) => {
+                    self.exchange(connection, method.clone(), path, last_event, body.clone()).await
+                }
+                Err(error) => Err(error),
+            };
+
+            match outcome {
+                Ok(response) if response.headers().contains_key(OUTDATED_HEADER) => {
+                    outdated = Some(response);
+                }
+                Err(error) if error.is_transient() => {
+                    tracing::debug!(address = self.addresses[index], path, %error, "gate failed");
                     // An error with `Retry-After` is more useful than that of an unreachable gate.
-                    if failure.as_ref().is_none_or(|known: &ApiError| !known.has_retry_after()) {
+                    if failure.as_ref().is_none_or(|known| !known.has_retry_after()) {
                         failure = Some(error);
                     }
                 }
-                result => return result,
+                outcome => {
+                    self.current.store(index, Ordering::Relaxed);
+                    return outcome;
+                }
             }
         }
+
+        if let Some(response) = outdated {
+            self.warn_of_outdated(&response);
+            return Ok(response);
+        }
         Err(failure.unwrap_or_else(|| ApiError::Unreadable("no gate was named".to_owned())))
+    }
+
+    /// Returns the first attempt to connect that ends, with the index of its gate. The attempts start
+    /// in the order of `gates`, each a moment after the one before.
+    async fn connect_to_any(
+        &self,
+        gates: &[usize],
+    ) -> Option<(usize, Result<GateConnection, ApiError>)> {
+        if let [only] = *gates {
+            return Some((only, self.connect(only).await));
+        }
+
+        let mut attempts = JoinSet::new();
+        for (&index, position) in gates.iter().zip(0..) {
+            let api = self.clone();
+            attempts.spawn(async move {
+                if position > 0 {
+                    tokio::time::sleep(NEXT_GATE_AFTER * position).await;
+                }
+                (index, api.connect(index).await)
+            });
+        }
+        let ended = attempts.join_next().await?;
+        Some(ended.unwrap_or_else(|error| (gates[0], Err(ApiError::Unreadable(error.to_string())))))
+    }
+
+    fn warn_of_outdated(&self, response: &Response<Incoming>) {
+        if let Some(why) = response.headers().get(OUTDATED_HEADER)
+            && !self.has_warned.swap(true, Ordering::Relaxed)
+        {
+            let why = String::from_utf8_lossy(why.as_bytes());
+            tracing::warn!(%why, "the gate's data may be outdated");
+        }
     }
 
     /// Sends JSON to the gate that responded last, without failover or retries.
@@ -247,8 +341,8 @@ impl Api {
         let index = self.current.load(Ordering::Relaxed).checked_rem(self.addresses.len());
         let index = index.ok_or_else(|| ApiError::Unreadable("no gate was named".to_owned()))?;
 
-        let response =
-            self.send_once(&self.addresses[index], Method::POST, path, None, body).await?;
+        let connection = self.connect(index).await?;
+        let response = self.exchange(connection, Method::POST, path, None, body).await?;
         parse_json(&read_body(response).await?)
     }
 
@@ -261,18 +355,16 @@ impl Api {
         self.addresses.len()
     }
 
-    /// Sends a request to one gate, on a new connection. Any status other than 2xx is an error.
-    async fn send_once(
+    /// Sends a request to one gate. Any status other than 2xx is an error.
+    async fn exchange(
         &self,
-        address: &str,
+        GateConnection { address, stream }: GateConnection,
         method: Method,
         path: &str,
         last_event: Option<u64>,
         body: Bytes,
     ) -> Result<Response<Incoming>, ApiError> {
-        let address = &self.resolve(address).await?;
-        let host = address.strip_prefix("https://").unwrap_or(address);
-        let stream = self.connect(address).await?;
+        let host = address.strip_prefix("https://").unwrap_or(&address);
         let wait = RESPONSE_WAIT + Duration::from_secs(body.len() as u64 / UPLOAD_RATE_MIN);
 
         let mut request = Request::builder()
@@ -292,7 +384,14 @@ impl Api {
         let response = tokio::time::timeout(wait, control::send(stream, request))
             .await
             .map_err(|_elapsed| ApiError::NoResponse(wait))?
-            .map_err(|error| ApiError::of_exchange(address, error))?;
+            .map_err(|error| ApiError::of_exchange(&address, error))?;
+        if let Some(cluster) = &self.connected
+            && let Some(Ok(gates)) =
+                response.headers().get(GATES_HEADER).map(|gates| gates.to_str())
+            && !gates.is_empty()
+        {
+            cluster.on_gates(&gates.split(',').collect::<Vec<_>>());
+        }
         if response.status().is_success() {
             return Ok(response);
         }
@@ -300,30 +399,39 @@ impl Api {
         let mut problem = read_problem(response).await?;
         let has_join_token =
             self.token.as_ref().is_some_and(|token| token.starts_with(JOIN_TOKEN_PREFIX));
-        if has_join_token && problem.status == StatusCode::UNAUTHORIZED.as_u16() {
+        if has_join_token && problem.detail.ends_with("unknown token") {
             problem.detail.push_str(
-                "; this is a join token, which only works with `hyperscale worker --join-token`; \
-                 set HYPERSCALE_TOKEN to an API token from the gate's --token",
+                "; if this is a join token, pass it to a node's --join-token, and set HYPERSCALE_TOKEN \
+                 to a token from `hyperscale cluster token create --client NAME`",
             );
         }
         Err(ApiError::Refused(problem))
     }
 
-    async fn connect(&self, address: &str) -> Result<Stream, ApiError> {
-        let unreachable = |source| ApiError::Unreachable { address: address.to_owned(), source };
-        let origin = parse_address(address).map_err(unreachable)?;
-        let ca = match &self.authority {
-            Some(path) if origin.is_tls => Some(read_authority(path)?),
-            _ => None,
-        };
-        let tls = Tls { ca, ..Tls::default() };
+    async fn connect(&self, gate: usize) -> Result<GateConnection, ApiError> {
+        let address = self.resolve(&self.addresses[gate]).await?;
+        let unreachable = |source| ApiError::Unreachable { address: address.clone(), source };
+        let origin = parse_address(&address).map_err(unreachable)?;
+
+        let mut tls = Tls::default();
+        if let Some(cluster) = &self.connected {
+            tls.ca = Some(cluster.ca().to_owned());
+            tls.server_name = Some(GATE_DNS_NAME.to_owned());
+        } else if let Some(path) = self.authority.as_ref().filter(|_| origin.is_tls) {
+            tls.ca = Some(read_authority(path)?);
+        }
 
         let failure = match control::connect(&origin, &tls).await {
-            Ok(stream) => return Ok(stream),
+            Ok(stream) => return Ok(GateConnection { address, stream }),
             Err(failure) => failure,
         };
         let is_implied = address == DEFAULT_GATE && !self.is_chosen_by_user;
-        Err(unreachable(UnreachableCause::of_failure(failure, &origin, is_implied).await))
+        let cause = UnreachableCause::of_failure(failure, &origin, is_implied).await;
+        Err(unreachable(if self.connected.is_some() {
+            cause.for_connected_cluster()
+        } else {
+            cause
+        }))
     }
 
     /// Reads a path below `/api/v1`.

@@ -66,6 +66,19 @@ pub enum UnreachableCause {
 }
 
 impl UnreachableCause {
+    /// Replaces advice about flags that a client of a connected cluster does not use.
+    pub(crate) fn for_connected_cluster(self) -> Self {
+        match self {
+            Self::NotListeningRemotely { .. } => Self::NotListening,
+            Self::NodePort | Self::UnknownCa => Self::Other(
+                "this is no longer a gate of the connected cluster; run `hyperscale cluster connect` \
+                 again, with a new token"
+                    .to_owned(),
+            ),
+            cause => cause,
+        }
+    }
+
     /// Explains why no connection to `origin` was opened. `is_implied` means that the user has not
     /// named this gate.
     pub(crate) async fn of_failure(failure: Failure, origin: &Origin, is_implied: bool) -> Self {

@@ -16,7 +16,7 @@ mod resubmit;
 mod runs;
 mod submit;
 
-pub use api::{Api, DEFAULT_GATE, Tunnel, TunnelState};
+pub use api::{Api, CONNECTED_GATE, ConnectedCluster, DEFAULT_GATE, Tunnel, TunnelState};
 pub use cause::UnreachableCause;
 pub use error::ApiError;
 pub use events::{Events, StreamItem};

@@ -50,7 +50,7 @@ fn mark_locally(job: JobId) -> Result<Option<String>, Failure> {
 
 /// Makes a run the baseline of its test in a cluster, and returns the test's name.
 async fn mark_at_gate(job: JobId, gate: &GateArgs) -> Result<String, Failure> {
-    let api = gate::api(gate);
+    let api = gate::api(gate)?;
     let path = format!("/jobs/{job}/baseline");
     let run: Run =
         api.post(&path, &serde_json::json!({})).await.map_err(|error| api_failure(&error))?;

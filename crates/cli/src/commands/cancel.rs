@@ -29,7 +29,7 @@ pub(crate) struct CancelArgs {
 pub(crate) async fn cancel(args: CancelArgs) -> Result<Exit, Failure> {
     let path = format!("/jobs/{}/cancel", gate::job_id(&args.job)?);
     let cancellation = Cancellation { workflow: args.workflow, now: args.now };
-    let job: JobView = gate::api(&args.list.gate)
+    let job: JobView = gate::api(&args.list.gate)?
         .post(&path, &cancellation)
         .await
         .map_err(|error| api_failure(&error))?;

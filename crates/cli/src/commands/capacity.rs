@@ -229,7 +229,7 @@ pub(crate) async fn capacity(mut args: Box<CapacityArgs>) -> Result<Exit, Failur
 
     let options = RunOptions::new(&outs, args.outputs.view(), baseline);
     if uses_gate {
-        return Box::pin(searcher.run_at_gate(&gate::api(&args.gate), options)).await;
+        return Box::pin(searcher.run_at_gate(&gate::api(&args.gate)?, options)).await;
     }
     if matches!(location, RunLocation::Local { .. }) && !args.force {
         // This probes the target from this machine, and fails if it does not respond.

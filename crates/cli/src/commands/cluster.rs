@@ -3,12 +3,14 @@
 mod add;
 mod autoscale;
 mod backup;
+mod connect;
 mod drain;
 mod keys;
 mod remove;
 mod resize;
 mod restore;
 mod status;
+mod token;
 mod voters;
 
 use std::time::Duration;
@@ -37,6 +39,13 @@ pub(crate) enum ClusterCommand {
 pub(crate) enum RemoteCommand {
     /// Show the gates and datacenters, and whether they have a quorum
     Status(ListArgs),
+    /// Create, list, and revoke the tokens with which machines and clients join
+    #[command(subcommand)]
+    Token(token::TokenCommand),
+    /// Store the gates' addresses, the CA, and a token, so that later commands need no flags
+    Connect(connect::ConnectArgs),
+    /// Forget what `cluster connect` has stored
+    Disconnect,
     /// Promote spare gates or managers to voting members
     Add(add::AddArgs),
     /// Permanently remove a gate or manager; a spare replaces it, if there is one
@@ -57,6 +66,9 @@ impl RemoteCommand {
     pub(crate) async fn run(self) -> Result<Exit, Failure> {
         match self {
             Self::Status(args) => status::status(args).await,
+            Self::Token(command) => token::run(command).await,
+            Self::Connect(args) => connect::connect(args).await,
+            Self::Disconnect => connect::disconnect(),
             Self::Add(args) => add::add(args).await,
             Self::Remove(args) => remove::remove(args).await,
             Self::Resize(args) => resize::resize(args).await,

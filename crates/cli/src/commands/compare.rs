@@ -163,7 +163,7 @@ async fn compare_with_recent_runs(
     let after = stored.as_compared_run();
 
     let local = history::with_run(after.summary().job)?;
-    let api = gate::api(&args.gate);
+    let api = gate::api(&args.gate)?;
     let source = local.as_ref().map_or(RunSource::Gate(&api), RunSource::Local);
     let comparison = source.compare(count, after, args.tolerance).await?;
     comparison.ok_or_else(|| Failure::new(Exit::Inconclusive, NO_EARLIER_RUN.to_owned()))
@@ -209,7 +209,7 @@ async fn load_run(argument: &str, gate: &GateArgs) -> Result<StoredRun, Failure>
     let job = gate::resolve_job(argument, gate).await?;
     let result = match history::result(job)? {
         Some(result) => result,
-        None => gate::api(gate).results(job).await.map_err(|error| api_failure(&error))?,
+        None => gate::api(gate)?.results(job).await.map_err(|error| api_failure(&error))?,
     };
     Ok(StoredRun::Result(result.into()))
 }
@@ -232,7 +232,7 @@ async fn compare_in_history(
             .compare(before, after, args.tolerance)
             .map_err(|error| history::unreadable(&error)),
         None => {
-            let compared = gate::api(&args.gate).compare(before, after, args.tolerance).await;
+            let compared = gate::api(&args.gate)?.compare(before, after, args.tolerance).await;
             compared.map_err(|error| api_failure(&error))
         }
     }
@@ -266,7 +266,7 @@ async fn explain_missing_baseline(after: &str, gate: &GateArgs) -> Result<String
     lines.push(format!(
         "to compare anyway, specify both job IDs: hyperscale compare {} {job}{}",
         latest.job,
-        gate::api(gate).as_flag()
+        gate::api(gate)?.as_flag()
     ));
     Ok(lines.join("\n  "))
 }
@@ -275,7 +275,7 @@ async fn explain_missing_baseline(after: &str, gate: &GateArgs) -> Result<String
 async fn list_runs(job: JobId, query: &Query, gate: &GateArgs) -> Result<Page, Failure> {
     match history::with_run(job)? {
         Some(history) => history.list(query).map_err(|error| history::unreadable(&error)),
-        None => gate::api(gate).history(query).await.map_err(|error| api_failure(&error)),
+        None => gate::api(gate)?.history(query).await.map_err(|error| api_failure(&error)),
     }
 }
 

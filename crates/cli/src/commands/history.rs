@@ -36,7 +36,7 @@ pub(crate) struct HistoryArgs {
     #[arg(long, value_name = "WORDS")]
     pub(crate) find: Option<String>,
     /// List a cluster's runs, through the gate at this address. Separate several addresses with
-    /// commas
+    /// commas, or write `connected` for the cluster of `hyperscale cluster connect`
     #[arg(long, value_name = "ADDRESS", env = "HYPERSCALE_GATE")]
     pub(crate) gate: Option<String>,
     /// CA certificate for verifying a gate's HTTPS address. It replaces the system's CAs
@@ -120,7 +120,7 @@ impl RunSource {
             gate_ca: args.gate_ca.clone(),
             api_token: args.api_token.clone(),
             reconnect_for: Duration::ZERO,
-        })))
+        })?))
     }
 
     async fn fetch_page(&self, query: &Query) -> Result<Page, Failure> {

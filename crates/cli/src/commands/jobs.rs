@@ -94,7 +94,7 @@ fn parse_scales(arguments: &[String]) -> Result<BTreeMap<String, String>, Failur
 async fn steer(args: &ListArgs, job: &str, steering: Steering) -> Result<Exit, Failure> {
     let path = format!("/jobs/{}/steer", gate::job_id(job)?);
     let job: JobView =
-        gate::api(&args.gate).post(&path, &steering).await.map_err(|error| api_failure(&error))?;
+        gate::api(&args.gate)?.post(&path, &steering).await.map_err(|error| api_failure(&error))?;
     job_line::show(&job, &args.output)
 }
 
@@ -110,7 +110,7 @@ fn without_old(mut jobs: Vec<JobView>) -> Vec<JobView> {
 
 async fn list(args: ListArgs, all: bool) -> Result<Exit, Failure> {
     let jobs: Vec<JobView> =
-        gate::api(&args.gate).get("/jobs").await.map_err(|error| api_failure(&error))?;
+        gate::api(&args.gate)?.get("/jobs").await.map_err(|error| api_failure(&error))?;
     if args.output == "json" {
         print_json(&jobs)?;
         return Ok(Exit::Passed);

@@ -12,14 +12,14 @@ use crate::gate;
 
 pub(crate) async fn nodes(args: ListArgs) -> Result<Exit, Failure> {
     let nodes: Vec<NodeView> =
-        gate::api(&args.gate).get("/nodes").await.map_err(|error| api_failure(&error))?;
+        gate::api(&args.gate)?.get("/nodes").await.map_err(|error| api_failure(&error))?;
     if args.output == "json" {
         print_json(&nodes)?;
         return Ok(Exit::Passed);
     }
 
     let cluster: ClusterView =
-        gate::api(&args.gate).get("/cluster").await.map_err(|error| api_failure(&error))?;
+        gate::api(&args.gate)?.get("/cluster").await.map_err(|error| api_failure(&error))?;
     for view in &nodes {
         print(&plain(node_line(view, &cluster).trim_end()))?;
     }
@@ -31,8 +31,7 @@ fn node_line(view: &NodeView, cluster: &ClusterView) -> String {
     let role = view.role.as_str();
     let datacenter = view.datacenter.as_ref().map_or("-", |datacenter| datacenter.as_str());
 
-    // A worker is lost if it has disappeared without draining.
-    let state = if view.load.lost { "lost" } else { state_name(view.state) };
+    let state = state_name(view);
     let cores = match view.cores {
         0 => String::new(),
         cores if view.load.lost => format!("{cores} cores, {} s ago", view.load.silent_ms / 1_000),
@@ -59,15 +58,22 @@ fn remark(view: &NodeView, cluster: &ClusterView) -> &'static str {
         ""
     } else if !signals.progress {
         " (no progress)"
-    } else if !signals.ready {
+    } else if !signals.ready && view.state != NodeState::Ready {
         " (not ready)"
     } else {
         ""
     }
 }
 
-const fn state_name(state: NodeState) -> &'static str {
-    match state {
+const fn state_name(view: &NodeView) -> &'static str {
+    match view.state {
+        // A worker is lost if it has disappeared without draining.
+        _ if view.load.lost => "lost",
+        NodeState::Ready
+            if view.is_fresh && view.load.signals.alive && !view.load.signals.ready =>
+        {
+            "not ready"
+        }
         NodeState::Leading => "leading",
         NodeState::Following => "following",
         NodeState::Ready => "ready",

@@ -22,7 +22,7 @@ pub(crate) async fn results(args: WatchArgs) -> Result<Exit, Failure> {
 
     let job = gate::resolve_job(&args.job, &args.gate).await?;
     let baseline = args.outputs.baseline(None)?;
-    let api = gate::api(&args.gate);
+    let api = gate::api(&args.gate)?;
     let (result, location, results_command) = match history::result(job)? {
         Some(result) => (result, HistoryLocation::Local, "hyperscale results".to_owned()),
         None => {

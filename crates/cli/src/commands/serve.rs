@@ -34,16 +34,16 @@ pub(crate) async fn serve(mut args: Box<ServeArgs>) -> Result<Exit, Failure> {
     let roles: &[Role] = if roles.is_empty() { &ALL_ROLES } else { &roles };
     let first_node =
         if args.init { Some(admission::expand_init(&mut args.node, roles)?) } else { None };
-    run_node(&args.node, roles, first_node.as_ref()).await
+    run_node(&mut args.node, roles, first_node.as_ref()).await
 }
 
 /// Runs a node with these roles until it has drained or is stopped.
-pub(crate) async fn node(args: &NodeArgs, roles: &[Role]) -> Result<Exit, Failure> {
-    run_node(args, roles, None).await
+pub(crate) async fn node(mut args: Box<NodeArgs>, roles: &[Role]) -> Result<Exit, Failure> {
+    run_node(&mut args, roles, None).await
 }
 
 async fn run_node(
-    args: &NodeArgs,
+    args: &mut NodeArgs,
     roles: &[Role],
     first_node: Option<&FirstNode>,
 ) -> Result<Exit, Failure> {
@@ -51,7 +51,8 @@ async fn run_node(
     process::keep_private();
     let roles: BTreeSet<Role> = roles.iter().copied().collect();
     // Both gates and workers open the connections to their managers.
-    if !roles.contains(&Role::Manager) && args.join.is_empty() {
+    let learns_managers = first_node.is_some() || joining::has_address_book(args)?;
+    if !roles.contains(&Role::Manager) && args.join.is_empty() && !learns_managers {
         let message = "this node needs a manager to connect to: --join ADDRESS";
         return Err(Failure::new(Exit::Invalid, message));
     }
@@ -76,10 +77,15 @@ async fn run_node(
         () = signals.next() => return Ok(Exit::Passed),
     };
 
+    if let Some(enrolled) = &joined {
+        joining::apply(args, &roles, enrolled).await?;
+    }
+    let args = &*args;
+
     // `identity` keeps the temporary directory of its certificates, if any, until the node stops.
     let admission = Admission::open(args, &roles, first_node)?;
     let identity = match (joined, &admission) {
-        (Some(identity), _) => identity,
+        (Some(enrolled), _) => Identity::joined(enrolled, &roles)?,
         (None, Some(admission)) => Identity::new(admission.certificates.clone()),
         (None, None) => certificates::load_identity(args, &roles)?,
     };
@@ -106,7 +112,7 @@ async fn run_node(
     }
     endpoints.serve(&node);
     if let Some((admission, bound)) = admission.zip(node.listening()) {
-        admission.invite_workers(args, bound)?;
+        admission.invite(args, &roles, bound)?;
     }
 
     wait_for_shutdown(&node, &mut signals).await;

@@ -11,6 +11,6 @@ use crate::gate;
 pub(crate) async fn status(args: JobArgs) -> Result<Exit, Failure> {
     let path = format!("/jobs/{}", gate::job_id(&args.job)?);
     let job: JobView =
-        gate::api(&args.list.gate).get(&path).await.map_err(|error| api_failure(&error))?;
+        gate::api(&args.list.gate)?.get(&path).await.map_err(|error| api_failure(&error))?;
     job_line::show(&job, &args.list.output)
 }

@@ -66,7 +66,7 @@ pub(crate) async fn submit(mut args: Box<SubmitArgs>) -> Result<Exit, Failure> {
     // Only with `--watch` does Locust's coordinating process stay until the test ends.
     // Without that flag, a locustfile that needs a master is refused.
     args.load.usage = if args.watch { LocustfileMode::Attended } else { LocustfileMode::Detached };
-    let api = gate::api(&args.gate);
+    let api = gate::api(&args.gate)?;
     if args.watch && is_locustfile(source) && args.load.live_control != LiveControl::Unavailable {
         locust::require_supported_system()?;
 
@@ -125,7 +125,7 @@ async fn run_suite(args: &SubmitArgs) -> Result<Exit, Failure> {
         outputs: &args.outputs,
         single_test_flags: &[],
     };
-    let series = JobSeries::new(gate::api(&args.gate));
+    let series = JobSeries::new(gate::api(&args.gate)?);
     suite::run(&suite_args, PermanentCluster { args, series, unfinished_job: None }).await
 }
 

@@ -15,7 +15,7 @@ pub(crate) async fn watch(args: WatchArgs) -> Result<Exit, Failure> {
     let job = gate::job_id(&args.job)?;
     let baseline = args.outputs.baseline(None)?;
 
-    let api = gate::api(&args.gate);
+    let api = gate::api(&args.gate)?;
     let options = RunOptions::new(&outs, args.outputs.view(), baseline);
     Box::pin(watching::watch_job(&api, job, Watcher::Observer, options, &mut RunOutcome::default()))
         .await

@@ -1,14 +1,24 @@
-//! The command with which a worker joins, as `serve --init` and `cert token create` print it.
+//! The commands with which machines and clients join, in a form that a user can paste into a shell.
 
-use hyperscale_certs::join::JoinToken;
-use hyperscale_model::WallTime;
+use std::collections::BTreeSet;
+
+use hyperscale_model::{Role, WallTime};
 use hyperscale_node::Clock;
 
-/// A command that a user can paste into a shell.
-pub(crate) fn join_command(address: &str, token: &JoinToken) -> String {
-    // A shell would take the brackets of an IPv6 address for a pattern.
-    let quote = if address.contains('[') { "'" } else { "" };
-    format!("hyperscale worker --join {quote}{address}{quote} --join-token {}", token.reveal())
+pub(crate) fn join_command(roles: &BTreeSet<Role>, addresses: &str, token: &str) -> String {
+    let names = Role::list(roles);
+    let command = if roles.len() == 1 { names } else { format!("serve --roles {names}") };
+    let data_dir = if roles.iter().eq([&Role::Worker]) { "" } else { " --data-dir data" };
+    format!("hyperscale {command} --join {} --join-token {token}{data_dir}", quoted(addresses))
+}
+
+pub(crate) fn connect_command(addresses: &str, token: &str) -> String {
+    format!("hyperscale cluster connect {} --api-token {token}", quoted(addresses))
+}
+
+/// A shell would take the brackets of an IPv6 address for a pattern.
+fn quoted(addresses: &str) -> String {
+    if addresses.contains('[') { format!("'{addresses}'") } else { addresses.to_owned() }
 }
 
 /// The current time, from which a new token's lifetime counts.

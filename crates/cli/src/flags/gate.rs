@@ -10,8 +10,8 @@ use crate::flags::values;
 #[derive(Debug, clap::Args)]
 pub(crate) struct GateArgs {
     /// Address of a gate, the cluster node that accepts jobs. Use HOST:PORT, `https://HOST:PORT`,
-    /// or `kubernetes://NAMESPACE/SERVICE`. Repeat the flag to fail over between gates [default:
-    /// 127.0.0.1:7780]
+    /// `kubernetes://NAMESPACE/SERVICE`, or `connected`, which becomes the default after `hyperscale
+    /// cluster connect`. Repeat the flag to fail over between gates [default: 127.0.0.1:7780]
     #[arg(long, value_name = "ADDRESS", env = "HYPERSCALE_GATE", value_delimiter = ',')]
     pub(crate) gate: Vec<String>,
     /// CA certificate for verifying a gate's HTTPS address. It replaces the system's CAs

@@ -170,7 +170,7 @@ async fn load_and_run(words: &[OsString], mut live_control: LiveControl) -> Resu
     }
 
     if args.uses_gate() && live_control != LiveControl::Unavailable {
-        live_control = live_control_on(&gate::api(&args.gate)).await;
+        live_control = live_control_on(&gate::api(&args.gate)?).await;
     }
     let settings = run_settings(&args, cores, live_control)?;
     first.configure(&settings)?;
@@ -307,7 +307,7 @@ async fn run(
     samples::attach_to_test(&outs, &mut compiled, samples::WorkerLifetime::Persistent)?;
     files::clear(&outs)?;
 
-    let api = gate::api(&args.gate);
+    let api = gate::api(&args.gate)?;
     let job = if locustfile.as_ref().is_some_and(Locustfile::outlives_job) {
         fit_deadline_to_gate(&api, &mut compiled.plan).await;
         Some(hyperscale_runner::gate::submit(&api, compiled).await?)

@@ -1,6 +1,4 @@
 //! The certificate authority of a cluster, and the certificates that it issues.
-//!
-//! The certificate of a node contains a URI, `hyperscale://CLUSTER/DATACENTER/ROLE+ROLE`.
 
 use std::io::Write as _;
 use std::path::Path;
@@ -22,6 +20,7 @@ use time::OffsetDateTime;
 use crate::error::{CertError, disk};
 use crate::files::{read_text, remove_if_exists, write_text};
 use crate::keys::{self, random_key};
+use crate::subject::{Subject, TOKEN_PREFIX};
 
 /// DNS name in every node's certificate. Nodes are identified by their URI, not by their address.
 pub const NODE_DNS_NAME: &str = "node.hyperscale";
@@ -37,7 +36,7 @@ pub const CLUSTER_KEY_FILE: &str = "cluster.key";
 pub const REVOKED_FILE: &str = "revoked";
 
 /// Certificates are backdated by this much, for clocks that are behind.
-const BACKDATED_BY: Duration = Duration::from_secs(24 * 3_600);
+pub(crate) const BACKDATED_BY: Duration = Duration::from_secs(24 * 3_600);
 
 /// Creates a cluster's certificate authority in a directory: `ca.pem`, `ca.key`, the cluster key
 /// `cluster.key`, and the gossip key `gossip.key`.
@@ -88,7 +87,8 @@ pub fn make_node(
     valid_for: Duration,
 ) -> Result<(), CertError> {
     let key_pair = generate_node_key()?;
-    let certificate = sign_node(authority, &key_pair, cluster, datacenter, roles, valid_for)?;
+    let subject = Subject::new(cluster, datacenter, roles);
+    let certificate = sign_node(authority, &key_pair, &subject, valid_for)?;
     let ca_pem = read_text(&authority.join("ca.pem"))?;
 
     fs::create_dir_all(directory).map_err(disk(directory, "cannot create the directory"))?;
@@ -106,27 +106,60 @@ pub(crate) fn generate_node_key() -> Result<KeyPair, CertError> {
 pub(crate) fn sign_node(
     authority: &Path,
     public_key: &impl PublicKeyData,
-    cluster: &str,
-    datacenter: &str,
-    roles: &[Role],
+    subject: &Subject,
     valid_for: Duration,
 ) -> Result<Certificate, CertError> {
-    check_name("cluster", cluster)?;
-    check_name("datacenter", datacenter)?;
+    check_name("cluster", &subject.cluster)?;
+    check_name("datacenter", &subject.datacenter)?;
 
+    let params = node_params(subject, valid_for)
+        .map_err(|error| cannot_create("the node's certificate", &error))?;
+    sign(authority, &params, public_key)
+}
+
+/// Issues a TLS server's certificate for host names and IP addresses. Returns its chain and its key,
+/// both in PEM. No node accepts it for a link, because it has no roles.
+pub(crate) fn make_server(authority: &Path, names: Vec<String>) -> Result<[String; 2], CertError> {
+    // The key exists only in the memory of one process.
+    const VALIDITY: Duration = Duration::from_secs(3_650 * 24 * 3_600);
+
+    let mut params = CertificateParams::new(names)
+        .map_err(|error| cannot_create("the API's certificate", &error))?;
+    params.distinguished_name = DistinguishedName::new();
+    params.distinguished_name.push(DnType::CommonName, "hyperscale API");
+    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+    set_validity(&mut params, VALIDITY);
+
+    let key_pair = generate_node_key()?;
+    Ok([sign(authority, &params, &key_pair)?.pem(), key_pair.serialize_pem()])
+}
+
+fn sign(
+    authority: &Path,
+    params: &CertificateParams,
+    public_key: &impl PublicKeyData,
+) -> Result<Certificate, CertError> {
     let ca_pem = read_text(&authority.join("ca.pem"))?;
     let ca_key = KeyPair::from_pem(&read_text(&authority.join("ca.key"))?)
         .map_err(|error| cannot_create("the authority's key", &error))?;
     let issuer = Issuer::from_ca_cert_pem(&ca_pem, &ca_key)
         .map_err(|error| cannot_create("the authority's certificate", &error))?;
 
-    node_params(cluster, datacenter, roles, valid_for)
-        .and_then(|params| params.signed_by(public_key, &issuer))
-        .map_err(|error| cannot_create("the node's certificate", &error))
+    params.signed_by(public_key, &issuer).map_err(|error| cannot_create("a certificate", &error))
+}
+
+fn set_validity(params: &mut CertificateParams, valid_for: Duration) {
+    let now = OffsetDateTime::now_utc();
+    params.not_before = now - BACKDATED_BY;
+    params.not_after = now + valid_for;
 }
 
 /// Checks that a name can be a segment of the URI in a certificate.
-fn check_name(what: &str, name: &str) -> Result<(), CertError> {
+///
+/// # Errors
+///
+/// If it has other characters than letters, digits, `-`, `_`, and `.`.
+pub fn check_name(what: &str, name: &str) -> Result<(), CertError> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
     if name.is_empty() || !name.chars().all(is_plain) {
         let message = format!(
@@ -138,23 +171,20 @@ fn check_name(what: &str, name: &str) -> Result<(), CertError> {
 }
 
 /// The content of a node's certificate.
-fn node_params(
-    cluster: &str,
-    datacenter: &str,
-    roles: &[Role],
-    valid_for: Duration,
-) -> Result<CertificateParams, rcgen::Error> {
-    let roles: Vec<&str> = roles.iter().map(|role| role.as_str()).collect();
+fn node_params(subject: &Subject, valid_for: Duration) -> Result<CertificateParams, rcgen::Error> {
+    let Subject { cluster, datacenter, roles, token } = subject;
     let uri = format!("{NODE_URI_SCHEME}{cluster}/{datacenter}/{}", roles.join("+"));
 
     let mut params = CertificateParams::new(vec![NODE_DNS_NAME.to_owned()])?;
     params.subject_alt_names.push(SanType::URI(uri.try_into()?));
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, roles.join("+"));
-
-    let now = OffsetDateTime::now_utc();
-    params.not_before = now - BACKDATED_BY;
-    params.not_after = now + valid_for;
+    if let Some(token) = token {
+        params
+            .distinguished_name
+            .push(DnType::OrganizationalUnitName, format!("{TOKEN_PREFIX}{token}"));
+    }
+    set_validity(&mut params, valid_for);
 
     // A node presents the same certificate when it dials and when it accepts a link.
     params.extended_key_usages =

@@ -9,7 +9,7 @@
 //!    [`change_keys`] can rotate the gossip key, and the list that [`revoke`] writes can exclude a
 //!    node, without a restart.
 //!
-//! With a token from [`join`], a worker gets its directory from a manager instead.
+//! With a token from [`join`], a machine gets its directory from the cluster instead.
 //!
 //! [`Seal`] encrypts single values before they are stored.
 //!
@@ -23,10 +23,11 @@ mod keys;
 mod revocation;
 mod rotation;
 mod seal;
+mod subject;
 
 pub use authority::{
-    CLUSTER_KEY_FILE, NODE_DNS_NAME, NODE_URI_SCHEME, REVOKED_FILE, fingerprint, make_authority,
-    make_node,
+    CLUSTER_KEY_FILE, NODE_DNS_NAME, NODE_URI_SCHEME, REVOKED_FILE, check_name, fingerprint,
+    make_authority, make_node,
 };
 pub use error::CertError;
 pub use hyperscale_membership::KeyId;
@@ -34,3 +35,4 @@ pub use keys::{CURRENT as CURRENT_GOSSIP_KEY, GossipKeys, read_key};
 pub use revocation::{CertificateHashes, revoke};
 pub use rotation::{KeyStep, change_keys};
 pub use seal::Seal;
+pub use subject::{Subject, SubjectError};

@@ -1,8 +1,9 @@
-//! The list of revoked certificates. Each line has the form `FINGERPRINT PATH content:HASH`.
+//! The list of revoked certificates. Each line has the form `FINGERPRINT PATH content:HASH key:HASH`.
 //!
 //! The fingerprint covers the CA's signature, and anyone can turn an ECDSA signature into a second
 //! valid one. The holder of a revoked certificate could thus change its fingerprint, so a line also
-//! has the hash of the signed content. Older releases write and read only the fingerprint.
+//! has the hash of the signed content. The hash of the public key covers the certificate's renewals.
+//! Older releases write and read only the first words.
 
 use std::path::{Path, PathBuf};
 
@@ -11,8 +12,10 @@ use x509_parser::prelude::{FromDer as _, X509Certificate};
 use crate::authority::{REVOKED_FILE, fingerprint, read_certificate};
 use crate::error::CertError;
 use crate::files::{read_if_exists, replace_text};
+use crate::subject::token_of;
 
 const CONTENT_PREFIX: &str = "content:";
+const KEY_PREFIX: &str = "key:";
 
 /// The hashes by which a revocation list names a certificate.
 #[derive(Debug, Clone)]
@@ -20,28 +23,42 @@ pub struct CertificateHashes {
     /// The SHA-256 of the whole certificate.
     pub fingerprint: String,
     content: String,
+    /// The SHA-256 of the public key, which a renewal keeps.
+    pub key: String,
+    /// The ID of the token for which it was issued.
+    pub token: Option<String>,
 }
 
 impl CertificateHashes {
     /// Hashes a certificate in DER.
     #[must_use]
     pub fn of(certificate: &[u8]) -> Self {
-        let content = match X509Certificate::from_der(certificate) {
-            Ok((_, parsed)) => fingerprint(parsed.tbs_certificate.as_ref()),
+        let whole = fingerprint(certificate);
+        match X509Certificate::from_der(certificate) {
+            Ok((_, parsed)) => Self {
+                fingerprint: whole,
+                content: fingerprint(parsed.tbs_certificate.as_ref()),
+                key: fingerprint(parsed.public_key().raw),
+                token: token_of(&parsed),
+            },
             // No node accepts such a certificate anyway.
-            Err(_malformed) => fingerprint(certificate),
-        };
-        Self { fingerprint: fingerprint(certificate), content }
+            Err(_malformed) => {
+                Self { content: whole.clone(), key: whole.clone(), fingerprint: whole, token: None }
+            }
+        }
     }
 
     /// Whether the text of a revocation list names this certificate.
     #[must_use]
     pub fn is_listed_in(&self, list: &str) -> bool {
         let mut entries = list.lines().filter(|line| !line.trim_start().starts_with('#'));
+        let is_named_by = |word: &str| {
+            word.strip_prefix(CONTENT_PREFIX) == Some(&self.content)
+                || word.strip_prefix(KEY_PREFIX) == Some(&self.key)
+        };
         entries.any(|line| {
             let mut words = line.split_whitespace();
-            words.next() == Some(&self.fingerprint)
-                || words.any(|word| word.strip_prefix(CONTENT_PREFIX) == Some(&self.content))
+            words.next() == Some(&self.fingerprint) || words.any(is_named_by)
         })
     }
 }
@@ -53,7 +70,7 @@ impl CertificateHashes {
 ///
 /// If the certificate cannot be read or the file cannot be written.
 pub fn revoke(authority: &Path, certificate: &Path) -> Result<PathBuf, CertError> {
-    let CertificateHashes { fingerprint, content } =
+    let CertificateHashes { fingerprint, content, key, .. } =
         CertificateHashes::of(&read_certificate(certificate)?);
     let path = authority.join(REVOKED_FILE);
     let mut list = read_if_exists(&path)?.unwrap_or_default();
@@ -64,7 +81,8 @@ pub fn revoke(authority: &Path, certificate: &Path) -> Result<PathBuf, CertError
     }
 
     // The path only tells operators which certificate it was.
-    list.push_str(&format!("{fingerprint} {} {CONTENT_PREFIX}{content}\n", certificate.display()));
+    let name = certificate.display();
+    list.push_str(&format!("{fingerprint} {name} {CONTENT_PREFIX}{content} {KEY_PREFIX}{key}\n"));
     replace_text(&path, &list)?;
     Ok(path)
 }

@@ -4,17 +4,17 @@
 //! active and can own jobs. The names of the actions appear in the audit trail, so they do not
 //! follow the names of the entries.
 
-use hyperscale_model::{Decision, JobId};
+use hyperscale_model::{DatacenterId, Decision, JobId, Role};
 use hyperscale_results::{Annotation, AnnotationContent};
 
-use crate::state::Entry;
+use crate::state::{AdmissionChange, Entry, TokenGrant};
 
-/// Describes an entry that took effect.
-pub(crate) fn decision(index: u64, entry: &Entry) -> Decision {
+/// Describes an entry that took effect; `None` if it only records an observation.
+pub(crate) fn decision(index: u64, entry: &Entry) -> Option<Decision> {
     let about_cluster = |what: &str| Decision::new(index, what);
     let about_job = |what: &str, job: &JobId| Decision { job: Some(*job), ..about_cluster(what) };
 
-    match entry {
+    Some(match entry {
         Entry::SessionOpened { gate, .. } => {
             Decision { node: Some(*gate), ..about_cluster("gate_takes_part") }
         }
@@ -97,23 +97,52 @@ pub(crate) fn decision(index: u64, entry: &Entry) -> Decision {
             Decision { by: Some(by.to_string()), detail, ..about_job(what, job) }
         }
         Entry::JobForgotten { job } => about_job("job_forgotten", job),
-        // Never audited, because it has no effect.
-        Entry::ReadBarrier { job } => about_job("job_sought", job),
+        Entry::ReadBarrier { .. } => return None,
 
         Entry::NodeRemoved { node, by, .. } => {
             Decision { node: Some(*node), by: Some(by.clone()), ..about_cluster("node_removed") }
         }
         Entry::Resized { datacenter, count, by, .. } => {
-            let detail = match datacenter {
-                Some(datacenter) => format!("{count} of the managers of {datacenter}"),
-                None => format!("{count} of the gates"),
-            };
-            Decision { by: Some(by.clone()), detail, ..about_cluster("voters_set") }
+            Decision { by: Some(by.clone()), ..voters_set(index, datacenter.as_ref(), *count) }
         }
+        Entry::Grown { datacenter, count } => voters_set(index, datacenter.as_ref(), *count),
+        Entry::Admission { change, .. } => return admission_decision(index, change),
         Entry::HistoryImported { gate, by } => Decision {
             node: Some(*gate),
             by: Some(by.clone()),
             ..about_cluster("history_restored")
         },
-    }
+    })
+}
+
+fn voters_set(index: u64, datacenter: Option<&DatacenterId>, count: usize) -> Decision {
+    let detail = match datacenter {
+        Some(datacenter) => format!("{count} of the managers of {datacenter}"),
+        None => format!("{count} of the gates"),
+    };
+    Decision { detail, ..Decision::new(index, "voters_set") }
+}
+
+fn admission_decision(index: u64, change: &AdmissionChange) -> Option<Decision> {
+    let (what, by, detail) = match change {
+        AdmissionChange::TokenCreated(token) => {
+            let holder = match &token.grant {
+                TokenGrant::Machine { roles, datacenter, .. } => {
+                    format!("{} in {datacenter}", Role::list(roles))
+                }
+                TokenGrant::Client { client, access } => format!("{client}, {}", access.as_str()),
+            };
+            ("token_created", Some(&token.by), format!("{} for {holder}", token.id))
+        }
+        AdmissionChange::TokenRevoked { id, machines, by } => {
+            let suffix = if *machines { " with its machines" } else { "" };
+            ("token_revoked", Some(by), format!("{id}{suffix}"))
+        }
+        AdmissionChange::Joined(join) => {
+            let roles = Role::list(&join.roles);
+            ("machine_joined", None, format!("{} as {roles} with token {}", join.name, join.token))
+        }
+        AdmissionChange::MembersSeen { .. } => return None,
+    };
+    Some(Decision { by: by.cloned(), detail, ..Decision::new(index, what) })
 }

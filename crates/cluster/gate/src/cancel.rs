@@ -25,7 +25,7 @@ impl Gate {
             return;
         };
         if state.ended.is_some() {
-            self.reply_job(id, job); // The response has the final status.
+            self.reply_job(now, id, job); // The response has the final status.
             return;
         }
         if let Some(message) = self.why_not_ready() {
@@ -54,7 +54,12 @@ impl Gate {
     }
 
     /// Responds with the job's status to clients whose cancel was committed or came too late.
-    pub(crate) fn on_cancel_committed(&mut self, job: JobId, workflow: Option<WorkflowIndex>) {
+    pub(crate) fn on_cancel_committed(
+        &mut self,
+        now: Time,
+        job: JobId,
+        workflow: Option<WorkflowIndex>,
+    ) {
         let decided = self.state.jobs.get(&job);
         // A client that wants an immediate stop keeps waiting if only a graceful one is committed.
         let is_fulfilled = |asked: StopMode| {
@@ -70,7 +75,7 @@ impl Gate {
                 if *asked_job == job && *asked == workflow && is_fulfilled(*mode))
         });
         for waiting in done {
-            self.reply_job(waiting.id, job);
+            self.reply_job(now, waiting.id, job);
         }
     }
 

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use hyperscale_api::{
-    ClusterView, DatacenterView, GateView, LedDatacenterView, OwnerView, QuorumView,
+    ClusterView, DatacenterView, GateView, LedDatacenterView, MemberView, OwnerView, QuorumView,
 };
 use hyperscale_model::{JobId, NodeId, Time};
 use hyperscale_results::millis;
@@ -28,14 +28,28 @@ impl Gate {
                 .collect(),
             owners: self.owner_views(),
             removed: self.state.removed.iter().map(|(node, _)| *node).collect(),
-            names: self
-                .node_views(now)
-                .into_iter()
-                .filter(|view| !view.name.is_empty())
-                .map(|view| (view.node, view.name))
-                .collect(),
+            names: self.node_names(now),
+            members: self.member_views(),
             max_duration_ms: self.config.quota.duration.map(millis),
         }
+    }
+
+    /// The names that nodes report, and the recorded ones of members that are away.
+    fn node_names(&self, now: Time) -> BTreeMap<NodeId, String> {
+        let recorded = self.state.admissions.members();
+        let recorded = recorded.map(|(node, _, member)| (node, member.name.clone()));
+        let reported = self.node_views(now).into_iter().map(|view| (view.node, view.name));
+        recorded.chain(reported).filter(|(_, name)| !name.is_empty()).collect()
+    }
+
+    fn member_views(&self) -> Vec<MemberView> {
+        let members = self.state.admissions.members();
+        let views = members.map(|(node, datacenter, member)| MemberView {
+            node,
+            datacenter: datacenter.cloned(),
+            address: member.address.to_string(),
+        });
+        views.collect()
     }
 
     /// Adds the leader and the voters to the view of a datacenter.
@@ -97,6 +111,8 @@ impl Gate {
     /// The view of another gate. `status` is its last heartbeat, if there is one.
     fn peer_view(&self, now: Time, node: NodeId, status: Option<&PeerStatus>) -> GateView {
         let silence = self.sessions.last_message(node).map(|at| now.since(at));
+        let recorded = self.state.admissions.members().find(|(member, ..)| *member == node);
+        let recorded_name = recorded.map(|(.., member)| &member.name);
         GateView {
             node,
             has_session: self.state.sessions.contains_key(&node),
@@ -104,7 +120,7 @@ impl Gate {
             leads: self.proposals.leader() == Some(node),
             is_reached: self.peers.is_linked(node),
             software: status.map_or_else(String::new, |status| status.software.clone()),
-            name: status.map_or_else(String::new, |status| status.name.clone()),
+            name: status.map(|status| &status.name).or(recorded_name).cloned().unwrap_or_default(),
             heard_ms_ago: silence
                 .map(|silence| u64::try_from(silence.as_millis()).unwrap_or(u64::MAX)),
             certificate_ends: status.and_then(|status| status.certificate_ends),

@@ -41,7 +41,7 @@ impl Gate {
         let applied = self.state.apply(index, &entry);
         self.peers.note_applied(index);
         if applied == Applied::Changed && !is_routine {
-            self.outputs.push(Output::Decided(audit::decision(index, &entry)));
+            self.outputs.extend(audit::decision(index, &entry).map(Output::Decided));
         }
 
         if by == (self.config.node, self.config.incarnation) {
@@ -149,6 +149,8 @@ impl Gate {
             | Entry::JobForgotten { .. }
             | Entry::ReadBarrier { .. }
             | Entry::Resized { .. }
+            | Entry::Grown { .. }
+            | Entry::Admission { .. }
             | Entry::HistoryImported { .. } => {}
         }
     }
@@ -160,20 +162,22 @@ impl Gate {
             Entry::JobAccepted { key, .. } => self.on_accepted(key),
             Entry::CancelAsked { job, .. } => {
                 let all_workflows = None;
-                self.on_cancel_committed(*job, all_workflows);
+                self.on_cancel_committed(now, *job, all_workflows);
                 self.fail_steers(*job);
             }
             Entry::WorkflowCancelAsked { job, workflow, .. } => {
-                self.on_cancel_committed(*job, Some(*workflow));
+                self.on_cancel_committed(now, *job, Some(*workflow));
             }
             Entry::JobForgotten { job } => self.on_job_forgotten(*job, applied),
             Entry::NodeRemoved { .. } => {
                 self.note_removed();
+                self.publish_admissions();
                 // A removal can also record the wanted number of voters, so that a non-voting node
                 // takes the place of the removed one.
                 self.note_resized(now);
             }
-            Entry::Resized { .. } => self.note_resized(now),
+            Entry::Resized { .. } | Entry::Grown { .. } => self.note_resized(now),
+            Entry::Admission { change, at } => self.on_admission_decided(change, *at, applied),
             Entry::HistoryImported { gate, .. } => {
                 if *gate != self.config.node {
                     self.open_history_gap();
@@ -241,6 +245,7 @@ impl Gate {
         self.note_resized(now);
         self.forget_steers();
         self.note_removed();
+        self.publish_admissions();
         self.apply_annotations();
         self.reconcile(now);
     }

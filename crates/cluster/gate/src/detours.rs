@@ -94,6 +94,7 @@ impl Gate {
             | Message::ExitProbe(_)
             | Message::Drain { .. }
             | Message::Managers { .. }
+            | Message::AddressBook(_)
             | Message::Coordinator(_)
             | Message::StaleFence { .. } => {}
         }

@@ -24,7 +24,7 @@ impl Gate {
         directive: &Directive,
     ) {
         if self.has_applied_command(job, directive.sequence) {
-            return self.reply_job(id, job);
+            return self.reply_job(now, id, job);
         }
         let vus = match self.validate_directive(job, directive) {
             Ok(vus) => vus,
@@ -66,7 +66,7 @@ impl Gate {
     }
 
     /// Responds to the directors whose commands were applied, or never can be.
-    pub(crate) fn answer_directors(&mut self) {
+    pub(crate) fn answer_directors(&mut self, now: Time) {
         let mut outcomes = Vec::new();
         for waiting in self.waiting.iter() {
             let Awaited::Command { job, command } = &waiting.awaited else { continue };
@@ -80,7 +80,7 @@ impl Gate {
         for (id, outcome) in outcomes {
             self.waiting.take(|waiting| waiting.id == id);
             match outcome {
-                Ok(job) => self.reply_job(id, job),
+                Ok(job) => self.reply_job(now, id, job),
                 Err(error) => self.reply(id, Reply::Error(error)),
             }
         }

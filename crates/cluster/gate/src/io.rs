@@ -1,6 +1,7 @@
 //! Inputs and outputs of a gate.
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -16,6 +17,7 @@ use crate::DatacenterChange as Change;
 use crate::replicas::CheckpointCopy;
 use crate::reply::{Reply, RequestId};
 use crate::request::Request;
+use crate::state::Admissions;
 use crate::task::{Computed, Task};
 
 /// Stored metrics of a job: a full state, and the later changes in order, each with the version
@@ -30,6 +32,8 @@ pub enum Input {
     ManagerConnected { manager: NodeId },
     /// A link to another gate is up.
     GateConnected { gate: NodeId },
+    /// The address at which this gate, or a node that it has a link to, listens for nodes.
+    Address { node: NodeId, address: SocketAddr },
     /// The gates' ledger already existed when the node started.
     LedgerExists,
     /// The node has started with a log that ends at this index.
@@ -158,6 +162,8 @@ pub enum Output {
         index: u64,
         snapshot: Vec<u8>,
     },
+    /// Check tokens against this state from now on, and pass its address book to the managers.
+    Admissions(Arc<Admissions>),
     /// Add an entry to the audit trail.
     Decided(Decision),
     /// Log an event and count it.

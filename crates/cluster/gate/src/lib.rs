@@ -32,6 +32,7 @@
 
 #![warn(clippy::wildcard_enum_match_arm)]
 
+mod admission;
 mod allowance;
 mod annotations;
 mod audit;
@@ -93,6 +94,7 @@ use hyperscale_wire::{
 };
 use serde::{Deserialize, Serialize};
 
+use crate::admission::LinkAddresses;
 pub use crate::allowance::{Allowances, PerClient};
 pub use crate::chart_update::{ChartCursor, ChartUpdate};
 pub use crate::config::GateConfig;
@@ -142,6 +144,10 @@ enum ProposalSubject {
     /// `None` stands for the gates' own ledger.
     Resize(Option<DatacenterId>),
     HistoryImport,
+    /// The members of the gates, or of a datacenter.
+    Members(Option<DatacenterId>),
+    /// A change of the tokens, or a join.
+    Admission(RequestId),
     /// A read barrier, after which this gate knows whether the job exists.
     ReadBarrier(JobId),
     /// The number tells changes of the same kind apart, for example by the index of their part. It
@@ -200,6 +206,7 @@ pub struct Gate {
     submitted: RecentSubmissions,
     waiting: WaitingClients,
     missing_voters: MissingVoters,
+    addresses: LinkAddresses,
     last_job: JobId,
     next_review: Time,
     is_leaving: bool,
@@ -237,6 +244,7 @@ impl Gate {
             submitted: RecentSubmissions::default(),
             waiting: WaitingClients::default(),
             missing_voters: MissingVoters::new(),
+            addresses: LinkAddresses::default(),
             last_job: JobId::from_u128(0),
             next_review: Time::ZERO,
             is_leaving: false,
@@ -260,6 +268,7 @@ impl Gate {
                 self.owned_jobs.values_mut().for_each(OwnedJob::resend_all);
             }
             Input::GateConnected { gate } => self.on_gate_connected(now, gate),
+            Input::Address { node, address } => self.addresses.set(node, address),
             Input::Health(health) => self.peers.set_health(health),
             // From now on, this gate never bootstraps a new ledger.
             Input::LedgerExists => self.peers.note_founded(),
@@ -269,7 +278,10 @@ impl Gate {
             Input::HistoryFetched { is_done } => self.on_history_fetched(now, is_done),
             Input::Leave => self.is_leaving = true,
             Input::MemberGone { node } => self.on_member_gone(now, node),
-            Input::Disconnected { node } => self.on_disconnected(now, node),
+            Input::Disconnected { node } => {
+                self.addresses.forget(node);
+                self.on_disconnected(now, node);
+            }
 
             Input::Message { from, message } => self.on_message(now, from, message),
             Input::Request { id, client, request } => self.on_request(now, id, client, request),
@@ -431,7 +443,7 @@ impl Gate {
                 self.on_deposed(subject, held);
             }
             // The driver connects to these managers itself.
-            Message::Managers { .. } | Message::Coordinator(_) => {}
+            Message::Managers { .. } | Message::AddressBook(_) | Message::Coordinator(_) => {}
             // Not for this role; the link has already rejected them.
             Message::GateToManager(_)
             | Message::WorkerToManager(_)

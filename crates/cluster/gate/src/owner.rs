@@ -465,6 +465,6 @@ impl Gate {
             }
         }
         self.drop_replicas();
-        self.answer_committed_requests();
+        self.answer_committed_requests(now);
     }
 }

@@ -190,6 +190,8 @@ impl Gate {
             | ProposalSubject::Removal(_)
             | ProposalSubject::Resize(_)
             | ProposalSubject::HistoryImport
+            | ProposalSubject::Members(_)
+            | ProposalSubject::Admission(_)
             | ProposalSubject::ReadBarrier(_) => {}
         }
     }

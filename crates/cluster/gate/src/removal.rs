@@ -51,7 +51,11 @@ impl Gate {
             let message = format!("{node} is a worker and does not vote; stop it to remove it");
             return refuse(RequestErrorKind::CannotRemove, message);
         }
-        if self.voters_of(datacenter.as_ref()).is_some_and(|voters| voters == [node].into()) {
+        // The last manager of a lost datacenter must go, so that a new one can take its place.
+        let is_running =
+            self.members_of(now, datacenter.as_ref()).is_some() || self.datacenters.is_linked(node);
+        let voters = self.voters_of(datacenter.as_ref());
+        if is_running && voters.is_some_and(|voters| voters == [node].into()) {
             let message = format!("{node} is the only voter and cannot be removed");
             return refuse(RequestErrorKind::CannotRemove, message);
         }
@@ -106,11 +110,16 @@ impl Gate {
             return Some((Role::Gate, None));
         }
 
-        self.datacenters.statuses(now).find_map(|(datacenter, _, status)| {
+        let reported = self.datacenters.statuses(now).find_map(|(datacenter, _, status)| {
             let known = status.nodes.iter().find(|known| known.node == node);
             let role = known.map(|known| known.role);
             let role = role.or_else(|| status.voters.contains(&node).then_some(Role::Manager))?;
             Some((role, Some(datacenter.clone())))
+        });
+        reported.or_else(|| {
+            let (_, datacenter, _) =
+                self.state.admissions.members().find(|(member, ..)| *member == node)?;
+            Some((Role::Manager, Some(datacenter?.clone())))
         })
     }
 

@@ -8,6 +8,7 @@ use hyperscale_results::{EventRecord, JobResult, LiveView};
 
 use crate::chart_update::ChartUpdate;
 use crate::export_progress::Export;
+use crate::state::{Admissions, JoinRefusal};
 
 /// ID of a client request, assigned by the driver.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -58,6 +59,10 @@ pub enum Reply {
     Removed { node: NodeId },
     /// The wanted voters are committed.
     Resized,
+    /// The state after the commit of a change of the tokens, or of a join.
+    Admissions(Arc<Admissions>),
+    /// The machine may not join.
+    JoinRefused(JoinRefusal),
     /// The gate whose history must serve the request; `None` for this gate.
     HistoryAt(Option<NodeId>),
     /// The node received the request to drain.

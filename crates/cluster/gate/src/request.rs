@@ -8,6 +8,7 @@ use hyperscale_results::AnnotationContent;
 use hyperscale_wire::StopMode;
 
 use crate::chart_update::ChartCursor;
+use crate::state::AdmissionChange;
 
 /// Request of a client.
 #[derive(Debug, Clone, PartialEq)]
@@ -75,6 +76,8 @@ pub enum Request {
     Drain { node: NodeId },
     /// Change the number of voters.
     Resize(Resize),
+    /// Create, revoke, or use a token.
+    Admission(AdmissionChange),
     /// Find a gate whose history is complete and current.
     History,
     /// Have all gates fetch the runs that the driver has added to this one's history.
@@ -102,6 +105,7 @@ impl Request {
             | Self::Cluster
             | Self::Remove { .. }
             | Self::Resize(_)
+            | Self::Admission(_)
             | Self::History
             | Self::HistoryImported
             | Self::Drain { .. } => None,

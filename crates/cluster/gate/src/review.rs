@@ -80,6 +80,7 @@ impl Gate {
         // voting and non-voting members of the ledger.
         self.review_sessions(now);
         self.review_missing_voters(now);
+        self.review_members(now);
         self.review_electorate(now);
 
         self.review_takeovers(now);

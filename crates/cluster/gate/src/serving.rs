@@ -100,10 +100,10 @@ impl Gate {
                 self.direct(now, id, client.as_str(), job, &directive);
             }
 
-            Request::Get { job } => self.reply_job(id, job),
+            Request::Get { job } => self.reply_job(now, id, job),
             Request::List => {
                 let jobs = self.state.jobs.iter().rev();
-                let jobs = jobs.map(|(&job, state)| self.job_view(job, state)).collect();
+                let jobs = jobs.map(|(&job, state)| self.job_view(now, job, state)).collect();
                 self.reply(id, Reply::Jobs(jobs));
             }
             // An interim result is the result that the job would have if this gate were lost now.
@@ -134,6 +134,7 @@ impl Gate {
             Request::Remove { node } => self.remove_node(now, id, client.as_str(), node),
             Request::Drain { node } => self.drain_node(now, id, node),
             Request::Resize(asked) => self.resize(now, id, client.as_str(), asked),
+            Request::Admission(change) => self.change_admissions(now, id, change),
             Request::History => self.read_history(now, id),
             Request::HistoryImported => self.announce_import(now, id, client.as_str()),
         }
@@ -190,8 +191,26 @@ impl Gate {
         (!is_reached).then(|| format!("this gate cannot reach the leader {leader}; try again"))
     }
 
+    /// The reason why this gate may have missed decisions of the others, if any.
+    #[must_use]
+    pub fn why_outdated(&self, now: Time) -> Option<&'static str> {
+        // A single lost heartbeat does not count.
+        let recently = Time::ZERO + now.since(Time::ZERO + self.config.beat * 3);
+        if self.peers.is_only_voter() {
+            None
+        } else if self.peers.reachable_voter_count() < self.peers.majority()
+            || !self.hears_majority_since(recently)
+        {
+            Some("this gate is cut off from the other gates")
+        } else if !self.is_current() && !self.is_leaving {
+            Some("this gate is still catching up with the other gates")
+        } else {
+            None
+        }
+    }
+
     /// Responds to clients whose request was committed in entries that a snapshot has replaced.
-    pub(crate) fn answer_committed_requests(&mut self) {
+    pub(crate) fn answer_committed_requests(&mut self, now: Time) {
         // `on_accepted` leaves a submission pending if the state has no job with its key.
         let keys: Vec<IdempotencyKey> = self.pending.keys().cloned().collect();
         for key in &keys {
@@ -219,7 +238,7 @@ impl Gate {
             })
             .collect();
         for (job, workflow) in stops {
-            self.on_cancel_committed(job, workflow);
+            self.on_cancel_committed(now, job, workflow);
         }
     }
 
@@ -245,10 +264,10 @@ impl Gate {
         self.reply(id, Reply::Error(RequestError { kind, message }));
     }
 
-    pub(crate) fn reply_job(&mut self, id: RequestId, job: JobId) {
+    pub(crate) fn reply_job(&mut self, now: Time, id: RequestId, job: JobId) {
         match self.state.jobs.get(&job) {
             Some(state) => {
-                let view = Box::new(self.job_view(job, state));
+                let view = Box::new(self.job_view(now, job, state));
                 self.reply(id, Reply::Job(view));
             }
             None => self.reply_error(id, RequestErrorKind::NotFound, "job not found"),

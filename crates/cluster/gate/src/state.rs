@@ -16,12 +16,14 @@
 //! A job can skip phases, for example if it is cancelled before its start. It goes back to the
 //! first phase only if its single datacenter returns the part.
 
+mod admissions;
 mod apply;
 mod cleanup;
 mod direction;
 mod steer;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use hyperscale_model::{
     AttemptId, BlobHash, ClientId, DatacenterId, DeltaSeq, EndStatus, Fence, Incarnation, JobId,
@@ -32,6 +34,10 @@ use hyperscale_results::Annotation;
 use hyperscale_wire::{InheritedProgress, RowsUsed, StopMode, StopReason, WorkflowHistory};
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::admissions::GroupId;
+pub use self::admissions::{
+    AdmissionChange, Admissions, Join, JoinRefusal, Member, Token, TokenGrant,
+};
 pub use self::cleanup::Cleanup;
 pub use self::direction::{Direction, DirectionEnd, DirectorCommand};
 pub use self::steer::Steer;
@@ -194,6 +200,10 @@ pub enum Entry {
     /// The director has been silent since its command `sequence`, so the job stops. Only proposed if
     /// all gates know this entry.
     DirectorLost { job: JobId, fence: Fence, sequence: u64, at: WallTime },
+    /// The tokens or the members of the cluster have changed.
+    Admission { change: AdmissionChange, at: WallTime },
+    /// Enough machines have joined the gates, or the managers of a datacenter, for more voters.
+    Grown { datacenter: Option<DatacenterId>, count: usize },
 }
 
 /// Maximum number of annotations in the replicated state.
@@ -340,6 +350,9 @@ pub struct State {
     /// Index of the last entry; 0 after a snapshot of a release before 0.2.0.
     #[serde(default)]
     pub applied: u64,
+    /// Tokens and members. The driver shares this value with the threads that check tokens.
+    #[serde(default)]
+    pub admissions: Arc<Admissions>,
     /// Jobs by idempotency key.
     keys: Vec<(IdempotencyKey, JobId)>,
 }

@@ -104,7 +104,7 @@ impl Gate {
             *asked_job == job && *asked_base == Some(base) && asked == steer
         });
         for waiting in done {
-            self.reply_job(waiting.id, job);
+            self.reply_job(now, waiting.id, job);
         }
     }
 

@@ -80,7 +80,7 @@ impl Gate {
         view
     }
 
-    pub(crate) fn job_view(&self, job: JobId, state: &Job) -> JobView {
+    pub(crate) fn job_view(&self, now: Time, job: JobId, state: &Job) -> JobView {
         JobView {
             job,
             name: state.name.clone(),
@@ -97,7 +97,7 @@ impl Gate {
                 .map(|(target, _)| target.datacenter.clone())
                 .collect(),
             paused: state.ended.is_none() && state.steering().is_paused,
-            waiting_for: self.waiting_for(job, state),
+            waiting_for: self.waiting_for(now, job, state),
         }
     }
 

@@ -12,7 +12,7 @@ use hyperscale_wire::StopMode;
 use crate::config::GateConfig;
 use crate::reply::RequestId;
 use crate::request::Request;
-use crate::state::{DirectorCommand, Entry, IdempotencyKey, State, Steer};
+use crate::state::{AdmissionChange, DirectorCommand, Entry, IdempotencyKey, State, Steer};
 use crate::{Gate, JobChange, ProposalSubject};
 
 /// Placeholder job for an entry that is only a read barrier.
@@ -42,6 +42,8 @@ pub(crate) enum Awaited {
     Removal { node: NodeId, entry: Entry },
     /// The commit of the wanted voters.
     Resize(Entry),
+    /// The commit of a change of the tokens, or of a join.
+    Admission { request: RequestId, change: AdmissionChange, at: WallTime },
     /// A readable history, which needs the commit of a later proposal than `after`.
     History { after: Option<ProposalId> },
     /// The commit of this entry about restored runs, in a later proposal than `after`.
@@ -102,6 +104,10 @@ impl Awaited {
             Self::History { after } => after.map(|_| {
                 (ProposalSubject::ReadBarrier(NO_JOB), Entry::ReadBarrier { job: NO_JOB })
             }),
+            Self::Admission { request, change, at } => {
+                let entry = Entry::Admission { change: change.clone(), at: *at };
+                Some((ProposalSubject::Admission(*request), entry))
+            }
             Self::Import { entry, .. } => Some((ProposalSubject::HistoryImport, entry.clone())),
             // Submissions are proposed after their blobs are replicated; the others need no entry.
             Self::Submission(_) | Self::Job { .. } | Self::OwnerResponse { .. } => None,
@@ -117,6 +123,7 @@ impl Awaited {
             | Self::Annotation(_)
             | Self::Removal { .. }
             | Self::Resize(_)
+            | Self::Admission { .. }
             | Self::Import { .. } => {
                 Some((config.decision_wait, "the gates did not decide in time; try again"))
             }
@@ -174,7 +181,7 @@ impl WaitingClients {
 impl Gate {
     /// Proposes the entries that clients wait for, and fails the requests that have timed out.
     pub(crate) fn review_waiting(&mut self, now: Time) {
-        self.answer_directors();
+        self.answer_directors(now);
 
         let waiting = self.waiting.waiting.iter_mut();
         let proposals: Vec<(ProposalSubject, Entry)> =

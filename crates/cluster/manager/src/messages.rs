@@ -48,6 +48,7 @@ impl Manager {
             | Message::DeltaAck { .. }
             | Message::GateToGate(_)
             | Message::Managers { .. }
+            | Message::AddressBook(_)
             | Message::Coordinator(_) => {}
         }
     }

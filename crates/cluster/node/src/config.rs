@@ -40,8 +40,8 @@ pub struct NodeConfig {
     /// Addresses of the datacenter's managers, with or without this one. The gate and the worker
     /// dial them too.
     pub peers: Vec<String>,
-    /// The gate and the manager only join a ledger, and never create one.
-    pub is_spare: bool,
+    /// These roles only join a ledger, and never create one.
+    pub spares: BTreeSet<Role>,
     /// The gate refuses to change the number of voters.
     pub has_fixed_voters: bool,
     /// TLS credentials; required for links to other processes.
@@ -107,7 +107,7 @@ impl NodeConfig {
             join: Vec::new(),
             peers: Vec::new(),
             gates: Vec::new(),
-            is_spare: false,
+            spares: BTreeSet::new(),
             has_fixed_voters: false,
             certificates: None,
             cluster: "local".to_owned(),

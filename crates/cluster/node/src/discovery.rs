@@ -1,5 +1,6 @@
 //! Finding other nodes, and noticing when they fail.
 
+pub(crate) mod address_book;
 pub(crate) mod address_file;
 pub(crate) mod advertised;
 pub(crate) mod exit_probe;

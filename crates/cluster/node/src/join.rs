@@ -1,11 +1,12 @@
-//! The connection on which a new worker exchanges a join token for a certificate.
+//! The connection on which a machine exchanges a join token for a certificate, or renews one.
 //!
-//! It uses the port of links, but its own TLS settings, which the worker selects with ALPN. It
+//! It uses the port of links, but its own TLS settings, which the caller selects with ALPN. It
 //! carries one request and one response, and can never become a link. The rules for tokens are in
 //! [`hyperscale_certs::join`].
 
 pub(crate) mod client;
 pub(crate) mod pinning;
+pub(crate) mod renewal;
 pub(crate) mod server;
 
 use std::io;

@@ -49,8 +49,9 @@ pub use hyperscale_manager::Sizing;
 pub use crate::clock::Clock;
 pub use crate::config::NodeConfig;
 pub use crate::discovery::gossip;
+pub use crate::discovery::own_address::address_for_joining;
 pub use crate::error::NodeError;
-pub use crate::join::client::{JoinCause, JoinError, request_certificate};
+pub use crate::join::client::{JoinCause, JoinError, request_ca, request_certificate};
 pub use crate::join::pinning::UntrustedServer;
 pub use crate::node::Node;
 pub use crate::roles::gate::handle::GateHandle;
@@ -66,6 +67,7 @@ pub use crate::telemetry::observe::{Component, Count, Observer};
 pub use crate::telemetry::otlp::{OtlpEndpoint, ParseOtlpEndpointError};
 pub use crate::telemetry::readiness::{ProbeError, Unready};
 pub use crate::timers::Timers;
+pub use crate::transport::clients::ClientConnection;
 
 /// Log target of the message that a worker is ready for work, which users wait for.
 pub const JOINED_LOG_TARGET: &str = "joined";

@@ -16,6 +16,7 @@ use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 
 use crate::config::NodeConfig;
+use crate::discovery::address_book::SharedAddressBook;
 use crate::discovery::members::Members;
 use crate::discovery::voter_list::VoterList;
 use crate::discovery::{exit_probe, own_address};
@@ -32,6 +33,7 @@ use crate::telemetry::observe::Observer;
 use crate::telemetry::otlp::SpanQueue;
 use crate::telemetry::readiness::HealthReport;
 use crate::telemetry::traces::Traces;
+use crate::transport::clients::ClientConnections;
 
 /// The roles of a process, with the resources that they share.
 pub(crate) struct Roles {
@@ -115,6 +117,7 @@ impl Roles {
             observer: &observer,
             storage: &storage,
             listener: listener.as_ref(),
+            own_address: own_address.as_ref(),
             spans: spans.as_ref(),
         };
         let gate =
@@ -173,6 +176,7 @@ struct RoleOpener<'a> {
     observer: &'a Arc<Observer>,
     storage: &'a Storage,
     listener: Option<&'a TcpListener>,
+    own_address: Option<&'a watch::Receiver<SocketAddr>>,
     spans: Option<&'a Arc<SpanQueue>>,
 }
 
@@ -198,6 +202,8 @@ impl RoleOpener<'_> {
         )?;
 
         host.certificates.clone_from(&config.certificates);
+        host.own_address = self.own_address.cloned();
+        host.links.address_book = self.address_book();
         host.traces = self.traces(Role::Gate, identity);
         host.links.founding = VoterList::of(config, Role::Gate).founding();
         Ok(OpenGate { host, identity })
@@ -245,12 +251,18 @@ impl RoleOpener<'_> {
     ) -> Result<GateHandle, NodeError> {
         let config = self.config;
         let is_persistent = config.history.is_some() || config.data_dir.is_some();
+        let registry = config.certificates.as_ref().and_then(Certificates::registry);
         Ok(GateHandle {
             commands,
             next_request: Arc::new(AtomicU64::new(1)),
             observer: Arc::clone(self.observer),
             history: open_history(config)?,
             retention: if is_persistent { config.retention } else { Retention::IN_MEMORY },
+            admissions: watch::Sender::default(),
+            outdated: watch::Sender::default(),
+            ca_fingerprint: registry.map(|registry| registry.ca_fingerprint().to_owned()),
+            datacenter: config.datacenter.clone(),
+            client_connections: ClientConnections::new(),
         })
     }
 
@@ -285,6 +297,7 @@ impl RoleOpener<'_> {
             Arc::clone(observer),
         )?;
         host.traces = self.traces(Role::Manager, identity);
+        host.links.address_book = self.address_book();
         // A node may have to find itself in its list of peers before it may create the ledger.
         host.links.founding = peers.founding();
         Ok(OpenManager { host, identity })
@@ -322,6 +335,7 @@ impl RoleOpener<'_> {
         host.traces = self.traces(Role::Worker, identity);
         host.read_capabilities = config.capabilities;
         host.links.cluster = cluster_addresses;
+        host.links.address_book = self.address_book();
         host.liveness_lock = liveness_lock;
         host.directory_lock = directory_lock;
         Ok(OpenWorker { host, identity, core_events })
@@ -340,6 +354,15 @@ impl RoleOpener<'_> {
         // Address files (`@FILE`) do not parse as rules.
         targets.nodes.extend(config.other_nodes().filter_map(|address| address.parse().ok()));
         targets
+    }
+
+    fn address_book(&self) -> SharedAddressBook {
+        self.config
+            .certificates
+            .as_ref()
+            .map(Certificates::address_book)
+            .cloned()
+            .unwrap_or_default()
     }
 
     fn traces(&self, role: Role, identity: Identity) -> Traces {

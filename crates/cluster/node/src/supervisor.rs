@@ -21,6 +21,7 @@ use hyperscale_history::{History, Retention};
 use hyperscale_model::Role;
 use hyperscale_system::memory::MemoryGauge;
 use hyperscale_wire::Hello;
+use rustls::ServerConfig;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinSet, spawn_blocking, spawn_local};
@@ -29,17 +30,20 @@ use tracing::Instrument as _;
 use crate::discovery::exit_probe::Kubernetes;
 use crate::discovery::members::{MemberUpdate, Members};
 use crate::error::{NodeError, chain};
+use crate::join::renewal;
 use crate::random::random;
 use crate::roles::drive::{Host, deliver, drive};
 use crate::roles::gate::handle::{Command as GateCommand, GateHandle};
 use crate::roles::manager::{Command as ManagerCommand, PodProbe};
 use crate::roles::worker::Command as WorkerCommand;
+use crate::security::tls::Certificates;
 use crate::startup::{Hosts, OpenGate, OpenManager, OpenWorker, Roles};
 use crate::storage::directory::Storage;
 use crate::storage::identity::Identity;
 use crate::telemetry::observe::{Component, Observer};
 use crate::telemetry::otlp::Export;
 use crate::telemetry::overload;
+use crate::transport::clients;
 use crate::transport::clones::CloneGuard;
 use crate::transport::dialer::Dialer;
 use crate::transport::link::LinkEvent;
@@ -99,7 +103,7 @@ pub(crate) async fn run(
     let clones = CloneGuard::new(random()?);
     let net = Rc::new(Net { config, observer: Arc::clone(&observer), own_address, clones });
     start_certificate_reloads(&net, &hosts);
-    let links = start_links(&net, &mut hosts, listener);
+    let links = start_links(&net, &mut hosts, listener)?;
 
     if let Some(members) = &mut members {
         join_gossip(&net, members, &storage, &mut hosts, &commands)?;
@@ -135,9 +139,14 @@ pub(crate) async fn run(
     result
 }
 
-/// Starts to watch the node's certificate. A renewal must be valid for all roles that run here.
+/// Starts to watch the node's certificate, and to renew it if that is this node's task. A renewal
+/// must be valid for all roles that run here.
 fn start_certificate_reloads(net: &Net, hosts: &Hosts) {
     let Some(certificates) = net.config.certificates.clone() else { return };
+    if let Some(directory) = certificates.managed_directory() {
+        spawn_local(certificates.address_book().store_changes(directory.to_owned()));
+        spawn_local(renewal::keep_valid(net.config.clone(), Arc::clone(&net.observer)));
+    }
 
     let mut hellos = Vec::new();
     for role in [Role::Gate, Role::Manager, Role::Worker] {
@@ -155,7 +164,11 @@ fn start_overload_monitor(net: &Net, hosts: &Hosts) {
 }
 
 /// Starts the tasks that dial and accept links, and returns the queues to which links report.
-fn start_links(net: &Rc<Net>, hosts: &mut Hosts, listener: Option<TcpListener>) -> LinkReceivers {
+fn start_links(
+    net: &Rc<Net>,
+    hosts: &mut Hosts,
+    listener: Option<TcpListener>,
+) -> Result<LinkReceivers, NodeError> {
     let (to_gate, gate) = mpsc::channel(ROLE_QUEUE_CAPACITY);
     let (to_manager, manager) = mpsc::channel(ROLE_QUEUE_CAPACITY);
     let (to_worker, worker) = mpsc::channel(ROLE_QUEUE_CAPACITY);
@@ -166,6 +179,8 @@ fn start_links(net: &Rc<Net>, hosts: &mut Hosts, listener: Option<TcpListener>) 
         gate: hosts
             .identity(Role::Gate)
             .map(|identity| LocalRole { identity, events: to_gate.clone() }),
+        gate_handle: hosts.gate.as_ref().map(|gate| gate.host.handle.clone()),
+        client_tls: client_tls(net)?,
     };
 
     // Gates and workers dial managers, never the other way around. A hello is the handshake
@@ -195,7 +210,20 @@ fn start_links(net: &Rc<Net>, hosts: &mut Hosts, listener: Option<TcpListener>) 
     if let Some(listener) = listener {
         spawn_local(listen(Rc::clone(net), listener, acceptors));
     }
-    LinkReceivers { gate, manager, worker }
+    Ok(LinkReceivers { gate, manager, worker })
+}
+
+/// The TLS settings with which a gate that has the CA serves clients on its port for nodes.
+fn client_tls(net: &Net) -> Result<Option<Arc<ServerConfig>>, NodeError> {
+    let config = &net.config;
+    let registry = config.certificates.as_ref().and_then(Certificates::registry);
+    match registry.zip(net.own_address.as_ref()) {
+        Some((registry, address)) if config.has_role(Role::Gate) => {
+            clients::server_config(registry, *address.borrow(), config.advertise.as_deref())
+                .map(Some)
+        }
+        Some(_) | None => Ok(None),
+    }
 }
 
 /// Links a gate or worker to the manager of this process through memory, and dials all others.

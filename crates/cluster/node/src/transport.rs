@@ -1,6 +1,7 @@
 //! Connections between roles, in one process or across the network.
 
 pub(crate) mod cause;
+pub(crate) mod clients;
 pub(crate) mod clones;
 pub(crate) mod dial_list;
 pub(crate) mod dialer;

@@ -33,7 +33,7 @@ impl Worker {
             Message::Drain { .. } => self.on_drain(now),
 
             // The driver connects to these managers itself.
-            Message::Managers { .. } | Message::Coordinator(_) => {}
+            Message::Managers { .. } | Message::AddressBook(_) | Message::Coordinator(_) => {}
             // Not for this role; the link has already rejected them.
             Message::GateToManager(_)
             | Message::ManagerToGate(_)

@@ -26,6 +26,9 @@ pub struct ClusterView {
     #[serde(default)]
     #[cfg_attr(feature = "schemas", schemars(with = "hyperscale_model::opaque::Object"))]
     pub names: BTreeMap<NodeId, String>,
+    /// The gates and managers that the gates have recorded, including voters that are away.
+    #[serde(default)]
+    pub members: Vec<MemberView>,
     /// The responding gate's `--max-duration`, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_duration_ms: Option<u64>,
@@ -42,6 +45,18 @@ impl ClusterView {
 
         is_spare_gate || is_spare_manager
     }
+}
+
+/// A gate or manager, with its last known address.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
+#[expect(missing_docs, reason = "most fields are explained by their names")]
+pub struct MemberView {
+    pub node: NodeId,
+    /// The datacenter of a manager; null for a gate.
+    pub datacenter: Option<DatacenterId>,
+    /// The address at which it listens for nodes, as `HOST:PORT`.
+    pub address: String,
 }
 
 /// A gate, as seen by the responding one.

@@ -22,11 +22,12 @@ mod problem;
 mod refusal;
 mod requests;
 mod result;
+mod tokens;
 
 pub use blob::Blob;
 pub use cluster::{
-    ClusterView, DatacenterView, GateView, LedDatacenterView, NodeView, OwnerView, QuorumView,
-    Standing,
+    ClusterView, DatacenterView, GateView, LedDatacenterView, MemberView, NodeView, OwnerView,
+    QuorumView, Standing,
 };
 pub use drafts::{Checked, KnownTest, Mistake, Needed, StoredTest};
 pub use history::{Counts, Page, Query, Run, TestRuns};
@@ -38,3 +39,7 @@ pub use requests::{
     Accepted, Cancellation, Directive, Draft, Login, NodeRef, Note, Resize, Steering, Submission,
 };
 pub use result::result_to_json;
+pub use tokens::{
+    Access, CreatedToken, GATE_DNS_NAME, GATES_HEADER, NewToken, OUTDATED_HEADER, TokenRevocation,
+    TokenState, TokenView,
+};

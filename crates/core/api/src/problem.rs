@@ -28,7 +28,7 @@ pub const PROBLEM_KINDS: &[(&str, u16, &str)] = &[
     ),
     ("over-quota", 403, "the job exceeds a limit of this gate; the error includes the setting"),
     ("no-such-path", 404, "unknown path"),
-    ("not-found", 404, "unknown job, workflow, or node"),
+    ("not-found", 404, "unknown job, workflow, node, or token"),
     (
         "wrong-method",
         405,
@@ -48,6 +48,7 @@ pub const PROBLEM_KINDS: &[(&str, u16, &str)] = &[
         409,
         "the voters cannot be changed in this way; the error includes the reason",
     ),
+    ("cannot-create-token", 409, "the token cannot be created; the error includes the reason"),
     ("too-large", 413, "the body exceeds the size limit"),
     (
         "bad-content-type",
@@ -166,6 +167,9 @@ impl From<RequestError> for Problem {
             RequestErrorKind::CannotSteer => (StatusCode::CONFLICT, "cannot-steer", None),
             RequestErrorKind::CannotRemove => (StatusCode::CONFLICT, "cannot-remove", None),
             RequestErrorKind::CannotResize => (StatusCode::CONFLICT, "cannot-resize", None),
+            RequestErrorKind::CannotCreateToken => {
+                (StatusCode::CONFLICT, "cannot-create-token", None)
+            }
             RequestErrorKind::NotEnded => (StatusCode::CONFLICT, "not-ended", None),
         };
 

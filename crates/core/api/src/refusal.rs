@@ -40,4 +40,6 @@ pub enum RequestErrorKind {
     CannotRemove,
     /// The voters cannot be changed in this way.
     CannotResize,
+    /// The token cannot be created.
+    CannotCreateToken,
 }

@@ -330,6 +330,11 @@ impl Role {
         }
     }
 
+    /// The names of some roles, separated by commas as in the flag `--roles`.
+    pub fn list<'a>(roles: impl IntoIterator<Item = &'a Self>) -> String {
+        roles.into_iter().map(|role| role.as_str()).collect::<Vec<_>>().join(",")
+    }
+
     /// Whether nodes of the two roles may connect, in either direction. Links among managers and
     /// workers stay within one datacenter.
     #[must_use]

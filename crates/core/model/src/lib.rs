@@ -22,6 +22,7 @@
 //! assert!(Time::ZERO + Duration::from_secs(1) > Time::ZERO);
 //! ```
 
+mod address_book;
 mod blob;
 mod builds;
 pub mod calendar;
@@ -43,6 +44,7 @@ mod time;
 mod timings;
 mod trace;
 
+pub use address_book::AddressBook;
 pub use blob::{BlobHash, ParseBlobHashError};
 pub use builds::{built_without, portable_build_command};
 pub use decision::Decision;

@@ -34,13 +34,13 @@ const ROWS_MAX: usize = 50;
 const NAMED_MAX: usize = 5;
 
 /// The index of a datacenter in the job, and a worker in it.
-type WorkerKey = (PartIndex, NodeId);
+type NodeKey = (PartIndex, NodeId);
 
 /// The requests and the CPU utilization of each worker of a job.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct WorkerStatistics {
-    workers: BTreeMap<WorkerKey, Worker>,
+    workers: BTreeMap<NodeKey, Worker>,
     /// The metrics that managers of earlier releases have relayed without naming their worker.
     unidentified: Worker,
     groups: BTreeMap<(PartIndex, WorkflowIndex), PeerGroup>,
@@ -235,8 +235,8 @@ impl WorkerStatistics {
         described
     }
 
-    fn differences(&self, names: JobNames<'_>) -> BTreeMap<WorkerKey, Vec<String>> {
-        let mut differences: BTreeMap<WorkerKey, Vec<String>> = BTreeMap::new();
+    fn differences(&self, names: JobNames<'_>) -> BTreeMap<NodeKey, Vec<String>> {
+        let mut differences: BTreeMap<NodeKey, Vec<String>> = BTreeMap::new();
 
         // If all workers have unsent requests, the warning about missing load says enough.
         let has_healthy_worker = self

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use hyperscale_metrics::{Batch, Delta};
 use hyperscale_model::{
-    AttemptId, BlobHash, DeltaSeq, EndStatus, Fence, JobId, NodeId, PartId, Pressure,
+    AddressBook, AttemptId, BlobHash, DeltaSeq, EndStatus, Fence, JobId, NodeId, PartId, Pressure,
     PriorityClass, ProposalId, Role, Time, WantedVoters, WorkflowIndex,
 };
 use hyperscale_plan::expr::Value;
@@ -71,6 +71,8 @@ pub enum Message {
         #[serde(rename = "closed", default)]
         protected: BTreeSet<SocketAddr>,
     },
+    /// From gates to managers, which pass it on to their workers. Only the drivers read it.
+    AddressBook(Box<AddressBook>),
     /// To or from the coordinator of a locustfile, over the links of a manager.
     #[serde(rename = "Letter")]
     Coordinator(Box<CoordinatorMessage>),
@@ -654,6 +656,7 @@ impl Message {
             Self::GateToGate(message) => message.class(),
             Self::Drain { .. }
             | Self::Managers { .. }
+            | Self::AddressBook(_)
             | Self::DeltaAck { .. }
             | Self::ExitProbe(_)
             | Self::StaleFence { .. } => PriorityClass::Control,
@@ -678,6 +681,7 @@ impl Message {
             | Self::Drain { .. }
             | Self::Coordinator(_)
             | Self::Managers { .. }
+            | Self::AddressBook(_)
             | Self::StaleFence { .. } => None,
         }
     }
@@ -711,6 +715,7 @@ impl Message {
                 matches!((from, to), (Manager, Gate | Worker) | (Gate | Worker, Manager))
             }
 
+            Self::AddressBook(_) => matches!((from, to), (Gate, Manager) | (Manager, Worker)),
             Self::Managers { .. } => matches!((from, to), (Manager, Gate | Worker)),
             Self::BlobTransfer(_) | Self::StaleFence { .. } => matches!(
                 (from, to),
@@ -735,6 +740,7 @@ impl Message {
             Self::DeltaAck { .. } => "delta_ack",
             Self::Drain { .. } => "drain",
             Self::Managers { .. } => "managers",
+            Self::AddressBook(_) => "address_book",
             Self::Coordinator(_) => "letter",
             Self::StaleFence { .. } => "stale_fence",
         }

@@ -185,7 +185,7 @@ fn a_first_node_with_unsafe_settings_creates_nothing() {
         ("--data-dir=data --allow-plugin=all", "could read the CA's key"),
         ("--data-dir=data --certs=certs", "its own certificates"),
         ("--data-dir=data --peers=127.0.0.1:1", "would not trust"),
-        ("--data-dir=data --join-token=any", "only a worker"),
+        ("--data-dir=data --join-token=any", "creates a new cluster"),
     ];
 
     for (flags, cause) in cases {

@@ -38,6 +38,7 @@ mod first_hour;
 mod gates;
 mod generated;
 mod generator;
+mod growing;
 mod importing;
 mod jobs;
 mod join_tokens;

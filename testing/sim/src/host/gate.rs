@@ -268,7 +268,10 @@ impl Host {
                 effects.push(Effect::Violation(violation!(Unnumbered, "gate: {what}: {error}")));
             }
             // Annotations of runs, the audit trail, and log events are not simulated.
-            Output::StoreMark { .. } | Output::Decided(_) | Output::Event(_) => {}
+            Output::StoreMark { .. }
+            | Output::Admissions(_)
+            | Output::Decided(_)
+            | Output::Event(_) => {}
         }
         ControlFlow::Continue(())
     }

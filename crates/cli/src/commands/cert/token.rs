@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::Subcommand;
 use hyperscale_certs::join::{JoinToken, Registry, TokenId};
 use hyperscale_certs::{CertError, revoke};
+use hyperscale_model::Role;
 use hyperscale_results::utc;
 use hyperscale_runner::exit::{Exit, Failure};
 
@@ -90,7 +91,8 @@ fn create_token(args: &CreateArgs) -> Result<String, CertError> {
     if address.is_none() {
         say("start a manager with this --ca, and replace HOST:PORT with its address");
     }
-    Ok(join_command(address.as_deref().unwrap_or("HOST:PORT"), &token))
+    let address = address.as_deref().unwrap_or("HOST:PORT");
+    Ok(join_command(&[Role::Worker].into(), address, &token.reveal()))
 }
 
 fn list_tokens(args: &CaArgs) -> Result<String, CertError> {

@@ -1,9 +1,12 @@
 //! `hyperscale cluster add`: gives spares a vote.
 
+use std::collections::BTreeSet;
+
 use hyperscale_api::Resize;
+use hyperscale_model::NodeId;
 use hyperscale_runner::exit::{Exit, Failure};
 
-use super::voters::{self, ChangeArgs, Ledger, Member};
+use super::voters::{self, Change, ChangeArgs, Ledger};
 use crate::console::print::say;
 use crate::gate;
 
@@ -13,7 +16,7 @@ use crate::gate;
   hyperscale cluster add gate-1 gate-2
   hyperscale cluster add node_51f0c2a9be8d7763 node_813a6d548ba6bcc5 --gate 10.0.0.5:7780")]
 pub(crate) struct AddArgs {
-    /// IDs or names of gates, or of managers of one datacenter
+    /// Names of machines, whose gates and managers all get a vote, or IDs of nodes
     #[arg(value_name = "NODE", required = true)]
     nodes: Vec<String>,
     #[command(flatten)]
@@ -21,20 +24,28 @@ pub(crate) struct AddArgs {
 }
 
 pub(super) async fn add(args: AddArgs) -> Result<Exit, Failure> {
-    let api = gate::api(&args.change.list.gate);
+    let api = gate::api(&args.change.list.gate)?;
     // The gates share one replicated ledger, and so do the managers of each datacenter. A spare is
     // a member of a ledger that does not vote.
     let ledgers = Ledger::all(&voters::fetch_cluster(&api).await?);
 
     let mut members = Vec::new();
     for name in &args.nodes {
-        members.push(voters::find_member(&ledgers, name)?);
+        members.extend(voters::find_members(&ledgers, name)?);
     }
-    let Some(ledger) = common_ledger(&members) else {
-        let message = "add the gates, and the managers of each datacenter, in separate commands";
-        return Err(Failure::new(Exit::Invalid, message));
-    };
 
+    let mut changes = Vec::new();
+    for ledger in &ledgers {
+        let of_ledger = members.iter().filter(|member| member.ledger == ledger);
+        let added: BTreeSet<NodeId> = of_ledger.map(|member| member.node).collect();
+        if !added.is_empty() {
+            changes.push(addition(ledger, added));
+        }
+    }
+    voters::change(&api, &changes, &args.change).await
+}
+
+fn addition(ledger: &Ledger, added: BTreeSet<NodeId>) -> Change<'_> {
     if let Some(lost) = ledger.missing.first() {
         say(&format!(
             "warning: the voter {lost} is unreachable; if it is lost for good, run `hyperscale \
@@ -42,20 +53,9 @@ pub(super) async fn add(args: AddArgs) -> Result<Exit, Failure> {
         ));
     }
 
-    // The request lists all voters, so it is built again if another change completes first.
-    let build_request = |ledger: &Ledger| {
-        // This is a set, so a node that already votes is not counted twice.
-        let mut nodes = ledger.voters.clone();
-        nodes.extend(members.iter().map(|member| member.node));
+    let build_request = move |ledger: &Ledger| {
+        let nodes = &ledger.voters | &added;
         Resize { datacenter: ledger.datacenter.clone(), voters: nodes.len(), nodes }
     };
-    // This sends the request, waits for the change unless `--no-wait` is given, and prints the
-    // outcome.
-    voters::change(&api, ledger, &build_request, &args.change).await
-}
-
-/// Returns the ledger of the members, if they all belong to the same one.
-fn common_ledger<'a>(members: &[Member<'a>]) -> Option<&'a Ledger> {
-    let ledger = members.first()?.ledger;
-    members.iter().all(|member| member.ledger == ledger).then_some(ledger)
+    Change { ledger, build_request: Box::new(build_request) }
 }

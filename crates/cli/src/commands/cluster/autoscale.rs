@@ -74,7 +74,7 @@ pub(super) async fn autoscale(args: AutoscaleArgs) -> Result<Exit, Failure> {
         ApiServer::of_this_pod("scale by the metric `hyperscale_datacenter_cores_wanted`")?;
     let mut signals = Signals::new()?;
     let scaler =
-        Scaler { api: gate::api(&args.gate), server, args, demand: DemandHistory::default() };
+        Scaler { api: gate::api(&args.gate)?, server, args, demand: DemandHistory::default() };
 
     tokio::select! {
         () = scaler.run() => {}

@@ -38,7 +38,7 @@ pub(super) struct Header {
 }
 
 pub(super) async fn backup(BackupArgs { file, gate }: BackupArgs) -> Result<Exit, Failure> {
-    let api = gate::api(&gate);
+    let api = gate::api(&gate)?;
     let unwritable = |error: io::Error| {
         Failure::caused(Exit::Io, &format!("cannot write {}", file.display()), &error)
     };

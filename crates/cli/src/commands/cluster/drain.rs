@@ -11,7 +11,7 @@ use hyperscale_wire::NodeState;
 use tokio::time::Instant;
 
 use super::POLL_INTERVAL;
-use super::voters::{ambiguous_name_message, fetch_cluster};
+use super::voters::{NamedNode, check_one_machine, fetch_cluster};
 use crate::console::print::print;
 use crate::flags::gate::ListArgs;
 use crate::flags::values;
@@ -27,7 +27,7 @@ Examples:
   hyperscale cluster drain worker-3
   hyperscale cluster drain node_51f0c2a9be8d7763 --within 5m --gate 10.0.0.5:7780")]
 pub(crate) struct DrainArgs {
-    /// ID or name of the node, as `hyperscale nodes` shows them
+    /// Name of a machine, whose roles all leave, or the ID of a node
     pub(crate) node: String,
     /// Maximum time to wait
     #[arg(long, value_name = "DURATION", default_value = "90s", value_parser = values::duration)]
@@ -36,31 +36,59 @@ pub(crate) struct DrainArgs {
     pub(crate) list: ListArgs,
 }
 
-async fn resolve_name(api: &Api, name: &str) -> Result<NodeId, Failure> {
+/// The roles of a machine in the order in which they leave: each may report through the next one.
+async fn resolve_name(api: &Api, name: &str) -> Result<Vec<NodeId>, Failure> {
     let nodes: Vec<NodeView> = api.get("/nodes").await.map_err(|error| api_failure(&error))?;
-    let found: Vec<NodeId> =
-        nodes.iter().filter(|view| view.name == name).map(|view| view.node).collect();
-    let message = match found.as_slice() {
-        [one] => return Ok(*one),
-        [] => format!("no node has the ID or name `{name}`; `hyperscale nodes` lists them"),
-        several => ambiguous_name_message(name, several.iter().copied()),
-    };
-    Err(Failure::new(Exit::Invalid, message))
+    let mut found: Vec<NamedNode> = nodes
+        .into_iter()
+        .filter(|view| view.name == name && !view.load.lost)
+        .map(|NodeView { node, role, datacenter, is_fresh, .. }| NamedNode {
+            node,
+            role,
+            datacenter,
+            is_reachable: is_fresh,
+        })
+        .collect();
+    if found.is_empty() {
+        let message = format!("no node has the ID or name `{name}`; `hyperscale nodes` lists them");
+        return Err(Failure::invalid(message));
+    }
+
+    check_one_machine(name, &found)?;
+    found.sort_by_key(|named| std::cmp::Reverse(named.role));
+    Ok(found.iter().map(|named| named.node).collect())
 }
 
-/// Asks a node to leave, and waits until it has left.
+/// Asks a node or all roles of a machine to leave, and waits until they have left.
 pub(super) async fn drain(args: DrainArgs) -> Result<Exit, Failure> {
     let DrainArgs { node: name, within, list } = args;
-    let api = gate::api(&list.gate);
-    let node = match name.parse() {
-        Ok(node) => node,
+    let api = gate::api(&list.gate)?;
+    let nodes = match name.parse() {
+        Ok(node) => vec![node],
         Err(_not_an_id) => resolve_name(&api, &name).await?,
     };
 
-    // The node to drain may be the same gate that serves this command's requests.
-    let is_responding_gate = fetch_cluster(&api).await?.gate == node;
-
     let deadline = Instant::now() + within;
+    for node in nodes {
+        if !drain_node(&api, node, &name, deadline).await? {
+            print(&format!("{name} has not left yet"))?;
+            return Ok(Exit::Refused);
+        }
+    }
+    print(&format!("{name} has left"))?;
+    Ok(Exit::Passed)
+}
+
+/// Returns whether the node has left before the deadline.
+async fn drain_node(
+    api: &Api,
+    node: NodeId,
+    name: &str,
+    deadline: Instant,
+) -> Result<bool, Failure> {
+    // The node to drain may be the same gate that serves this command's requests.
+    let is_responding_gate = fetch_cluster(api).await?.gate == node;
+
     let mut next_request = Instant::now();
     // Once the gate has accepted a request, its errors are tolerated until the deadline.
     let mut is_accepted = false;
@@ -74,16 +102,14 @@ pub(super) async fn drain(args: DrainArgs) -> Result<Exit, Failure> {
         };
 
         if is_accepted && !may_be_present {
-            print(&format!("{name} has left"))?;
-            return Ok(Exit::Passed);
+            return Ok(true);
         }
         if is_accepted && now >= deadline {
             if let Err(error) = &nodes {
                 let context = format!("cannot confirm that {name} is gone");
                 return Err(Failure::caused(Exit::Refused, &context, error));
             }
-            print(&format!("{name} has not left yet"))?;
-            return Ok(Exit::Refused);
+            return Ok(false);
         }
 
         if now >= next_request {

@@ -29,7 +29,7 @@ Examples:
   hyperscale cluster remove node_51f0c2a9be8d7763
   hyperscale cluster remove gate-4 --gate 10.0.0.5:7780")]
 pub(crate) struct RemoveArgs {
-    /// Node ID, as `hyperscale nodes` shows it, or the name of a running gate or manager
+    /// Name of a machine, whose gate and manager are both removed, or the ID of a node
     pub(crate) node: String,
     #[command(flatten)]
     pub(crate) list: ListArgs,
@@ -37,35 +37,47 @@ pub(crate) struct RemoveArgs {
 
 /// Resolves a name. Refuses a spare while a voter is unreachable: the replacement of a lost node
 /// usually has the same name, and is not the one to remove.
-fn resolve_name(view: &ClusterView, name: &str) -> Result<NodeId, Failure> {
+fn resolve_name(view: &ClusterView, name: &str) -> Result<Vec<NodeId>, Failure> {
     let ledgers = Ledger::all(view);
-    let Member { ledger, node } = voters::find_member(&ledgers, name)?;
+    let members = voters::find_members(&ledgers, name)?;
 
-    let is_spare = !ledger.voters.contains(&node);
-    if is_spare && let Some(lost) = ledger.missing.first() {
-        let message = format!(
-            "`{name}` is a running spare, and the voter {lost} is unreachable; name by its ID the \
-             one to remove: {lost} if the spare replaces it, or else {node}"
-        );
-        return Err(Failure::new(Exit::Invalid, message));
+    for Member { ledger, node } in &members {
+        let is_spare = !ledger.voters.contains(node);
+        if is_spare && let Some(lost) = ledger.missing.first() {
+            let message = format!(
+                "`{name}` is a running spare, and the voter {lost} is unreachable; name by its ID the \
+                 one to remove: {lost} if the spare replaces it, or else {node}"
+            );
+            return Err(Failure::new(Exit::Invalid, message));
+        }
     }
-    Ok(node)
+
+    // The gate refuses to remove an only voter. It must do so before the machine's other role, and
+    // with it the whole process, is gone. Otherwise, the gate goes last, because it may be the one
+    // that responds.
+    let mut members = members;
+    members
+        .sort_by_key(|member| (member.ledger.voters.len() > 1, member.ledger.datacenter.is_none()));
+    Ok(members.iter().map(|member| member.node).collect())
 }
 
 /// Removes a node, and waits until it has lost its vote. The gates vote on the entries of a
 /// replicated log, their ledger, and so do the managers of each datacenter.
 pub(super) async fn remove(args: RemoveArgs) -> Result<Exit, Failure> {
     let RemoveArgs { node, list } = args;
-    let api = gate::api(&list.gate);
-    let node = match node.parse() {
-        Ok(node) => node,
+    let api = gate::api(&list.gate)?;
+    let nodes = match node.parse() {
+        Ok(node) => vec![node],
         Err(_name) => resolve_name(&voters::fetch_cluster(&api).await?, &node)?,
     };
-    let response: Result<NodeRef, _> = api.post("/cluster/remove", &NodeRef { node }).await;
-    response.map_err(|error| api_failure(&error))?;
+    for &node in &nodes {
+        let response: Result<NodeRef, _> = api.post("/cluster/remove", &NodeRef { node }).await;
+        response.map_err(|error| api_failure(&error))?;
+    }
 
-    let view = wait_for_removal(&api, node).await?;
-    let is_removed = !has_vote(&view, node);
+    let node = nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(" and ");
+    let view = wait_for_removal(&api, &nodes, &node).await?;
+    let is_removed = !has_vote(&view, &nodes);
 
     if list.output == "json" {
         print_json(&view)?;
@@ -81,20 +93,24 @@ pub(super) async fn remove(args: RemoveArgs) -> Result<Exit, Failure> {
     Ok(if is_removed { Exit::Passed } else { Exit::Refused })
 }
 
-/// Polls until the node has lost its vote or the time is up, and returns the last status.
-async fn wait_for_removal(api: &Api, node: NodeId) -> Result<ClusterView, Failure> {
+/// Polls until the nodes have lost their votes or the time is up, and returns the last status.
+async fn wait_for_removal(
+    api: &Api,
+    nodes: &[NodeId],
+    names: &str,
+) -> Result<ClusterView, Failure> {
     let started = Instant::now();
     let mut has_explained_delay = false;
     loop {
         let view = voters::fetch_cluster(api).await?;
-        if !has_vote(&view, node) {
+        if !has_vote(&view, nodes) {
             return Ok(view);
         }
 
         if !has_explained_delay && started.elapsed() >= SLOW_AFTER {
             has_explained_delay = true;
             say(&format!(
-                "the removal of {node} is committed, and continues even if you stop this command; it \
+                "the removal of {names} is committed, and continues even if you stop this command; it \
                  needs a majority of the other voters"
             ));
         }
@@ -121,14 +137,19 @@ fn warn_of_two_voters(view: &ClusterView) -> Result<(), Failure> {
     ))
 }
 
-fn has_vote(view: &ClusterView, node: NodeId) -> bool {
-    voters(view).any(|(_, voter)| voter == node)
+fn has_vote(view: &ClusterView, nodes: &[NodeId]) -> bool {
+    voters(view).any(|(_, voter)| nodes.contains(&voter))
 }
 
 /// All voters, each with the name of its ledger: `gates`, or a datacenter.
 fn voters(view: &ClusterView) -> impl Iterator<Item = (&str, NodeId)> {
     let gates = view.gates.iter().filter(|gate| gate.votes).map(|gate| ("gates", gate.node));
-    let managers = view.datacenters.iter().flat_map(|datacenter| {
+    // A datacenter whose managers were all removed never reports that.
+    let datacenters = view.datacenters.iter().filter(|datacenter| {
+        datacenter.view.is_fresh
+            || datacenter.voters.iter().any(|voter| !view.removed.contains(voter))
+    });
+    let managers = datacenters.flat_map(|datacenter| {
         let name = datacenter.view.datacenter.as_str();
         datacenter.voters.iter().map(move |manager| (name, *manager))
     });

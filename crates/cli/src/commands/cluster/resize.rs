@@ -6,7 +6,7 @@ use hyperscale_api::Resize;
 use hyperscale_model::{DatacenterId, NodeId, VOTERS_MAX};
 use hyperscale_runner::exit::{Exit, Failure};
 
-use super::voters::{self, ChangeArgs, Ledger};
+use super::voters::{self, Change, ChangeArgs, Ledger};
 use crate::gate;
 
 /// Flags of `cluster resize`.
@@ -49,7 +49,7 @@ fn voter_count(text: &str) -> Result<usize, InvalidVoterCount> {
 }
 
 pub(super) async fn resize(args: ResizeArgs) -> Result<Exit, Failure> {
-    let api = gate::api(&args.change.list.gate);
+    let api = gate::api(&args.change.list.gate)?;
     let datacenter = args.place.as_deref().map(DatacenterId::from);
     let count = args.voting_gates.or(args.voting_managers).unwrap_or_default();
 
@@ -65,7 +65,8 @@ pub(super) async fn resize(args: ResizeArgs) -> Result<Exit, Failure> {
     let nodes =
         if is_shrinking { voters_to_keep(ledger, count, &args.keep)? } else { BTreeSet::new() };
     let request = Resize { datacenter, voters: count, nodes };
-    voters::change(&api, ledger, &|_| request.clone(), &args.change).await
+    let change = Change { ledger, build_request: Box::new(|_| request.clone()) };
+    voters::change(&api, &[change], &args.change).await
 }
 
 /// Resolves the values of `--keep`, which must name exactly `count` nodes.
@@ -76,7 +77,8 @@ fn voters_to_keep(
 ) -> Result<BTreeSet<NodeId>, Failure> {
     let mut nodes = BTreeSet::new();
     for name in names {
-        nodes.insert(voters::find_member(std::slice::from_ref(ledger), name)?.node);
+        let members = voters::find_members(std::slice::from_ref(ledger), name)?;
+        nodes.extend(members.iter().map(|member| member.node));
     }
     if nodes.len() == count {
         return Ok(nodes);

@@ -32,7 +32,7 @@ pub(super) async fn restore(RestoreArgs { file, gate }: RestoreArgs) -> Result<E
     // Validate the whole file first, so that a damaged one restores nothing.
     validate_backup(&file)?;
 
-    let api = gate::api(&gate);
+    let api = gate::api(&gate)?;
     // The gate counts the runs that it adds, has already, or drops for its retention limits.
     let mut total = Merged::default();
     for archive in read_archives(&file)? {

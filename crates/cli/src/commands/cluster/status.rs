@@ -19,7 +19,7 @@ use crate::gate;
 const JOBS_SHOWN: usize = 5;
 
 pub(super) async fn status(args: ListArgs) -> Result<Exit, Failure> {
-    let view = fetch_cluster(&gate::api(&args.gate)).await?;
+    let view = fetch_cluster(&gate::api(&args.gate)?).await?;
     if args.output == "json" {
         print_json(&view)?;
     } else {
@@ -208,6 +208,7 @@ mod tests {
         ClusterView {
             gate: NodeId(1),
             max_duration_ms: None,
+            members: Vec::new(),
             gates: vec![gate(1, true), gate(2, why.is_none())],
             quorum: QuorumView {
                 voters: 3,

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use hyperscale_api::{ClusterView, Resize};
 use hyperscale_client::Api;
-use hyperscale_model::{DatacenterId, NodeId};
+use hyperscale_model::{DatacenterId, NodeId, Role};
 use hyperscale_results::plain;
 use hyperscale_runner::exit::{Exit, Failure};
 use hyperscale_runner::gate::api_failure;
@@ -65,6 +65,19 @@ impl Ledger {
                 &managers.reached,
             ));
         }
+
+        // A gate that has restarted knows a silent datacenter only from the record of its members.
+        let mut silent: BTreeMap<&DatacenterId, BTreeSet<NodeId>> = BTreeMap::new();
+        for member in &view.members {
+            if let Some(datacenter) = &member.datacenter
+                && view.datacenters.iter().all(|known| known.view.datacenter != *datacenter)
+            {
+                silent.entry(datacenter).or_default().insert(member.node);
+            }
+        }
+        ledgers.extend(silent.into_iter().map(|(datacenter, managers)| {
+            Self::new(view, Some(datacenter.clone()), &managers, None, &BTreeSet::new())
+        }));
         ledgers
     }
 
@@ -75,7 +88,8 @@ impl Ledger {
         wanted: Option<usize>,
         reachable: &BTreeSet<NodeId>,
     ) -> Self {
-        let members = voters.union(reachable).map(|node| (*node, view.names.get(node).cloned()));
+        let members = voters.union(reachable).filter(|node| !view.removed.contains(node));
+        let members = members.map(|node| (*node, view.names.get(node).cloned()));
         Self {
             datacenter,
             voters: voters.clone(),
@@ -119,27 +133,65 @@ pub(super) struct Member<'a> {
     pub(super) node: NodeId,
 }
 
-/// Returns the one gate or manager that has this ID or name.
-pub(super) fn find_member<'a>(ledgers: &'a [Ledger], word: &str) -> Result<Member<'a>, Failure> {
+impl Member<'_> {
+    pub(super) fn place(self) -> NamedNode {
+        let datacenter = self.ledger.datacenter.clone();
+        let role = if datacenter.is_some() { Role::Manager } else { Role::Gate };
+        NamedNode {
+            node: self.node,
+            role,
+            datacenter,
+            is_reachable: !self.ledger.missing.contains(&self.node),
+        }
+    }
+}
+
+/// A node that has the name which the user has given.
+pub(super) struct NamedNode {
+    pub(super) node: NodeId,
+    pub(super) role: Role,
+    pub(super) datacenter: Option<DatacenterId>,
+    pub(super) is_reachable: bool,
+}
+
+/// Returns the gate or manager with this ID, or those of the machine with this name.
+pub(super) fn find_members<'a>(
+    ledgers: &'a [Ledger],
+    word: &str,
+) -> Result<Vec<Member<'a>>, Failure> {
     let mut found = Vec::new();
     for ledger in ledgers {
         found.extend(ledger.members_named(word).map(|node| Member { ledger, node }));
     }
+    if found.is_empty() {
+        return Err(Failure::invalid(format!(
+            "no gate or manager has the ID or name `{word}`; workers do not vote, and `hyperscale \
+             cluster status` lists the others"
+        )));
+    }
 
-    let message = match found.as_slice() {
-        [one] => return Ok(*one),
-        [] => format!(
-            "no running gate or manager has the ID or name `{word}`; workers do not vote, and \
-             `hyperscale cluster status` has the IDs of unreachable gates"
-        ),
-        several => ambiguous_name_message(word, several.iter().map(|member| member.node)),
-    };
-    Err(Failure::new(Exit::Invalid, message))
+    check_one_machine(word, &found.iter().map(|member| member.place()).collect::<Vec<_>>())?;
+    Ok(found)
 }
 
-pub(super) fn ambiguous_name_message(name: &str, nodes: impl Iterator<Item = NodeId>) -> String {
-    let ids: Vec<String> = nodes.map(|node| node.to_string()).collect();
-    format!("several nodes have the name `{name}`; use one of the IDs {}", ids.join(", "))
+/// Refuses a name that several machines have. One machine runs each role at most once.
+pub(super) fn check_one_machine(name: &str, nodes: &[NamedNode]) -> Result<(), Failure> {
+    let roles: BTreeSet<Role> = nodes.iter().map(|named| named.role).collect();
+    let datacenters: BTreeSet<_> =
+        nodes.iter().filter_map(|named| named.datacenter.as_ref()).collect();
+    if roles.len() == nodes.len() && datacenters.len() <= 1 {
+        return Ok(());
+    }
+
+    let describe = |NamedNode { node, role, datacenter, is_reachable }: &NamedNode| {
+        let place = datacenter.as_ref().map_or_else(String::new, |name| format!(" in {name}"));
+        let state = if *is_reachable { "" } else { ", unreachable" };
+        format!("{node} ({role}{place}{state})")
+    };
+    let ids: Vec<String> = nodes.iter().map(describe).collect();
+    let message =
+        format!("several nodes have the name `{name}`; use one of the IDs {}", ids.join(", "));
+    Err(Failure::invalid(plain(&message)))
 }
 
 async fn commit(api: &Api, ledger: &Ledger, request: &Resize) -> Result<(), Failure> {
@@ -150,65 +202,73 @@ async fn commit(api: &Api, ledger: &Ledger, request: &Resize) -> Result<(), Fail
     Ok(())
 }
 
-/// Commits a voter change unless it is already in effect, and waits for it to complete. If another
-/// change completes meanwhile, `build_request` computes the request again from the new state. `add`
-/// needs this, because its request lists all current voters together with the new ones.
+/// A change of the voters of one ledger. If another change completes meanwhile, `build_request`
+/// computes the request again from the new state. `add` needs this, because its request lists all
+/// current voters together with the new ones.
+pub(super) struct Change<'a> {
+    pub(super) ledger: &'a Ledger,
+    pub(super) build_request: Box<dyn Fn(&Ledger) -> Resize + 'a>,
+}
+
+/// Commits the changes that are not in effect yet, waits for all to complete, and prints the outcome.
 pub(super) async fn change(
     api: &Api,
-    ledger: &Ledger,
-    build_request: &dyn Fn(&Ledger) -> Resize,
+    changes: &[Change<'_>],
     args: &ChangeArgs,
 ) -> Result<Exit, Failure> {
     let deadline = Instant::now() + args.within;
-    let mut request = build_request(ledger);
-    commit(api, ledger, &request).await?;
+    let mut requests = Vec::new();
+    for Change { ledger, build_request } in changes {
+        let request = build_request(ledger);
+        commit(api, ledger, &request).await?;
+        requests.push(request);
+    }
 
     loop {
         let view = fetch_cluster(api).await?;
         let ledgers = Ledger::all(&view);
-        let current = ledgers.iter().find(|current| current.datacenter == ledger.datacenter);
-
-        if let Some(current) = current
-            && current.is_settled()
-            && build_request(current) != request
-        {
-            request = build_request(current);
-            commit(api, current, &request).await?;
+        for (change, request) in changes.iter().zip(&mut requests) {
+            let current = ledgers.iter().find(|current| current.datacenter == request.datacenter);
+            if let Some(current) = current.filter(|current| current.is_settled())
+                && (change.build_request)(current) != *request
+            {
+                *request = (change.build_request)(current);
+                commit(api, current, request).await?;
+            }
         }
 
-        let is_done = current.is_some_and(|current| current.satisfies(&request));
-        if is_done || args.no_wait || Instant::now() >= deadline {
-            print_outcome(&view, &request, is_done, &args.list)?;
-            return Ok(if is_done || args.no_wait { Exit::Passed } else { Exit::Refused });
+        let is_done = |request: &Resize| ledgers.iter().any(|ledger| ledger.satisfies(request));
+        let is_accepted = args.no_wait || requests.iter().all(is_done);
+        if is_accepted || Instant::now() >= deadline {
+            if args.list.output == "json" {
+                print_json(&view)?;
+            }
+            for request in &requests {
+                print_outcome(request, is_done(request), &args.list)?;
+            }
+            return Ok(if is_accepted { Exit::Passed } else { Exit::Refused });
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Prints the requested number of voters, or the whole cluster status as JSON. Unless `is_done`,
-/// the change is committed but has not taken effect yet.
-fn print_outcome(
-    view: &ClusterView,
-    request: &Resize,
-    is_done: bool,
-    args: &ListArgs,
-) -> Result<(), Failure> {
+/// Prints the requested number of voters. Unless `is_done`, the change is committed but has not
+/// taken effect yet.
+fn print_outcome(request: &Resize, is_done: bool, args: &ListArgs) -> Result<(), Failure> {
     let group = match &request.datacenter {
         Some(datacenter) => format!("managers of {datacenter}"),
         None => "gates".to_owned(),
     };
     let count = request.voters;
 
-    if args.output == "json" {
-        print_json(view)?;
-    } else if is_done {
+    if args.output != "json" {
+        let condition = if is_done {
+            ""
+        } else {
+            " once enough of them run and hold the data; see `hyperscale cluster status`"
+        };
         // `plain` replaces any control characters in the datacenter's name.
-        print(&plain(&format!("voting {group}: {count}")))?;
-    } else {
-        print(&plain(&format!(
-            "voting {group}: {count} once enough of them run and hold the data; see `hyperscale \
-             cluster status`"
-        )))?;
+        print(&plain(&format!("voting {group}: {count}{condition}")))?;
     }
 
     // A majority of 4 is 3, so 4 voters tolerate one failure, as 3 voters do.

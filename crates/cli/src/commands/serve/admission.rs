@@ -1,4 +1,4 @@
-//! A manager that admits workers with join tokens: `--init`, `--ca`, and `--write-join-token`.
+//! A node that admits others with join tokens: `--init`, `--ca`, and `--write-join-token`.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -18,7 +18,8 @@ use crate::console::join_command::{join_command, wall_time};
 use crate::console::print::say;
 use crate::nodes::announce;
 
-const DEFAULT_LISTEN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 7700);
+pub(super) const DEFAULT_LISTEN: SocketAddr =
+    SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 7700);
 
 const TOKEN_FILE_CHECK_EVERY: Duration = Duration::from_secs(5);
 
@@ -27,8 +28,15 @@ pub(super) fn expand_init(args: &mut NodeArgs, roles: &[Role]) -> Result<FirstNo
     let Some(data_dir) = &args.data_dir else {
         return Err(Failure::invalid("--init needs --data-dir DIR, where it keeps the CA"));
     };
-    if !roles.contains(&Role::Manager) {
-        return Err(Failure::invalid("--init needs the role manager, which workers join"));
+    if roles.iter().all(|role| *role == Role::Worker) {
+        return Err(Failure::invalid(
+            "--init needs the role gate or manager, which other nodes join",
+        ));
+    }
+    if args.join_token.is_some() || args.join_token_file.is_some() {
+        return Err(Failure::invalid(
+            "--init creates a new cluster; leave it out to use a join token",
+        ));
     }
 
     let first_node = FirstNode::new(data_dir);
@@ -56,7 +64,7 @@ pub(super) fn expand_init(args: &mut NodeArgs, roles: &[Role]) -> Result<FirstNo
     Ok(first_node)
 }
 
-/// The CA with which this node admits workers.
+/// The CA with which this node admits others.
 pub(super) struct Admission {
     registry: Registry,
     /// The node's own certificates, which know the CA.
@@ -66,14 +74,19 @@ pub(super) struct Admission {
 
 impl Admission {
     /// Opens the CA, after creating it for `first_node`. Returns `None` if the node has no CA. One
-    /// configuration may serve all roles, so only a manager reads these settings.
+    /// configuration may serve all roles, so a worker ignores these settings, and so does a gate
+    /// on whose machine there is no CA.
     pub(super) fn open(
         args: &NodeArgs,
         roles: &BTreeSet<Role>,
         first_node: Option<&FirstNode>,
     ) -> Result<Option<Self>, Failure> {
         let is_configured = args.ca.is_some() || args.write_join_token.is_some();
-        if !is_configured || !roles.contains(&Role::Manager) {
+        let has_ca =
+            first_node.is_some() || args.ca.as_ref().is_some_and(|ca| ca.join("ca.key").exists());
+        let is_issuing_gate =
+            roles.contains(&Role::Gate) && has_ca && args.certs.is_some() && args.listen.is_some();
+        if !(is_configured && (roles.contains(&Role::Manager) || is_issuing_gate)) {
             return Ok(None);
         }
         let (Some(ca), Some(certs), Some(_)) = (&args.ca, &args.certs, args.listen) else {
@@ -90,25 +103,40 @@ impl Admission {
         let registry = Registry::open(ca).map_err(ca_failure)?;
         let certificates = Certificates::with_ca(certs, registry.clone())
             .map_err(|error| start_failure(&error))?;
+        let certificates = if first_node.is_some() { certificates.managed() } else { certificates };
 
         // Workers may be waiting with an outdated file, so it is renewed before the port opens.
-        if let Some(path) = &args.write_join_token {
+        if let Some(path) =
+            args.write_join_token.as_ref().filter(|_| roles.contains(&Role::Manager))
+        {
             registry.refresh_token_file(path, wall_time()).map_err(ca_failure)?;
         }
         Ok(Some(Self { registry, certificates, is_first_node: first_node.is_some() }))
     }
 
-    /// Tells the user how workers join the node, which listens on `bound`.
-    pub(super) fn invite_workers(self, args: &NodeArgs, bound: SocketAddr) -> Result<(), Failure> {
+    /// Tells the user how other machines join the node, which listens on `bound`.
+    pub(super) fn invite(
+        self,
+        args: &NodeArgs,
+        roles: &BTreeSet<Role>,
+        bound: SocketAddr,
+    ) -> Result<(), Failure> {
         let registry = self.registry;
         let address = args.advertise.clone().unwrap_or_else(|| routable_address(bound).to_string());
-        registry.set_join_address(&address).map_err(ca_failure)?;
         if address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback()) {
             say(&format!(
                 "note: other machines cannot reach {address}; see --listen and --advertise"
             ));
         }
 
+        if roles.contains(&Role::Gate) {
+            announce("to add any machine or client, run `hyperscale cluster token create --help`");
+        }
+        if !roles.contains(&Role::Manager) {
+            return Ok(());
+        }
+
+        registry.set_join_address(&address).map_err(ca_failure)?;
         if let Some(path) = &args.write_join_token {
             announce(&format!("workers can join {address} with the token in {}", path.display()));
             tokio::spawn(keep_token_file_valid(registry, path.clone()));
@@ -116,7 +144,7 @@ impl Admission {
             // A restart prints no token, so that it does not reopen the cluster to a log's readers.
             let token = registry.create_token(wall_time(), TOKEN_TTL).map_err(ca_failure)?;
             announce("to add a worker, run this command on its machine within 24 hours:");
-            announce(&join_command(&address, &token));
+            announce(&join_command(&[Role::Worker].into(), &address, &token.reveal()));
         } else {
             let ca = registry.directory().display();
             announce(&format!("to add a worker, run `hyperscale cert token create --ca {ca}`"));
@@ -131,7 +159,10 @@ fn ca_failure(error: CertError) -> Failure {
 
 /// Refuses to run any client's code in the process that has the CA's key. Unlike a node's key, that
 /// key cannot be revoked.
-fn check_tests_are_confined(args: &NodeArgs, roles: &BTreeSet<Role>) -> Result<(), Failure> {
+pub(super) fn check_tests_are_confined(
+    args: &NodeArgs,
+    roles: &BTreeSet<Role>,
+) -> Result<(), Failure> {
     let allows_any_plugin = args.allow_plugin.iter().any(|rule| matches!(rule, PluginRule::All));
     if roles.contains(&Role::Worker) && (args.allow_python || allows_any_plugin) {
         return Err(Failure::invalid(

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
-use hyperscale_certs::join::ClusterNames;
+use hyperscale_certs::join::{ClusterNames, Registry};
 use hyperscale_certs::{make_authority, make_node};
 use hyperscale_model::Role;
 use hyperscale_node::{Certificates, NodeError};
@@ -13,6 +13,7 @@ use tempfile::TempDir;
 
 use super::ALL_ROLES;
 use super::flags::NodeArgs;
+use super::joining::Enrolled;
 use crate::console::print::say;
 
 /// Validity of development certificates.
@@ -22,7 +23,7 @@ const VALIDITY: Duration = Duration::from_secs(365 * 24 * 3_600);
 pub(super) struct Identity {
     /// `None` if the node never talks to another process.
     pub(super) certificates: Option<Certificates>,
-    /// The settings that a worker has learned from its manager by joining with a token.
+    /// The settings that the node has learned by joining with a token.
     pub(super) names: Option<ClusterNames>,
     _directory: Option<TempDir>,
 }
@@ -32,12 +33,19 @@ impl Identity {
         Self { certificates: Some(certificates), names: None, _directory: None }
     }
 
-    pub(super) fn joined(
-        certificates: Certificates,
-        names: ClusterNames,
-        temporary: Option<TempDir>,
-    ) -> Self {
-        Self { certificates: Some(certificates), names: Some(names), _directory: temporary }
+    /// A gate that has joined has the CA in its own directory.
+    pub(super) fn joined(enrolled: Enrolled, roles: &BTreeSet<Role>) -> Result<Self, Failure> {
+        let Enrolled { directory, names, temporary } = enrolled;
+        let certificates = if roles.contains(&Role::Gate) {
+            Registry::open(&directory)
+                .map_err(NodeError::from)
+                .and_then(|registry| Certificates::with_ca(&directory, registry))
+        } else {
+            Certificates::read(&directory)
+        };
+
+        let certificates = certificates.map_err(|error| start_failure(&error))?.managed();
+        Ok(Self { certificates: Some(certificates), names: Some(names), _directory: temporary })
     }
 }
 
@@ -56,8 +64,8 @@ pub(super) fn load_identity(args: &NodeArgs, roles: &BTreeSet<Role>) -> Result<I
     }
 
     if !roles.contains(&Role::Manager) {
-        let message = "a node that joins others needs --certs DIR, or a --join-token if it is \
-                       a worker; `hyperscale serve --init` prints such a token";
+        let message = "a node that joins others needs --certs DIR, or a --join-token from \
+                       `hyperscale cluster token create`";
         return Err(Failure::new(Exit::Invalid, message));
     }
     development_identity(args)

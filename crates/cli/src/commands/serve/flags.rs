@@ -17,7 +17,7 @@ pub(crate) struct ServeArgs {
           value_parser = ["gate", "manager", "worker"])]
     pub(crate) roles: Vec<String>,
     /// Be the first node of a cluster: create a CA in --data-dir, listen on 0.0.0.0:7700 by
-    /// default, and print the command with which workers join. Keep this flag for restarts
+    /// default, and admit other machines with tokens. Keep this flag for restarts
     #[arg(long, env = "HYPERSCALE_INIT")]
     pub(crate) init: bool,
     #[command(flatten)]
@@ -46,7 +46,7 @@ pub(crate) struct NodeArgs {
     pub(crate) advertise: Option<String>,
     /// Managers to connect to, as HOST:PORT; repeatable. If a name resolves to several addresses,
     /// all are used. With @FILE, the node reads one address per line and reloads the file when it
-    /// changes
+    /// changes. A gate or manager with a join token lists gates here
     #[arg(long, value_name = "ADDRESS", env = "HYPERSCALE_JOIN", value_delimiter = ',')]
     pub(crate) join: Vec<String>,
     /// Addresses of the cluster's 1, 3, or 5 gates; repeatable. You may leave out this node's own
@@ -107,18 +107,18 @@ pub(crate) struct NodeArgs {
     /// change [default: temporary certificates for development]
     #[arg(long, value_name = "DIR", env = "HYPERSCALE_CERTS")]
     pub(crate) certs: Option<PathBuf>,
-    /// Directory of the certificate authority, with which a manager admits workers that have a
-    /// join token
+    /// Directory of the certificate authority, with which a gate or manager admits machines that
+    /// have a join token
     #[arg(long, value_name = "DIR", env = "HYPERSCALE_CA")]
     pub(crate) ca: Option<PathBuf>,
     /// File in which a manager with the CA keeps a valid join token, instead of printing a token
     #[arg(long, value_name = "FILE", env = "HYPERSCALE_WRITE_JOIN_TOKEN")]
     pub(crate) write_join_token: Option<PathBuf>,
-    /// Token with which a worker gets its certificate from a manager. Prefer the environment
+    /// Token with which this node gets its certificate from the cluster. Prefer the environment
     /// variable or a file: other users of the machine can see flags
     #[arg(long, value_name = "TOKEN", env = "HYPERSCALE_JOIN_TOKEN", hide_env_values = true)]
     pub(crate) join_token: Option<String>,
-    /// File with a worker's join token. The worker waits for the file to appear
+    /// File with a join token. The node waits for the file to appear
     #[arg(long, value_name = "FILE", env = "HYPERSCALE_JOIN_TOKEN_FILE")]
     pub(crate) join_token_file: Option<PathBuf>,
     /// Directory for persistent data [default: none, everything is lost at exit]
@@ -276,4 +276,13 @@ pub(crate) struct LimitArgs {
     #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..),
           env = "HYPERSCALE_API_CONNECTIONS")]
     pub(crate) api_connections: u32,
+}
+
+impl NodeArgs {
+    /// `--name`, or else the host's name without its domain.
+    pub(super) fn node_name(&self) -> String {
+        self.name.clone().unwrap_or_else(|| {
+            hyperscale_system::host_name().split('.').next().unwrap_or_default().to_owned()
+        })
+    }
 }

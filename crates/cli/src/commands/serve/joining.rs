@@ -1,56 +1,62 @@
-//! A worker that gets its certificate with a join token.
+//! A node that gets its certificate, and the addresses of its cluster, with a join token.
 //!
-//! A worker uses each token once. With the same token, or with none, it starts from its stored
-//! certificate. With another token, it joins again, which is how a revoked worker returns.
+//! A node uses each token once. With the same token, or with none, it starts from its stored
+//! certificate. With another token, it joins again, which is how a revoked node returns.
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use hyperscale_certs::CertError;
 use hyperscale_certs::join::{
-    ClusterNames, Enrollment, ExpectedNames, JoinRequest, JoinToken, Refusal, WorkerDirectory,
-    WorkerKey, safe_name,
+    ClusterNames, Enrollment, ExpectedNames, JoinRequest, JoinToken, Machine, NodeDirectory,
+    NodeKey, OwnCertificate, Refusal, read_address_book, safe_name,
 };
-use hyperscale_model::Role;
-use hyperscale_node::{Certificates, JoinCause, JoinError, NodeError, request_certificate};
+use hyperscale_model::{AddressBook, Role};
+use hyperscale_node::{JoinCause, JoinError, NodeError, address_for_joining, request_certificate};
 use hyperscale_runner::exit::{Exit, Failure, exit_of_node, start_failure};
 use tempfile::TempDir;
 
-use super::certificates::Identity;
+use super::admission::{DEFAULT_LISTEN, check_tests_are_confined};
 use super::flags::NodeArgs;
-use super::node_config::node_name;
+use crate::console::join_command::wall_time;
 use crate::console::print::say;
 
 const RETRY_EVERY: Duration = Duration::from_secs(1);
 
-/// Returns the identity of a worker that joins or has joined with a token, and `None` for any other
-/// node. Waits for as long as the manager or the token's file is missing.
+/// The outcome of a join, in this run or in an earlier one.
+pub(super) struct Enrolled {
+    /// The directory of the certificate.
+    pub(super) directory: PathBuf,
+    pub(super) names: ClusterNames,
+    /// Set if that directory is deleted when the node stops.
+    pub(super) temporary: Option<TempDir>,
+}
+
+/// Whether an earlier join has told this node where the other nodes are.
+pub(super) fn has_address_book(args: &NodeArgs) -> Result<bool, Failure> {
+    let Some(directory) = configured_directory(args) else { return Ok(false) };
+    Ok(read_address_book(&directory).map_err(file_failure)? != AddressBook::default())
+}
+
+/// Returns `None` unless the node joins or has joined with a token. Waits for as long as the cluster
+/// or the token's file is missing.
 pub(super) async fn identity(
     args: &NodeArgs,
     roles: &BTreeSet<Role>,
-) -> Result<Option<Identity>, Failure> {
-    let has_token = args.join_token.is_some() || args.join_token_file.is_some();
-    let is_only_worker = roles.iter().eq([&Role::Worker]);
-    if has_token && !is_only_worker {
-        return Err(Failure::invalid(
-            "only a worker can use a join token; run `hyperscale worker`, or give this node a \
-             certificate from `hyperscale cert node`",
-        ));
-    }
-    if !is_only_worker {
-        return Ok(None);
-    }
-
-    let mut joiner = Joiner { args, temporary: None };
-    if !has_token {
+) -> Result<Option<Enrolled>, Failure> {
+    let key = NodeKey::generate().map_err(file_failure)?;
+    let mut joiner = Joiner { args, roles, key, temporary: None };
+    if args.join_token.is_none() && args.join_token_file.is_none() {
         return joiner.stored_identity();
     }
+    check_settings(args, roles)?;
 
     let mut last_reason = String::new();
     loop {
         let reason = match joiner.try_to_join().await? {
-            Progress::Joined(identity) => return Ok(Some(*identity)),
+            Progress::Joined(enrolled) => return Ok(Some(enrolled)),
             Progress::Waiting(reason) => reason,
         };
         if reason != last_reason {
@@ -61,14 +67,90 @@ pub(super) async fn identity(
     }
 }
 
+fn may_vote(roles: &BTreeSet<Role>) -> bool {
+    roles.iter().any(|role| *role != Role::Worker)
+}
+
+/// A token for a gate or manager works only once, so a mistake must show before it is used.
+fn check_settings(args: &NodeArgs, roles: &BTreeSet<Role>) -> Result<(), Failure> {
+    if !may_vote(roles) {
+        return Ok(());
+    }
+    if args.data_dir.is_none() {
+        return Err(Failure::invalid("a gate or manager with a join token needs --data-dir DIR"));
+    }
+    if !args.gates.is_empty()
+        || !args.peers.is_empty()
+        || args.ca.is_some()
+        || args.start_as == "spare"
+    {
+        return Err(Failure::invalid(
+            "a node with a join token learns its peers and its CA from the cluster; leave out \
+             --gates, --peers, --start-as, and --ca",
+        ));
+    }
+    if args.listen.is_some_and(|listen| listen.port() == 0) {
+        return Err(Failure::invalid(
+            "a gate or manager with a join token needs a fixed port in --listen",
+        ));
+    }
+    Ok(())
+}
+
+/// Replaces the addresses in the flags with those that the cluster has told this node.
+pub(super) async fn apply(
+    args: &mut NodeArgs,
+    roles: &BTreeSet<Role>,
+    enrolled: &Enrolled,
+) -> Result<(), Failure> {
+    let book = read_address_book(&enrolled.directory).map_err(file_failure)?;
+    let managers: Vec<SocketAddr> = book.managers_of(&enrolled.names.datacenter).collect();
+    if !may_vote(roles) {
+        let learned = managers.iter().map(ToString::to_string);
+        let learned: Vec<String> = learned.filter(|address| !args.join.contains(address)).collect();
+        args.join.extend(learned);
+        return Ok(());
+    }
+
+    // These flags have named the gates that were asked for the certificate.
+    let mut seeds = std::mem::take(&mut args.join);
+    seeds.extend(book.gates.iter().map(ToString::to_string));
+    let own = own_address(args, &seeds).await?;
+    args.listen.get_or_insert(DEFAULT_LISTEN);
+    args.advertise.get_or_insert(own.to_string());
+
+    let others = |all: Vec<SocketAddr>| {
+        all.iter().filter(|address| **address != own).map(ToString::to_string).collect()
+    };
+    if roles.contains(&Role::Gate) {
+        check_tests_are_confined(args, roles)?;
+        args.gates = others(book.gates.into_iter().collect());
+    }
+    if roles.contains(&Role::Manager) {
+        args.peers = others(managers);
+    } else if roles.contains(&Role::Worker) {
+        args.join = others(managers);
+    }
+    Ok(())
+}
+
+async fn own_address(args: &NodeArgs, seeds: &[String]) -> Result<SocketAddr, Failure> {
+    let listen = args.listen.unwrap_or(DEFAULT_LISTEN);
+    let address = address_for_joining(listen, args.advertise.as_deref(), seeds).await;
+    address.map_err(|error| start_failure(&error))
+}
+
 enum Progress {
-    Joined(Box<Identity>),
+    Joined(Enrolled),
     /// Holds the reason, for the log.
     Waiting(String),
 }
 
 struct Joiner<'a> {
     args: &'a NodeArgs,
+    roles: &'a BTreeSet<Role>,
+    /// All attempts use the same key, by which the gates recognize a repeated request.
+    key: NodeKey,
     /// Replaces the default directory if that cannot be written.
     temporary: Option<TempDir>,
 }
@@ -77,7 +159,7 @@ impl Joiner<'_> {
     async fn try_to_join(&mut self) -> Result<Progress, Failure> {
         let Some(token) = self.read_token()? else {
             return Ok(match self.stored_identity()? {
-                Some(identity) => Progress::Joined(Box::new(identity)),
+                Some(enrolled) => Progress::Joined(enrolled),
                 None => {
                     let path = self.args.join_token_file.clone().unwrap_or_default();
                     Progress::Waiting(format!(
@@ -91,33 +173,55 @@ impl Joiner<'_> {
         // The first look needs no lock, and so works in a directory that has become read-only.
         let path = self.directory_for(&token)?;
         if let Some(names) = names_from_earlier_join(&path, &token)? {
-            return self.joined(&path, names);
+            return self.enrolled(path, names).map(Progress::Joined);
         }
-        let Some(directory) = WorkerDirectory::try_lock(&path).map_err(file_failure)? else {
-            return Ok(Progress::Waiting(format!(
-                "another worker is joining in {}",
-                path.display()
-            )));
+        let Some(directory) = NodeDirectory::try_lock(&path).map_err(file_failure)? else {
+            return Ok(Progress::Waiting(format!("another node is joining in {}", path.display())));
         };
         if let Some(names) = names_from_earlier_join(&path, &token)? {
-            return self.joined(&path, names);
+            return self.enrolled(path, names).map(Progress::Joined);
         }
 
-        let key = WorkerKey::generate().map_err(file_failure)?;
         let request = JoinRequest {
             token: token.clone(),
-            name: node_name(self.args),
-            public_key: key.public_key(),
+            name: self.args.node_name(),
+            public_key: self.key.public_key(),
             expected: self.expected_names(),
+            machine: self.machine().await?,
         };
         let grant = match request_certificate(&self.args.join, &request).await {
             Ok(grant) => grant,
             Err(error) => return self.wait_or_fail(&error, &token),
         };
 
-        let enrollment = directory.store(&token, &key, grant).map_err(file_failure)?;
-        say(&format!("this worker's certificate is in {}", path.display()));
-        self.joined(&path, enrollment.names)
+        let enrollment = directory.store(&token, &self.key, grant).map_err(file_failure)?;
+        say(&format!("this node's certificate is in {}", path.display()));
+        self.enrolled(path, enrollment.names).map(Progress::Joined)
+    }
+
+    /// What the gates must know about a gate or manager.
+    async fn machine(&self) -> Result<Option<Machine>, Failure> {
+        let Self { args, roles, .. } = *self;
+        let Some(data_dir) = args.data_dir.as_ref().filter(|_| may_vote(roles)) else {
+            return Ok(None);
+        };
+        if args.join.is_empty() {
+            return Err(Failure::invalid("a join token needs --join, with the address of a gate"));
+        }
+        if roles.contains(&Role::Gate) {
+            check_tests_are_confined(args, roles)?;
+        }
+
+        let listen = args.listen.unwrap_or(DEFAULT_LISTEN);
+        hyperscale_system::socket::check_port_is_free(listen)
+            .and_then(|()| std::net::TcpListener::bind(listen))
+            .map_err(|source| start_failure(&NodeError::Listen { address: listen, source }))?;
+
+        Ok(Some(Machine {
+            roles: roles.clone(),
+            address: own_address(args, &args.join).await?,
+            has_manager_ledger: data_dir.join("manager.redb").exists(),
+        }))
     }
 
     fn wait_or_fail(&self, error: &JoinError, token: &JoinToken) -> Result<Progress, Failure> {
@@ -157,19 +261,14 @@ impl Joiner<'_> {
         }
     }
 
-    fn configured_directory(&self) -> Option<PathBuf> {
-        let in_data_dir = self.args.data_dir.as_ref().map(|data_dir| data_dir.join("certs"));
-        self.args.certs.clone().or(in_data_dir)
-    }
-
     fn directory_for(&mut self, token: &JoinToken) -> Result<PathBuf, Failure> {
-        if let Some(path) = self.configured_directory() {
+        if let Some(path) = configured_directory(self.args) {
             return Ok(path);
         }
         if let Some(temporary) = &self.temporary {
             return Ok(temporary.path().to_owned());
         }
-        if let Some(path) = default_directory(token, &node_name(self.args)) {
+        if let Some(path) = default_directory(token, &self.args.node_name()) {
             match std::fs::create_dir_all(&path) {
                 Ok(()) => return Ok(path),
                 Err(error) => say(&format!("note: cannot create {}: {error}", path.display())),
@@ -186,29 +285,46 @@ impl Joiner<'_> {
     }
 
     /// The identity from an earlier join with any token, if the user has named its directory.
-    fn stored_identity(&mut self) -> Result<Option<Identity>, Failure> {
-        let Some(path) = self.configured_directory() else { return Ok(None) };
+    fn stored_identity(&mut self) -> Result<Option<Enrolled>, Failure> {
+        let Some(path) = configured_directory(self.args) else { return Ok(None) };
         let enrollment = Enrollment::read(&path).map_err(file_failure)?;
-        enrollment.map(|enrollment| self.load_identity(&path, enrollment.names)).transpose()
+        enrollment.map(|enrollment| self.enrolled(path, enrollment.names)).transpose()
     }
 
-    fn joined(&mut self, path: &Path, names: ClusterNames) -> Result<Progress, Failure> {
-        Ok(Progress::Joined(Box::new(self.load_identity(path, names)?)))
-    }
-
-    fn load_identity(&mut self, path: &Path, names: ClusterNames) -> Result<Identity, Failure> {
+    fn enrolled(&mut self, directory: PathBuf, names: ClusterNames) -> Result<Enrolled, Failure> {
         self.expected_names().check(&names).map_err(Failure::invalid)?;
-        let certificates = Certificates::read(path).map_err(|error| start_failure(&error))?;
-        Ok(Identity::joined(certificates, names, self.temporary.take()))
+
+        let certified = OwnCertificate::read(&directory).map_err(file_failure)?.subject;
+        if let Some(role) = self.roles.iter().find(|role| !certified.has_role(**role)) {
+            return Err(Failure::invalid(format!(
+                "the certificate in {} is for {}; to run a {role} here, join with a token for that role",
+                directory.display(),
+                certified.roles.join(",")
+            )));
+        }
+        Ok(Enrolled { directory, names, temporary: self.temporary.take() })
     }
 }
 
+fn configured_directory(args: &NodeArgs) -> Option<PathBuf> {
+    let in_data_dir = args.data_dir.as_ref().map(|data_dir| data_dir.join("certs"));
+    args.certs.clone().or(in_data_dir)
+}
+
+/// Returns `None` if the node must join, which includes a certificate that it can no longer renew.
 fn names_from_earlier_join(
     path: &Path,
     token: &JoinToken,
 ) -> Result<Option<ClusterNames>, Failure> {
     let enrollment = Enrollment::read(path).map_err(file_failure)?;
-    Ok(enrollment.filter(|earlier| earlier.has_used(token)).map(|earlier| earlier.names))
+    let Some(enrollment) = enrollment.filter(|earlier| earlier.has_used(token)) else {
+        return Ok(None);
+    };
+
+    let certificate = OwnCertificate::read(path).map_err(file_failure)?;
+    let is_usable =
+        wall_time() < certificate.expires_at() || certificate.subject.has_role(Role::Gate);
+    Ok(is_usable.then_some(enrollment.names))
 }
 
 /// Each CA, name, and token has its own directory, so that no worker replaces the certificate of
@@ -226,5 +342,5 @@ fn default_directory(token: &JoinToken, name: &str) -> Option<PathBuf> {
 
 fn file_failure(error: CertError) -> Failure {
     let error = NodeError::from(error);
-    Failure::caused(exit_of_node(&error), "cannot start the worker", &error)
+    Failure::caused(exit_of_node(&error), "cannot start the node", &error)
 }

@@ -46,7 +46,7 @@ pub(super) fn build(
         runtimes: if args.allow_python { RUNTIMES } else { CONFINED_RUNTIMES },
         capabilities: if args.allow_python { capabilities } else { confined_capabilities },
         protocols: hyperscale_protocols::ALL,
-        name: node_name(args),
+        name: args.node_name(),
         roles: roles.clone(),
         listen: args.listen,
         advertise: args.advertise.clone(),
@@ -56,7 +56,7 @@ pub(super) fn build(
         peers: args.peers.clone(),
         gates: args.gates.clone(),
         // A spare only joins the replicated ledger of its peers, and never creates one.
-        is_spare: args.start_as == "spare",
+        spares: spares(args, identity),
         // With fixed voters, a gate refuses to change the number of voters.
         has_fixed_voters: args.voters == "fixed",
         certificates: identity.certificates.clone(),
@@ -88,14 +88,13 @@ pub(super) fn build(
     })
 }
 
-pub(super) fn node_name(args: &NodeArgs) -> String {
-    args.name.clone().unwrap_or_else(host_name)
-}
-
-/// The host's name without its domain.
-fn host_name() -> String {
-    let name = hyperscale_system::host_name();
-    name.split('.').next().unwrap_or_default().to_owned()
+/// A node that has joined with a token only creates the ledger of a datacenter without managers.
+fn spares(args: &NodeArgs, identity: &Identity) -> BTreeSet<Role> {
+    let has_joined = identity.names.is_some();
+    let voters = [(Role::Gate, &args.gates), (Role::Manager, &args.peers)].into_iter();
+    let spares =
+        voters.filter(|(_, others)| args.start_as == "spare" || (has_joined && !others.is_empty()));
+    spares.map(|(role, _)| role).collect()
 }
 
 pub(super) fn timers(args: &NodeArgs) -> Timers {

@@ -129,7 +129,7 @@ async fn run_at_gate(
     samples::attach_to_test(&outs, &mut compiled, samples::WorkerLifetime::Persistent)?;
     files::clear(&outs)?;
 
-    let api = gate::api(&own.gate);
+    let api = gate::api(&own.gate)?;
     let job = hyperscale_runner::gate::submit(&api, compiled).await?;
     say(&format!("submitted as {job}; what the script logs is in the logs of the workers"));
 

@@ -135,9 +135,14 @@ impl EndedRun {
             && mode == Mode::WebUi
         {
             say(&format!("failed: the locustfile ended with exit code {locust_code}"));
-            let api = gate::api(&args.gate);
-            let history =
-                if args.uses_gate() { HistoryLocation::Gate(&api) } else { HistoryLocation::Local };
+            let api = match args.uses_gate().then(|| gate::api(&args.gate)).transpose() {
+                Ok(api) => api,
+                Err(failure) => {
+                    report(&failure);
+                    return locust_code;
+                }
+            };
+            let history = api.as_ref().map_or(HistoryLocation::Local, HistoryLocation::Gate);
             let master =
                 MasterEnd { code: Some(locust_code), gap: None, shape: ShapeEnd::default() };
             let known_verdicts = result.summary.client_verdicts().to_vec();

@@ -44,7 +44,7 @@ impl FirstNode {
             open_lock_file(&lock_path).map_err(disk(&lock_path, "cannot create the file"))?;
         lock.lock().map_err(disk(&lock_path, "cannot lock the file"))?;
 
-        // A new CA would lock out all workers of the existing cluster.
+        // A new CA would lock out all nodes of the existing cluster.
         if self.certs.exists() && !self.ca.exists() {
             return Err(CertError::Invalid(format!(
                 "the CA in {} is missing; restore it, or replace --init with --listen ADDRESS \

@@ -18,18 +18,19 @@ use rcgen::SubjectPublicKeyInfo;
 use serde::{Deserialize, Serialize};
 use subtle::ConstantTimeEq as _;
 
-use super::messages::{ClusterNames, Grant, JoinRequest, JoinResponse, Refusal};
+use super::messages::{ClusterNames, GateKeys, Grant, JoinRequest, JoinResponse, Refusal};
 use super::token::{JoinToken, TokenId};
 use super::{CERTIFICATE_VALIDITY, DAY, TOKEN_TTL, record, safe_name};
-use crate::CertificateHashes;
 use crate::authority::{
-    REVOKED_FILE, fingerprint, read_certificate, read_fingerprint, sign_node, write_secret,
+    CLUSTER_KEY_FILE, REVOKED_FILE, fingerprint, make_server, read_certificate, read_fingerprint,
+    sign_node, write_secret,
 };
 use crate::error::CertError;
 use crate::files::{
     create_private_directory, inherit_owner, list_directory, read_if_exists, read_text, remove_file,
 };
 use crate::keys::GossipKeys;
+use crate::{CertificateHashes, Subject};
 
 const TOKENS_DIRECTORY: &str = "tokens";
 const ADDRESS_FILE: &str = "join-address.json";
@@ -40,7 +41,7 @@ pub(super) const WORKERS_PER_TOKEN_MAX: usize = 10_000;
 /// An unused token stays for this long after its expiry, so that a refusal can name the cause.
 const EXPIRED_RETENTION: Duration = DAY.saturating_mul(30);
 
-/// The directory of a CA that admits workers.
+/// The directory of a CA that admits machines.
 #[derive(Debug, Clone)]
 pub struct Registry {
     directory: PathBuf,
@@ -228,39 +229,89 @@ impl Registry {
         if let Some(refusal) = self.refusal_of(&request.token, now)? {
             return Ok(Err(refusal));
         }
-        if let Err(refusal) = request.expected.check(&names) {
+        if let Err(refusal) = request.check(&[Role::Worker].into(), &names) {
             return Ok(Err(refusal));
         }
-        let Ok(public_key) = SubjectPublicKeyInfo::from_pem(&request.public_key) else {
-            return Ok(Err(Refusal::BadRequest));
-        };
         let directory = self.workers_directory(request.token.id());
         if list_directory(&directory)?.len() >= WORKERS_PER_TOKEN_MAX {
             return Ok(Err(Refusal::Exhausted));
         }
 
-        let signed = sign_node(
-            &self.directory,
-            &public_key,
-            &names.cluster,
-            &names.datacenter,
-            &[Role::Worker],
-            CERTIFICATE_VALIDITY,
-        )?;
-        let certificate = signed.pem();
-        let file_name =
-            format!("{}-{:.16}.pem", safe_name(&request.name), fingerprint(signed.der()));
+        let grant = self.issue(request, names, gossip_keys, CERTIFICATE_VALIDITY)?;
+        let hash = fingerprint(grant.certificate.as_bytes());
+        let file_name = format!("{}-{hash:.16}.pem", safe_name(&request.name));
         let path = directory.join(file_name);
         create_private_directory(&directory)?;
-        record::write_with_body(&path, &IssueRecord { address, joined_at: now }, &certificate)?;
+        record::write_with_body(
+            &path,
+            &IssueRecord { address, joined_at: now },
+            &grant.certificate,
+        )?;
 
         // An operator may just have revoked the token and all its workers, and missed this one.
         if let Some(refusal) = self.refusal_of(&request.token, now)? {
             return Ok(Err(refusal));
         }
+        Ok(Ok(grant))
+    }
 
-        let ca = read_text(&self.directory.join("ca.pem"))?;
-        Ok(Ok(Grant { names, certificate, ca, gossip_keys, revoked: self.revocation_list()? }))
+    /// Signs the key of a machine that has been admitted. A gate also gets the keys of the CA.
+    ///
+    /// # Errors
+    ///
+    /// If the directory cannot be read, or the request has not passed [`JoinRequest::check`].
+    pub fn issue(
+        &self,
+        request: &JoinRequest,
+        names: ClusterNames,
+        gossip_keys: Option<GossipKeys>,
+        valid_for: Duration,
+    ) -> Result<Grant, CertError> {
+        let public_key = SubjectPublicKeyInfo::from_pem(&request.public_key)
+            .map_err(|error| CertError::Invalid(format!("invalid public key: {error}")))?;
+        let roles = request.roles();
+        let subject = Subject {
+            token: Some(request.token.id().to_string()),
+            ..Subject::new(&names.cluster, &names.datacenter, &roles)
+        };
+        let certificate = sign_node(&self.directory, &public_key, &subject, valid_for)?.pem();
+
+        let gate_keys = if roles.contains(&Role::Gate) {
+            Some(GateKeys {
+                ca_key: read_text(&self.directory.join("ca.key"))?,
+                cluster_key: read_text(&self.directory.join(CLUSTER_KEY_FILE))?,
+            })
+        } else {
+            None
+        };
+        let ca = self.ca_certificate()?;
+        let revoked = self.revocation_list()?;
+        Ok(Grant { names, certificate, ca, gossip_keys, revoked, address_book: None, gate_keys })
+    }
+
+    /// Whether this directory has a token with this ID.
+    #[must_use]
+    pub fn has_token(&self, id: &TokenId) -> bool {
+        self.token_path(id).exists()
+    }
+
+    /// The certificate of the CA, in PEM.
+    ///
+    /// # Errors
+    ///
+    /// If the file cannot be read.
+    pub fn ca_certificate(&self) -> Result<String, CertError> {
+        read_text(&self.directory.join("ca.pem"))
+    }
+
+    /// Issues a certificate with which a gate serves clients under these names. Returns the
+    /// certificate and its key, both in PEM.
+    ///
+    /// # Errors
+    ///
+    /// If the directory cannot be read, or a name is invalid.
+    pub fn issue_for_api(&self, names: Vec<String>) -> Result<[String; 2], CertError> {
+        make_server(&self.directory, names)
     }
 
     /// The address of the manager that last started with this directory.
@@ -308,7 +359,7 @@ impl Registry {
         Ok(())
     }
 
-    fn revocation_list(&self) -> Result<String, CertError> {
+    pub(super) fn revocation_list(&self) -> Result<String, CertError> {
         Ok(read_if_exists(&self.directory.join(REVOKED_FILE))?.unwrap_or_default())
     }
 

@@ -18,7 +18,7 @@ const ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 struct Cluster {
     root: TempDir,
     registry: Registry,
-    key: WorkerKey,
+    key: NodeKey,
 }
 
 impl Cluster {
@@ -29,7 +29,7 @@ impl Cluster {
         Self {
             root,
             registry: Registry::open(&node.ca).unwrap(),
-            key: WorkerKey::generate().unwrap(),
+            key: NodeKey::generate().unwrap(),
         }
     }
 
@@ -44,6 +44,7 @@ impl Cluster {
             name: "vm-2".to_owned(),
             public_key: self.key.public_key(),
             expected: ExpectedNames::default(),
+            machine: None,
         }
     }
 
@@ -118,7 +119,7 @@ fn a_bad_request_gets_no_certificate() {
     let mismatch = cluster.admit(&elsewhere, NOW).unwrap_err().to_string();
     let unreadable = cluster.admit(&without_key, NOW);
 
-    assert!(mismatch.contains("is `eu`, but this worker has --datacenter us"), "{mismatch}");
+    assert!(mismatch.contains("is `eu`, but this node has --datacenter us"), "{mismatch}");
     assert_eq!(unreadable, Err(Refusal::BadRequest));
     assert!(cluster.registry.workers(elsewhere.token.id()).unwrap().is_empty());
 }
@@ -151,7 +152,7 @@ fn one_of_two_workers_with_the_same_odd_name_can_be_revoked() {
     let cluster = Cluster::new();
     let request = JoinRequest { name: "../../vm\n".to_owned(), ..cluster.request() };
     cluster.admit(&request, NOW).unwrap();
-    let public_key = WorkerKey::generate().unwrap().public_key();
+    let public_key = NodeKey::generate().unwrap().public_key();
     cluster.admit(&JoinRequest { public_key, ..request.clone() }, NOW + DAY / 2).unwrap();
     let workers = || cluster.registry.workers(request.token.id()).unwrap();
 
@@ -166,7 +167,7 @@ fn a_worker_stores_all_gossip_keys_but_not_the_cluster_key() {
     let keys = change_keys(&[cluster.path("certs")], KeyStep::Next).unwrap();
     let request = cluster.request();
     let path = cluster.path("worker");
-    let directory = WorkerDirectory::try_lock(&path).unwrap().unwrap();
+    let directory = NodeDirectory::try_lock(&path).unwrap().unwrap();
 
     directory.store(&request.token, &cluster.key, cluster.admit(&request, NOW).unwrap()).unwrap();
 
@@ -174,7 +175,7 @@ fn a_worker_stores_all_gossip_keys_but_not_the_cluster_key() {
     assert!(!path.join(CLUSTER_KEY_FILE).exists());
     assert!(is_private(&path.join("node.key")).unwrap());
     assert!(Enrollment::read(&path).unwrap().unwrap().has_used(&request.token));
-    assert!(WorkerDirectory::try_lock(&path).unwrap().is_none(), "it is still locked");
+    assert!(NodeDirectory::try_lock(&path).unwrap().is_none(), "it is still locked");
 }
 
 #[test]
@@ -182,7 +183,7 @@ fn a_worker_never_replaces_the_certificates_of_an_operator() {
     let cluster = Cluster::new();
 
     for name in ["ca", "certs"] {
-        let error = WorkerDirectory::try_lock(&cluster.path(name)).unwrap_err();
+        let error = NodeDirectory::try_lock(&cluster.path(name)).unwrap_err();
 
         assert!(error.to_string().contains("already contains certificates"), "{error}");
     }
@@ -253,6 +254,11 @@ fn records_of_format_1_open() {
     assert_eq!(cluster.registry.join_address().unwrap().unwrap(), "10.0.0.5:7700");
     assert_eq!(cluster.admit(&request, NOW).unwrap().names, names());
     assert!(Enrollment::read(&golden("")).unwrap().unwrap().has_used(&request.token));
+    let book = read_address_book(&golden("")).unwrap();
+    assert_eq!(
+        (book.gates.len(), book.managers_of("us").count(), book.revoked_tokens.len()),
+        (1, 1, 1)
+    );
 }
 
 #[test]

@@ -18,7 +18,7 @@ const CA_DIGITS: usize = 64;
 const SECRET_DIGITS: usize = 32;
 const TOKEN_LENGTH: usize = PREFIX.len() + ID_DIGITS + 1 + CA_DIGITS + 1 + SECRET_DIGITS;
 
-/// Authenticates a new worker and its cluster to each other.
+/// Authenticates a new machine or client and its cluster to each other.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct JoinToken {
@@ -37,8 +37,8 @@ pub struct TokenId(String);
 #[expect(missing_docs, reason = "the messages describe the variants")]
 pub enum ParseTokenError {
     #[error(
-        "the join token is malformed: it must begin with `{PREFIX}`; `hyperscale cert token \
-         create --ca DATA_DIR/ca` prints a join token"
+        "the join token is malformed: it must begin with `{PREFIX}`; `hyperscale cluster token \
+         create` prints a join token"
     )]
     Prefix,
     #[error("the join token is truncated: it has {0} of {TOKEN_LENGTH} characters; copy it again")]
@@ -53,7 +53,12 @@ pub enum ParseTokenError {
 }
 
 impl JoinToken {
-    pub(super) fn random(ca_fingerprint: String) -> Result<Self, CertError> {
+    /// Creates a token for the CA with this fingerprint.
+    ///
+    /// # Errors
+    ///
+    /// If the system has no random numbers.
+    pub fn random(ca_fingerprint: String) -> Result<Self, CertError> {
         let digits = hex::encode(&random_key()?);
         let (id, rest) = digits.split_at(ID_DIGITS);
         let secret = rest[..SECRET_DIGITS].to_owned();
@@ -95,8 +100,9 @@ impl JoinToken {
         format!("{PREFIX}{}_{}_{}", self.id, self.ca_fingerprint, self.secret)
     }
 
-    /// A fast hash is enough, because the secret has 128 random bits.
-    pub(super) fn sha256(&self) -> String {
+    /// The hash that the cluster stores. A fast one is enough, because the secret has 128 random bits.
+    #[must_use]
+    pub fn sha256(&self) -> String {
         hex::encode(&Sha256::digest(self.reveal().as_bytes()))
     }
 }
@@ -168,9 +174,9 @@ mod tests {
 
     #[test]
     fn advised_commands_have_their_required_flag() {
-        for error in [ParseTokenError::Prefix, ParseTokenError::Id] {
-            assert!(error.to_string().contains("--ca DATA_DIR/ca`"), "{error}");
-        }
+        let error = ParseTokenError::Id;
+
+        assert!(error.to_string().contains("--ca DATA_DIR/ca`"), "{error}");
     }
 
     #[test]

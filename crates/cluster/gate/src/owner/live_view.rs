@@ -108,7 +108,7 @@ impl Gate {
         is_same_period
             && needs_only_progress
             && state.ended.is_none()
-            && self.waiting_for(job, state).is_none()
+            && self.waiting_for(now, job, state).is_none()
     }
 
     /// The current progress and metrics of a job, as the terminal and the web UI show them.
@@ -213,7 +213,7 @@ impl Gate {
                 .map(|span| clock.in_job(span))
                 .map(|(from, to)| (millis(from), millis(to))),
             paused: steering.is_paused,
-            waiting_for: self.waiting_for(job, state),
+            waiting_for: self.waiting_for(now, job, state),
             scales: plan
                 .workflows
                 .iter()

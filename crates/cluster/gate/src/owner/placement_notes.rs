@@ -1,6 +1,6 @@
 //! Tells users what a job is waiting for, and that it has fewer workers than its test asks for.
 
-use hyperscale_model::{EndStatus, JobId, PartIndex, WorkflowIndex};
+use hyperscale_model::{EndStatus, JobId, PartIndex, Time, WorkflowIndex};
 use hyperscale_plan::Plan;
 use hyperscale_results::{job_time, pluralize};
 use hyperscale_wire::{
@@ -16,7 +16,7 @@ const ANY_CORES: &str = "cores";
 
 impl Gate {
     /// What the load of a job is waiting for, according to the reports here or in the replica.
-    pub(crate) fn waiting_for(&self, job: JobId, state: &Job) -> Option<String> {
+    pub(crate) fn waiting_for(&self, now: Time, job: JobId, state: &Job) -> Option<String> {
         if state.ended.is_some() {
             return None;
         }
@@ -24,6 +24,17 @@ impl Gate {
         let mut reasons = Vec::new();
         let parts = state.latest_parts().chain(state.cleanup_parts());
         for part in parts.filter(|part| state.is_open(*part)) {
+            // The last report of a silent datacenter says nothing about the present.
+            if let Some(target) = state.target(part)
+                && let Some(silence) = self.datacenters.silence(now, &target.datacenter)
+            {
+                let name = &target.datacenter;
+                let seconds = silence.as_secs();
+                reasons
+                    .push(format!("the datacenter {name}, which has been silent for {seconds} s"));
+                continue;
+            }
+
             let reason =
                 self.known_report(job, part).and_then(|report| wait_reason(&report.scheduling));
             reasons.extend(reason.map(|reason| with_datacenter(reason, state, part)));

@@ -8,6 +8,7 @@
 //! each restart. A *part* is the share of a job that runs in one datacenter.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use hyperscale_model::{
     DatacenterId, EndStatus, Fence, Incarnation, JobId, NodeId, PartIndex, Verdict, WallTime,
@@ -191,14 +192,29 @@ impl State {
                 let version = self.wanted(datacenter.as_ref()).map_or(0, |known| known.version);
                 require(version == *base)?;
                 let wanted = WantedVoters { version: fence.0, count: *count, nodes: nodes.clone() };
-                self.wanted.retain(|(of, _)| of != datacenter);
-                self.wanted.push((datacenter.clone(), wanted));
+                self.set_wanted(datacenter.clone(), wanted);
+                Arc::make_mut(&mut self.admissions).stop_growing(datacenter.clone());
+            }
+            Entry::Grown { datacenter, count } => {
+                let current = self.wanted(datacenter.as_ref()).map_or(0, |known| known.count);
+                require(*count > current && self.admissions.group(datacenter.as_ref())?.may_grow)?;
+                let wanted =
+                    WantedVoters { version: fence.0, count: *count, nodes: BTreeSet::new() };
+                self.set_wanted(datacenter.clone(), wanted);
+            }
+            Entry::Admission { change, at } => {
+                Arc::make_mut(&mut self.admissions).apply(change, *at)?
             }
             Entry::NodeRemoved { node, datacenter, voters, .. } => {
                 self.remove_node(fence, *node, datacenter.as_ref(), *voters)?;
             }
         }
         Some(())
+    }
+
+    fn set_wanted(&mut self, datacenter: Option<DatacenterId>, wanted: WantedVoters) {
+        self.wanted.retain(|(of, _)| *of != datacenter);
+        self.wanted.push((datacenter, wanted));
     }
 
     fn open_session(&mut self, fence: Fence, gate: NodeId, incarnation: Incarnation) -> Option<()> {
@@ -254,6 +270,7 @@ impl State {
             self.removed.remove(0);
         }
         self.removed.push((node, datacenter.cloned()));
+        Arc::make_mut(&mut self.admissions).remove_member(node, datacenter.cloned());
 
         self.first_sessions.remove(&node);
         if self.sessions.remove(&node).is_some() {

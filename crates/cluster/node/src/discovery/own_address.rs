@@ -12,7 +12,7 @@ use crate::discovery::lookup::check_syntax;
 use crate::discovery::polling::{POLL_SOON, pause};
 use crate::discovery::seeds;
 use crate::discovery::voter_list::is_own_name;
-use crate::error::NodeError;
+use crate::error::{NodeError, io_error};
 use crate::telemetry::observe::{Component, Observer};
 
 /// An address in TEST-NET-1 (RFC 5737), which selects the default route.
@@ -59,6 +59,28 @@ pub(crate) async fn follow(
     let (sender, own_address) = watch::channel(resolve_name(&name, bound, observer).await);
     tokio::task::spawn_local(follow_name(name, sender, Arc::clone(observer)));
     own_address
+}
+
+/// The address at which a cluster will reach a machine that is about to join it through `seeds`.
+///
+/// # Errors
+///
+/// If `advertised` is invalid, or does not resolve.
+pub async fn address_for_joining(
+    listen: SocketAddr,
+    advertised: Option<&str>,
+    seeds: &[String],
+) -> Result<SocketAddr, NodeError> {
+    let mut address = listen;
+    if listen.ip().is_unspecified() {
+        address.set_ip(own_ip(seeds.iter().map(String::as_str), Some(ANYWHERE)).await);
+    }
+    let Some(advertised) = advertised else { return Ok(address) };
+
+    check(advertised)?;
+    let found = seeds::resolve(advertised).await;
+    let found = found.map_err(io_error(&format!("cannot resolve `--advertise {advertised}`")))?;
+    Ok(choose(&found, address))
 }
 
 /// A channel whose address never changes.

@@ -54,13 +54,17 @@ impl<'a> VoterList<'a> {
         !self.entries.len().is_multiple_of(2)
     }
 
-    pub(crate) const fn may_contain_this_node(self) -> bool {
-        self.config.is_spare || self.contains_this_node()
+    fn is_spare(self) -> bool {
+        self.config.spares.contains(&self.role)
+    }
+
+    pub(crate) fn may_contain_this_node(self) -> bool {
+        self.is_spare() || self.contains_this_node()
     }
 
     /// Number of voters that create the ledger, this node included; 0 for a spare.
     pub(crate) fn voters(self) -> usize {
-        if self.config.is_spare {
+        if self.is_spare() {
             return 0;
         }
         self.entries.len() + usize::from(!self.contains_this_node())
@@ -105,7 +109,7 @@ impl<'a> VoterList<'a> {
         let flag = self.flag();
 
         if entries.is_empty() {
-            if config.is_spare && config.has_role(role) {
+            if self.is_spare() && config.has_role(role) {
                 return Err(NodeError::Config(format!(
                     "a {role} with `--start-as spare` needs {flag}, with the address of another \
                      {role}"
@@ -153,7 +157,7 @@ impl<'a> VoterList<'a> {
         // A voter may restart at an address that is not in the list.
         let ledger = config.data_dir.as_ref().map(|root| root.join(format!("{role}.redb")));
         let may_have_moved = count > 1 && ledger.is_some_and(|ledger| ledger.exists());
-        if may_have_moved || config.is_spare {
+        if may_have_moved || self.is_spare() {
             return Ok(());
         }
 
@@ -190,9 +194,7 @@ impl<'a> VoterList<'a> {
 
     /// Whether this node may create a ledger at once, or must first find itself in the list.
     pub(crate) fn founding(self) -> Founding {
-        if !self.config.is_spare
-            && self.contains_this_node()
-            && self.self_match() <= SelfMatch::Perhaps
+        if !self.is_spare() && self.contains_this_node() && self.self_match() <= SelfMatch::Perhaps
         {
             Founding::Unlisted { voters: None }
         } else {

@@ -1,12 +1,12 @@
-//! Authenticates a manager to a worker that knows only the fingerprint of the CA.
+//! Authenticates a gate or manager to a caller that knows only the fingerprint of the CA.
 //!
-//! The manager appends the CA's certificate to its chain. Any server can do that, so the worker
+//! The node appends the CA's certificate to its chain. Any server can do that, so the caller
 //! uses the certificate only as the root of an ordinary verification.
 
 use std::io;
 use std::sync::Arc;
 
-use hyperscale_certs::fingerprint;
+use hyperscale_certs::{Subject, fingerprint};
 use hyperscale_model::Role;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
@@ -18,15 +18,15 @@ use rustls::{
     RootCertStore, SignatureScheme,
 };
 
-use crate::security::tls::{JOIN_PROTOCOL, NodeSubject};
+use crate::security::tls::JOIN_PROTOCOL;
 
-/// The reason why a worker does not send its token to a server.
+/// The reason why a caller does not send its token to a server.
 #[derive(Debug, Clone, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages describe the variants")]
 pub enum UntrustedServer {
     #[error(
-        "this is not a port for nodes, and may be that of the API; pass a manager's --listen \
-         address to --join"
+        "this is not a port for nodes, and may be that of the API; use the address of a node's \
+         --listen"
     )]
     NotNode,
     #[error(
@@ -41,8 +41,8 @@ pub enum UntrustedServer {
     OtherCa,
     #[error("the server's certificate was refused ({0}); check it, and both machines' clocks")]
     Certificate(Error),
-    #[error("this node is a {0}, not a manager; pass a manager's --listen address to --join")]
-    NotManager(String),
+    #[error("this node is a {actual}, not a {needed}; use the address of a {needed}'s --listen")]
+    OtherRole { actual: String, needed: Role },
 }
 
 impl UntrustedServer {
@@ -62,11 +62,12 @@ impl UntrustedServer {
     }
 }
 
-/// TLS settings whose handshake succeeds only with a manager of this CA.
-pub(super) fn client_config(ca_fingerprint: &str) -> Result<Arc<ClientConfig>, Error> {
+/// TLS settings whose handshake succeeds only with a node of this CA that has this role.
+pub(super) fn client_config(ca_fingerprint: &str, role: Role) -> Result<Arc<ClientConfig>, Error> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let verifier = PinnedCa {
         fingerprint: ca_fingerprint.to_owned(),
+        role,
         algorithms: provider.signature_verification_algorithms,
     };
 
@@ -82,17 +83,18 @@ pub(super) fn client_config(ca_fingerprint: &str) -> Result<Arc<ClientConfig>, E
 #[derive(Debug)]
 struct PinnedCa {
     fingerprint: String,
+    role: Role,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl PinnedCa {
-    fn verify_manager(
+    fn verify_node(
         &self,
         certificate: &CertificateDer<'_>,
         chain: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), UntrustedServer> {
-        let Ok(subject) = NodeSubject::parse(certificate) else {
+        let Ok(subject) = Subject::parse(certificate) else {
             return Err(UntrustedServer::NotNode);
         };
         if chain.is_empty() {
@@ -103,9 +105,13 @@ impl PinnedCa {
         let ca = ca.ok_or(UntrustedServer::OtherCa)?;
         self.verify_issuer(certificate, ca, chain, now).map_err(UntrustedServer::Certificate)?;
 
-        // A worker's certificate is valid for servers too, so a worker could collect tokens.
-        if !subject.has_role(Role::Manager) {
-            return Err(UntrustedServer::NotManager(subject.roles.join(" and ")));
+        // A worker's certificate is valid for servers too, so a worker could collect tokens. Likewise, a
+        // manager must not see a token that yields more than it has itself.
+        if !subject.has_role(self.role) {
+            return Err(UntrustedServer::OtherRole {
+                actual: subject.roles.join(" and "),
+                needed: self.role,
+            });
         }
         Ok(())
     }
@@ -133,7 +139,7 @@ impl ServerCertVerifier for PinnedCa {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        match self.verify_manager(certificate, chain, now) {
+        match self.verify_node(certificate, chain, now) {
             Ok(()) => Ok(ServerCertVerified::assertion()),
             Err(cause) => Err(CertificateError::Other(OtherError(Arc::new(cause))).into()),
         }

@@ -3,9 +3,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use hyperscale_certs::join::{
-    ExpectedNames, Grant, JoinRequest, Registry, TOKEN_TTL, WorkerDirectory, WorkerKey,
+    ExpectedNames, Grant, JoinRequest, NodeDirectory, NodeKey, Registry, TOKEN_TTL,
 };
-use hyperscale_certs::{NODE_DNS_NAME, make_authority, make_node};
+use hyperscale_certs::{NODE_DNS_NAME, Subject, make_authority, make_node};
 use hyperscale_model::Role;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use tempfile::TempDir;
@@ -15,17 +15,18 @@ use tokio::time::Instant;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::client::{JoinError, request_certificate};
+use super::server::JoinServer;
 use super::{EXCHANGE_TIMEOUT, server};
 use crate::config::NodeConfig;
 use crate::security::pem::Pem;
-use crate::security::tls::{Accepted, Certificates, NodeSubject};
+use crate::security::tls::{Accepted, Certificates};
 use crate::telemetry::observe::Observer;
 
 /// A CA, a worker with its token, and a port on which each test runs its own server.
 struct Fixture {
     root: TempDir,
     registry: Registry,
-    key: WorkerKey,
+    key: NodeKey,
     request: JoinRequest,
     listener: TcpListener,
     observer: Arc<Observer>,
@@ -39,12 +40,13 @@ impl Fixture {
         let registry = Registry::open(&root.path().join("ca")).unwrap();
 
         let observer = Observer::start();
-        let key = WorkerKey::generate().unwrap();
+        let key = NodeKey::generate().unwrap();
         let request = JoinRequest {
             token: registry.create_token(observer.clock().wall(), TOKEN_TTL).unwrap(),
             name: "vm-2".to_owned(),
             public_key: key.public_key(),
             expected: ExpectedNames::default(),
+            machine: None,
         };
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         Self { root, registry, key, request, listener, observer }
@@ -75,11 +77,13 @@ impl Fixture {
 
     /// Serves one connection, and returns whether the worker has completed its handshake.
     async fn serve(&self, certificates: Certificates) -> bool {
-        let Ok(Accepted::Join(stream)) = certificates.accept(self.accept().await).await else {
+        let Ok(Accepted::Join(stream)) = certificates.accept(self.accept().await, None).await
+        else {
             return false;
         };
         let config = NodeConfig { certificates: Some(certificates), ..NodeConfig::local(1) };
-        server::serve(stream, [127, 0, 0, 1].into(), &config, &self.observer).await;
+        let server = JoinServer { config: &config, gate: None, observer: &self.observer };
+        server.serve(stream, [127, 0, 0, 1].into()).await;
         true
     }
 
@@ -103,11 +107,11 @@ async fn a_token_yields_a_certificate_for_a_worker_only() {
 
     let (_, grant) = tokio::join!(fixture.serve(manager), fixture.join());
 
-    let directory = WorkerDirectory::try_lock(&fixture.path("worker")).unwrap().unwrap();
+    let directory = NodeDirectory::try_lock(&fixture.path("worker")).unwrap().unwrap();
     directory.store(&fixture.request.token, &fixture.key, grant.unwrap()).unwrap();
     Certificates::read(&fixture.path("worker")).expect("the certificate matches the worker's key");
     let chain = fixture.pem("worker/node.pem").chain().unwrap();
-    assert_eq!(NodeSubject::parse(&chain[0]).unwrap().roles, ["worker"]);
+    assert_eq!(Subject::parse(&chain[0]).unwrap().roles, ["worker"]);
     let metrics = fixture.observer.prometheus_text();
     assert!(metrics.contains("join_requests_total{outcome=\"accepted\"} 1\n"), "{metrics}");
 }
@@ -193,7 +197,7 @@ async fn a_link_needs_a_certificate_even_if_the_manager_accepts_tokens() {
     let incoming = fixture.accept().await;
 
     let (accepted, _client) = tokio::join!(
-        manager.accept(incoming),
+        manager.accept(incoming, None),
         connector.connect(NODE_DNS_NAME.try_into().unwrap(), outgoing)
     );
 
@@ -220,8 +224,9 @@ async fn a_request_is_limited_in_size_and_time() {
         worker.write_all(&vec![b' '; bytes]).await.unwrap();
         let start = Instant::now();
 
-        server::serve(manager, [127, 0, 0, 1].into(), &NodeConfig::local(1), &Observer::start())
-            .await;
+        let (config, observer) = (NodeConfig::local(1), Observer::start());
+        let server = JoinServer { config: &config, gate: None, observer: &observer };
+        server.serve(manager, [127, 0, 0, 1].into()).await;
 
         assert_eq!(start.elapsed() >= EXCHANGE_TIMEOUT, times_out, "{bytes} bytes");
     }

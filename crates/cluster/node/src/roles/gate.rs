@@ -18,8 +18,10 @@
 mod disk;
 mod events;
 pub(crate) mod handle;
+mod tokens;
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,7 +29,7 @@ use hyperscale_gate::{Gate, GateConfig, Input, Output, Reply, RequestId};
 use hyperscale_ledger::{Input as LedgerInput, Output as LedgerOutput};
 use hyperscale_model::{NodeId, OwnHealth, Role, Time, Version};
 use hyperscale_wire::{CoordinatorMessage, GateToGate, Message};
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::{Notify, oneshot, watch};
 
 use self::disk::{GateDisk, read_stored_results};
 use self::handle::{Command, GateHandle};
@@ -66,6 +68,8 @@ pub(crate) struct GateHost {
     transfers: Transfers,
     mailboxes: Mailboxes,
     pub(crate) certificates: Option<Certificates>,
+    /// The address at which other nodes reach this process.
+    pub(crate) own_address: Option<watch::Receiver<SocketAddr>>,
     pub(crate) links: Links,
     chunks: LedgerChunks,
     /// The clients that wait for a reply.
@@ -120,6 +124,7 @@ impl GateHost {
             transfers: Transfers::new(handle.clone()),
             handle,
             certificates: None,
+            own_address: None,
             mailboxes: Mailboxes::default(),
             links,
             chunks: LedgerChunks::default(),
@@ -233,6 +238,10 @@ impl GateHost {
             // Here, `mark` is an annotation of a run.
             Output::StoreMark { mark } => self.disk.store_annotation(mark)?,
 
+            Output::Admissions(admissions) => {
+                self.links.address_book.update(admissions.address_book());
+                self.handle.admissions.send_replace(admissions);
+            }
             Output::Decided(decision) => self.audit.note(&decision),
             Output::Event(event) => {
                 self.traces.on_gate(now, &event);
@@ -263,6 +272,14 @@ impl GateHost {
             respond(read_stored_results(&handle, job, otherwise));
             None
         })
+    }
+
+    /// Tells the gate where a node listens. A role of this process announces no address.
+    fn report_address(&mut self, now: Time, node: NodeId, announced: Option<SocketAddr>) {
+        let own = self.own_address.as_ref().map(|address| *address.borrow());
+        if let Some(address) = announced.or(own) {
+            self.gate.handle(now, Input::Address { node, address });
+        }
     }
 
     /// Routes a message to the ledger, a history transfer, a coordinator, or the gate itself.
@@ -323,7 +340,12 @@ impl Host for GateHost {
     const ROLE: Role = Role::Gate;
 
     fn on_link(&mut self, now: Time, event: LinkEvent) {
-        let input = match self.links.handle_event(event) {
+        let change = self.links.handle_event(event);
+        if let Change::Up(peer) = &change {
+            self.report_address(now, peer.node, peer.address);
+        }
+
+        let input = match change {
             Change::Up(peer) if peer.role == Role::Gate => {
                 // The link may replace an earlier one, whose unfinished transfers cannot continue.
                 self.chunks.connect(peer.node);
@@ -383,6 +405,7 @@ impl Host for GateHost {
     fn tick(&mut self, now: Time) {
         self.mailboxes.expire(now);
         self.ledger.handle(now, LedgerInput::Tick);
+        self.report_address(now, self.node, None);
 
         // The certificate may have been renewed, so its expiry is passed on each time. No separate
         // tick is needed then, because every input also acts as a tick.
@@ -428,6 +451,9 @@ impl Host for GateHost {
 
     fn flush(&mut self, now: Time) -> Result<Progress, NodeError> {
         self.execute_all(now)?;
+        self.links.forward_address_book(Self::ROLE);
+        self.handle.set_outdated(self.gate.why_outdated(now));
+
         let Some(leaves_at) = self.leaves_at else { return Ok(Progress::Running) };
 
         if self.gate.has_left() && !self.has_handed_over {

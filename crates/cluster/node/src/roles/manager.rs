@@ -430,6 +430,7 @@ impl Host for ManagerHost {
 
     fn flush(&mut self, now: Time) -> Result<Progress, NodeError> {
         self.execute_all(now)?;
+        self.links.forward_address_book(Self::ROLE);
 
         let Some(leaves_at) = self.leaves_at else { return Ok(Progress::Running) };
         if now >= leaves_at || self.manager.leading().is_none() {

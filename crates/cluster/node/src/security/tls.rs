@@ -4,23 +4,25 @@
 //! handshake of a node must match its certificate.
 //!
 //! A client that asks for [`JOIN_PROTOCOL`] needs no certificate. It gets no [`PeerIdentity`]
-//! either, without which a connection cannot become a link.
+//! either, without which a connection cannot become a link. The same holds for a client of the API,
+//! which asks for any other server name than that of nodes.
 
 use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use hyperscale_certs::join::Registry;
 use hyperscale_certs::{
-    CLUSTER_KEY_FILE, CertificateHashes, GossipKeys, NODE_DNS_NAME, NODE_URI_SCHEME, REVOKED_FILE,
+    CLUSTER_KEY_FILE, CertificateHashes, GossipKeys, NODE_DNS_NAME, REVOKED_FILE, Subject,
     fingerprint, read_key,
 };
-use hyperscale_model::{Role, WallTime};
+use hyperscale_model::WallTime;
 use hyperscale_wire::{Hello, HelloError};
 use rustls::client::WebPkiServerVerifier;
-use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{Acceptor, WebPkiClientVerifier};
 use rustls::{
     ClientConfig, ClientConnection, Connection, RootCertStore, ServerConfig, ServerConnection,
@@ -28,21 +30,20 @@ use rustls::{
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 use tokio_rustls::{LazyConfigAcceptor, TlsConnector};
-use x509_parser::prelude::{FromDer as _, GeneralName, X509Certificate};
+use x509_parser::prelude::{FromDer as _, X509Certificate};
 
+use crate::discovery::address_book::SharedAddressBook;
 use crate::error::NodeError;
 use crate::security::pem::{Pem, Renewable};
-use crate::security::verifier::{NodeVerifier, Revocations};
+use crate::security::revocations::RevocationList;
+use crate::security::verifier::NodeVerifier;
 use crate::telemetry::observe::{Component, Observer};
 
-/// The ALPN name with which a new worker asks for a certificate. Links use no ALPN.
+/// The ALPN name with which a new machine asks for a certificate. Links use no ALPN.
 pub(crate) const JOIN_PROTOCOL: &[u8] = b"hyperscale-join/1";
 
 /// Interval at which each link checks the revocation list.
 const REVOCATION_CHECK_EVERY: Duration = Duration::from_secs(2);
-/// Time for which the last revocation list stays valid while its file is unreadable, so that a node
-/// that is out of file descriptors keeps its links.
-const REVOCATION_LIST_TTL: Duration = Duration::from_secs(60);
 
 /// A node's TLS credentials, trusted authority, and cluster keys.
 #[derive(Clone)]
@@ -54,16 +55,21 @@ pub struct Certificates {
     cluster_key: Option<[u8; 32]>,
     /// The gossip keys at startup.
     gossip: Option<GossipKeys>,
-    /// The CA with which a manager admits workers.
+    /// The CA with which this node admits machines.
     registry: Option<Arc<Registry>>,
+    address_book: SharedAddressBook,
+    /// The node has created the directory itself, and keeps its files current.
+    is_managed: bool,
 }
 
 /// An incoming connection after its TLS handshake.
 pub(crate) enum Accepted {
     /// The peer has a certificate of the cluster.
-    Link(tokio_rustls::server::TlsStream<TcpStream>, PeerIdentity),
+    Link(tokio_rustls::server::TlsStream<TcpStream>, Box<PeerIdentity>),
     /// The peer is anonymous, and may only present a join token.
     Join(tokio_rustls::server::TlsStream<TcpStream>),
+    /// The peer is a client of the API, and sends a token with each request.
+    Client(tokio_rustls::server::TlsStream<TcpStream>),
 }
 
 /// Client and server configuration with the same certificate.
@@ -73,6 +79,7 @@ struct Tls {
     client: Arc<ClientConfig>,
     /// Serves [`JOIN_PROTOCOL`]. It shares no sessions with `server`.
     join_server: Arc<ServerConfig>,
+    verifier: Arc<dyn ClientCertVerifier>,
     /// End of the certificate's validity.
     expires_at: Option<WallTime>,
 }
@@ -83,27 +90,10 @@ impl std::fmt::Debug for Certificates {
     }
 }
 
-/// The files with the fingerprints of revoked certificates. Each check reads them again.
-#[derive(Debug)]
-struct RevocationList {
-    /// The node's own list, and that of the CA if the node has the CA.
-    paths: Vec<PathBuf>,
-    /// The last content that was read, with its time.
-    last: Mutex<Option<(Instant, String)>>,
-}
-
-/// What a node's certificate says about its holder.
-#[derive(Debug, Clone)]
-pub(crate) struct NodeSubject {
-    cluster: String,
-    datacenter: String,
-    pub(crate) roles: Vec<String>,
-}
-
 /// The identity that a peer's certificate proves.
 #[derive(Debug, Clone)]
 pub(crate) struct PeerIdentity {
-    subject: NodeSubject,
+    subject: Subject,
     hashes: CertificateHashes,
     revoked: Arc<RevocationList>,
     /// Remote address of the connection.
@@ -146,20 +136,21 @@ impl Tls {
             WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(&provider))
                 .build()
                 .map_err(|error| authority.unusable(error))?;
-        let client_verifier = Arc::new(NodeVerifier::new(client_verifier, Arc::clone(revoked)));
+        let client_verifier: Arc<dyn ClientCertVerifier> =
+            Arc::new(NodeVerifier::new(client_verifier, Arc::clone(revoked)));
         let server_verifier = Arc::new(NodeVerifier::new(server_verifier, Arc::clone(revoked)));
 
         let unusable = |error| certificate.unusable(format!("cannot use it with its key: {error}"));
         let mut server = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&versions)
             .map_err(unusable)?
-            .with_client_cert_verifier(client_verifier)
+            .with_client_cert_verifier(Arc::clone(&client_verifier))
             .with_single_cert(certificate.chain()?, key.key()?)
             .map_err(unusable)?;
         // A resumed session would skip the verifier, which tells a revoked peer the reason.
         server.send_tls13_tickets = 0;
 
-        // A new worker has only the fingerprint of the CA, so the chain includes the CA.
+        // A new machine has only the fingerprint of the CA, so the chain includes the CA.
         let mut join_server = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&versions)
             .map_err(unusable)?
@@ -182,6 +173,7 @@ impl Tls {
             server: Arc::new(server),
             client: Arc::new(client),
             join_server: Arc::new(join_server),
+            verifier: client_verifier,
             expires_at,
         })
     }
@@ -228,10 +220,10 @@ impl Certificates {
     ///
     /// If one of them cannot be read or used.
     pub fn read(directory: &Path) -> Result<Self, NodeError> {
-        Self::open(directory, RevocationList::new(directory))
+        Self::open(directory, None)
     }
 
-    /// Like [`Self::read`], for a manager that accepts the join tokens of a CA. The manager also
+    /// Like [`Self::read`], for a node that accepts the join tokens of a CA. The node also
     /// obeys the revocation list in the CA's directory.
     ///
     /// # Errors
@@ -246,12 +238,15 @@ impl Certificates {
             )));
         }
 
-        let mut revoked = RevocationList::new(directory);
-        revoked.paths.push(registry.directory().join(REVOKED_FILE));
-        Ok(Self { registry: Some(Arc::new(registry)), ..Self::open(directory, revoked)? })
+        Self::open(directory, Some(registry))
     }
 
-    fn open(directory: &Path, revoked: RevocationList) -> Result<Self, NodeError> {
+    fn open(directory: &Path, registry: Option<Registry>) -> Result<Self, NodeError> {
+        let address_book = SharedAddressBook::read(directory)?;
+        let mut revoked = RevocationList::new(directory, address_book.clone());
+        revoked.paths.extend(registry.as_ref().map(|ca| ca.directory().join(REVOKED_FILE)));
+        revoked.paths.dedup();
+
         let revoked = Arc::new(revoked);
         Ok(Self {
             directory: directory.to_owned(),
@@ -259,13 +254,42 @@ impl Certificates {
             revoked,
             cluster_key: read_key(&directory.join(CLUSTER_KEY_FILE))?,
             gossip: GossipKeys::read(directory)?,
-            registry: None,
+            registry: registry.map(Arc::new),
+            address_book,
+            is_managed: false,
         })
     }
 
-    /// The CA with which this node admits workers.
+    /// Lets the node renew its certificate, and store the cluster's addresses beside it. This is for
+    /// a directory that a join or `--init` has created.
+    #[must_use]
+    pub fn managed(self) -> Self {
+        Self { is_managed: true, ..self }
+    }
+
+    /// The directory, if the node keeps it current.
+    pub(crate) fn managed_directory(&self) -> Option<&Path> {
+        self.is_managed.then_some(&self.directory)
+    }
+
+    /// The CA with which this node admits machines.
     pub(crate) fn registry(&self) -> Option<&Registry> {
         self.registry.as_deref()
+    }
+
+    pub(crate) const fn address_book(&self) -> &SharedAddressBook {
+        &self.address_book
+    }
+
+    /// The fingerprint of the CA that this node trusts first.
+    pub(crate) fn ca_fingerprint(&self) -> Result<String, NodeError> {
+        let [authority, _certificate, _key] = read_files(&self.directory)?;
+        Ok(authority.chain()?.first().map(|ca| fingerprint(ca)).unwrap_or_default())
+    }
+
+    /// Applies the checks of a link to a certificate, apart from the proof of its key.
+    pub(crate) fn verify(&self, certificate: &CertificateDer<'_>) -> Result<(), rustls::Error> {
+        self.tls.current().verifier.verify_client_cert(certificate, &[], UnixTime::now()).map(drop)
     }
 
     /// Reloads the certificate whenever its files change, if it is valid for all of `roles`.
@@ -306,8 +330,13 @@ impl Certificates {
         self.cluster_key
     }
 
-    /// Runs the server's side of the TLS handshake, and identifies the peer of a link.
-    pub(crate) async fn accept(&self, stream: TcpStream) -> io::Result<Accepted> {
+    /// Runs the server's side of the TLS handshake, and identifies the peer of a link. `api` has the
+    /// settings for clients, if this node serves them.
+    pub(crate) async fn accept(
+        &self,
+        stream: TcpStream,
+        api: Option<&Arc<ServerConfig>>,
+    ) -> io::Result<Accepted> {
         let address = stream.peer_addr()?.ip();
         let handshake = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
         let wants_to_join = handshake
@@ -320,10 +349,17 @@ impl Certificates {
             return Ok(Accepted::Join(handshake.into_stream(tls.join_server).await?));
         }
 
+        if let Some(api) = api
+            && handshake.client_hello().server_name() != Some(NODE_DNS_NAME)
+        {
+            return Ok(Accepted::Client(handshake.into_stream(Arc::clone(api)).await?));
+        }
+
         let stream = handshake.into_stream(tls.server).await?;
         let (_socket, session) = stream.get_ref();
         let peer_identity = self.identify_peer(session.peer_certificates())?;
-        Ok(Accepted::Link(stream, PeerIdentity { address: Some(address), ..peer_identity }))
+        let peer_identity = PeerIdentity { address: Some(address), ..peer_identity };
+        Ok(Accepted::Link(stream, Box::new(peer_identity)))
     }
 
     /// Runs the client's side of the TLS handshake, and identifies the peer.
@@ -351,48 +387,6 @@ impl Certificates {
     }
 }
 
-impl RevocationList {
-    fn new(directory: &Path) -> Self {
-        Self { paths: vec![directory.join(REVOKED_FILE)], last: Mutex::default() }
-    }
-
-    /// The content of the files, with one certificate per line.
-    fn list(&self, now: Instant) -> io::Result<String> {
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
-        let list = match self.read_files() {
-            Ok(list) => list,
-            Err(error) => match &*last {
-                Some((read, list)) if now < *read + REVOCATION_LIST_TTL => return Ok(list.clone()),
-                Some(_) | None => return Err(error),
-            },
-        };
-        *last = Some((now, list.clone()));
-        Ok(list)
-    }
-
-    fn read_files(&self) -> io::Result<String> {
-        let mut lists = Vec::new();
-        for path in &self.paths {
-            match hyperscale_charset::read(path) {
-                Ok(list) => lists.push(list),
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(lists.join("\n"))
-    }
-
-    fn lists(&self, certificate: &CertificateHashes, now: Instant) -> io::Result<bool> {
-        Ok(certificate.is_listed_in(&self.list(now)?))
-    }
-}
-
-impl Revocations for RevocationList {
-    fn contains(&self, certificate: &CertificateHashes) -> io::Result<bool> {
-        self.lists(certificate, Instant::now())
-    }
-}
-
 impl PeerIdentity {
     /// Whether the revocation list has this certificate. Callers treat an error as a revocation.
     fn is_revoked(&self, now: Instant) -> io::Result<bool> {
@@ -409,9 +403,9 @@ impl PeerIdentity {
         }
     }
 
-    /// The SHA-256 of the certificate.
-    pub(crate) fn fingerprint(&self) -> &str {
-        &self.hashes.fingerprint
+    /// The SHA-256 of the peer's public key, which stays the same when its certificate is renewed.
+    pub(crate) fn key_hash(&self) -> &str {
+        &self.hashes.key
     }
 
     /// Checks the claims of a hello against the certificate.
@@ -436,39 +430,6 @@ impl PeerIdentity {
     }
 }
 
-impl NodeSubject {
-    /// Reads the URI `hyperscale://CLUSTER/DATACENTER/ROLE+ROLE`, without verifying anything.
-    pub(crate) fn parse(certificate: &CertificateDer<'_>) -> io::Result<Self> {
-        let (_, certificate) = X509Certificate::from_der(certificate)
-            .map_err(|error| invalid(&format!("the peer's certificate is invalid: {error}")))?;
-
-        let names = certificate
-            .subject_alternative_name()
-            .ok()
-            .flatten()
-            .ok_or_else(|| invalid("the peer's certificate has no names"))?;
-        let uri = names.value.general_names.iter().find_map(|name| match name {
-            GeneralName::URI(uri) => uri.strip_prefix(NODE_URI_SCHEME),
-            _ => None,
-        });
-        let uri = uri.ok_or_else(|| invalid("the peer's certificate does not belong to a node"))?;
-
-        let segments: Vec<&str> = uri.split('/').collect();
-        let [cluster, datacenter, roles] = segments[..] else {
-            return Err(invalid("the peer's certificate does not belong to a node"));
-        };
-        Ok(Self {
-            cluster: cluster.to_owned(),
-            datacenter: datacenter.to_owned(),
-            roles: roles.split('+').map(str::to_owned).collect(),
-        })
-    }
-
-    pub(crate) fn has_role(&self, role: Role) -> bool {
-        self.roles.iter().any(|name| name == role.as_str())
-    }
-}
-
 fn invalid(message: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, message.to_owned())
 }
@@ -481,7 +442,7 @@ fn parse_identity(
     let first =
         chain.and_then(<[_]>::first).ok_or_else(|| invalid("the peer sent no certificate"))?;
     Ok(PeerIdentity {
-        subject: NodeSubject::parse(first)?,
+        subject: Subject::parse(first).map_err(|error| invalid(&error.to_string()))?,
         hashes: CertificateHashes::of(first),
         revoked,
         // `accept` and `connect` fill in the address from their socket.
@@ -494,11 +455,12 @@ mod tests {
     use std::fs;
 
     use hyperscale_certs::{make_authority, make_node};
-    use hyperscale_model::{DatacenterId, Incarnation, NodeId};
+    use hyperscale_model::{DatacenterId, Incarnation, NodeId, Role};
     use hyperscale_wire::{PROTOCOL_MAX, PROTOCOL_MIN};
     use rustls::pki_types::pem::PemObject as _;
 
     use super::*;
+    use crate::security::revocations::REVOCATION_LIST_TTL;
 
     #[test]
     fn sec_01_a_certificate_says_what_its_holder_may_be() {
@@ -512,7 +474,8 @@ mod tests {
         let pem = fs::read(node.join("node.pem")).unwrap();
         let chain: Vec<_> = CertificateDer::pem_slice_iter(&pem).map(Result::unwrap).collect();
         let peer_identity =
-            parse_identity(Some(&chain), Arc::new(RevocationList::new(&node))).unwrap();
+            parse_identity(Some(&chain), Arc::new(RevocationList::new(&node, Default::default())))
+                .unwrap();
         let hello = |cluster: &str, datacenter: &str, role| Hello {
             cluster: cluster.to_owned(),
             environment: "test".to_owned(),
@@ -580,14 +543,10 @@ mod tests {
     #[test]
     fn the_last_list_of_revoked_certificates_holds_while_none_can_be_read() {
         let directory = tempfile::tempdir().unwrap();
-        let revoked = Arc::new(RevocationList::new(directory.path()));
+        let revoked = Arc::new(RevocationList::new(directory.path(), Default::default()));
         let is_revoked = |certificate: &str, now| {
             let peer_identity = PeerIdentity {
-                subject: NodeSubject {
-                    cluster: "blue".to_owned(),
-                    datacenter: "eu".to_owned(),
-                    roles: Vec::new(),
-                },
+                subject: Subject::new("blue", "eu", []),
                 hashes: CertificateHashes::of(certificate.as_bytes()),
                 revoked: Arc::clone(&revoked),
                 address: None,

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hyperscale_model::NodeId;
+use hyperscale_model::{NodeId, Role};
 use hyperscale_resilience::Backoff;
 use hyperscale_wire::Hello;
 use tokio::net::TcpStream;
@@ -103,6 +103,17 @@ impl Dialer {
             spawn_local(seeds::follow(seed.clone(), observer, dial_list, advertised.watch(), dial));
         }
 
+        // A gate's configuration lacks the managers that join with a token.
+        if let Some(certificates) = &dialer.net.config.certificates
+            && dialer.hello.role == Role::Gate
+        {
+            let dialer = Rc::clone(&dialer);
+            let dial = move |address: SocketAddr| {
+                spawn_local(Rc::clone(&dialer).keep_dialing(address.to_string())).abort_handle()
+            };
+            spawn_local(certificates.address_book().clone().follow_managers(dial));
+        }
+
         if !configured.is_empty() {
             let role = dialer.hello.role;
             let clock = dialer.net.observer.clock();
@@ -168,6 +179,10 @@ impl Dialer {
         let dial = move |(node, address): (NodeId, SocketAddr)| {
             let dialer = Rc::clone(&self);
             spawn_local(async move {
+                // Its link through memory may not be up yet.
+                if dialer.local_manager == Some(node) {
+                    return;
+                }
                 let outcome =
                     dialer.dial_once(&address.to_string(), ExpectedPeer::Node(node)).await;
                 if let DialOutcome::Failed(cause) | DialOutcome::Ended(cause) = outcome {

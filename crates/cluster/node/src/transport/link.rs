@@ -221,7 +221,7 @@ where
 
     // The outbox is the send queue, which the role fills and `write_frames` empties.
     let outbox = Outbox::default();
-    let certificate = peer_identity.map(|identity| identity.fingerprint().to_owned());
+    let certificate = peer_identity.map(|identity| identity.key_hash().to_owned());
     let address = peer_identity.and_then(|identity| identity.address);
     let up = LinkEvent::Up { peer: Box::new(theirs), certificate, address, outbox: outbox.clone() };
     if events.send(up).await.is_err() {
@@ -428,7 +428,7 @@ where
     if our_verdict == Err(HelloError::Callback)
         && let Some(events) = &selected_events
     {
-        let certificate = peer_identity.map(|identity| identity.fingerprint().to_owned());
+        let certificate = peer_identity.map(|identity| identity.key_hash().to_owned());
         let request = LinkEvent::DialBackRequested { peer: Box::new(theirs.clone()), certificate };
         deliver(events, request).await;
     }

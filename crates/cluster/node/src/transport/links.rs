@@ -12,9 +12,10 @@ use std::sync::Arc;
 
 use hyperscale_engine::Addresses;
 use hyperscale_ledger::Ledger;
-use hyperscale_model::{Incarnation, NodeId, Role, Time};
+use hyperscale_model::{Incarnation, NodeId, Role, Time, WallTime};
 use hyperscale_wire::{BetweenPeers, CoordinatorMessage, DecodeError, Hello, Message};
 
+use crate::discovery::address_book::SharedAddressBook;
 use crate::discovery::advertised::AdvertisedNodes;
 use crate::discovery::members::GossipHandle;
 use crate::discovery::voter_list::Founding;
@@ -52,12 +53,15 @@ pub(crate) struct Links {
     logged_voters: VoterCounts,
     /// The addresses at which nodes of the cluster listen.
     pub(crate) cluster: Addresses,
+    pub(crate) address_book: SharedAddressBook,
+    /// The version of the address book that all linked nodes have been sent.
+    sent_address_book: WallTime,
 }
 
 #[derive(Debug)]
 struct OpenLink {
     role: Role,
-    /// The fingerprint of the peer's certificate; `None` within a process.
+    /// The hash of the key in the peer's certificate; `None` within a process.
     certificate: Option<String>,
     incarnation: Incarnation,
     /// The advertised address of a manager or a gate.
@@ -117,6 +121,8 @@ impl Links {
             awaited: AwaitedNodes::default(),
             logged_voters: VoterCounts::default(),
             cluster,
+            address_book: SharedAddressBook::default(),
+            sent_address_book: WallTime::default(),
         }
     }
 
@@ -194,6 +200,8 @@ impl Links {
             self.send_links(node, role);
         }
 
+        self.send_address_book(peer.to, [(node, role)]);
+
         tracing::info!(peer = %peer, "link up");
         Change::Up(peer)
     }
@@ -226,6 +234,11 @@ impl Links {
         if let Message::Managers { addresses, protected } = *message {
             self.cluster.add(protected.into_iter().chain(addresses.values().copied()));
             self.advertised.add(addresses, |node| self.up.contains_key(&node));
+            return Change::Nothing;
+        }
+
+        if let Message::AddressBook(book) = &*message {
+            self.address_book.update(book);
             return Change::Nothing;
         }
 
@@ -301,6 +314,29 @@ impl Links {
         let peers = self.addresses(role).filter(|(node, _)| *node != new).collect();
         let linked = self.up.keys().copied().filter(|node| *node != new).take(LINKED_MAX).collect();
         self.send(new, &BetweenPeers::Links { peers, linked }.into());
+    }
+
+    /// Passes a new version of the address book on: from a gate to its managers, and from a manager
+    /// to its workers.
+    pub(crate) fn forward_address_book(&mut self, own_role: Role) {
+        let version = self.address_book.current().changed_at;
+        if std::mem::replace(&mut self.sent_address_book, version) != version {
+            self.send_address_book(own_role, self.up.iter().map(|(node, link)| (*node, link.role)));
+        }
+    }
+
+    fn send_address_book(&self, own_role: Role, to: impl IntoIterator<Item = (NodeId, Role)>) {
+        let book = self.address_book.current();
+        if book.changed_at == WallTime::default() {
+            return;
+        }
+
+        let message = Message::AddressBook(Box::new((*book).clone()));
+        for (node, role) in to {
+            if message.is_allowed(own_role, role) {
+                self.send(node, &message);
+            }
+        }
     }
 
     /// The readiness of the gate or manager whose links these are.

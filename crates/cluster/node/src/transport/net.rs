@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use hyperscale_model::Role;
 use hyperscale_wire::Hello;
+use rustls::ServerConfig;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, watch};
 use tokio::task::AbortHandle;
@@ -16,11 +17,13 @@ use tokio_rustls::server::TlsStream;
 
 use crate::NodeConfig;
 use crate::error::chain;
-use crate::join;
+use crate::join::server::JoinServer;
+use crate::roles::gate::handle::GateHandle;
 use crate::security::tls::{Accepted, PeerIdentity};
 use crate::storage::identity::Identity;
 use crate::telemetry::observe::{Component, Observer};
 use crate::transport::cause::ConnectionCause;
+use crate::transport::clients::ClientConnection;
 use crate::transport::clones::CloneGuard;
 use crate::transport::link::{self, End, ExpectedPeer, LinkError, LinkEvent};
 
@@ -106,10 +109,14 @@ pub(crate) fn link_in_process(
 }
 
 /// The roles of this process that accept links.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Acceptors {
     pub(crate) manager: Option<LocalRole>,
     pub(crate) gate: Option<LocalRole>,
+    /// Admits machines, and passes clients on to the API.
+    pub(crate) gate_handle: Option<GateHandle>,
+    /// Set if the gate serves clients on this port.
+    pub(crate) client_tls: Option<Arc<ServerConfig>>,
 }
 
 /// A role of this process, as the destination of links.
@@ -169,14 +176,22 @@ async fn serve_connection(
     pending: Unauthenticated,
     IncomingConnection { number, stream, from }: IncomingConnection,
 ) {
-    let ended = match accept_tls(&net.config, stream).await {
+    let ended = match accept_tls(&net.config, stream, acceptors.client_tls.as_ref()).await {
         Ok(Accepted::Link(stream, peer_identity)) => {
             pending.borrow_mut().remove(&number);
             accept_link(&net, stream, &peer_identity, &acceptors).await
         }
         // This connection counts as unauthenticated until it ends.
         Ok(Accepted::Join(stream)) => {
-            join::server::serve(stream, from.ip(), &net.config, &net.observer).await;
+            let gate = acceptors.gate_handle.as_ref();
+            let server = JoinServer { config: &net.config, gate, observer: &net.observer };
+            Box::pin(server.serve(stream, from.ip())).await;
+            Ok(())
+        }
+        Ok(Accepted::Client(stream)) => {
+            if let Some(gate) = &acceptors.gate_handle {
+                gate.client_connections.hand_over(ClientConnection { stream, from });
+            }
             Ok(())
         }
         Err(error) => Err(error),
@@ -207,11 +222,17 @@ fn evict_connection(pending: &mut BTreeMap<u64, PendingConnection>, observer: &O
     }
 }
 
-async fn accept_tls(config: &NodeConfig, stream: TcpStream) -> Result<Accepted, ConnectionCause> {
+async fn accept_tls(
+    config: &NodeConfig,
+    stream: TcpStream,
+    client_tls: Option<&Arc<ServerConfig>>,
+) -> Result<Accepted, ConnectionCause> {
     let certificates = config.certificates.as_ref().ok_or(ConnectionCause::NoCertificates)?;
     stream.set_nodelay(true).map_err(ConnectionCause::of_tcp)?;
 
-    match tokio::time::timeout(CONNECT_TIMEOUT, Box::pin(certificates.accept(stream))).await {
+    match tokio::time::timeout(CONNECT_TIMEOUT, Box::pin(certificates.accept(stream, client_tls)))
+        .await
+    {
         Ok(accepted) => accepted.map_err(ConnectionCause::of_incoming_tls),
         Err(_elapsed) => Err(ConnectionCause::SilentCaller),
     }
@@ -269,7 +290,7 @@ mod tests {
             NodeConfig { certificates: Some(certificates.clone()), ..NodeConfig::local(1) };
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let acceptors = Acceptors { manager: None, gate: None };
+        let acceptors = Acceptors::default();
         let local = tokio::task::LocalSet::new();
         let net = Net {
             config,

@@ -31,11 +31,13 @@ fn request_schemas() -> Map<String, Value> {
     generator.subschema_for::<api::Draft>();
     generator.subschema_for::<api::Letters>();
     generator.subschema_for::<api::Login>();
+    generator.subschema_for::<api::NewToken>();
     generator.subschema_for::<api::NodeRef>();
     generator.subschema_for::<api::Note>();
     generator.subschema_for::<api::Resize>();
     generator.subschema_for::<api::Steering>();
     generator.subschema_for::<api::Submission>();
+    generator.subschema_for::<api::TokenRevocation>();
     generator.subschema_for::<backups::Archive>();
     generator.subschema_for::<results::ClientVerdict>();
 
@@ -48,6 +50,7 @@ fn response_schemas() -> Map<String, Value> {
     generator.subschema_for::<api::Accepted>();
     generator.subschema_for::<api::Checked>();
     generator.subschema_for::<api::ClusterView>();
+    generator.subschema_for::<api::CreatedToken>();
     generator.subschema_for::<api::DatacenterView>();
     generator.subschema_for::<api::JobView>();
     generator.subschema_for::<api::KnownTest>();

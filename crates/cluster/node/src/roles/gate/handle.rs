@@ -3,14 +3,16 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use hyperscale_gate::state::Admissions;
 use hyperscale_gate::{Reply, Request, RequestId};
 use hyperscale_history::{History, Retention};
-use hyperscale_model::{ClientId, JobId, NodeId};
+use hyperscale_model::{ClientId, DatacenterId, JobId, NodeId};
 use hyperscale_wire::{CoordinatorMessage, HistoryTransfer};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::error::NodeError;
 use crate::telemetry::observe::Observer;
+use crate::transport::clients::{ClientConnection, ClientConnections};
 
 /// An input of the gate that does not arrive through a link.
 #[derive(Debug)]
@@ -59,6 +61,13 @@ pub struct GateHandle {
     pub(crate) observer: Arc<Observer>,
     pub(crate) history: History,
     pub(crate) retention: Retention,
+    /// The tokens, as far as the gate has applied its ledger.
+    pub(crate) admissions: watch::Sender<Arc<Admissions>>,
+    pub(crate) outdated: watch::Sender<Option<&'static str>>,
+    /// The fingerprint of the CA, if this gate has its key.
+    pub(crate) ca_fingerprint: Option<String>,
+    pub(crate) datacenter: DatacenterId,
+    pub(crate) client_connections: ClientConnections,
 }
 
 /// Abandons a request if it is dropped before the reply arrives.
@@ -112,6 +121,21 @@ impl GateHandle {
     #[must_use]
     pub fn observer(&self) -> &Arc<Observer> {
         &self.observer
+    }
+
+    /// The reason why this gate may have missed decisions of the other gates, if any.
+    #[must_use]
+    pub fn why_outdated(&self) -> Option<&'static str> {
+        *self.outdated.borrow()
+    }
+
+    pub(crate) fn set_outdated(&self, why: Option<&'static str>) {
+        self.outdated.send_if_modified(|current| std::mem::replace(current, why) != why);
+    }
+
+    /// Waits for a client that has connected to the port for nodes.
+    pub async fn accept_client(&self) -> ClientConnection {
+        self.client_connections.next().await
     }
 
     /// This gate's own store of finished runs.

@@ -90,6 +90,7 @@ impl Listening {
         let acceptors = Acceptors {
             manager: (role == Role::Manager).then(|| local.clone()),
             gate: (role == Role::Gate).then_some(local),
+            ..Acceptors::default()
         };
 
         let tasks = LocalSet::new();

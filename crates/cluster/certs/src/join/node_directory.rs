@@ -1,9 +1,10 @@
-//! The certificate directory of a worker that joins with a token.
+//! The certificate directory of a machine that joins with a token.
 
 use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
 
 use hyperscale_charset::hex;
+use hyperscale_model::AddressBook;
 use hyperscale_system::files::open_lock_file;
 use rcgen::KeyPair;
 use serde::{Deserialize, Serialize};
@@ -11,20 +12,39 @@ use serde::{Deserialize, Serialize};
 use super::messages::{ClusterNames, Grant};
 use super::record;
 use super::token::JoinToken;
-use crate::authority::{REVOKED_FILE, generate_node_key, write_secret};
+use crate::authority::{CLUSTER_KEY_FILE, REVOKED_FILE, generate_node_key, write_secret};
 use crate::error::{CertError, disk};
 use crate::files::{create_private_directory, remove_file, replace_text};
 use crate::keys::{CURRENT, NEXT, PREVIOUS};
 
 /// This file exists only while the other files are complete.
 const ENROLLMENT_FILE: &str = "joined.json";
-/// This file also marks a directory whose certificate a worker may replace.
+/// This file also marks a directory whose certificate a node may replace.
 const LOCK_FILE: &str = "join.lock";
+const ADDRESS_BOOK_FILE: &str = "addresses.json";
 
-/// The private key of a new worker.
-pub struct WorkerKey(KeyPair);
+/// Reads the address book in a node's directory, which is empty if the node has never had one.
+///
+/// # Errors
+///
+/// If the record cannot be read.
+pub fn read_address_book(directory: &Path) -> Result<AddressBook, CertError> {
+    Ok(record::read(&directory.join(ADDRESS_BOOK_FILE))?.unwrap_or_default())
+}
 
-impl WorkerKey {
+/// Replaces the address book in a node's directory.
+///
+/// # Errors
+///
+/// If the record cannot be written.
+pub fn write_address_book(directory: &Path, book: &AddressBook) -> Result<(), CertError> {
+    record::write(&directory.join(ADDRESS_BOOK_FILE), book)
+}
+
+/// The private key of a new node.
+pub struct NodeKey(KeyPair);
+
+impl NodeKey {
     /// Creates a random key.
     ///
     /// # Errors
@@ -41,16 +61,16 @@ impl WorkerKey {
     }
 }
 
-/// What a worker remembers about its join.
+/// What a node remembers about its join.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Enrollment {
     token_sha256: String,
-    /// The settings of the worker's manager.
+    /// The settings of its cluster.
     pub names: ClusterNames,
 }
 
 impl Enrollment {
-    /// Returns `None` if no worker has completed a join in this directory.
+    /// Returns `None` if no node has completed a join in this directory.
     ///
     /// # Errors
     ///
@@ -59,22 +79,22 @@ impl Enrollment {
         record::read(&directory.join(ENROLLMENT_FILE))
     }
 
-    /// Whether the worker has joined with this token.
+    /// Whether the node has joined with this token.
     #[must_use]
     pub fn has_used(&self, token: &JoinToken) -> bool {
         self.token_sha256 == token.sha256()
     }
 }
 
-/// Exclusive access to the directory in which a worker stores its credentials.
+/// Exclusive access to the directory in which a node stores its credentials.
 #[derive(Debug)]
-pub struct WorkerDirectory {
+pub struct NodeDirectory {
     path: PathBuf,
     _lock: File,
 }
 
-impl WorkerDirectory {
-    /// Creates and locks the directory. Returns `None` while another worker is joining in it.
+impl NodeDirectory {
+    /// Creates and locks the directory. Returns `None` while another node is joining in it.
     ///
     /// # Errors
     ///
@@ -101,7 +121,7 @@ impl WorkerDirectory {
         }
     }
 
-    /// Replaces the worker's credentials.
+    /// Replaces the node's credentials. The directory of a gate also becomes that of a CA.
     ///
     /// # Errors
     ///
@@ -109,7 +129,7 @@ impl WorkerDirectory {
     pub fn store(
         &self,
         token: &JoinToken,
-        key: &WorkerKey,
+        key: &NodeKey,
         grant: Grant,
     ) -> Result<Enrollment, CertError> {
         let enrollment_path = self.path.join(ENROLLMENT_FILE);
@@ -132,6 +152,17 @@ impl WorkerDirectory {
         replace_text(&self.path.join("node.pem"), &grant.certificate)?;
         replace_text(&self.path.join("ca.pem"), &grant.ca)?;
         replace_text(&self.path.join(REVOKED_FILE), &grant.revoked)?;
+        write_address_book(&self.path, &grant.address_book.unwrap_or_default())?;
+
+        let ca_key = self.path.join("ca.key");
+        let cluster_key = self.path.join(CLUSTER_KEY_FILE);
+        if let Some(keys) = &grant.gate_keys {
+            write_secret(&ca_key, &keys.ca_key)?;
+            write_secret(&cluster_key, &keys.cluster_key)?;
+        } else {
+            remove_file(&ca_key)?;
+            remove_file(&cluster_key)?;
+        }
 
         let enrollment = Enrollment { token_sha256: token.sha256(), names: grant.names };
         record::write(&enrollment_path, &enrollment)?;
