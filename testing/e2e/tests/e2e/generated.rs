@@ -414,20 +414,27 @@ fn check_verdict(case: &Case, observed: &Observation, account: &Value, not_recei
 
 /// No second has more than the planned load.
 fn check_peak(case: &Case, observed: &Observation) {
-    let begun = observed.requests("begin");
-
-    // Only a second worker with the same VU could shorten the pause after an iteration's begin.
+    // Only a second worker with the same VU could shorten the pause after an iteration's begin. In
+    // a handover of an arrival rate, both workers run VUs, but they divide the arrivals.
+    let may_overlap = case.has_rate() && case.fault == Fault::Drain;
     let mut last_begin = BTreeMap::new();
+    // The first iteration of a VU starts with its sign-in, which a stalled target can hold.
+    let mut sign_ins = BTreeMap::new();
+    let mut starts = Vec::new();
     for (at, path) in &observed.log {
-        let [_, what @ ("begin" | "end"), vu, _] = path.split('/').collect::<Vec<_>>()[..] else {
-            continue;
-        };
+        let [_, what, vu, _] = path.split('/').collect::<Vec<_>>()[..] else { continue };
         let since = last_begin.get(vu).map(|before| *at - *before);
-        assert!(since.is_none_or(|since| since >= PAUSE), "{path} came {since:?} after a begin");
-        if what == "begin" {
+        let has_paused = since.is_none_or(|since| since >= PAUSE);
+        assert!(has_paused || may_overlap, "{path} came {since:?} after a begin");
+
+        if what == "signin" {
+            sign_ins.insert(vu, *at);
+        } else if what == "begin" {
             last_begin.insert(vu, *at);
+            starts.push(sign_ins.remove(vu).unwrap_or(*at));
         }
     }
+    starts.sort();
 
     let rate = match case.load {
         Load::Rate => 30.0,
@@ -440,8 +447,8 @@ fn check_peak(case: &Case, observed: &Observation) {
     };
     // A machine that stalls delays requests into the next second, and each worker rounds.
     let allowed = rate * (1.1 + observed.machine_stall.as_secs_f64()) + case.workers as f64;
-    for (first, (from, ..)) in begun.iter().enumerate() {
-        let count = begun[first..].partition_point(|(at, ..)| (*at - *from).as_secs() < 1);
+    for (first, from) in starts.iter().enumerate() {
+        let count = starts[first..].partition_point(|at| (*at - *from).as_secs() < 1);
         assert!(count as f64 <= allowed, "{count} iterations began within a second");
     }
 }

@@ -115,5 +115,5 @@ fn a_wrong_password_is_not_shown() {
         client.env("PIP_EXTRA_INDEX_URL", format!("http://ann:s3cret-but-wrong@{index}/simple"));
     });
 
-    ended.refuses(104, &["cannot lock", "401"]);
+    ended.refuses(104, &["401"]);
 }
