@@ -133,6 +133,7 @@ mod tests {
             "net.no_proxy",
             "output.errors",
             "output.failures",
+            "output.stages",
             "output.steps",
             "part.template",
             "pause.every",

@@ -83,13 +83,30 @@ impl Reader<'_> {
             .or_else(|| self.recovery(sentence))
             .or_else(|| self.latency_rise(sentence))
             .or_else(|| self.error_rise(sentence))
+            .or_else(|| self.failures_while_slow(sentence))
             .or_else(|| self.other_steps(sentence))
             .or_else(|| self.added_time(sentence))
             .or_else(|| self.plateau(sentence))
             .or_else(|| self.cold_start(sentence))
             .or_else(|| self.steady_timing(sentence))
             .or_else(|| self.generator(sentence))
-            .or_else(|| self.clue(sentence.strip_prefix("In ")?))
+            .or_else(|| self.later_clue(sentence))
+    }
+
+    /// Checks that a time is the start of the topic.
+    fn is_topic_time(&self, at: &str) -> Option<()> {
+        require((job_time(at)? - self.time.start).abs() < 0.5)
+    }
+
+    /// Checks that the step of the topic is among `names`.
+    fn is_topic_step(&self, names: &str) -> Option<()> {
+        require(self.truth.steps(names)?.contains(&self.step))
+    }
+
+    fn later_clue(&self, sentence: &str) -> Option<()> {
+        let [at, clue] = fields::<2>(sentence, "At about {}, in {}")?;
+        self.is_topic_time(at)?;
+        self.clue(clue)
     }
 
     fn outage(&mut self, sentence: &str) -> Option<()> {
@@ -156,17 +173,24 @@ impl Reader<'_> {
             Some((levels, end)) => (levels, job_time(end)? + 0.5),
             None => (change, f64::INFINITY),
         };
-        let (names, load) = place.split_once(", at a load of ").unwrap_or((place, ""));
+        let (names, loads) = place.split_once(", at ").unwrap_or((place, ""));
         self.step = *self.truth.steps(names)?.first()?;
         self.time = job_time(at)?..end;
 
-        if !load.is_empty() {
-            let Truth { target, rates: (first, last), duration, .. } = self.truth;
-            let total = first + (last - first) * self.time.start / duration;
-            let planned = total * target.workflows[target.steps[self.step].workflow];
-            require(is_near(number(load)?, planned, 1.3))?;
+        if !loads.is_empty() {
+            let [first, last] = fields::<2>(loads, "loads from {} to {}")
+                .or_else(|| Some([loads.strip_prefix("a load of ")?; 2]))?;
+            require(is_near(number(first)?, self.planned_rate(self.time.start), 1.3))?;
+            require(is_near(number(last)?, self.planned_rate(self.time.end), 1.3))?;
         }
         fields::<2>(levels, "{} to {}")
+    }
+
+    /// The planned rate of the topic's workflow.
+    fn planned_rate(&self, at: f64) -> f64 {
+        let Truth { target, rates: (first, last), duration, .. } = self.truth;
+        let total = first + (last - first) * at.min(*duration) / duration;
+        total * target.workflows[target.steps[self.step].workflow]
     }
 
     fn latency_rise(&mut self, sentence: &str) -> Option<()> {
@@ -190,23 +214,32 @@ impl Reader<'_> {
     }
 
     fn error_rise(&mut self, sentence: &str) -> Option<()> {
-        let [from, to, how] = match fields::<3>(sentence, "The error rate went from {} to {}, {}") {
-            Some(values) => values,
-            None => {
-                let template = "Errors {} at {} in {}: the error rate went from {}, {}";
-                let [_, at, place, change, how] = fields::<5>(sentence, template)?;
-                let [from, to] = self.begin_rise(at, place, change)?;
-                [from, to, how]
-            }
-        };
+        let template = "Errors {} at {} in {}: the error rate went from {}, {}";
+        let [_, at, place, change, how] = fields::<5>(sentence, template)?;
+        let [from, to] = self.begin_rise(at, place, change)?;
+
+        let before = self.error_percent(self.step, &(0.0..self.time.start));
+        require((number(from)? - before).abs() <= 3.0)?;
+        self.raised_error_rate(to, how)
+    }
+
+    fn failures_while_slow(&self, sentence: &str) -> Option<()> {
+        let template = "While {} was slow from {}, {} of its requests failed, {}";
+        let [names, at, rate, how] = fields::<4>(sentence, template)?;
+        self.is_topic_step(names)?;
+        self.is_topic_time(at)?;
+        self.raised_error_rate(rate, how)
+    }
+
+    /// Checks the error rate during the topic, and the kind of its failures.
+    fn raised_error_rate(&self, stated: &str, how: &str) -> Option<()> {
         self.truth.trouble(self.step)?;
 
         // Times are cut to whole seconds, which matters for the error rate of a short spike.
         let tolerance = 5.0 + 100.0 / (self.time.end.min(self.truth.duration) - self.time.start);
         let before = self.error_percent(self.step, &(0.0..self.time.start));
         let during = self.error_percent(self.step, &self.time);
-        require((number(from)? - before).abs() <= 3.0 && during > before)?;
-        require((number(to)? - during).abs() <= tolerance)?;
+        require(during > before && (number(stated)? - during).abs() <= tolerance)?;
         self.failure_kind(how)
     }
 
@@ -233,7 +266,12 @@ impl Reader<'_> {
     }
 
     fn other_steps(&self, sentence: &str) -> Option<()> {
-        let [metric, names] = fields::<2>(sentence, "{} also rose in {} at about that time")
+        let (claim, at) = sentence.split_once(" at about ").unwrap_or((sentence, ""));
+        if !at.is_empty() {
+            self.is_topic_time(at)?;
+        }
+
+        let [metric, names] = fields::<2>(claim, "{} also rose in {}")
             .or_else(|| fields::<2>(sentence, "{} also affected {}"))
             .or_else(|| fields::<2>(sentence, "{} was also slow for {}"))?;
 
@@ -258,8 +296,9 @@ impl Reader<'_> {
             return require(lag_percent > 80.0);
         }
 
-        let [time, phases] =
-            fields::<2>(sentence, "These requests took {} longer on average; of that, {}")?;
+        let [names, time, phases] =
+            fields::<3>(sentence, "Requests of {} took {} longer on average; of that, {}")?;
+        self.is_topic_step(names)?;
         for phase in phases.split(", and ") {
             let actual = match phase.split_once(" % ")? {
                 (_, "was the wait for the response") => 100.0 - lag_percent,
@@ -288,18 +327,14 @@ impl Reader<'_> {
     }
 
     fn plateau(&self, sentence: &str) -> Option<()> {
-        let template = "The throughput of {} leveled off at {} while the load grew, which suggests \
-                        that the target served about {} at once";
-        let [names, throughput, concurrency] = fields::<3>(sentence, template)?;
+        let template = "The throughput of {} leveled off at {} while the load grew";
+        let [names, throughput] = fields::<2>(sentence, template)?;
         let steps = self.truth.steps(names)?;
         let &[step] = steps.as_slice() else { return None };
-        let mechanism = &self.truth.trouble(step)?.mechanism;
-        let Mechanism::Pool { free_at, .. } = mechanism else { return None };
 
-        // Requests are also in service while they do the step's own work, outside of the pool.
-        let served = free_at.len() as f64 + mechanism.rate() * self.truth.target.steps[step].time;
-        require(is_near(number(throughput)?, mechanism.rate(), 1.15))?;
-        require((number(concurrency)? - served).abs() <= 0.5 + served / 5.0)
+        let mechanism = &self.truth.trouble(step)?.mechanism;
+        require(matches!(mechanism, Mechanism::Pool { .. }))?;
+        require(is_near(number(throughput)?, mechanism.rate(), 1.15))
     }
 
     fn cold_start(&mut self, sentence: &str) -> Option<()> {
@@ -340,14 +375,16 @@ impl Reader<'_> {
     fn generator(&self, sentence: &str) -> Option<()> {
         let (claim, cause) = sentence.split_once(": ")?;
         let requests = match claim {
-            "These latencies include delays of the load generator" => {
-                self.truth.successes(self.step, &self.time)
-            }
             "The load generator was a bottleneck"
             | "Latencies include delays of the load generator" => {
                 self.truth.log.requests.iter().collect()
             }
-            _ => return None,
+            _ => {
+                let template = "The latencies of {} include delays of the load generator";
+                let [names] = fields::<1>(claim, template)?;
+                self.is_topic_step(names)?;
+                self.truth.successes(self.step, &self.time)
+            }
         };
 
         let lag = self.truth.target.generator_lag?.seconds;

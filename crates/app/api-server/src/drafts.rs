@@ -22,7 +22,7 @@ use crate::handlers::{submit_to_gate, unexpected_reply};
 use crate::{Api, Caller, body};
 
 /// Assumed request latency, for estimating the number of cores.
-const ASSUMED_LATENCY: Duration = Duration::from_millis(100);
+const ASSUMED_LATENCY_MS: u64 = 100;
 /// Maximum number of recent tests that are offered.
 const RECENT_MAX: usize = 20;
 
@@ -97,6 +97,7 @@ fn check_response(
         plan: None,
         requests: 0,
         is_exact: false,
+        assumed_latency_ms: ASSUMED_LATENCY_MS,
         datacenters: Vec::new(),
     };
 
@@ -107,7 +108,8 @@ fn check_response(
 
         // An outline estimates the requests and cores of a test without running it. The 1 is the
         // number of cores per worker; the resulting number of workers is not used here.
-        let outline = outline(&plan, Assumptions::new(ASSUMED_LATENCY, 1));
+        let outline =
+            outline(&plan, Assumptions::new(Duration::from_millis(ASSUMED_LATENCY_MS), 1));
         checked.requests = outline.requests.count;
         // The count is exact if it does not depend on the target.
         checked.is_exact = outline.requests.exact;

@@ -22,9 +22,9 @@ use crate::outputs::row_paths;
 use crate::signals::Signals;
 
 /// The kinds of outputs of which each test gets a file of its own.
-const KINDS_PER_TEST: [&str; 10] = [
-    "failures", "html", "csv", "steps", "errors", "requests", "jsonl", "live-csv", "k6-json",
-    "k6-csv",
+const KINDS_PER_TEST: [&str; 11] = [
+    "failures", "html", "csv", "steps", "stages", "errors", "requests", "jsonl", "live-csv",
+    "k6-json", "k6-csv",
 ];
 
 /// The tests of a suite, and what the command wants of each.

@@ -200,8 +200,7 @@ fn progress_line(view: &LiveView) -> String {
         .planned_ms
         .map_or_else(String::new, |planned| format!(" of {}", &view.moment(planned)[1..]));
     let time = view.moment(view.elapsed_ms);
-    let LiveView { vus, vus_max, .. } = view;
-    let line = format!("{time}{planned}  VUs {vus}/{vus_max}  requests {}", count(view.requests));
+    let line = format!("{time}{planned}  VUs {}  requests {}", view.vus, count(view.requests));
 
     // If only some workers are silent, the count keeps rising, but the total rate is unknown.
     let is_partial = view.no_data && view.request_rate > 0.0;
@@ -211,11 +210,21 @@ fn progress_line(view: &LiveView) -> String {
     if view.latency_us.count == 0 {
         return format!("{line}  no responses yet{in_flight}");
     }
-    format!(
-        "{line} ({sent})  failed {}  p50 {}  p95 {}  p99 {}{in_flight}",
+
+    let now = view.current.map_or_else(
+        || "no responses".to_owned(),
+        |now| {
+            format!(
+                "failed {}  p95 {}",
+                share(now.failed, now.requests),
+                latency(now.latency_us.p95)
+            )
+        },
+    );
+    let total = format!(
+        "failed {}  p95 {}",
         share(view.failed, view.requests),
-        latency(view.latency_us.p50),
-        latency(view.latency_us.p95),
-        latency(view.latency_us.p99),
-    )
+        latency(view.latency_us.p95)
+    );
+    format!("{line} ({sent})  now: {now}  total: {total}{in_flight}")
 }

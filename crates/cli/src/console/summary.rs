@@ -4,7 +4,7 @@ use std::io::{IsTerminal as _, Write as _};
 use std::path::Path;
 
 use hyperscale_model::Verdict;
-use hyperscale_report::{summary_text, wrapped_summary_text};
+use hyperscale_report::{closing_lines, summary_text, wrapped_summary_text};
 use hyperscale_results::Summary;
 use hyperscale_runner::exit::{Exit, Failure};
 use hyperscale_runner::frontend::ShownRun;
@@ -12,7 +12,7 @@ use hyperscale_system::files::is_reader_gone;
 
 use crate::console::style::{BOLD, GREEN, RED, YELLOW, paint};
 
-/// Prints the summary, followed by the paths of the files that were written.
+/// Prints the summary, the paths of the files that were written, and the headline again.
 pub(crate) fn print_summary(run: &ShownRun<'_>, is_stdout_taken: bool) -> Result<(), Failure> {
     let result = run.result;
     let is_terminal = if is_stdout_taken {
@@ -35,9 +35,14 @@ pub(crate) fn print_summary(run: &ShownRun<'_>, is_stdout_taken: bool) -> Result
         text.push_str("\nReports\n");
         text.push_str(&reports);
     }
-    if !run.viewing.is_colorless && is_terminal {
-        text = colored(&text, &result.summary);
-    }
+
+    let closing = closing_lines(result, &text, is_terminal).join("\n");
+    let parts = [text, closing].into_iter().filter(|part| !part.is_empty());
+    let has_colors = !run.viewing.is_colorless && is_terminal;
+    let parts = parts.map(|part| {
+        if has_colors { colored(&part, &result.summary) } else { part.trim_end().to_owned() + "\n" }
+    });
+    let text = parts.collect::<Vec<_>>().join("\n");
 
     let written = if is_stdout_taken {
         std::io::stderr().write_all(text.as_bytes())

@@ -160,7 +160,7 @@ pub(crate) struct ScriptArgs {
     /// Do not call teardown()
     #[arg(long, help_heading = SCRIPTS)]
     pub(crate) no_teardown: bool,
-    /// What k6's summary shows: compact, full or disabled [default: K6_SUMMARY_MODE, or compact]
+    /// Also print k6's summary: compact, full or disabled [default: K6_SUMMARY_MODE]
     #[arg(long, help_heading = SCRIPTS, value_name = "MODE", hide_possible_values = true,
           value_parser = ["compact", "full", "legacy", "disabled"])]
     pub(crate) summary_mode: Option<String>,

@@ -10,7 +10,8 @@ use super::summary::{self, report_exceptions, report_marked_failures};
 use crate::console::print::say;
 use crate::console::summary::print_summary;
 
-/// `hyperscale k6` shows only k6's summary. The other commands show Hyperscale's summary before it.
+/// `hyperscale k6` shows only k6's summary. The other commands show Hyperscale's summary, and
+/// k6's only on request.
 pub(crate) fn show(script: &Script, run: &ShownRun<'_>) -> Result<(), Failure> {
     let result = run.result;
     match script.settings.dialect {

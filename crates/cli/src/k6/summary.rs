@@ -88,12 +88,18 @@ pub(crate) fn show(
             return Ok(None);
         }
         // The script has no `handleSummary()`, or that function has returned nothing.
+        Ok(None) if settings.dialect == Dialect::Own && !is_requested(script) => return Ok(None),
         Ok(None) => {}
         Err(error) => {
             say(&format!("error: handleSummary() failed, so here is the usual summary: {error}"))
         }
     }
     print_built_in_summary(script, result, is_colorless).map(Some)
+}
+
+/// Whether the user has asked for k6's summary, which Hyperscale's own commands otherwise leave out.
+fn is_requested(script: &Script) -> bool {
+    script.settings.text("summaryMode").is_some()
 }
 
 /// Writes the file of `--summary-export`.

@@ -76,7 +76,7 @@ fn hosts_replace_addresses_and_a_number_is_not_masked() {
          export default () => check(http.get('http://{from}/x'), {{ 'status is 200': true }})"
     );
 
-    let ended = run(&world, &script, &["-e", "MAX_TOKENS=200"]);
+    let ended = run(&world, &script, &["-e", "MAX_TOKENS=200", "--summary-mode=compact"]);
 
     assert_eq!((target.count("/x"), replaced.count("/")), (1, 0));
     assert!(ended.stdout.contains("✓ status is 200"), "{ended}");

@@ -527,7 +527,10 @@ impl Statistics {
         plan: &Plan,
         merged: &Stats<Histogram>,
         current: &CurrentRates,
+        just_ended: &Stats<Histogram>,
     ) -> Vec<LiveStep> {
+        let just_ended: BTreeMap<_, _> =
+            just_ended.steps_and_parts().map(|(index, part, step)| ((index, part), step)).collect();
         merged
             .steps_and_parts()
             .map(|(index, part, step)| LiveStep {
@@ -536,6 +539,9 @@ impl Statistics {
                 failed: step.outcomes.failed(),
                 rate: current.requests.get(&(index, part.map(Into::into))).copied().unwrap_or(0.0),
                 latency_us: Latency::of(&step.latency),
+                current: just_ended.get(&(index, part)).and_then(|step| {
+                    hyperscale_results::CurrentStats::of(&step.outcomes, &step.latency)
+                }),
                 failures: step
                     .outcomes
                     .iter()

@@ -57,6 +57,9 @@ pub struct Checked {
     pub requests: u64,
     /// The number of requests does not depend on the target.
     pub is_exact: bool,
+    /// The latency that the estimates assume, in milliseconds.
+    #[serde(default)]
+    pub assumed_latency_ms: u64,
     /// The datacenters that the test would use.
     pub datacenters: Vec<Needed>,
 }

@@ -45,6 +45,17 @@ pub struct ErrorCause {
     pub text: Arc<str>,
     /// The status code, if the text names it.
     pub status: Option<u16>,
+    /// The server's own explanation in its response, in the same form as the text.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub message: Option<Arc<str>>,
+}
+
+impl ErrorCause {
+    /// A cause without a status and a message.
+    #[must_use]
+    pub fn named(text: &str) -> Self {
+        Self { text: text.into(), status: None, message: None }
+    }
 }
 
 /// One line that describes a failed request.
@@ -175,7 +186,10 @@ impl ErrorRow {
 
     fn estimated_bytes(&self) -> usize {
         let part = self.group.part.as_ref().map_or(0, |name| name.len());
-        let cause = self.cause.as_ref().map_or(0, |cause| cause.text.len());
+        let cause = self
+            .cause
+            .as_ref()
+            .map_or(0, |cause| cause.text.len() + cause.message.as_deref().map_or(0, str::len));
         let examples: usize = self.examples().map(|example| example.text.len()).sum();
         BYTES_PER_ROW + part + cause + examples + self.windows.len() * BYTES_PER_WINDOW
     }
@@ -250,12 +264,13 @@ impl ErrorTable {
         self.rows.iter().map(ErrorRow::estimated_bytes).sum()
     }
 
-    /// The count of a signature, or zero if it has no row.
+    /// The count of a cause with any message, or zero if it has no row.
     pub(crate) fn count_of(&self, group: &ErrorGroup, cause: &str) -> u64 {
         self.rows[self.positions_of(group)]
             .iter()
-            .find(|row| row.cause.as_ref().is_some_and(|known| &*known.text == cause))
-            .map_or(0, |row| row.count)
+            .filter(|row| row.cause.as_ref().is_some_and(|known| &*known.text == cause))
+            .map(|row| row.count)
+            .sum()
     }
 
     fn positions_of(&self, group: &ErrorGroup) -> Range<usize> {
@@ -277,7 +292,10 @@ impl ErrorTable {
         if let Some(rarest) = causes[protected..].iter_mut().min_by_key(|row| row.rank()) {
             newcomer.head_start = rarest.rank();
             let evicted = std::mem::replace(rarest, newcomer);
-            self.add(ErrorRow { cause: None, ..evicted });
+            // Many different messages must not hide the cause that they share.
+            let with_message = evicted.cause.clone().filter(|cause| cause.message.is_some());
+            let cause = with_message.map(|cause| ErrorCause { message: None, ..cause });
+            self.add(ErrorRow { cause, ..evicted });
         }
     }
 }

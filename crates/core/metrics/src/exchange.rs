@@ -24,6 +24,9 @@ pub struct Exchange {
     /// request, and in examples from older releases.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub cause: String,
+    /// The server's own message, as in the summary's `errors`. It is absent if there is none.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub message: String,
     /// Start of the request, as `secs` and `nanos` since the start of the job.
     #[cfg_attr(feature = "schemas", schemars(with = "hyperscale_model::opaque::Object"))]
     pub at: Duration,
@@ -74,8 +77,8 @@ impl Exchange {
     }
 
     /// A key that is equal for the examples of the same row of the errors table.
-    pub(crate) fn signature(&self) -> (StepIndex, Outcome, Option<&str>, &str) {
-        (self.step, self.outcome, self.part.as_deref(), self.cause.as_str())
+    pub(crate) fn signature(&self) -> (StepIndex, Outcome, Option<&str>, &str, &str) {
+        (self.step, self.outcome, self.part.as_deref(), &self.cause, &self.message)
     }
 
     pub(crate) const fn has_screenshot(&self) -> bool {
@@ -122,6 +125,7 @@ mod tests {
             step: StepIndex(step),
             part: None,
             cause: String::new(),
+            message: String::new(),
             outcome,
             at: Duration::ZERO,
             latency: Duration::ZERO,

@@ -150,7 +150,7 @@ mod tests {
         for second in 0..500 {
             let is_busy = (300..400).contains(&second);
             let text = if is_busy { "busy".to_owned() } else { format!("unique {second}") };
-            let cause = ErrorCause { text: text.as_str().into(), status: None };
+            let cause = ErrorCause::named(&text);
             for _ in 0..if is_busy { 5 } else { 1 } {
                 errors.table.add(ErrorRow::single(group.clone(), cause.clone(), None, 0, 0));
             }
@@ -159,6 +159,7 @@ mod tests {
                 part: None,
                 outcome: group.outcome,
                 cause: text,
+                message: String::new(),
                 at: Duration::from_secs(second),
                 latency: Duration::ZERO,
                 request: String::new(),

@@ -89,13 +89,7 @@ impl Invocation {
     /// refuses it until the variable of each secret is set. Without a file name, it says `FILE`.
     #[must_use]
     pub fn repeating_command(&self, seed: u64) -> String {
-        let mut line = Vec::new();
-        let is_settable = |name: &str| is_shell_name(name) && !blanks::is_blank(name);
-        for variable in self.variables.iter().filter(|variable| is_settable(&variable.name)) {
-            line.push(format!("{}={}", variable.name, shell_value(variable)));
-        }
-
-        line.push("hyperscale".to_owned());
+        let mut line = self.program_words();
         match &self.command {
             Some(command) => {
                 line.push(command.name.clone());
@@ -121,6 +115,42 @@ impl Invocation {
             line.push(format!("--set run.seed={seed}"));
         }
         line.join(" ")
+    }
+
+    /// The command that searches for the capacity of the same test, with the same target.
+    #[must_use]
+    pub fn search_command(&self, max_rate: f64) -> String {
+        const OWN_FLAGS: [&str; 9] = [
+            "--bandwidth",
+            "--env",
+            "--environment",
+            "--gate",
+            "--host",
+            "--insecure",
+            "--set",
+            "--threshold",
+            "--workflow",
+        ];
+
+        let mut line = self.program_words();
+        line.push("capacity".to_owned());
+        let test = self.command.as_ref().and_then(|command| command.test.as_ref());
+        line.push(test.map_or_else(|| "FILE".to_owned(), shell_words));
+
+        let placement = self.command.iter().flat_map(|command| &command.placement);
+        let flags = self.overrides().iter().chain(placement);
+        line.extend(flags.filter(|flag| OWN_FLAGS.contains(&flag.name.as_str())).map(shell_words));
+        line.push(format!("--max-rate {max_rate}/s"));
+        line.join(" ")
+    }
+
+    /// The name of the program, after the variables that the test has read.
+    fn program_words(&self) -> Vec<String> {
+        let is_settable = |name: &str| is_shell_name(name) && !blanks::is_blank(name);
+        let settable = self.variables.iter().filter(|variable| is_settable(&variable.name));
+        let assignments =
+            settable.map(|variable| format!("{}={}", variable.name, shell_value(variable)));
+        assignments.chain(["hyperscale".to_owned()]).collect()
     }
 }
 

@@ -55,7 +55,7 @@ pub struct Policies {
     /// The runtime records requests, iterations, groups, and VUs as series under k6's names, such
     /// as `http_req_duration`. These series have no `step` tag.
     pub records_own_metrics: bool,
-    /// The test prints its own summary of custom metrics, so ours leaves them out.
+    /// The test's language has a summary of its own. Nothing reads this, but results contain it.
     pub prints_own_summary: bool,
     /// Workflows that run once only set up and tear down, so their iterations are not load.
     pub once_is_lifecycle: bool,

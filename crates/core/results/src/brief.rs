@@ -32,7 +32,6 @@ impl JobResult {
             started: self.started,
             workflow_starts_ms: self.workflow_starts_ms.clone(),
             idle: self.idle.clone(),
-            stages: self.stages.clone(),
             series: series.collect(),
             script_totals: self.script_totals.clone(),
             exchanges: Vec::new(),

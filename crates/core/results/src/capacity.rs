@@ -52,6 +52,7 @@ pub fn conclude_trial(result: &mut JobResult) -> Option<Search> {
         // `broke` describes what gave way in the target. It is empty unless the trial failed.
         if !trial.broke.is_empty() {
             result.summary.findings.clone_from(&trial.broke);
+            result.summary.key_findings.clear();
         }
         search.trials.push(trial);
     } else {
@@ -100,6 +101,7 @@ pub fn end_search(result: &mut JobResult, search: &Search, end: SearchEnd) {
 
     // The findings are about the last trial, which says nothing about the limit.
     summary.findings.clear();
+    summary.key_findings.clear();
     summary.capacity = Some(capacity);
 }
 
@@ -191,6 +193,9 @@ impl Capacity {
             holds: bounds.passing.map(|bound| bound.rate),
             // By Little's law, the iterations in progress are their rate times their duration.
             users: bounds.passing.and_then(|bound| Some(bound.rate * bound.trial.iteration_s?)),
+            requests_per_second: bounds
+                .passing
+                .and_then(|bound| Some(bound.rate * requests_per_iteration(bound.trial)?)),
             fails: failed.map(|trial| trial.order.rate),
             ended,
             text: describe_search(search, bounds, ended),
@@ -246,7 +251,11 @@ fn describe_search(search: &Search, bounds: Bounds<'_>, ended: Option<SearchEnd>
 fn describe_passed_rate(bounds: Bounds<'_>) -> Option<String> {
     let passed = bounds.passing?;
     let Trial { requests, failed, .. } = *passed.trial;
-    let rate = exact_rate(passed.trial.order.rate);
+    let mut rate = exact_rate(passed.trial.order.rate);
+    // A bare rate could be mistaken for a rate of requests.
+    if requests_per_iteration(passed.trial).is_some_and(|requests| requests > 1.2) {
+        rate = rate.replace("/s", " iterations/s");
+    }
 
     Some(if failed > requests / FAILING_NAMED {
         format!("{rate} (with {} failed requests)", share(failed, requests))
@@ -255,4 +264,12 @@ fn describe_passed_rate(bounds: Bounds<'_>) -> Option<String> {
     } else {
         format!("{rate} (not confirmed)")
     })
+}
+
+/// The mean number of successful requests in an iteration of a trial, if it has measured any.
+#[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
+fn requests_per_iteration(trial: &Trial) -> Option<f64> {
+    let iterations = trial.order.rate * trial.order.measured_s;
+    let successes = trial.requests.saturating_sub(trial.failed) as f64;
+    (iterations > 0.0 && successes > 0.0).then(|| successes / iterations)
 }

@@ -7,6 +7,7 @@ use hyperscale_metrics::{BuiltIn, Definition, Scraped, SlowRequest, SparseHistog
 use crate::breakdown::SlowView;
 use crate::capacity::conclude_trial;
 use crate::charts::{ChartWindow, metrics_over_time};
+use crate::findings::Findings;
 use crate::load_limit::Ramp;
 use crate::number::nine_digits;
 use crate::period::PeriodStats;
@@ -39,7 +40,8 @@ impl JobResult {
         // The order matters: findings depend on the ramp, and a trial can replace the findings.
         let after_warmup = PeriodStats::between(by_due, self.warmup_end_ms(), u64::MAX);
         self.summary.ramp = Ramp::of(self, after_warmup);
-        self.summary.findings = crate::findings::findings(self, after_warmup);
+        let Findings { all, key } = Findings::of(self, after_warmup);
+        (self.summary.findings, self.summary.key_findings) = (all, key);
         conclude_trial(self);
         self.summary.withhold_pass(self.plan.policies().own_verdict);
     }

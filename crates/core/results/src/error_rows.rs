@@ -21,6 +21,8 @@ use crate::totals::Totals;
 
 /// Maximum number of causes for a step and outcome. Rarer causes share one row.
 const CAUSES_SHOWN: usize = 30;
+/// Maximum number of messages for a cause. Rarer messages share one row.
+const MESSAGES_SHOWN: usize = 5;
 /// A live view is sent several times per second, and must fit into one frame.
 const LIVE_ROWS_MAX: usize = 100;
 const EXAMPLE_WIDTH: usize = 240;
@@ -179,6 +181,12 @@ fn summarize(row: &ErrorRow, first_window: u64) -> ErrorSummary {
 
     ErrorSummary {
         cause: row.cause.as_ref().map(|cause| cause.text.to_string()).unwrap_or_default(),
+        message: row
+            .cause
+            .as_ref()
+            .and_then(|cause| cause.message.as_deref())
+            .unwrap_or_default()
+            .to_owned(),
         status: row.cause.as_ref().and_then(|cause| cause.status),
         count: occurrences.count,
         first_ms: Some(occurrences.first_ms),
@@ -200,7 +208,11 @@ impl GroupRows {
         if row.count == 0 {
             return;
         }
-        match self.rows.iter_mut().find(|known| known.cause == row.cause) {
+        match self
+            .rows
+            .iter_mut()
+            .find(|known| known.cause == row.cause && known.message == row.message)
+        {
             Some(known) => known.absorb(row),
             None => self.rows.push(row),
         }
@@ -208,6 +220,7 @@ impl GroupRows {
 
     /// Limits the number of rows, and makes their counts add up to `failed`.
     fn reconcile(&mut self, failed: u64, outcome: Outcome, totals: &Totals) {
+        self.join_rare_messages();
         let mut reported = std::mem::take(&mut self.rows);
         reported.sort_by_key(|row| (row.cause.is_empty(), Reverse(row.count), row.first_ms));
 
@@ -218,6 +231,7 @@ impl GroupRows {
             unexplained -= row.count;
             if position >= CAUSES_SHOWN {
                 row.cause.clear();
+                row.message.clear();
                 row.status = None;
             }
             self.add(row);
@@ -236,6 +250,22 @@ impl GroupRows {
         self.add(ErrorSummary { count: unexplained, ..ErrorSummary::default() });
     }
 
+    fn join_rare_messages(&mut self) {
+        let mut rows = std::mem::take(&mut self.rows);
+        rows.sort_by_key(|row| (Reverse(row.count), row.first_ms));
+
+        for mut row in rows {
+            let shown = self
+                .rows
+                .iter()
+                .filter(|known| known.cause == row.cause && !known.message.is_empty());
+            if shown.count() >= MESSAGES_SHOWN {
+                row.message.clear();
+            }
+            self.add(row);
+        }
+    }
+
     /// Divides the failures that have no row by status code, if there is only one way to do so. The
     /// step's status codes also count responses that a check has allowed.
     fn statuses_of_unexplained(
@@ -252,8 +282,8 @@ impl GroupRows {
 
         let mut candidates = Vec::new();
         for (&status, &responses) in totals.statuses.range(class) {
-            let row = self.rows.iter().find(|row| row.status == Some(status));
-            let explained = row.map_or(0, |row| row.count);
+            let rows = self.rows.iter().filter(|row| row.status == Some(status));
+            let explained: u64 = rows.map(|row| row.count).sum();
             if responses > explained {
                 candidates.push((status, responses - explained));
             }

@@ -12,6 +12,10 @@ pub struct ErrorSummary {
     pub outcome: String,
     /// The specific cause, such as `HTTP 503` or `connection refused`.
     pub cause: String,
+    /// The server's own explanation in the responses, with `#` for values that vary. Each message of
+    /// a cause has its own row, apart from rare ones.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub message: String,
     /// The status code of the responses, if it is a part of the cause.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub status: Option<u16>,
@@ -27,4 +31,16 @@ pub struct ErrorSummary {
     pub first_example: String,
     /// One line that describes a recent failure. It is empty if no example was kept.
     pub recent_example: String,
+}
+
+impl ErrorSummary {
+    /// The cause, followed by the server's message if there is one.
+    #[must_use]
+    pub fn cause_with_message(&self) -> String {
+        if self.message.is_empty() {
+            self.cause.clone()
+        } else {
+            format!("{}: {}", self.cause, self.message)
+        }
+    }
 }

@@ -16,8 +16,10 @@ mod rises;
 mod samples;
 pub(crate) mod target_metrics;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 pub(crate) mod wording;
+
+use std::ops::Range;
 
 use self::outages::{Outage, OutageKind, find_outages};
 use self::rises::{Rise, RiseKind};
@@ -26,6 +28,8 @@ use crate::format::pluralize;
 use crate::period::PeriodStats;
 use crate::result::{JobResult, SeriesPoint};
 
+/// The first screen of a report has room for this many findings.
+pub const KEY_FINDINGS_MAX: usize = 3;
 /// Maximum number of lasting rises that get sentences.
 const LASTING_MAX: usize = 5;
 /// Maximum number of different blips that get a sentence.
@@ -39,52 +43,86 @@ const NOISY_WAITING_PERMILLE: usize = 20;
 /// That noise amounts to a few time slices of the operating system's scheduler.
 const NOISE_SECONDS_MAX: f64 = 0.05;
 
-/// The findings of a result: outages, lasting rises, blips, and a slow start, each with the largest
-/// first. `series` counts each request at the time at which it was due.
-pub(crate) fn findings(result: &JobResult, series: &[SeriesPoint]) -> Vec<String> {
-    let outages = find_outages(result, series);
-    let rises = rises_by_size(series, &outages);
-    let wording = Wording { result, series };
-    let mut sentences = Vec::new();
+/// The sentences about a job. Each of them can be read on its own.
+#[derive(Debug, Default)]
+pub(crate) struct Findings {
+    /// Outages, lasting rises, blips, and a slow start, each with the largest first.
+    pub(crate) all: Vec<String>,
+    /// The first of those that describe an event, and not just a detail of one.
+    pub(crate) key: Vec<String>,
+}
 
-    let (overloads, sudden): (Vec<_>, Vec<_>) = simultaneous_outages(&outages)
-        .into_iter()
-        .partition(|group| group[0].kind == OutageKind::Overload);
-    sentences.extend(sudden.iter().take(OUTAGES_MAX).map(|group| wording.outage(group)));
-    if sudden.len() > OUTAGES_MAX {
-        let omitted = pluralize((sudden.len() - OUTAGES_MAX) as u64, "more outage");
-        sentences.push(format!("The charts of the steps show {omitted}."));
+impl Findings {
+    /// `series` counts each request at the time at which it was due.
+    pub(crate) fn of(result: &JobResult, series: &[SeriesPoint]) -> Self {
+        let outages = find_outages(result, series);
+        let wording = Wording { result, series };
+        let mut rises = rises_by_size(series, &outages);
+        rises.retain(|rise| !wording.is_caused_by_mix(rise));
+        let mut findings = Self::default();
+
+        let (overloads, sudden): (Vec<_>, Vec<_>) = simultaneous_outages(&outages)
+            .into_iter()
+            .partition(|group| group[0].kind == OutageKind::Overload);
+        for group in sudden.iter().take(OUTAGES_MAX) {
+            findings.add_event(wording.outage(group));
+        }
+        findings.add_omission(sudden.len(), OUTAGES_MAX, "more outage");
+
+        let lasting = simultaneous_groups(&rises, RiseKind::Lasting);
+        for (rank, group) in lasting.iter().take(LASTING_MAX).enumerate() {
+            let is_largest = rank == 0;
+            findings.add_event(wording.lasting_rise(group[0]));
+            findings.all.extend(wording.details_of_rise(group, is_largest));
+            if let Some(plateau) = wording.plateau(group[0], &rises).filter(|_| is_largest) {
+                findings.add_event(plateau);
+            }
+        }
+        findings.add_omission(lasting.len(), LASTING_MAX, "more rise");
+
+        // An overload is the end of a rise of latency, so it follows the sentences about that rise.
+        if let Some(group) = overloads.first() {
+            findings.add_event(wording.outage(group));
+        }
+        for blip in distinct_blips(&rises).iter().take(BLIPS_MAX) {
+            findings.add_event(wording.blip(&blip.group, blip.repetitions));
+        }
+        if let Some(group) = simultaneous_groups(&rises, RiseKind::ColdStart).first() {
+            findings.add_event(wording.cold_start(group));
+        }
+
+        // If nothing rose, say where the target spent its time according to `Server-Timing`.
+        if findings.all.is_empty()
+            && let Some(sentence) = wording.steady_server_timing()
+        {
+            findings.add_event(sentence);
+        }
+        findings
     }
 
-    let lasting = simultaneous_groups(&rises, RiseKind::Lasting);
-    for (rank, group) in lasting.iter().take(LASTING_MAX).enumerate() {
-        let is_largest = rank == 0;
-        sentences.extend(wording.lasting_rise(group, is_largest));
-        if is_largest {
-            sentences.extend(wording.plateau(group[0], &rises));
+    fn add_event(&mut self, sentence: String) {
+        if self.key.len() < KEY_FINDINGS_MAX {
+            self.key.push(sentence.clone());
+        }
+        self.all.push(sentence);
+    }
+
+    fn add_omission(&mut self, found: usize, shown: usize, noun: &str) {
+        if found > shown {
+            let omitted = pluralize((found - shown) as u64, noun);
+            self.all.push(format!("The charts of the steps show {omitted}."));
         }
     }
-    if lasting.len() > LASTING_MAX {
-        let omitted = (lasting.len() - LASTING_MAX) as u64;
-        sentences
-            .push(format!("The charts of the steps show {}.", pluralize(omitted, "more rise")));
-    }
+}
 
-    // An overload is the end of a rise of latency, so it follows the sentences about that rise.
-    sentences.extend(overloads.first().map(|group| wording.outage(group)));
-
-    for blip in distinct_blips(&rises).iter().take(BLIPS_MAX) {
-        sentences.push(wording.blip(&blip.group, blip.repetitions));
-    }
-    if let Some(group) = simultaneous_groups(&rises, RiseKind::ColdStart).first() {
-        sentences.push(wording.cold_start(group));
-    }
-
-    // If nothing rose, say where the target spent its time according to `Server-Timing`.
-    if sentences.is_empty() {
-        sentences.extend(wording.steady_server_timing());
-    }
-    sentences
+/// The job times in which the target was down, and not just overloaded.
+pub(crate) fn outage_times(result: &JobResult, series: &[SeriesPoint]) -> Vec<Range<u64>> {
+    let outages = find_outages(result, series);
+    outages
+        .iter()
+        .filter(|outage| outage.kind != OutageKind::Overload)
+        .map(Outage::affected_ms)
+        .collect()
 }
 
 /// Groups the outages of different steps that are one event. The first one dates the group.
@@ -135,7 +173,8 @@ fn rises_by_size(series: &[SeriesPoint], outages: &[Outage]) -> Vec<Rise> {
     // Failures change the mix of successful requests, and with it their overall latency.
     let has_failures = !outages.is_empty() || rises.iter().any(Rise::is_of_failures);
     if !has_failures && !rises.iter().any(Rise::is_lasting) {
-        rises.extend(detection::rises_of_all_requests(series).into_iter().filter(Rise::is_lasting));
+        let joint = detection::rises_of_all_requests(series, &rises);
+        rises.extend(joint.into_iter().filter(Rise::is_lasting));
     }
 
     rises.retain(|rise| {

@@ -65,10 +65,8 @@ fn largest_missed_load(accounts: &[AccountView]) -> Option<MissedLoad> {
 
 /// What the test calls the setup of a workflow's VUs, if they may have one.
 fn setup_name(workflow: &Workflow) -> Option<&'static str> {
-    if workflow.locust().is_some() {
-        return Some("on_start");
-    }
-    (!workflow.vu_setup.is_empty()).then_some("each_vu.setup")
+    // A plan does not say whether the users of a locustfile have an `on_start`.
+    (workflow.locust().is_none() && !workflow.vu_setup.is_empty()).then_some("each_vu.setup")
 }
 
 /// The reason, if the generator was at its limit for long, and that changed the results.

@@ -105,6 +105,7 @@ pub use crate::comparison::{Change, Comparison, Mismatch, MismatchKind, short_pe
 pub use crate::conclusion::Conclusion;
 pub use crate::connections::ConnectionSummary;
 pub use crate::errors::ErrorSummary;
+pub use crate::findings::KEY_FINDINGS_MAX;
 pub use crate::format::{
     aligned_duration, amount, bytes, count, decimal, duration, job_time, length, moment, plain,
     pluralize, rate, share, shortened, shortened_name, us, utc,
@@ -112,8 +113,10 @@ pub use crate::format::{
 pub use crate::generator::GeneratorView;
 pub use crate::idle::{DatacenterSkew, IdleView, workflows_without_requests};
 pub use crate::input::SummaryInput;
-pub use crate::live::{ExampleView, LiveStep, LiveView, ScaleView, in_flight, live_rate};
-pub use crate::load_limit::{Capacity, Ramp, RampUnit};
+pub use crate::live::{
+    CurrentStats, ExampleView, LiveStep, LiveView, ScaleView, in_flight, live_rate,
+};
+pub use crate::load_limit::{Capacity, Ramp, RampEnd, RampUnit};
 pub use crate::number::{millis, nine_digits};
 pub use crate::period::PeriodStats;
 pub use crate::result::{EventRecord, JobResult, RESULT_FORMAT, SeriesPoint};
@@ -123,13 +126,14 @@ pub use crate::statistics::{count_rise, share_rise};
 pub use crate::status::RunStatus;
 pub use crate::step_summary::StepSummary;
 pub use crate::summary::{
-    AfterWarmup, Better, CheckSummary, SUMMARY_SCHEMA, Summary, ToolExit, stopped_by,
+    AfterWarmup, Better, CheckSummary, SUMMARY_SCHEMA, Summary, ToolExit, client_name, stopped_by,
 };
 pub use crate::tested::EffectiveTest;
 pub use crate::threshold::{
-    ThresholdView, is_implicit_threshold, is_request_name_guard, required_request_name,
-    threshold_label, threshold_scope,
+    ThresholdView, is_failed_by_step, is_implicit_threshold, is_request_name_guard,
+    required_request_name, threshold_label, threshold_scope,
 };
+pub use crate::timeline::{StageLoad, StageView};
 pub use crate::totals::{Latency, MetricSummary, Totals};
 pub use crate::verdict::assessment::{Assessment, Doubt};
 pub use crate::verdict::estimate::Estimate;

@@ -1,6 +1,7 @@
 //! Live views of a running job.
 
-use hyperscale_model::{JobId, JobState};
+use hyperscale_metrics::Histogram;
+use hyperscale_model::{JobId, JobState, OutcomeCounts};
 use hyperscale_plan::{Load, LoadKind, ScaleLevel, Workflow};
 use serde::{Deserialize, Serialize};
 
@@ -69,6 +70,9 @@ pub struct LiveView {
     pub dropped: u64,
     /// Latency since the job's start.
     pub latency_us: Latency,
+    /// The requests that have just ended. Absent if none has ended for some seconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub current: Option<CurrentStats>,
     /// The last windows: requests, failures, and the 95th percentile of latency in µs.
     #[cfg_attr(feature = "schemas", schemars(with = "Vec<hyperscale_model::opaque::Array>"))]
     pub recent: Vec<(u64, u64, f64)>,
@@ -115,6 +119,38 @@ pub struct LiveView {
     /// What some of the load is waiting for, such as `cores` or `a worker that can run Python`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waiting_for: Option<String>,
+}
+
+/// The requests that ended in the last second, or in the last seconds in which any did.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
+pub struct CurrentStats {
+    /// Number of requests.
+    pub requests: u64,
+    /// Number of failed requests.
+    pub failed: u64,
+    /// Their latency.
+    pub latency_us: Latency,
+}
+
+impl CurrentStats {
+    /// Returns `None` if no request has ended.
+    #[must_use]
+    pub fn of(outcomes: &OutcomeCounts, latency: &Histogram) -> Option<Self> {
+        let requests = outcomes.ended();
+        (requests > 0).then(|| Self {
+            requests,
+            failed: outcomes.failed(),
+            latency_us: Latency::of(latency),
+        })
+    }
+
+    /// The fraction of the requests that have failed.
+    #[must_use]
+    #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
+    pub fn error_rate(&self) -> f64 {
+        self.failed as f64 / self.requests.max(1) as f64
+    }
 }
 
 impl LiveView {
@@ -217,6 +253,9 @@ pub struct LiveStep {
     pub rate: f64,
     /// Latency since the job's start.
     pub latency_us: Latency,
+    /// The step's part of the view's `current`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub current: Option<CurrentStats>,
     /// Outcomes that are not ok, with their counts.
     #[cfg_attr(feature = "schemas", schemars(with = "Vec<hyperscale_model::opaque::Array>"))]
     pub failures: Vec<(String, u64)>,

@@ -4,7 +4,7 @@ use hyperscale_model::JobId;
 use hyperscale_plan::{SearchEnd, Trial};
 use serde::{Deserialize, Serialize};
 
-/// The load up to which the thresholds passed during a ramp.
+/// The highest load of a ramp that the target has sustained, and at which the thresholds passed.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct Ramp {
@@ -17,8 +17,43 @@ pub struct Ramp {
     pub holds_in_charts: Option<f64>,
     /// The load from which they failed, if they did.
     pub fails: Option<f64>,
+    /// What has ended the evaluation. This and the next fields are absent in earlier results.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ended: Option<RampEnd>,
+    /// The number of concurrent users at `holds`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub users: Option<f64>,
+    /// The successful requests per second at `holds`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub requests_per_second: Option<f64>,
+    /// The job time at which the ramp reached `holds`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reached_ms: Option<u64>,
+    /// The step that failed first.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub step: Option<String>,
+    /// If the ramp was too steep for a precise limit, the command that measures one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub search_command: Option<String>,
     /// The result as a sentence.
     pub text: String,
+}
+
+/// The reason why a ramp has confirmed no higher load.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline))]
+#[serde(rename_all = "snake_case")]
+pub enum RampEnd {
+    /// The target did not keep up.
+    Limit,
+    /// The ramp has reached its peak.
+    NotReached,
+    /// The target went down, and did not recover in time.
+    Outage,
+    /// The load generator was at its limit.
+    Generator,
+    /// The cluster did not send the load.
+    MissingLoad,
 }
 
 /// The unit of a ramp's load.
@@ -41,6 +76,9 @@ pub struct Capacity {
     /// The mean number of concurrent users at that rate; absent if it is unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub users: Option<f64>,
+    /// The requests per second at that rate; absent if they are unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub requests_per_second: Option<f64>,
     /// The lowest rate above it that failed.
     pub fails: Option<f64>,
     /// Why the search ended; null in the results of its earlier trials.

@@ -105,6 +105,12 @@ impl<'a> PeriodStats<'a> {
         Duration::from_millis(self.end_ms() - self.start_ms())
     }
 
+    /// The finished iterations per second.
+    #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
+    pub(crate) fn iteration_rate(&self) -> f64 {
+        self.stats.iterations as f64 / self.length().as_secs_f64().max(1e-3)
+    }
+
     /// Evaluates a threshold over this period alone. Returns `None` if the period has no value for
     /// it, or if it selects datacenters, which the points do not tell apart.
     pub(crate) fn evaluate(
@@ -190,18 +196,16 @@ fn repeating_workflows(plan: &Plan) -> Filter {
     Filter { workflow: workflows.collect(), ..Filter::default() }
 }
 
-/// The mean duration of a job's iterations, without the workflows that run only once.
-pub(crate) fn mean_iteration_seconds(result: &JobResult) -> Option<f64> {
-    let whole_job = PeriodStats::of(&result.series);
-
+/// The mean duration of the iterations in a period, without the workflows that run only once.
+pub(crate) fn mean_iteration_seconds(result: &JobResult, period: &PeriodStats<'_>) -> Option<f64> {
     // Iterations that consist of one request have no metric of their own.
     if result.plan.has_only_single_requests() && !result.plan.policies().records_own_metrics {
-        let latency = crate::Latency::of(&whole_job.latency);
+        let latency = crate::Latency::of(&period.latency);
         return (latency.count > 0).then_some(latency.mean / 1e6);
     }
 
     let filter = repeating_workflows(&result.plan);
-    let scopes = [DatacenterMetrics { datacenter: "", stats: &whole_job.stats, vus: 0 }];
+    let scopes = [DatacenterMetrics { datacenter: "", stats: &period.stats, vus: 0 }];
     read_metric(FlowMetric::IterationDuration.name(), &filter, result.plan.names(), &scopes)?
         .aggregate(Aggregate::Mean, Duration::ZERO)
 }

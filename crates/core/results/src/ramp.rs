@@ -1,178 +1,65 @@
-//! Finds the load up to which the thresholds of a ramp passed.
+//! Finds the limit of a target in a ramp: the highest load that passed the user's thresholds, and
+//! that the target has sustained.
+//!
+//! `curve` divides the rising load into periods, and `problem` evaluates each of them. The first
+//! problem that lasts ends the ramp. `throughput` then lowers the last load that has passed to the
+//! rate at which the target has completed iterations.
 
-use std::time::Duration;
+mod curve;
+mod problem;
+#[cfg(test)]
+mod tests;
+mod throughput;
+mod wording;
 
-use hyperscale_metrics::LoadCause;
-use hyperscale_plan::{Load, LoadKind, PlannedLoad, Split, Threshold};
+use std::ops::Range;
 
-use crate::format::{pluralize, rate};
-use crate::idle::IdleView;
-use crate::load_limit::{Ramp, RampUnit};
-use crate::number::millis;
-use crate::period::{PeriodStats, iteration_seconds};
+use hyperscale_model::WorkflowIndex;
+
+pub(crate) use self::curve::LoadCurve;
+use self::problem::{Problem, applicable_thresholds, find_problem, own_thresholds};
+use self::throughput::{Completed, error_rate, iteration_seconds};
+use crate::load_limit::{Ramp, RampEnd, RampUnit};
+use crate::period::PeriodStats;
 use crate::result::{JobResult, SeriesPoint};
-use crate::threshold::{is_about_failures, metric_label, needs_whole_run};
+use crate::statistics::median;
 
-/// A ramp is evaluated in at most this many periods.
-const PERIODS_MAX: u64 = 30;
-/// Minimum number of requests in a period.
-const PERIOD_REQUESTS_MIN: u64 = 50;
 /// Minimum number of periods for a statement about the load.
-const PERIODS_MIN: usize = 3;
+const PERIODS_MIN: usize = 2;
 /// If the limit may be this many times the load that passed, the sentence gives a range.
 const COARSE_FROM: f64 = 1.3;
+/// A ramp was too steep if its thresholds passed at this many times the sustained load.
+const STEEP_FROM: f64 = 1.05;
+/// A queue has formed if the mean latency is above its usual value by this factor and time.
+const QUEUE_FACTOR: f64 = 1.15;
+const QUEUE_SECONDS: f64 = 0.002;
+/// Errors have risen if their rate is this much above its usual value.
+const RISEN_ERROR_RATE: f64 = 0.03;
+/// The throughput is measured in at most this many slices of time.
+const SLICES_MAX: u64 = 60;
+/// The status with which a rate limiter refuses requests.
+const TOO_MANY_REQUESTS: u16 = 429;
 
-/// The result if periods passed, but only before the load had reached the last step.
-const NO_LOAD_CONFIRMED: &str = "Iterations took too long for the ramp to confirm any load";
-
-/// A job's planned load as a function of time.
-#[derive(Debug)]
-pub(crate) struct LoadCurve<'a> {
-    result: &'a JobResult,
-    unit: RampUnit,
-    /// The index of the only workflow that counts, or `None` for all of them.
-    workflow: Option<usize>,
-}
-
-impl<'a> LoadCurve<'a> {
-    /// `None` unless a load of the job is a ramp that ran as planned.
-    pub(crate) fn of(result: &'a JobResult) -> Option<Self> {
-        Self::of_workflow(result, None)
-    }
-
-    /// Like [`Self::of`], but only for the workflow with this index, if one is given.
-    pub(crate) fn of_workflow(result: &'a JobResult, workflow: Option<usize>) -> Option<Self> {
-        let workflows = result.plan.workflows.iter().enumerate();
-        let selected = workflows.filter(|(index, _)| workflow.is_none_or(|only| only == *index));
-        let mut units = selected.filter_map(|(_, workflow)| match workflow.load {
-            _ if workflow.load.recording().is_some() => None,
-            Load::RampingArrivalRate { .. } => Some(RampUnit::IterationsPerSecond),
-            Load::RampingVus { .. } => Some(RampUnit::Vus),
-            _ => None,
-        });
-        let unit = units.next()?;
-
-        let was_changed_by_user =
-            result.events.iter().any(|event| matches!(&*event.kind, "paused" | "scaled"));
-        let is_planned = !was_changed_by_user && result.summary.apart.is_none();
-        (is_planned && units.all(|other| other == unit)).then_some(Self { result, unit, workflow })
-    }
-
-    /// The total load at a job time, over the selected workflows that have this unit.
-    pub(crate) fn at(&self, ms: u64) -> f64 {
-        let JobResult { plan, workflow_starts_ms, summary, .. } = self.result;
-        let kind = match self.unit {
-            RampUnit::IterationsPerSecond => LoadKind::Arrivals,
-            RampUnit::Vus => LoadKind::Looping,
-        };
-
-        let mut sum = 0.0;
-        for (index, (workflow, start_ms)) in
-            plan.workflows.iter().zip(workflow_starts_ms).enumerate()
-        {
-            let is_selected =
-                self.workflow.is_none_or(|only| only == index) && workflow.load.kind() == kind;
-            if let Some(start_ms) = start_ms.filter(|_| is_selected) {
-                let planned = PlannedLoad::new(&workflow.load, Duration::from_millis(start_ms));
-                sum += planned.intensity(Duration::from_millis(ms));
-            }
-        }
-
-        let copies = if plan.run.split == Split::Each { summary.datacenters.len() } else { 1 };
-        sum * f64::from(u32::try_from(copies).unwrap_or(u32::MAX))
-    }
-
-    /// The mean load of a period, shifted back by `earlier_ms`, and rounded for display.
-    pub(crate) fn mean_load(&self, period: &PeriodStats<'_>, earlier_ms: u64) -> f64 {
-        let seconds = |point: &SeriesPoint| Duration::from_millis(point.length_ms).as_secs_f64();
-        let load = |point: &SeriesPoint| self.at(point.middle_ms().saturating_sub(earlier_ms));
-        let area: f64 = period.points.iter().map(|point| load(point) * seconds(point)).sum();
-        let time: f64 = period.points.iter().map(seconds).sum();
-
-        let mean = area / time.max(1e-3);
-        if self.unit == RampUnit::Vus { mean.round() } else { (mean * 10.0).round() / 10.0 }
-    }
-
-    /// The planned load of the charts at the time when the curve first reaches `load`.
-    fn in_chart_unit(&self, load: f64) -> Option<f64> {
-        if self.unit == RampUnit::Vus {
-            return Some(load);
-        }
-
-        self.result.charts.windows.iter().find_map(|window| {
-            let reached = self.at(window.at_ms + window.length_ms / 2);
-            (reached >= load).then(|| (window.load * load / reached * 10.0).round() / 10.0)
-        })
-    }
-
-    /// The time that a change of the load takes to reach all steps. The last step of an iteration
-    /// gets the rate at which that iteration began. The 10th percentile of iteration durations
-    /// stands for an unloaded target. If nearly all were interrupted, the time is the whole job.
-    fn propagation_ms(&self) -> u64 {
-        match self.unit {
-            RampUnit::IterationsPerSecond => {
-                Duration::try_from_secs_f64(iteration_seconds(self.result, 10.0)).map_or(0, millis)
-            }
-            RampUnit::Vus => 0,
-        }
-    }
-
-    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "VUs are whole")]
-    pub(crate) fn format_load(&self, load: f64) -> String {
-        let text = match self.unit {
-            // With several steps, a bare rate could be mistaken for a rate of requests.
-            RampUnit::IterationsPerSecond if self.result.summary.steps.len() > 1 => {
-                rate(load).replace("/s", " iterations/s")
-            }
-            RampUnit::IterationsPerSecond => rate(load),
-            RampUnit::Vus => pluralize(load as u64, "VU"),
-        };
-
-        let workflows = self.result.plan.workflows.iter();
-        let timed = workflows.filter(|workflow| workflow.load.iterations().is_none()).count();
-        if self.workflow.is_none() && timed > 1 { format!("{text} in total") } else { text }
-    }
-
-    /// The periods up to the end of the peak. Later ones are misleading, because queues drain while
-    /// the load falls.
-    fn rising_periods<'s>(&self, series: &'s [SeriesPoint]) -> Vec<PeriodStats<'s>> {
-        let points = PeriodStats::between(series, 0, self.result.stop_ms());
-        let loads: Vec<f64> = points.iter().map(|point| self.at(point.middle_ms())).collect();
-        let peak = loads.iter().copied().fold(0.0, f64::max);
-
-        let start = loads.iter().position(|load| *load > 0.0).unwrap_or(0);
-        let peak_start = loads.iter().position(|load| *load >= peak).unwrap_or(0);
-        let end = peak_start + loads[peak_start..].iter().take_while(|load| **load >= peak).count();
-        PeriodStats::divide(&points[start.min(end)..end], PERIODS_MAX, PERIOD_REQUESTS_MIN)
-    }
-}
-
-/// The reason why a period of a ramp did not pass.
-enum Problem {
-    /// The target did not keep up, as this clause says.
-    Target(String),
-    /// The load generator was at its limit.
-    Generator,
-    /// The cluster did not send the load.
-    Missing(LoadCause),
-}
-
-/// The result of one period of a ramp.
-struct LoadLevel {
+/// One period of a ramp, with its requests counted at the times at which they were due.
+struct Level<'a> {
+    period: PeriodStats<'a>,
     load: f64,
-    /// The load at the end of the period.
-    end_load: f64,
     /// `None` if the period passed.
     problem: Option<Problem>,
 }
 
-impl LoadLevel {
-    const fn has_problem(&self) -> bool {
-        self.problem.is_some()
+impl Level<'_> {
+    const fn has_passed(&self) -> bool {
+        self.problem.is_none()
     }
 
-    const fn has_target_failed(&self) -> bool {
-        matches!(self.problem, Some(Problem::Target(_)))
+    fn has_refusals(&self) -> bool {
+        let mut statuses = self.period.stats.steps.iter().flat_map(|(_, step)| &step.statuses);
+        statuses.any(|(status, _)| *status == TOO_MANY_REQUESTS)
+    }
+
+    fn is_overloaded(&self) -> bool {
+        self.problem.as_ref().is_some_and(Problem::is_overload)
     }
 }
 
@@ -189,195 +76,321 @@ impl JobResult {
 }
 
 impl Ramp {
-    /// Evaluates each period of a ramp separately. If most later periods pass, failing ones are
-    /// mentioned but do not set the limit. `series` counts each request at the time at which it was
-    /// due.
+    /// Returns `None` unless the load rose, and a threshold of the user was measured. `series` counts
+    /// each request at the time at which it was due.
     pub(crate) fn of(result: &JobResult, series: &[SeriesPoint]) -> Option<Self> {
-        if result.plan.thresholds.is_empty() {
-            return None;
-        }
-
+        own_thresholds(&result.plan).next()?;
         let curve = LoadCurve::of(result)?;
-        let periods = curve.rising_periods(series);
-        // These are the loads at which iterations started, so they are not shifted back in time.
-        let loads: Vec<f64> = periods.iter().map(|period| curve.mean_load(period, 0)).collect();
-        let has_values = |period: &PeriodStats<'_>| {
-            applicable_thresholds(result, period)
-                .any(|threshold| period.evaluate(result, threshold).is_some())
-        };
-        // A limit can be stated only if the load rose, and some threshold was measured.
-        if periods.len() < PERIODS_MIN
-            || loads.first() >= loads.last()
-            || !periods.iter().any(has_values)
-        {
-            return None;
-        }
+        let outages = crate::findings::outage_times(result, series);
+        let levels = evaluate_levels(result, &curve, series, &outages)?;
 
-        let levels: Vec<_> = periods
-            .iter()
-            .zip(loads)
-            .map(|(period, load)| LoadLevel {
-                load,
-                end_load: curve.at(period.points.last().map_or(0, SeriesPoint::middle_ms)),
-                problem: find_problem(result, period),
-            })
-            .collect();
-        let limit_index = first_lasting_problem(&levels).unwrap_or(levels.len());
-        let limit = levels.get(limit_index);
+        let end_index = first_lasting_problem(&levels).unwrap_or(levels.len());
+        let (below, above) = levels.split_at(end_index);
+        let ramp = EvaluatedRamp { result, curve, below, above };
 
-        // A load has passed only once it has reached all steps, and only if it did not fail later.
-        let propagation_ms = curve.propagation_ms();
-        let holds = periods[..limit_index]
-            .iter()
-            .map(|period| curve.mean_load(period, propagation_ms))
-            .filter(|load| *load > 0.0 && limit.is_none_or(|limit| *load < limit.load))
-            .reduce(f64::max);
+        let passed = ramp.highest_passed();
+        let holds =
+            passed.map(|(level, load)| ramp.sustained(level, load)).filter(|load| *load > 0.0);
+        let is_capped =
+            passed.zip(holds).is_some_and(|((_, load), holds)| load > holds * STEEP_FROM);
+        let end = ramp.end(is_capped);
+        let reached_ms = holds.and_then(|holds| ramp.time_of(series, holds));
+        let step = ramp.failing_step();
+        let is_too_steep =
+            end == RampEnd::Limit && (is_capped || ramp.coarse_bound(holds).is_some());
 
         Some(Self {
-            unit: curve.unit,
+            unit: ramp.curve.unit,
             holds,
-            holds_in_charts: holds.and_then(|holds| curve.in_chart_unit(holds)),
+            holds_in_charts: holds.and_then(|holds| ramp.curve.in_chart_unit(holds)),
             // If the generator or the cluster was the limit, no load is known to fail.
-            fails: limit.filter(|limit| limit.has_target_failed()).map(|limit| limit.load),
-            text: describe_ramp(&curve, holds, &levels[..limit_index], limit),
+            fails: above.first().filter(|level| level.is_overloaded()).map(|level| level.load),
+            ended: Some(end),
+            users: holds.and_then(|holds| ramp.users(holds, reached_ms?)),
+            requests_per_second: holds.and_then(|holds| ramp.request_rate(holds)),
+            reached_ms,
+            text: ramp.describe(holds, end, step.as_deref(), is_capped),
+            search_command: is_too_steep.then(|| ramp.search_command()),
+            step,
         })
     }
 }
 
-/// The index of the first level with a problem that lasts: the next level has a problem too, and so
-/// have at least half of all levels from there on.
-fn first_lasting_problem(levels: &[LoadLevel]) -> Option<usize> {
-    (0..levels.len()).find(|&index| {
-        let rest = &levels[index..];
-        rest.iter().take(2).all(LoadLevel::has_problem)
-            && rest.iter().filter(|level| level.has_problem()).count() * 2 >= rest.len()
-    })
-}
-
-/// The result of a ramp as a sentence. `limit` is the first level with a lasting problem.
-fn describe_ramp(
+fn evaluate_levels<'s>(
+    result: &JobResult,
     curve: &LoadCurve<'_>,
-    highest_passed: Option<f64>,
-    below_limit: &[LoadLevel],
-    limit: Option<&LoadLevel>,
-) -> String {
-    let exceptions = describe_exceptions(curve, below_limit);
-    let held =
-        highest_passed.map(|load| format!("Thresholds passed up to {}", curve.format_load(load)));
-    let Some(LoadLevel { load, end_load, problem: Some(problem) }) = limit else {
-        return match held {
-            Some(held) => format!("{held}, the end of the ramp{exceptions}"),
-            None => NO_LOAD_CONFIRMED.to_owned(),
-        };
-    };
+    series: &'s [SeriesPoint],
+    outages: &[Range<u64>],
+) -> Option<Vec<Level<'s>>> {
+    let levels: Vec<Level<'s>> = (curve.rising_periods(series).into_iter())
+        .map(|period| Level {
+            // This is the load at which iterations started, so it is not shifted back in time.
+            load: curve.mean_load(&period, 0),
+            problem: find_problem(result, &period, outages),
+            period,
+        })
+        .collect();
 
-    let what = match problem {
-        Problem::Target(clause) => clause.clone(),
-        Problem::Generator => "the load generator was the limit".to_owned(),
-        Problem::Missing(cause) => format!("load is missing: {}", cause.description().sentence),
+    let has_values = |Level { period, .. }: &Level<'_>| {
+        applicable_thresholds(result, period)
+            .any(|threshold| period.evaluate(result, threshold).is_some())
     };
-    if let Some(held) = held {
-        // A ramp with few requests has long periods, so the limit may lie far above the last pass.
-        if highest_passed.is_some_and(|passed| *end_load > passed * COARSE_FROM) {
-            let end = curve.format_load(*end_load);
-            return format!("{held}{exceptions}; somewhere between that and {end}, {what}");
-        }
-        return format!("{held}{exceptions}; above that, {what}");
-    }
-
-    // If a lower level passed, the problem was not there from the start. That level is not in
-    // `highest_passed` because its load had not reached all steps yet.
-    let has_lower_level_passed = below_limit
-        .iter()
-        .any(|level| !level.has_problem() && level.load > 0.0 && level.load < *load);
-    let load = curve.format_load(*load);
-    match problem {
-        Problem::Missing(_) => format!("The ramp shows no limit; from {load} on, {what}"),
-        _ if has_lower_level_passed => format!("{NO_LOAD_CONFIRMED}; at {load} {what}"),
-        Problem::Target(_) => {
-            format!("Thresholds failed from the start of the ramp{exceptions}: at {load} {what}")
-        }
-        Problem::Generator => format!("The load generator was the limit from the start, at {load}"),
-    }
+    let has_risen = levels.first()?.load < levels.last()?.load;
+    (levels.len() >= PERIODS_MIN && has_risen && levels.iter().any(has_values)).then_some(levels)
 }
 
-/// A clause about the levels at which the target failed temporarily; empty if there are none.
-fn describe_exceptions(curve: &LoadCurve<'_>, levels: &[LoadLevel]) -> String {
-    let mut loads = levels
-        .iter()
-        .filter(|level| level.has_target_failed())
-        .map(|level| curve.format_load(level.load));
-    let Some(first) = loads.next() else { return String::new() };
+/// The index of the first level with a problem that lasts: the next level has a problem too, and so
+/// have at least half of all levels from there on, and one of the last two. An outage from which
+/// the target has recovered neither begins such a problem, nor counts toward it.
+fn first_lasting_problem(levels: &[Level<'_>]) -> Option<usize> {
+    let is_outage = |level: &Level<'_>| matches!(level.problem, Some(Problem::Outage));
+    let final_outage =
+        levels.len() - levels.iter().rev().take_while(|level| is_outage(level)).count();
 
-    match loads.next_back() {
-        Some(last) => format!(", except in some periods from {first} to {last}"),
-        None => format!(", except briefly at {first}"),
-    }
+    let lasts = |&index: &usize| {
+        let rest: Vec<bool> = levels[index..]
+            .iter()
+            .filter(|level| !is_outage(level))
+            .map(Level::has_passed)
+            .collect();
+        !is_outage(&levels[index])
+            && rest.iter().take(2).all(|has_passed| !has_passed)
+            && rest.iter().rev().take(2).any(|has_passed| !has_passed)
+            && rest.iter().filter(|has_passed| **has_passed).count() * 2 <= rest.len()
+    };
+    // A single bad period before an outage is the beginning of that outage.
+    let first = (0..final_outage).find(lasts);
+    let first = first.filter(|index| !levels.get(index + 1).is_some_and(is_outage));
+    first.or((final_outage < levels.len()).then_some(final_outage))
 }
 
-/// The thresholds that can be evaluated over a single period, and whose time range it begins in.
-fn applicable_thresholds<'a>(
+/// The work that was completed in each slice of some points.
+fn slices(points: &[SeriesPoint], work: impl Fn(&PeriodStats<'_>) -> Completed) -> Vec<Completed> {
+    PeriodStats::divide(points, SLICES_MAX, 0).iter().map(work).collect()
+}
+
+/// The levels of a ramp below and above its first lasting problem.
+struct EvaluatedRamp<'a> {
     result: &'a JobResult,
-    period: &PeriodStats<'_>,
-) -> impl Iterator<Item = &'a Threshold> + use<'a> {
-    let job_time = Duration::from_millis(period.points.first().map_or(0, SeriesPoint::middle_ms));
-    let test_time = IdleView::clock(&result.idle).test_time(job_time);
-
-    result.plan.thresholds.iter().filter(move |threshold| {
-        !needs_whole_run(threshold)
-            && threshold.during.is_none_or(|(from, to)| (from..to).contains(&test_time))
-    })
+    curve: LoadCurve<'a>,
+    below: &'a [Level<'a>],
+    above: &'a [Level<'a>],
 }
 
-/// The reason why a period did not pass, if there is one. The target is blamed only if the cluster
-/// and the generator did their part.
-fn find_problem(result: &JobResult, period: &PeriodStats<'_>) -> Option<Problem> {
-    // A gap is a time in which load was not sent, for example because a worker was lost.
-    let overlapping = result.summary.gaps.iter().find(|gap| {
-        let metrics_end_ms = gap.from_ms.saturating_sub(gap.unreported_ms.unwrap_or(0));
-        metrics_end_ms < period.end_ms() && gap.to_ms > period.start_ms()
-    });
-    if let Some(gap) = overlapping {
-        return Some(Problem::Missing(gap.cause));
+impl<'a> EvaluatedRamp<'a> {
+    fn passed(&self) -> impl DoubleEndedIterator<Item = &'a Level<'a>> + Clone + use<'a> {
+        self.below.iter().filter(|level| level.has_passed())
     }
 
-    // `unsent` counts the requests that the generator could not send. `dropped` counts the
-    // iterations that never started, because no VU was free or the generator was too late, and
-    // `dropped_late` only the latter.
-    let stats = &period.stats;
-    let unsent: u64 = stats.steps.iter().map(|(_, step)| step.unsent).sum();
-    // Iterations that start a little late still apply the load of their period.
-    let is_load_reduced = period.saturation().is_some_and(|saturation| {
-        saturation.caps_throughput(&result.plan) || stats.lag.percentile(50.0) > period.length() / 4
-    });
-    if is_load_reduced
-        || exceeds_one_percent(stats.dropped_late, stats.iterations)
-        || exceeds_one_percent(unsent, stats.requests())
-    {
-        return Some(Problem::Generator);
+    /// The lowest loads that have passed, which show how the target behaves without strain.
+    fn calm_periods(&self) -> impl Iterator<Item = &'a PeriodStats<'a>> + use<'a> {
+        self.passed().take(self.below.len().div_ceil(8)).map(|level| &level.period)
     }
 
-    let thresholds = || applicable_thresholds(result, period);
-    if let Some(failed) = thresholds().find(|threshold| period.fails(result, threshold)) {
-        if !is_about_failures(failed) && period.generator_bottleneck(&result.plan).is_some() {
-            return Some(Problem::Generator);
+    fn problem(&self) -> Option<&Problem> {
+        self.above.first()?.problem.as_ref()
+    }
+
+    /// A load has passed only once it has reached all steps, and only if it did not fail later.
+    fn highest_passed(&self) -> Option<(&'a Level<'a>, f64)> {
+        let propagation_ms = self.curve.propagation_ms();
+        let failing = self.above.first().filter(|level| level.is_overloaded());
+
+        self.passed()
+            .filter(|level| !self.has_mostly_failed(level.load))
+            .map(|level| (level, self.curve.mean_load(&level.period, propagation_ms)))
+            .filter(|(_, load)| *load > 0.0 && failing.is_none_or(|failing| *load < failing.load))
+            .max_by(|a, b| a.1.total_cmp(&b.1))
+    }
+
+    /// Whether the target was overloaded in at least half of the periods that had exactly this load.
+    fn has_mostly_failed(&self, load: f64) -> bool {
+        let same = || self.below.iter().filter(move |level| level.load == load);
+        let failed = same().filter(|level| level.is_overloaded()).count();
+        !self.above.is_empty() && failed >= same().filter(|level| level.has_passed()).count()
+    }
+
+    /// Whether requests waited longer in a level than they did early in the ramp.
+    fn has_queue(&self, level: &Level<'_>) -> bool {
+        let mean = |level: &Level<'_>| level.period.latency.mean().as_secs_f64();
+        let usual = median(self.passed().take(self.below.len().div_ceil(2)).map(mean));
+        self.problem().is_some_and(Problem::is_overload)
+            || usual.is_none_or(|usual| mean(level) > usual * QUEUE_FACTOR + QUEUE_SECONDS)
+    }
+
+    /// The highest rate of completed work.
+    fn best_rate(&self, level: &Level<'_>, work: impl Fn(&PeriodStats<'_>) -> Completed) -> f64 {
+        let points = self.curve.rising_points(&self.result.series);
+        let best = Completed::best_rate(&slices(points, &work), self.has_queue(level));
+        self.limiter_rate(work).map_or(best, |limited| limited.min(best))
+    }
+
+    /// The rate of completed work if a rate limiter has refused requests until the end. It lets a
+    /// burst through before it begins to refuse, so only the later time shows its rate.
+    fn limiter_rate(&self, work: impl Fn(&PeriodStats<'_>) -> Completed) -> Option<f64> {
+        let levels = self.below.iter().chain(self.above).rev();
+        let refusing: Vec<_> = levels.take_while(|level| level.has_refusals()).collect();
+        // The first of these periods still has the end of the burst.
+        let second = refusing.iter().rev().nth(1)?;
+
+        let points = self.curve.rising_points(&self.result.series);
+        let later = PeriodStats::between(points, second.period.start_ms(), u64::MAX);
+        Some(Completed::best_rate(&slices(later, work), true))
+    }
+
+    /// The typical duration of a workflow's iterations at the higher loads that have passed.
+    fn usual_iteration_seconds(&self, workflow: WorkflowIndex, until_ms: u64) -> Option<f64> {
+        let levels = self.passed().filter(|level| level.period.start_ms() <= until_ms);
+        let means: Vec<f64> = levels
+            .filter_map(|level| iteration_seconds(&self.result.plan, workflow, &level.period))
+            .collect();
+        median(means[means.len() / 2..].iter().copied())
+    }
+
+    /// The highest load of a workflow that the target has served, if that limits the workflow. Looping
+    /// VUs wait for their responses, so they get ahead of the target only in a rate limiter's burst.
+    fn served_load(&self, workflow: WorkflowIndex, level: &Level<'_>) -> Option<f64> {
+        let plan = &self.result.plan;
+        let usual = error_rate(plan, workflow, self.calm_periods());
+        let work = |slice: &PeriodStats<'_>| Completed::iterations(plan, workflow, slice, usual);
+
+        match self.curve.unit {
+            RampUnit::IterationsPerSecond => Some(self.best_rate(level, work)),
+            RampUnit::Vus => {
+                let seconds = self.usual_iteration_seconds(workflow, level.period.end_ms())?;
+                Some(self.limiter_rate(work)? * seconds)
+            }
         }
-        return Some(Problem::Target(format!("{} failed", metric_label(failed))));
-    }
-    // A threshold is undecided if the period's unanswered requests could make it fail.
-    if thresholds().any(|threshold| period.is_undecided(result, threshold)) {
-        return Some(Problem::Target("requests got no response".to_owned()));
     }
 
-    // Results of earlier releases have no account that says why iterations were dropped.
-    let accounts = &result.summary.account;
-    let mut causes = accounts.iter().flat_map(|account| &account.causes);
-    let lacked_vus =
-        accounts.is_empty() || causes.any(|missing| missing.cause == LoadCause::NoFreeVu);
-    (lacked_vus && exceeds_one_percent(stats.dropped, stats.iterations))
-        .then(|| Problem::Target("all VUs were busy".to_owned()))
-}
+    /// Lowers a load that has passed, until no workflow starts more iterations than it has completed.
+    fn sustained(&self, level: &Level<'_>, load: f64) -> f64 {
+        let propagation_ms = self.curve.propagation_ms();
 
-const fn exceeds_one_percent(part: u64, total: u64) -> bool {
-    part * 100 > total
+        let mut ramping = 0.0;
+        let mut fraction = 1.0_f64;
+        for (index, _) in self.curve.workflow_loads(level.period.start_ms()) {
+            let curve = LoadCurve::of_workflow(self.result, Some(index.0.into()));
+            let own = curve.map_or(0.0, |curve| curve.mean_load(&level.period, propagation_ms));
+            if own > 0.0 {
+                ramping += own;
+                fraction = fraction.min(self.served_load(index, level).unwrap_or(own) / own);
+            }
+        }
+
+        let steps = if self.curve.unit == RampUnit::Vus { 1.0 } else { 10.0 };
+        ((load - ramping * (1.0 - fraction)) * steps + 1e-6).floor() / steps
+    }
+
+    fn end(&self, is_capped: bool) -> RampEnd {
+        let has_queue = self.passed().next_back().is_some_and(|level| self.has_queue(level));
+        match self.problem() {
+            Some(Problem::Threshold(_) | Problem::Unanswered | Problem::BusyVus) => RampEnd::Limit,
+            Some(Problem::Outage) => RampEnd::Outage,
+            Some(Problem::Generator) => RampEnd::Generator,
+            Some(Problem::Missing(_)) => RampEnd::MissingLoad,
+            None if is_capped && has_queue && self.has_growing_queue() => RampEnd::Limit,
+            None if is_capped && self.has_rising_errors() => RampEnd::Limit,
+            None => RampEnd::NotReached,
+        }
+    }
+
+    /// Whether the latency has climbed in each of the last periods, to twice its usual value.
+    fn has_growing_queue(&self) -> bool {
+        let means: Vec<f64> =
+            self.passed().map(|level| level.period.latency.mean().as_secs_f64()).collect();
+        let usual = median(means.iter().copied().take(means.len().div_ceil(2))).unwrap_or(0.0);
+        means.last_chunk().is_some_and(|[a, b, c]| a < b && b < c && *c > 2.0 * usual)
+    }
+
+    /// Whether the ramp has ended with clearly more errors than it began with.
+    fn has_rising_errors(&self) -> bool {
+        let plan = &self.result.plan;
+        let last = || self.passed().next_back().map(|level| &level.period).into_iter();
+        (0..).map(WorkflowIndex).take(plan.workflows.len()).any(|workflow| {
+            let usual = error_rate(plan, workflow, self.calm_periods());
+            error_rate(plan, workflow, last()) > usual + RISEN_ERROR_RATE
+        })
+    }
+
+    fn failing_step(&self) -> Option<String> {
+        let passed = self.passed().next_back().map(|level| &level.period);
+        self.problem()?.failing_step(&self.result.plan, &self.above.first()?.period, passed)
+    }
+
+    /// The levels that have passed with a load just below or at `holds`, or else the nearest one.
+    fn levels_at(&self, holds: f64) -> Vec<&'a Level<'a>> {
+        const NEAR: f64 = 0.85;
+
+        let is_near = |level: &&Level<'_>| match self.curve.unit {
+            RampUnit::Vus => level.load == holds,
+            RampUnit::IterationsPerSecond => (holds * NEAR..=holds).contains(&level.load),
+        };
+        let near: Vec<_> = self.passed().filter(is_near).collect();
+        if !near.is_empty() {
+            return near;
+        }
+        let distance = |level: &Level<'_>| (level.load - holds).abs();
+        Vec::from_iter(self.passed().min_by(|a, b| distance(a).total_cmp(&distance(b))))
+    }
+
+    /// The successful requests per second at a load, of all workflows.
+    fn request_rate(&self, holds: f64) -> Option<f64> {
+        let levels = self.levels_at(holds);
+        let due: Vec<Completed> =
+            levels.iter().map(|level| Completed::requests(&level.period)).collect();
+        let mut rate = Completed::mean_rate(&due);
+
+        if self.curve.unit == RampUnit::IterationsPerSecond {
+            let loads: f64 = levels.iter().map(|level| level.load).sum();
+            rate *= holds * f64::from(u32::try_from(levels.len()).ok()?) / loads;
+        }
+        let rate = rate.min(self.best_rate(levels.last()?, Completed::requests));
+        (rate > 0.0).then(|| (rate * 10.0).round() / 10.0)
+    }
+
+    /// By Little's law, the iterations in progress are their rate times their duration.
+    fn users(&self, holds: f64, reached_ms: u64) -> Option<f64> {
+        if self.curve.unit == RampUnit::Vus {
+            return Some(holds);
+        }
+
+        let mut users = 0.0;
+        for (workflow, rate) in
+            self.curve.workflow_loads(reached_ms).filter(|(_, rate)| *rate > 0.0)
+        {
+            users += rate * self.usual_iteration_seconds(workflow, reached_ms)?;
+        }
+        let total = self.curve.at(reached_ms);
+        (total > 0.0).then(|| (users * holds / total * 10.0).round() / 10.0)
+    }
+
+    fn time_of(&self, series: &[SeriesPoint], load: f64) -> Option<u64> {
+        let mut times = self.curve.rising_points(series).iter().map(SeriesPoint::middle_ms);
+        times.find(|at| self.curve.at(*at) >= load - 0.5)
+    }
+
+    /// The load that has failed, if it lies so far above `holds` that the limit is only a range.
+    fn coarse_bound(&self, holds: Option<f64>) -> Option<f64> {
+        let failed = self.above.first().filter(|level| level.is_overloaded())?;
+        let end_load = self.curve.at(failed.period.points.last()?.middle_ms());
+        (end_load > holds? * COARSE_FROM).then_some(end_load)
+    }
+
+    /// The command that searches up to the highest rate of this ramp.
+    fn search_command(&self) -> String {
+        let last = self.above.last().or(self.below.last());
+        let peak = match self.curve.unit {
+            RampUnit::IterationsPerSecond => last.map_or(1.0, |level| level.load),
+            // VUs slow down with the target, so their rate does not exceed its capacity.
+            RampUnit::Vus => {
+                let rates =
+                    self.below.iter().chain(self.above).map(|level| level.period.iteration_rate());
+                2.0 * rates.fold(0.5, f64::max)
+            }
+        };
+
+        let invocation = self.result.plan.invocation.clone().unwrap_or_default();
+        invocation.search_command(peak.ceil())
+    }
 }

@@ -12,7 +12,6 @@ use crate::charts::Charts;
 use crate::idle::IdleView;
 use crate::number::millis;
 use crate::summary::Summary;
-use crate::timeline::StageView;
 
 /// The format of [`JobResult`]. `hyperscale-migrate` reads earlier ones.
 pub const RESULT_FORMAT: Format = Format { name: "the result", version: 2 };
@@ -48,9 +47,6 @@ pub struct JobResult {
     /// Times in which the job waited, ran its setup, or was paused.
     #[serde(default)]
     pub idle: Vec<IdleView>,
-    /// The stages of each workflow's load. Results of 0.3.0 and earlier have none.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub stages: Vec<StageView>,
     /// Metrics over time; each request counts at its end.
     pub series: Vec<SeriesPoint>,
     /// The exact sum of a script's own metrics. It is present only if the test was so large that

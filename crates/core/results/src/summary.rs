@@ -26,7 +26,7 @@ use crate::status::RunStatus;
 use crate::step_summary::StepSummary;
 use crate::tested::EffectiveTest;
 use crate::threshold::ThresholdView;
-use crate::timeline::SetupAndTeardown;
+use crate::timeline::{SetupAndTeardown, StageView};
 use crate::totals::{Latency, MetricSummary, Totals};
 use crate::verdict::forced_stop_reason;
 use crate::views::{DatacenterFigures, GapView, RowsView, rows_views};
@@ -158,6 +158,12 @@ pub struct Summary {
     /// Sentences that describe what changed when latency rose.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub findings: Vec<String>,
+    /// Up to three of the findings, which describe the main events.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub key_findings: Vec<String>,
+    /// The test's stages, with a long ramp in several bands. Absent in earlier results.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stages: Vec<StageView>,
     /// Reasons for missing metrics of the target.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub scrape_problems: Vec<String>,
@@ -317,6 +323,8 @@ impl Summary {
             capacity: None,
             ramp: None,
             findings: Vec::new(),
+            key_findings: Vec::new(),
+            stages: Vec::new(),
             errors: Vec::new(),
             workers: Vec::new(),
             worker_warnings: Vec::new(),
@@ -465,12 +473,17 @@ fn never_ran(plan: &Plan, stats: &Stats<Histogram>) -> Vec<String> {
     names
 }
 
-/// Describes who stopped a job. `hyperscale run` and gates without tokens do not know the user's
-/// name.
+/// A client as the subject of a sentence. `hyperscale run` and gates without tokens do not know the
+/// user's name.
+#[must_use]
+pub fn client_name(client: &str) -> &str {
+    if matches!(client, "local" | "anonymous") { "the user" } else { client }
+}
+
+/// Describes who stopped a job.
 #[must_use]
 pub fn stopped_by(client: &str) -> String {
-    let is_unnamed = matches!(client, "local" | "anonymous");
-    format!("stopped by {}", if is_unnamed { "the user" } else { client })
+    format!("stopped by {}", client_name(client))
 }
 
 /// Checks that scripts defined at run time.

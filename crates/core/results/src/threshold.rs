@@ -1,12 +1,15 @@
 //! How thresholds are shown and classified. Their final evaluation is in `verdict`.
 
+use std::time::Duration;
+
 use hyperscale_metrics::{Aggregate, BuiltIn, Comparison, Source};
 use hyperscale_plan::{DatacenterFilter, FlowMetric, Plan, Threshold, Unit};
 use serde::{Deserialize, Serialize};
 
 use crate::format::job_time;
 use crate::number::millis;
-use crate::standard_metrics::is_script_failure_rate;
+use crate::standard_metrics::{is_response_time, is_script_failure_rate};
+use crate::step_summary::StepSummary;
 
 /// The state of a threshold.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -202,6 +205,64 @@ pub(crate) const fn is_lower_bound(threshold: &Threshold) -> bool {
 pub(crate) fn is_about_failures(threshold: &Threshold) -> bool {
     threshold.metric == BuiltIn::Failed.definition().name
         || is_script_failure_rate(&threshold.metric)
+}
+
+/// The upper limit of a threshold on the time that responses take.
+pub(crate) fn latency_limit(threshold: &Threshold) -> Option<Duration> {
+    let is_upper = matches!(threshold.op, Comparison::Less | Comparison::LessEqual);
+    let seconds =
+        if threshold.unit == Unit::SECONDS { threshold.value } else { threshold.value / 1e3 };
+    let limit = Duration::try_from_secs_f64(seconds).ok()?;
+    (is_upper && is_response_time(threshold) && !needs_whole_run(threshold)).then_some(limit)
+}
+
+/// Whether the requests of a step may count toward a threshold. Only the filters for names can tell.
+pub(crate) fn covers_step(threshold: &Threshold, name: &str) -> bool {
+    let Threshold { metric, filter, .. } = threshold;
+    let (workflow, _) = name.split_once('/').unwrap_or((name, ""));
+    let script_tags = metric.split_once('{').map_or("", |(_, tags)| tags.trim_end_matches('}'));
+    let script_tag = |key: &str| {
+        script_tags.split(',').find_map(|tag| {
+            Some(tag.split_once(':').filter(|(own, _)| own.trim() == key)?.1.trim())
+        })
+    };
+
+    let is_part_of = |step: &String| {
+        name.strip_prefix(step).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    };
+    let has_name = |request: &str| request.contains('*') || name.ends_with(request);
+    (filter.workflow.is_empty() || filter.workflow.iter().any(|own| own == workflow))
+        && (filter.step.is_empty() || filter.step.iter().any(is_part_of))
+        && filter.tags.get("name").is_none_or(|names| names.iter().any(|request| has_name(request)))
+        && script_tag("name").is_none_or(has_name)
+        && script_tag("scenario").is_none_or(|scenario| scenario == workflow)
+}
+
+/// Whether a step's own requests would fail a threshold on the latency or on the error rate.
+#[must_use]
+#[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
+pub fn is_failed_by_step(threshold: &Threshold, step: &StepSummary) -> bool {
+    let StepSummary { name, totals, latency_us, .. } = step;
+    if !covers_step(threshold, name) {
+        return false;
+    }
+    if is_about_failures(threshold) {
+        let allowed = if threshold.aggregate == Aggregate::Count { 0.0 } else { threshold.value };
+        return totals.failed > 0 && totals.failed as f64 >= allowed * totals.ended() as f64;
+    }
+
+    // The nearest lower percentile never overstates the value.
+    let value_us = match threshold.aggregate {
+        Aggregate::Percentile(99.9..) => latency_us.p99_9,
+        Aggregate::Percentile(99.0..) => latency_us.p99,
+        Aggregate::Percentile(95.0..) => latency_us.p95,
+        Aggregate::Percentile(90.0..) => latency_us.p90,
+        Aggregate::Percentile(50.0..) => latency_us.p50,
+        Aggregate::Mean => latency_us.mean,
+        Aggregate::Max => latency_us.max,
+        _ => latency_us.min,
+    };
+    latency_limit(threshold).is_some_and(|limit| value_us > limit.as_secs_f64() * 1e6)
 }
 
 /// Whether a threshold makes no sense for a part of a run. Counts and rates grow with time or load,

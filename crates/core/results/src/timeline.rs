@@ -42,7 +42,7 @@ pub use self::lifecycle::Lifecycle;
 pub use self::rates::SetupAndTeardown;
 pub(crate) use self::rates::replace_rates;
 use self::runs::Runs;
-pub use self::stages::StageView;
+pub use self::stages::{StageInput, StageLoad, StageView};
 use crate::charts::schedule::Schedule;
 use crate::{AccountView, DatacenterLoad, DatacenterSkew, GapView, LoadShape, Share, millis};
 

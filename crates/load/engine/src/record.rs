@@ -14,6 +14,7 @@ mod row_waits;
 pub(crate) mod sampler;
 pub(crate) mod scrapes;
 pub(crate) mod screenshots;
+mod server_message;
 pub(crate) mod slowest;
 pub(crate) mod strain;
 pub(crate) mod tally;

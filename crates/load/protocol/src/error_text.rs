@@ -62,9 +62,15 @@ pub fn cause_of(outcome: Outcome, message: &str, trace: &Trace) -> String {
         None if outcome == Outcome::Timeout && reports_mismatch(message) => {
             normalize(message, None).replacen("no response", "no matching message", 1)
         }
-        None if trace.has_any_error_code() => normalize(&without_quoted_values(message), None),
+        None if trace.has_any_error_code() => without_values(message),
         None => normalize(message, None),
     }
+}
+
+/// Like [`normalize`], and also replaces quoted values, which a server often repeats from a request.
+#[must_use]
+pub fn without_values(message: &str) -> String {
+    normalize(&without_quoted_values(message), None)
 }
 
 /// Adds to the message of a lost connection that the connection had been idle. The server's

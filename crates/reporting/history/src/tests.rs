@@ -62,7 +62,6 @@ fn run_with(name: &str, minutes: u64, verdict: Verdict, series: Vec<SeriesPoint>
         plan,
         started: Some(WallTime(created)),
         workflow_starts_ms: Vec::new(),
-        stages: Vec::new(),
         series,
         exchanges: Vec::new(),
         events: Vec::new(),

@@ -6,6 +6,7 @@ use hyperscale_results::{CheckSummary, JobResult, Summary, ThresholdView, count,
 
 use crate::headline::{headline, uncovered_failures_text};
 use crate::view::notes::notes;
+use crate::view::stages::stage_table;
 use crate::view::thresholds::threshold_value;
 use crate::view::warnings::summary_warnings;
 
@@ -299,7 +300,7 @@ fn check_case(check: &CheckSummary, job_verdict: Verdict) -> TestCase<'_> {
     case
 }
 
-/// The notes, load limits, and warnings of a run, which belong to no test case.
+/// The notes, load limits, stages, and warnings of a run, which belong to no test case.
 fn output_lines(result: &JobResult) -> Vec<String> {
     let summary = &result.summary;
     let mut lines = notes(result);
@@ -311,6 +312,16 @@ fn output_lines(result: &JobResult) -> Vec<String> {
         lines.push(capacity.text.clone());
         lines.extend(capacity.users_text());
         lines.extend_from_slice(&capacity.broke);
+    }
+
+    let stages = stage_table(&summary.stages);
+    for row in &stages.rows {
+        let cells = stages
+            .columns
+            .iter()
+            .zip(row)
+            .map(|(column, cell)| format!("{} {}", column.title, cell.text));
+        lines.push(format!("Stage: {}", cells.collect::<Vec<_>>().join(", ")));
     }
 
     lines.extend(summary_warnings(result));

@@ -36,8 +36,8 @@ pub use outline::{
     Assumptions, DataOutline, Estimate, Outline, Point, WorkflowOutline, outline, outline_with,
 };
 pub use suite::{SkippedTest, Suite, SuiteTest};
-pub use table_csv::{errors_csv, steps_csv};
-pub use terminal::{summary_text, wrapped_summary_text};
+pub use table_csv::{errors_csv, stages_csv, steps_csv};
+pub use terminal::{closing_lines, summary_text, wrapped_summary_text};
 pub use view::ReportView;
 pub use view::errors::error_table;
 pub use view::table::Table;

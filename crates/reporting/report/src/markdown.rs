@@ -30,12 +30,18 @@ pub fn markdown(result: &JobResult) -> String {
     parts.extend(
         view.tested.iter().map(|item| format!("{}: {}", item.label, inline_code(&item.value))),
     );
+    // The title of a limit has no text from the test or the server.
+    if let Some(limit) = &view.limit {
+        parts.push(format!("**{}**", limit.title));
+        parts.extend((!limit.details.is_empty()).then(|| code_block(&limit.details.join("\n"))));
+    }
+    parts.extend(titled_list("Findings", &view.findings));
     parts.extend(key_metric_table(&view));
     // The scope says what the statistics cover, for example that they exclude the warm-up.
     parts.extend(view.scope.as_deref().map(inline_code));
     parts.extend(threshold_table(&view.thresholds));
     parts.extend(
-        [&view.steps, &view.errors, &view.iteration_errors, &view.checks]
+        [&view.steps, &view.stages, &view.errors, &view.iteration_errors, &view.checks]
             .into_iter()
             .filter_map(titled_table),
     );
@@ -46,19 +52,21 @@ pub fn markdown(result: &JobResult) -> String {
     // the target. The baseline is an earlier run with which this one was compared.
     let lists = [
         ("Warnings", &view.warnings),
-        ("Findings", &view.findings),
+        ("More findings", &view.more_findings),
         ("Baseline", &baseline),
         ("Totals", &totals),
     ];
-    for (title, lines) in lists.into_iter().filter(|(_, lines)| !lines.is_empty()) {
-        parts.push(format!("{title}:\n\n{}", code_block(&lines.join("\n"))));
-    }
+    parts.extend(lists.into_iter().filter_map(|(title, lines)| titled_list(title, lines)));
 
     let full_summary = code_block(&wrapped_summary_text(result));
     parts.push(format!(
         "<details><summary>Full summary</summary>\n\n{full_summary}\n\n</details>\n"
     ));
     parts.join("\n\n")
+}
+
+fn titled_list(title: &str, lines: &[String]) -> Option<String> {
+    (!lines.is_empty()).then(|| format!("{title}:\n\n{}", code_block(&lines.join("\n"))))
 }
 
 fn key_metric_table(view: &ReportView) -> Option<String> {
@@ -86,7 +94,12 @@ fn titled_table(Table { title, caption, columns, rows }: &Table) -> Option<Strin
 
     let rows = rows.iter().map(|values| {
         row(columns.iter().zip(values).map(|(column, value)| {
-            if is_text(column.kind) { code_cell(&value.text) } else { value.text.clone() }
+            let sign = if value.is_failing { "✗ " } else { "" };
+            if is_text(column.kind) {
+                sign.to_owned() + &code_cell(&value.text)
+            } else {
+                value.text.clone()
+            }
         }))
     });
     let body = table(&format!("{titles}\n|{alignments}"), rows.collect())?;

@@ -1,4 +1,4 @@
-//! The summary's tables of steps and errors as CSV, with plain numbers.
+//! The summary's tables of steps, stages, and errors as CSV, with plain numbers.
 
 use hyperscale_results::{ErrorSummary, JobResult, Latency, Totals, nine_digits, plain};
 
@@ -8,7 +8,9 @@ use crate::view::measured::Measured;
 const STEP_HEADER: &str = "step,requests,failed,failed_fraction,retries,requests_per_second,\
     min_ms,mean_ms,p50_ms,p90_ms,p95_ms,p99_ms,p99_9_ms,max_ms,bytes_in,bytes_out\n";
 const ERROR_HEADER: &str = "step,outcome,cause,status,count,fraction_of_step,first_ms,last_ms,\
-    first_example,recent_example\n";
+    first_example,recent_example,message\n";
+const STAGE_HEADER: &str = "from_ms,to_ms,planned_vus,actual_vus,planned_rate,actual_rate,\
+    requests_per_second,requests,failed,p50_ms,p90_ms,p95_ms,p99_ms,max_ms\n";
 
 /// Renders one row for each step, and a last one for all steps together. Like the summary, it leaves
 /// out the warm-up.
@@ -30,6 +32,28 @@ pub fn steps_csv(result: &JobResult) -> String {
 pub fn errors_csv(result: &JobResult) -> String {
     let mut text = ERROR_HEADER.to_owned();
     text.extend(result.reported_errors().iter().map(error_row));
+    text
+}
+
+/// Renders one row for each stage, with the mean of each load.
+#[must_use]
+pub fn stages_csv(result: &JobResult) -> String {
+    let mut text = STAGE_HEADER.to_owned();
+    for stage in &result.summary.stages {
+        let mut fields = vec![stage.from_ms.to_string(), stage.to_ms.to_string()];
+        for load in [stage.vus, stage.rate] {
+            fields.push(optional_field(load.map(|load| load.planned)));
+            fields.push(optional_field(load.map(|load| load.actual)));
+        }
+        fields.push(stage.requests_per_second.to_string());
+        fields.extend([stage.requests, stage.failed].map(|number| number.to_string()));
+
+        let Latency { count, p50, p90, p95, p99, max, .. } = stage.latency_us;
+        for microseconds in [p50, p90, p95, p99, max] {
+            fields.push(optional_field((count > 0).then(|| nine_digits(microseconds / 1e3))));
+        }
+        text += &(fields.join(",") + "\n");
+    }
     text
 }
 
@@ -67,6 +91,7 @@ fn error_row(error: &ErrorSummary) -> String {
         optional_field(error.last_ms),
         text_field(&error.first_example),
         text_field(&error.recent_example),
+        text_field(&error.message),
     ];
     fields.join(",") + "\n"
 }
@@ -126,7 +151,7 @@ mod tests {
             ..ErrorSummary::default()
         }];
 
-        let row = "shop/pay,http_5xx,HTTP 503,503,1200,0.25,40,,\"'=1,2\",\n";
+        let row = "shop/pay,http_5xx,HTTP 503,503,1200,0.25,40,,\"'=1,2\",,\n";
         assert_eq!(errors_csv(&result), format!("{ERROR_HEADER}{row}"));
     }
 }

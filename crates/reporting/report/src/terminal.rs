@@ -9,8 +9,9 @@ use hyperscale_results::JobResult;
 
 use crate::terminal::screen::{COLUMNS, Screen, Wrapping, padded, width};
 use crate::terminal::table::write_table;
-use crate::view::ReportView;
+use crate::view::answer::Limit;
 use crate::view::thresholds::ThresholdRow;
+use crate::view::{ReportView, full_headline};
 
 /// The maximum number of rows in the tables of errors and workers.
 const ROWS_MAX: usize = 10;
@@ -30,17 +31,24 @@ pub fn summary_text(result: &JobResult) -> String {
 /// The summary for a terminal, with lines of at most 80 columns.
 #[must_use]
 pub fn wrapped_summary_text(result: &JobResult) -> String {
-    let mut text = lay_out(result, Wrapping::On);
+    lay_out(result, Wrapping::On)
+}
 
-    // The headline of a long summary scrolls out of sight, so its verdict is repeated at the end.
-    // The verdict is the capitals before the colon, which a successful capacity search lacks.
-    if text.lines().count() > SCREEN_LINES
-        && let Some((verdict, _)) = text.split_once(':')
-        && !verdict.contains(char::is_lowercase)
-    {
-        text = format!("{text}\nVerdict: {verdict}\n");
+/// The lines with which a long summary ends, because its first lines scroll out of sight: the
+/// headline, and the limit if there is one. `text` is all that precedes them.
+#[must_use]
+pub fn closing_lines(result: &JobResult, text: &str, is_terminal: bool) -> Vec<String> {
+    if text.lines().count() <= SCREEN_LINES {
+        return Vec::new();
     }
-    text
+
+    let headline = full_headline(&result.summary);
+    let mut screen = Screen::new(if is_terminal { Wrapping::On } else { Wrapping::Off });
+    screen.sentence("", &headline);
+    if let Some(limit) = Limit::of(&result.summary, &headline) {
+        screen.sentence(" ", &limit.title);
+    }
+    screen.into_text().lines().map(str::to_owned).collect()
 }
 
 /// Writes all sections in order. Errors, workers, and metrics are limited, with a count of those
@@ -60,31 +68,35 @@ fn lay_out(result: &JobResult, wrapping: Wrapping) -> String {
         screen.sentence(" ", scope);
     }
 
+    if let Some(limit) = &view.limit {
+        screen.heading(&limit.title);
+        limit.details.iter().for_each(|sentence| screen.sentence(" ", sentence));
+    }
+    screen.list("Findings", " ", &view.findings);
+
     write_thresholds(&mut screen, &view.thresholds);
     write_totals(&mut screen, &view);
     write_table(&mut screen, &view.steps, usize::MAX);
+    write_table(&mut screen, &view.stages, usize::MAX);
     write_table(&mut screen, &view.errors, ROWS_MAX);
     write_table(&mut screen, &view.iteration_errors, ROWS_MAX);
     write_table(&mut screen, &view.checks, usize::MAX);
     write_table(&mut screen, &view.datacenters, usize::MAX);
     write_table(&mut screen, &view.workers, ROWS_MAX);
 
-    // A k6 script has its own summary, which lists its metrics.
-    if !result.plan.policies().prints_own_summary {
-        let (shown, omitted) = view.metrics.split_at(view.metrics.len().min(METRICS_MAX));
-        if !shown.is_empty() {
-            screen.heading("Metrics");
-        }
-        for metric in shown {
-            // A long line breaks after a comma, even if wrapping is off.
-            screen.enumeration(" ", metric);
-        }
-        screen.omission(omitted.len());
+    let (shown, omitted) = view.metrics.split_at(view.metrics.len().min(METRICS_MAX));
+    if !shown.is_empty() {
+        screen.heading("Metrics");
     }
-    // Notes help to read the statistics, findings say what the run has shown about the target, and
-    // warnings say why the statistics may mislead.
+    for metric in shown {
+        // A long line breaks after a comma, even if wrapping is off.
+        screen.enumeration(" ", metric);
+    }
+    screen.omission(omitted.len());
+
+    // Notes help to read the statistics, and warnings say why the statistics may mislead.
     screen.list("Notes", " ", &view.notes);
-    screen.list("Findings", " ", &view.findings);
+    screen.list("More findings", " ", &view.more_findings);
     screen.list("Warnings", " ! ", &view.warnings);
     screen.into_text()
 }

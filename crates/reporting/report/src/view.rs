@@ -4,9 +4,11 @@
 //! warning, and how it is worded. The terminal, Markdown, the HTML report, and the web UI only lay
 //! the model out, so they cannot disagree.
 
+pub(crate) mod answer;
 pub(crate) mod errors;
 pub(crate) mod measured;
 pub(crate) mod notes;
+pub(crate) mod stages;
 pub(crate) mod statistics;
 pub(crate) mod table;
 #[cfg(test)]
@@ -15,10 +17,11 @@ pub(crate) mod thresholds;
 pub(crate) mod totals;
 pub(crate) mod warnings;
 
-use hyperscale_results::{EffectiveTest, JobResult, Summary, plain, shortened};
+use hyperscale_results::{EffectiveTest, JobResult, RampUnit, Summary, plain, shortened};
 use serde::Serialize;
 
 use crate::headline::headline;
+use crate::view::answer::Limit;
 use crate::view::measured::Measured;
 use crate::view::table::Table;
 use crate::view::thresholds::ThresholdRow;
@@ -34,6 +37,9 @@ pub struct ReportView {
     pub(crate) name: String,
     /// The target, the environment, and the overrides, as far as the run has them.
     pub(crate) tested: Vec<Item>,
+    pub(crate) limit: Option<Limit>,
+    /// The main events that the run has shown. There are at most three.
+    pub(crate) findings: Vec<String>,
     /// Says what the statistics cover, unless that is simply the whole test.
     pub(crate) scope: Option<String>,
     /// Requests, throughput, error rate, p95 latency, peak VUs, and duration.
@@ -41,6 +47,7 @@ pub struct ReportView {
     pub(crate) totals: Vec<Item>,
     pub(crate) thresholds: Vec<ThresholdRow>,
     pub(crate) steps: Table,
+    pub(crate) stages: Table,
     pub(crate) errors: Table,
     pub(crate) iteration_errors: Table,
     pub(crate) checks: Table,
@@ -50,8 +57,8 @@ pub struct ReportView {
     pub(crate) metrics: Vec<String>,
     /// The reasons why the statistics may mislead.
     pub(crate) warnings: Vec<String>,
-    /// What the run has shown about the target.
-    pub(crate) findings: Vec<String>,
+    /// Further events, and the details of all.
+    pub(crate) more_findings: Vec<String>,
     /// Facts that help to read the statistics, and are not problems.
     pub(crate) notes: Vec<String>,
 }
@@ -63,16 +70,28 @@ impl ReportView {
         let summary = &result.summary;
         let measured = Measured::of(result);
         let request_errors = result.reported_errors();
-        let headline = plain(&headline(summary)) + partial_remark(summary);
+        let headline = full_headline(summary);
+        let limit = Limit::of(summary, &headline);
+        let (findings, more_findings) = answer::findings(summary, &headline, limit.as_ref());
+
+        // Beyond the limit of an arrival rate, VUs pile up while they wait, and are not users.
+        let mut key_metrics = totals::key_metrics(&measured);
+        let mut totals = totals::other_totals(result, &measured);
+        let is_rate =
+            summary.ramp.as_ref().is_some_and(|ramp| ramp.unit == RampUnit::IterationsPerSecond);
+        if is_rate && limit.as_ref().is_some_and(|limit| limit.is_reached) {
+            totals.extend(key_metrics.extract_if(.., |item| item.label == totals::PEAK_VUS));
+        }
 
         Self {
             name: plain(&summary.name),
             tested: summary.test.as_ref().map(tested).unwrap_or_default(),
             scope: notes::scope(result),
-            key_metrics: totals::key_metrics(&measured),
-            totals: totals::other_totals(result, &measured),
+            key_metrics,
+            totals,
             thresholds: thresholds::rows(&summary.thresholds, &headline, summary.load_started_ms),
-            steps: statistics::step_table(measured.steps),
+            steps: statistics::step_table(result, measured.steps),
+            stages: stages::stage_table(&summary.stages),
             errors: errors::error_table(&request_errors, result.summary.load_started_ms),
             iteration_errors: errors::iteration_table(result, &request_errors),
             checks: errors::check_table(measured.checks, &request_errors),
@@ -80,11 +99,17 @@ impl ReportView {
             workers: statistics::worker_table(summary),
             metrics: totals::metric_lines(&result.plan, measured.metrics),
             warnings: warnings::beside_headline(result, &headline),
-            findings: findings(summary, &headline),
+            findings,
+            more_findings,
+            limit,
             notes: notes::notes(result),
             headline,
         }
     }
+}
+
+pub(crate) fn full_headline(summary: &Summary) -> String {
+    plain(&headline(summary)) + partial_remark(summary)
 }
 
 fn tested(test: &EffectiveTest) -> Vec<Item> {
@@ -112,21 +137,4 @@ fn partial_remark(summary: &Summary) -> &'static str {
     } else {
         "  (partial: see gaps)"
     }
-}
-
-fn findings(summary: &Summary, headline: &str) -> Vec<String> {
-    let users = summary.capacity.as_ref().and_then(|capacity| capacity.users_text());
-    let mut findings = Vec::new();
-    if let Some(capacity) = &summary.capacity {
-        if !headline.contains(&capacity.text) {
-            findings.push(&capacity.text);
-        }
-        findings.extend(&users);
-        findings.extend(&capacity.broke);
-    }
-
-    // These begin with any outage, which matters more than the limit that a ramp has found.
-    findings.extend(&summary.findings);
-    findings.extend(summary.ramp.iter().map(|ramp| &ramp.text));
-    findings.into_iter().map(|finding| plain(finding)).collect()
 }

@@ -64,6 +64,7 @@ pub(crate) enum Stopping {
 pub(crate) struct ChartSample {
     pub(crate) at_ms: u64,
     pub(crate) request_rate: f64,
+    pub(crate) error_rate: f64,
     pub(crate) p95_us: f64,
     pub(crate) in_flight: f64,
 }
@@ -123,6 +124,7 @@ impl State {
             at_ms: view.elapsed_ms.saturating_sub(view.load_started_ms),
             in_flight: u32::try_from(view.in_flight).unwrap_or(u32::MAX).into(),
             request_rate: view.request_rate,
+            error_rate: view.current.map_or(0.0, |now| now.error_rate()),
             p95_us: view.recent.last().map_or(0.0, |(_, _, p95)| *p95),
         });
         if self.history.len() > SAMPLES_MAX {

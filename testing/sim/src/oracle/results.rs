@@ -1,8 +1,10 @@
 //! Checks of a finished job's result against the load that the engines really sent.
 
+use std::time::Duration;
+
 use hyperscale_gate::state::{Direction, Job};
 use hyperscale_model::{DeltaSeq, EndStatus, JobId, WorkflowIndex};
-use hyperscale_plan::{Datacenters, Plan};
+use hyperscale_plan::{Datacenters, LoadKind, Plan};
 use hyperscale_results::{JobResult, RowsView};
 
 use super::account::{IterationCounts, check_account};
@@ -175,25 +177,41 @@ fn check_breakdowns(id: JobId, result: &JobResult) -> CheckResult {
     check_stages(id, result)
 }
 
-/// The stages of a workflow add up to its account.
+/// The stages add up to the accounts of the workflows that have a schedule.
 fn check_stages(id: JobId, result: &JobResult) -> CheckResult {
     // The account of a test that runs until it is stopped leaves out the load after the stop.
     if result.plan.policies().runs_until_stopped {
         return Ok(());
     }
 
-    for account in &result.summary.account {
-        let stages: Vec<_> =
-            result.stages.iter().filter(|stage| stage.workflow == account.workflow).collect();
-        let planned: f64 = stages.iter().map(|stage| stage.planned).sum();
-        let missing: f64 = stages.iter().map(|stage| stage.missing).sum();
+    let JobResult { plan, summary, .. } = result;
+    for kind in [LoadKind::Looping, LoadKind::Arrivals] {
+        let (mut planned, mut missing) = (0.0, 0.0);
+        for stage in &summary.stages {
+            let load =
+                if kind == LoadKind::Looping { stage.vus } else { stage.rate }.unwrap_or_default();
+            let seconds = Duration::from_millis(stage.to_ms - stage.from_ms).as_secs_f64();
+            planned += load.planned * seconds;
+            missing += (load.planned - load.actual) * seconds;
+        }
 
+        let workflows = plan.workflows.iter().zip(&result.workflow_starts_ms).zip(&summary.account);
+        let accounts: Vec<_> = workflows
+            .filter(|((workflow, start), _)| workflow.load.kind() == kind && start.is_some())
+            .map(|(_, account)| account)
+            .collect();
+        let all_planned: f64 = accounts.iter().map(|account| account.planned).sum();
+        let all_missing: f64 = accounts.iter().map(|account| account.missing).sum();
+
+        // The times of stages are rounded to milliseconds.
+        let margin = 0.01 + all_planned * 0.002;
         let adds_up =
-            (planned - account.planned).abs() < 0.01 && (missing - account.missing).abs() < 0.01;
-        if !stages.is_empty() && !adds_up {
+            (planned - all_planned).abs() < margin && (missing - all_missing).abs() < margin;
+        if !summary.stages.is_empty() && !adds_up {
+            let stages = &summary.stages;
             return Err(violation!(
                 AccountAddsUp,
-                "{id} has the stages {stages:?}, but {account:?}"
+                "{id} has the stages {stages:?}, but {accounts:?}"
             ));
         }
     }

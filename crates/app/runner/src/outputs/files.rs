@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use hyperscale_outputs::{InvalidDestination, Output, SampleOutput};
 use hyperscale_page::html;
 use hyperscale_plan::SavedFile;
-use hyperscale_report::{Suite, csv, errors_csv, junit, markdown, steps_csv};
+use hyperscale_report::{Suite, csv, errors_csv, junit, markdown, stages_csv, steps_csv};
 use hyperscale_results::JobResult;
 use hyperscale_system::files::{
     check_device, check_directory_writable, check_names, check_not_in_use, create_output,
@@ -86,6 +86,7 @@ impl Out {
             Kind::Json
             | Kind::Csv
             | Kind::Steps
+            | Kind::Stages
             | Kind::Errors
             | Kind::Html
             | Kind::Junit
@@ -104,6 +105,7 @@ impl Out {
             Kind::Json => "summary",
             Kind::Csv => "series",
             Kind::Steps => "steps",
+            Kind::Stages => "stages",
             Kind::Errors => "errors",
             Kind::Junit => "junit",
             Kind::Markdown => "markdown",
@@ -162,6 +164,7 @@ enum Kind {
     Json,
     Csv,
     Steps,
+    Stages,
     Errors,
     Html,
     Junit,
@@ -251,6 +254,7 @@ pub fn write(outs: &[Out], result: &JobResult) -> Result<(), Failure> {
             }
             Kind::Csv => csv(result),
             Kind::Steps => steps_csv(result),
+            Kind::Stages => stages_csv(result),
             Kind::Errors => errors_csv(result),
             Kind::Html => html(result),
             Kind::Junit => junit(result),
@@ -282,6 +286,7 @@ pub(crate) fn write_suite(outs: &[Out], suite: &Suite) -> Result<(), Failure> {
         Kind::Markdown => out.write(&suite.markdown()),
         Kind::Csv
         | Kind::Steps
+        | Kind::Stages
         | Kind::Errors
         | Kind::Html
         | Kind::Stream(_)

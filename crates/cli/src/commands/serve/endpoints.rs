@@ -112,6 +112,7 @@ fn spawn_api(
     let Socket { listener, address } = socket;
     let scheme = if tls.is_some() { "https" } else { "http" };
     announce(&format!("API on {scheme}://{address}/api/v1"));
+    announce(&format!("web UI on {scheme}://{address}/"));
 
     tokio::spawn(async move {
         let outcome = match tls {

@@ -18,7 +18,7 @@ const FOURTH: &str = "ede3cb24";
 /// Data format 3 too, with errors by cause and statistics by worker.
 const FIFTH: &str = "c35b14ca";
 /// Data format 3 too, with checkpoints of format 3.
-const SIXTH: &str = "checkpoints-3";
+pub(super) const SIXTH: &str = "checkpoints-3";
 /// Each release adds its own files to this list, and those of earlier releases never change.
 pub(super) const RELEASES: [&str; 6] = [FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH];
 

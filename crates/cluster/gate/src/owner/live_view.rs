@@ -122,6 +122,7 @@ impl Gate {
         let merged = statistics.merged();
         let latency = merged.latency();
         let outcomes = merged.outcomes();
+        let just_ended = statistics.just_ended();
         let timeline = owned.live_timeline(state, elapsed);
         let attempts = timeline.running_attempts();
         let current = owned.rates.current_rates(now, attempts.iter().copied());
@@ -195,8 +196,12 @@ impl Gate {
             iterations: merged.iterations,
             dropped: merged.dropped,
             latency_us: Latency::of(&latency),
+            current: hyperscale_results::CurrentStats::of(
+                &just_ended.outcomes(),
+                &just_ended.latency(),
+            ),
             recent,
-            steps: Statistics::live_steps(plan, &merged, &current),
+            steps: Statistics::live_steps(plan, &merged, &current, &just_ended),
             metrics: MetricSummary::recorded(plan, &merged, clock.run_time()),
             thresholds: owned.thresholds.clone(),
             gaps,

@@ -9,7 +9,7 @@ use hyperscale_api::RequestErrorKind;
 use hyperscale_metrics::{Histogram, SparseHistogram, Stats};
 use hyperscale_model::{EndStatus, JobId, PartIndex, RELEASE, Time, Verdict, WorkflowIndex};
 use hyperscale_plan::{Capabilities, IdleCause, Load, Plan, Secrets, Split};
-use hyperscale_results::timeline::{Clock, JobProgress, StageView};
+use hyperscale_results::timeline::{Clock, JobProgress, StageInput, StageView};
 use hyperscale_results::{
     AccountView, Charts, DatacenterFigures, DatacenterSkew, GapView, GeneratorSaturation, IdleView,
     JobNames, JobResult, RESULT_FORMAT, SeriesPoint, Summary, SummaryInput, UnjudgedFailures,
@@ -302,7 +302,6 @@ impl OwnedJob {
             format: RESULT_FORMAT.version,
             written_by: Some(RELEASE.to_owned()),
             workflow_starts_ms: run.workflow_starts.iter().map(|start| start.map(millis)).collect(),
-            stages: StageView::all(&self.plan, clock, &metrics.sent, &by_due),
             idle: IdleView::all(&clock.test),
             summary: self.summary(run),
             client: Some(state.key.client.clone()),
@@ -327,6 +326,10 @@ impl OwnedJob {
             // Only a capacity search has trials.
             failing_trial: None,
         };
+
+        let (plan, sent, by_end) = (&self.plan, &metrics.sent, &result.series);
+        result.summary.stages =
+            StageView::all(StageInput { plan, clock, sent, by_end, by_due: &by_due });
 
         // Shared iterations that no worker has started count as dropped. No window has them, but
         // the series must add up to the totals.

@@ -38,7 +38,7 @@ impl Steer {
             format!("scaled {name} to {amount}")
         });
         let all: Vec<String> = pause.map(str::to_owned).into_iter().chain(scaled).collect();
-        format!("{} {}", self.by, all.join(", "))
+        format!("{} {}", hyperscale_results::client_name(self.by.as_str()), all.join(", "))
     }
 
     /// Kind of the event for this change.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use hyperscale_metrics::Point;
+use hyperscale_metrics::{Histogram, Point, Stats};
 
 use super::Statistics;
 
@@ -24,6 +24,25 @@ impl Statistics {
             recent.push(*self.window_summaries.entry(start).or_insert_with(|| summarize(point)));
         }
         recent
+    }
+
+    /// The requests of the last complete second. A slow load may have none in it, so this looks
+    /// further back until it finds some.
+    pub(crate) fn just_ended(&self) -> Stats<Histogram> {
+        const LOOKBACK_SECONDS: u64 = 10;
+
+        let newest = self.complete_until();
+        let since = |seconds| {
+            self.series().recent(newest.saturating_sub(Duration::from_secs(seconds)), newest)
+        };
+        let has_requests =
+            |seconds: &u64| since(*seconds).any(|(_, point)| point.stats.outcomes().ended() > 0);
+
+        let mut stats = Stats::default();
+        for (_, point) in (1..=LOOKBACK_SECONDS).find(has_requests).into_iter().flat_map(since) {
+            stats.merge(&point.stats);
+        }
+        stats
     }
 
     /// Drops the cached summary of a window whose metrics change.

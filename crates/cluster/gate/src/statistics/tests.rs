@@ -125,7 +125,7 @@ fn errors_survive_a_takeover_and_are_downsampled_like_the_series() {
 
     let failing = |seq: u64| {
         let group = ErrorGroup { step: StepIndex(0), part: None, outcome: Outcome::Reset };
-        let cause = ErrorCause { text: "closed".into(), status: None };
+        let cause = ErrorCause::named("closed");
         let mut failed = delta(seq);
         failed.stats.errors.add(ErrorRow::single(group, cause, None, seq - 1, seq * 1_000));
         failed

@@ -176,11 +176,15 @@ proptest! {
     fn stages_and_charts_add_up_to_the_totals(case in cases()) {
         let result = case.run(&[0]);
 
-        let JobResult { summary, stages, charts, .. } = &*result;
+        let JobResult { summary, charts, .. } = &*result;
+        let stages = &summary.stages;
         let cells = || charts.windows.iter().flat_map(|window| &window.cells);
-        prop_assert_eq!(stages.len(), case.stages.len());
-        prop_assert!(is_close(stages.iter().map(|stage| stage.planned).sum(), summary.account[0].planned));
-        prop_assert!(is_close(stages.iter().map(|stage| stage.missing).sum(), summary.account[0].missing));
+        let total = |load: fn(hyperscale_results::StageLoad) -> f64| -> f64 {
+            let seconds = |stage: &hyperscale_results::StageView| (stage.to_ms - stage.from_ms) as f64 / 1e3;
+            stages.iter().map(|stage| load(stage.rate.unwrap()) * seconds(stage)).sum()
+        };
+        prop_assert!(is_close(total(|rate| rate.planned), summary.account[0].planned));
+        prop_assert!(is_close(total(|rate| rate.planned - rate.actual), summary.account[0].missing));
         prop_assert_eq!(stages.iter().map(|stage| stage.requests).sum::<u64>(), summary.totals.requests);
         prop_assert_eq!(cells().map(|cell| cell.requests).sum::<u64>(), summary.totals.requests);
     }
@@ -191,7 +195,7 @@ proptest! {
 
         prop_assert_eq!(&sorted.summary.account, &shuffled.summary.account);
         prop_assert_eq!(&sorted.summary.gaps, &shuffled.summary.gaps);
-        prop_assert_eq!(&sorted.stages, &shuffled.stages);
+        prop_assert_eq!(&sorted.summary.stages, &shuffled.summary.stages);
         prop_assert_eq!(&sorted.charts, &shuffled.charts);
     }
 }

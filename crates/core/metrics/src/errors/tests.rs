@@ -8,7 +8,7 @@ fn group(step: u16) -> ErrorGroup {
 
 fn failure(step: u16, cause: &str, at_ms: u64) -> ErrorRow {
     let example = ErrorExample { at_ms, text: format!("at {at_ms}").into() };
-    let cause = ErrorCause { text: cause.into(), status: None };
+    let cause = ErrorCause::named(cause);
     ErrorRow::single(group(step), cause, Some(example), at_ms / 1_000, at_ms)
 }
 

@@ -130,6 +130,10 @@ impl<'t> Word<'t> {
         let is_label = precedes_delimiter || self.before.ends_with(['<', ':']);
         // Forms write `user[password]` as `user%5Bpassword%5D`.
         let label = self.name.trim_end_matches("%5D").trim_end_matches("%5d");
+        // A parser's message quotes a piece of syntax, as in `unexpected token: '<'`.
+        if label == "token" && self.before.ends_with("nexpected ") {
+            return None;
+        }
         // `is_masked` accepts the names of credentials, except for those that grant no access, such
         // as CSRF tokens.
         if !(is_label && is_masked(label)) {

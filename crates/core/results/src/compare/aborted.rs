@@ -68,6 +68,12 @@ mod tests {
             unit: RampUnit::IterationsPerSecond,
             holds: Some(20.0),
             fails: Some(50.0),
+            ended: None,
+            users: None,
+            requests_per_second: None,
+            reached_ms: None,
+            step: None,
+            search_command: None,
             text: String::new(),
         });
 

@@ -458,6 +458,7 @@ fn searches_compare_by_their_rates() {
         result.summary.capacity = Some(crate::Capacity {
             holds: Some(holds),
             users: None,
+            requests_per_second: None,
             fails,
             ended: Some(if fails.is_some() { SearchEnd::Found } else { SearchEnd::MaxRate }),
             text: format!("Passes at {holds}/s"),

@@ -19,7 +19,11 @@ fn table_of(statuses: impl IntoIterator<Item = u16>) -> ErrorTable {
     let mut table = ErrorTable::default();
     for (second, status) in (0_u64..).zip(statuses) {
         let group = ErrorGroup { step: StepIndex(1), part: None, outcome: Outcome::Http5xx };
-        let cause = ErrorCause { text: format!("HTTP {status}").into(), status: Some(status) };
+        let cause = ErrorCause {
+            text: format!("HTTP {status}").into(),
+            status: Some(status),
+            message: None,
+        };
         table.add(ErrorRow::single(group, cause, None, second, second * 1_000));
     }
     table

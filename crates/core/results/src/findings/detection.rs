@@ -32,6 +32,8 @@ const NORMAL_INTERVALS: usize = 3;
 const ONSET_FACTOR: f64 = 1.2;
 /// A rise that ends is a blip unless it is longer than this, and than a tenth of the run.
 const BLIP_MS: u64 = 10_000;
+/// The edges of a blip have too few slow requests for the median, but enough for the p95.
+const BLIP_MARGIN_MS: u64 = 1_000;
 /// A rise that does not end needs this time to count as lasting.
 const LASTING_MS: u64 = 3_000;
 /// A rise on top of another must follow this many intervals within this factor of one level.
@@ -41,22 +43,44 @@ const PLATEAU_FACTOR: f64 = 1.25;
 pub(super) fn rises_of_steps(series: &[SeriesPoint], outages: &[Outage]) -> Vec<Rise> {
     let mut rises = Vec::new();
     for (subject, samples) in samples_by_step(series) {
-        let mut remaining = Vec::new();
-        let mut follows_outage = false;
-        for sample in samples {
-            let is_affected = outages.iter().any(|outage| outage.affects(&subject, sample.point));
-            if !is_affected {
-                remaining.push(Sample { follows_outage, ..sample });
-            }
-            follows_outage = is_affected;
-        }
+        let remaining = samples_without(&samples, |point| {
+            outages.iter().any(|outage| outage.affects(&subject, point))
+        });
         rises.extend(rises_of_subject(&subject, &remaining));
     }
     rises
 }
 
-pub(super) fn rises_of_all_requests(series: &[SeriesPoint]) -> Vec<Rise> {
-    with_total_samples(series, |samples| rises_of_subject(&Subject::All, samples))
+/// Leaves out the times of the blips among `known`, which would otherwise be found again.
+pub(super) fn rises_of_all_requests(series: &[SeriesPoint], known: &[Rise]) -> Vec<Rise> {
+    with_total_samples(series, |samples| {
+        rises_of_subject(&Subject::All, &samples_without_blips(samples, known))
+    })
+}
+
+fn samples_without<'a>(
+    samples: &[Sample<'a>],
+    is_excluded: impl Fn(&SeriesPoint) -> bool,
+) -> Vec<Sample<'a>> {
+    let mut remaining = Vec::new();
+    let mut follows_gap = false;
+    for sample in samples {
+        let is_gap = is_excluded(sample.point);
+        if !is_gap {
+            remaining.push(Sample { follows_gap: follows_gap || sample.follows_gap, ..*sample });
+        }
+        follows_gap = is_gap;
+    }
+    remaining
+}
+
+fn samples_without_blips<'a>(samples: &[Sample<'a>], rises: &[Rise]) -> Vec<Sample<'a>> {
+    samples_without(samples, |point| {
+        rises.iter().filter(|rise| !rise.is_lasting()).any(|blip| {
+            point.end_ms() + BLIP_MARGIN_MS > blip.onset_ms.start
+                && point.at_ms < blip.end_ms() + BLIP_MARGIN_MS
+        })
+    })
 }
 
 /// The number of requests in a sample from which a statistic is computed.
@@ -76,6 +100,12 @@ fn rises_of_subject(subject: &Subject, samples: &[Sample<'_>]) -> Vec<Rise> {
         if statistic != Statistic::ErrorRate && !has_latencies {
             continue;
         }
+
+        // The intervals of the tail are longer, and would join several blips into one rise.
+        let samples = match statistic {
+            Statistic::Tail => &samples_without_blips(samples, &rises),
+            Statistic::Median | Statistic::ErrorRate => samples,
+        };
 
         let requests: u64 = samples.iter().map(|sample| request_count(sample, statistic)).sum();
         let requests_min = match statistic {
@@ -199,12 +229,15 @@ impl<'a> Curve<'a> {
             return vec![rise];
         }
 
-        // The requests of the first rise end where the next rise begins.
+        // The requests of the first rise end one interval before the next rise, because that
+        // interval can already have its slowest requests.
         let further = self.rises_in(high.clone(), Scope::WithinRise);
         if let Some(next_ms) = further.iter().map(|next| next.onset_ms.start).min() {
             let intervals = &self.intervals[high];
             let own = intervals.partition_point(|interval| interval.time_ms.start < next_ms);
-            rise.high = merge_intervals(&intervals[..own.max(1)]);
+            let own = &intervals[..own.max(2) - 1];
+            rise.high = merge_intervals(own);
+            rise.high_until_ms = own[own.len() - 1].time_ms.end;
         }
         std::iter::once(rise).chain(further).collect()
     }
@@ -279,6 +312,7 @@ impl<'a> Curve<'a> {
             statistic: self.statistic,
             normal: normal_stats,
             high: high_stats,
+            high_until_ms: end_ms,
             normal_times_ms: normal_intervals.map(|interval| interval.time_ms.clone()).collect(),
             onset_ms: start_ms..intervals[high.start].time_ms.end,
             length_ms,
@@ -352,6 +386,7 @@ impl<'a> Curve<'a> {
             statistic: self.statistic,
             normal,
             high,
+            high_until_ms: end_ms,
             normal_times_ms: Vec::new(),
             onset_ms: start_ms..end_ms,
             length_ms: end_ms - start_ms,
@@ -374,8 +409,8 @@ fn interval_ranges(
     let mut start = 0;
     let mut requests = 0;
     for (index, sample) in samples.iter().enumerate() {
-        // An interval that spanned an outage would date a later change before that outage.
-        if sample.follows_outage {
+        // An interval that spanned a gap would date a later change before that gap.
+        if sample.follows_gap {
             start = index;
             requests = 0;
         }

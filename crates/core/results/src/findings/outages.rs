@@ -58,6 +58,12 @@ impl Outage {
             && self.recovered_ms.is_none_or(|recovered| point.at_ms < recovered + MARGIN_MS)
     }
 
+    /// The times at which the affected requests were due.
+    pub(super) fn affected_ms(&self) -> Range<u64> {
+        let end_ms = self.recovered_ms.map_or(u64::MAX, |recovered| recovered + MARGIN_MS / 2);
+        self.time_ms.start.saturating_sub(MARGIN_MS / 2)..end_ms
+    }
+
     /// Whether the start and the recovery of this outage also describe that of another step.
     pub(super) fn includes(&self, other: &Self) -> bool {
         let has_same_end = match (self.recovered_ms, other.recovered_ms) {

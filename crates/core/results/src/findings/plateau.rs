@@ -1,7 +1,4 @@
-//! Estimates how many requests a saturated target serves at once.
-//!
-//! If the load grows, but only latency follows it, requests are queueing. By Little's law, the
-//! number in service is then the throughput times the latency without the queue.
+//! Finds the level at which the throughput of a step stayed while its load and its latency grew.
 
 #![expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
 
@@ -20,51 +17,38 @@ const LATENCY_GROWTH_MIN: f64 = 0.15;
 /// The throughput may vary by this fraction, and by a third of the growth of the load.
 const VARIATION_MAX: f64 = 0.15;
 
-/// The level at which the throughput of a step stayed while its load grew.
-pub(super) struct Plateau {
-    /// Successful requests per second.
-    pub(super) throughput: f64,
-    /// The mean number of requests in service.
-    pub(super) concurrency: f64,
-}
+/// The successful requests per second during a rise of latency, if they clearly stayed level.
+pub(super) fn plateau_during(result: &JobResult, rise: &Rise) -> Option<f64> {
+    let Subject::Step(index, part) = &rise.subject else { return None };
+    let curve = LoadCurve::of_workflow(result, rise.subject.workflow(&result.plan))?;
+    let thirds = rising_thirds(result, &curve, rise)?;
 
-impl Plateau {
-    /// The plateau during a rise of latency, if there clearly was one.
-    pub(super) fn during(result: &JobResult, rise: &Rise) -> Option<Self> {
-        let Subject::Step(index, part) = &rise.subject else { return None };
-        let curve = LoadCurve::of_workflow(result, rise.subject.workflow(&result.plan))?;
-        let thirds = rising_thirds(result, &curve, rise)?;
-
-        let mut rates = Vec::new();
-        let mut latencies = Vec::new();
-        for third in &thirds {
-            let latency = known_success_latency(third.measured_step(*index, part.as_deref())?);
-            if latency.len() < REQUESTS_MIN || third.generator_bottleneck(&result.plan).is_some() {
-                return None;
-            }
-            rates.push(latency.len() as f64 / third.length().as_secs_f64());
-            latencies.push(latency.mean().as_secs_f64());
+    let mut rates = Vec::new();
+    let mut latencies = Vec::new();
+    for third in &thirds {
+        let latency = known_success_latency(third.measured_step(*index, part.as_deref())?);
+        if latency.len() < REQUESTS_MIN || third.generator_bottleneck(&result.plan).is_some() {
+            return None;
         }
-
-        let load_growth = curve.mean_load(&thirds[2], 0) / curve.mean_load(&thirds[0], 0) - 1.0;
-        let latency_growth = latencies[2] / latencies[0] - 1.0;
-        let highest = rates.iter().copied().fold(0.0, f64::max);
-        let lowest = rates.iter().copied().fold(f64::INFINITY, f64::min);
-        let is_level = load_growth >= LOAD_GROWTH_MIN
-            && latency_growth >= LATENCY_GROWTH_MIN
-            && highest / lowest - 1.0 <= VARIATION_MAX.min(load_growth / 3.0);
-
-        // If the throughput was higher before, the work itself has become slower, and the earlier
-        // latency no longer says how long a request is in service.
-        let before_ms = rise.onset_ms.start.saturating_sub(5_000);
-        let before = PeriodStats::in_range(&result.series, before_ms, rise.onset_ms.start);
-        let served = before.measured_step(*index, part.as_deref())?.outcomes[Outcome::Ok] as f64;
-        let has_fallen = served / before.length().as_secs_f64() > highest * (1.0 + VARIATION_MAX);
-
-        let throughput = rates.iter().sum::<f64>() / 3.0;
-        let concurrency = throughput * rise.normal.latency.mean().as_secs_f64();
-        (is_level && !has_fallen).then_some(Self { throughput, concurrency })
+        rates.push(latency.len() as f64 / third.length().as_secs_f64());
+        latencies.push(latency.mean().as_secs_f64());
     }
+
+    let load_growth = curve.mean_load(&thirds[2], 0) / curve.mean_load(&thirds[0], 0) - 1.0;
+    let latency_growth = latencies[2] / latencies[0] - 1.0;
+    let highest = rates.iter().copied().fold(0.0, f64::max);
+    let lowest = rates.iter().copied().fold(f64::INFINITY, f64::min);
+    let is_level = load_growth >= LOAD_GROWTH_MIN
+        && latency_growth >= LATENCY_GROWTH_MIN
+        && highest / lowest - 1.0 <= VARIATION_MAX.min(load_growth / 3.0);
+
+    // If the throughput was higher before, it has not leveled off, but fallen.
+    let before_ms = rise.onset_ms.start.saturating_sub(5_000);
+    let before = PeriodStats::in_range(&result.series, before_ms, rise.onset_ms.start);
+    let served = before.measured_step(*index, part.as_deref())?.outcomes[Outcome::Ok] as f64;
+    let has_fallen = served / before.length().as_secs_f64() > highest * (1.0 + VARIATION_MAX);
+
+    (is_level && !has_fallen).then(|| rates.iter().sum::<f64>() / 3.0)
 }
 
 /// The requests that ended during a rise, up to the peak of the load or the first timeout. The

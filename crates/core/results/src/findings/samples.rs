@@ -15,8 +15,8 @@ use crate::result::SeriesPoint;
 pub(super) struct Sample<'a> {
     pub(super) point: &'a SeriesPoint,
     pub(super) stats: &'a StepStats<SparseHistogram>,
-    /// Whether the samples just before this one were removed, because they belong to an outage.
-    pub(super) follows_outage: bool,
+    /// Whether the samples just before this one were removed, because they belong to another event.
+    pub(super) follows_gap: bool,
 }
 
 impl Sample<'_> {
@@ -48,7 +48,7 @@ pub(super) fn samples_by_step<'a>(
     let mut steps = BTreeMap::<_, Vec<Sample<'_>>>::new();
     for point in series {
         for (index, part, stats) in point.stats.steps_and_parts() {
-            let sample = Sample { point, stats, follows_outage: false };
+            let sample = Sample { point, stats, follows_gap: false };
             steps.entry((index, part)).or_default().push(sample);
         }
     }
@@ -76,7 +76,7 @@ pub(super) fn with_total_samples<T>(
     let samples: Vec<_> = series
         .iter()
         .zip(&totals)
-        .map(|(point, stats)| Sample { point, stats, follows_outage: false })
+        .map(|(point, stats)| Sample { point, stats, follows_gap: false })
         .collect();
     analyze(&samples)
 }

@@ -17,12 +17,16 @@ use crate::result::SeriesPoint;
 use crate::sample;
 
 fn findings(result: &JobResult) -> Vec<String> {
-    crate::findings::findings(result, &result.series)
+    crate::findings::Findings::of(result, &result.series).all
 }
 
 /// A 20-second ramp to 200/s. The first step takes 10 ms; the second takes `extra(second)`
 /// milliseconds more, all of it in the server's `pool`.
 fn run(extra: impl Fn(u64) -> u64) -> JobResult {
+    run_of_iterations(0.0, extra)
+}
+
+pub(crate) fn run_of_iterations(iteration_seconds: f64, extra: impl Fn(u64) -> u64) -> JobResult {
     let mut result = sample::result();
     let (stages, distribution) =
         (vec![Stage { to: 200.0, over: Duration::from_secs(20) }], Distribution::Even);
@@ -32,17 +36,36 @@ fn run(extra: impl Fn(u64) -> u64) -> JobResult {
     result.plan.thresholds =
         vec![Threshold::of(BuiltIn::Latency, p95, less, 0.1, "latency.p95 < 100ms")];
     result.summary.gaps.clear();
-    let series = series_of(20, |second| {
+    let mut series = series_of(20, |second| {
         vec![(0, 50, vec![("pool", 0), ("", 10)]), (1, 50, vec![("pool", extra(second)), ("", 10)])]
     });
+    for (point, second) in series.iter_mut().zip(0..) {
+        finish_iterations(&result, point, 10 * second + 5, iteration_seconds);
+    }
     JobResult { series, ..result }
+}
+
+pub(crate) fn finish_iterations(
+    result: &JobResult,
+    point: &mut SeriesPoint,
+    count: u64,
+    seconds: f64,
+) {
+    let mut recorder = Recorder::new(0, 0);
+    let tags = [("workflow", result.plan.workflows[0].name.as_str())].into_iter().collect();
+    let key = SeriesKey { metric: "iteration_duration".to_owned(), tags, unit: Unit::SECONDS };
+    let series = recorder.series(key, MetricKind::Distribution);
+    for _ in 0..count {
+        recorder.record(series, Duration::ZERO, seconds);
+    }
+    point.stats.merge(&recorder.take());
 }
 
 /// A step, its requests in a second, and their milliseconds by part of `Server-Timing`. The header
 /// lacks the part without a name, and `total` and `app` enclose the others.
 type Second = Vec<(u16, usize, Vec<(&'static str, u64)>)>;
 
-fn series_of(seconds: u64, of: impl Fn(u64) -> Second) -> Vec<SeriesPoint> {
+pub(crate) fn series_of(seconds: u64, of: impl Fn(u64) -> Second) -> Vec<SeriesPoint> {
     let point = |second: u64| {
         let mut recorder = Recorder::new(2, 0);
         for (step, requests, parts) in of(second) {
@@ -210,7 +233,7 @@ fn a_gauge_that_grows_at_the_same_pace_is_not_named() {
     let found = findings(&result);
 
     let named = "`pool_waiting` went from 0 to 5, and `heap_bytes` went from 6.68 MiB to 154 MiB.";
-    assert!(found[0].ends_with(named), "{found:?}");
+    assert!(found.last().unwrap().ends_with(named), "{found:?}");
 }
 
 #[test]
@@ -240,15 +263,19 @@ fn a_rise_is_reported_with_its_step_and_correlated_changes() {
     assert_eq!(
         findings(&result),
         [
-            "Latency rose at +00:12 in `browse/pay`, at a load of 125 iterations/s: p95 of successful requests \
-             went from 10.0 ms to 500 ms; in `Server-Timing`, `pool` went from 0 µs to 490 ms per response.",
-            "These requests took 490 ms longer on average; of that, 100 % was the wait for the response.",
-            "In the target's metrics, `waiting` went from 0 to 30, and `free` went from 8 to 1.",
+            "Latency rose at +00:12 in `browse/pay`, at loads from 125 iterations/s to 195 iterations/s: \
+             p95 of successful requests went from 10.0 ms to 500 ms; \
+             in `Server-Timing`, `pool` went from 0 µs to 490 ms per response.",
+            "Requests of `browse/pay` took 490 ms longer on average; of that, 100 % was the wait for the response.",
+            "At about +00:12, in the target's metrics, `waiting` went from 0 to 30, and `free` went from 8 to 1.",
         ]
     );
     let Ramp { holds, fails, text, .. } = Ramp::of(&result, &result.series).unwrap();
-    assert_eq!((holds, fails), (Some(114.9), Some(125.0)));
-    assert_eq!(text, "Thresholds passed up to 115 iterations/s; above that, latency.p95 failed");
+    assert_eq!((holds, fails), (Some(115.0), Some(125.0)));
+    assert_eq!(
+        text,
+        "Thresholds passed up to 115 iterations/s; above that, latency.p95 failed, first in `browse/pay`"
+    );
     result.add_analysis(&result.series.clone(), &[], &Default::default());
     assert!(!result.summary.findings[0].contains("/s"), "a result has one limit");
 }
@@ -287,7 +314,8 @@ fn a_busy_generator_is_not_taken_for_the_target() {
         "{text}"
     );
     assert!(
-        findings(&result)[1].starts_with("These latencies include delays of the load generator")
+        findings(&result)[1]
+            .starts_with("The latencies of `browse/pay` include delays of the load generator")
     );
 }
 
@@ -321,13 +349,7 @@ fn a_ramp_blames_busy_vus_only_if_the_account_does() {
 
 #[test]
 fn a_ramp_of_long_iterations_held_only_at_the_rate_that_their_last_step_got() {
-    let mut result = run(|second| if second < 12 { 0 } else { 490 });
-    let mut recorder = Recorder::new(0, 0);
-    let tags = [("workflow", result.plan.workflows[0].name.as_str())].into_iter().collect();
-    let key = SeriesKey { metric: "iteration_duration".to_owned(), tags, unit: Unit::SECONDS };
-    let series = recorder.series(key, MetricKind::Distribution);
-    recorder.record(series, Duration::ZERO, 6.0);
-    result.series[9].stats.merge(&recorder.take());
+    let result = run_of_iterations(6.0, |second| if second < 12 { 0 } else { 490 });
 
     assert_eq!(Ramp::of(&result, &result.series).unwrap().holds, Some(55.0));
 }
@@ -336,6 +358,7 @@ fn a_ramp_of_long_iterations_held_only_at_the_rate_that_their_last_step_got() {
 fn a_ramp_of_interrupted_iterations_has_not_failed_from_the_start() {
     let ramps = [0, 490].map(|extra_ms| {
         let mut result = run(|second| if second < 12 { 0 } else { extra_ms });
+        result.series.iter_mut().for_each(|point| point.stats.series.clear());
         let account = Account { planned: 2_000, done: 100, cut: 1_900, ..Account::default() };
         result.summary.account =
             vec![crate::AccountView::new(&result.plan, &result.plan.workflows[0], &account)];
@@ -349,17 +372,29 @@ fn a_ramp_of_interrupted_iterations_has_not_failed_from_the_start() {
         [
             "Iterations took too long for the ramp to confirm any load",
             "Iterations took too long for the ramp to confirm any load; at 125 iterations/s \
-             latency.p95 failed",
+             latency.p95 failed, first in `browse/pay`",
         ]
     );
 }
 
 #[test]
-fn a_slow_step_that_begins_later_is_a_change_of_the_mix() {
+fn a_slow_step_that_begins_later_is_no_rise() {
     let mut result = run(|_| 490);
     result.series[..10].iter_mut().for_each(|point| point.stats.steps.truncate(1));
 
-    assert!(findings(&result).last().unwrap().starts_with("The mix of requests changed"));
+    let found = findings(&result);
+
+    assert!(found.iter().all(|sentence| !sentence.contains("rose")), "{found:?}");
+}
+
+#[test]
+fn two_spikes_of_a_rare_step_are_no_lasting_rise() {
+    let found = findings(&steady(|second| {
+        let ms = if matches!(second, 11 | 12 | 17 | 18 | 22 | 23) { 300 } else { 70 };
+        vec![(0, 20, vec![("", ms)])]
+    }));
+
+    assert!(matches!(&found[..], [only] if only.starts_with("Latency spiked")), "{found:?}");
 }
 
 #[test]

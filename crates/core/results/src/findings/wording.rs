@@ -11,7 +11,7 @@ use hyperscale_metrics::{Histogram, StepStats};
 use hyperscale_model::{Outcome, OutcomeCounts};
 
 use super::outages::{Outage, OutageKind};
-use super::plateau::Plateau;
+use super::plateau::plateau_during;
 use super::rises::{LATENCY_FACTOR, Rise, Subject};
 use super::target_metrics::{MetricChange, changed_metrics};
 use crate::breakdown::{NAMED_FROM, NAMED_MAX, TimingGrowth, mean_request_us, phases_us};
@@ -35,8 +35,6 @@ const PHASES: [&str; 5] = [
 const TOO_MANY_NAMES: usize = 20;
 /// An event this close to the first or the last request counts as being at the start or the end.
 const EDGE_MS: u64 = 2_000;
-/// A lower estimate of the requests in service points to throttling, not to a limit of workers.
-const CONCURRENCY_MIN: f64 = 0.75;
 
 /// Writes the findings of one job.
 pub(super) struct Wording<'a> {
@@ -83,66 +81,77 @@ impl Wording<'_> {
         }
     }
 
-    /// Says where the throughput leveled off during a rise. Steps that queue at the same time
-    /// probably share the target's workers, so they are added up.
-    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it is positive")]
+    /// Says where the throughput leveled off during a rise, for the steps that queued together.
     pub(super) fn plateau(&self, largest: &Rise, rises: &[Rise]) -> Option<String> {
         let mut queueing: Vec<&Rise> = Vec::new();
         let mut throughput = 0.0_f64;
-        let mut concurrency = 0.0_f64;
         for rise in rises.iter().filter(|rise| rise.is_lasting() && !rise.is_of_failures()) {
             if rise.overlaps(largest)
                 && queueing.iter().all(|known| known.subject != rise.subject)
-                && let Some(plateau) = Plateau::during(self.result, rise)
+                && let Some(own) = plateau_during(self.result, rise)
             {
                 queueing.push(rise);
-                throughput += plateau.throughput;
-                concurrency += plateau.concurrency;
+                throughput += own;
             }
         }
 
-        (concurrency >= CONCURRENCY_MIN).then(|| {
-            format!(
-                "The throughput of {} leveled off at {} while the load grew, which suggests that \
-                 the target served about {} at once.",
-                self.names(&queueing),
-                rate(throughput),
-                pluralize(concurrency.round() as u64, "request")
-            )
+        let together = if queueing.len() > 1 { " together" } else { "" };
+        (!queueing.is_empty()).then(|| {
+            let (names, throughput) = (self.names(&queueing), rate(throughput));
+            format!("The throughput of {names}{together} leveled off at {throughput} while the load grew.")
         })
     }
 
-    /// Describes a lasting rise. The first sentence has the step, and the best clue to the cause.
-    /// Only the largest rise of a job gets details about its phases and failures.
-    pub(super) fn lasting_rise(&self, group: &[&Rise], is_largest: bool) -> Vec<String> {
-        let rise = group[0];
+    /// Describes a lasting rise, with the server's own explanation if it has one.
+    pub(super) fn lasting_rise(&self, rise: &Rise) -> String {
         let headline = self.headline(rise);
-        // The overall latency also rises if slow steps merely make up more of the requests. The
-        // target has not changed then, so clues to a cause would mislead.
-        if rise.subject == Subject::All && !rise.is_of_failures() && self.is_caused_by_mix(rise) {
-            let mix = "The mix of requests changed at that time, which explains most of the rise.";
-            return vec![headline + ".", mix.to_owned()];
-        }
-
-        let server_timing = TimingGrowth::clause(&rise.grown_timings());
-        let mut clues = server_timing.into_iter().chain(self.target_metrics_clause(rise));
-        let mut sentences = vec![match clues.next() {
+        match TimingGrowth::clause(&rise.grown_timings()) {
             Some(clue) => format!("{headline}; in {clue}."),
             None => format!("{headline}."),
-        }];
+        }
+    }
+
+    /// Further sentences about a lasting rise. Only the largest rise of a job gets those about its
+    /// phases and failures.
+    pub(super) fn details_of_rise(&self, group: &[&Rise], is_largest: bool) -> Vec<String> {
+        let rise = group[0];
+        let name = self.name(&rise.subject);
+        let at = self.moment(rise.onset_ms.start);
+        let mut sentences = Vec::new();
 
         if group.len() > 1 {
             let metric = if rise.is_of_failures() { "The error rate" } else { "Latency" };
             let others = self.names(&group[1..]);
-            sentences.push(format!("{metric} also rose in {others} at about that time."));
+            sentences.push(format!("{metric} also rose in {others} at about {at}."));
         }
-        sentences.extend(self.generator_sentence(rise));
+
+        // If the generator has added to the latency, the phases would seem to contradict that.
+        let generator = self.generator_sentence(rise);
         if is_largest && !rise.is_of_failures() {
-            sentences.extend(phases_sentence(rise));
-            sentences.extend(failures_sentence(rise));
+            sentences.extend(phases_sentence(rise, &name).filter(|_| generator.is_none()));
+            sentences.extend(self.failures_sentence(rise, &name));
         }
-        sentences.extend(clues.map(|clue| format!("In {clue}.")));
+        sentences.extend(generator);
+        sentences.extend(
+            self.target_metrics_clause(rise).map(|clue| format!("At about {at}, in {clue}.")),
+        );
         sentences
+    }
+
+    /// Mentions the failures during a rise of latency if there were at least five, and the error
+    /// rate reached twice its normal value plus one percentage point.
+    fn failures_sentence(&self, rise: &Rise, name: &str) -> Option<String> {
+        let normal = &rise.normal.outcomes;
+        let high = &rise.high.outcomes;
+        let per_mille =
+            |outcomes: &OutcomeCounts| outcomes.failed() * 1_000 / outcomes.ended().max(1);
+        if high.failed() < 5 || per_mille(high) < 2 * per_mille(normal) + 10 {
+            return None;
+        }
+
+        let at = self.moment(rise.onset_ms.start);
+        let (rate, how) = (error_rate(high), main_failure_clause(&rise.high));
+        Some(format!("While {name} was slow from {at}, {rate} of its requests failed, {how}."))
     }
 
     /// Describes a short rise, which happened `repetitions` more times.
@@ -178,8 +187,10 @@ impl Wording<'_> {
 
         // Fast steps can make the lag significant for the job, although it is not for this step.
         let lag = &period.stats.lag;
-        (lag.is_empty() || is_lag_significant(lag, &rise.high.latency))
-            .then(|| format!("These latencies include delays of the load generator: {reason}."))
+        (lag.is_empty() || is_lag_significant(lag, &rise.high.latency)).then(|| {
+            let name = self.name(&rise.subject);
+            format!("The latencies of {name} include delays of the load generator: {reason}.")
+        })
     }
 
     /// Describes a slow start, and suggests a warm-up that covers it.
@@ -286,8 +297,8 @@ impl Wording<'_> {
         }
     }
 
-    /// The load of the affected workflow at the start of a rise, if that workflow is a ramp and the
-    /// summary does not already name a failing load.
+    /// The loads of the affected workflow during a rise, if that workflow is a ramp and the summary
+    /// does not already name a failing load. The rise's latency covers all of these loads.
     fn ramp_load_clause(&self, rise: &Rise) -> Option<String> {
         if self.result.summary.ramp.as_ref().is_some_and(|ramp| ramp.fails.is_some()) {
             return None;
@@ -295,8 +306,17 @@ impl Wording<'_> {
 
         let curve = LoadCurve::of_workflow(self.result, rise.subject.workflow(&self.result.plan))?;
         let onset = PeriodStats::in_range(self.series, rise.onset_ms.start, rise.onset_ms.end);
-        let load = curve.mean_load(&onset, 0);
-        (load > 0.0).then(|| format!(", at a load of {}", curve.format_load(load)))
+        let first = curve.load_after_jumps(&onset);
+        let points = PeriodStats::between(self.series, rise.onset_ms.start, rise.high_until_ms);
+        let peak = points.iter().map(|point| curve.at(point.middle_ms())).fold(0.0, f64::max);
+
+        let [from, to] = [first, peak].map(|load| curve.format_load(load));
+        let range = if peak > first * 1.1 {
+            format!("loads from {from} to {to}")
+        } else {
+            format!("a load of {from}")
+        };
+        (first > 0.0).then(|| format!(", at {range}"))
     }
 
     fn target_metrics_clause(&self, rise: &Rise) -> Option<String> {
@@ -313,10 +333,14 @@ impl Wording<'_> {
         )
     }
 
-    /// Whether most of the added time comes from a larger share of steps that were always slow, and
-    /// not from steps that got slower.
+    /// Whether the overall latency rose mostly because steps that were always slow made up more of
+    /// the requests. The target has not changed then.
     #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
-    fn is_caused_by_mix(&self, rise: &Rise) -> bool {
+    pub(super) fn is_caused_by_mix(&self, rise: &Rise) -> bool {
+        if rise.subject != Subject::All || rise.is_of_failures() {
+            return false;
+        }
+
         let normal_from = rise.normal_times_ms.first().map_or(0, |time| time.start);
         let before = PeriodStats::in_range(self.series, normal_from, rise.onset_ms.start);
         if before.stats.parts.len() >= TOO_MANY_NAMES {
@@ -409,7 +433,7 @@ const fn failure_name(outcome: Outcome) -> &'static str {
 }
 
 /// Says in which phases of the requests the added time was spent.
-fn phases_sentence(rise: &Rise) -> Option<String> {
+fn phases_sentence(rise: &Rise, name: &str) -> Option<String> {
     let added_us = rise.added_us()?;
     // Phases include failed requests, so they are quoted only if those hardly change the mean.
     if (added_us - rise.size() * 1e6).abs() > added_us / 10.0 {
@@ -430,23 +454,9 @@ fn phases_sentence(rise: &Rise) -> Option<String> {
 
     let is_unexplained = !rise.high.spent.server.is_empty() && rise.grown_timings().is_empty();
     Some(format!(
-        "These requests took {} longer on average; of that, {}.{}",
+        "Requests of {name} took {} longer on average; of that, {}.{}",
         us(added_us),
         clauses.join(", and "),
         if is_unexplained { " No part of `Server-Timing` explains it." } else { "" }
     ))
-}
-
-/// Mentions the failures during a rise of latency if there were at least five, and the error rate
-/// reached twice its normal value plus one percentage point.
-fn failures_sentence(rise: &Rise) -> Option<String> {
-    let normal = &rise.normal.outcomes;
-    let high = &rise.high.outcomes;
-    let per_mille = |outcomes: &OutcomeCounts| outcomes.failed() * 1_000 / outcomes.ended().max(1);
-    if high.failed() < 5 || per_mille(high) < 2 * per_mille(normal) + 10 {
-        return None;
-    }
-
-    let how = main_failure_clause(&rise.high);
-    Some(format!("The error rate went from {} to {}, {how}.", error_rate(normal), error_rate(high)))
 }

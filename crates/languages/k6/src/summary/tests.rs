@@ -83,7 +83,6 @@ fn ended(code: &str) -> (JobResult, Script) {
         plan,
         started: None,
         workflow_starts_ms: Vec::new(),
-        stages: Vec::new(),
         series: vec![point],
         exchanges: Vec::new(),
         events: Vec::new(),

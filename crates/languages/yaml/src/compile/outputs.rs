@@ -8,7 +8,8 @@ use crate::diagnostics::Draft;
 use crate::yaml::{Kind, Node};
 
 /// Each of these result formats has one file. Live metrics may go to several backends of one kind.
-const FILE_KINDS: [&str; 7] = ["json", "csv", "steps", "errors", "html", "junit", "markdown"];
+const FILE_KINDS: [&str; 8] =
+    ["json", "csv", "steps", "stages", "errors", "html", "junit", "markdown"];
 
 impl Compiler<'_> {
     pub(super) fn read_outputs(&mut self, file: Fields<'_>) {

@@ -13,6 +13,7 @@ pub(super) static OUTPUT: Section = Section {
         key("json", Text, "", "Writes the summary as a JSON file"),
         key("csv", Text, "", "Writes the metrics over time as a CSV file"),
         key("steps", Text, "", "Writes the summary's table of steps as a CSV file"),
+        key("stages", Text, "", "Writes the summary's table of stages as a CSV file"),
         key("errors", Text, "", "Writes the summary's table of errors as a CSV file"),
         key("html", Text, "", "Writes the report as an HTML file"),
         key("junit", Text, "", "Writes the thresholds and checks as JUnit test cases"),

@@ -12,7 +12,7 @@ use hyperscale_model::Outcome;
 use hyperscale_plan::StepIndex;
 use hyperscale_plan::credentials::Redactor;
 
-use crate::record::failed_call::FailedCall;
+use crate::record::failed_call::{FailedCall, message_fingerprint, shown_message};
 
 /// When a core knows this many signatures, it forgets them and starts over.
 const SIGNATURES_MAX: usize = 2_048;
@@ -55,6 +55,7 @@ struct SignatureKey {
     group: ErrorGroup,
     disposition: Disposition,
     fingerprint: String,
+    message_fingerprint: Option<String>,
 }
 
 #[derive(Debug)]
@@ -69,9 +70,14 @@ struct KnownSignature {
 }
 
 impl KnownSignature {
-    fn new(call: &FailedCall<'_>, redactor: &Redactor, at_ms: u64) -> Self {
+    fn new(call: &FailedCall<'_>, message: Option<&str>, redactor: &Redactor, at_ms: u64) -> Self {
+        let message = message.map(|message| shown_message(message, redactor).into());
         Self {
-            cause: ErrorCause { text: call.cause(redactor).into(), status: call.causal_status() },
+            cause: ErrorCause {
+                text: call.cause(redactor).into(),
+                status: call.causal_status(),
+                message,
+            },
             example: None,
             first_ms: at_ms,
             next_line_ms: 0,
@@ -119,17 +125,20 @@ impl Examples {
         let line_interval_ms =
             LINE_INTERVAL_MS + LINE_DELAY_PER_SIGNATURE_MS * self.signatures.len() as u64;
 
+        // A test without examples keeps nothing of its responses.
+        let message = if self.exchanges.limit > 0 { call.server_message() } else { None };
         let key = SignatureKey {
             group: call.group.clone(),
             disposition,
             fingerprint: call.fingerprint(),
+            message_fingerprint: message.as_deref().map(message_fingerprint),
         };
         let mut may_be_unique = false;
         let known = self.signatures.entry(key).or_insert_with(|| {
             let causes = self.cause_counts.entry(call.group.clone()).or_default();
             *causes += 1;
             may_be_unique = *causes > EAGER_CAUSES_MAX;
-            KnownSignature::new(call, &redactor, at_ms)
+            KnownSignature::new(call, message.as_deref(), &redactor, at_ms)
         });
 
         let wants_exchange = disposition != Disposition::Retried
@@ -141,6 +150,7 @@ impl Examples {
             exchange.screenshot = screenshot.unwrap_or_default();
             if disposition == Disposition::Final {
                 exchange.cause = known.cause.text.to_string();
+                exchange.message = known.cause.message.as_deref().unwrap_or_default().to_owned();
             }
             known.count_exchange(at_ms);
             self.exchanges.keep(exchange);
@@ -225,6 +235,7 @@ fn full_example(call: &FailedCall<'_>, end: Duration, redactor: &Redactor) -> Ex
         part: call.group.part.as_deref().map(str::to_owned),
         outcome: call.group.outcome,
         cause: String::new(),
+        message: String::new(),
         at: end.saturating_sub(latency),
         latency,
         request: call.masked_request(redactor),

@@ -5,11 +5,13 @@ use std::time::Instant;
 use hyperscale_metrics::{ErrorGroup, Exchange};
 use hyperscale_model::Outcome;
 use hyperscale_plan::credentials::Redactor;
-use hyperscale_protocol::error_text::{causal_status, cause_of, one_line};
+use hyperscale_protocol::error_text::{causal_status, cause_of, one_line, without_values};
 use hyperscale_protocol::{
     KeptResponse, Trace, page_text, readable_body, with_response_version, without_credentials,
 };
 use hyperscale_protocol_http::PreparedCall;
+
+use super::server_message::{BODY_BYTES_MAX, server_message};
 
 /// How much of a body is searched for credentials that the rest of an example may repeat.
 const SEARCHED_BYTES_MAX: usize = 32 << 10;
@@ -78,6 +80,25 @@ impl FailedCall<'_> {
 
         let cause = one_line(&self.cause_from(&masked), CAUSE_BYTES_MAX, CAUSE_TAIL_BYTES);
         if cause.is_empty() { format!("{} (no message)", self.group.outcome) } else { cause }
+    }
+
+    /// The server's explanation in an HTTP response. It is not masked, and so must not be shown.
+    pub(crate) fn server_message(&self) -> Option<String> {
+        let Evidence::Exchange(_, response) = self.evidence else { return None };
+        let has_error_status = self.trace.status.get().is_some_and(|status| status >= 400);
+        if !has_error_status && self.group.outcome != Outcome::CheckFailed {
+            return None;
+        }
+        if response.body.is_empty() || response.body.len() > BODY_BYTES_MAX {
+            return None;
+        }
+
+        let (body, is_whole) = readable_body(response);
+        let is_complete = is_whole && response.size <= response.body.len() as u64;
+        let text = str::from_utf8(&body)
+            .ok()
+            .filter(|text| is_complete && text.len() <= BODY_BYTES_MAX)?;
+        server_message(text, has_error_status)
     }
 
     fn cause_from(&self, text: &str) -> String {
@@ -153,6 +174,17 @@ impl MaskedTexts {
             one_line(&format!("{summary}: {body}"), EXAMPLE_BYTES_MAX, 0)
         }
     }
+}
+
+/// What all messages with the same meaning have in common. It is not masked.
+pub(crate) fn message_fingerprint(message: &str) -> String {
+    without_values(&message[..message.floor_char_boundary(MESSAGE_BYTES_MAX)])
+}
+
+/// A server's message as the errors table shows it.
+pub(crate) fn shown_message(message: &str, redactor: &Redactor) -> String {
+    let masked = redactor.mask_truncated(message.as_bytes(), MESSAGE_BYTES_MAX);
+    one_line(&without_values(&masked), CAUSE_BYTES_MAX, CAUSE_TAIL_BYTES)
 }
 
 /// Masks the credentials in a text, and truncates it to the size of an example.

@@ -21,7 +21,8 @@ const ALIGNED_LABEL_MAX: usize = 24;
 /// With more number columns than this, they are only one space apart.
 const SPACIOUS_NUMBERS_MAX: usize = 6;
 
-/// Writes the first `rows_max` rows of a table. Each row is indented by one space.
+/// Writes the first `rows_max` rows of a table. Each row begins with a space, or with the mark of a
+/// failure.
 pub(super) fn write_table(screen: &mut Screen, table: &Table, rows_max: usize) {
     if table.rows.is_empty() {
         return;
@@ -38,12 +39,14 @@ pub(super) fn write_table(screen: &mut Screen, table: &Table, rows_max: usize) {
     // `sentence` writes a prefix and a text, which it may wrap. `line` never wraps.
     for row in rows {
         let mut labels = layout.labels(row);
+        let mut sign = if row[0].is_failing { "✗" } else { " " };
         if 1 + width(&labels) > room {
-            screen.sentence(" ", &labels);
+            screen.sentence(sign, &labels);
             labels.clear();
+            sign = " ";
         }
         let numbers = layout.numbers(|column| &row[column].text);
-        screen.line(&format!(" {}{numbers}", padded(&labels, room - 1)));
+        screen.line(&format!("{sign}{}{numbers}", padded(&labels, room - 1)));
 
         for (column, cell) in table.columns.iter().zip(row) {
             if column.kind == ColumnKind::Detail && !cell.text.is_empty() {

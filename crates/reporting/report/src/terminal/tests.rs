@@ -11,6 +11,7 @@ fn the_headline_of_a_search_states_its_capacity() {
     summary.capacity = Some(hyperscale_results::Capacity {
         holds: Some(86.0),
         users: None,
+        requests_per_second: None,
         fails: Some(91.0),
         ended: Some(hyperscale_plan::SearchEnd::Found),
         text: "Passes at 86/s".to_owned(),
@@ -32,7 +33,8 @@ fn the_verdict_of_a_long_summary_stays_in_sight() {
     let text = wrapped_summary_text(&result);
 
     assert!(text.starts_with("FAILED: 1 of 2 thresholds failed"), "{text}");
-    assert!(text.ends_with("\nVerdict: FAILED\n"), "{text}");
+    assert_eq!(closing_lines(&result, &text, true), Vec::from_iter(text.lines().next()));
+    assert_eq!(closing_lines(&result, "a short summary", true), [""; 0]);
     assert!(text.lines().all(|line| width(line) <= 80), "{text}");
 }
 

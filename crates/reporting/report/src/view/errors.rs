@@ -50,10 +50,12 @@ pub fn error_table(errors: &[ErrorSummary], load_started_ms: u64) -> Table {
 }
 
 /// The cause, after the outcome that `retry` and the charts use, unless the cause implies that.
-fn error_name(ErrorSummary { outcome, cause, .. }: &ErrorSummary) -> String {
+fn error_name(error: &ErrorSummary) -> String {
+    let ErrorSummary { outcome, cause, .. } = error;
     let is_implied = matches!(outcome.as_str(), "http_4xx" | "http_5xx" | "check_failed")
         || cause.starts_with(outcome);
-    if is_implied { cause.clone() } else { format!("{outcome}: {cause}") }
+    let name = error.cause_with_message();
+    if is_implied { name } else { format!("{outcome}: {name}") }
 }
 
 /// The reasons why iterations failed, apart from the failed requests in `errors`.
@@ -136,10 +138,12 @@ pub(super) fn check_table(checks: &[CheckSummary], errors: &[ErrorSummary]) -> T
     table
 }
 
-/// The number of failed requests whose cause names this check.
+/// The number of failed requests that account for failures of this check.
 fn failures_in(errors: &[ErrorSummary], check: &CheckSummary) -> u64 {
     let cause = format!("check failed: {}", check.name);
-    let own =
-        errors.iter().filter(|error| error.step == check.step && error.cause.ends_with(&cause));
+    // A request with an error status, or without a response, fails its checks as a consequence.
+    let has_failed_check =
+        |error: &&ErrorSummary| error.outcome != "check_failed" || error.cause.ends_with(&cause);
+    let own = errors.iter().filter(|error| error.step == check.step).filter(has_failed_check);
     own.map(|error| error.count).sum()
 }

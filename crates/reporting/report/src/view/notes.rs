@@ -118,15 +118,14 @@ fn warmup_errors_text(summary: &Summary) -> Option<String> {
     }
 
     let most_frequent = summary.errors.iter().max_by_key(|error| {
-        let later = after
-            .errors
-            .iter()
-            .find(|later| later.step == error.step && later.cause == error.cause);
+        let later = after.errors.iter().find(|later| {
+            later.step == error.step && later.cause == error.cause && later.message == error.message
+        });
         error.count.saturating_sub(later.map_or(0, |later| later.count))
     });
     let mut text = format!("{} failed before the warm-up ended", pluralize(failed, "request"));
     if let Some(error) = most_frequent {
-        text += &format!(", most often {}: {}", error.step, error.cause);
+        text += &format!(", most often {}: {}", error.step, error.cause_with_message());
     }
     Some(text)
 }

@@ -2,7 +2,9 @@
 //!
 //! Error rates leave out cancelled requests, whose outcome is unknown.
 
-use hyperscale_results::{DatacenterFigures, Latency, StepSummary, Summary};
+use hyperscale_results::{
+    DatacenterFigures, JobResult, Latency, StepSummary, Summary, is_failed_by_step,
+};
 
 use crate::view::measured::INCLUDES_WARMUP;
 use crate::view::table::ColumnKind::{ExtraNumber, Label, Number};
@@ -10,9 +12,10 @@ use crate::view::table::{Cell, Table};
 
 /// With fewer requests than this, the p99 is just the slowest one.
 const RELIABLE_FROM: u64 = 100;
+const MANY_ERRORS_ONE_IN: u64 = 20;
 
 /// The requests, error rate, and latencies of each step. A narrow view omits each `ExtraNumber`.
-pub(super) fn step_table(steps: &[StepSummary]) -> Table {
+pub(super) fn step_table(result: &JobResult, steps: &[StepSummary]) -> Table {
     let columns = [
         ("Step", Label),
         ("Requests", Number),
@@ -27,10 +30,11 @@ pub(super) fn step_table(steps: &[StepSummary]) -> Table {
     ];
     let mut table = Table::new("Steps", &columns);
 
-    for StepSummary { name, totals, latency_us, .. } in steps {
+    for step in steps {
+        let StepSummary { name, totals, latency_us, .. } = step;
         let Latency { min, mean, p50, p90, p95, p99, max, .. } = *latency_us;
         let mut row = vec![
-            Cell::text(name),
+            Cell::text(name).failing_if(is_failing(result, step)),
             Cell::count(totals.requests),
             Cell::percentage(totals.failed, totals.ended()),
         ];
@@ -46,6 +50,18 @@ pub(super) fn step_table(steps: &[StepSummary]) -> Table {
             format!("Percentiles of fewer than {RELIABLE_FROM} requests are not reliable.");
     }
     table
+}
+
+/// Whether a step has a part in a failed threshold, has ended a ramp, or has many errors anyway.
+fn is_failing(JobResult { plan, summary, .. }: &JobResult, step: &StepSummary) -> bool {
+    let has_failed = |expression: &str| {
+        summary.thresholds.iter().any(|view| view.has_failed() && view.expression == expression)
+    };
+    let mut failed = plan.thresholds.iter().filter(|threshold| has_failed(&threshold.expression));
+
+    step.totals.failed * MANY_ERRORS_ONE_IN > step.totals.ended()
+        || failed.any(|threshold| is_failed_by_step(threshold, step))
+        || summary.ramp.as_ref().is_some_and(|ramp| ramp.step.as_ref() == Some(&step.name))
 }
 
 /// The table has rows only if there were several datacenters, or one was lost.
@@ -140,6 +156,6 @@ fn without_warmup<'a, Row>(
     }
 }
 
-fn percentiles(latency: &Latency) -> [Cell; 3] {
+pub(super) fn percentiles(latency: &Latency) -> [Cell; 3] {
     [latency.p50, latency.p95, latency.p99].map(|time| Cell::latency(latency, time))
 }

@@ -50,26 +50,37 @@ pub(crate) struct Cell {
     pub(crate) text: String,
     /// The number by which the column is sorted.
     value: Option<f64>,
+    /// Set in the first cell of a row that views mark as failing.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_failing: bool,
 }
 
 impl Cell {
     pub(super) fn text(text: &str) -> Self {
-        Self { text: plain(text), value: None }
+        Self { text: plain(text), value: None, is_failing: false }
+    }
+
+    pub(super) const fn number(text: String, value: f64) -> Self {
+        Self { text, value: Some(value), is_failing: false }
+    }
+
+    pub(super) fn failing_if(self, is_failing: bool) -> Self {
+        Self { is_failing, ..self }
     }
 
     pub(super) fn count(number: u64) -> Self {
-        Self { text: count(number), value: Some(number as f64) }
+        Self::number(count(number), number as f64)
     }
 
     pub(super) fn percentage(part: u64, all: u64) -> Self {
         if all == 0 {
             return Self::text(UNKNOWN);
         }
-        Self { text: share(part, all), value: Some(part as f64 / all as f64) }
+        Self::number(share(part, all), part as f64 / all as f64)
     }
 
     pub(super) fn fraction(fraction: f64) -> Self {
-        Self { text: amount(fraction, &Unit::SHARE), value: Some(fraction) }
+        Self::number(amount(fraction, &Unit::SHARE), fraction)
     }
 
     /// One statistic of `latency`, which is meaningless without samples.
@@ -77,14 +88,12 @@ impl Cell {
         if latency.count == 0 {
             return Self::text(UNKNOWN);
         }
-        Self { text: us(micros), value: Some(micros) }
+        Self::number(us(micros), micros)
     }
 
     pub(super) fn moment(millis: Option<u64>, load_started_ms: u64) -> Self {
         match millis {
-            Some(millis) => {
-                Self { text: moment(millis, load_started_ms), value: Some(millis as f64) }
-            }
+            Some(millis) => Self::number(moment(millis, load_started_ms), millis as f64),
             None => Self::text(UNKNOWN),
         }
     }

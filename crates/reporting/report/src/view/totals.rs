@@ -13,6 +13,8 @@ use crate::headline::count_of;
 use crate::view::measured::Measured;
 use crate::view::table::{Cell, UNKNOWN};
 
+pub(super) const PEAK_VUS: &str = "Peak VUs";
+
 /// A statistic with its name.
 #[derive(Debug, Clone, Serialize)]
 pub(crate) struct Item {
@@ -34,7 +36,7 @@ pub(super) fn key_metrics(measured: &Measured<'_>) -> Vec<Item> {
         Item { label: "Throughput", value: throughput },
         Item { label: "Error rate", value: Cell::percentage(totals.failed, totals.ended()).text },
         Item { label: "p95 latency", value: Cell::latency(&latency, latency.p95).text },
-        Item { label: "Peak VUs", value: peak_vus },
+        Item { label: PEAK_VUS, value: peak_vus },
         Item { label: "Duration", value: length(duration_ms) },
     ]
 }
@@ -147,7 +149,14 @@ fn generator_text(summary: &Summary) -> String {
     };
 
     let cpu = generator.busy_share * 100.0;
-    format!("{state}, p99 lag {}, peak CPU {cpu:.0} %", us(summary.lag_us.p99))
+    // Only an arrival rate has a schedule, behind which its iterations can lag.
+    let lag = summary.lag_us;
+    let lag = if lag.count == 0 || lag.p99 <= 0.0 {
+        String::new()
+    } else {
+        format!(", p99 lag {}", us(lag.p99))
+    };
+    format!("{state}{lag}, peak CPU {cpu:.0} %")
 }
 
 /// One line for each custom metric. Those of single steps come last, where a view may cut them.

@@ -6,7 +6,7 @@ use hyperscale_results::{job_time, us};
 use ratatui_core::text::{Line, Span};
 
 use super::layout::{WIDE_COLUMNS, styled_line};
-use super::style::{CHART, SOFT};
+use super::style::{BAD, CHART, SOFT};
 use super::wording::bare_rate;
 use crate::state::ChartSample;
 
@@ -16,6 +16,8 @@ const BLOCKS: [char; 9] = [' ', '▁', '▂', '▃', '▄', '▅', '▆', '▇',
 const AXIS_COLUMNS: usize = 12;
 /// The usual width of a label on the time axis.
 const TIME_COLUMNS: usize = "+00:00".len();
+/// A bar has the color of failures from this error rate on.
+const FAILING_FROM: f64 = 0.05;
 
 const THROUGHPUT_CHART: BarChart = BarChart {
     title: "requests/s",
@@ -91,16 +93,22 @@ impl BarChart {
         let bars = downsample(&values, columns);
         let top = maximum(&bars);
         let nonzero_top = top.max(1e-9);
+        let error_rates: Vec<f64> = samples.iter().map(|sample| sample.error_rate).collect();
+        let error_rates = downsample(&error_rates, columns);
 
         let mut lines = vec![caption(self.title, columns)];
         for row in (0..rows).rev() {
             let label = if row + 1 == rows { (self.format_value)(top) } else { String::new() };
-            let blocks: String =
-                bars.iter().map(|bar| block_in_row(bar / nonzero_top, row, rows)).collect();
-            lines.push(Line::from(vec![
-                Span::styled(format!("{label:>AXIS_COLUMNS$} "), SOFT),
-                Span::styled(format!("{blocks:columns$} "), CHART),
-            ]));
+            let mut line = Line::from(Span::styled(format!("{label:>AXIS_COLUMNS$} "), SOFT));
+            for (bar, error_rate) in bars.iter().zip(&error_rates) {
+                let style = if *error_rate >= FAILING_FROM { BAD } else { CHART };
+                line.push_span(Span::styled(
+                    block_in_row(bar / nonzero_top, row, rows).to_string(),
+                    style,
+                ));
+            }
+            line.push_span(Span::raw(" ".repeat(columns - bars.len() + 1)));
+            lines.push(line);
         }
         lines.push(caption(&time_axis(samples, bars.len()), columns));
         lines

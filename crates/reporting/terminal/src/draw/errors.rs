@@ -82,7 +82,7 @@ fn cells(error: &ErrorSummary) -> Cells {
 
     [
         plain(&error.step),
-        plain(&error.cause),
+        plain(&error.cause_with_message()),
         count(error.count),
         share(error.count, step_requests),
         time(error.first_ms),

@@ -28,6 +28,7 @@ pub(super) fn header(view: &LiveView, state: &State, width: usize) -> Vec<Line<'
     let mut lines = vec![headline(view, state, width)];
     lines.extend(load_lines(view, width));
     lines.push(latency_line(view, width));
+    lines.push(totals_line(view));
     lines.push(in_flight_line(view));
     lines
 }
@@ -123,15 +124,12 @@ fn progress_bar(view: &LiveView, width: usize) -> Option<String> {
     Some(format!("▕{}{}▏", "█".repeat(filled), "░".repeat(inside_borders - filled)))
 }
 
-/// VUs, rates, and the error rate. They continue on further lines in a narrow terminal.
+/// The current VUs, rates, and error rate. They continue on further lines in a narrow terminal.
 fn load_lines(view: &LiveView, width: usize) -> Vec<Line<'static>> {
-    let mut items = vec![Span::raw(format!("VUs {}/{}", view.vus, view.vus_max))];
+    let mut items = vec![Span::styled("now    ", SOFT), Span::raw(format!("VUs {}", view.vus))];
     items.extend(iteration_rates(view).into_iter().map(Span::raw));
-    if view.dropped > 0 {
-        items.push(Span::styled(format!("! dropped {}", count(view.dropped)), WARN));
-    }
     items.push(Span::raw(format!("requests {}", live_rate(view, view.request_rate))));
-    items.push(error_rate_label(view));
+    items.extend(view.current.map(|current| error_rate_label(current.failed, current.requests)));
 
     let gap = if width < WIDE_COLUMNS { 2 } else { 3 };
     let mut lines = side_by_side(items, gap, width);
@@ -165,13 +163,29 @@ pub(super) fn iteration_rates(view: &LiveView) -> Vec<String> {
     }
 }
 
-fn error_rate_label(view: &LiveView) -> Span<'static> {
-    let error_rate = share(view.failed, view.requests);
-    if view.failed > 0 {
+fn error_rate_label(failed: u64, requests: u64) -> Span<'static> {
+    let error_rate = share(failed, requests);
+    if failed > 0 {
         Span::styled(format!("✗ failed {error_rate}"), BAD)
     } else {
         Span::styled(format!("failed {error_rate}"), PLAIN)
     }
+}
+
+/// The statistics since the start of the job.
+fn totals_line(view: &LiveView) -> Line<'static> {
+    let mut spans = vec![
+        Span::styled(" total    ", SOFT),
+        Span::raw(format!("requests {}  ", count(view.requests))),
+        error_rate_label(view.failed, view.requests),
+    ];
+    if view.latency_us.count > 0 {
+        spans.push(Span::raw(format!("  p95 {}", us(view.latency_us.p95))));
+    }
+    if view.dropped > 0 {
+        spans.push(Span::styled(format!("  ! dropped {}", count(view.dropped)), WARN));
+    }
+    Line::from(spans)
 }
 
 /// Returns `None` if no request failed in the windows that fit.
@@ -189,13 +203,14 @@ fn error_rate_sparkline(view: &LiveView, free_columns: usize) -> Option<Span<'st
     Some(Span::styled(format!(" {}", sparkline(&error_rates)), BAD))
 }
 
-/// The percentiles since the start of the job, and a sparkline of the recent p95.
+/// The current percentiles, and a sparkline of the recent p95.
 fn latency_line(view: &LiveView, width: usize) -> Line<'static> {
-    if view.latency_us.count == 0 {
-        return styled_line(" latency   no responses yet", SOFT);
-    }
+    let Some(current) = &view.current else {
+        let text = if view.latency_us.count == 0 { "no responses yet" } else { "no responses" };
+        return styled_line(&format!(" now      {text}"), SOFT);
+    };
 
-    let percentiles = percentiles_text(&view.latency_us, width);
+    let percentiles = percentiles_text(&current.latency_us, width);
     let free_columns = width.saturating_sub(percentiles.chars().count() + 3);
     let windows = tail(&view.recent, free_columns.min(SPARKLINE_COLUMNS_MAX));
     let recent_p95: Vec<f64> = windows.iter().map(|&(_, _, p95)| p95).collect();
@@ -208,7 +223,7 @@ fn latency_line(view: &LiveView, width: usize) -> Line<'static> {
 fn percentiles_text(latency_us: &Latency, width: usize) -> String {
     let Latency { count: samples, p50, p90, p95, p99, p99_9, max, .. } = *latency_us;
 
-    let mut line = format!(" latency   p50 {}   ", us(p50));
+    let mut line = format!(" now      p50 {}   ", us(p50));
     if width >= WIDE_COLUMNS {
         line.push_str(&format!("p90 {}   ", us(p90)));
     }

@@ -25,15 +25,15 @@ const PADDING_MAX: usize = 3;
 /// Renders the headings and as many steps as fit into `room` lines.
 pub(super) fn step_table(view: &LiveView, width: usize, room: usize) -> Vec<Line<'static>> {
     let steps = &view.steps;
-    if steps.is_empty() || room < 2 {
+    if steps.is_empty() || room < 3 {
         return Vec::new();
     }
 
-    // The headings take one line. If some steps are hidden, the note about them takes another.
-    let shown = if steps.len() < room { steps.len() } else { room - 2 };
+    // The headings take two lines. If some steps are hidden, the note about them takes another.
+    let shown = if steps.len() + 2 <= room { steps.len() } else { room - 3 };
 
     let layout = TableLayout::new(steps, width);
-    let mut lines = vec![layout.headings()];
+    let mut lines = vec![layout.scopes(), layout.headings()];
     lines.extend(steps[..shown].iter().map(|step| layout.row(view, step)));
     if shown < steps.len() {
         lines.push(hidden_note(steps.len() - shown, "step"));
@@ -75,6 +75,14 @@ impl TableLayout {
         Self { is_wide, latency_titles, name_width, gap: " ".repeat(1 + padding) }
     }
 
+    /// Says which columns are current, and which cover the whole test.
+    fn scopes(&self) -> Line<'static> {
+        let mut scopes = self.leading_cells("", "now", "total");
+        scopes += &self.number_cell("now", ERROR_RATE_WIDTH);
+        scopes += &self.number_cell("total", LATENCY_WIDTH).repeat(self.latency_titles.len());
+        styled_line(&scopes, SOFT)
+    }
+
     fn headings(&self) -> Line<'static> {
         let mut headings = self.leading_cells("step", "requests/s", "requests");
         headings += &self.number_cell("failed", ERROR_RATE_WIDTH);
@@ -88,11 +96,16 @@ impl TableLayout {
         let name = shortened_name(&plain(&step.name), self.name_width);
         // While a worker does not report, the rate would be too low.
         let rate = if view.no_data { "no data".to_owned() } else { bare_rate(step.rate) };
-        let error_rate = self.number_cell(&share(step.failed, step.requests), ERROR_RATE_WIDTH);
+        let error_rate =
+            step.current.map_or_else(|| "–".to_owned(), |now| share(now.failed, now.requests));
+        let is_failing = step.current.is_some_and(|now| now.failed > 0);
 
         Line::from(vec![
             Span::raw(self.leading_cells(&name, &rate, &count(step.requests))),
-            Span::styled(error_rate, if step.failed > 0 { BAD } else { PLAIN }),
+            Span::styled(
+                self.number_cell(&error_rate, ERROR_RATE_WIDTH),
+                if is_failing { BAD } else { PLAIN },
+            ),
             Span::raw(self.latency_cells(&step.latency_us)),
         ])
     }
@@ -146,7 +159,8 @@ pub(super) fn step_errors(view: &LiveView, width: usize, room: usize) -> Vec<Lin
 fn causes_of(view: &LiveView, step: &LiveStep) -> String {
     let describe = |cause: &str, failed: u64| format!("{} ({})", plain(cause), count(failed));
     let errors = view.errors.iter().filter(|error| error.step == step.name);
-    let mut causes: Vec<String> = errors.map(|error| describe(&error.cause, error.count)).collect();
+    let mut causes: Vec<String> =
+        errors.map(|error| describe(&error.cause_with_message(), error.count)).collect();
     if causes.is_empty() {
         causes.extend(step.failures.iter().map(|(outcome, failed)| describe(outcome, *failed)));
     }

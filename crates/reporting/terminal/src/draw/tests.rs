@@ -36,6 +36,11 @@ fn step(name: &str, requests: u64, failed: u64, scale: f64) -> LiveStep {
         failed,
         rate: requests as f64 / 134.0,
         latency_us: latency(requests, scale),
+        current: Some(hyperscale_results::CurrentStats {
+            requests,
+            failed,
+            latency_us: latency(requests, scale),
+        }),
         failures: if failed > 0 {
             vec![(Outcome::Http5xx.as_str().to_owned(), failed - 1), ("timeout".to_owned(), 1)]
         } else {
@@ -80,6 +85,11 @@ fn view() -> LiveView {
         broken_since_ms: since,
     };
     LiveView {
+        current: Some(hyperscale_results::CurrentStats {
+            requests: 2_231,
+            failed: 2_231,
+            latency_us: latency(2_231, 1.0),
+        }),
         warmup_ms: None,
         waiting_for: None,
         no_data: false,

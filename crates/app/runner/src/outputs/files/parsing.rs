@@ -182,6 +182,7 @@ fn kind_named(name: &str) -> Option<Kind> {
         "json" => Kind::Json,
         "csv" => Kind::Csv,
         "steps" => Kind::Steps,
+        "stages" => Kind::Stages,
         "errors" => Kind::Errors,
         "html" => Kind::Html,
         "junit" => Kind::Junit,

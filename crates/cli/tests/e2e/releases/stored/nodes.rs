@@ -9,7 +9,9 @@ use hyperscale_testkit::{
 use redb::ReadableTable as _;
 use serde_json::{Value, json};
 
-use crate::releases::golden::{FIRST, RELEASES, SECOND, THIRD, assert_summary_kept, file, unpack};
+use crate::releases::golden::{
+    FIRST, RELEASES, SECOND, SIXTH, THIRD, assert_summary_kept, file, unpack,
+};
 
 /// A node with the release's configuration, certificates, and data. It has no worker, so a job that
 /// was running sends nothing to the port that its target had.
@@ -33,6 +35,8 @@ fn assert_result_kept(release: &str, old: &Value, new: &Value) {
     for (name, value) in old.as_object().unwrap() {
         match name.as_str() {
             "summary" => {}
+            // No release had this field. Its content belongs to the summary.
+            "stages" if release == SIXTH => {}
             "series" if release == FIRST => assert_series_converted(value, &new["series"]),
             "plan" if release == FIRST => {
                 for name in ["name", "steps", "run", "source"] {

@@ -65,7 +65,7 @@ fn findings_with_late_responses(mut result: JobResult) -> Vec<String> {
             point.stats.merge(&due.stats);
         }
     }
-    crate::findings::findings(&result, &by_due)
+    crate::findings::Findings::of(&result, &by_due).all
 }
 
 #[test]
@@ -136,7 +136,7 @@ fn a_sudden_slowdown_is_no_outage() {
 }
 
 #[test]
-fn a_worker_limit_is_estimated_only_if_the_throughput_levels_off() {
+fn a_plateau_is_reported_only_if_the_throughput_levels_off() {
     for limit in [80, 1_000] {
         let mut result = run(|_| 0);
         result.series = series_of(20, |second| {
@@ -146,8 +146,7 @@ fn a_worker_limit_is_estimated_only_if_the_throughput_levels_off() {
 
         let text = findings(&result).join(" ");
 
-        assert_eq!(text.contains("leveled off"), limit == 80, "{text}");
-        assert_eq!(text.contains("about 4 requests at once"), limit == 80, "{text}");
+        assert_eq!(text.contains("leveled off at 80.0/s"), limit == 80, "{text}");
     }
 }
 

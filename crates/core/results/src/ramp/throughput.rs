@@ -1,0 +1,156 @@
+//! The throughput that a target has really sustained during a ramp.
+//!
+//! Thresholds keep passing for a while after a ramp has crossed the target's capacity, because a
+//! queue takes time to fill. Completed work has no such delay: it can never exceed the capacity.
+
+#![expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
+
+use std::time::Duration;
+
+use hyperscale_metrics::{
+    Aggregate, DatacenterMetrics, Filter, FlowMetric, Histogram, StepStats, read_metric,
+};
+use hyperscale_model::{Outcome, OutcomeCounts, WorkflowIndex};
+use hyperscale_plan::Plan;
+
+use crate::period::PeriodStats;
+
+/// A busy target completes work at random times, so the best of many stretches is partly luck. Each
+/// stretch loses this many standard deviations, which favors the long ones.
+const LUCK_DEVIATIONS: f64 = 2.0;
+
+/// The work that was completed in a slice of time.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Completed {
+    amount: f64,
+    seconds: f64,
+}
+
+impl Completed {
+    /// The iterations of a workflow that have ended without a failed request. Failures up to
+    /// `usual_error_rate` happen at any load, and so do not count.
+    pub(super) fn iterations(
+        plan: &Plan,
+        workflow: WorkflowIndex,
+        slice: &PeriodStats<'_>,
+        usual_error_rate: f64,
+    ) -> Self {
+        let outcomes = outcomes_of(plan, workflow, slice);
+        let ended = outcomes.ended();
+        let failed = (outcomes.failed() as f64 - usual_error_rate * ended as f64).max(0.0);
+
+        let finished = match iteration_statistic(plan, workflow, slice, Aggregate::Count) {
+            _ if has_no_iteration_metric(plan) => ended as f64,
+            Some(count) => count,
+            None => ended.min(slice.stats.iterations) as f64,
+        };
+        Self { amount: (finished - failed).max(0.0), seconds: slice.length().as_secs_f64() }
+    }
+
+    /// The successful requests of all steps.
+    pub(super) fn requests(slice: &PeriodStats<'_>) -> Self {
+        let amount = slice.stats.outcomes()[Outcome::Ok] as f64;
+        Self { amount, seconds: slice.length().as_secs_f64() }
+    }
+
+    fn rate(self) -> f64 {
+        self.amount / self.seconds.max(1e-3)
+    }
+
+    /// The mean rate of consecutive slices.
+    pub(super) fn mean_rate(slices: &[Self]) -> f64 {
+        let amount = slices.iter().map(|slice| slice.amount).sum();
+        Self { amount, seconds: slices.iter().map(|slice| slice.seconds).sum() }.rate()
+    }
+
+    /// The highest rate of any stretch of slices. Without a queue, the target has completed work as
+    /// fast as it arrived, so luck has played no part.
+    pub(super) fn best_rate(slices: &[Self], has_queue: bool) -> f64 {
+        let deviations = if has_queue { LUCK_DEVIATIONS } else { 0.0 };
+        let all = Self::mean_rate(slices);
+
+        let mut best = all;
+        for first in 0..slices.len() {
+            for end in first + 1..=slices.len() {
+                let stretch = &slices[first..end];
+                let luck =
+                    deviations * Self::noise(slices, first, end) / (stretch.len() as f64).sqrt();
+                best = best.max(Self::mean_rate(stretch) - luck);
+            }
+        }
+        best
+    }
+
+    /// The standard deviation of the rate of one slice, around a stretch. Half the squared difference
+    /// of two neighbors estimates the variance without any trend.
+    fn noise(slices: &[Self], first: usize, end: usize) -> f64 {
+        const NEIGHBORS: usize = 4;
+
+        let around = &slices[first.saturating_sub(NEIGHBORS)..slices.len().min(end + NEIGHBORS)];
+        let squares = around.windows(2).map(|pair| (pair[1].rate() - pair[0].rate()).powi(2));
+        (squares.sum::<f64>() / (2 * around.len().max(2) - 2) as f64).sqrt()
+    }
+}
+
+/// The mean duration of the iterations of a workflow that have ended in a period.
+pub(super) fn iteration_seconds(
+    plan: &Plan,
+    workflow: WorkflowIndex,
+    period: &PeriodStats<'_>,
+) -> Option<f64> {
+    if !has_no_iteration_metric(plan) {
+        return iteration_statistic(plan, workflow, period, Aggregate::Mean);
+    }
+    let latency = &steps_of(plan, workflow, period).next()?.latency;
+    (!latency.is_empty()).then(|| latency.mean().as_secs_f64())
+}
+
+/// Iterations that consist of one request have no metric of their own.
+fn has_no_iteration_metric(plan: &Plan) -> bool {
+    plan.has_only_single_requests() && !plan.policies().records_own_metrics
+}
+
+fn iteration_statistic(
+    plan: &Plan,
+    workflow: WorkflowIndex,
+    period: &PeriodStats<'_>,
+    aggregate: Aggregate,
+) -> Option<f64> {
+    let name = plan.workflow(workflow).map(|workflow| workflow.name.clone());
+    let filter = Filter { workflow: Vec::from_iter(name), ..Filter::default() };
+    let scopes = [DatacenterMetrics { datacenter: "", stats: &period.stats, vus: 0 }];
+    read_metric(FlowMetric::IterationDuration.name(), &filter, plan.names(), &scopes)?
+        .aggregate(aggregate, Duration::ZERO)
+}
+
+/// The fraction of a workflow's requests that have failed in some periods.
+pub(super) fn error_rate<'a>(
+    plan: &Plan,
+    workflow: WorkflowIndex,
+    periods: impl Iterator<Item = &'a PeriodStats<'a>>,
+) -> f64 {
+    let mut outcomes = OutcomeCounts::default();
+    for period in periods {
+        outcomes += &outcomes_of(plan, workflow, period);
+    }
+    outcomes.failed() as f64 / outcomes.ended().max(1) as f64
+}
+
+fn outcomes_of(plan: &Plan, workflow: WorkflowIndex, period: &PeriodStats<'_>) -> OutcomeCounts {
+    let mut outcomes = OutcomeCounts::default();
+    steps_of(plan, workflow, period).for_each(|stats| outcomes += &stats.outcomes);
+    outcomes
+}
+
+fn steps_of<'a>(
+    plan: &Plan,
+    workflow: WorkflowIndex,
+    period: &'a PeriodStats<'_>,
+) -> impl Iterator<Item = &'a StepStats<Histogram>> {
+    let steps = period.stats.steps.iter();
+    steps
+        .filter(move |(step, _)| {
+            plan.steps.get(step.get()).is_some_and(|step| step.workflow == workflow)
+        })
+        .map(|(_, stats)| stats)
+}

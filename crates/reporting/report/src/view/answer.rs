@@ -1,0 +1,105 @@
+//! What a run has shown about its target: the limit, and the findings.
+
+use hyperscale_results::{
+    Capacity, KEY_FINDINGS_MAX, Ramp, RampEnd, RampUnit, Summary, count, plain, rate,
+};
+use serde::Serialize;
+
+/// The result of a ramp or of a capacity search.
+#[derive(Debug, Clone, Serialize)]
+pub(crate) struct Limit {
+    /// Such as `Limit: 23 users, 40.0 requests/s`.
+    pub(crate) title: String,
+    /// Sentences about what failed above that load.
+    pub(crate) details: Vec<String>,
+    /// Whether the target has failed at a higher load.
+    pub(crate) is_reached: bool,
+}
+
+impl Limit {
+    pub(crate) fn of(summary: &Summary, headline: &str) -> Option<Self> {
+        let search = summary.capacity.as_ref().filter(|capacity| capacity.ended.is_some());
+        match (search, &summary.ramp) {
+            (Some(search), _) => Self::of_search(search, headline),
+            (None, Some(ramp)) => Some(Self::of_ramp(ramp)),
+            (None, None) => None,
+        }
+    }
+
+    fn of_search(search: &Capacity, headline: &str) -> Option<Self> {
+        let is_reached = search.fails.is_some();
+        let load = load_text(search.users, search.requests_per_second, search.holds?);
+
+        let result = Some(&search.text).filter(|text| !headline.contains(*text));
+        let details = result.into_iter().chain(search.broke.first()).map(|text| plain(text));
+        Some(Self { title: title(is_reached, &load), details: details.collect(), is_reached })
+    }
+
+    fn of_ramp(ramp: &Ramp) -> Self {
+        let is_reached = ramp.ended.map_or(ramp.fails.is_some(), |end| end == RampEnd::Limit);
+        let users = ramp.users.or(ramp.holds.filter(|_| ramp.unit == RampUnit::Vus));
+        let title = match ramp.holds {
+            Some(holds) => title(is_reached, &load_text(users, ramp.requests_per_second, holds)),
+            None => "Limit: unknown".to_owned(),
+        };
+
+        let advice = ramp.search_command.iter().map(|command| {
+            format!("The ramp was too steep for a precise limit. To measure it, run `{command}`")
+        });
+        let details =
+            [format!("{}.", ramp.text)].into_iter().chain(advice).map(|text| plain(&text));
+        Self { title, details: details.collect(), is_reached }
+    }
+}
+
+fn title(is_reached: bool, load: &str) -> String {
+    if is_reached { format!("Limit: {load}") } else { format!("No limit found up to {load}") }
+}
+
+/// Results of earlier releases have only `holds`.
+#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it is positive")]
+fn load_text(users: Option<f64>, requests_per_second: Option<f64>, holds: f64) -> String {
+    let users = users.map(|users| match users.floor() as u64 {
+        0 => "less than 1 concurrent user".to_owned(),
+        1 => "1 concurrent user".to_owned(),
+        whole => format!("{} concurrent users", count(whole)),
+    });
+    let requests = requests_per_second.map(|requests| rate(requests).replace("/s", " requests/s"));
+
+    let known: Vec<String> = users.into_iter().chain(requests).collect();
+    if known.is_empty() { rate(holds).replace("/s", " iterations/s") } else { known.join(", ") }
+}
+
+/// The findings for the first screen, and all others. Neither repeats the limit.
+pub(super) fn findings(
+    summary: &Summary,
+    headline: &str,
+    limit: Option<&Limit>,
+) -> (Vec<String>, Vec<String>) {
+    let mut all = Vec::new();
+    let mut of_users = None;
+    if let Some(capacity) = &summary.capacity {
+        all.extend(Some(&capacity.text).filter(|text| !headline.contains(*text)));
+        all.extend(&capacity.broke);
+        of_users = capacity.users_text();
+    }
+    all.extend(&summary.findings);
+
+    let mut key = Vec::new();
+    let mut others: Vec<String> = Vec::new();
+    for finding in all {
+        let text = plain(finding);
+        let is_shown = limit
+            .iter()
+            .flat_map(|limit| &limit.details)
+            .chain(&key)
+            .chain(&others)
+            .any(|shown| *shown == text);
+        let is_key = summary.key_findings.is_empty() || summary.key_findings.contains(finding);
+        if !is_shown {
+            if is_key && key.len() < KEY_FINDINGS_MAX { key.push(text) } else { others.push(text) }
+        }
+    }
+    others.extend(of_users);
+    (key, others)
+}
