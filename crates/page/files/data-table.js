@@ -2,8 +2,9 @@
 
 import { $, h, show } from "./dom.js";
 import { count } from "./format.js";
+import { unseen } from "./parts.js";
 
-/** @typedef {{ text: string, value: number | null }} Cell */
+/** @typedef {{ text: string, value: number | null, is_failing?: boolean }} Cell */
 /** @typedef {{ title: string, kind: "label" | "number" | "extra_number" | "detail" }} Column */
 /** @typedef {{ caption: string, columns: Column[], rows: Cell[][] }} Table */
 /** @typedef {{ column: number, isDescending: boolean }} SortOrder */
@@ -118,15 +119,16 @@ export class DataTable {
   #row(key, cells) {
     const { columns } = this.#table;
     const { content, isSelected, expansion } = this.options;
+    const isFailing = Boolean(cells[0].is_failing);
 
     const elements = columns.map((column, index) => {
       const inside = content?.(cells, index) || cells[index].text;
-      if (index === 0) return h("th.label", { scope: "row" }, inside);
+      if (index === 0) return h("th.label", { scope: "row" }, inside, isFailing && unseen(" (failing)"));
       return h("td", { class: isNumeric(column) ? "n" : column.kind, "data-title": column.title }, inside);
     });
     const expanded = expansion?.(cells);
     return [
-      h("tr", { key, "aria-current": isSelected?.(cells) && "true" }, elements),
+      h("tr", { key, class: isFailing && "failing", "aria-current": isSelected?.(cells) && "true" }, elements),
       expanded && h("tr.expansion", { key: key + " expansion" }, h("td", { colspan: columns.length }, expanded)),
     ];
   }

@@ -1,8 +1,8 @@
 // Describes a running job in the form of the final report, so that the page has one layout for both.
 
-import { count, duration, many, moment, rate, share, span } from "./format.js";
+import { count, duration, many, moment, rate, share } from "./format.js";
 import { distance, isBroken, isSentence, isSilent, shown } from "./model.js";
-import { datacenterTable, stepTable } from "./range-tables.js";
+import { datacenterTable, liveStepTable } from "./range-tables.js";
 import { ALL } from "./windows.js";
 
 /** @import { Table } from "./data-table.js" */
@@ -29,6 +29,9 @@ import { ALL } from "./windows.js";
 /** @type {Table} */
 const EMPTY_TABLE = { caption: "", columns: [], rows: [] };
 
+/** Current values are those of the last window. If no request ended in it, they reach back up to this many windows. */
+const CURRENT_WINDOWS_MAX = 5;
+
 /** @param {LiveRun} run @returns {Report} */
 export function liveReport(run) {
   const { view, windows } = run;
@@ -36,6 +39,8 @@ export function liveReport(run) {
   const isWarmingUp = windows.end <= Math.ceil(warmupEnd);
   const selection = { from: isWarmingUp ? 0 : warmupEnd, to: windows.end, step: ALL, datacenter: ALL };
   const metrics = windows.merge(selection.from, selection.to);
+  const now = currentRange(run);
+  const current = windows.merge(now.from, now.to);
 
   const warmupScope = isWarmingUp
     ? "The test is warming up. The final statistics will exclude these requests."
@@ -44,16 +49,16 @@ export function liveReport(run) {
     tested: [],
     scope: view.warmup ? warmupScope : null,
     key_metrics: [
-      { label: "Requests", value: count(metrics.sent) },
-      { label: "Throughput", value: rate(metrics.throughput) },
-      { label: "Error rate", value: share(metrics.failures / metrics.ended) },
-      { label: "p95 latency", value: duration(metrics.percentile(0.95)) },
-      { label: "Peak VUs", value: count(run.peakVus) },
-      { label: "Duration", value: span(windows.end) },
+      { label: "Throughput now", value: rate(current.throughput) },
+      { label: "Error rate now", value: share(current.failures / current.ended) },
+      { label: "p95 latency now", value: duration(current.percentile(0.95)) },
+      { label: "Total requests", value: count(metrics.sent) },
+      { label: "Total error rate", value: share(metrics.failures / metrics.ended) },
+      { label: "Total p95 latency", value: duration(metrics.percentile(0.95)) },
     ],
     totals: liveTotals(run),
     thresholds: view.thresholds.map(liveThreshold),
-    steps: stepTable(run, selection),
+    steps: liveStepTable(run, selection, now),
     errors: view.errors ?? EMPTY_TABLE,
     iteration_errors: EMPTY_TABLE,
     checks: EMPTY_TABLE,
@@ -67,8 +72,16 @@ export function liveReport(run) {
 }
 
 /** @param {LiveRun} run */
-function liveTotals({ view: { iterations, dropped, inFlight, lag }, total }) {
+function currentRange({ windows }) {
+  const to = windows.end;
+  const starts = windows.list.slice(-CURRENT_WINDOWS_MAX).map(({ at }) => at);
+  return { from: starts.findLast(at => windows.merge(at, to).ended > 0) ?? starts[0] ?? 0, to };
+}
+
+/** @param {LiveRun} run */
+function liveTotals({ view: { iterations, dropped, inFlight, lag }, total, peakVus }) {
   const totals = [
+    { label: "Peak VUs", value: count(peakVus) },
     { label: "Iterations", value: `${count(iterations)} completed, ${count(dropped)} dropped` },
     { label: "Generator", value: `lag p99 ${duration(lag)}, peak CPU ${share(total.busy)}` },
   ];

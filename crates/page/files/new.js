@@ -1,7 +1,7 @@
 // A new run: a text field over colored text. The gate checks what is written and says what it would need.
 
 import { $, h, show } from "./dom.js";
-import { about, count, many, moment, span } from "./format.js";
+import { about, count, duration, many, moment, span } from "./format.js";
 import { failed, query } from "./frame.js";
 import { isCounted, loadAt, peakRate, saidLoad, shownLoad, unitOf } from "./model.js";
 import { coded, line, rowHead, table } from "./parts.js";
@@ -263,7 +263,7 @@ function targetsOf({ targets, hasOtherTargets }) {
 }
 
 function drawAnswer(found, isCode, mend) {
-  const { problems, plan, requests, isExact, datacenters } = found,
+  const { problems, plan, requests, isExact, assumedLatency, datacenters } = found,
     errors = problems.filter(problem => problem.isError),
     warnings = problems.length - errors.length,
     isShort = ({ cores, free }) => cores > free;
@@ -279,10 +279,13 @@ function drawAnswer(found, isCode, mend) {
     const hasLine = plan.workflows.some(({ load }) => load.length),
       peak = hasLine ? saidLoad(plan, peakRate(plan)) : many(plan.users, "VU");
     show("verdict", "✓ Ready: " + (isCode ? `a script with up to ${peak}${length.replace(" in ", " for ")}` : total));
-    show("because", `${flows}, at most ${peak}, from ${places}.`);
+    const assumption = isExact || isCode ? "" : ` The estimate assumes that each request takes ${duration(assumedLatency)}.`;
+    show("because", `${flows}, at most ${peak}, from ${places}.${assumption}`);
     show("target", "Target: ", targetsOf(found));
-    show("load-say", unitOf(plan));
-    drawLoad(plan);
+    const hasChart = hasLine && plan.seconds > 0;
+    show("load-say", hasChart ? unitOf(plan) : "depends on the speed of the target");
+    if (hasChart) drawLoad(plan);
+    else show("load");
   } else {
     show("verdict", h("span.bad", "✗ "), many(errors.length, "error"), errors.length > 1 && place && ", the first", place, ": ", coded(first.text));
     show("because", coded(first.notes.join(". ")));

@@ -58,6 +58,9 @@ export const DETAILED_STEP_COLUMNS = [
   { title: "p95 over time", kind: "detail", cell: () => ({ text: "", value: null }) },
 ];
 
+/** A step is marked if more than this fraction of its requests fail, as in the final report. */
+const MANY_ERRORS = 0.05;
+
 /** @param {MeasuredColumn[]} columns @param {MeasuredRow[]} rows @returns {Table} */
 function measuredTable(columns, rows) {
   return { caption: "", columns, rows: rows.map(row => columns.map(column => column.cell(row))) };
@@ -71,6 +74,30 @@ export function stepTable({ plan, windows }, { from, to, datacenter }, columns =
 
   if (rows.some(({ metrics }) => metrics.isFew)) table.caption = "The percentiles of steps with fewer than 100 requests are unreliable.";
   return table;
+}
+
+/**
+ * The steps of a running job. Their current values stand before their totals.
+ * @param {MeasuredRun} run
+ * @param {Selection} total
+ * @param {{ from: number, to: number }} now
+ */
+export function liveStepTable(run, total, now) {
+  const current = (/** @type {number} */ step) => run.windows.merge(now.from, now.to, step, total.datacenter);
+  const errorRate = (/** @type {Figures} */ metrics) => metrics.failures / metrics.ended;
+  /** @type {MeasuredColumn} */
+  const step = {
+    ...nameColumn("Step"),
+    cell: ({ name, index, metrics }) => ({ text: name, value: null, is_failing: [current(index), metrics].map(errorRate).some(part => part > MANY_ERRORS) }),
+  };
+
+  return stepTable(run, total, [
+    step,
+    numberColumn("Rate now", rate, (_, index) => current(index).throughput),
+    numberColumn("Errors now", share, (_, index) => errorRate(current(index))),
+    numberColumn("p95 now", duration, (_, index) => current(index).percentile(0.95)),
+    ...STEP_COLUMNS.filter(({ title }) => ["Requests", "Errors", "Mean", "p50", "p95", "p99"].includes(title)),
+  ]);
 }
 
 /** @param {MeasuredRun} run @param {Selection} selection */

@@ -33,7 +33,7 @@ export function drawCapacity({ plan, view: { capacity, thresholds } }, source) {
   show("trial-links",
     href && h("li", h("a.data", { href }, `Open the failed trial at ${rate(capacity.fails)}`)),
     source.search && h("li", h("a.data", { href: source.search }, "Back to the capacity search")));
-  show("capacity-say", "The latency of each trial by its rate, in iterations per second.");
+  show("capacity-say", "The latency of each trial by its rate, in iterations per second. A ✗ marks a trial that failed.");
   show("trials-say", `All ${trials.length} trials`);
   show("trials", table([
     ["rate", "", (/** @type {Trial} */ trial) => rowHead(rate(trial.rate))],
@@ -46,7 +46,12 @@ export function drawCapacity({ plan, view: { capacity, thresholds } }, source) {
   ], trials));
   const counted = trials.filter(({ kind, outcome, p50_us: p50 }) => kind !== "recovery" && ["holds", "fails"].includes(outcome) && p50 > 0),
     goal = thresholds.find(({ figure, step }) => figure.startsWith("latency.") && step == null);
-  if (counted.length) (capacityChart ??= curveOf(capacity, counted, goal)).redraw();
+
+  // The curve is the answer of a search that has ended. The page of another trial shows that trial over time.
+  if (!capacity.ended || !counted.length) return;
+  $("capacity-figure")?.removeAttribute("hidden");
+  $("overview-chart")?.setAttribute("hidden", "");
+  (capacityChart ??= curveOf(capacity, counted, goal)).redraw();
 }
 
 /** @param {Capacity} capacity @param {Trial[]} trials @param {Goal | undefined} goal */
@@ -74,5 +79,5 @@ function curveOf({ holds }, trials, goal) {
     for (const { rate: x, p95_us: p95, outcome } of trials)
       c.text(outcome === "holds" ? "●" : "✗", c.x(x), c.y(p95 / 1000), { tone: outcome === "holds" ? "data" : "bad", align: "center" });
   };
-  return new Chart($("capacity"), { height: 220, foot: 22, gutter: GUTTER, isLog: true, span: () => [0, peak], range: () => range, draw });
+  return new Chart($("capacity"), { height: 124, foot: 22, gutter: GUTTER, isLog: true, span: () => [0, peak], range: () => range, draw });
 }

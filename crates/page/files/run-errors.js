@@ -7,8 +7,8 @@ import { count, moment } from "./format.js";
 /** @import { Cell } from "./data-table.js" */
 /** @import { ReportedRun } from "./run-summary.js" */
 /**
- * @typedef {{ step: string, outcome: string, cause?: string, at: number, error: string, request?: string, answer?: string,
- *   screenshot?: string }} Example
+ * @typedef {{ step: string, outcome: string, cause?: string, message?: string, at: number, error: string, request?: string,
+ *   answer?: string, screenshot?: string }} Example
  */
 
 /**
@@ -17,8 +17,11 @@ import { count, moment } from "./format.js";
  * @param {Example} example
  * @param {Cell[]} row
  */
-export function isExampleOf(example, [step, cause]) {
-  return example.step === step.text && example.cause === cause.text;
+export function isExampleOf(example, [step, error]) {
+  const { outcome, cause, message } = example;
+  const name = message ? `${cause}: ${message}` : cause;
+  // A row begins with the outcome, unless its cause implies that.
+  return example.step === step.text && Boolean(cause) && [name, `${outcome}: ${name}`].includes(error.text);
 }
 
 /** @param {Example} example */

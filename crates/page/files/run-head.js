@@ -51,6 +51,7 @@ export function drawScope(run) {
     : `Drag on ${isTouch ? "the bar" : "a chart"} to zoom in`);
   choice(run, "step", plan.steps);
   choice(run, "datacenter", plan.datacenters);
+  $("datacenter").hidden = plan.datacenters.length < 2;
 }
 
 function choice(run, what, list) {

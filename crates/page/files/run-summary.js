@@ -1,4 +1,4 @@
-// Renders the report's view model: key metrics, thresholds, warnings, findings and tables. The terminal renders the
+// Renders the report's view model: the limit, key metrics, thresholds, warnings, findings and tables. The terminal renders the
 // same model, so this module draws no conclusions of its own.
 
 import { DataTable } from "./data-table.js";
@@ -13,11 +13,13 @@ import { ErrorsSection } from "./run-errors.js";
 /** @typedef {{ label: string, value: string }} Item */
 /** @typedef {{ step: string, name: string, passed: number, failed: number }} Check */
 /** @typedef {{ state: "passed" | "failed" | "inconclusive", label: string, value: string, remark: string }} ThresholdRow */
+/** @typedef {{ title: string, details: string[], is_reached: boolean }} Limit */
 /**
  * The parts of `ReportView` (in the crate `report`) that follow the headline.
  * @typedef {{ tested: Item[], scope: string | null, key_metrics: Item[], totals: Item[], thresholds: ThresholdRow[], steps: Table,
  *   errors: Table, iteration_errors: Table, checks: Table, datacenters: Table, workers: Table, metrics: string[],
- *   warnings: string[], findings: string[], notes: string[] }} Report
+ *   warnings: string[], findings: string[], notes: string[], limit?: Limit | null, stages?: Table,
+ *   more_findings?: string[] }} Report
  */
 /**
  * @typedef {{ expect: string, where: string, line?: number, since: number | null, during?: [number, number],
@@ -37,9 +39,9 @@ import { ErrorsSection } from "./run-errors.js";
  * @property {(range: number[]) => void} narrow
  */
 
-// Further entries are collapsed, to keep the step table on the first screen of a laptop.
+// Further entries are collapsed, to keep the warnings on the first screen of a laptop.
 const THRESHOLDS_SHOWN = 5;
-const SENTENCES_SHOWN = 4;
+const WARNINGS_SHOWN = 4;
 
 /** The charts show this many seconds before and after a threshold began to fail. */
 const FAILURE_CONTEXT_SECONDS = 30;
@@ -55,6 +57,7 @@ export class RunSummary {
   constructor(run) {
     this.run = run;
     this.steps = new DataTable("steps", selectableRows(run, "step"));
+    this.stages = new DataTable("stages");
     this.errors = new ErrorsSection(run);
     this.iterationErrors = new DataTable("iteration-errors");
     this.failedChecks = new DataTable("failed-checks");
@@ -67,14 +70,17 @@ export class RunSummary {
     const { report, view } = this.run;
     const trial = view.capacity?.trials.at(-1);
     show("effective", report.tested.map(({ label, value }) => h("span", `${label}: `, h("code", value), " ")));
+    drawLimit(report.limit);
     show("key-metrics", itemList(report.key_metrics));
     show("statistics-scope", trial && `This page shows the trial at ${rate(trial.rate)}. `, report.scope);
 
     drawShortList("thresholds", thresholdItems(this.run), THRESHOLDS_SHOWN);
-    drawShortList("warnings", sentenceItems(report.warnings), SENTENCES_SHOWN);
-    drawShortList("findings", sentenceItems(report.findings), SENTENCES_SHOWN);
+    drawShortList("warnings", sentenceItems(report.warnings), WARNINGS_SHOWN);
+    drawShortList("findings", sentenceItems(report.findings));
+    drawShortList("more-findings", sentenceItems(report.more_findings ?? []));
 
     this.steps.update(report.steps);
+    if (report.stages) this.stages.update(report.stages);
     this.errors.update();
     this.iterationErrors.update(report.iteration_errors);
     this.failedChecks.update(report.checks);
@@ -86,6 +92,12 @@ export class RunSummary {
     drawShortList("metrics", report.metrics.map(text => h("li", text)));
     drawShortList("notes", sentenceItems(report.notes));
   }
+}
+
+/** @param {Limit | null | undefined} limit */
+function drawLimit(limit) {
+  $("limit")?.toggleAttribute("hidden", !limit);
+  show("limit", limit && [h("h2", limit.title), h("p", coded(limit.details.join(" ")))]);
 }
 
 /**

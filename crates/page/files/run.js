@@ -15,6 +15,7 @@ import { drawCapacity } from "./run-capacity.js";
 import { TargetCharts, drawCauses } from "./run-causes.js";
 import { RunCharts } from "./run-charts.js";
 import { drawHead, drawScope } from "./run-head.js";
+import { OverviewChart } from "./run-overview.js";
 import { RunSummary } from "./run-summary.js";
 import { SelectionTables, drawEvents } from "./run-tables.js";
 import { roundTime } from "./scale.js";
@@ -191,6 +192,7 @@ function partsOf(run, source) {
   if (run.phase === "summary") return withoutCharts;
 
   const charts = new RunCharts(run),
+    overview = new OverviewChart(run),
     selection = new SelectionTables(run),
     { cursor } = charts.rows,
     others = ["own", "target"].map(part => new TargetCharts(run, cursor, part)),
@@ -213,6 +215,7 @@ function partsOf(run, source) {
   addEventListener("resize", () => run.changed());
   return [
     ...withoutCharts,
+    painter($("overview-chart"), () => overview.update()),
     strip(run).redraw,
     painter($("scope"), () => drawScope(run)),
     painter($("charts"), drawCharts),

@@ -245,7 +245,7 @@ const exact = latency =>
 
 /** A label in the charts is never cut: it is the text, its first clause, or else the kind of the event. */
 export function short(text, kind) {
-  const whole = kind === "note" ? text : text.replace(/^threshold (?=`)/, "").replaceAll("`", ""),
+  const whole = kind === "note" ? text : text.replace(/^threshold (`.*`) failed/, "$1").replaceAll("`", ""),
     [clause] = whole.split(/[:;,] /);
   return [whole, clause].find(label => label.length <= 48 && (label === whole || kind !== "note")) ?? kind.replaceAll(/[_-]/g, " ");
 }

@@ -120,6 +120,7 @@ export async function check(draft, signal) {
     plan: shaper.known ?? null,
     requests: found.requests,
     isExact: found.is_exact,
+    assumedLatency: found.assumed_latency_ms,
     datacenters: found.datacenters.map(datacenter),
   };
 }

@@ -14,7 +14,7 @@ use crate::file;
 
 /// The modules of a run's page, each after its dependencies. A report joins them into one script,
 /// so their top-level names must be unique.
-pub(crate) const MODULES: [&str; 33] = [
+pub(crate) const MODULES: [&str; 34] = [
     "format.js",
     "scale.js",
     "histogram.js",
@@ -38,6 +38,7 @@ pub(crate) const MODULES: [&str; 33] = [
     "target-rank.js",
     "run-errors.js",
     "run-summary.js",
+    "run-overview.js",
     "run-charts.js",
     "run-head.js",
     "run-tables.js",

@@ -91,9 +91,24 @@ test("the step table of a running job excludes the warm-up", () => {
     run.windows.add(shaper.window({ at_ms, length_ms: 1000, load: 40, datacenters: [null], cells: [cell] })[0][1]);
   }
 
-  const [[, requests, errors, , mean]] = liveReport(run).steps.rows;
+  const [[, , , , requests, errors, mean]] = liveReport(run).steps.rows;
 
   assert.deepEqual([requests.text, errors.text, mean.text], ["40", "10.0 %", "2.00 ms"]);
+});
+
+test("an outage shows at once in the current values, apart from the totals", () => {
+  const { shaper, run } = running({});
+  for (let second = 0; second < 100; second++) {
+    const failed = [0, second < 99 ? 0 : 40];
+    const cell = { step: "a/get", datacenter: 0, requests: 40, time_ms: 80, longest_ms: 5, failed, latency: [220, 40] };
+    run.windows.add(shaper.window({ at_ms: second * 1000, length_ms: 1000, load: 40, datacenters: [null], cells: [cell] })[0][1]);
+  }
+
+  const { key_metrics: metrics, steps: { rows: [[step, , errorsNow, , , errors]] } } = liveReport(run);
+
+  const valueOf = label => metrics.find(item => item.label === label).value;
+  assert.deepEqual([valueOf("Error rate now"), valueOf("Total error rate")], ["100.0 %", "1.0 %"]);
+  assert.deepEqual([step.is_failing, errorsNow.text, errors.text], [true, "100.0 %", "1.0 %"]);
 });
 
 test("planned VUs are drawn only if they cover the same workflows as the active VUs", () => {
@@ -140,7 +155,7 @@ test("constant load has nothing to show by load", () => {
 
 test("labels of events have no backticks and are never cut", () => {
   const label = (kind, text) => ended({}).shaper.event({ id: 1, at_ms: 0, kind, text })[0][1].short;
-  assert.equal(label("threshold", "threshold `latency.p95 < 200ms` failed"), "latency.p95 < 200ms failed");
+  assert.equal(label("threshold", "threshold `latency.p95 < 200ms` failed"), "latency.p95 < 200ms");
   assert.equal(label("stopping", "the job is stopping: " + "because ".repeat(9)), "the job is stopping");
   assert.equal(label("note", "ran `make`"), "ran `make`");
   assert.equal(label("note", "one, " + "more ".repeat(20)), "note");

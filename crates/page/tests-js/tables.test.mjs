@@ -37,3 +37,12 @@ test("the exporter's own metrics come last, unless a finding names them", () => 
 
   assert.deepEqual(names, Object.keys(series).reverse());
 });
+
+test("an example appears under the row with its server's message, or with its outcome", () => {
+  const row = text => [{ text: "shop/pay" }, { text }];
+  const example = { step: "shop/pay", outcome: "rejected", cause: "GraphQL error", message: "out of stock" };
+
+  assert(isExampleOf(example, row("rejected: GraphQL error: out of stock")));
+  assert(!isExampleOf(example, row("rejected: GraphQL error: not signed in")));
+  assert(!isExampleOf(example, row("rejected: GraphQL error")));
+});
