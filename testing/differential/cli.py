@@ -13,6 +13,7 @@ from .locust import suite as locust
 from .models import suite as models
 from .probes import suite as probes
 from .processes import CannotCompare, Process, clean_own_environment
+from .sentences import suite as sentences
 from .servers import suite as servers
 from .sessions import suite as sessions
 from .timeline import suite as timeline
@@ -26,6 +27,7 @@ SUITES = {
     "verdicts": verdicts,
     "probes": probes,
     "errors": errors,
+    "sentences": sentences,
     "failover": failover,
     "timeline": timeline,
     "imports": imports,
