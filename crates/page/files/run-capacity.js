@@ -21,6 +21,8 @@ import { logRange, logTicks, wholeTicks } from "./scale.js";
 const TRIAL_KINDS = { short: "search", long: "confirmation", recovery: "recovery" };
 const CURVES = /** @type {const} */ ([["p50_us", "p50"], ["p95_us", "p95"], ["p99_us", "p99"]]);
 
+const LEGEND_AND_LABEL_WIDTH = 220;
+
 /** @type {Chart | null} */
 let capacityChart = null;
 
@@ -70,7 +72,9 @@ function curveOf({ holds }, trials, goal) {
     }
     if (holds) {
       c.upright(holds, { tone: "ink", dash: [3, 2] });
-      c.text("passed at " + rate(holds), c.x(holds) - 6, 8, { tone: "ink", align: "right", weight: 600 });
+      const isBesideLegend = c.x(holds) < LEGEND_AND_LABEL_WIDTH;
+      const [x, y, align] = isBesideLegend ? [c.x(holds) + 6, c.bottom - 8, "left"] : [c.x(holds) - 6, 8, "right"];
+      c.text("passed at " + rate(holds), x, y, { tone: "ink", align, weight: 600 });
     }
     CURVES.forEach(([name, tone], i) => {
       c.line(points, (/** @type {Trial} */ trial) => trial[name] / 1000, { tone, width: name === "p95_us" ? 2 : 1 });

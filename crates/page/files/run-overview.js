@@ -32,8 +32,8 @@ import { ALL } from "./windows.js";
  */
 
 /** The height of all rows together, in pixels. With it, ten steps fit on the first screen of a laptop. */
-const OVERVIEW_HEIGHT = 156;
-const ROW_TITLE_HEIGHT = 17;
+const OVERVIEW_HEIGHT = 168;
+const ROW_TITLE_HEIGHT = 18;
 const OVERVIEW_POINTS_MAX = 200;
 
 /** @param {OverviewRun["plan"]} plan @returns {OverviewRow[]} */
@@ -101,6 +101,7 @@ export class OverviewChart {
     const [low, high] = this.#range(row);
 
     shadeWarmup(chart, view);
+    chart.text(title, 0, ROW_TITLE_HEIGHT / 2, { tone: "ink", weight: 600 });
     chart.across(low, { tone: "rule" });
     chart.grid(isLog ? sparseTicks(logTicks([low, high]), chart) : [high], label);
 
@@ -114,7 +115,6 @@ export class OverviewChart {
     });
 
     this.#markLimit(chart, isFirst);
-    chart.text(title, 0, ROW_TITLE_HEIGHT / 2 + 1, { tone: "ink", weight: 600 });
     if (chart.foot) chart.axis(momentTicks([0, end], chart.width / 70, timeOrigin.seconds), moment);
   }
 

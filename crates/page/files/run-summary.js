@@ -3,7 +3,7 @@
 
 import { DataTable } from "./data-table.js";
 import { $, h, show } from "./dom.js";
-import { count, moment, rate } from "./format.js";
+import { count, moment } from "./format.js";
 import { inJob } from "./idle.js";
 import { coded, facts, unseen } from "./parts.js";
 import { ErrorsSection } from "./run-errors.js";
@@ -30,7 +30,7 @@ import { ErrorsSection } from "./run-errors.js";
  * @property {Report} report The final report, or the live one until the run ends.
  * @property {{ steps: { name: string }[], datacenters: { name: string }[] }} plan
  * @property {{ report?: Report, thresholds: Threshold[], examples: Example[], idle: Parameters<typeof inJob>[0],
- *   warmup?: number[], checks?: Check[], capacity?: { trials: { rate: number }[] } }} view
+ *   warmup?: number[], checks?: Check[] }} view
  * @property {{ failures: number }} total
  * @property {{ end: number }} windows
  * @property {number} step
@@ -68,11 +68,10 @@ export class RunSummary {
 
   update() {
     const { report, view } = this.run;
-    const trial = view.capacity?.trials.at(-1);
     show("effective", report.tested.map(({ label, value }) => h("span", `${label}: `, h("code", value), " ")));
     drawLimit(report.limit);
     show("key-metrics", itemList(report.key_metrics));
-    show("statistics-scope", trial && `This page shows the trial at ${rate(trial.rate)}. `, report.scope);
+    show("statistics-scope", report.scope);
 
     drawShortList("thresholds", thresholdItems(this.run), THRESHOLDS_SHOWN);
     drawShortList("warnings", sentenceItems(report.warnings), WARNINGS_SHOWN);

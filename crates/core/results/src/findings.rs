@@ -22,10 +22,11 @@ pub(crate) mod wording;
 use std::ops::Range;
 
 use self::outages::{Outage, OutageKind, find_outages};
-use self::rises::{Rise, RiseKind};
+use self::rises::{Rise, RiseKind, Subject};
 use self::wording::Wording;
 use crate::format::pluralize;
 use crate::period::PeriodStats;
+use crate::ramp::LoadCurve;
 use crate::result::{JobResult, SeriesPoint};
 
 /// The first screen of a report has room for this many findings.
@@ -38,6 +39,8 @@ const BLIPS_MAX: usize = 2;
 const OUTAGES_MAX: usize = 3;
 /// The rise that a hang causes in another step begins and ends within this time of the hang.
 const HANG_MARGIN_MS: u64 = 5_000;
+/// A rise has led to an outage if it lasted until this time before it.
+const COLLAPSE_MARGIN_MS: u64 = 3_000;
 /// A generator that waits for a core for more than this part of the time measures noisy latencies.
 const NOISY_WAITING_PERMILLE: usize = 20;
 /// That noise amounts to a few time slices of the operating system's scheduler.
@@ -115,14 +118,35 @@ impl Findings {
     }
 }
 
-/// The job times in which the target was down, and not just overloaded.
-pub(crate) fn outage_times(result: &JobResult, series: &[SeriesPoint]) -> Vec<Range<u64>> {
+/// The job times in which the target was down, and not just overloaded by a ramp.
+pub(crate) fn outage_times(
+    result: &JobResult,
+    series: &[SeriesPoint],
+    curve: &LoadCurve<'_>,
+) -> Vec<Range<u64>> {
     let outages = find_outages(result, series);
-    outages
+    let rises = detection::rises_of_steps(series, &outages);
+
+    let groups = simultaneous_outages(&outages);
+    let sudden = groups
         .iter()
-        .filter(|outage| outage.kind != OutageKind::Overload)
-        .map(Outage::affected_ms)
-        .collect()
+        .filter(|group| !group.iter().any(|outage| is_collapse(outage, &rises, curve)));
+    sudden.flatten().map(|outage| outage.affected_ms()).collect()
+}
+
+/// Whether the load has caused an outage: the step had been getting worse until then, and did not
+/// recover while the load stayed as high.
+fn is_collapse(outage: &Outage, rises: &[Rise], curve: &LoadCurve<'_>) -> bool {
+    let start_ms = outage.time_ms.start;
+    let follows_rise = rises.iter().any(|rise| {
+        (outage.subject == Subject::All || rise.subject == outage.subject)
+            && rise.onset_ms.start < start_ms
+            && rise.end_ms() + COLLAPSE_MARGIN_MS >= start_ms
+    });
+    let has_recovered_under_load =
+        outage.recovered_ms.is_some_and(|at| curve.at(at) >= curve.at(start_ms));
+
+    outage.kind == OutageKind::Overload || (follows_rise && !has_recovered_under_load)
 }
 
 /// Groups the outages of different steps that are one event. The first one dates the group.

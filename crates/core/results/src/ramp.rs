@@ -81,7 +81,7 @@ impl Ramp {
     pub(crate) fn of(result: &JobResult, series: &[SeriesPoint]) -> Option<Self> {
         own_thresholds(&result.plan).next()?;
         let curve = LoadCurve::of(result)?;
-        let outages = crate::findings::outage_times(result, series);
+        let outages = crate::findings::outage_times(result, series, &curve);
         let levels = evaluate_levels(result, &curve, series, &outages)?;
 
         let end_index = first_lasting_problem(&levels).unwrap_or(levels.len());

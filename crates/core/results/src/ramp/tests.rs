@@ -97,6 +97,21 @@ fn an_outage_is_not_a_limit() {
 }
 
 #[test]
+fn a_target_that_slows_down_and_then_collapses_has_reached_its_limit() {
+    let mut result = ramp_against(|second, planned| {
+        let failures = if second >= 12 { planned } else { 0 };
+        let latency_ms = 10 + 15 * second.saturating_sub(7);
+        Served { failures, latency_ms, ..Served::all(planned - failures) }
+    });
+    result.plan.thresholds.push(crate::sample::result().plan.thresholds[1].clone());
+
+    let ramp = limit_of(&result);
+
+    assert_eq!(ramp.ended, Some(RampEnd::Limit), "{ramp:?}");
+    assert!((100.0..=115.0).contains(&ramp.holds.unwrap()), "{ramp:?}");
+}
+
+#[test]
 fn nothing_passes_without_the_users_thresholds() {
     let mut result = ramp_against(|_, planned| Served::all(planned));
     result.plan.thresholds.clear();

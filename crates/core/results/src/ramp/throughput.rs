@@ -87,8 +87,13 @@ impl Completed {
         const NEIGHBORS: usize = 4;
 
         let around = &slices[first.saturating_sub(NEIGHBORS)..slices.len().min(end + NEIGHBORS)];
-        let squares = around.windows(2).map(|pair| (pair[1].rate() - pair[0].rate()).powi(2));
-        (squares.sum::<f64>() / (2 * around.len().max(2) - 2) as f64).sqrt()
+        // A collapse is not noise.
+        let floor = Self::mean_rate(&slices[first..end]) / 2.0;
+        let pairs = around.windows(2).filter(|pair| pair.iter().all(|slice| slice.rate() >= floor));
+
+        let squares: Vec<f64> =
+            pairs.map(|pair| (pair[1].rate() - pair[0].rate()).powi(2)).collect();
+        (squares.iter().sum::<f64>() / (2 * squares.len().max(1)) as f64).sqrt()
     }
 }
 

@@ -59,8 +59,8 @@ fn title(is_reached: bool, load: &str) -> String {
 /// Results of earlier releases have only `holds`.
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it is positive")]
 fn load_text(users: Option<f64>, requests_per_second: Option<f64>, holds: f64) -> String {
-    let users = users.map(|users| match users.floor() as u64 {
-        0 => "less than 1 concurrent user".to_owned(),
+    // Requests without pauses between them can add up to less than one user.
+    let users = users.filter(|users| *users >= 1.0).map(|users| match users.floor() as u64 {
         1 => "1 concurrent user".to_owned(),
         whole => format!("{} concurrent users", count(whole)),
     });
