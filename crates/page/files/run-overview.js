@@ -99,9 +99,12 @@ export class OverviewChart {
     const { view, end } = this.run;
     const { title, tone, value, planned, label, isLog } = row;
     const [low, high] = this.#range(row);
+    const threshold = view.thresholds.find(({ figure, step, during }) => figure === row.figure && step == null && !during)?.limit;
 
     shadeWarmup(chart, view);
     chart.text(title, 0, ROW_TITLE_HEIGHT / 2, { tone: "ink", weight: 600 });
+    const legend = threshold ? "threshold " + label(threshold) : planned && "dashed: planned";
+    if (legend) chart.text(legend, chart.width, ROW_TITLE_HEIGHT / 2, { tone: threshold ? "bad" : "quiet", align: "right" });
     chart.across(low, { tone: "rule" });
     chart.grid(isLog ? sparseTicks(logTicks([low, high]), chart) : [high], label);
 
@@ -109,9 +112,7 @@ export class OverviewChart {
       if (!isLog) chart.area(this.#points, () => 0, value, { tone, alpha: 0.13 });
       if (planned) chart.line(this.#points, planned, { tone: "quiet", width: 1.25, dash: [4, 3] });
       chart.line(this.#points, value, { tone, width: 1.75 });
-
-      const threshold = view.thresholds.find(({ figure, step, during }) => figure === row.figure && step == null && !during);
-      if (threshold?.limit && threshold.limit > low && threshold.limit <= high) chart.across(threshold.limit, { tone: "bad", dash: [2, 3] });
+      if (threshold && threshold > low && threshold <= high) chart.across(threshold, { tone: "bad", dash: [2, 3] });
     });
 
     this.#markLimit(chart, isFirst);

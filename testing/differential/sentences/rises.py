@@ -29,7 +29,7 @@ from .claims import (
     require_within,
 )
 from .course import RECENT_SECONDS, Course
-from .log import error_rate, mean_success_latency, success_percentile
+from .log import error_rate, mean_success_latency, success_percentile, successes
 from .tolerances import ERROR_RATE_POINTS, TIME_SECONDS
 
 # The report describes this many lasting rises, and only counts the others.
@@ -73,7 +73,9 @@ def check_times_and_loads(course: Course, match: Match[str]) -> None:
         loads = map(load_at, ticks(topic.start, topic.start + 0.5 + TIME_SECONDS))
         require_within("the load at that time", parse_number(match["load"]), loads, margin=LOAD_MARGIN)
     if match["peak"]:
-        end = min(topic.end, case.duration)
+        # The latency is that of successful requests, so it says nothing about the loads after the last one.
+        last_success = max(entry.arrived for entry in successes(course.evidence.log.arrivals(topic.steps)))
+        end = min(topic.end, case.duration, last_success)
         peaks = [max(map(load_at, ticks(topic.start, max(topic.start, end + late)))) for late in (-TIME_SECONDS, 1)]
         require_within("the highest load of the rise", parse_number(match["peak"]), peaks, margin=LOAD_MARGIN)
 

@@ -60,6 +60,9 @@ class StageRow:
                 # The report counts VUs as missing load while they wait for a target that has stopped responding.
                 unstalled = [sum(self.unstalled_vus(flow, *time) for flow in workflows) for time in self.windows()]
                 actual += list(map(min, actual, unstalled))
+            else:
+                # Likewise, it counts the iterations that the end of the test has cut in a hang.
+                actual += [sum(self.uninterrupted_rate(flow, *time) for flow in workflows) for time in self.windows()]
             require_within(f"the actual {key}", stated["actual"], actual, THROUGHPUT_FRACTION, margin=1)
 
     def actual_load(self, workflow: Workflow, start: float, end: float) -> float:
@@ -73,6 +76,10 @@ class StageRow:
             busy_until = entry.ended + (workflow.think_time if entry.step == workflow.steps[-1] else 0)
             seconds += max(0, min(busy_until, end) - max(entry.arrived, start))
         return seconds / (end - start)
+
+    def uninterrupted_rate(self, workflow: Workflow, start: float, end: float) -> float:
+        interrupted = sum(entry.status == INTERRUPTED for entry in self.evidence.log.arrivals(workflow.steps, start, end))
+        return self.actual_load(workflow, start, end) - interrupted / (end - start)
 
     def unstalled_vus(self, workflow: Workflow, start: float, end: float) -> float:
         hangs = [it for it in self.case.outages if it.effect == Effect.HANG and set(it.steps) & set(workflow.steps)]

@@ -39,6 +39,8 @@ const BLIPS_MAX: usize = 2;
 const OUTAGES_MAX: usize = 3;
 /// The rise that a hang causes in another step begins and ends within this time of the hang.
 const HANG_MARGIN_MS: u64 = 5_000;
+/// The first requests that count after a hang were due within this time of its end.
+const BACKLOG_MARGIN_MS: u64 = 2_500;
 /// A rise has led to an outage if it lasted until this time before it.
 const COLLAPSE_MARGIN_MS: u64 = 3_000;
 /// A generator that waits for a core for more than this part of the time measures noisy latencies.
@@ -210,12 +212,15 @@ fn rises_by_size(series: &[SeriesPoint], outages: &[Outage]) -> Vec<Rise> {
 }
 
 /// While the VUs hang in one step, later steps get too few requests to date the hang, or to measure
-/// it. Their few slow requests would only misrepresent the outage.
+/// it. Afterward, the target works off its backlog. Neither is an event of its own.
 fn is_part_of_hang(rise: &Rise, outage: &Outage) -> bool {
-    outage.kind == OutageKind::NoResponse
-        && !rise.is_of_failures()
-        && rise.onset_ms.start.abs_diff(outage.time_ms.start) <= HANG_MARGIN_MS
-        && rise.end_ms() <= outage.time_ms.end + HANG_MARGIN_MS
+    let hang = &outage.time_ms;
+    let is_echo = rise.onset_ms.start.abs_diff(hang.start) <= HANG_MARGIN_MS
+        && rise.end_ms() <= hang.end + HANG_MARGIN_MS;
+    let is_backlog = rise.recovered_ms.is_some()
+        && (hang.start..=hang.end + BACKLOG_MARGIN_MS).contains(&rise.onset_ms.start);
+
+    outage.kind == OutageKind::NoResponse && !rise.is_of_failures() && (is_echo || is_backlog)
 }
 
 /// Whether latency rose only because iterations started late, while the target stayed as fast.
@@ -270,6 +275,17 @@ struct RecurringBlip<'a> {
 fn distinct_blips(rises: &[Rise]) -> Vec<RecurringBlip<'_>> {
     let mut blips: Vec<RecurringBlip<'_>> = Vec::new();
     for group in simultaneous_groups(rises, RiseKind::Blip) {
+        let is_part_of_known = blips.iter().any(|blip| {
+            blip.group[0].overlaps(group[0])
+                && blip
+                    .group
+                    .iter()
+                    .any(|rise| rise.subject == group[0].subject && rise.resembles(group[0]))
+        });
+        if is_part_of_known {
+            continue;
+        }
+
         let is_repetition = |known: &Rise| {
             known.resembles(group[0]) && group.iter().any(|rise| rise.subject == known.subject)
         };

@@ -18,7 +18,7 @@ use hyperscale_model::WorkflowIndex;
 
 pub(crate) use self::curve::LoadCurve;
 use self::problem::{Problem, applicable_thresholds, find_problem, own_thresholds};
-use self::throughput::{Completed, error_rate, iteration_seconds};
+use self::throughput::{Completed, iteration_seconds, loss_rate, successes};
 use crate::load_limit::{Ramp, RampEnd, RampUnit};
 use crate::period::PeriodStats;
 use crate::result::{JobResult, SeriesPoint};
@@ -51,6 +51,10 @@ struct Level<'a> {
 impl Level<'_> {
     const fn has_passed(&self) -> bool {
         self.problem.is_none()
+    }
+
+    const fn is_outage(&self) -> bool {
+        matches!(self.problem, Some(Problem::Outage))
     }
 
     fn has_refusals(&self) -> bool {
@@ -107,7 +111,7 @@ impl Ramp {
             fails: above.first().filter(|level| level.is_overloaded()).map(|level| level.load),
             ended: Some(end),
             users: holds.and_then(|holds| ramp.users(holds, reached_ms?)),
-            requests_per_second: holds.and_then(|holds| ramp.request_rate(holds)),
+            requests_per_second: holds.and_then(|holds| ramp.request_rate(holds, reached_ms?)),
             reached_ms,
             text: ramp.describe(holds, end, step.as_deref(), is_capped),
             search_command: is_too_steep.then(|| ramp.search_command()),
@@ -143,24 +147,23 @@ fn evaluate_levels<'s>(
 /// have at least half of all levels from there on, and one of the last two. An outage from which
 /// the target has recovered neither begins such a problem, nor counts toward it.
 fn first_lasting_problem(levels: &[Level<'_>]) -> Option<usize> {
-    let is_outage = |level: &Level<'_>| matches!(level.problem, Some(Problem::Outage));
     let final_outage =
-        levels.len() - levels.iter().rev().take_while(|level| is_outage(level)).count();
+        levels.len() - levels.iter().rev().take_while(|level| level.is_outage()).count();
 
     let lasts = |&index: &usize| {
         let rest: Vec<bool> = levels[index..]
             .iter()
-            .filter(|level| !is_outage(level))
+            .filter(|level| !level.is_outage())
             .map(Level::has_passed)
             .collect();
-        !is_outage(&levels[index])
+        !levels[index].is_outage()
             && rest.iter().take(2).all(|has_passed| !has_passed)
             && rest.iter().rev().take(2).any(|has_passed| !has_passed)
             && rest.iter().filter(|has_passed| **has_passed).count() * 2 <= rest.len()
     };
     // A single bad period before an outage is the beginning of that outage.
     let first = (0..final_outage).find(lasts);
-    let first = first.filter(|index| !levels.get(index + 1).is_some_and(is_outage));
+    let first = first.filter(|index| !levels.get(index + 1).is_some_and(Level::is_outage));
     first.or((final_outage < levels.len()).then_some(final_outage))
 }
 
@@ -210,17 +213,35 @@ impl<'a> EvaluatedRamp<'a> {
         !self.above.is_empty() && failed >= same().filter(|level| level.has_passed()).count()
     }
 
-    /// Whether requests waited longer in a level than they did early in the ramp.
     fn has_queue(&self, level: &Level<'_>) -> bool {
+        self.problem().is_some_and(Problem::is_overload) || self.is_slower_than_usual(level)
+    }
+
+    /// Whether requests waited longer in a level than they did early in the ramp.
+    fn is_slower_than_usual(&self, level: &Level<'_>) -> bool {
         let mean = |level: &Level<'_>| level.period.latency.mean().as_secs_f64();
         let usual = median(self.passed().take(self.below.len().div_ceil(2)).map(mean));
-        self.problem().is_some_and(Problem::is_overload)
-            || usual.is_none_or(|usual| mean(level) > usual * QUEUE_FACTOR + QUEUE_SECONDS)
+        usual.is_none_or(|usual| mean(level) > usual * QUEUE_FACTOR + QUEUE_SECONDS)
+    }
+
+    /// When the target was normal again after the last outage before a level; 0 without an outage.
+    /// Until then, it finishes a backlog of half-done iterations faster than it could finish new ones.
+    fn recovery_ms(&self, level: &Level<'_>) -> u64 {
+        let start_ms = level.period.start_ms();
+        let earlier =
+            &self.below[..self.below.partition_point(|other| other.period.start_ms() < start_ms)];
+        let Some(outage) = earlier.iter().rposition(Level::is_outage) else { return 0 };
+
+        let recovered = earlier[outage..]
+            .iter()
+            .find(|later| later.has_passed() && !self.is_slower_than_usual(later));
+        recovered.map_or(start_ms, |level| level.period.start_ms())
     }
 
     /// The highest rate of completed work.
     fn best_rate(&self, level: &Level<'_>, work: impl Fn(&PeriodStats<'_>) -> Completed) -> f64 {
         let points = self.curve.rising_points(&self.result.series);
+        let points = PeriodStats::between(points, self.recovery_ms(level), u64::MAX);
         let best = Completed::best_rate(&slices(points, &work), self.has_queue(level));
         self.limiter_rate(work).map_or(best, |limited| limited.min(best))
     }
@@ -238,10 +259,19 @@ impl<'a> EvaluatedRamp<'a> {
         Some(Completed::best_rate(&slices(later, work), true))
     }
 
+    /// The levels that have passed until the load goes beyond that at `reached_ms`, but at least one.
+    fn levels_until(&self, reached_ms: u64) -> Vec<&'a Level<'a>> {
+        let load = self.curve.at(reached_ms);
+        let lower = self
+            .passed()
+            .filter(|level| level.period.start_ms() <= reached_ms || level.load <= load);
+        let lower: Vec<_> = lower.collect();
+        if lower.is_empty() { self.passed().take(1).collect() } else { lower }
+    }
+
     /// The typical duration of a workflow's iterations at the higher loads that have passed.
     fn usual_iteration_seconds(&self, workflow: WorkflowIndex, until_ms: u64) -> Option<f64> {
-        let levels = self.passed().filter(|level| level.period.start_ms() <= until_ms);
-        let means: Vec<f64> = levels
+        let means: Vec<f64> = (self.levels_until(until_ms).into_iter())
             .filter_map(|level| iteration_seconds(&self.result.plan, workflow, &level.period))
             .collect();
         median(means[means.len() / 2..].iter().copied())
@@ -251,7 +281,7 @@ impl<'a> EvaluatedRamp<'a> {
     /// VUs wait for their responses, so they get ahead of the target only in a rate limiter's burst.
     fn served_load(&self, workflow: WorkflowIndex, level: &Level<'_>) -> Option<f64> {
         let plan = &self.result.plan;
-        let usual = error_rate(plan, workflow, self.calm_periods());
+        let usual = loss_rate(plan, workflow, self.calm_periods());
         let work = |slice: &PeriodStats<'_>| Completed::iterations(plan, workflow, slice, usual);
 
         match self.curve.unit {
@@ -308,8 +338,8 @@ impl<'a> EvaluatedRamp<'a> {
         let plan = &self.result.plan;
         let last = || self.passed().next_back().map(|level| &level.period).into_iter();
         (0..).map(WorkflowIndex).take(plan.workflows.len()).any(|workflow| {
-            let usual = error_rate(plan, workflow, self.calm_periods());
-            error_rate(plan, workflow, last()) > usual + RISEN_ERROR_RATE
+            let usual = loss_rate(plan, workflow, self.calm_periods());
+            loss_rate(plan, workflow, last()) > usual + RISEN_ERROR_RATE
         })
     }
 
@@ -318,33 +348,46 @@ impl<'a> EvaluatedRamp<'a> {
         self.problem()?.failing_step(&self.result.plan, &self.above.first()?.period, passed)
     }
 
-    /// The levels that have passed with a load just below or at `holds`, or else the nearest one.
-    fn levels_at(&self, holds: f64) -> Vec<&'a Level<'a>> {
-        const NEAR: f64 = 0.85;
-
-        let is_near = |level: &&Level<'_>| match self.curve.unit {
-            RampUnit::Vus => level.load == holds,
-            RampUnit::IterationsPerSecond => (holds * NEAR..=holds).contains(&level.load),
+    /// The load of each workflow when the total is `holds`. A staircase may have jumped over that.
+    fn workflow_loads(&self, holds: f64, reached_ms: u64) -> Vec<(WorkflowIndex, f64)> {
+        let mut loads: Vec<_> = self.curve.workflow_loads(reached_ms).collect();
+        let is_ramp = |index: WorkflowIndex| {
+            LoadCurve::of_workflow(self.result, Some(index.0.into())).is_some()
         };
-        let near: Vec<_> = self.passed().filter(is_near).collect();
-        if !near.is_empty() {
-            return near;
+
+        let ramping: f64 =
+            loads.iter().filter(|(index, _)| is_ramp(*index)).map(|(_, load)| load).sum();
+        let excess = self.curve.at(reached_ms) - holds;
+        for (_, load) in loads.iter_mut().filter(|(index, load)| is_ramp(*index) && *load > 0.0) {
+            *load *= 1.0 - excess / ramping;
         }
-        let distance = |level: &Level<'_>| (level.load - holds).abs();
-        Vec::from_iter(self.passed().min_by(|a, b| distance(a).total_cmp(&distance(b))))
+        loads.retain(|(_, load)| *load > 0.0);
+        loads
     }
 
-    /// The successful requests per second at a load, of all workflows.
-    fn request_rate(&self, holds: f64) -> Option<f64> {
-        let levels = self.levels_at(holds);
-        let due: Vec<Completed> =
-            levels.iter().map(|level| Completed::requests(&level.period)).collect();
-        let mut rate = Completed::mean_rate(&due);
+    /// The successful requests per second at a load, of all workflows. A single period would give a
+    /// random value, because looping VUs send in waves.
+    fn request_rate(&self, holds: f64, reached_ms: u64) -> Option<f64> {
+        let plan = &self.result.plan;
+        let levels = self.levels_until(reached_ms);
+        let levels = &levels[levels.len() / 2..];
+        let seconds = |level: &Level<'_>| level.period.length().as_secs_f64();
+        let loads = self.workflow_loads(holds, reached_ms);
+        // On average, a request follows the start of its iteration by half an iteration.
+        let delay_ms = self.curve.propagation_ms() / 2;
 
-        if self.curve.unit == RampUnit::IterationsPerSecond {
-            let loads: f64 = levels.iter().map(|level| level.load).sum();
-            rate *= holds * f64::from(u32::try_from(levels.len()).ok()?) / loads;
+        let mut rate = 0.0;
+        for workflow in (0..).map(WorkflowIndex).take(plan.workflows.len()) {
+            let requests: f64 =
+                levels.iter().map(|level| successes(plan, workflow, &level.period)).sum();
+            let load = loads.iter().find(|(index, _)| *index == workflow).map(|(_, load)| *load);
+            let applied = |level: &&Level<'_>| {
+                let earlier = self.curve.workflow_load(workflow, &level.period, delay_ms);
+                seconds(level) * load.map_or(1.0, |load| earlier / load)
+            };
+            rate += requests / levels.iter().map(applied).sum::<f64>().max(1e-3);
         }
+
         let rate = rate.min(self.best_rate(levels.last()?, Completed::requests));
         (rate > 0.0).then(|| (rate * 10.0).round() / 10.0)
     }
@@ -356,13 +399,10 @@ impl<'a> EvaluatedRamp<'a> {
         }
 
         let mut users = 0.0;
-        for (workflow, rate) in
-            self.curve.workflow_loads(reached_ms).filter(|(_, rate)| *rate > 0.0)
-        {
+        for (workflow, rate) in self.workflow_loads(holds, reached_ms) {
             users += rate * self.usual_iteration_seconds(workflow, reached_ms)?;
         }
-        let total = self.curve.at(reached_ms);
-        (total > 0.0).then(|| (users * holds / total * 10.0).round() / 10.0)
+        Some((users * 10.0).round() / 10.0)
     }
 
     fn time_of(&self, series: &[SeriesPoint], load: f64) -> Option<u64> {

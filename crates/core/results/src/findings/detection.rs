@@ -17,7 +17,9 @@ use hyperscale_metrics::{Histogram, StepStats};
 use hyperscale_model::Outcome;
 
 use super::outages::Outage;
-use super::rises::{DEVIATIONS_MIN, ERROR_RATE_MIN, Rise, RiseKind, Statistic, Subject};
+use super::rises::{
+    DEVIATIONS_MIN, ERROR_RATE_MIN, LATENCY_FACTOR, Rise, RiseKind, Statistic, Subject,
+};
 use super::samples::{Sample, merge_samples, samples_by_step, with_total_samples};
 use crate::result::SeriesPoint;
 use crate::statistics::median;
@@ -30,6 +32,8 @@ const TAIL_REQUESTS_MIN: u64 = 60;
 const NORMAL_INTERVALS: usize = 3;
 /// A gradual rise begins where latency is this factor above normal.
 const ONSET_FACTOR: f64 = 1.2;
+/// On the slope of a gradual rise, each interval is this factor above the one before.
+const SLOPE_FACTOR: f64 = 1.03;
 /// A rise that ends is a blip unless it is longer than this, and than a tenth of the run.
 const BLIP_MS: u64 = 10_000;
 /// The edges of a blip have too few slow requests for the median, but enough for the p95.
@@ -329,7 +333,7 @@ impl<'a> Curve<'a> {
 
         let is_on_slope = |&index: &usize| {
             let value = self.intervals[index].value;
-            value >= level * ONSET_FACTOR && value < self.intervals[index + 1].value
+            value >= level * ONSET_FACTOR && value * SLOPE_FACTOR < self.intervals[index + 1].value
         };
         let backwards = (first + NORMAL_INTERVALS..first_high).rev();
         backwards.take_while(is_on_slope).last().unwrap_or(first_high)
@@ -376,10 +380,17 @@ impl<'a> Curve<'a> {
         let cold_count = self.intervals.iter().take_while(is_high).count();
         let (cold, rest) = self.intervals.split_at(cold_count);
         let start_ms = cold.first()?.time_ms.start;
-        let end_ms = cold.last()?.time_ms.end;
-
         let normal = merge_intervals(rest.iter().take_while(|interval| !is_high(interval)));
         let high = merge_intervals(cold);
+
+        // The start can end within an interval, whose median does not show that.
+        let tail = Statistic::Tail;
+        let partly_cold = rest.first().filter(|next| {
+            let next_tail = tail.of(&merge_samples(next.samples));
+            tail.is_high(level, next_tail) && next_tail > self.statistic.of(&high) / LATENCY_FACTOR
+        });
+        let end_ms = partly_cold.or(cold.last())?.time_ms.end;
+
         self.statistic.has_risen(&normal, &high).then(|| Rise {
             subject: self.subject.clone(),
             kind: RiseKind::ColdStart,

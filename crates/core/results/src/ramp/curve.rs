@@ -78,6 +78,16 @@ impl<'a> LoadCurve<'a> {
         })
     }
 
+    /// The mean load of one workflow in a period, shifted back by `earlier_ms`.
+    pub(super) fn workflow_load(
+        &self,
+        workflow: WorkflowIndex,
+        period: &PeriodStats<'_>,
+        earlier_ms: u64,
+    ) -> f64 {
+        Self { workflow: Some(workflow.0.into()), ..*self }.exact_mean_load(period, earlier_ms)
+    }
+
     /// The mean load of a period. If the load jumps in it, only the time after the last jump counts.
     pub(crate) fn load_after_jumps(&self, period: &PeriodStats<'_>) -> f64 {
         let last_ms = period.points.last().map_or(0, SeriesPoint::middle_ms);
@@ -89,17 +99,20 @@ impl<'a> LoadCurve<'a> {
     /// The mean load of a period, shifted back by `earlier_ms`, and rounded for display. A VU that
     /// ran for only a part of the period does not count.
     pub(crate) fn mean_load(&self, period: &PeriodStats<'_>, earlier_ms: u64) -> f64 {
-        let seconds = |point: &SeriesPoint| Duration::from_millis(point.length_ms).as_secs_f64();
-        let load = |point: &SeriesPoint| self.at(point.middle_ms().saturating_sub(earlier_ms));
-        let area: f64 = period.points.iter().map(|point| load(point) * seconds(point)).sum();
-        let time: f64 = period.points.iter().map(seconds).sum();
-
-        let mean = area / time.max(1e-3);
+        let mean = self.exact_mean_load(period, earlier_ms);
         if self.unit == RampUnit::Vus {
             (mean + 1e-6).floor()
         } else {
             (mean * 10.0).round() / 10.0
         }
+    }
+
+    fn exact_mean_load(&self, period: &PeriodStats<'_>, earlier_ms: u64) -> f64 {
+        let seconds = |point: &SeriesPoint| Duration::from_millis(point.length_ms).as_secs_f64();
+        let load = |point: &SeriesPoint| self.at(point.middle_ms().saturating_sub(earlier_ms));
+        let area: f64 = period.points.iter().map(|point| load(point) * seconds(point)).sum();
+        let time: f64 = period.points.iter().map(seconds).sum();
+        area / time.max(1e-3)
     }
 
     /// The planned load of the charts at the time when the curve first reaches `load`.

@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use hyperscale_metrics::{
-    Aggregate, DatacenterMetrics, Filter, FlowMetric, Histogram, StepStats, read_metric,
+    Aggregate, DatacenterMetrics, Filter, FlowMetric, Histogram, StepIndex, StepStats, read_metric,
 };
 use hyperscale_model::{Outcome, OutcomeCounts, WorkflowIndex};
 use hyperscale_plan::Plan;
@@ -27,24 +27,17 @@ pub(super) struct Completed {
 }
 
 impl Completed {
-    /// The iterations of a workflow that have ended without a failed request. Failures up to
-    /// `usual_error_rate` happen at any load, and so do not count.
+    /// The iterations of a workflow that its worst step has served. Losses up to the fraction
+    /// `usual_loss` happen at any load, and so do not count.
     pub(super) fn iterations(
         plan: &Plan,
         workflow: WorkflowIndex,
         slice: &PeriodStats<'_>,
-        usual_error_rate: f64,
+        usual_loss: f64,
     ) -> Self {
-        let outcomes = outcomes_of(plan, workflow, slice);
-        let ended = outcomes.ended();
-        let failed = (outcomes.failed() as f64 - usual_error_rate * ended as f64).max(0.0);
-
-        let finished = match iteration_statistic(plan, workflow, slice, Aggregate::Count) {
-            _ if has_no_iteration_metric(plan) => ended as f64,
-            Some(count) => count,
-            None => ended.min(slice.stats.iterations) as f64,
-        };
-        Self { amount: (finished - failed).max(0.0), seconds: slice.length().as_secs_f64() }
+        let Iterations { finished, lost } = Iterations::of(plan, workflow, slice);
+        let amount = finished - (lost - usual_loss * finished).max(0.0);
+        Self { amount: amount.max(0.0), seconds: slice.length().as_secs_f64() }
     }
 
     /// The successful requests of all steps.
@@ -128,34 +121,65 @@ fn iteration_statistic(
         .aggregate(aggregate, Duration::ZERO)
 }
 
-/// The fraction of a workflow's requests that have failed in some periods.
-pub(super) fn error_rate<'a>(
+/// The iterations of a workflow that have ended in some time.
+#[derive(Default)]
+struct Iterations {
+    finished: f64,
+    /// Those in which the step with the most failures has failed. Adding up the steps would count
+    /// many iterations twice.
+    lost: f64,
+}
+
+impl Iterations {
+    fn of(plan: &Plan, workflow: WorkflowIndex, period: &PeriodStats<'_>) -> Self {
+        let outcomes = || steps_of(plan, workflow, period).map(|stats| &stats.outcomes);
+        let ended: u64 = outcomes().map(OutcomeCounts::ended).sum();
+        let finished = match iteration_statistic(plan, workflow, period, Aggregate::Count) {
+            _ if has_no_iteration_metric(plan) => ended as f64,
+            Some(count) => count,
+            None => ended.min(period.stats.iterations) as f64,
+        };
+
+        // A step in a loop has more requests than there are iterations.
+        let lost = |step: &OutcomeCounts| {
+            step.failed() as f64 * (finished / step.ended().max(1) as f64).min(1.0)
+        };
+        Self { finished, lost: outcomes().map(lost).fold(0.0, f64::max) }
+    }
+}
+
+/// The fraction of a workflow's iterations that were lost in some periods.
+pub(super) fn loss_rate<'a>(
     plan: &Plan,
     workflow: WorkflowIndex,
     periods: impl Iterator<Item = &'a PeriodStats<'a>>,
 ) -> f64 {
-    let mut outcomes = OutcomeCounts::default();
+    let mut all = Iterations::default();
     for period in periods {
-        outcomes += &outcomes_of(plan, workflow, period);
+        let Iterations { finished, lost } = Iterations::of(plan, workflow, period);
+        all.finished += finished;
+        all.lost += lost;
     }
-    outcomes.failed() as f64 / outcomes.ended().max(1) as f64
+    all.lost / all.finished.max(1.0)
 }
 
-fn outcomes_of(plan: &Plan, workflow: WorkflowIndex, period: &PeriodStats<'_>) -> OutcomeCounts {
-    let mut outcomes = OutcomeCounts::default();
-    steps_of(plan, workflow, period).for_each(|stats| outcomes += &stats.outcomes);
-    outcomes
+/// The successful requests of a workflow in a period.
+pub(super) fn successes(plan: &Plan, workflow: WorkflowIndex, period: &PeriodStats<'_>) -> f64 {
+    steps_of(plan, workflow, period).map(|stats| stats.outcomes[Outcome::Ok] as f64).sum()
 }
 
+/// The steps of a workflow. The requests that a script names take the place of its one step.
 fn steps_of<'a>(
     plan: &Plan,
     workflow: WorkflowIndex,
     period: &'a PeriodStats<'_>,
 ) -> impl Iterator<Item = &'a StepStats<Histogram>> {
-    let steps = period.stats.steps.iter();
-    steps
-        .filter(move |(step, _)| {
-            plan.steps.get(step.get()).is_some_and(|step| step.workflow == workflow)
-        })
-        .map(|(_, stats)| stats)
+    let is_own = move |step: StepIndex| {
+        plan.steps.get(step.get()).is_some_and(|step| step.workflow == workflow)
+    };
+    period
+        .stats
+        .steps_and_parts()
+        .filter(move |(step, _, _)| is_own(*step))
+        .map(|(_, _, stats)| stats)
 }

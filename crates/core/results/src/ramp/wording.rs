@@ -1,7 +1,7 @@
 //! Puts the result of a ramp into a sentence.
 
-use super::EvaluatedRamp;
 use super::problem::Problem;
+use super::{EvaluatedRamp, Level};
 use crate::load_limit::RampEnd;
 
 /// The result if periods passed, but only before the load had reached the last step.
@@ -72,10 +72,12 @@ impl EvaluatedRamp<'_> {
 
     /// A clause about the levels at which the target failed temporarily; empty if there are none.
     fn describe_exceptions(&self) -> String {
-        if self.below.iter().any(|level| matches!(level.problem, Some(Problem::Outage))) {
-            return ", except around an outage".to_owned();
-        }
+        let has_outage = self.below.iter().any(Level::is_outage);
+        let outage = if has_outage { ", except around an outage" } else { "" };
+        outage.to_owned() + &self.describe_failed_periods()
+    }
 
+    fn describe_failed_periods(&self) -> String {
         let failed = self.below.iter().filter(|level| level.is_overloaded());
         let mut loads = failed.map(|level| self.curve.format_load(level.load));
         let Some(first) = loads.next() else { return String::new() };
