@@ -73,10 +73,11 @@ def check_times_and_loads(course: Course, match: Match[str]) -> None:
         loads = map(load_at, ticks(topic.start, topic.start + 0.5 + TIME_SECONDS))
         require_within("the load at that time", parse_number(match["load"]), loads, margin=LOAD_MARGIN)
     if match["peak"]:
-        # The latency is that of successful requests, so it says nothing about the loads after the last one.
+        # The latency is that of successful requests, so it need not cover the loads after the last one.
         last_success = max(entry.arrived for entry in successes(course.evidence.log.arrivals(topic.steps)))
-        end = min(topic.end, case.duration, last_success)
-        peaks = [max(map(load_at, ticks(topic.start, max(topic.start, end + late)))) for late in (-TIME_SECONDS, 1)]
+        end = min(topic.end, case.duration)
+        ends = (min(end, last_success) - TIME_SECONDS, end + 1)
+        peaks = [max(map(load_at, ticks(topic.start, max(topic.start, end)))) for end in ends]
         require_within("the highest load of the rise", parse_number(match["peak"]), peaks, margin=LOAD_MARGIN)
 
 
