@@ -5,8 +5,8 @@ import re
 from re import Match
 
 from .case import FAILED_ALLOWED, SLOW_ALLOWED, Unit, ticks
-from .claims import LOAD, Evidence, FalseClaim, Judgment, Kind, judge_sentence, parse_number, require
-from .limits import failed_fraction, slow_fraction, true_limit
+from .claims import LOAD, Evidence, FalseClaim, Judgment, Kind, judge_sentence, parse_number, require, require_within
+from .limits import failed_fraction, slow_fraction, sustained_iterations, true_limit
 from .log import INTERRUPTED, TIMED_OUT, mean_latency
 from .tolerances import (
     ABOVE_FACTOR,
@@ -18,7 +18,7 @@ from .tolerances import (
     TIME_SECONDS,
 )
 
-SEPARATOR = re.compile(r"; |, (?=except |the end of the ramp)")
+SEPARATOR = re.compile(r"; |, (?=except |the end of the ramp|the highest rate )")
 LATENCY_PROBLEM = re.compile(r"(latency|http_req_duration)\b.* failed")
 ERROR_PROBLEM = re.compile(r"(the error rate threshold|http_req_failed)\b.* failed")
 # The report evaluates a ramp in periods of at least this many requests, and shows the mean load of a period.
@@ -113,6 +113,18 @@ def check_end_of_ramp(reader: RampReader, _match: Match[str]) -> None:
     require(reader.holds >= late_load * (1 - THROUGHPUT_FRACTION), f"the ramp went on to {case.peak}")
 
 
+def check_highest_finished_rate(reader: RampReader, _match: Match[str]) -> None:
+    sustained = sustained_iterations(reader.log, reader.case.workflows_in(Unit.RATE))
+    require_within("the highest rate of finished iterations", reader.holds, [sustained], 2 * THROUGHPUT_FRACTION)
+
+
+def check_rising_errors(reader: RampReader, _match: Match[str]) -> None:
+    case, log = reader.case, reader.log
+    reached = case.time_reaching(reader.holds)
+    before, after = (failed_fraction(log.arrivals(case.steps, *time)) for time in ((0, reached), (reached, case.peak_end)))
+    require(after > before, f"the error rate went from {before:.1%} to {after:.1%}")
+
+
 def check_exception(reader: RampReader, match: Match[str]) -> None:
     for load in map(parse_number, re.findall(LOAD, match[0])):
         start, end = reader.times_of(load, load)
@@ -179,6 +191,8 @@ KINDS = [
     ),
     Kind("ramp: except around an outage", r"except around an outage", check_excepted_outage),
     Kind("ramp: a queue grew", r"above that, the target fell behind, and a queue grew", check_growing_queue),
+    Kind("ramp: errors rose", r"above that, more and more requests failed", check_rising_errors),
+    Kind("ramp: highest finished rate", r"the highest rate at which iterations finished", check_highest_finished_rate),
     Kind("ramp: problem above", rf"above that, {PROBLEM}", check_problem_above),
     Kind("ramp: problem in a range", rf"somewhere between that and {AT_LOAD}, {PROBLEM}", check_problem_in_range),
     Kind("ramp: ended by an outage", r"then the target had an outage, so the ramp shows no limit", check_final_outage),

@@ -7,7 +7,8 @@ from statistics import fmean
 from ..reports import Json
 from .case import Effect, Unit, Workflow, ticks
 from .claims import Evidence, Judgment, judge, require_latency, require_within
-from .log import INTERRUPTED, Entry, percentile
+from .log import INTERRUPTED, TIMED_OUT, Entry, percentile
+from .target import TIMEOUT_UNSEEN_SECONDS
 from .tolerances import EDGE_SECONDS, THROUGHPUT_FRACTION
 
 PERCENTILES = (50, 95, 99)
@@ -96,7 +97,10 @@ class StageRow:
         require_within("the number of requests", self.row["requests"], map(len, self.selections()))
 
     def check_errors(self) -> None:
-        require_within("the number of failures", self.row["failed"], map(count_failures, self.selections()))
+        # A request that the end of the test has cut just before its timeout looks like one that has timed out.
+        end = max(entry.ended for entry in self.evidence.log.entries) - TIMEOUT_UNSEEN_SECONDS
+        certain = [[it for it in entries if it.status != TIMED_OUT or it.ended < end] for entries in self.selections()]
+        require_within("the number of failures", self.row["failed"], map(count_failures, self.selections() + certain))
 
     def check_percentiles(self) -> None:
         if not self.row["latency_us"]["count"]:

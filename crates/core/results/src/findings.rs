@@ -25,8 +25,8 @@ use self::outages::{Outage, OutageKind, find_outages};
 use self::rises::{Rise, RiseKind, Subject};
 use self::wording::Wording;
 use crate::format::pluralize;
+use crate::load_curve::LoadCurve;
 use crate::period::PeriodStats;
-use crate::ramp::LoadCurve;
 use crate::result::{JobResult, SeriesPoint};
 
 /// The first screen of a report has room for this many findings.

@@ -58,6 +58,7 @@ mod generator;
 mod idle;
 mod input;
 mod live;
+mod load_curve;
 mod load_limit;
 mod number;
 mod period;

@@ -1,11 +1,10 @@
 //! Finds the limit of a target in a ramp: the highest load that passed the user's thresholds, and
 //! that the target has sustained.
 //!
-//! `curve` divides the rising load into periods, and `problem` evaluates each of them. The first
+//! A [`LoadCurve`] divides the rising load into periods, and `problem` evaluates each of them. The first
 //! problem that lasts ends the ramp. `throughput` then lowers the last load that has passed to the
 //! rate at which the target has completed iterations.
 
-mod curve;
 mod problem;
 #[cfg(test)]
 mod tests;
@@ -16,9 +15,10 @@ use std::ops::Range;
 
 use hyperscale_model::WorkflowIndex;
 
-pub(crate) use self::curve::LoadCurve;
 use self::problem::{Problem, applicable_thresholds, find_problem, own_thresholds};
 use self::throughput::{Completed, iteration_seconds, loss_rate, successes};
+use crate::findings::outage_times;
+use crate::load_curve::LoadCurve;
 use crate::load_limit::{Ramp, RampEnd, RampUnit};
 use crate::period::PeriodStats;
 use crate::result::{JobResult, SeriesPoint};
@@ -85,7 +85,7 @@ impl Ramp {
     pub(crate) fn of(result: &JobResult, series: &[SeriesPoint]) -> Option<Self> {
         own_thresholds(&result.plan).next()?;
         let curve = LoadCurve::of(result)?;
-        let outages = crate::findings::outage_times(result, series, &curve);
+        let outages = outage_times(result, series, &curve);
         let levels = evaluate_levels(result, &curve, series, &outages)?;
 
         let end_index = first_lasting_problem(&levels).unwrap_or(levels.len());
@@ -199,7 +199,13 @@ impl<'a> EvaluatedRamp<'a> {
         let propagation_ms = self.curve.propagation_ms();
         let failing = self.above.first().filter(|level| level.is_overloaded());
 
+        // One period can pass by chance, and no throughput corrects a number of VUs.
+        let count = self.passed().count();
+        let is_last_unconfirmed =
+            self.curve.unit == RampUnit::Vus && failing.is_some() && count > 2;
+
         self.passed()
+            .take(count - usize::from(is_last_unconfirmed))
             .filter(|level| !self.has_mostly_failed(level.load))
             .map(|level| (level, self.curve.mean_load(&level.period, propagation_ms)))
             .filter(|(_, load)| *load > 0.0 && failing.is_none_or(|failing| *load < failing.load))
@@ -239,10 +245,15 @@ impl<'a> EvaluatedRamp<'a> {
     }
 
     /// The highest rate of completed work.
-    fn best_rate(&self, level: &Level<'_>, work: impl Fn(&PeriodStats<'_>) -> Completed) -> f64 {
+    fn best_rate(
+        &self,
+        level: &Level<'_>,
+        has_queue: bool,
+        work: impl Fn(&PeriodStats<'_>) -> Completed,
+    ) -> f64 {
         let points = self.curve.rising_points(&self.result.series);
         let points = PeriodStats::between(points, self.recovery_ms(level), u64::MAX);
-        let best = Completed::best_rate(&slices(points, &work), self.has_queue(level));
+        let best = Completed::best_rate(&slices(points, &work), has_queue);
         self.limiter_rate(work).map_or(best, |limited| limited.min(best))
     }
 
@@ -269,12 +280,13 @@ impl<'a> EvaluatedRamp<'a> {
         if lower.is_empty() { self.passed().take(1).collect() } else { lower }
     }
 
-    /// The typical duration of a workflow's iterations at the higher loads that have passed.
+    /// The duration of a workflow's iterations without a queue, a spike, or a cold start.
     fn usual_iteration_seconds(&self, workflow: WorkflowIndex, until_ms: u64) -> Option<f64> {
-        let means: Vec<f64> = (self.levels_until(until_ms).into_iter())
+        let mut means: Vec<f64> = (self.levels_until(until_ms).into_iter())
             .filter_map(|level| iteration_seconds(&self.result.plan, workflow, &level.period))
             .collect();
-        median(means[means.len() / 2..].iter().copied())
+        means.sort_by(f64::total_cmp);
+        means.get(means.len() / 4).copied()
     }
 
     /// The highest load of a workflow that the target has served, if that limits the workflow. Looping
@@ -285,7 +297,9 @@ impl<'a> EvaluatedRamp<'a> {
         let work = |slice: &PeriodStats<'_>| Completed::iterations(plan, workflow, slice, usual);
 
         match self.curve.unit {
-            RampUnit::IterationsPerSecond => Some(self.best_rate(level, work)),
+            RampUnit::IterationsPerSecond => {
+                Some(self.best_rate(level, self.has_queue(level), work))
+            }
             RampUnit::Vus => {
                 let seconds = self.usual_iteration_seconds(workflow, level.period.end_ms())?;
                 Some(self.limiter_rate(work)? * seconds)
@@ -388,7 +402,9 @@ impl<'a> EvaluatedRamp<'a> {
             rate += requests / levels.iter().map(applied).sum::<f64>().max(1e-3);
         }
 
-        let rate = rate.min(self.best_rate(levels.last()?, Completed::requests));
+        let last = levels.last()?;
+        let rate =
+            rate.min(self.best_rate(last, self.is_slower_than_usual(last), Completed::requests));
         (rate > 0.0).then(|| (rate * 10.0).round() / 10.0)
     }
 

@@ -268,10 +268,21 @@ impl<'a> Curve<'a> {
 
         // A single lower interval does not end the run if two high ones follow.
         let mut end = range.start;
-        while is_high(end) || (is_high(end + 1) && is_high(end + 2)) {
+        while is_high(end)
+            || (is_high(end + 1) && is_high(end + 2))
+            || self.has_errors_after(end..range.end, level)
+        {
             end += 1;
         }
         Some(range.start..end)
+    }
+
+    /// Whether the next intervals together still have a high error rate. Each has too few requests to
+    /// show a recovery.
+    fn has_errors_after(&self, range: Range<usize>, level: f64) -> bool {
+        let next = self.intervals[range].iter().take(NORMAL_INTERVALS);
+        self.statistic == Statistic::ErrorRate
+            && self.statistic.is_high(level, self.statistic.of(&merge_intervals(next)))
     }
 
     fn ends_in_plateau(&self, range: Range<usize>, level: f64) -> bool {
@@ -366,7 +377,7 @@ impl<'a> Curve<'a> {
             .map(|index| &self.intervals[index])
             .collect();
 
-        if self.statistic == Statistic::Median && undisturbed.len() >= 2 * NORMAL_INTERVALS {
+        if self.statistic == Statistic::Median && undisturbed.len() > NORMAL_INTERVALS {
             merge_intervals(undisturbed)
         } else {
             merge_intervals(self.normal_intervals(range, level))
@@ -389,7 +400,7 @@ impl<'a> Curve<'a> {
             let next_tail = tail.of(&merge_samples(next.samples));
             tail.is_high(level, next_tail) && next_tail > self.statistic.of(&high) / LATENCY_FACTOR
         });
-        let end_ms = partly_cold.or(cold.last())?.time_ms.end;
+        let end_ms = cold.last()?.time_ms.end;
 
         self.statistic.has_risen(&normal, &high).then(|| Rise {
             subject: self.subject.clone(),
@@ -397,7 +408,7 @@ impl<'a> Curve<'a> {
             statistic: self.statistic,
             normal,
             high,
-            high_until_ms: end_ms,
+            high_until_ms: partly_cold.map_or(end_ms, |interval| interval.time_ms.end),
             normal_times_ms: Vec::new(),
             onset_ms: start_ms..end_ms,
             length_ms: end_ms - start_ms,

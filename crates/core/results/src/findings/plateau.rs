@@ -5,8 +5,8 @@
 use hyperscale_model::Outcome;
 
 use super::rises::{Rise, Subject};
+use crate::load_curve::LoadCurve;
 use crate::period::{PeriodStats, known_success_latency};
-use crate::ramp::LoadCurve;
 use crate::result::JobResult;
 
 /// Each third of a plateau needs this many successful requests.

@@ -31,7 +31,7 @@ pub(super) struct Rise {
     pub(super) normal: StepStats<Histogram>,
     /// The requests at the high level.
     pub(super) high: StepStats<Histogram>,
-    /// The end of the requests in `high`, which is before any further rise.
+    /// When the last request at the high level was due, which is before any further rise.
     pub(super) high_until_ms: u64,
     /// The intervals before the rise in which the statistic was normal.
     pub(super) normal_times_ms: Vec<Range<u64>>,

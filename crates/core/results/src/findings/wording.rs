@@ -16,8 +16,8 @@ use super::rises::{LATENCY_FACTOR, Rise, Subject};
 use super::target_metrics::{MetricChange, changed_metrics};
 use crate::breakdown::{NAMED_FROM, NAMED_MAX, TimingGrowth, mean_request_us, phases_us};
 use crate::format::{length, moment, pluralize, rate, share, us};
+use crate::load_curve::LoadCurve;
 use crate::period::{PeriodStats, known_success_latency};
-use crate::ramp::LoadCurve;
 use crate::result::{JobResult, SeriesPoint};
 use crate::saturation::is_lag_significant;
 use crate::totals::Latency;
@@ -198,7 +198,8 @@ impl Wording<'_> {
         let rise = group[0];
         let name = self.name(&rise.subject);
         let Levels { statistic, normal, high } = Levels::of(rise);
-        let warmup = self.result.plan.run.warmup.as_secs() + rise.length_ms.div_ceil(1_000);
+        let slow_ms = rise.high_until_ms - rise.onset_ms.start;
+        let warmup = self.result.plan.run.warmup.as_secs() + slow_ms.div_ceil(1_000);
 
         let mut text = format!(
             "The start was slow for {name}: {statistic} was {high} for {}, and then {normal}.",

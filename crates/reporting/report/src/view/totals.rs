@@ -159,9 +159,26 @@ fn generator_text(summary: &Summary) -> String {
     format!("{state}{lag}, peak CPU {cpu:.0} %")
 }
 
-/// One line for each custom metric. Those of single steps come last, where a view may cut them.
+/// k6's names for what the totals already show.
+const TOTALS_OF_K6: [&str; 8] = [
+    "checks",
+    "data_received",
+    "data_sent",
+    "http_req_failed",
+    "http_reqs",
+    "iterations",
+    "vus",
+    "vus_max",
+];
+
+/// One line for each custom metric. Those of single steps and of k6 come last, where a view may cut
+/// them.
 pub(super) fn metric_lines(plan: &Plan, metrics: &[MetricSummary]) -> Vec<String> {
     let mut listed: Vec<_> = metrics.iter().filter(|metric| metric.is_listed(plan)).collect();
+    if plan.policies().records_own_metrics {
+        listed.retain(|metric| !TOTALS_OF_K6.contains(&metric.name.as_str()));
+        listed.sort_by_key(|metric| metric.name.starts_with("http_req_"));
+    }
     listed.sort_by_key(|metric| metric.tags.contains_key("step"));
     listed.into_iter().map(metric_line).collect()
 }

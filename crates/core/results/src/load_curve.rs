@@ -24,7 +24,7 @@ const JUMP_FACTOR: f64 = 1.25;
 #[derive(Debug)]
 pub(crate) struct LoadCurve<'a> {
     result: &'a JobResult,
-    pub(super) unit: RampUnit,
+    pub(crate) unit: RampUnit,
     /// The index of the only workflow that counts, or `None` for all of them.
     workflow: Option<usize>,
 }
@@ -59,7 +59,7 @@ impl<'a> LoadCurve<'a> {
     }
 
     /// The parts of [`Self::at`].
-    pub(super) fn workflow_loads(&self, ms: u64) -> impl Iterator<Item = (WorkflowIndex, f64)> {
+    pub(crate) fn workflow_loads(&self, ms: u64) -> impl Iterator<Item = (WorkflowIndex, f64)> {
         let JobResult { plan, workflow_starts_ms, summary, .. } = self.result;
         let kind = match self.unit {
             RampUnit::IterationsPerSecond => LoadKind::Arrivals,
@@ -79,7 +79,7 @@ impl<'a> LoadCurve<'a> {
     }
 
     /// The mean load of one workflow in a period, shifted back by `earlier_ms`.
-    pub(super) fn workflow_load(
+    pub(crate) fn workflow_load(
         &self,
         workflow: WorkflowIndex,
         period: &PeriodStats<'_>,
@@ -116,7 +116,7 @@ impl<'a> LoadCurve<'a> {
     }
 
     /// The planned load of the charts at the time when the curve first reaches `load`.
-    pub(super) fn in_chart_unit(&self, load: f64) -> Option<f64> {
+    pub(crate) fn in_chart_unit(&self, load: f64) -> Option<f64> {
         if self.unit == RampUnit::Vus {
             return Some(load);
         }
@@ -130,7 +130,7 @@ impl<'a> LoadCurve<'a> {
     /// The time that a change of the load takes to reach all steps. The last step of an iteration
     /// gets the rate at which that iteration began. The 10th percentile of iteration durations
     /// stands for an unloaded target. If nearly all were interrupted, the time is the whole job.
-    pub(super) fn propagation_ms(&self) -> u64 {
+    pub(crate) fn propagation_ms(&self) -> u64 {
         match self.unit {
             RampUnit::IterationsPerSecond => {
                 Duration::try_from_secs_f64(iteration_seconds(self.result, 10.0)).map_or(0, millis)
@@ -157,7 +157,7 @@ impl<'a> LoadCurve<'a> {
 
     /// The points from the start of the load to the end of its peak. Later ones are misleading,
     /// because queues drain while the load falls.
-    pub(super) fn rising_points<'s>(&self, series: &'s [SeriesPoint]) -> &'s [SeriesPoint] {
+    pub(crate) fn rising_points<'s>(&self, series: &'s [SeriesPoint]) -> &'s [SeriesPoint] {
         let points = PeriodStats::between(series, 0, self.result.stop_ms());
         let loads: Vec<f64> = points.iter().map(|point| self.at(point.middle_ms())).collect();
         let peak = loads.iter().copied().fold(0.0, f64::max);
@@ -170,7 +170,7 @@ impl<'a> LoadCurve<'a> {
 
     /// Divides the rising points into periods. None of them spans a jump of the load, because its
     /// mean would be a load that was never sent.
-    pub(super) fn rising_periods<'s>(&self, series: &'s [SeriesPoint]) -> Vec<PeriodStats<'s>> {
+    pub(crate) fn rising_periods<'s>(&self, series: &'s [SeriesPoint]) -> Vec<PeriodStats<'s>> {
         let points = self.rising_points(series);
         let jumps = self.jumps_ms();
         let jumps_before =
