@@ -5,6 +5,7 @@ mod arrays;
 mod execution;
 pub(crate) mod files;
 mod metrics;
+mod shared_json;
 
 use rquickjs::{Class, Ctx, Object, Result};
 
@@ -21,6 +22,7 @@ pub(crate) fn host_object<'js>(ctx: &Ctx<'js>, bundle: &Bundle) -> Result<Object
     metrics::register(&host)?;
     execution::register(&host)?;
     arrays::register(&host)?;
+    shared_json::register(&host)?;
     files::register(&host)?;
     requests::register(&host)?;
     jar::register(&host)?;

@@ -75,10 +75,24 @@ pub struct Module {
     /// Resolved module names, by import specifier.
     #[serde(default)]
     pub imports: BTreeMap<String, String>,
+    /// The names that it uses of built-in modules.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub required_exports: Vec<RequiredExport>,
     /// The source map: `[line, column, source line, source column]`, each as the difference from
     /// the previous entry.
     #[serde(default)]
     pub places: Vec<i32>,
+}
+
+/// A name without which a module must not run.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct RequiredExport {
+    /// The built-in module that must export it.
+    pub module: String,
+    /// The name.
+    pub name: String,
+    /// The message if it does not exist.
+    pub error: String,
 }
 
 /// Kind of a module.
@@ -157,8 +171,13 @@ mod tests {
     #[test]
     fn places_lead_back_to_the_source() {
         let places = vec![1, 1, 5, 3, 0, 10, 0, 4, 2, -9, 7, -2];
-        let module =
-            Module { kind: ModuleKind::Esm, code: String::new(), imports: BTreeMap::new(), places };
+        let module = Module {
+            kind: ModuleKind::Esm,
+            code: String::new(),
+            imports: BTreeMap::new(),
+            required_exports: Vec::new(),
+            places,
+        };
 
         assert_eq!(module.source_position(1, 1), Some((5, 3)));
         assert_eq!(module.source_position(1, 10), Some((5, 3)));

@@ -60,6 +60,7 @@ differences! {
     RunContext: "`check()`, `group()`, or `exec.vu` in the init code", "throws an exception", "allows the call";
     ScenarioContext: "`exec.scenario` outside of an iteration", "throws an exception", "allows the access";
     InitContext: "`open()`, `require()`, or `csv.Parser` after the init code", "throws an exception", "allows the call";
+    CommonJsDefault: "the default import of a CommonJS module with a member `default`", "imports that member", "imports the whole object, unless it has `__esModule`";
     ShortMetricName: "a metric whose name has one character", "throws an exception", "accepts the name";
     SortedSharedArray: "`sort()` on a `SharedArray`", "throws an exception", "throws an exception only if the order would change";
     ShownOptions: "`vus`, `iterations`, `duration`, and `stages` in `exec.test.options`", "omits these options", "includes these options";

@@ -26,6 +26,8 @@ pub(crate) struct EntryPoints {
     pub(crate) instantiate: PersistentValue<Function<'static>>,
     /// Serializes the result of `setup()` or `handleSummary()`.
     pub(crate) result_as_json: PersistentValue<Function<'static>>,
+    /// Returns the VU's view of its shared argument.
+    pub(crate) shared_argument: PersistentValue<Function<'static>>,
 }
 
 impl EntryPoints {
@@ -44,6 +46,7 @@ impl EntryPoints {
             handle_event: realm.persist(runtime.get("pump")?),
             instantiate: realm.persist(instantiate),
             result_as_json: realm.persist(runtime.get("resultAsJson")?),
+            shared_argument: realm.persist(runtime.get("sharedArgument")?),
         })
     }
 }
@@ -87,6 +90,9 @@ fn compile_modules<'js>(ctx: &Ctx<'js>, bundle: &Bundle) -> Result<Object<'js>> 
         compiled.set("run", compile_function(ctx, &module.code, name)?)?;
         compiled.set("kind", module.kind.name())?;
         compiled.set("imports", imports)?;
+        let required = module.required_exports.iter();
+        let required = required.map(|export| vec![&export.module, &export.name, &export.error]);
+        compiled.set("required", required.collect::<Vec<_>>())?;
         modules.set(name, compiled)?;
     }
     Ok(modules)
@@ -107,7 +113,7 @@ fn link_modules<'js>(
     };
 
     let callbacks = Object::new(ctx.clone())?;
-    for name in ["builtin", "checkRequire", "pump"] {
+    for name in ["builtin", "checkRequire", "pump", "takesDefaultMember"] {
         callbacks.set(name, runtime.get::<_, Function<'js>>(name)?)?;
     }
     callbacks.set("open", Function::new(ctx.clone(), files::open)?)?;

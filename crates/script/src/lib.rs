@@ -45,7 +45,9 @@ mod realm;
 mod requests;
 mod response;
 mod running;
+mod sealing;
 mod shared_arrays;
+mod shared_json;
 mod state;
 mod subtle;
 mod swap;
@@ -62,7 +64,7 @@ pub use ask::{
     NewCookie, Operation, ProtocolAsk, ProtocolEvent, Reply, RequestCookie, StreamAsk, StreamPart,
     Wait,
 };
-pub use bundle::{Bundle, Environment, Module, ModuleKind};
+pub use bundle::{Bundle, Environment, Module, ModuleKind, RequiredExport};
 pub use dialect::Dialect;
 pub use differences::{Difference, Differences};
 pub use host::{Host, HostError, InstanceInfo, Kind, Level, ScenarioInfo, VuPosition};
@@ -71,7 +73,9 @@ pub use json_path::compare_with_libraries;
 pub use library::{built_in_modules, is_built_in};
 pub use program::{Limits, LoadError, Program};
 pub use realm::RealmError;
+pub use sealing::{Sealed, open_sealed};
 pub use shared_arrays::{ARRAYS_KEY, SharedArray, SharedArrayError, SharedArrays};
+pub use shared_json::SharedJson;
 pub use tags::{CallTags, Tags};
 pub use thrown::{Thrown, ThrownCause};
 pub use vu::{Next, Vu};

@@ -167,6 +167,7 @@ const FILES: &[(&str, &str)] = &files![
     "protocol.js",
     "realm.js",
     "results.js",
+    "shared-json.js",
     "values.js",
     "vu.js",
     "webcrypto/algorithms.js",

@@ -83,6 +83,12 @@ pub struct Limits {
     pub stretch: Duration,
 }
 
+impl Limits {
+    /// The most memory that a script can ask for. Code that runs only once gets this much, because
+    /// it builds the data for all VUs.
+    pub const MEMORY_MAX: usize = 4 << 30;
+}
+
 impl Default for Limits {
     fn default() -> Self {
         Self { memory: 256 << 20, stretch: Duration::from_secs(1) }

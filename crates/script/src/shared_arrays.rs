@@ -31,7 +31,7 @@ pub enum SharedArrayError {
     #[error("cannot decrypt a SharedArray")]
     Decrypt,
     /// The arrays of the script exceed their memory limit.
-    #[error("SharedArrays are limited to {} MiB in total", SHARED_BYTES_MAX >> 20)]
+    #[error("SharedArrays are limited to {} MiB in total; keep fewer rows or columns", SHARED_BYTES_MAX >> 20)]
     TooLarge,
 }
 

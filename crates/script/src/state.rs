@@ -11,6 +11,7 @@ use crate::differences::{Behavior, Difference};
 use crate::handles::PersistentValue;
 use crate::host::Host;
 use crate::shared_arrays::{BuildPermit, SharedArray, SharedArrayError, SharedArrays};
+use crate::shared_json::SharedJson;
 use crate::tags::Tags;
 
 /// Bytes that a VU can reserve without triggering a garbage collection.
@@ -29,6 +30,8 @@ pub(crate) struct VuState {
     build_permits: RefCell<Vec<BuildPermit>>,
     /// The shared arrays that the script uses. An index into this list is an array's handle.
     open_arrays: RefCell<Vec<Arc<SharedArray>>>,
+    /// The argument of the VU's calls, if it is too large for a copy.
+    pub(crate) shared_argument: RefCell<Option<Arc<SharedJson>>>,
 
     pub(crate) unhandled_rejections: RefCell<Vec<Rejection>>,
     pub(crate) behavior: Rc<Behavior>,
@@ -99,6 +102,7 @@ impl VuState {
             shared_arrays,
             build_permits: RefCell::default(),
             open_arrays: RefCell::default(),
+            shared_argument: RefCell::default(),
 
             unhandled_rejections: RefCell::default(),
             behavior,

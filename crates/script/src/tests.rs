@@ -8,6 +8,7 @@ mod leaks;
 mod libraries;
 mod limits;
 mod protocols;
+mod shared_arguments;
 mod sharing;
 
 use std::cell::{Cell, RefCell};
@@ -105,8 +106,13 @@ impl Host for RecordingHost {
 /// Compiles a script that is one CommonJS module.
 fn program(code: &str, limits: Limits) -> Result<Program, LoadError> {
     let code = format!("((open, require) => (function (exports, module) {{ {code}\n }}))");
-    let module =
-        Module { kind: ModuleKind::Cjs, code, imports: Default::default(), places: Vec::new() };
+    let module = Module {
+        kind: ModuleKind::Cjs,
+        code,
+        imports: Default::default(),
+        required_exports: Vec::new(),
+        places: Vec::new(),
+    };
     let modules = [("main.js".to_owned(), module)].into();
     let bundle = Bundle { entry: "main.js".to_owned(), modules, ..Bundle::default() };
     Program::new(&Rc::new(bundle), limits, Arc::default())

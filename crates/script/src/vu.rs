@@ -14,7 +14,9 @@ use crate::digits::ExactDigits;
 use crate::entry_points::EntryPoints;
 use crate::event_loop::settle;
 use crate::native::{parse_json, take_out_of_memory};
+use crate::program::Limits;
 use crate::running::Termination;
+use crate::shared_json::SharedJson;
 use crate::state::{CachedArgument, VuState};
 use crate::tags::{CallTags, Tags};
 use crate::thrown::{Thrown, ThrownCause};
@@ -138,6 +140,26 @@ impl Vu {
         self.start_export_call(function, argument, wants_result, None)
     }
 
+    /// Like [`Self::call`], with an argument that the VU does not copy. It must be the same in all
+    /// calls of the VU.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::load`].
+    pub fn call_with_shared(
+        &mut self,
+        function: &str,
+        argument: &Arc<SharedJson>,
+    ) -> std::io::Result<()> {
+        let state = self.context.state();
+        state.shared_argument.borrow_mut().get_or_insert_with(|| Arc::clone(argument));
+
+        // An empty text stands for the shared argument.
+        let known = state.last_argument.borrow().as_ref().map(|cached| Arc::clone(&cached.json));
+        let placeholder = known.filter(|json| json.is_empty()).unwrap_or_else(|| "".into());
+        self.start_export_call(function, Some(placeholder), false, None)
+    }
+
     /// Like [`Self::call`] of a function that does nothing.
     ///
     /// # Errors
@@ -251,6 +273,8 @@ impl Vu {
                 if !thrown.message.contains("out of memory") {
                     thrown.message = format!("out of memory, and then: {}", thrown.message);
                 }
+                let limit_mib = self.context.state().memory_limit >> 20;
+                thrown.message += &memory_advice(limit_mib);
             }
             None => {}
         }
@@ -345,7 +369,11 @@ impl ExportCall {
         }
 
         let holder = Object::new(ctx.clone())?;
-        let value = parse_json(ctx, &json)?;
+        let shared_root = self.state.shared_argument.borrow().as_ref().map(|shared| shared.root());
+        let value = match shared_root.filter(|_| json.is_empty()) {
+            Some(root) => self.entry_points.shared_argument.get(ctx)?.call((root,))?,
+            None => parse_json(ctx, &json)?,
+        };
         holder.set("value", value.clone())?;
         let holder = self.entry_points.prepare_calls.persist_in_same_realm(holder);
         *self.state.last_argument.borrow_mut() = Some(CachedArgument { json, holder });
@@ -368,6 +396,15 @@ impl ExportCall {
             _ => to_json(ctx, result),
         }
     }
+}
+
+fn memory_advice(limit_mib: usize) -> String {
+    let remedy = if limit_mib < Limits::MEMORY_MAX >> 20 {
+        "raise `ext.hyperscale.memory` in the options, or keep large data in a SharedArray"
+    } else {
+        "use less data, or split it into several SharedArrays"
+    };
+    format!(" (the limit is {limit_mib} MiB: {remedy})")
 }
 
 fn engine_panic() -> Thrown {

@@ -4,7 +4,7 @@ import argparse
 from pathlib import Path
 
 from ..options import add_at_once, add_cases, add_hyperscale, add_program
-from . import crowds, folder, generated, members
+from . import crowds, folder, generated, members, modules
 from .tools import Tool, Tools
 
 
@@ -34,6 +34,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
     commands.add_parser("members", parents=[tools], help="Compare the members of modules and objects")
 
+    command = commands.add_parser("modules", parents=[tools], help="Compare generated graphs of modules")
+    add_cases(command, "0..100")
+    add_at_once(command, 4)
+
     command = commands.add_parser("folder", parents=[tools], help="Compare the scripts of a folder, without a network")
     command.add_argument("folder", type=Path, metavar="DIR")
     command.add_argument("--entries", type=Path, metavar="FILE", help="Scripts to run, one per line, relative to DIR")
@@ -60,6 +64,8 @@ def run(options: argparse.Namespace) -> bool:
         return crowds.run(tools, options.cases, options.at_once, shows_cases=options.show)
     if options.command == "members":
         return members.run(tools)
+    if options.command == "modules":
+        return modules.run(tools, options.cases, options.at_once)
 
     plan = folder.Plan(
         folder=options.folder.resolve(),

@@ -135,6 +135,13 @@ impl Gate {
             let data_files = self.plan_blobs.get(&job.plan).into_iter().flatten().copied();
             let hashes = std::iter::once(job.plan).chain(data_files);
             referenced.extend(hashes.map(|hash| (hash, id)));
+
+            // The owner passes large published values on to other datacenters.
+            if let Some(owned) = self.owned_jobs.get(&id) {
+                let reports = (0..job.parts.len()).filter_map(|part| owned.report(part));
+                let attachments = reports.flat_map(|report| report.published.blobs());
+                referenced.extend(attachments.map(|hash| (hash, id)));
+            }
         }
         referenced
     }

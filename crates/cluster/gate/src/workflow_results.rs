@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use hyperscale_model::{Abort, EndStatus, FailureCause, JobId, PartId, WorkflowIndex};
 use hyperscale_plan::expr::Value;
-use hyperscale_plan::{Context, Plan, Split};
+use hyperscale_plan::{Attachment, Context, Plan, Split};
 use hyperscale_wire::{PartReport, StopMode, StopReason, WorkflowState, enforce_publish_limit};
 
 use crate::Gate;
@@ -86,7 +86,13 @@ impl Gate {
         let is_unknown_to_part = |workflow: &WorkflowIndex| !report.settled.contains(workflow);
         let waited_for = waited_for(owned.plan());
         let lacking = waited_for.into_iter().filter(is_unknown_to_part);
-        lacking.filter_map(|workflow| combine_ends(owned.plan(), workflow, &parts)).collect()
+        let results = lacking.filter_map(|workflow| combine_ends(owned.plan(), workflow, &parts));
+
+        // The datacenters fetch attachments from this gate, so it needs them first.
+        let is_complete = |result: &WorkflowResult| {
+            Attachment::blobs_in(&result.published).all(|hash| self.blobs.get(hash).is_some())
+        };
+        results.filter(is_complete).collect()
     }
 }
 

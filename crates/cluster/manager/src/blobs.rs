@@ -1,16 +1,19 @@
-//! Fetches, stores, and drops blobs: the plans of parts, and the data files that those name.
+//! Fetches, stores, and drops blobs: the plans of parts, the data files that those name, and the
+//! large values that workflows publish.
 //!
 //! Ledger entries contain only the hashes of blobs. Every manager fetches the contents itself, so
 //! that it can run the parts if it becomes the leader.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use hyperscale_model::{AttemptId, BlobHash, NodeId, Time};
-use hyperscale_plan::Plan;
-use hyperscale_wire::BlobTransfer;
+use hyperscale_plan::expr::Value;
+use hyperscale_plan::{Attachment, Plan};
+use hyperscale_wire::{BetweenPeers, BlobTransfer};
 
+use crate::state::Part;
 use crate::{Event, Leadership, Manager, Output};
 
 impl Manager {
@@ -95,28 +98,66 @@ impl Manager {
         self.fetch_missing_blobs(now);
     }
 
-    /// Whether this manager holds the plans and data of all parts.
+    /// Whether this leader knows of enough copies of a blob for a majority, if it has one itself.
+    /// Spare managers have no vote in the ledger, so their copies do not count.
+    pub(crate) fn has_majority_stored(&self, hash: BlobHash) -> bool {
+        let Leadership::Leading(leading) = &self.leadership else { return false };
+        let holders = leading.blob_holders.get(&hash).into_iter().flatten();
+        holders.filter(|manager| self.peers.votes(**manager)).count() >= self.peers.others_needed()
+    }
+
+    /// Fetches the attachments that a worker has published, and asks the other voters to store them.
+    /// Returns true once a majority has them, so that an entry may refer to them.
+    pub(crate) fn store_attachments(
+        &mut self,
+        now: Time,
+        worker: NodeId,
+        published: &BTreeMap<String, Value>,
+    ) -> bool {
+        let mut are_stored = true;
+        for hash in Attachment::blobs_in(published) {
+            self.peers.keep_blob(now, hash);
+            if self.blobs.get(hash).is_none() {
+                self.blobs.fetch(now, hash, worker);
+                are_stored = false;
+            } else if !self.has_majority_stored(hash) {
+                let voters: Vec<NodeId> = self.peers.linked_voters().collect();
+                for voter in voters {
+                    self.send(voter, BetweenPeers::KeepBlob { hash });
+                }
+                are_stored = false;
+            }
+        }
+        are_stored
+    }
+
+    /// The blobs that the parts need and this manager lacks, each with the gate of its part. The data
+    /// files of a missing plan are not known yet.
+    fn missing_blobs(&mut self) -> Vec<(BlobHash, NodeId)> {
+        let mut plans = Vec::new();
+        let mut needed = Vec::new();
+        for part in self.state.parts.values() {
+            plans.push((part.plan, part.gate));
+            needed.extend(part.attachments().map(|hash| (hash, part.gate)));
+        }
+        for (plan, gate) in plans {
+            needed.push((plan, gate));
+            needed.extend(self.data_files_of(plan).into_iter().map(|hash| (hash, gate)));
+        }
+
+        needed.retain(|(hash, _)| self.blobs.get(*hash).is_none());
+        needed
+    }
+
+    /// Whether this manager holds the blobs of all parts.
     pub(crate) fn holds_all_blobs(&mut self) -> bool {
-        let plans: Vec<BlobHash> = self.state.parts.values().map(|part| part.plan).collect();
-        plans.into_iter().all(|plan| {
-            let data_files = self.data_files_of(plan);
-            data_files.into_iter().chain([plan]).all(|hash| self.blobs.get(hash).is_some())
-        })
+        self.missing_blobs().is_empty()
     }
 
     /// Fetches missing blobs that the state refers to, from the leader, a peer, or the gate.
     pub(crate) fn fetch_missing_blobs(&mut self, now: Time) {
-        let parts: Vec<(BlobHash, NodeId)> =
-            self.state.parts.values().map(|part| (part.plan, part.gate)).collect();
-        for (plan, gate) in parts {
-            if self.blobs.get(plan).is_none() {
-                self.fetch_from_any(now, plan, gate);
-                continue;
-            }
-            let data_files = self.data_files_of(plan);
-            for hash in data_files {
-                self.fetch_from_any(now, hash, gate);
-            }
+        for (hash, gate) in self.missing_blobs() {
+            self.fetch_from_any(now, hash, gate);
         }
     }
 
@@ -135,6 +176,7 @@ impl Manager {
 
         let has_all_plans = needed.iter().all(|&plan| self.plan(plan).is_some());
         needed.extend(self.plans.values().flat_map(|plan| plan.blobs()));
+        needed.extend(self.state.parts.values().flat_map(Part::attachments));
         needed.extend(self.peers.kept_blobs(now));
 
         // A pending offer, or a plan that has not arrived yet, may need any blob.

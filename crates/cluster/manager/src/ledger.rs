@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use hyperscale_model::{Fence, JobClock, NodeId, ProposalId, Time, Unreadable};
+use hyperscale_plan::Attachment;
 use hyperscale_wire::{decode_value, encode_value};
 
 use crate::audit::audit_record;
@@ -107,7 +108,13 @@ impl Manager {
                 self.forget_part(now, *part);
             }
         }
-        if let Entry::PartAccepted { .. } = entry {
+        let refers_to_blobs = match entry {
+            Entry::WorkflowEnded { published, .. } | Entry::WorkflowSettled { published, .. } => {
+                Attachment::blobs_in(published).next().is_some()
+            }
+            _ => matches!(entry, Entry::PartAccepted { .. }),
+        };
+        if refers_to_blobs {
             self.fetch_missing_blobs(now);
         }
         applied

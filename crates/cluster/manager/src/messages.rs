@@ -179,7 +179,7 @@ impl Manager {
                 self.on_iterations_counted(from, attempt, counts);
             }
             WorkerToManager::AttemptEnded { attempt, end } => {
-                self.on_attempt_ended(from, attempt, end);
+                self.on_attempt_ended(now, from, attempt, end);
             }
             WorkerToManager::LastActive { attempt, at } => self.report_last_active(attempt, at),
         }

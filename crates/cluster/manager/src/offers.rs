@@ -163,21 +163,12 @@ impl Manager {
     /// Asks the other voters to store the blobs of an offer. Returns true once a majority of
     /// managers, including this one, has all of them.
     fn replicate_blobs(&mut self, now: Time, part: PartId, hashes: &BTreeSet<BlobHash>) -> bool {
-        let Leadership::Leading(leading) = &self.leadership else { return false };
-
         // The blobs must not be dropped while the entry is pending.
         for &hash in hashes {
             self.peers.keep_blob(now, hash);
         }
 
-        // `blob_holders` lists the other managers that have confirmed a `KeepBlob`. Spare managers
-        // have no vote in the ledger, so their copies do not count toward the majority.
-        let copies_needed = self.peers.others_needed();
-        let is_replicated = hashes.iter().all(|hash| {
-            let holders = leading.blob_holders.get(hash).into_iter().flatten();
-            holders.filter(|manager| self.peers.votes(**manager)).count() >= copies_needed
-        });
-        if is_replicated {
+        if hashes.iter().all(|&hash| self.has_majority_stored(hash)) {
             return true;
         }
 

@@ -39,7 +39,8 @@ use hyperscale_model::{
 };
 use hyperscale_plan::expr::Value;
 use hyperscale_plan::{
-    Context, Load, LoadKind, LoadSteering, Pauses, Plan, Slice, Steering, TestClock, WorkflowTimes,
+    Attachment, Context, Load, LoadKind, LoadSteering, Pauses, Plan, Slice, Steering, TestClock,
+    WorkflowTimes,
 };
 use hyperscale_wire::{AttemptEnd, LoadCause, RefuseAttempt, StopMode, StopReason, Tenant};
 use serde::{Deserialize, Serialize};
@@ -321,6 +322,13 @@ pub struct Attempt {
 }
 
 impl Part {
+    /// The blobs of the large values that its workflows have published or received.
+    pub(crate) fn attachments(&self) -> impl Iterator<Item = BlobHash> {
+        let own =
+            self.workflows.iter().flat_map(|workflow| Attachment::blobs_in(&workflow.published));
+        self.context.blobs().chain(own)
+    }
+
     pub(crate) fn workflow(&self, index: WorkflowIndex) -> Option<&Workflow> {
         self.workflows.get(usize::from(index.0))
     }

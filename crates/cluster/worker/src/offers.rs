@@ -4,7 +4,7 @@
 //! names, from the manager that made the offer. Each step can end in a refusal. The offer counts as
 //! accepted only when the engine has prepared the attempt.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -35,7 +35,10 @@ impl Worker {
                 }
             }
             BlobTransfer::BlobMissing { hash } => self.on_blob_missing(from, hash),
-            BlobTransfer::BlobRequest { .. } => {} // Workers do not serve blobs.
+            BlobTransfer::BlobRequest { hash, offset } => {
+                let message = self.blobs.serve(hash, offset);
+                self.outputs.push(Output::Send { to: from, message });
+            }
         }
     }
 
@@ -166,7 +169,8 @@ impl Worker {
         };
         check_capabilities(&plan, &self.config.capabilities)?;
 
-        let Some(blobs) = get_or_fetch_files(&mut self.blobs, now, &plan, manager) else {
+        let files = files_of(&plan, &attempt.assignment);
+        let Some(blobs) = get_or_fetch_files(&mut self.blobs, now, files, manager) else {
             return Ok(());
         };
 
@@ -226,7 +230,8 @@ impl Worker {
             return true;
         }
         let Some(bytes) = self.blobs.get(attempt.assignment.plan) else { return false };
-        Plan::from_bytes(bytes).is_ok_and(|plan| plan.blobs().contains(&hash))
+        Plan::from_bytes(bytes)
+            .is_ok_and(|plan| files_of(&plan, &attempt.assignment).contains(&hash))
     }
 
     /// Refuses the attempts whose plan their manager lacks. Only the manager that made the last
@@ -267,14 +272,18 @@ fn check_capabilities(plan: &Plan, supported: &Capabilities) -> Result<(), Refus
     Ok(())
 }
 
-/// Returns the data files of a plan if all are here. Otherwise it requests the missing ones.
+/// The data files of the plan, and the large values that earlier workflows have published.
+fn files_of(plan: &Plan, assignment: &Assignment) -> BTreeSet<BlobHash> {
+    plan.blobs().into_iter().chain(assignment.context.blobs()).collect()
+}
+
+/// Returns the files if all are here. Otherwise it requests the missing ones.
 fn get_or_fetch_files(
     blobs: &mut Blobs,
     now: Time,
-    plan: &Plan,
+    hashes: BTreeSet<BlobHash>,
     manager: NodeId,
 ) -> Option<BTreeMap<BlobHash, Bytes>> {
-    let hashes = plan.blobs();
     for &hash in &hashes {
         if blobs.get(hash).is_none() {
             blobs.fetch(now, hash, manager);

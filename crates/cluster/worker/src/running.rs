@@ -6,9 +6,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use bytes::Bytes;
 use hyperscale_model::{AttemptId, DeltaSeq, NodeId, Time};
 use hyperscale_plan::expr::Value;
-use hyperscale_plan::{Context, LoadSteering};
+use hyperscale_plan::{Attachment, Context, LoadSteering};
 use hyperscale_wire::{
     AttemptEnd, AttemptSummary, Message, StopMode, WorkerToManager, check_published,
 };
@@ -280,7 +281,7 @@ impl Worker {
         &mut self,
         id: AttemptId,
         end: AttemptEnd,
-        published: BTreeMap<String, Value>,
+        mut published: BTreeMap<String, Value>,
         draws_made: Option<u64>,
     ) {
         if self.is_standby(id) {
@@ -292,6 +293,9 @@ impl Worker {
         if !matches!(end, AttemptEnd::CoreLost { .. } | AttemptEnd::Stalled) {
             attempt.active_until = Some(self.activity.active_at());
         }
+
+        // The leader fetches these blobs before it acknowledges the end.
+        Attachment::detach(&mut published, |bytes| self.blobs.insert(Bytes::from_owner(bytes)));
 
         let end = end_with_cause(attempt, end);
         let (end, published) = match check_published(&Context::default(), &published) {

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use hyperscale_model::WorkflowIndex;
+use hyperscale_model::{BlobHash, WorkflowIndex};
 use serde::{Deserialize, Serialize};
 
+use crate::attachment::Attachment;
 use crate::expr::Value;
 
 /// Maximum size of a job's published values, so that they fit into a message with other fields.
@@ -24,6 +25,11 @@ impl Context {
     #[must_use]
     pub fn get(&self, workflow: WorkflowIndex, name: &str) -> Option<&Value> {
         self.layers.get(&workflow)?.get(name)
+    }
+
+    /// The blobs of the values that are attachments.
+    pub fn blobs(&self) -> impl Iterator<Item = BlobHash> {
+        self.layers.values().flat_map(Attachment::blobs_in)
     }
 
     /// The subset that these workflows published.

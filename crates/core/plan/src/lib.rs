@@ -35,6 +35,7 @@
 
 mod address;
 mod argument_recorder;
+mod attachment;
 mod bandwidth;
 pub mod blanks;
 mod capabilities;
@@ -91,6 +92,7 @@ mod work_pool;
 
 pub use address::redact_credentials;
 pub use argument_recorder::ArgumentRecorder;
+pub use attachment::Attachment;
 pub use bandwidth::{Bandwidth, BandwidthLimits, ParseBandwidthError, parse_bandwidth};
 pub use capabilities::Capabilities;
 pub use clock::{Idle, IdleCause, TestClock, WorkflowTimes};

@@ -15,7 +15,7 @@ use hyperscale_expr::{EvalError, parse_json};
 use hyperscale_metrics::OwnLimit;
 use hyperscale_model::Abort;
 use hyperscale_net::clock;
-use hyperscale_plan::{LoadKind, ScriptPart};
+use hyperscale_plan::{Action, LoadKind, ScriptPart};
 use hyperscale_runtime_support::K6Metric;
 use hyperscale_script::{Tags, Thrown, ThrownCause};
 
@@ -23,10 +23,7 @@ use crate::drive::{drive_script, drive_with_timeout};
 use crate::host::ScriptVu;
 use crate::init::{abort_for_init, load_script_late, script_position, stack_allocation_error};
 use crate::op::ScriptOp;
-
-/// JSON has no `undefined`, so `null` is published if `setup()` returns nothing. This value is
-/// published if it really returns `null`.
-const SETUP_NULL: &str = r#"{"hyperscale:setup":null}"#;
+use crate::setup_data::{CallArgument, size_problem, to_published};
 
 /// Calls a function of a script. `state` holds the VU's script instance between calls.
 ///
@@ -37,17 +34,18 @@ pub(crate) async fn call_script(
     vu: &mut Vu,
     state: &mut Option<Box<ScriptVu>>,
     op: &ScriptOp,
-    argument: Option<Arc<str>>,
+    rendered: Option<Arc<str>>,
 ) -> Result<Flow, EvalError> {
     // Apart from its requests, a script waits only for its own timers, limits, and listeners, so
     // the engine must not count the VU as blocked.
     let _declared = vu.declare_wait();
     // In `op`, `step` is the call as the plan describes it, and `source` is the script on this
-    // core. `argument` is JSON: the data of `setup()`, or the input of a `script` step.
+    // core. `argument` is the data of `setup()`, or the input of a `script` step.
     let part = op.step.part;
+    let argument = rendered.map(CallArgument::Json).or_else(|| op.constant_argument());
 
     // The data of `setup()` is missing if that has failed. There is then nothing to clean up.
-    if part == ScriptPart::Teardown && op.step.argument.is_some() && argument.is_none() {
+    if part == ScriptPart::Teardown && argument.is_none() {
         return Ok(Flow::Next);
     }
     // With a fixed number of iterations, the number from the engine stays. For shared iterations,
@@ -80,7 +78,7 @@ pub(crate) async fn call_script(
     let limit_hit_before = vu.iteration.limit;
     // The script reads these numbers, for example as `__VU` and `__ITER`.
     script.host.position.set(script_position(vu, op));
-    let result = match begin_call(&mut script, op, argument) {
+    let result = match begin_call(&mut script, op, argument.unwrap_or(CallArgument::Undefined)) {
         // Boxed, so that these rare cases do not make every call's future larger.
         Ok(()) if matches!(part, ScriptPart::Setup | ScriptPart::Teardown) => {
             Box::pin(drive_with_timeout(vu, &mut script, op)).await
@@ -97,11 +95,18 @@ pub(crate) async fn call_script(
         }
     }
 
+    let result = match result {
+        Ok(Some(json)) if part == ScriptPart::Setup => {
+            Box::pin(refuse_oversized_data(vu, &mut script, op, json)).await.map(Some)
+        }
+        other => other,
+    };
+
     let flow = match result {
         Ok(json) => {
             // An oversized response is harmless if the call succeeded without reading it.
             vu.iteration.limit = limit_hit_before;
-            store_result(vu, op, json.as_deref())?;
+            store_result(vu, op, json)?;
             Ok(Flow::Next)
         }
         // The script has aborted the test.
@@ -119,25 +124,48 @@ pub(crate) async fn call_script(
 
 /// Sets up the call in the script's instance. This fails only if there is no memory for a stack.
 #[inline]
-fn begin_call(script: &mut ScriptVu, op: &ScriptOp, argument: Option<Arc<str>>) -> io::Result<()> {
+fn begin_call(script: &mut ScriptVu, op: &ScriptOp, argument: CallArgument) -> io::Result<()> {
     let function = &op.step.function;
     let wants_result = op.step.result.is_some();
+    let json = match argument {
+        CallArgument::Undefined => None,
+        CallArgument::Json(json) => Some(json),
+        CallArgument::Shared(shared) => return script.js.call_with_shared(function, &shared),
+    };
     match op.step.part {
         ScriptPart::Setup if op.source.bundle.has_empty_setup => script.js.call_nothing(),
         // The numbers of a YAML test must not be rounded on their way through JavaScript.
-        ScriptPart::Step => script.js.call_exactly(function, argument, wants_result),
-        _ => script.js.call(function, decode_setup_data(argument), wants_result),
+        ScriptPart::Step => script.js.call_exactly(function, json, wants_result),
+        _ => script.js.call(function, json, wants_result),
     }
 }
 
-/// Restores what `setup()` has returned from what was published; see [`SETUP_NULL`].
-#[inline]
-fn decode_setup_data(published: Option<Arc<str>>) -> Option<Arc<str>> {
-    match published.as_deref() {
-        Some("null") => None,
-        Some(SETUP_NULL) => Some("null".into()),
-        _ => published,
+/// Fails `setup()` if its data cannot reach other VUs. Its own VU then runs `teardown()`, because
+/// `setup()` may have created things that must be removed.
+async fn refuse_oversized_data(
+    vu: &mut Vu,
+    script: &mut ScriptVu,
+    op: &ScriptOp,
+    json: String,
+) -> Result<String, Thrown> {
+    let Some(mut message) = size_problem(&json) else { return Ok(json) };
+
+    let mut first_steps =
+        vu.run.plan().workflows.iter().filter_map(|workflow| workflow.steps.first());
+    let has_teardown = first_steps.any(
+        |step| matches!(&step.action, Action::Script(call) if call.part == ScriptPart::Teardown),
+    );
+    drop(first_steps);
+    if has_teardown {
+        script
+            .js
+            .call("teardown", Some(json.into()), false)
+            .map_err(|error| stack_allocation_error(&error))?;
+        if let Err(thrown) = drive_with_timeout(vu, script, op).await {
+            message += &format!("; teardown() failed too: {thrown}");
+        }
     }
+    Err(Thrown { message, stack: Vec::new(), cause: ThrownCause::Exception })
 }
 
 /// Records k6's metrics for an iteration that has just ended, with or without an exception.
@@ -158,22 +186,18 @@ fn count_iteration(script: &ScriptVu, started: Instant) {
 /// Stores the function's result in the step's variable, if it has one. A client that displays the
 /// run also gets the result of `setup()`.
 #[inline]
-fn store_result(vu: &mut Vu, op: &ScriptOp, json: Option<&str>) -> Result<(), EvalError> {
-    let is_setup = op.step.part == ScriptPart::Setup;
-    if is_setup
-        && let Some(transcript) = vu.run.transcript()
-        && let Some(json) = json
-    {
-        transcript.setup_data(json.to_owned());
-    }
-
+fn store_result(vu: &mut Vu, op: &ScriptOp, json: Option<String>) -> Result<(), EvalError> {
     let Some(variable) = op.step.result else { return Ok(()) };
-    let json = match json {
-        Some("null") if is_setup => SETUP_NULL,
-        Some(json) => json,
-        None => "null",
+    let value = if op.step.part == ScriptPart::Setup {
+        if let Some((transcript, json)) = vu.run.transcript().zip(json.as_ref()) {
+            transcript.setup_data(json.clone());
+        }
+        to_published(json)?
+    } else {
+        parse_json(json.as_deref().unwrap_or("null"))
+            .map_err(|error| EvalError(error.to_string()))?
     };
-    vu.set(variable, parse_json(json).map_err(|error| EvalError(error.to_string()))?);
+    vu.set(variable, value);
     Ok(())
 }
 

@@ -13,6 +13,8 @@ pub(crate) enum SourceError {
     MissingCode,
     #[error("the data of a SharedArray is missing on this worker")]
     MissingSharedArray,
+    #[error("the data of setup() is missing or damaged on this worker")]
+    MissingSetupData,
     #[error("invalid script: {0}")]
     InvalidBundle(serde_json::Error),
     #[error("invalid options: {0}")]

@@ -34,6 +34,7 @@ mod runtime;
 mod samples;
 mod script_steps;
 mod settings;
+mod setup_data;
 mod source;
 mod urls;
 mod vu_numbers;

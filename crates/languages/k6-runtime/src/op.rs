@@ -11,6 +11,7 @@ use hyperscale_plan::{Action, JsonTemplate, Load, LoadKind, ScriptPart, ScriptSt
 use hyperscale_runtime_support::K6Metric;
 
 use crate::error::SourceError;
+use crate::setup_data::CallArgument;
 use crate::source::{Source, Sources};
 use crate::vu_numbers::{PlannedVus, VuNumbers};
 
@@ -24,8 +25,8 @@ pub(crate) struct ScriptOp {
 }
 
 enum Argument {
-    /// JSON, if there is an argument. A value that another workflow has published is constant too.
-    Constant(Option<Arc<str>>),
+    /// A value that another workflow has published is constant too. It is `None` if that has failed.
+    Constant(Option<CallArgument>),
     Variable(JsonTemplate),
 }
 
@@ -46,20 +47,26 @@ impl ScriptOp {
         run: &Run,
         sources: &mut Sources,
     ) -> Result<Self, SourceError> {
+        let source = sources.get_or_read(step, run)?;
+        let constant = |json: &str| Argument::Constant(Some(CallArgument::Json(json.into())));
         let argument = match &step.argument {
-            None => Argument::Constant(None),
-            Some(JsonTemplate::Constant(json)) => Argument::Constant(Some(json.as_str().into())),
+            None => Argument::Constant(Some(CallArgument::Undefined)),
+            Some(JsonTemplate::Constant(json)) => constant(json),
             Some(JsonTemplate::Placeholder(Expr::Var(Var::Published(workflow, name)))) => {
-                let published = run.work.context.get(*workflow, name);
-                Argument::Constant(published.map(|value| value.json_text().into()))
+                match run.work.context.get(*workflow, name) {
+                    None => Argument::Constant(None),
+                    Some(value) if step.part == ScriptPart::Step => constant(&value.json_text()),
+                    Some(value) => {
+                        Argument::Constant(Some(source.shared.setup_data(value, &run.work)?))
+                    }
+                }
             }
             Some(template) => Argument::Variable(template.clone()),
         };
-        let source = sources.get_or_read(step, run)?;
         Ok(Self { step: step.clone(), source, argument, numbers: OnceCell::new() })
     }
 
-    /// The argument of the next call, as JSON. `render` fills in its placeholders, if it has any.
+    /// The argument of the next call as JSON, if it has placeholders, which `render` fills in.
     ///
     /// # Errors
     ///
@@ -69,8 +76,16 @@ impl ScriptOp {
         render: impl FnOnce(&JsonTemplate) -> Result<String, EvalError>,
     ) -> Result<Option<Arc<str>>, EvalError> {
         match &self.argument {
-            Argument::Constant(json) => Ok(json.clone()),
+            Argument::Constant(_) => Ok(None),
             Argument::Variable(template) => render(template).map(|json| Some(json.into())),
+        }
+    }
+
+    /// The argument of all calls, unless it has placeholders or its workflow has failed.
+    pub(crate) fn constant_argument(&self) -> Option<CallArgument> {
+        match &self.argument {
+            Argument::Constant(argument) => argument.clone(),
+            Argument::Variable(_) => None,
         }
     }
 

@@ -5,9 +5,6 @@ use std::time::Duration;
 use hyperscale_script::{BodyAs, HttpOptions, Limits};
 use serde::Deserialize;
 
-/// Maximum memory per VU that a script can request.
-const MEMORY_MIB_MAX: usize = 4 << 10;
-
 /// The script options that this runtime applies.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -61,7 +58,9 @@ impl Settings {
         let defaults = Limits::default();
         let stretch = options.stretch.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
         Limits {
-            memory: options.memory.map_or(defaults.memory, |mib| mib.min(MEMORY_MIB_MAX) << 20),
+            memory: options
+                .memory
+                .map_or(defaults.memory, |mib| mib.min(Limits::MEMORY_MAX >> 20) << 20),
             stretch: stretch.unwrap_or(defaults.stretch),
         }
     }

@@ -5,15 +5,16 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
 use hyperscale_engine::{Run, Work};
 use hyperscale_model::BlobHash;
+use hyperscale_plan::expr::Value;
 use hyperscale_plan::{ScriptPart, ScriptStep};
 use hyperscale_script::{
-    ARRAYS_KEY, Bundle, Dialect, Differences, HttpOptions, LoadError, Program, SharedArray,
+    ARRAYS_KEY, Bundle, Dialect, Differences, HttpOptions, Limits, LoadError, Program, SharedArray,
     SharedArrays,
 };
 use serde::Deserialize as _;
@@ -23,6 +24,7 @@ use crate::metadata::SampledVus;
 use crate::meters::Meters;
 use crate::request_cache::RequestCache;
 use crate::settings::Settings;
+use crate::setup_data::CallArgument;
 
 /// Number of VUs that share a realm. With more, its garbage collection takes long.
 const VUS_PER_REALM: u64 = 1_000;
@@ -34,6 +36,22 @@ pub(crate) struct SharedByCores {
     /// Finished iterations, if the load is a number of them. The counter guards no other data, so
     /// relaxed ordering is enough.
     pub(crate) iterations: AtomicU64,
+    setup_data: Mutex<Option<CallArgument>>,
+}
+
+impl SharedByCores {
+    /// The data of `setup()`, which the first core restores for all of them.
+    pub(crate) fn setup_data(
+        &self,
+        published: &Value,
+        work: &Work,
+    ) -> Result<CallArgument, SourceError> {
+        let mut data = self.setup_data.lock().unwrap_or_else(PoisonError::into_inner);
+        match &*data {
+            Some(data) => Ok(data.clone()),
+            None => Ok(data.insert(CallArgument::of_setup(published, work)?).clone()),
+        }
+    }
 }
 
 /// A script on one core.
@@ -45,6 +63,7 @@ pub(crate) struct Source {
     pub(crate) meters: Rc<RefCell<Meters>>,
     pub(crate) sampled_vus: Rc<RefCell<SampledVus>>,
     pub(crate) settings: Settings,
+    limits: Limits,
     /// The variables of `__ENV`, as JSON.
     pub(crate) environment: Rc<str>,
     /// The variables that the scenario adds, as JSON.
@@ -107,12 +126,18 @@ impl Sources {
             Settings::deserialize(&bundle.options).map_err(SourceError::InvalidOptions)?;
         self.unpack_shared_arrays(&bundle, work)?;
 
+        let mut limits = settings.limits();
+        if matches!(step.part, ScriptPart::Setup | ScriptPart::Teardown) {
+            limits.memory = Limits::MEMORY_MAX;
+        }
+
         let environment = environment_json(&bundle, work);
         let has_scenario_env = step.part == ScriptPart::Iteration && !step.env.is_empty();
         Ok(Source {
             is_k6: bundle.dialect == Dialect::K6,
             bundle: Rc::new(bundle),
             settings,
+            limits,
             environment: environment.into(),
             scenario_environment: has_scenario_env.then(|| serde_json::json!(step.env).to_string()),
             default_options: HttpOptions::default(),
@@ -169,7 +194,7 @@ impl Source {
         }
 
         let arrays = Arc::clone(&self.shared.arrays);
-        let program = Rc::new(Program::new(&self.bundle, self.settings.limits(), arrays)?);
+        let program = Rc::new(Program::new(&self.bundle, self.limits, arrays)?);
         if !self.settings.isolates_vus() {
             self.programs.borrow_mut().insert(realm, Rc::clone(&program));
         }

@@ -3,22 +3,30 @@
 //!
 //! Types and unused imports are stripped, and `import` and `export` become calls. Modules built
 //! into workers (`k6/…`) are referenced by name.
+//!
+//! A module that cannot be read, compiled, or linked prevents the test only if `import` statements
+//! lead to it. Otherwise, it throws when the script requires it.
 
 mod analysis;
 mod error;
 mod generated;
+mod interface;
+mod link;
 mod resolve;
+#[cfg(test)]
+mod tests;
 mod transform;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path, PathBuf};
 
-use hyperscale_script::Bundle;
+use hyperscale_script::{Bundle, Dialect};
 use hyperscale_system::paths::with_slashes;
 
-use self::analysis::{Import, ModuleAnalysis};
+use self::analysis::{Import, ImportKind, ModuleAnalysis};
 pub(crate) use self::error::BundleError;
 use self::error::Position;
+use self::link::{Linkable, Linker};
 use self::resolve::{Location, Resolver, Target};
 use self::transform::compile_module;
 use crate::environment::Usage;
@@ -54,7 +62,7 @@ pub(crate) type ComputedImports = BTreeSet<ComputedImport>;
 /// be read has none; loading it gives the reason.
 #[must_use]
 pub fn variable_names(path: &Path, files: &Files, fetch: Fetch<'_>) -> BTreeSet<String> {
-    let bundled = bundle(path, Origin::File, files, fetch, &ComputedImports::new());
+    let bundled = bundle(path, Origin::File, Dialect::Own, files, fetch, &ComputedImports::new());
     bundled.map_or_else(|_unreadable| BTreeSet::new(), |bundled| bundled.usage.names)
 }
 
@@ -74,6 +82,7 @@ pub(crate) enum Origin<'a> {
 pub(crate) fn bundle(
     entry: &Path,
     origin: Origin<'_>,
+    dialect: Dialect,
     files: &Files,
     fetch: Fetch<'_>,
     computed: &ComputedImports,
@@ -102,7 +111,11 @@ pub(crate) fn bundle(
         fetch,
         computed,
         resolver: Resolver::new(files, archive_root),
+        dialect,
         pending: vec![Location::File(entry)],
+        sources: BTreeMap::new(),
+        static_imports: BTreeMap::new(),
+        broken: BTreeMap::new(),
         output,
     };
     bundler.run()
@@ -117,8 +130,14 @@ struct Bundler<'a> {
     fetch: Fetch<'a>,
     computed: &'a ComputedImports,
     resolver: Resolver,
+    dialect: Dialect,
     /// Imported modules that may not be in the bundle yet.
     pending: Vec<Location>,
+    sources: BTreeMap<String, Linkable>,
+    /// The modules that the `import` statements of each module name.
+    static_imports: BTreeMap<String, Vec<String>>,
+    /// The error of each module that cannot run.
+    broken: BTreeMap<String, BundleError>,
     output: Bundled,
 }
 
@@ -133,16 +152,22 @@ impl Bundler<'_> {
     fn run(mut self) -> Result<Bundled, BundleError> {
         while let Some(location) = self.pending.pop() {
             let name = self.module_name(&location);
-            if self.output.bundle.modules.contains_key(&name) {
+            if self.output.bundle.modules.contains_key(&name) || self.broken.contains_key(&name) {
                 continue;
             }
-            if self.output.bundle.modules.len() >= MODULES_MAX {
+            if self.output.bundle.modules.len() + self.broken.len() >= MODULES_MAX {
                 return Err(BundleError::TooManyModules { max: MODULES_MAX });
             }
 
-            let text = self.read_source(&name, &location)?;
-            self.add_module(Source { name, location, text })?;
+            let added = self
+                .read_source(&name, &location)
+                .and_then(|text| self.add_module(Source { name: name.clone(), location, text }));
+            if let Err(error) = added {
+                self.broken.insert(name, error);
+            }
         }
+        self.link_names();
+        self.refuse_or_defer_errors()?;
 
         // If one module computes the names of variables, any module may supply those names.
         if self.output.usage.reads_any {
@@ -151,6 +176,41 @@ impl Bundler<'_> {
             }
         }
         Ok(self.output)
+    }
+
+    fn link_names(&mut self) {
+        let Self { sources, broken, dialect, .. } = &*self;
+        let linker =
+            Linker { modules: &self.output.bundle.modules, sources, broken, dialect: *dialect };
+        let linked: Vec<_> = sources.keys().map(|name| (name.clone(), linker.link(name))).collect();
+
+        for (name, required) in linked {
+            match (required, self.output.bundle.modules.get_mut(&name)) {
+                (Ok(required), Some(module)) => module.required_exports = required,
+                (Ok(_), None) => {}
+                (Err(error), _) => drop(self.broken.insert(name, error)),
+            }
+        }
+    }
+
+    /// Returns the first error that `import` statements lead to. The other broken modules throw theirs.
+    fn refuse_or_defer_errors(&mut self) -> Result<(), BundleError> {
+        let mut visited = BTreeSet::new();
+        let mut pending = vec![&self.output.bundle.entry];
+        while let Some(name) = pending.pop() {
+            if let Some(error) = self.broken.remove(name) {
+                return Err(error);
+            }
+            if visited.insert(name) {
+                pending.extend(self.static_imports.get(name).into_iter().flatten().rev());
+            }
+        }
+
+        for (name, error) in &self.broken {
+            let module = generated::throwing_module(&error.to_string());
+            self.output.bundle.modules.insert(name.clone(), module);
+        }
+        Ok(())
     }
 
     fn module_name(&self, location: &Location) -> String {
@@ -180,15 +240,23 @@ impl Bundler<'_> {
 
         for computed in self.computed.iter().filter(|import| import.importer == source.name) {
             // The position of the call is unknown, so errors point to the start of the file.
-            analysis.imports.push(Import { specifier: computed.specifier.clone(), offset: 0 });
-            analysis.optional.insert(computed.specifier.clone());
+            let specifier = computed.specifier.clone();
+            analysis.imports.push(Import { specifier, offset: 0, kind: ImportKind::Call });
         }
+
+        let mut static_imports = Vec::new();
+        analysis.imports.sort_by_key(|import| (import.kind, import.offset));
         for import in &analysis.imports {
-            // An optional import is resolved only at run time, so its target may be missing.
-            let is_optional = analysis.optional.contains(&import.specifier);
-            let target = self.link_import(&source, import, is_optional)?;
+            if module.imports.contains_key(&import.specifier) {
+                continue;
+            }
+            let Some(target) = self.link_import(&source, import)? else { continue };
+            if import.kind == ImportKind::Static {
+                static_imports.push(target.clone());
+            }
             module.imports.insert(import.specifier.clone(), target);
         }
+        self.static_imports.insert(source.name.clone(), static_imports);
 
         // The init code's `open()` resolves relative paths from the folder of its module.
         if let Location::File(path) = &source.location {
@@ -199,36 +267,43 @@ impl Bundler<'_> {
         if analysis.reads_import_meta {
             self.output.bundle.folder = file_url::of_folder(&self.root);
         }
+
+        let has_types = source.location.is_typescript();
+        let linkable =
+            Linkable { interface: analysis.interface.take(), text: source.text, has_types };
+        self.sources.insert(source.name.clone(), linkable);
         self.add_variable_usage(analysis, &module.code);
         self.output.bundle.modules.insert(source.name, module);
         Ok(())
     }
 
     /// Returns the name of the module that an import refers to, and makes sure that workers have
-    /// it.
+    /// it. Returns `None` if only running the code can show that the module is needed.
     fn link_import(
         &mut self,
         importer: &Source,
         import: &Import,
-        is_optional: bool,
-    ) -> Result<String, BundleError> {
+    ) -> Result<Option<String>, BundleError> {
         let specifier = &import.specifier;
         match self.resolver.resolve(specifier, &importer.location) {
-            Ok(Target::BuiltIn(name)) => Ok(name),
+            Ok(Target::BuiltIn(name)) => Ok(Some(name)),
+            Ok(Target::Source(Location::Remote(_))) if import.kind == ImportKind::ShadowedCall => {
+                Ok(None)
+            }
             Ok(Target::Source(location)) => {
                 let name = self.module_name(&location);
                 self.pending.push(location);
-                Ok(name)
+                Ok(Some(name))
             }
             // The resolver has written this module itself, such as one for `hyperscale/PROTOCOL`.
             Ok(Target::Generated(module)) => {
                 self.output.bundle.modules.insert(specifier.clone(), module);
-                Ok(specifier.clone())
+                Ok(Some(specifier.clone()))
             }
             Err(cause) => {
                 let position = Position::new(&importer.name, &importer.text, import.offset);
                 let error = BundleError::Import { position, specifier: specifier.clone(), cause };
-                if !is_optional {
+                if import.kind == ImportKind::Static {
                     return Err(error);
                 }
 
@@ -237,7 +312,7 @@ impl Bundler<'_> {
                 let name = format!("{MISSING}{}:{specifier}", importer.name);
                 let module = generated::throwing_module(&error.to_string());
                 self.output.bundle.modules.insert(name.clone(), module);
-                Ok(name)
+                Ok(Some(name))
             }
         }
     }
@@ -272,29 +347,5 @@ fn decode_source(bytes: &[u8]) -> String {
     match hyperscale_charset::decode_or_guess(bytes) {
         Ok(text) => text.with_line_feeds().into_owned(),
         Err(_not_unicode) => String::from_utf8_lossy(bytes).into_owned(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_name_of_a_module_leads_from_the_folder_of_the_script_to_its_url() {
-        let mut cases = vec![("/shop/tests", "/shop/lib/a.js", "file:///shop/lib/a.js")];
-        if cfg!(windows) {
-            cases.extend([
-                (r"C:\tests", r"c:\lib\a.js", "file:///C:/lib/a.js"),
-                (r"C:\tests", r"D:\lib\a.js", "file:///D:/lib/a.js"),
-                (r"C:\tests", r"\\host\share\a.js", "file://host/share/a.js"),
-            ]);
-        }
-
-        for (root, path, expected) in cases {
-            let name = relative_path(Path::new(root), Path::new(path));
-
-            let folder: url::Url = file_url::of_folder(Path::new(root)).unwrap().parse().unwrap();
-            assert_eq!(folder.join(&name).unwrap().as_str(), expected);
-        }
     }
 }

@@ -52,6 +52,11 @@ impl Files {
         Ok(Self { protocols, sent: Some(Arc::new(sent)) })
     }
 
+    /// Whether these are the files of this machine, and not those that a client has sent to a gate.
+    pub(crate) const fn is_local(&self) -> bool {
+        self.sent.is_none()
+    }
+
     /// Reads a whole file.
     ///
     /// # Errors

@@ -12,8 +12,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyperscale_script::{
-    Ask, Bundle, HttpRequest, Level, LoadError, Next, Operation, Program, RealmError, Reply,
-    SharedArrays, Thrown, Vu,
+    Ask, Bundle, HttpRequest, Level, Limits, LoadError, Next, Operation, Program, RealmError,
+    Reply, SharedArrays, Thrown, Vu,
 };
 use serde_json::Value;
 
@@ -63,6 +63,8 @@ pub(crate) struct Inspection {
     pub(crate) opened_by_vus: BTreeSet<String>,
     /// Whether the init code makes network calls, which only a worker can do.
     pub(crate) needs_network: bool,
+    /// The limits under which the init code has succeeded.
+    limits: Limits,
     pub(crate) arrays: Arc<SharedArrays>,
     /// What the functions of the arrays have logged. No VU calls them again.
     pub(crate) log_of_arrays: Vec<(Level, String)>,
@@ -75,7 +77,11 @@ pub(crate) fn inspect(
     disk: Disk,
     variables: &BTreeMap<String, String>,
 ) -> (Result<Inspection, InitError>, ComputedImports) {
-    let inspector = Rc::new(Inspector { disk, ..Inspector::new(bundle, variables) });
+    // The option `memory` is not known yet, and this run also builds each `SharedArray`. A gate
+    // keeps the default limit, because it shares its memory with all jobs.
+    let memory = if disk.files.is_local() { Limits::MEMORY_MAX } else { Limits::default().memory };
+    let limits = Limits { memory, ..Limits::default() };
+    let inspector = Rc::new(Inspector { disk, limits, ..Inspector::new(bundle, variables) });
     let inspection =
         run_inspection(bundle, &inspector).map_err(|error| init_error(&inspector, error));
 
@@ -110,6 +116,7 @@ fn run_inspection(bundle: &Rc<Bundle>, inspector: &Rc<Inspector>) -> Result<Insp
         paths: inspector.paths.take(),
         opened_by_vus: inspector.opened_by_vus.take(),
         needs_network: inspector.needs_network.get(),
+        limits: inspector.limits,
         arrays,
         log_of_arrays: inspector.log_of_arrays.take(),
     })
@@ -130,7 +137,9 @@ pub(crate) fn find_init_failure(
     let bundle = Rc::new(bundle.clone());
     for vu in BTreeSet::from([1, last_vu]) {
         let files = inspected.files.clone().into();
-        let inspector = Rc::new(Inspector { vu, files, ..Inspector::new(&bundle, variables) });
+        let limits = inspected.limits;
+        let inspector =
+            Rc::new(Inspector { vu, files, limits, ..Inspector::new(&bundle, variables) });
         if let Err(error) = start_vu(&bundle, Rc::clone(&inspector), &inspected.arrays) {
             return match init_error(&inspector, error) {
                 InitError::Failed(cause) => Ok(Some(format!("VU {vu}: {cause}"))),
@@ -161,7 +170,7 @@ impl Call<'_> {
     ) -> Result<Option<String>, RunError> {
         let mut inspector = Inspector::new(bundle, variables);
         inspector.io = self.io.clone();
-        inspector.limits.stretch = self.compute_time_max;
+        inspector.limits = Limits { stretch: self.compute_time_max, ..inspected.limits };
         inspector.files = inspected.files.clone().into();
         let mut vu = start_vu(bundle, Rc::new(inspector), &inspected.arrays)?;
 

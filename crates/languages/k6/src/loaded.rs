@@ -312,9 +312,15 @@ impl Input {
             (None, None) => Origin::File,
         };
         let (bundled, variables, inspected) = with_computed_imports(|computed| {
-            let mut bundled =
-                bundle(&self.entry, origin, &settings.files, &fetch_and_keep, computed)
-                    .map_err(SourceError::Bundle)?;
+            let mut bundled = bundle(
+                &self.entry,
+                origin,
+                settings.dialect,
+                &settings.files,
+                &fetch_and_keep,
+                computed,
+            )
+            .map_err(SourceError::Bundle)?;
 
             let archived =
                 self.archive.as_ref().map(|archive| archive.env.clone()).unwrap_or_default();

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::rc::Rc;
 
+use hyperscale_script::Dialect;
 use hyperscale_yaml::ScriptCode;
 use serde_json::json;
 
@@ -31,7 +32,8 @@ pub fn compile_step_script(
     let (mut bundle, variables, inspected) = with_computed_imports(|computed| {
         // `None` means that the script is read from its file, and not from a pipe.
         let Bundled { bundle, usage, folders } =
-            bundle(path, Origin::File, files, fetch, computed).map_err(SourceError::Bundle)?;
+            bundle(path, Origin::File, Dialect::Own, files, fetch, computed)
+                .map_err(SourceError::Bundle)?;
 
         // The init code gets only the environment variables that the script's source names.
         let mut variables = BTreeMap::new();

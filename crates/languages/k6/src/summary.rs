@@ -80,6 +80,7 @@ fn renderer() -> Bundle {
         kind: ModuleKind::Cjs,
         code: code.to_owned(),
         imports: BTreeMap::new(),
+        required_exports: Vec::new(),
         places: Vec::new(),
     };
     let modules = [("summary".to_owned(), module)].into();

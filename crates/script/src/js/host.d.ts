@@ -189,6 +189,12 @@ declare const host: {
   leavesToWorkers(): boolean;
   randomSeed(seed: number): void;
 
+  // The large argument of a VU. A key is JSON, and a member is JSON or the number of another container.
+  jsonLength(container: number): number | undefined;
+  jsonKeys(container: number): string;
+  jsonHas(container: number, key: string): boolean;
+  jsonMember(container: number, key: string): string | number;
+
   // SharedArray: elements are given as JSON, and -1 stands for no array.
   shared(name: string): number;
   beginBuilding(): boolean;

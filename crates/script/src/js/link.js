@@ -1,7 +1,7 @@
 // Makes the modules of a script for one VU after the other. They are compiled once a realm.
 (function (modules, entry, outside) {
   'use strict';
-  const { builtin, checkRequire, open, settle, pump, missing, locate } = outside;
+  const { builtin, checkRequire, open, settle, pump, missing, locate, takesDefaultMember } = outside;
   // What compiled TypeScript decorators call.
   globalThis.babelHelpers = {
     decorate(decorators, target, key, property) {
@@ -16,7 +16,11 @@
   };
   globalThis.open = (path, mode) => open(entry, path, mode);
   // Both `import x` and `import { x }` find the members of a module that is one object.
-  const spread = (value) => ({ ...value, default: value && value.__esModule ? value.default : value });
+  const spread = (value) => {
+    if (value?.default === undefined || value.default === value) return { ...value, default: value };
+    if (value.__esModule) return { ...value, default: value.default };
+    return { ...value, get default() { return takesDefaultMember() ? value.default : value; } };
+  };
   const others = (exports) => (other) => {
     for (const key in other) {
       if (key === 'default' || key in exports) continue;
@@ -29,8 +33,14 @@
     if (name in loaded) return loaded[name];
     const module = modules[name];
     if (!module) return (loaded[name] = builtin(name));
-    const { kind, run, imports } = module;
+    const { kind, run, imports, required } = module;
     if (kind === 'json') return (loaded[name] = { default: run() });
+    // All VUs have the same built-in modules, so it is enough that the first one checks them.
+    if (globalThis.__VU === 0) {
+      for (const [source, member, error] of required) {
+        if (!(member in load(source, loaded, cjs))) throw new SyntaxError(error);
+      }
+    }
     const from = (text) => {
       if (!Object.hasOwn(imports, text)) missing(name, String(text));
       return load(imports[text] || text, loaded, cjs);

@@ -39,6 +39,10 @@ function prepareCalls(group, hasLeftovers) {
 /** @type {(name: 'setup' | 'handleSummary', result: unknown) => string | undefined} */
 const resultAsJson = (name, result) => load('results.js')[name](result);
 
-const checkRequire = () => strictlyInInit('require()');
+/** @type {(root: number) => object} */
+const sharedArgument = (root) => load('shared-json.js').viewOf(root);
 
-module.exports = { builtin, checkRequire, enter, prepareCalls, pump, resultAsJson };
+const checkRequire = () => strictlyInInit('require()');
+const takesDefaultMember = () => host.meets('CommonJsDefault');
+
+module.exports = { builtin, checkRequire, enter, prepareCalls, pump, resultAsJson, sharedArgument, takesDefaultMember };

@@ -22,11 +22,12 @@ export const options = {
 export function setup() {
   const token = Math.random().toString(36).slice(2);
   http.get(`TARGET/setup/${token}`);
-  return { token };
+  return { token, users: Array.from({ length: USERS }, (_, id) => ({ id, key: token.repeat(50) })) };
 }
 
-export default function () {
-  http.get('TARGET/load');
+export default function (data) {
+  const isComplete = data.users.length === USERS && (data.users.at(-1)?.id ?? -1) === USERS - 1;
+  http.get(isComplete ? 'TARGET/load' : 'TARGET/incomplete');
 }
 
 export function teardown(data) {
@@ -66,6 +67,15 @@ impl<'a> Datacenter<'a> {
 
 #[test]
 fn another_datacenter_runs_the_teardown_with_the_data_of_a_lost_setup() {
+    lose_the_datacenter_of_the_setup(0);
+}
+
+#[test]
+fn megabytes_of_data_reach_all_datacenters_and_survive_the_loss_of_their_own() {
+    lose_the_datacenter_of_the_setup(10_000);
+}
+
+fn lose_the_datacenter_of_the_setup(users: usize) {
     let world = World::new();
     let target = Recorder::start();
     let datacenters = ["eu", "us"].map(|name| Datacenter::new(&world, name));
@@ -82,10 +92,14 @@ fn another_datacenter_runs_the_teardown_with_the_data_of_a_lost_setup() {
         (nodes.matches("1 of 1 cores free").count() == 2).then_some(())
     });
 
-    world.write("test.js", SCRIPT.replace("TARGET", &target.url));
+    world.write(
+        "test.js",
+        SCRIPT.replace("TARGET", &target.url).replace("USERS", &users.to_string()),
+    );
     let client =
         world.start(["submit", "test.js", "--watch", "--gate", &api, "--out=json=out.json"]);
     target.until_count("/load", 10);
+    assert_eq!(target.count("/incomplete"), 0);
     // The first datacenter of a job has the workflows that run once.
     let accepted = client.stderr.wait_for("accepted for ", &client.stdout);
     let lost = usize::from(accepted.contains("accepted for us"));

@@ -143,7 +143,11 @@ impl Gate {
 
         let fence = owned.fence;
         let first_start = if state.started.is_none() { report.started } else { None };
+        let lacks_attachment = report.published.blobs().any(|hash| self.blobs.get(hash).is_none());
         self.record_report(now, report);
+        if lacks_attachment {
+            self.fetch_missing_blobs(now);
+        }
         // Each report repeats this until the start is committed. `propose` drops the entry while an
         // earlier one is pending.
         if let Some(at) = first_start {

@@ -26,10 +26,16 @@ impl Manager {
     /// Records a worker's summary of an attempt. The end is acknowledged once it is committed.
     pub(crate) fn on_attempt_ended(
         &mut self,
+        now: Time,
         worker: NodeId,
         attempt: AttemptId,
         end: AttemptSummary,
     ) {
+        // The worker repeats its summary until it is acknowledged.
+        let is_live = self.live_attempt(worker, attempt).is_some();
+        if is_live && !self.store_attachments(now, worker, &end.published) {
+            return;
+        }
         if let Some(live) = self.live_attempt(worker, attempt) {
             live.ended = Some(end);
             return;

@@ -80,7 +80,8 @@ impl Manager {
         // A new leader gets data files from its peers. The gate's repeated offer brings the
         // secrets, and shows that the part has not moved to another datacenter.
         let secrets = self.secrets.get(&part_id);
-        let lacks_files = plan.blobs().iter().any(|&hash| self.blobs.get(hash).is_none());
+        let mut files = plan.blobs().into_iter().chain(workflow.context.blobs());
+        let lacks_files = files.any(|hash| self.blobs.get(hash).is_none());
         let lacks_secrets = !plan.secrets.is_empty() && secrets.is_none();
         let may_have_moved = part.may_move && !leading.offered.contains(&part_id);
         if lacks_files || lacks_secrets || may_have_moved {

@@ -88,8 +88,12 @@ impl Manager {
         self.forget_gone_workers(now);
         self.send_status_to_gates(now);
 
-        // A gate may still have a plan that this manager has lost.
-        if self.state.parts.values().any(|part| self.blobs.get(part.plan).is_none()) {
+        // A gate may still have a plan that this manager has lost, or have received an attachment.
+        let mut needed =
+            self.state.parts.values().flat_map(|part| part.attachments().chain([part.plan]));
+        let lacks_blobs = needed.any(|hash| self.blobs.get(hash).is_none());
+        drop(needed);
+        if lacks_blobs {
             self.fetch_missing_blobs(now);
         }
     }

@@ -4,27 +4,45 @@ use std::collections::BTreeSet;
 
 use oxc::ast::ast::{
     Argument, ArrowFunctionExpression, AssignmentExpression, AwaitExpression, BindingPattern,
-    CallExpression, ComputedMemberExpression, Expression, ForOfStatement, Function,
-    ImportExpression, ImportMeta, StaticMemberExpression, VariableDeclarator,
+    CallExpression, ComputedMemberExpression, Expression, ForOfStatement, Function, ImportMeta,
+    Program, StaticMemberExpression, VariableDeclarator,
 };
 use oxc::ast_visit::{Visit, walk};
+use oxc::semantic::Scoping;
+use oxc::syntax::reference::ReferenceId;
 use oxc::syntax::scope::ScopeFlags;
+
+use super::interface::Interface;
 
 /// An `import` or a `require()`.
 pub(super) struct Import {
     pub(super) specifier: String,
     /// The byte offset of the specifier in the source, for error messages.
     pub(super) offset: u32,
+    pub(super) kind: ImportKind,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum ImportKind {
+    /// An `import` statement, whose module must exist.
+    Static,
+    /// `require()` or `import()`, which the script may never reach, or whose exception it may catch.
+    Call,
+    /// A call of the module's own function named `require`. In a bundle, it finds the bundle's parts.
+    /// In a wrapper, it is the real function.
+    ShadowedCall,
 }
 
 /// The visitor and its findings for one module.
 #[derive(Default)]
 pub(super) struct ModuleAnalysis {
     pub(super) has_top_level_await: bool,
-    /// The visitor adds only calls of `require()`. The bundler adds the other imports.
+    /// The visitor adds only calls of `require()`. The transform adds the other imports.
     pub(super) imports: Vec<Import>,
-    /// Specifiers that are only resolved at run time, and so may be missing.
-    pub(super) optional: BTreeSet<String>,
+    /// `None` unless it is an ES module.
+    pub(super) interface: Option<Interface>,
+    /// The variable of each call in `imports`.
+    require_references: Vec<Option<ReferenceId>>,
     pub(super) reads_import_meta: bool,
     /// The members of `__ENV` that the module names.
     pub(super) variables: BTreeSet<String>,
@@ -34,6 +52,22 @@ pub(super) struct ModuleAnalysis {
     function_depth: usize,
 }
 
+impl ModuleAnalysis {
+    pub(super) fn of(program: &Program<'_>, scoping: &Scoping) -> Self {
+        let mut analysis = Self::default();
+        analysis.visit_program(program);
+        analysis.interface =
+            program.source_type.is_module().then(|| Interface::of(program, scoping));
+
+        for (import, reference) in analysis.imports.iter_mut().zip(&analysis.require_references) {
+            if reference.is_some_and(|reference| scoping.has_binding(reference)) {
+                import.kind = ImportKind::ShadowedCall;
+            }
+        }
+        analysis
+    }
+}
+
 fn is_environment(expression: &Expression<'_>) -> bool {
     matches!(expression, Expression::Identifier(name) if name.name == "__ENV")
 }
@@ -41,13 +75,6 @@ fn is_environment(expression: &Expression<'_>) -> bool {
 impl<'a> Visit<'a> for ModuleAnalysis {
     fn visit_import_meta(&mut self, _: &ImportMeta) {
         self.reads_import_meta = true;
-    }
-
-    fn visit_import_expression(&mut self, import: &ImportExpression<'a>) {
-        if let Expression::StringLiteral(literal) = &import.source {
-            self.optional.insert(literal.value.to_string());
-        }
-        walk::walk_import_expression(self, import);
     }
 
     fn visit_function(&mut self, function: &Function<'a>, flags: ScopeFlags) {
@@ -77,9 +104,9 @@ impl<'a> Visit<'a> for ModuleAnalysis {
             (&call.callee, call.arguments.first())
             && function.name == "require"
         {
-            self.imports
-                .push(Import { specifier: literal.value.to_string(), offset: literal.span.start });
-            self.optional.insert(literal.value.to_string());
+            let (specifier, offset) = (literal.value.to_string(), literal.span.start);
+            self.imports.push(Import { specifier, offset, kind: ImportKind::Call });
+            self.require_references.push(function.reference_id.get());
         }
         walk::walk_call_expression(self, call);
     }

@@ -20,6 +20,8 @@ pub enum BundleError {
     Syntax(Vec<SyntaxError>),
     #[error("{position}: cannot import {specifier:?}: {cause}")]
     Import { position: Position, specifier: String, cause: ImportError },
+    #[error("{position}: cannot import `{name}` from {specifier:?}: {cause}")]
+    Link { position: Position, specifier: String, name: String, cause: LinkError },
     #[error("the script has more than {max} modules")]
     TooManyModules { max: usize },
 }
@@ -63,6 +65,26 @@ pub enum ImportError {
     MissingFile,
     #[error("{0}; is it installed (npm install)?")]
     MissingPackage(Box<ResolveError>),
+}
+
+/// Why a name cannot be imported from a module.
+#[derive(Debug, thiserror::Error)]
+pub enum LinkError {
+    #[error("it has no such export{}", exports_clause(.exports))]
+    Missing { exports: Vec<String> },
+    #[error("several of its `export *` statements provide that name")]
+    Ambiguous,
+    #[error("Hyperscale's version of it has no such export; see docs/reference/k6.md")]
+    NotBuiltIn,
+}
+
+fn exports_clause(exports: &[String]) -> String {
+    const LISTED_MAX: usize = 12;
+
+    match exports.len() {
+        1..=LISTED_MAX => format!("; its exports are {}", exports.join(", ")),
+        _ => String::new(),
+    }
 }
 
 /// A position in a module. Lines and columns count from 1.

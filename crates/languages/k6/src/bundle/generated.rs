@@ -12,7 +12,13 @@ use super::error::ImportError;
 
 /// Returns a module without imports or a source map.
 pub(super) const fn plain_module(kind: ModuleKind, code: String) -> Module {
-    Module { kind, code, imports: BTreeMap::new(), places: Vec::new() }
+    Module {
+        kind,
+        code,
+        imports: BTreeMap::new(),
+        required_exports: Vec::new(),
+        places: Vec::new(),
+    }
 }
 
 /// Generates a module that throws when it is loaded.

@@ -1,5 +1,6 @@
 //! Finds the module that an import specifier, such as `k6/http` or `./lib.js`, refers to.
 
+use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
 use hyperscale_protocol::Registry;
@@ -44,6 +45,12 @@ impl Location {
             Self::File(path) => path,
             Self::Remote(url) => Path::new(url.path()),
         }
+    }
+
+    pub(super) fn is_typescript(&self) -> bool {
+        self.path()
+            .extension()
+            .is_some_and(|extension| ["ts", "mts", "cts"].map(OsStr::new).contains(&extension))
     }
 
     fn parse_url(text: &str) -> Result<Self, ImportError> {

@@ -6,7 +6,6 @@ use std::path::Path;
 use hyperscale_script::{Module, ModuleKind};
 use oxc::allocator::{Allocator, CloneIn as _};
 use oxc::ast::ast::{ImportDeclarationSpecifier, Program, Statement};
-use oxc::ast_visit::Visit as _;
 use oxc::codegen::{Codegen, CodegenOptions};
 use oxc::diagnostics::OxcDiagnostic;
 use oxc::parser::{ParseOptions, Parser};
@@ -15,7 +14,7 @@ use oxc::span::SourceType;
 use oxc::transformer::{HelperLoaderMode, TransformOptions, Transformer};
 use oxc::transformer_plugins::ModuleRunnerTransform;
 
-use super::analysis::{Import, ModuleAnalysis};
+use super::analysis::{Import, ImportKind, ModuleAnalysis};
 use super::error::BundleError;
 use super::generated::plain_module;
 
@@ -68,15 +67,19 @@ fn compile_code(
 
     // The analysis comes first, because the next transform adds `await`s and replaces `import()`.
     // It also collects the `require()` calls whose argument is a string literal.
-    let mut analysis = ModuleAnalysis::default();
-    analysis.visit_program(&program);
+    let mut analysis = ModuleAnalysis::of(&program, &scoping);
 
     let kind = if is_es_module {
         // This rewrites `import` and `export` to use the names in `PARAMETERS`.
         let (static_imports, dynamic_imports) =
             ModuleRunnerTransform::new().transform(&allocator, &mut program, scoping);
-        for specifier in static_imports.into_iter().chain(dynamic_imports) {
-            analysis.imports.push(find_import(source, specifier.to_string()));
+        for (specifiers, kind) in
+            [(static_imports, ImportKind::Static), (dynamic_imports, ImportKind::Call)]
+        {
+            let imports = specifiers
+                .into_iter()
+                .map(|specifier| find_import(source, specifier.to_string(), kind));
+            analysis.imports.extend(imports);
         }
         if analysis.has_top_level_await { ModuleKind::Async } else { ModuleKind::Esm }
     } else {
@@ -91,8 +94,9 @@ fn compile_code(
     let module = Module {
         kind,
         code: wrap_in_function(&printed.code, kind),
-        // The bundler fills this in when it resolves the imports of the analysis.
+        // The bundler fills these in when it resolves the imports of the analysis.
         imports: BTreeMap::new(),
+        required_exports: Vec::new(),
         // This maps positions in the compiled code back to the user's source.
         places: printed.map.map(|map| encode_source_map(&map)).unwrap_or_default(),
     };
@@ -136,10 +140,10 @@ fn strip_types<'a>(
 }
 
 /// Searches the source for a specifier, because the transform returns no positions.
-fn find_import(source: &str, specifier: String) -> Import {
+fn find_import(source: &str, specifier: String, kind: ImportKind) -> Import {
     let offset =
         source.find(&format!("'{specifier}'")).or_else(|| source.find(&format!("\"{specifier}\"")));
-    Import { specifier, offset: u32::try_from(offset.unwrap_or(0)).unwrap_or(0) }
+    Import { specifier, offset: u32::try_from(offset.unwrap_or(0)).unwrap_or(0), kind }
 }
 
 /// Wraps code in the function that the script engine calls. The code starts on the second line.

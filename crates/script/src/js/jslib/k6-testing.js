@@ -134,9 +134,23 @@ function configure(given) {
   return Object.assign(expectWith(config), { soft, configure, config: { ...config } });
 }
 
+const COLORS = ['black', 'red', 'green', 'yellow', 'blue', 'magenta', 'cyan', 'white'];
+/** The ANSI code of each color. @type {Record<string, number>} */
+const COLOR_CODES = { reset: 0, darkGrey: 90 };
+COLORS.forEach((color, index) => {
+  COLOR_CODES[color] = 30 + index;
+  COLOR_CODES[`bright${color[0].toUpperCase()}${color.slice(1)}`] = 90 + index;
+});
+
+/** @type {(text: string, color: string) => string} */
+const colorize = (text, color) => `\x1b[${COLOR_CODES[color] ?? 0}m${text}\x1b[0m`;
+
 module.exports = () => ({
   AssertionError: AssertionFailedError,
   FunkBrokenChainException,
+  colorize,
   describe,
   expect: configure(),
+  // This is the name of `describe` in early versions of the library `functional`.
+  test: describe,
 });
