@@ -121,7 +121,8 @@ def check_highest_finished_rate(reader: RampReader, _match: Match[str]) -> None:
 def check_rising_errors(reader: RampReader, _match: Match[str]) -> None:
     case, log = reader.case, reader.log
     reached = case.time_reaching(reader.holds)
-    before, after = (failed_fraction(log.arrivals(case.steps, *time)) for time in ((0, reached), (reached, case.peak_end)))
+    before = failed_fraction(log.arrivals(case.steps, 0, reached))
+    after = failed_fraction(log.arrivals(case.steps, reached, case.peak_end))
     require(after > before, f"the error rate went from {before:.1%} to {after:.1%}")
 
 

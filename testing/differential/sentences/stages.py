@@ -79,7 +79,8 @@ class StageRow:
         return seconds / (end - start)
 
     def uninterrupted_rate(self, workflow: Workflow, start: float, end: float) -> float:
-        interrupted = sum(entry.status == INTERRUPTED for entry in self.evidence.log.arrivals(workflow.steps, start, end))
+        entries = self.evidence.log.arrivals(workflow.steps, start, end)
+        interrupted = sum(entry.status == INTERRUPTED for entry in entries)
         return self.actual_load(workflow, start, end) - interrupted / (end - start)
 
     def unstalled_vus(self, workflow: Workflow, start: float, end: float) -> float:

@@ -214,7 +214,7 @@ impl<'a> EvaluatedRamp<'a> {
 
     /// Whether the target was overloaded in at least half of the periods that had exactly this load.
     fn has_mostly_failed(&self, load: f64) -> bool {
-        let same = || self.below.iter().filter(move |level| level.load == load);
+        let same = || self.below.iter().filter(move |level| level.load.total_cmp(&load).is_eq());
         let failed = same().filter(|level| level.is_overloaded()).count();
         !self.above.is_empty() && failed >= same().filter(|level| level.has_passed()).count()
     }
