@@ -30,9 +30,13 @@ pub(crate) fn capabilities() -> Capabilities {
 }
 
 /// Returns what the worker of a local run can run. It uses the Python that has read the test.
+///
+/// No other worker can join, so this one also takes a test that may need a browser. A script can
+/// import `k6/browser` without using it, and the first use says how to set up browsers.
 pub(crate) fn local_capabilities() -> Capabilities {
     let mut capabilities = confined_capabilities();
     capabilities.insert(Capabilities::PYTHON);
+    capabilities.insert(Capabilities::BROWSER);
     capabilities
 }
 

@@ -1,23 +1,60 @@
 //! Finds the features of a test that this operating system or this build lacks.
 
 use hyperscale_model::built_without;
-use hyperscale_plan::{Action, Capabilities, Plan, walk};
-use hyperscale_runner::exit::Failure;
+use hyperscale_plan::{Action, Capabilities, Plan, Step, walk};
+use hyperscale_runner::exit::{Exit, Failure};
 use hyperscale_system::{UnixOnly, require_unix};
 use hyperscale_yaml::Compiled;
+use serde_json::Value;
 
 use crate::nodes::local_capabilities;
 
-/// Refuses a test that the worker of a local run cannot run.
+/// Refuses a test that the worker of a local run cannot run. Once its `setup` has run, a job would
+/// wait for another worker, and none can come.
 pub(crate) fn check_local_worker(test: &Compiled) -> Result<(), Failure> {
     check_system(test).map_err(Failure::invalid)?;
 
     let supported = local_capabilities();
-    let mut missing = test.plan.needs.names().filter(|name| !supported.contains(name));
-    match missing.find_map(Capabilities::feature_for) {
-        Some(feature) => Err(Failure::invalid(built_without(feature))),
-        None => Ok(()),
+    if let Some(missing) = test.plan.needs.names().find(|name| !supported.contains(name)) {
+        return Err(Failure::invalid(match Capabilities::feature_for(missing) {
+            Some(feature) => built_without(feature),
+            None => format!("the test uses `{missing}`, which this build does not support"),
+        }));
     }
+
+    // The exit code is that of a test which the worker aborts for the same reason.
+    if is_sure_to_use_browser(test)
+        && let Err(error) = hyperscale_protocol_browser::Setup::read()
+    {
+        return Err(Failure::new(Exit::Aborted, error.to_string()));
+    }
+    Ok(())
+}
+
+/// A test that only may use a browser still runs, and each use fails with the same advice.
+fn is_sure_to_use_browser(test: &Compiled) -> bool {
+    if !test.plan.needs.contains(Capabilities::BROWSER) {
+        return false;
+    }
+
+    let workflows = &test.plan.workflows;
+    let has_browser_scenario = |bundle: Value| {
+        let scenarios = &bundle["options"]["scenarios"];
+        workflows.iter().any(|workflow| !scenarios[&workflow.name]["options"]["browser"].is_null())
+    };
+    workflows.iter().any(|workflow| has_unconditional_browser_step(&workflow.steps))
+        || bundles(test).any(has_browser_scenario)
+}
+
+fn has_unconditional_browser_step(steps: &[Step]) -> bool {
+    steps.iter().filter(|step| step.when.is_none()).any(|step| match &step.action {
+        Action::Request(request) => request.call.protocol == "browser",
+        Action::Group(steps)
+        | Action::Parallel(steps)
+        | Action::Guarded { steps, .. }
+        | Action::Retried { steps, .. } => has_unconditional_browser_step(steps),
+        _ => false,
+    })
 }
 
 /// Refuses a test that this operating system cannot run, although it can submit it to a cluster.
@@ -48,12 +85,14 @@ fn has_plugin_steps(plan: &Plan) -> bool {
 }
 
 fn imports_plugin_module(test: &Compiled) -> bool {
+    bundles(test).any(|bundle| bundle["modules"].get("hyperscale/plugin").is_some())
+}
+
+/// Returns the bundle of each script in a test.
+fn bundles(test: &Compiled) -> impl Iterator<Item = Value> {
     let scripts = &test.plan.scripts;
-    let mut bundles =
+    let blobs =
         test.blobs.iter().filter(|(hash, _)| scripts.iter().any(|script| script.bundle == *hash));
-    bundles.any(|(_, json)| {
-        // The bundler has just written this JSON, so it is valid.
-        let bundle: serde_json::Value = serde_json::from_slice(json).unwrap_or_default();
-        bundle["modules"].get("hyperscale/plugin").is_some()
-    })
+    // The bundler has just written this JSON, so it is valid.
+    blobs.map(|(_, json)| serde_json::from_slice(json).unwrap_or_default())
 }

@@ -15,6 +15,8 @@ mod importing;
 mod k6_results;
 mod lifecycle;
 #[cfg(unix)]
+mod missing_browser;
+#[cfg(unix)]
 mod node_commands;
 #[cfg(unix)]
 mod redirection;

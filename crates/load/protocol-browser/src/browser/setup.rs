@@ -62,7 +62,11 @@ impl Setup {
         Self::read().is_ok()
     }
 
-    fn read() -> Result<Self, SetupError> {
+    /// Reads the setup of this machine.
+    ///
+    /// # Errors
+    /// If there is none, or it is outdated. The message names the command that helps.
+    pub fn read() -> Result<Self, SetupError> {
         let directory = setup_directory()?;
         let path = directory.join(SETUP_FILE);
         let saved =
