@@ -16,7 +16,19 @@ pub fn is_secret(name: &str, value: &str) -> bool {
     let is_password = name.ends_with("password") || name.ends_with("passwd");
     is_password
         || (name.contains("proxy") && value.contains('@'))
+        || (!is_setting && has_backend_credentials(&name))
         || (!is_setting && SECRET_WORDS.iter().any(|word| name.contains(word)))
+}
+
+/// Whether a lowercase name is that of an output's variable for headers, which usually have the
+/// credentials of a metrics backend.
+fn has_backend_credentials(name: &str) -> bool {
+    match name.strip_prefix("k6_prometheus_rw_headers_") {
+        Some(header) => header.ends_with("authorization") || header.ends_with("key"),
+        None => {
+            name.ends_with("_headers") && (name.starts_with("otel_") || name.starts_with("k6_"))
+        }
+    }
 }
 
 /// Why a `--secret-source` cannot be read.

@@ -40,12 +40,11 @@ pub(super) fn read(
     argument: &str,
     variables: &mut Variables,
 ) -> Result<SampleOutput, SettingsError> {
-    warn_of_ignored_settings(argument, variables);
-
     let is_grpc = uses_grpc(variables)?;
     let backend = read_backend(variables, is_grpc)?;
     let resource = read_resource(variables)?;
     let prefix = variables.text("K6_OTEL_METRIC_PREFIX").unwrap_or_default();
+    warn_of_ignored_settings(argument, variables);
 
     Ok(SampleOutput {
         interval: variables.interval("K6_OTEL_EXPORT_INTERVAL", Duration::from_secs(10))?,
@@ -86,7 +85,7 @@ fn read_backend(variables: &mut Variables, is_grpc: bool) -> Result<Backend, Set
     // Workers use these settings too, and may not have the files.
     let mut backend = Backend {
         url: read_url(variables, is_grpc)?,
-        headers: read_pairs(variables, "K6_OTEL_HEADERS")?,
+        headers: read_headers(variables)?,
         is_insecure: variables.flag("K6_OTEL_TLS_INSECURE_SKIP_VERIFY")?,
         ca: variables.file("K6_OTEL_TLS_CERTIFICATE")?,
         ..Backend::default()
@@ -109,6 +108,23 @@ fn read_backend(variables: &mut Variables, is_grpc: bool) -> Result<Backend, Set
         }
     }
     Ok(backend)
+}
+
+/// Reads the first variable for headers that is set. As in k6, their headers are not combined.
+fn read_headers(variables: &mut Variables) -> Result<Vec<(String, String)>, SettingsError> {
+    const BY_PRECEDENCE: [&str; 3] =
+        ["K6_OTEL_HEADERS", "OTEL_EXPORTER_OTLP_METRICS_HEADERS", "OTEL_EXPORTER_OTLP_HEADERS"];
+
+    for variable in BY_PRECEDENCE {
+        let headers = read_pairs(variables, variable)?;
+        if !headers.is_empty() {
+            for overridden in BY_PRECEDENCE {
+                variables.warn_if_set(overridden, &format!("{variable} replaces it"));
+            }
+            return Ok(headers);
+        }
+    }
+    Ok(Vec::new())
 }
 
 /// Each protocol has its own variables for the URL. Those of the other protocol cause a warning.
@@ -153,7 +169,7 @@ fn read_pairs(
     let Some(list) = variables.text(variable) else { return Ok(Vec::new()) };
 
     let mut pairs = Vec::new();
-    for pair in list.split(',') {
+    for pair in list.split(',').filter(|pair| !pair.trim().is_empty()) {
         let Some((name, value)) = pair.split_once('=') else {
             return Err(SettingsError::malformed(variable, "NAME=VALUE,…"));
         };

@@ -95,6 +95,24 @@ fn opentelemetry_reads_the_protocol_and_the_credentials_of_k6_2() {
 }
 
 #[test]
+fn opentelemetry_takes_its_headers_from_one_variable() {
+    let variables = [
+        ("K6_OTEL_HEADERS", "x-key=k6"),
+        ("OTEL_EXPORTER_OTLP_METRICS_HEADERS", "x-key=metrics"),
+        ("OTEL_EXPORTER_OTLP_HEADERS", " x-key=Basic%20a+b==,"),
+    ];
+
+    for (first, expected) in ["k6", "metrics", "Basic a+b=="].into_iter().enumerate() {
+        let (output, warnings) = parse("k6-opentelemetry=", &variables[first..]);
+
+        let Destination::Backend(backend) = output.unwrap().destination else { panic!("a file") };
+        let sent: Vec<_> = backend.headers.iter().filter(|(name, _)| name == "x-key").collect();
+        assert_eq!(sent, [&("x-key".to_owned(), expected.to_owned())]);
+        assert_eq!(warnings.len(), variables.len() - first - 1, "{warnings:?}");
+    }
+}
+
+#[test]
 fn the_text_of_tags_stays_text() {
     let written = |out, tag| {
         let mut encoder = parse(out, &[]).0.unwrap().format.encoder().unwrap();
