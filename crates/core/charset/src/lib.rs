@@ -5,7 +5,7 @@
 //! endings of all systems. A [`DecodeError`] names the first invalid line.
 //!
 //! [`cookie`] has the rules for cookies that scripts and cookie jars share. [`hex`] writes bytes as
-//! hexadecimal digits, and [`markup`] escapes text for HTML and XML.
+//! hexadecimal digits, [`markup`] escapes text for HTML and XML, and [`dotenv`] parses `.env` files.
 //!
 //! The reader is not for Hyperscale's own files, nor for files that are sent verbatim.
 //!
@@ -17,6 +17,7 @@
 
 pub mod cookie;
 mod decode;
+pub mod dotenv;
 mod file;
 pub mod hex;
 pub mod markup;
