@@ -17,6 +17,8 @@ mod connection;
 #[cfg(feature = "sql")]
 mod database;
 #[cfg(feature = "sql")]
+mod driver_types;
+#[cfg(feature = "sql")]
 mod lexer;
 #[cfg(feature = "sql")]
 mod mysql;

@@ -9,6 +9,7 @@ use hyperscale_protocol::spec::Spec;
 use hyperscale_protocol::{
     Answer, CountedAs, Files, Keep, Keys, PrepareError, Protocol, Shared, VuContext,
 };
+use serde::Deserialize as _;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use url::Url;
@@ -17,7 +18,7 @@ use crate::sql::cancel::Canceller;
 use crate::sql::connect::DeferredHosts;
 use crate::sql::database::{Core, Database};
 use crate::sql::query::{Param, Prepare, Query, SqlError};
-use crate::sql::rows::Rows;
+use crate::sql::rows::{RowStyle, Rows};
 use crate::sql::server::Server;
 use crate::sql::statements::Statements;
 use crate::sql::step_error::SqlStepError;
@@ -34,6 +35,7 @@ pub(crate) struct Call {
     /// The query, and what its statements do to the session. `None` closes the connection, as a
     /// script does when it closes its database handle.
     query: Option<(Query, Rc<Statements>)>,
+    row_style: RowStyle,
 }
 
 /// The database sessions of a virtual user (VU).
@@ -60,8 +62,14 @@ impl Protocol for Sql {
     fn prepare(values: &Value, files: &Files) -> Result<Call, PrepareError> {
         let keys = Keys(values);
         let server = Rc::new(Server::read(&keys, files)?);
+        // Only `k6/x/sql` has this key.
+        let row_style = match values["driver_types"].as_bool() {
+            Some(true) => RowStyle::Tagged,
+            Some(false) => RowStyle::JsonWithNote,
+            None => RowStyle::Json,
+        };
         if keys.flag_or_false("close") {
-            return Ok(Call { server, query: None });
+            return Ok(Call { server, query: None, row_style });
         }
 
         // In PostgreSQL's protocol, a zero byte would end the query.
@@ -72,13 +80,17 @@ impl Protocol for Sql {
         let statements = Rc::new(Statements::of(&text, server.is_postgres()));
 
         // `params` arrives as JSON text, so that its numbers keep all their digits.
-        let params = values["params"].as_str().map(read_params).transpose()?;
+        let mut params = values["params"].as_str().map(read_params).transpose()?;
+        if let (Some(params), Some(binary)) = (&mut params, values["binary_params"].as_array()) {
+            insert_binary_params(params, binary)?;
+        }
         let prepare = match values["prepare"].as_bool() {
             Some(true) => Prepare::Always,
             Some(false) => Prepare::Never,
             None => Prepare::IfSafe,
         };
-        Ok(Call { server, query: Some((Query { text: text.into(), params, prepare }, statements)) })
+        let query = Query { text: text.into(), params, prepare };
+        Ok(Call { server, query: Some((query, statements)), row_style })
     }
 
     /// Gives a call new `params`, without parsing its URL and its SQL again.
@@ -87,7 +99,11 @@ impl Protocol for Sql {
         // On an error, `prepare` runs and reports it.
         let params = Some(read_params(value).ok()?);
         let query = Query { text: Rc::clone(text), params, prepare: *prepare };
-        Some(Call { server: Rc::clone(&call.server), query: Some((query, Rc::clone(statements))) })
+        Some(Call {
+            server: Rc::clone(&call.server),
+            query: Some((query, Rc::clone(statements))),
+            row_style: call.row_style,
+        })
     }
 
     fn ping(url: &Url) -> Option<Value> {
@@ -142,7 +158,8 @@ impl Protocol for Sql {
         // Rows are written to the empty response as they arrive, if anything reads the body.
         let trace = answer.trace;
         answer.keep_message("", b"");
-        let mut rows = Rows::new(if answer.needs_body() { Some(&mut *answer.kept) } else { None });
+        let kept = if answer.needs_body() { Some(&mut *answer.kept) } else { None };
+        let mut rows = Rows::new(kept, call.row_style);
         // This connects if necessary. `Ok(Some(_))` is an SQL error, which checks can examine.
         // `Err` means that the connection has failed, or that the query was not sent.
         let result = database.run(query, statements, core, vu, &mut rows, trace).await;
@@ -196,6 +213,14 @@ async fn close_least_recent(databases: &mut Vec<Database>, server: &Rc<Server>) 
 
 fn read_params(json: &str) -> Result<Vec<Param>, PrepareError> {
     read_id_params(json).map_or_else(|| read_any_params(json), Ok)
+}
+
+/// Replaces the parameters for which `k6/x/sql` has a list of bytes instead of `null`.
+fn insert_binary_params(params: &mut [Param], binary: &[Value]) -> Result<(), PrepareError> {
+    for (param, bytes) in params.iter_mut().zip(binary).filter(|(_, bytes)| !bytes.is_null()) {
+        *param = Param::Bytes(Vec::deserialize(bytes).map_err(PrepareError::protocol)?);
+    }
+    Ok(())
 }
 
 /// Reads a list of unsigned integers, such as `[7,42]`. These common lists need no JSON parser.

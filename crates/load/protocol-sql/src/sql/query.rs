@@ -15,6 +15,8 @@ pub(crate) enum Param {
     Text(String),
     /// A list, as JSON.
     List(String),
+    /// Binary data, which only scripts can bind.
+    Bytes(Vec<u8>),
 }
 
 #[derive(Debug, Clone)]

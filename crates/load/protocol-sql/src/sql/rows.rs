@@ -4,6 +4,7 @@ use hyperscale_charset::hex;
 use hyperscale_plan::expr::quote;
 use hyperscale_protocol::{KEPT_BYTES_MAX, KeptResponse};
 
+use crate::sql::driver_types::DriverType;
 use crate::sql::query::SqlError;
 
 /// The JSON type of a column.
@@ -16,10 +17,23 @@ pub(super) enum Shape {
     Json,
 }
 
+/// How the values of rows are written.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum RowStyle {
+    Json,
+    /// The same, but the result says whether Go's driver would have returned any value as bytes.
+    JsonWithNote,
+    /// A value that Go's driver does not return as a string, a number, or a Boolean is tagged.
+    Tagged,
+}
+
 /// Receives the result of a query.
 pub(super) struct Rows<'a> {
     /// The response that gets the JSON. Without one, rows are only counted.
     kept: Option<&'a mut KeptResponse>,
+    style: RowStyle,
+    /// Whether Go's driver would have returned any value as bytes.
+    has_driver_bytes: bool,
     /// The fields of the current row so far.
     row: String,
     /// Whether a row has been written, so that the next one needs a comma.
@@ -33,9 +47,11 @@ pub(super) struct Rows<'a> {
 }
 
 impl<'a> Rows<'a> {
-    pub(super) fn new(kept: Option<&'a mut KeptResponse>) -> Self {
+    pub(super) fn new(kept: Option<&'a mut KeptResponse>, style: RowStyle) -> Self {
         let mut rows = Self {
             kept,
+            style,
+            has_driver_bytes: false,
             row: String::new(),
             has_row: false,
             count: 0,
@@ -47,7 +63,7 @@ impl<'a> Rows<'a> {
     }
 
     pub(super) fn count_only() -> Self {
-        Self::new(None)
+        Self::new(None, RowStyle::Json)
     }
 
     /// Whether the caller must decode rows, instead of only counting them.
@@ -63,7 +79,13 @@ impl<'a> Rows<'a> {
 
     /// Adds a value to the row. Bytes that are not text become `\x` and hexadecimal digits, as in
     /// PostgreSQL.
-    pub(super) fn add_value(&mut self, name: &str, shape: Shape, bytes: Option<&[u8]>) {
+    pub(super) fn add_value(
+        &mut self,
+        name: &str,
+        shape: Shape,
+        driver_type: DriverType,
+        bytes: Option<&[u8]>,
+    ) {
         let row = &mut self.row;
         row.push_str(if row.is_empty() { "" } else { "," });
         quote(name, row);
@@ -72,7 +94,16 @@ impl<'a> Rows<'a> {
 
         // Neither `NaN` nor the `007` of ZEROFILL is a JSON number.
         let is_json = |text| serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok();
+        self.has_driver_bytes |=
+            matches!(driver_type, DriverType::Bytes | DriverType::EncodedBytes);
+        let is_tagged = self.style == RowStyle::Tagged;
         match (shape, str::from_utf8(bytes)) {
+            _ if is_tagged && driver_type != DriverType::Plain => {
+                driver_type.write_tagged(bytes, row)
+            }
+            (Shape::Number, Ok(text)) if is_tagged && !is_json(text) => {
+                driver_type.write_tagged(bytes, row)
+            }
             (Shape::Bool, _) => row.push_str(if bytes == b"t" { "true" } else { "false" }),
             (Shape::Number | Shape::Json, Ok(text)) if is_json(text) => row.push_str(text),
             (_, Ok(text)) => quote(text, row),
@@ -100,7 +131,10 @@ impl<'a> Rows<'a> {
                     serde_json::json!({ "sqlstate": state, "message": message })
                 )
             });
-            self.write(&format!("],\"count\":{},\"last_id\":{last_id}{error}}}", self.count));
+            let has_note = self.style == RowStyle::JsonWithNote && self.has_driver_bytes;
+            let note = if has_note { ",\"has_driver_bytes\":true" } else { "" };
+            let count = self.count;
+            self.write(&format!("],\"count\":{count},\"last_id\":{last_id}{error}{note}}}"));
         }
         self.count
     }

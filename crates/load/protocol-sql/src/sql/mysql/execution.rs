@@ -40,13 +40,17 @@ pub(super) fn write_command(statement_id: u32, params: &[Param], packet: &mut Ve
             }
             Param::Bool(is_true) => write_number(if *is_true { "1" } else { "0" }, packet),
             Param::Number(text) => write_number(text, packet),
-            Param::Text(text) | Param::List(text) => {
-                packet.put_lenenc_str(text.as_bytes());
-                [ColumnType::MYSQL_TYPE_VAR_STRING as u8, NO_FLAGS]
-            }
+            Param::Text(text) | Param::List(text) => write_string(text.as_bytes(), packet),
+            Param::Bytes(bytes) => write_string(bytes, packet),
         };
         packet[types_start + TYPE_BYTES * index..][..TYPE_BYTES].copy_from_slice(&kind);
     }
+}
+
+/// Appends a string, and returns its type.
+fn write_string(bytes: &[u8], packet: &mut Vec<u8>) -> [u8; TYPE_BYTES] {
+    packet.put_lenenc_str(bytes);
+    [ColumnType::MYSQL_TYPE_VAR_STRING as u8, NO_FLAGS]
 }
 
 /// Appends a number, and returns its type.

@@ -4,6 +4,7 @@ use mysql_common::constants::ColumnType;
 use mysql_common::packets::Column;
 use mysql_common::value::Value;
 
+use crate::sql::driver_types::DriverType;
 use crate::sql::rows::{Rows, Shape};
 
 /// Times have a resolution of one microsecond.
@@ -15,7 +16,30 @@ pub(super) fn add_value(rows: &mut Rows<'_>, column: &Column, value: Value) {
         kind if kind.is_numeric_type() => Shape::Number,
         _ => Shape::Text,
     };
-    rows.add_value(&column.name_str(), shape, to_text(column, value).as_deref());
+    rows.add_value(
+        &column.name_str(),
+        shape,
+        driver_type(column),
+        to_text(column, value).as_deref(),
+    );
+}
+
+fn driver_type(column: &Column) -> DriverType {
+    match column.column_type() {
+        ColumnType::MYSQL_TYPE_TINY
+        | ColumnType::MYSQL_TYPE_SHORT
+        | ColumnType::MYSQL_TYPE_INT24
+        | ColumnType::MYSQL_TYPE_LONG
+        | ColumnType::MYSQL_TYPE_LONGLONG
+        | ColumnType::MYSQL_TYPE_YEAR
+        | ColumnType::MYSQL_TYPE_FLOAT
+        | ColumnType::MYSQL_TYPE_DOUBLE => DriverType::Plain,
+        ColumnType::MYSQL_TYPE_DATE
+        | ColumnType::MYSQL_TYPE_NEWDATE
+        | ColumnType::MYSQL_TYPE_DATETIME
+        | ColumnType::MYSQL_TYPE_TIMESTAMP => DriverType::Time,
+        _ => DriverType::Bytes,
+    }
 }
 
 /// Formats a binary value as the text protocol would, so that a query gives the same body with and

@@ -12,6 +12,7 @@ use postgres_protocol::IsNull;
 use postgres_protocol::message::backend::{DataRowBody, ErrorResponseBody, RowDescriptionBody};
 use postgres_protocol::message::frontend;
 
+use crate::sql::driver_types::DriverType;
 use crate::sql::query::{Param, SqlError};
 use crate::sql::rows::{Rows, Shape};
 
@@ -33,9 +34,13 @@ pub(super) fn write_execution(
     params: &[Param],
     out: &mut BytesMut,
 ) -> io::Result<()> {
-    // The empty lists select the text format for all parameters and all columns.
+    // An empty list selects the text format for all parameters or all columns. Otherwise, each
+    // parameter has a 0 for text, or a 1 for binary data.
+    let is_binary = |param: &Param| matches!(param, Param::Bytes(_));
+    let listed = if params.iter().any(is_binary) { params } else { &[] };
+    let formats = listed.iter().map(|param| i16::from(is_binary(param)));
     let write = |param: &Param, out: &mut BytesMut| Ok(write_param(param, out));
-    frontend::bind(UNNAMED_PORTAL, statement, [], params, write, [], out)
+    frontend::bind(UNNAMED_PORTAL, statement, formats, params, write, [], out)
         .map_err(|_too_many| io::Error::other("too many `params`"))?;
 
     frontend::execute(UNNAMED_PORTAL, NO_ROW_LIMIT, out)?;
@@ -49,6 +54,7 @@ fn write_param(param: &Param, out: &mut BytesMut) -> IsNull {
         Param::Bool(true) => b"true",
         Param::Bool(false) => b"false",
         Param::Number(text) | Param::Text(text) | Param::List(text) => text.as_bytes(),
+        Param::Bytes(bytes) => bytes,
     });
     IsNull::No
 }
@@ -73,11 +79,16 @@ pub(super) fn check_length(header: [u8; 5], input: &[u8]) -> Result<(), Failure>
 pub(super) struct Column {
     name: String,
     shape: Shape,
+    driver_type: DriverType,
 }
 
 pub(super) fn parse_columns(body: &RowDescriptionBody) -> Result<Vec<Column>, Failure> {
     let columns = body.fields().map(|field| {
-        Ok(Column { name: field.name().to_owned(), shape: json_shape(field.type_oid()) })
+        Ok(Column {
+            name: field.name().to_owned(),
+            shape: json_shape(field.type_oid()),
+            driver_type: driver_type(field.type_oid()),
+        })
     });
     columns.collect().map_err(protocol_violation)
 }
@@ -94,6 +105,17 @@ const fn json_shape(type_id: u32) -> Shape {
     }
 }
 
+const fn driver_type(type_id: u32) -> DriverType {
+    match type_id {
+        // `bool`, the integers, the floats, `"char"`, `text`, `bpchar`, and `varchar`.
+        16 | 20 | 21 | 23 | 700 | 701 | 18 | 25 | 1_042 | 1_043 => DriverType::Plain,
+        17 => DriverType::EncodedBytes,
+        // `date`, `time`, `timestamp`, `timestamptz`, and `timetz`.
+        1_082 | 1_083 | 1_114 | 1_184 | 1_266 => DriverType::Time,
+        _ => DriverType::Bytes,
+    }
+}
+
 pub(super) fn add_row(
     body: &DataRowBody,
     columns: &[Column],
@@ -101,7 +123,7 @@ pub(super) fn add_row(
 ) -> Result<(), Failure> {
     for (column, range) in columns.iter().zip(body.ranges().iterator()) {
         let value = range.map_err(protocol_violation)?.map(|range| &body.buffer()[range]);
-        rows.add_value(&column.name, column.shape, value);
+        rows.add_value(&column.name, column.shape, column.driver_type, value);
     }
     rows.end_row();
     Ok(())
