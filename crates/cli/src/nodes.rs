@@ -132,6 +132,8 @@ mod tests {
             "lifecycle.steps",
             "lifecycle.tags",
             "load.directed",
+            "module.k6/x/dotenv",
+            "module.k6/x/faker",
             "nats.servers",
             "net.bandwidth",
             "net.no_proxy",

@@ -13,7 +13,7 @@ use crate::bundle::Bundle;
 use crate::dialect::Dialect;
 use crate::host_object::HostObject;
 use crate::native::Opaque;
-use crate::{calls, csv, data, decoder, event_loop, html, jar, requests, response};
+use crate::{calls, csv, data, decoder, event_loop, fake_words, html, jar, requests, response};
 
 /// Builds the one `host` object that all VUs of a realm share.
 /// A realm is a QuickJS runtime in which the VUs of one thread take turns.
@@ -27,6 +27,7 @@ pub(crate) fn host_object<'js>(ctx: &Ctx<'js>, bundle: &Bundle) -> Result<Object
     requests::register(&host)?;
     jar::register(&host)?;
     data::register(&host)?;
+    fake_words::register(&host)?;
     calls::register(&host)?;
     event_loop::register(&host)?;
     response::register(&host)?;

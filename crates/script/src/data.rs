@@ -1,8 +1,9 @@
 //! The host functions that encode, hash, and generate data.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use hyperscale_charset::hex;
+use hyperscale_charset::{dotenv, hex};
 use rquickjs::{Ctx, Exception, Result, Value};
 use url::Url;
 
@@ -16,6 +17,7 @@ const RANDOM_BYTES_MAX: usize = 64 << 20;
 pub(crate) fn register<'js>(host: &HostObject<'_, 'js>) -> Result<()> {
     host.add("form", encode_form)?;
     host.add("parseUrl", parse_url)?;
+    host.add("parseDotenv", parse_dotenv)?;
 
     host.add("bytes", |ctx: Ctx<'js>, data: Value<'js>| new_buffer(ctx, &to_bytes(&data)?))?;
     host.add("text", decode_utf8)?;
@@ -72,6 +74,10 @@ fn parse_url(text: String, base: Option<String>) -> Option<Vec<String>> {
         with_prefix("?", url.query()),
         with_prefix("#", url.fragment()),
     ])
+}
+
+fn parse_dotenv(ctx: Ctx<'_>, text: String) -> Result<BTreeMap<String, String>> {
+    or_throw(&ctx, dotenv::parse(&text))
 }
 
 fn decode_utf8(data: Value<'_>) -> Result<String> {

@@ -74,6 +74,8 @@ differences! {
     InitOrder: "init code that throws only for some VUs", "does not call `setup()`", "calls `setup()` first";
     SocketName: "`ws.connect()` without a `name` tag", "does not set the tag", "sets the tag to the URL";
     GrpcConnect: "`connect()` on a gRPC client", "waits for the server's first response", "does not wait";
+    KafkaBase64: "a Kafka key or value that is valid base64", "decodes the string, as xk6-kafka 1 does", "keeps the string";
+    SqlBytes: "a SQL value such as MySQL text, a decimal, JSON, or a UUID", "returns bytes", "returns a string, a number, or an object";
     Refusal: "a threshold that is not an array, an empty tag in a threshold, or a browser other than `chromium`", "rejects the script", "prints a warning";
 }
 

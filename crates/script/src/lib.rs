@@ -30,6 +30,7 @@ mod digits;
 mod duration;
 mod entry_points;
 mod event_loop;
+mod fake_words;
 mod handles;
 mod host;
 mod host_object;

@@ -224,6 +224,9 @@ declare const host: {
   ): ArrayBuffer;
   /** Protocol, user, password, host name, port, path, query, and fragment. */
   parseUrl(text: string, base: string | undefined): string[] | undefined;
+  parseDotenv(text: string): Record<string, string>;
+  /** An entry of a dictionary that `fake_words.rs` lists. */
+  fakeWord(dictionary: string, seed: number): string;
   readFile(path: string): ArrayBuffer;
   /** Opens the first file of this name in the folders, so that it travels with the test. */
   carry(folders: string[], name: string): { key: string; text: string };

@@ -169,8 +169,8 @@ fn unsupported(name: &str) -> ImportError {
         "k6/experimental/grpc" => "it has become k6/net/grpc",
         "k6/experimental/tracing" => "use the jslib http-instrumentation-tempo",
         _ if name.starts_with("k6/x/") => {
-            "the supported k6 extensions are kafka, mqtt, redis, sql (for PostgreSQL and \
-             MySQL), sse, and tcp; a plug-in can replace others"
+            "the supported k6 extensions are dotenv, faker, kafka, mqtt, redis, sql (for \
+             PostgreSQL and MySQL), sse, and tcp; a plug-in can replace others"
         }
         _ => "it is not supported yet",
     };

@@ -68,6 +68,7 @@ fn kafka_has_what_was_sent() {
         &address,
     );
     script_passes(&world, "kafka.js", &format!("BROKER={address}"));
+    script_passes(&world, "kafka-like-k6.js", &format!("BROKER={address}"));
 }
 
 #[needs("python:confluent_kafka")]

@@ -175,6 +175,7 @@ fn postgresql_has_what_was_sent() {
             port(&address)
         ),
     );
+    script_passes(&world, "sql-like-k6.js", &format!("SOURCE={url}"));
     assert_eq!(ask(&url, "SELECT count(*) FROM people").as_deref(), Some("6"));
 }
 
@@ -260,6 +261,7 @@ fn mariadb_has_what_was_sent() {
     let (outcomes, shown) = run_once(&world, &rows.each_ref().map(|(step, _)| step.as_str()));
     assert_eq!(outcomes, rows.each_ref().map(|(_, outcome)| *outcome), "{shown}");
     script_passes(&world, "sql.js", &format!("SOURCE=shop:secret@tcp({address})/shop"));
+    script_passes(&world, "sql-like-k6.js", &format!("SOURCE=shop:secret@tcp({address})/shop"));
     assert_eq!(sql("SELECT count(*) FROM shop.people").as_deref(), Some("6"));
 }
 

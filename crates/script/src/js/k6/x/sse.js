@@ -28,6 +28,8 @@ function eventOf(lines) {
     else if (field) event[field] = value;
     isEvent ||= name === 'data' || field !== undefined;
   }
+  // The extension drops empty lines at the end of the data.
+  while (host.followsK6 && data.at(-1) === '') data.pop();
   return isEvent ? { ...event, data: data.join('\n') } : undefined;
 }
 
@@ -68,7 +70,9 @@ function open(url, given, work) {
 
   work(client);
   const all = { timeout: TIMEOUT, ...params, headers, responseType: 'none' };
-  host.startStream(id, [text(method) || 'GET', text(url), body ?? undefined, all, undefined]);
+  // The extension also trims the body.
+  const sent = host.followsK6 && typeof body === 'string' ? body.trim() : (body ?? undefined);
+  host.startStream(id, [text(method) || 'GET', text(url), sent, all, undefined]);
   for (;;) {
     const event = host.nextPart(id, isOpen);
     if (event.part) {

@@ -3,6 +3,7 @@
 const { my, inRun } = require('../../vu.js');
 const { addTimer, clearTimer, forget, listen, nextId, promised } = require('../../loop.js');
 const { isBytes, text } = require('../../values.js');
+const { byteSlice } = require('./bytes.js');
 
 /** @type {Record<string, (given: string) => HostBytes>} */
 const ENCODINGS = {
@@ -158,7 +159,7 @@ class Socket {
       }
       return;
     }
-    const bytes = new Uint8Array(/** @type {ArrayBuffer} */ (body));
+    const bytes = byteSlice(/** @type {ArrayBuffer} */ (body));
     this.bytes_read += bytes.length;
     this.#count('tcp_reads');
     this.#restartTimer();

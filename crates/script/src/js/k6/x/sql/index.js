@@ -1,10 +1,11 @@
 // `k6/x/sql`.
 'use strict';
-const { inRun } = require('../../vu.js');
-const { nextId } = require('../../loop.js');
-const { isBytes, milliseconds, warnOfOthers } = require('../../values.js');
+const { inRun } = require('../../../vu.js');
+const { nextId } = require('../../../loop.js');
+const { milliseconds, warnOfOthers } = require('../../../values.js');
+const { parseResult, parameterKeys } = require('./values.js');
 
-/** @typedef {{ url: string, user?: string, password?: string }} Server */
+/** @typedef {{ url: string, user?: string, password?: string, keepsTimeAsBytes?: boolean }} Server */
 
 /** @param {string} name */
 const bracketed = (name) => (name.includes(':') ? `[${name}]` : name);
@@ -39,35 +40,20 @@ function mysql(source) {
     /^(?:([^:@]*)(?::(.*))?@)?(?:tcp(?:\((.*)\))?)?\/([^/?]*)(?:\?(.*))?$/.exec(source) ?? [];
   if (database === undefined) throw new Error('write the source of MySQL as USER:PASSWORD@tcp(HOST:PORT)/DATABASE');
   const settings = Object.fromEntries((query ?? '').split('&').filter(Boolean).map((pair) => pair.split('=')));
-  warnOfOthers(settings, ['tls', 'multiStatements'], 'MySQL parameter');
+  warnOfOthers(settings, ['tls', 'multiStatements', 'parseTime'], 'MySQL parameter');
   const mode = TLS_MODES[settings.tls ?? 'false'] ?? 'verify-full';
-  return { url: `mysql://${address || '127.0.0.1'}/${database}?sslmode=${mode}`, user, password };
-}
-
-/** @type {(key: string, value: unknown, context?: { source: string }) => unknown} What a number would round stays text. */
-function exact(_, value, context) {
-  if (typeof value !== 'number' || !context) return value;
-  const digits = (/** @type {string} */ text) => text.replace(/e.*|\D/gi, '').replace(/^0+|0+$/g, '');
-  return digits(context.source) === digits(String(value)) ? value : context.source;
-}
-
-/**
- * @param {unknown} value
- * @param {boolean} isMysql
- */
-function bound(value, isMysql) {
-  if (isMysql && value instanceof Date) return value.toISOString().replace('T', ' ').slice(0, -1);
-  if (isBytes(value) || (typeof value === 'number' && !Number.isFinite(value)))
-    throw new TypeError('bytes, NaN, and Infinity cannot be bound; pass them as text');
-  return typeof value === 'bigint' ? String(value) : value;
+  const keepsTimeAsBytes = !/^(true|1)$/i.test(settings.parseTime);
+  return { url: `mysql://${address || '127.0.0.1'}/${database}?sslmode=${mode}`, user, password, keepsTimeAsBytes };
 }
 
 class Database {
   #keys;
+  #parsesTime;
 
   /** @param {Server} server */
-  constructor(server) {
-    this.#keys = { ...server, handle: nextId() };
+  constructor({ keepsTimeAsBytes, ...server }) {
+    this.#keys = { ...server, handle: nextId(), driver_types: host.followsK6 };
+    this.#parsesTime = !keepsTimeAsBytes;
   }
 
   /**
@@ -78,12 +64,10 @@ class Database {
    */
   #run(timeout, query, values) {
     inRun('a query');
-    const params = values.map((value) => bound(value, this.#keys.url.startsWith('mysql')));
-    const keys = { ...this.#keys, query: String(query), params: params.length ? params : undefined };
+    const keys = { ...this.#keys, query: String(query), ...parameterKeys(values, this.#keys.url.startsWith('mysql')) };
     const { error, body } = host.call({ protocol: 'sql', keys, timeout });
     if (error) throw new Error(error);
-    const text = String(body);
-    return JSON.parse(text, /[\d.]{16}/.test(text) ? exact : undefined);
+    return parseResult(String(body), this.#parsesTime);
   }
 
   /** @param {{ count: number, last_id: number | null }} done */
