@@ -15,5 +15,6 @@ mod row_formats;
 pub mod row_paths;
 pub mod samples;
 pub mod screenshots;
+mod statsd;
 pub(crate) mod stream;
 pub mod worker_samples;

@@ -277,7 +277,12 @@ impl CapacityArgs {
             ));
         }
 
-        let mut outs = files::parse_for_test(&self.outputs.outs, &test.outputs, &self.source)?;
+        let mut outs = files::parse_for_test(
+            &self.outputs.outs,
+            &test.outputs,
+            &test.output_variables,
+            &self.source,
+        )?;
         if outs.extract_if(.., |out| out.is_streaming()).count() > 0 {
             say("warning: the test's live outputs get no metrics from a search");
         }

@@ -12,6 +12,7 @@ mod demo;
 #[cfg(unix)]
 mod failover;
 mod importing;
+mod k6_extensions;
 mod k6_results;
 mod lifecycle;
 #[cfg(unix)]

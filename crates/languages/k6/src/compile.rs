@@ -287,7 +287,7 @@ impl Compiler {
 
         self.add_variables_and_secrets(&mut plan, &mut secrets)?;
         plan.validate()?;
-        // The fields after `blobs` are not used for scripts, whose warnings go into `Script`.
+        // The empty fields are not used for scripts, whose warnings go into `Script`.
         Ok(Compiled {
             plan,
             secrets,
@@ -295,6 +295,7 @@ impl Compiler {
             files: BTreeMap::new(),
             warnings: Vec::new(),
             outputs: Vec::new(),
+            output_variables: self.settings.output_variables.clone(),
             detected: BTreeMap::new(),
             sets_max_vus: false,
         })

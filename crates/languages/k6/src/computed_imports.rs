@@ -9,7 +9,7 @@ const COMPUTED_MAX: usize = 200;
 /// Repeats `bundle_and_run` until the init code asks for no new module, and returns the outcome of
 /// that last run. The function gets the imports so far, and also returns those that were missing.
 pub(crate) fn with_computed_imports<T>(
-    bundle_and_run: impl Fn(&ComputedImports) -> Result<(T, ComputedImports), SourceError>,
+    mut bundle_and_run: impl FnMut(&ComputedImports) -> Result<(T, ComputedImports), SourceError>,
 ) -> Result<T, SourceError> {
     let mut computed = ComputedImports::new();
     while computed.len() <= COMPUTED_MAX {

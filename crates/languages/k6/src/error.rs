@@ -53,6 +53,8 @@ impl From<InitError> for CompileError {
 /// Why the source files of a script cannot be read, bundled or archived.
 #[derive(Debug, thiserror::Error)]
 pub enum SourceError {
+    #[error("in a .env file: {0}")]
+    Dotenv(#[source] crate::settings::SettingsError),
     #[error("{path}: {cause}")]
     Read { path: PathBuf, cause: io::Error },
     #[error("{path}: invalid archive: {cause}")]

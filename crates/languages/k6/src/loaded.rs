@@ -56,15 +56,16 @@ impl Loaded {
     pub fn new(
         path: &Path,
         piped: Option<Vec<u8>>,
-        settings: Settings,
+        mut settings: Settings,
         fetch: Fetch<'_>,
     ) -> Result<Self, CompileError> {
         let input = Input::read(path, piped, &settings)?;
         let Initialized { bundled, variables, mut inspected, remote } =
-            input.initialize(&settings, fetch)?;
+            input.initialize(&mut settings, fetch)?;
 
         // An unknown `K6_*` variable gets no notice if the script reads it itself.
         let mut notices = settings.notices(|name| bundled.usage.names.contains(name));
+        notices.extend(settings.unloaded_dotenv_warning(&bundled.usage.names));
         let exported = input.options(inspected.options.take())?;
         let entry = bundled.bundle.modules.get(&bundled.bundle.entry);
         if exported.is_empty() && entry.is_some_and(|entry| declares_options(&entry.code)) {
@@ -292,7 +293,7 @@ impl Input {
     /// repeat until a run asks for no new module. Only the error of that last run counts.
     fn initialize(
         &self,
-        settings: &Settings,
+        settings: &mut Settings,
         fetch: Fetch<'_>,
     ) -> Result<Initialized, CompileError> {
         // The bundle has only compiled code, but `k6 archive` needs the sources.
@@ -321,6 +322,14 @@ impl Input {
                 computed,
             )
             .map_err(SourceError::Bundle)?;
+
+            // These extensions bring or read variables that the script's own code does not show.
+            if imports(&bundled.bundle, "k6/x/dotenv") {
+                settings.load_dotenv().map_err(SourceError::Dotenv)?;
+            }
+            if imports(&bundled.bundle, "k6/x/faker") {
+                bundled.usage.names.insert("XK6_FAKER_SEED".to_owned());
+            }
 
             let archived =
                 self.archive.as_ref().map(|archive| archive.env.clone()).unwrap_or_default();
@@ -356,6 +365,11 @@ impl Input {
             (None, other) => Err(OptionsError::NotAnObject(other)),
         }
     }
+}
+
+/// Whether any module of a script imports this built-in module.
+fn imports(bundle: &Bundle, name: &str) -> bool {
+    bundle.modules.values().any(|module| module.imports.values().any(|target| target == name))
 }
 
 /// Returns the absolute path of a local module, whose name is relative to the script.

@@ -6,16 +6,19 @@
 //! An *option* is a setting that a script can export ([`Scope::Script`]). The other settings, such
 //! as `--out`, configure the command. [`SETTINGS`] lists both kinds.
 
+mod dotenv;
 mod error;
 mod notice;
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use hyperscale_plan::Secrets;
 use hyperscale_protocol::Registry;
 use hyperscale_script::Dialect;
 use serde_json::Value;
 
+use self::dotenv::Dotenv;
 use self::error::InvalidSetting;
 pub use self::error::SettingsError;
 pub use self::notice::Notice;
@@ -54,8 +57,9 @@ pub struct Settings {
     pub(crate) system: BTreeMap<String, String>,
     /// Notices about variables, by name. They are dropped if the script reads the variable.
     variable_notices: Vec<(String, Notice)>,
-    /// The variables of outputs that are set, each with the kind of its output.
-    output_variables: Vec<(String, &'static str)>,
+    /// The variables of outputs that are set, from the environment or from `-e`.
+    pub(crate) output_variables: Secrets,
+    dotenv: Dotenv,
     notices: Vec<Notice>,
 }
 
@@ -92,20 +96,33 @@ impl Settings {
             // As in k6, where `-e` changes the environment that `run` reads its options from.
             variables.extend(settings.env.clone());
         }
-        for (name, text) in variables {
-            if name.starts_with("K6_")
-                && !text.is_empty()
-                && let Some(notice) = settings.read_variable(&name, &text)?
-            {
-                settings.variable_notices.push((name, notice));
-            }
-        }
+        settings.read_variables(&variables)?;
 
         let is_shared = settings.get("includeSystemEnvVars").and_then(Value::as_bool);
         if is_shared.unwrap_or(shares_environment) {
             settings.system = environment;
+            settings.offer_dotenv(Path::new("."))?;
         }
         Ok(settings)
+    }
+
+    /// Reads those variables that are settings of k6 or of its outputs.
+    fn read_variables(
+        &mut self,
+        variables: &BTreeMap<String, String>,
+    ) -> Result<(), SettingsError> {
+        for (name, text) in variables {
+            // An empty value is kept too, because it unsets a variable of the environment.
+            if name.starts_with("OTEL_EXPORTER_OTLP_") || output_of(name).is_some() {
+                self.output_variables.0.insert(name.clone(), text.clone());
+            } else if name.starts_with("K6_")
+                && !text.is_empty()
+                && let Some(notice) = self.read_variable(name, text)?
+            {
+                self.variable_notices.push((name.clone(), notice));
+            }
+        }
+        Ok(())
     }
 
     /// Reads a `K6_*` variable. Returns a notice if it is not applied.
@@ -113,16 +130,6 @@ impl Settings {
         let Some(setting) = Setting::of_variable(name) else {
             return Ok(Some(no_effect(name, ": k6 2.3 does not know it")));
         };
-
-        // Outputs read their variables themselves, from the environment of the process.
-        if setting.scope == Scope::Output {
-            if self.env.contains_key(name) {
-                let reason = " on outputs if -e gives it; set it in the environment";
-                return Ok(Some(no_effect(name, reason)));
-            }
-            self.output_variables.push((name.to_owned(), setting.key));
-            return Ok(None);
-        }
 
         // Structures such as `thresholds` have no syntax for variables.
         if setting.form == Form::Structure && matches!(setting.effect, Effect::Applied(_)) {
@@ -265,8 +272,10 @@ impl Settings {
     #[must_use]
     pub fn unused_output_warnings(&self, outs: &[String]) -> Vec<Notice> {
         let is_used = |kind| outs.iter().any(|out| out.split('=').next() == Some(kind));
-        let unused = self.output_variables.iter().filter(|(_, kind)| !is_used(kind));
-        let text = |(name, kind): &(String, &str)| match self.dialect {
+        let set = self.output_variables.0.iter().filter(|(_, value)| !value.is_empty());
+        let kinds = set.filter_map(|(name, _)| Some((name, output_of(name)?)));
+        let unused = kinds.filter(|(_, kind)| !is_used(*kind));
+        let text = |(name, kind)| match self.dialect {
             Dialect::Own => format!("the variable {name} has no effect without --out {kind}"),
             Dialect::K6 => format!("the variable {name} has no effect without its output"),
         };
@@ -340,6 +349,12 @@ impl Settings {
         };
         Some(Notice::Warning(text.to_owned()))
     }
+}
+
+/// Returns the kind of the output that reads a `K6_*` variable.
+fn output_of(variable: &str) -> Option<&'static str> {
+    let setting = Setting::of_variable(variable)?;
+    (setting.scope == Scope::Output).then_some(setting.key)
 }
 
 fn defines_load(options: &Values) -> bool {

@@ -188,6 +188,7 @@ pub const SETTINGS: &[Setting] = {
     row(Output, "k6-influxdb", "", "K6_INFLUXDB_", Text, Applied("")),
     row(Output, "k6-opentelemetry", "", "K6_OTEL_", Text, Applied("")),
     row(Output, "k6-prometheus", "", "K6_PROMETHEUS_RW_", Text, Applied("")),
+    row(Output, "k6-statsd", "", "K6_STATSD_", Text, Applied("")),
     row(Output, "k6-web-dashboard", "", "K6_WEB_DASHBOARD_", Text, Applied("")),
     row(Run, "K6_BROWSER_", "", "K6_BROWSER_", Text, Ignored("`hyperscale browser setup` chooses the browser, which is always headless")),
     row(Run, "K6_CLOUD_", "", "K6_CLOUD_", Text, Ignored(NO_CLOUD)),

@@ -211,6 +211,7 @@ fn compile_with(
         files: file_sizes.take(),
         warnings,
         outputs: compiler.outputs,
+        output_variables: Secrets::default(),
         // `hyperscale plan` shows the detected file format of each data source.
         detected: compiler.detected_formats,
         // When a flag changes the arrival rate, the CLI keeps `max_vus` only if the user has set

@@ -20,7 +20,7 @@ pub fn outputs_for(
     test: &mut Compiled,
     source: &str,
 ) -> Result<Vec<Out>, Failure> {
-    let mut outs = files::parse_for_test(flags, &test.outputs, source)?;
+    let mut outs = files::parse_for_test(flags, &test.outputs, &test.output_variables, source)?;
 
     // The paths are fixed here, so that nothing in the result can choose one.
     let chosen: Vec<Out> =

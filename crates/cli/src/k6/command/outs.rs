@@ -2,7 +2,7 @@
 
 use hyperscale_k6::Settings;
 
-const DASHBOARD: &str = "web-dashboard";
+const DASHBOARD: &str = "k6-web-dashboard";
 
 /// Each output's name in `hyperscale k6 run`, and its name in `hyperscale run`.
 const KINDS: &[(&str, &str)] = &[
@@ -12,7 +12,11 @@ const KINDS: &[(&str, &str)] = &[
     ("experimental-prometheus-rw", "k6-prometheus"),
     ("opentelemetry", "k6-opentelemetry"),
     ("experimental-opentelemetry", "k6-opentelemetry"),
-    (DASHBOARD, "k6-web-dashboard"),
+    ("web-dashboard", DASHBOARD),
+    // These are the outputs of xk6-dashboard and xk6-output-statsd, and that of k6 before 0.55.
+    ("dashboard", DASHBOARD),
+    ("output-statsd", "k6-statsd"),
+    ("statsd", "k6-statsd"),
     // k6 itself has no such outputs.
     ("failures", "failures"),
     ("requests", "requests"),
@@ -31,18 +35,17 @@ fn known_kinds() -> String {
 
 /// Returns the outputs that k6's settings ask for, as values of `hyperscale run --out`.
 pub(super) fn translate(settings: &Settings) -> Result<Vec<String>, UnknownOutput> {
-    let outs = settings.list("out").into_iter();
-    let mut requested: Vec<_> = outs.map(|out| out.split_once('=').unwrap_or((out, ""))).collect();
-    if settings.is_on("webDashboard") && requested.iter().all(|(kind, _)| *kind != DASHBOARD) {
-        requested.push((DASHBOARD, ""));
-    }
-
     let mut translated = Vec::new();
-    for (kind, argument) in requested {
+    for out in settings.list("out") {
+        let (kind, argument) = out.split_once('=').unwrap_or((out, ""));
         let Some((_, own_kind)) = KINDS.iter().find(|(k6_kind, _)| *k6_kind == kind) else {
             return Err(UnknownOutput { kind: kind.to_owned() });
         };
         translated.push(format!("{own_kind}={argument}"));
+    }
+
+    if settings.is_on("webDashboard") && !translated.iter().any(|out| out.starts_with(DASHBOARD)) {
+        translated.push(format!("{DASHBOARD}="));
     }
     Ok(translated)
 }
@@ -69,6 +72,8 @@ mod tests {
         assert_eq!(outs(json!({})).unwrap(), ["k6-csv=a.csv", "k6-json=", "k6-web-dashboard="]);
         let given = outs(json!({ "out": ["experimental-prometheus-rw", "web-dashboard=a=1,b=2"] }));
         assert_eq!(given.unwrap(), ["k6-prometheus=", "k6-web-dashboard=a=1,b=2"]);
+        let of_extensions = outs(json!({ "out": ["dashboard=open", "output-statsd"] }));
+        assert_eq!(of_extensions.unwrap(), ["k6-web-dashboard=open", "k6-statsd="]);
         assert!(outs(json!({ "out": ["cloud"] })).unwrap_err().to_string().contains("`cloud`"));
     }
 

@@ -61,11 +61,16 @@ pub(super) async fn run(
     settings.is_local = own.gate.gate.is_empty() && own.platform.on.is_none();
     settings.not_secret.clone_from(&own.not_secret);
     // This converts k6's outputs to values of `hyperscale run --out`.
-    let out_flags = outs::translate(&settings).map_err(|error| usage(error.to_string()))?;
+    let out_flags_of =
+        |settings: &Settings| outs::translate(settings).map_err(|error| usage(error.to_string()));
+    // An unknown output is refused before the script's init code runs.
+    out_flags_of(&settings)?;
     let view = view_options(&settings);
 
     let (mut compiled, script) = k6::compile(load(matches, settings)?, Dialect::K6, &own.sets)?;
     compiled.plan.run.max_missing = own.max_missing.or(compiled.plan.run.max_missing);
+    // The script may have loaded a `.env` file that sets `K6_OUT`.
+    let out_flags = out_flags_of(&script.settings)?;
     k6::warn(&script.settings.unused_output_warnings(&out_flags));
 
     let source = matches.get_one::<PathBuf>("file").map(|path| path.to_string_lossy());

@@ -78,6 +78,8 @@ pub struct Compiled {
     pub warnings: Vec<Diagnostic>,
     /// Requested outputs as kind and path, as in `--out KIND=PATH`.
     pub outputs: Vec<(String, String)>,
+    /// Variables that override the environment for outputs, such as a script's `-e K6_OTEL_…`.
+    pub output_variables: Secrets,
     /// Description of the detected file format of each data source, by source name.
     pub detected: BTreeMap<String, String>,
     /// Whether an arrival rate has its own `max_vus`, instead of the default for its rate.

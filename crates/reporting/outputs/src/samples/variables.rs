@@ -36,6 +36,14 @@ impl Variables {
         std::env::vars_os().map(|(name, value)| (text(name), text(value))).collect()
     }
 
+    /// Replaces variables. An empty value removes its variable.
+    #[must_use]
+    pub fn overridden_by(mut self, overrides: &BTreeMap<String, String>) -> Self {
+        self.unread.extend(overrides.clone());
+        self.unread.retain(|_, value| !value.is_empty());
+        self
+    }
+
     /// The settings that have no effect, each in a sentence.
     #[must_use]
     pub fn warnings(self) -> Vec<String> {
@@ -80,7 +88,8 @@ impl Variables {
         }
     }
 
-    pub(super) fn warn(&mut self, warning: String) {
+    /// Adds a warning.
+    pub fn warn(&mut self, warning: String) {
         self.warnings.push(warning);
     }
 

@@ -4,6 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use hyperscale_outputs::{Output, SampleOutput, Variables, redact_credentials};
+use hyperscale_plan::Secrets;
 use hyperscale_system::files::{follow_links, is_device};
 use hyperscale_system::paths::{canonicalize, comparison_key};
 use hyperscale_yaml::Compiled;
@@ -11,14 +12,19 @@ use hyperscale_yaml::Compiled;
 use super::{Kind, Out, RowOutput, check_writable};
 use crate::exit::{Exit, Failure};
 use crate::frontend::say;
-use crate::outputs::dashboard;
+use crate::outputs::{dashboard, statsd};
 
 /// Parses and checks the values of `--out`, which have the form `KIND=ARGUMENT`.
 pub fn parse(outs: &[String]) -> Result<Vec<Out>, Failure> {
+    parse_with(outs, &Secrets::default())
+}
+
+/// Like [`parse`], with variables that override those of the environment.
+fn parse_with(outs: &[String], overrides: &Secrets) -> Result<Vec<Out>, Failure> {
     let mut parsed = Vec::new();
     for out in outs {
         let (kind, argument) = out.split_once('=').unwrap_or((out, ""));
-        match parse_k6_output(kind, argument)? {
+        match parse_k6_output(kind, argument, overrides)? {
             Some(k6_outs) => parsed.extend(k6_outs),
             None => parsed.push(parse_own(out)?),
         }
@@ -39,13 +45,15 @@ pub fn parse(outs: &[String]) -> Result<Vec<Out>, Failure> {
 }
 
 /// Parses the values of `--out`, and adds the kinds and paths from the `outputs` of the file
-/// `test`. A flag replaces the test's output of the same kind.
+/// `test`. A flag replaces the test's output of the same kind. The `variables` override those of the
+/// environment.
 pub fn parse_for_test(
     flags: &[String],
     test_outputs: &[(String, String)],
+    variables: &Secrets,
     test: &str,
 ) -> Result<Vec<Out>, Failure> {
-    let mut outs = parse(flags)?;
+    let mut outs = parse_with(flags, variables)?;
 
     let folder = Path::new(test).parent().unwrap_or(Path::new(""));
     let mut test_flags = Vec::new();
@@ -73,7 +81,8 @@ pub fn parse_for_test(
 /// Validates the request files that a test's outputs refer to.
 pub fn check_requests(test: &str, outputs: &[(String, String)]) -> Result<(), Failure> {
     let requests = outputs.iter().filter(|(kind, _)| Output::reads_file(kind));
-    parse_for_test(&[], &requests.cloned().collect::<Vec<_>>(), test).map(drop)
+    let requests: Vec<_> = requests.cloned().collect();
+    parse_for_test(&[], &requests, &Secrets::default(), test).map(drop)
 }
 
 /// The outputs that do not replace a baseline file, which must outlive a run without a result.
@@ -112,11 +121,15 @@ fn is_same_file(left: &Path, right: &Path) -> bool {
     matches!((canonicalize(left), canonicalize(right)), (Ok(left), Ok(right)) if left == right)
 }
 
-/// Parses an output that also reads k6's environment variables: a sample output, or the dashboard,
-/// which can be both a live page and a report. Returns `None` for any other kind. A sample output,
-/// such as `k6-json`, records each single measurement.
-fn parse_k6_output(kind: &str, argument: &str) -> Result<Option<Vec<Out>>, Failure> {
-    let mut variables = Variables::from_env();
+/// Parses an output that also reads k6's environment variables: a sample output, StatsD, or the
+/// dashboard, which can be both a live page and a report. Returns `None` for any other kind. A
+/// sample output, such as `k6-json`, records each single measurement.
+fn parse_k6_output(
+    kind: &str,
+    argument: &str,
+    overrides: &Secrets,
+) -> Result<Option<Vec<Out>>, Failure> {
+    let mut variables = Variables::from_env().overridden_by(&overrides.0);
     let mut outs = Vec::new();
 
     if kind == dashboard::KIND {
@@ -128,6 +141,10 @@ fn parse_k6_output(kind: &str, argument: &str) -> Result<Option<Vec<Out>>, Failu
         if let Some(path) = dashboard.report_path {
             outs.push(parse_own(&format!("html={path}"))?);
         }
+    } else if kind == statsd::KIND {
+        let own = statsd::translate(argument, &mut variables)
+            .map_err(|error| invalid_output(kind, &error))?;
+        outs.push(parse_own(&own)?);
     } else if let Some(output) = SampleOutput::parse(kind, argument, &mut variables) {
         let output = output.map_err(|error| invalid_output(kind, &error))?;
         // Its file is checked by creating it, here or on a worker, before any load.
@@ -198,9 +215,10 @@ fn unknown_kind(subject: &str) -> Failure {
     let samples = SampleOutput::kinds().collect::<Vec<_>>().join(", ");
     Failure::invalid(format!(
         "{subject}: expected json=PATH, csv=PATH, html=PATH, junit=PATH or markdown=PATH; or one \
-         of {streams}, with the address of a metrics backend; or one of {samples}, {}; or \
+         of {streams}, with the address of a metrics backend; or one of {samples}, {}, {}; or \
          steps=PATH or errors=PATH for a table of the summary as CSV, failures=PATH for failed \
          requests, or saved=FOLDER for the files of `save` steps",
+        statsd::KIND,
         dashboard::KIND
     ))
 }
