@@ -243,7 +243,6 @@ pub(crate) fn result(target: &Target, plan: Plan, log: &Log, job: JobId) -> JobR
         summary,
         client: None,
         workflow_starts_ms: vec![Some(0); plan.workflows.len()],
-        stages: Vec::new(),
         plan,
         started: None,
         idle: Vec::new(),

@@ -108,13 +108,12 @@ impl Manager {
                 self.forget_part(now, *part);
             }
         }
-        let refers_to_blobs = match entry {
-            Entry::WorkflowEnded { published, .. } | Entry::WorkflowSettled { published, .. } => {
-                Attachment::blobs_in(published).next().is_some()
-            }
-            _ => matches!(entry, Entry::PartAccepted { .. }),
-        };
-        if refers_to_blobs {
+        let publishes_attachment = matches!(
+            entry,
+            Entry::WorkflowEnded { published, .. } | Entry::WorkflowSettled { published, .. }
+                if Attachment::blobs_in(published).next().is_some()
+        );
+        if publishes_attachment || matches!(entry, Entry::PartAccepted { .. }) {
             self.fetch_missing_blobs(now);
         }
         applied

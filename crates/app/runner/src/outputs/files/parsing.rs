@@ -216,8 +216,8 @@ fn unknown_kind(subject: &str) -> Failure {
     Failure::invalid(format!(
         "{subject}: expected json=PATH, csv=PATH, html=PATH, junit=PATH or markdown=PATH; or one \
          of {streams}, with the address of a metrics backend; or one of {samples}, {}, {}; or \
-         steps=PATH or errors=PATH for a table of the summary as CSV, failures=PATH for failed \
-         requests, or saved=FOLDER for the files of `save` steps",
+         steps=PATH, stages=PATH or errors=PATH for a table of the summary as CSV, failures=PATH \
+         for failed requests, or saved=FOLDER for the files of `save` steps",
         statsd::KIND,
         dashboard::KIND
     ))
