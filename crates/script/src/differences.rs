@@ -76,6 +76,15 @@ differences! {
     GrpcConnect: "`connect()` on a gRPC client", "waits for the server's first response", "does not wait";
     KafkaBase64: "a Kafka key or value that is valid base64", "decodes the string, as xk6-kafka 1 does", "keeps the string";
     SqlBytes: "a SQL value such as MySQL text, a decimal, JSON, or a UUID", "returns bytes", "returns a string, a number, or an object";
+    GrpcReflection: "`connect()` with `reflect` to a server that does not list its services", "throws an exception", "asks for each service when it is called";
+    GrpcArgument: "an unknown gRPC parameter, or a parameter or metadata of the wrong type", "throws an exception", "ignores or converts the value";
+    GrpcMetadata: "metadata for gRPC with a non-ASCII character", "fails the call with status 13", "sends the metadata";
+    GrpcReceiveLimit: "a gRPC message over 4 MiB without `maxReceiveSize`", "fails the call with status 8", "accepts the message";
+    GrpcCancel: "the error of a cancelled gRPC stream", "has the code 2", "has the code 1";
+    SocketArgument: "an invalid argument of a WebSocket, such as an object to send or a timer of 0 ms", "throws an exception", "ignores or converts the value";
+    SocketHandler: "reading a WebSocket handler such as `onclose`", "returns a function, even if no handler is set", "returns the handler or `null`";
+    SocketClose: "a server that answers `close()` of a `WebSocket` with a code other than 1000 or 1001", "emits an `error` event", "emits only the `close` event";
+    RefusedSocket: "a failed `ws.connect()`", "returns no `url`, only 1 KiB of the body, and an `error` only if there is no response", "returns the URL, the body, and an error";
     Refusal: "a threshold that is not an array, an empty tag in a threshold, or a browser other than `chromium`", "rejects the script", "prints a warning";
 }
 

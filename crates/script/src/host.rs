@@ -75,6 +75,15 @@ pub trait Host {
     ///
     /// If the file cannot be read.
     fn open(&self, module: &str, path: &str) -> Result<Vec<u8>, HostError>;
+    /// Checks that the files of a gRPC schema compile. Each has a name, and a key that consists of
+    /// the arguments of [`Self::open`] on two lines. The check is needed only before the test.
+    ///
+    /// # Errors
+    ///
+    /// If a file is invalid.
+    fn check_schema(&self, _files: &[(String, String)]) -> Result<(), HostError> {
+        Ok(())
+    }
     /// Sends a file to the client, which writes it to disk.
     ///
     /// # Errors

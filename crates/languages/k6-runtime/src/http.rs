@@ -3,7 +3,7 @@
 //! This file handles whole requests and batches. [`prepare`] builds a request, and [`hop`] evaluates
 //! and counts each response in its chain of redirects.
 
-mod hop;
+pub(crate) mod hop;
 mod plain_body;
 mod prepare;
 

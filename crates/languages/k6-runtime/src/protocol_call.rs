@@ -16,6 +16,7 @@ use hyperscale_protocol_http::{PreparedCall, ScriptCall, ScriptCallError};
 use hyperscale_script::{CallResponse, ProtocolAsk, ProtocolEvent};
 
 use crate::cookies::{restore_jar, use_jar};
+use crate::http::hop::BODY_BYTES_MAX;
 use crate::op::ScriptOp;
 
 /// Makes a call. Connections and calls count as requests; messages do not.
@@ -58,6 +59,10 @@ struct ProtocolCall {
     options: CallOptions,
     /// The protocol's own metrics. A call reports its values with an index into these.
     metrics: &'static [MetricSpec],
+    body_bytes_max: usize,
+    /// Whether a refusal has a body: the message before a gRPC error, or the response to a
+    /// WebSocket handshake.
+    has_refusal_body: bool,
 }
 
 impl Caller for ProtocolCall {
@@ -91,12 +96,13 @@ impl Caller for ProtocolCall {
         // An event is a message, a ping, a pong, or the end of an open connection.
         let event = kept.event.take();
         // Protocols on top of HTTP, such as MCP and the WebSocket handshake, have HTTP outcomes.
-        let has_body = matches!(outcome, Outcome::Ok | Outcome::Http4xx | Outcome::Http5xx);
+        let has_body = matches!(outcome, Outcome::Ok | Outcome::Http4xx | Outcome::Http5xx)
+            || (self.has_refusal_body && matches!(outcome, Outcome::Rejected | Outcome::HttpOther));
         let is_binary = match event {
             Some(event) => event.kind == EventKind::Binary,
             None => str::from_utf8(&kept.body).is_err(),
         };
-        let (limit, unreadable) = exceeded_limit(kept).unzip();
+        let (limit, unreadable) = exceeded_limit(kept, self.body_bytes_max).unzip();
         // Trailers are stored after the headers and an empty line.
         let head = String::from_utf8_lossy(&kept.head);
         let (headers, trailers) = head.split_once("\r\n\r\n").unwrap_or((&head, ""));
@@ -130,9 +136,9 @@ impl Caller for ProtocolCall {
 }
 
 /// The limit that kept a body from the script, with an error message.
-fn exceeded_limit(kept: &KeptResponse) -> Option<(OwnLimit, String)> {
-    let (limit, problem) = if kept.size > KEPT_BYTES_MAX as u64 {
-        (OwnLimit::BodySize, format!("is too large: scripts read up to {KEPT_BYTES_MAX}"))
+fn exceeded_limit(kept: &KeptResponse, bytes_max: usize) -> Option<(OwnLimit, String)> {
+    let (limit, problem) = if kept.size > bytes_max as u64 {
+        (OwnLimit::BodySize, format!("is too large: scripts read up to {bytes_max}"))
     } else if kept.is_dropped {
         (OwnLimit::WorkerMemory, "was dropped: the worker has no memory left".to_owned())
     } else {
@@ -187,15 +193,17 @@ fn prepare_call(
         CountedAs::Message => Role::Message,
     };
 
+    let body_bytes_max = if request.protocol == "grpc" { BODY_BYTES_MAX } else { KEPT_BYTES_MAX };
+    let has_refusal_body = matches!(&*request.protocol, "grpc" | "websocket");
     let options = CallOptions {
         step: op.step.step,
         role,
         timeout: request.timeout,
         // The test's first-byte timeout does not apply.
         limits_first_byte: false,
-        keep: Keep::All(KEPT_BYTES_MAX),
+        keep: Keep::All(body_bytes_max),
     };
-    Ok((ready, ProtocolCall { options, metrics }))
+    Ok((ready, ProtocolCall { options, metrics, body_bytes_max, has_refusal_body }))
 }
 
 /// Looks up files in the script's bundle, and returns the name and the content hash of each.
@@ -228,7 +236,7 @@ mod tests {
             let mut kept = KeptResponse::new(&Arc::new(BodyBudget::new(budget)));
             Answer::new(&Trace::default(), Keep::All(KEPT_BYTES_MAX), &mut kept, None)
                 .keep_message("", &vec![0; 100_000]);
-            assert_eq!(exceeded_limit(&kept).unzip().0, limit);
+            assert_eq!(exceeded_limit(&kept, KEPT_BYTES_MAX).unzip().0, limit);
         }
     }
 }

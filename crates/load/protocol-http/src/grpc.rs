@@ -5,13 +5,16 @@ mod call;
 pub(crate) mod channel;
 mod client;
 mod errors;
+mod failure;
 mod framing;
 mod invoke;
+mod json_form;
 mod limits;
 mod messages;
 mod method;
+mod reflected;
 mod reflection;
-mod schema;
+pub(crate) mod schema;
 mod session;
 mod status;
 mod stream;
@@ -33,8 +36,9 @@ use url::Url;
 
 use crate::grpc::call::{Call, StreamOp};
 use crate::grpc::client::Core;
+use crate::grpc::failure::describe_failure;
 use crate::grpc::invoke::complete_call;
-use crate::grpc::reflection::resolve_method;
+use crate::grpc::reflection::{discover_services, resolve_from_cache, resolve_method};
 use crate::grpc::session::Session;
 use crate::http::connection_set::ConnectionSet;
 
@@ -75,7 +79,7 @@ static SECTION: Section = Section {
             OneOf(&[Kind::File, List(&Kind::File)]),
             "",
             "Read the service definition from this `.proto` file. List any imported files after \
-             it. Without `proto`, Hyperscale uses server reflection",
+             it, and those with the types in `Any` fields. Without `proto`, Hyperscale uses server reflection",
         ),
         key(
             "message",
@@ -146,6 +150,10 @@ impl Protocol for Grpc {
 
     /// A script's stream counts as a single request, which lasts until the stream is closed.
     fn counts(keys: &Value) -> CountedAs {
+        if keys.get("discover").is_some() || keys.get("explain").is_some() {
+            return CountedAs::Message;
+        }
+
         let stream = keys.get("stream").and_then(Value::as_u64);
         match (Keys(keys).text("call"), stream) {
             (Some(call), Some(stream)) => CountedAs::Opens(stream, call),
@@ -205,6 +213,18 @@ impl Protocol for Grpc {
             }
             Call::HangUp(server) => {
                 session.client.disconnect(server);
+                Ok(Outcome::Ok)
+            }
+            Call::Discover(method) => {
+                Box::pin(discover_services(&session.client, method)).await.map(|()| Outcome::Ok)
+            }
+            Call::Explain { method, details } => {
+                // The types are unknown if the call failed because reflection did.
+                if let Some(resolved) = Box::pin(resolve_from_cache(&session.client, method)).await
+                {
+                    let json = describe_failure(&resolved.output, details);
+                    answer.keep_message("", json.to_string().as_bytes());
+                }
                 Ok(Outcome::Ok)
             }
 

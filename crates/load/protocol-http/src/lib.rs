@@ -64,6 +64,7 @@ pub static GRAPHQL_WS: Registered = Registered::of::<graphql_ws::GraphqlWs>();
 pub static MCP: Registered = Registered::of::<mcp::Mcp>();
 
 pub use crate::client::{Protocols, Sessions};
+pub use crate::grpc::schema::check_grpc_schema;
 pub use crate::http::auth::UrlAuth;
 pub use crate::http::cache::{Cache, CacheLookup};
 pub use crate::http::call::{

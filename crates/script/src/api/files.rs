@@ -1,5 +1,6 @@
 //! The host functions that load built-in modules, and read or write the user's files.
 
+use rquickjs::convert::List;
 use rquickjs::function::Opt;
 use rquickjs::{ArrayBuffer, Ctx, Exception, Object, Result, Value};
 
@@ -19,6 +20,7 @@ pub(super) fn register(host: &HostObject<'_, '_>) -> Result<()> {
     host.add("moduleFile", module_file)?;
     host.add("saveFile", save_file)?;
     host.add("readFile", read_file)?;
+    host.add("schemaError", schema_error)?;
     host.add("carry", include_file)
 }
 
@@ -55,6 +57,12 @@ fn include_file(ctx: Ctx<'_>, folders: Vec<String>, name: String) -> Result<Obje
         }
     }
     Err(Exception::throw_message(&ctx, &errors.join("; ")))
+}
+
+/// Compiles a gRPC schema from the names of its files, and their keys from [`include_file`].
+fn schema_error(ctx: Ctx<'_>, files: Vec<List<(String, String)>>) -> Result<Option<String>> {
+    let files: Vec<_> = files.into_iter().map(|List(file)| file).collect();
+    Ok(vu_state(&ctx)?.host.check_schema(&files).err().map(|error| error.to_string()))
 }
 
 /// Handles a `require` that the bundler has not resolved, because the name was computed. Throws

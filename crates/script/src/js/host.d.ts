@@ -230,6 +230,8 @@ declare const host: {
   readFile(path: string): ArrayBuffer;
   /** Opens the first file of this name in the folders, so that it travels with the test. */
   carry(folders: string[], name: string): { key: string; text: string };
+  /** Why these `.proto` files or protosets do not compile. Only the client checks them, before the test. */
+  schemaError(files: HostFile[]): string | undefined;
   readonly dom: HostDom;
   readonly csv: {
     read(text: string, dialect: CsvDialect): CsvRecord[];

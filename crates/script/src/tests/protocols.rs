@@ -59,13 +59,17 @@ fn websockets_know_their_protocol_and_end_as_the_script_says() {
 fn mistakes_in_grpc_calls_throw_and_refusals_do_not() {
     let server = |keys: &str| CallResponse {
         is_invalid: keys.contains("Nope"),
-        error: if keys.contains("Say") || keys.contains("dial") {
+        error: if ["Say", "dial", "discover", "explain"].iter().any(|key| keys.contains(key)) {
             String::new()
         } else {
             "no such method".to_owned()
         },
         status: Some(if keys.contains("Say") { 0 } else { 12 }),
-        body: Some(b"{}".to_vec()),
+        body: if keys.contains("explain") {
+            Some(br#"{"message":{"name":""},"details":[]}"#.to_vec())
+        } else {
+            keys.contains("Say").then(|| b"{}".to_vec())
+        },
         ..CallResponse::default()
     };
     let call = |call: &str| {
@@ -83,10 +87,26 @@ fn mistakes_in_grpc_calls_throw_and_refusals_do_not() {
         call("c.invoke('a.B/Say', {}, { discardResponseMessage: true })").unwrap(),
         "[0,null]"
     );
-    assert_eq!(call("c.invoke('a.B/Later', {})").unwrap(), "[12,null]");
+    assert_eq!(call("c.invoke('a.B/Later', {})").unwrap(), r#"[12,{"name":""}]"#);
     assert_eq!(call("c.invoke('a.B/Nope', {})").unwrap_err().message, "Error: no such method");
     assert_eq!(
         call("c.invoke('a.B/Say')").unwrap_err().message,
         "Error: a gRPC call needs a message: pass {} for an empty one"
     );
+}
+
+#[test]
+fn a_refused_websocket_handshake_has_its_body() {
+    let server = |_: &str| CallResponse {
+        error: "refused".to_owned(),
+        status: Some(429),
+        body: Some(b"slow down".to_vec()),
+        ..CallResponse::default()
+    };
+    let code = "const { status, body } = require('k6/ws').connect('ws://h/', () => {}); \
+        return [status, body]";
+
+    let (result, _) = run_with_server(code, server);
+
+    assert_eq!(result.unwrap(), r#"[429,"slow down"]"#);
 }

@@ -24,7 +24,7 @@ use crate::host::VuHost;
 use crate::http_metrics::{Hop, TransferredBytes, is_expected, k6_error};
 
 /// The largest body that scripts can read. If it is compressed, the limit is that of checks.
-const BODY_BYTES_MAX: usize = 64 << 20;
+pub(crate) const BODY_BYTES_MAX: usize = 64 << 20;
 /// A body counts as binary if it has a zero byte within this length.
 const SNIFFED_BYTES: usize = 512;
 

@@ -226,6 +226,15 @@ impl Host for Inspector {
         self.is_building_array.set(is_building);
     }
 
+    fn check_schema(&self, files: &[(String, String)]) -> Result<(), HostError> {
+        let mut contents = Vec::new();
+        for (name, key) in files {
+            let (module, path) = key.split_once('\n').unwrap_or(("", key));
+            contents.push((name.clone(), self.open(module, path)?.into()));
+        }
+        Ok(hyperscale_protocol_http::check_grpc_schema(&contents)?)
+    }
+
     fn open(&self, module: &str, path: &str) -> Result<Vec<u8>, HostError> {
         let name = format!("{module}\n{path}");
         if !self.is_building_array.get() {

@@ -32,6 +32,7 @@ async fn answer(request: Http2Request, mut respond: Responder) -> Result<(), h2:
     trailers.insert("grpc-status", 0.into());
     let content = match action {
         "echo" => received,
+        "truncated" => framed(false, ITEM)[..6].to_vec(),
         "nothing" => Vec::new(),
         "twice" => framed(false, ITEM).repeat(2),
         "gzip" | "deflate" => {
@@ -95,6 +96,18 @@ fn calls_without_a_status_get_the_one_that_the_protocol_prescribes() {
 
         assert_outcomes(&once("", &steps), &[(Outcome::Ok, 3), (Outcome::Rejected, 1)]);
     }
+}
+
+#[test]
+fn a_stream_that_ends_within_a_message_fails() {
+    let world = World::new();
+    let server = server(&world, 0);
+    let open = call(&server.url(), "truncated", "open: true");
+
+    let observed =
+        once("", &format!("{{ name: a, {open} }}, {{ name: b, grpc: {{ close: true }} }}"));
+
+    assert_eq!(errors(&observed), ["status 13 (INTERNAL): the response ends within a message"]);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Determines from the keys of a `grpc` step what the step does.
 //!
 //! Besides the documented keys, scripts pass `client`, `dial`, `waits`, `stream`, `listen`,
-//! `finish`, and `late`.
+//! `finish`, `late`, `discover`, and `explain`.
 
 use std::rc::Rc;
 
@@ -23,6 +23,11 @@ pub(crate) enum Call {
     AwaitServer(Rc<Server>),
     /// Ends the connection, as `close()` in a script does.
     HangUp(Rc<Server>),
+    /// Asks for the schemas of all services, as `connect()` with `reflect` does. The method is only
+    /// a template for the queries.
+    Discover(Box<Method>),
+    /// Describes a failed call of a script, given its `grpc-status-details-bin`. It sends nothing.
+    Explain { method: Box<Method>, details: String },
     /// A complete call: sends all messages and reads the response.
     Complete(Box<Method>),
     /// An operation on a stream that stays open between steps.
@@ -62,6 +67,12 @@ impl Call {
                 (true, false) => Self::Dial(server),
                 (false, _) => Self::HangUp(server),
             });
+        }
+        if keys.flag_or_false("discover") {
+            return Ok(Self::Discover(Box::new(Method::read(keys, files)?)));
+        }
+        if let Some(details) = keys.text("explain") {
+            return Ok(Self::Explain { method: Box::new(Method::read(keys, files)?), details });
         }
         if let Some(ids) = listened_connections(keys.0) {
             return Ok(Self::Stream { id: 0, operation: StreamOp::Listen(ids) });

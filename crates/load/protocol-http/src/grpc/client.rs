@@ -5,24 +5,17 @@ use std::rc::Rc;
 
 use hyperscale_net::Failure;
 use hyperscale_protocol::{Answer, Shared};
-use prost_reflect::DescriptorPool;
 use tokio::sync::Mutex;
 
 use crate::grpc::channel::Server;
+use crate::grpc::reflected::ReflectedSchemas;
 use crate::http::connection_set::ConnectionSet;
 use crate::http2::Connection;
 
 /// State that all VUs on one CPU core share.
 pub(crate) struct Core {
     shared: Shared,
-    pub(super) reflected: Mutex<Vec<ReflectedService>>,
-}
-
-/// The schema that a server has sent for one of its services.
-pub(super) struct ReflectedService {
-    pub(super) server: Rc<Server>,
-    pub(super) name: String,
-    pub(super) pool: DescriptorPool,
+    pub(super) reflected: Mutex<ReflectedSchemas>,
 }
 
 impl Core {

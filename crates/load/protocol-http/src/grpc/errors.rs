@@ -33,7 +33,7 @@ impl From<GrpcStepError> for PrepareError {
 #[derive(Debug, thiserror::Error)]
 pub(super) enum SchemaError {
     #[error("`{path}`: {cause}")]
-    InvalidProtoset { path: String, cause: DescriptorError },
+    InvalidProtoset { path: String, cause: Box<Self> },
     #[error("`{path}`: {cause}")]
     InvalidEncoding { path: String, cause: hyperscale_charset::DecodeError },
     #[error("{0}; list each imported file in `proto`, after the first")]
@@ -42,6 +42,21 @@ pub(super) enum SchemaError {
     Compile(protox::Error),
     #[error(transparent)]
     Link(#[from] DescriptorError),
+    #[error(transparent)]
+    Decode(#[from] DecodeError),
+    #[error("`{path}` has an unsupported syntax; use proto2, proto3, or edition 2023 or 2024")]
+    UnknownEdition { path: String },
+    #[error(
+        "`{path}`: {cause}; a file with an edition is read with the grammar of proto3, so if it is \
+         valid, compile it to a protoset with `protoc --include_imports --descriptor_set_out`"
+    )]
+    EditionSource { path: String, cause: protox::Error },
+    #[error("`{path}` has more than {max} levels of nesting")]
+    TooDeep { path: String, max: usize },
+    #[error("`{name}` is not a valid entry of a map")]
+    InvalidMapEntry { name: String },
+    #[error("the schema is malformed; check it with `protoc`")]
+    Malformed,
     #[error("unknown built-in type")]
     MissingBuiltInType,
 }
@@ -68,6 +83,8 @@ pub(super) enum ResponseError {
     TooLarge { size: u64 },
     #[error("checks cannot read a response of more than {KEPT_BYTES_MAX} bytes")]
     TooLargeDecompressed,
+    #[error("a message has at least {bytes} bytes, and maxReceiveSize is {limit}")]
+    OverReceiveLimit { bytes: u64, limit: u64 },
     #[error("cannot decompress a message from `{encoding}`")]
     Decompress { encoding: Box<str> },
     #[error("invalid response: {0}")]

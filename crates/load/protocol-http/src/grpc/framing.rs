@@ -11,6 +11,7 @@ use crate::grpc::errors::{EncodeError, ResponseError};
 pub(super) const ENCODINGS: &str = "identity,deflate,gzip";
 pub(super) const PREFIX_BYTES: usize = 5;
 const UNCOMPRESSED: u8 = 0;
+const COMPRESSED: u8 = 1;
 
 /// Appends a message with its prefix to `body`.
 pub(super) fn append_framed(message: &[u8], body: &mut Vec<u8>) -> Result<(), EncodeError> {
@@ -22,10 +23,19 @@ pub(super) fn append_framed(message: &[u8], body: &mut Vec<u8>) -> Result<(), En
     Ok(())
 }
 
+/// Whether the first byte can begin a prefix.
+pub(super) const fn starts_with_flag(bytes: &[u8]) -> bool {
+    matches!(bytes, [UNCOMPRESSED | COMPRESSED, ..])
+}
+
+/// Returns the length of the first message without its prefix, as soon as the prefix has arrived.
+pub(super) fn announced_length(bytes: &[u8]) -> Option<usize> {
+    usize::try_from(u32::from_be_bytes(bytes.get(1..PREFIX_BYTES)?.try_into().ok()?)).ok()
+}
+
 /// Returns the length of the first message including its prefix, or `None` if it is incomplete.
 pub(super) fn framed_length(bytes: &[u8]) -> Option<usize> {
-    let message_length = u32::from_be_bytes(bytes.get(1..PREFIX_BYTES)?.try_into().ok()?);
-    let length = PREFIX_BYTES + usize::try_from(message_length).ok()?;
+    let length = PREFIX_BYTES.checked_add(announced_length(bytes)?)?;
     (bytes.len() >= length).then_some(length)
 }
 

@@ -35,7 +35,7 @@ pub(super) async fn complete_call(
     // The binary body can be decoded only as a whole, so it is kept entirely or not at all. The
     // receive limit is checked on the kept body; only scripts set it, and they keep every body.
     let needs_body = answer.needs_body();
-    let keep = if needs_body { Keep::All(KEPT_BYTES_MAX) } else { Keep::Nothing };
+    let keep = if needs_body { Keep::All(body_bytes_max(answer)) } else { Keep::Nothing };
     let original_keep = std::mem::replace(&mut answer.keep, keep);
     if resolved.output.is_stream {
         // The pace records when data arrives, so that the engine can tell a flowing stream from a
@@ -52,9 +52,17 @@ pub(super) async fn complete_call(
     let outcome = report_status(resolved, reply, deadline, answer)?;
     // The body is dropped if there is no memory left for it.
     if needs_body && !answer.kept.is_dropped {
-        replace_body_with_json(&resolved.output, outcome, answer)?;
+        return replace_body_with_json(&resolved.output, outcome, answer);
     }
     Ok(outcome)
+}
+
+/// The largest response that a step reads. Scripts ask for more than test files do.
+pub(super) fn body_bytes_max(answer: &Answer<'_>) -> usize {
+    match answer.keep {
+        Keep::All(limit) => limit.max(KEPT_BYTES_MAX),
+        Keep::Failed(_) | Keep::Nothing => KEPT_BYTES_MAX,
+    }
 }
 
 /// Sends a request, and resends it for as long as the server refuses it without processing it.
@@ -83,31 +91,35 @@ fn report_status(
     answer: &mut Answer<'_>,
 ) -> Result<Outcome, Failure> {
     let has_message = reply.as_ref().is_ok_and(|reply| reply.has_body);
-    let server_status = Status::of(reply, deadline)?;
-    let status = method.limits.refuses_to_receive(&answer.kept.body).unwrap_or(server_status);
 
-    let outcome = status.report(answer);
+    let outcome = Status::of(reply, deadline)?.report(answer);
     if outcome == Outcome::Ok && !method.output.is_stream && !has_message {
         return Err(invalid_response(&ResponseError::NoMessage, answer));
     }
     Ok(outcome)
 }
 
-/// Converts the kept response to the JSON that checks and captures read.
+/// Converts the kept response to the JSON that checks and captures read. Returns the final outcome.
 fn replace_body_with_json(
     output: &ResponseType,
-    outcome: Outcome,
+    mut outcome: Outcome,
     answer: &mut Answer<'_>,
-) -> Result<(), Failure> {
+) -> Result<Outcome, Failure> {
     let KeptResponse { head, body, size, .. } = &*answer.kept;
     let decoded = if *size > body.len() as u64 {
-        Err(ResponseError::TooLarge { size: *size })
+        output.limits.check_prefix(body).and(Err(ResponseError::TooLarge { size: *size }))
     } else {
         output.decode_body(body, values(head, "grpc-encoding").next())
     };
 
+    let head = String::from_utf8_lossy(head).into_owned();
+
     let json = match decoded {
         Ok(json) => json,
+        Err(error @ ResponseError::OverReceiveLimit { .. }) => {
+            outcome = Status::for_response(&error).report(answer);
+            Value::Null
+        }
         Err(error) if outcome == Outcome::Ok => return Err(invalid_response(&error, answer)),
         // The call has already failed, and its status is a better explanation than the body, which
         // may be truncated or a proxy's error page.
@@ -115,7 +127,6 @@ fn replace_body_with_json(
         Err(_) => Value::Null,
     };
 
-    let head = String::from_utf8_lossy(head).into_owned();
     answer.keep_message(&head, json.to_string().as_bytes());
-    Ok(())
+    Ok(outcome)
 }

@@ -2,7 +2,8 @@
 
 use serde_json::Value;
 
-use crate::grpc::framing::{PREFIX_BYTES, framed_length};
+use crate::grpc::errors::ResponseError;
+use crate::grpc::framing::{PREFIX_BYTES, announced_length, framed_length, starts_with_flag};
 use crate::grpc::status::Status;
 
 /// The maximum size of a single message in each direction, in bytes.
@@ -21,25 +22,36 @@ impl Limits {
     }
 
     /// The status of a call that would send these messages, if one is too large.
-    pub(super) fn refuses_to_send(self, framed: &[u8]) -> Option<Status> {
-        oversize_status(framed, self.send, "maxSendSize")
-    }
-
-    /// The status of a call that has received these messages, if one is too large.
-    pub(super) fn refuses_to_receive(self, framed: &[u8]) -> Option<Status> {
-        oversize_status(framed, self.receive, "maxReceiveSize")
-    }
-}
-
-fn oversize_status(mut framed: &[u8], limit: u64, option: &str) -> Option<Status> {
-    while let Some(length) = framed_length(framed) {
-        let bytes = length - PREFIX_BYTES;
-        if bytes as u64 > limit {
-            return Some(Status::exhausted(format!(
-                "a message has {bytes} bytes, and {option} is {limit}"
-            )));
+    pub(super) fn refuses_to_send(self, mut framed: &[u8]) -> Option<Status> {
+        while let Some(length) = framed_length(framed) {
+            let bytes = length - PREFIX_BYTES;
+            if bytes as u64 > self.send {
+                return Some(Status::exhausted(format!(
+                    "a message has {bytes} bytes, and maxSendSize is {}",
+                    self.send
+                )));
+            }
+            framed = &framed[length..];
         }
-        framed = &framed[length..];
+        None
     }
-    None
+
+    /// Checks the size that a received message announces. The message may still be incomplete.
+    pub(super) fn check_prefix(self, framed: &[u8]) -> Result<(), ResponseError> {
+        // A proxy's error page has no prefix.
+        if !starts_with_flag(framed) {
+            return Ok(());
+        }
+        announced_length(framed).map_or(Ok(()), |bytes| self.check_received(bytes))
+    }
+
+    pub(super) const fn check_received(self, bytes: usize) -> Result<(), ResponseError> {
+        if bytes as u64 > self.receive {
+            return Err(ResponseError::OverReceiveLimit {
+                bytes: bytes as u64,
+                limit: self.receive,
+            });
+        }
+        Ok(())
+    }
 }

@@ -1,5 +1,7 @@
 //! Converts messages between JSON and the wire format.
 
+use std::borrow::Cow;
+
 use hyperscale_protocol::KEPT_BYTES_MAX;
 use prost_reflect::prost::Message as _;
 use prost_reflect::{
@@ -9,6 +11,8 @@ use serde_json::{Map, Value};
 
 use crate::grpc::errors::{EncodeError, ResponseError};
 use crate::grpc::framing::{append_framed, framed_length, unframe};
+use crate::grpc::json_form::JsonFields;
+use crate::grpc::limits::Limits;
 use crate::grpc::unknown_any::{restore_types, wrap_unknown};
 
 /// Encodes a request body. For a client-streaming method, a list stands for several messages.
@@ -92,17 +96,7 @@ pub(super) struct ResponseType {
     /// Whether the server may send any number of messages.
     pub(super) is_stream: bool,
     pub(super) json_fields: JsonFields,
-}
-
-/// Selects the fields that appear in the JSON of a message.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum JsonFields {
-    /// Only the fields that are set.
-    SetOnly,
-    /// Also the fields that have their default value.
-    WithDefaults,
-    /// In addition to the defaults, `null` for messages that are not set, as in k6.
-    WithNulls,
+    pub(super) limits: Limits,
 }
 
 impl ResponseType {
@@ -120,9 +114,11 @@ impl ResponseType {
             let Some(length) = framed_length(body) else { return Err(ResponseError::Truncated) };
             let (framed, rest) = body.split_at(length);
             // This removes the five-byte prefix, and decompresses the message if it is compressed.
-            let message = unframe(framed, encoding)?;
+            let message = self.unframe(framed, encoding)?;
 
-            decompressed_bytes += message.len();
+            if let Cow::Owned(decompressed) = &message {
+                decompressed_bytes += decompressed.len();
+            }
             if decompressed_bytes > KEPT_BYTES_MAX {
                 return Err(ResponseError::TooLargeDecompressed);
             }
@@ -137,6 +133,25 @@ impl ResponseType {
             return Err(ResponseError::TooManyMessages { count: messages.len() });
         }
         Ok(messages.pop().unwrap_or_default())
+    }
+
+    /// Returns the content of one message. The receive limit applies before and after
+    /// decompression.
+    pub(super) fn unframe<'a>(
+        &self,
+        framed: &'a [u8],
+        encoding: Option<&[u8]>,
+    ) -> Result<Cow<'a, [u8]>, ResponseError> {
+        self.limits.check_prefix(framed)?;
+        let message = match unframe(framed, encoding) {
+            // Decompression stops at its own limit, which may be above the receive limit.
+            Err(error @ ResponseError::TooLargeDecompressed) => {
+                return self.limits.check_received(KEPT_BYTES_MAX + 1).and(Err(error));
+            }
+            result => result?,
+        };
+        self.limits.check_received(message.len())?;
+        Ok(message)
     }
 
     /// Decodes one uncompressed message without its prefix.
@@ -155,9 +170,7 @@ impl ResponseType {
             }
         };
 
-        if self.json_fields == JsonFields::WithNulls {
-            add_nulls(&self.descriptor, &mut json);
-        }
+        self.json_fields.correct_message(&self.descriptor, &mut json);
         Ok(json)
     }
 
@@ -168,57 +181,18 @@ impl ResponseType {
     }
 }
 
-/// Adds `null` for each unset field outside a `oneof`, in this message and in all nested messages.
-fn add_nulls(descriptor: &MessageDescriptor, json: &mut Value) {
-    let Some(members) = json.as_object_mut() else { return };
-    // The JSON of a well-known type, such as `Struct`, does not mirror its fields.
-    if descriptor.package_name() == "google.protobuf" {
-        return;
-    }
-
-    for field in descriptor.fields() {
-        if field.supports_presence() && field.containing_oneof().is_none() {
-            members.entry(field.json_name()).or_insert(Value::Null);
-        }
-        if let Some(value) = members.get_mut(field.json_name()) {
-            add_nulls_in_field(&field, value);
-        }
-    }
-}
-
-fn add_nulls_in_field(field: &FieldDescriptor, value: &mut Value) {
-    let Kind::Message(inner) = &field.kind() else { return };
-
-    match value {
-        Value::Array(list) => list.iter_mut().for_each(|value| add_nulls(inner, value)),
-        Value::Object(map) if field.is_map() => {
-            if let Some(inner) = inner.map_entry_value_field().kind().as_message() {
-                map.values_mut().for_each(|value| add_nulls(inner, value));
-            }
-        }
-        value => add_nulls(inner, value),
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use prost_reflect::DescriptorPool;
     use serde_json::json;
 
     use super::*;
-    use crate::grpc::schema::{ProtoSource, compile};
+    use crate::grpc::schema::tests::message_type;
 
     #[test]
     fn a_boolean_can_be_text_as_in_a_csv_file() {
-        let source =
-            "syntax = \"proto3\"; message A { bool on = 1; string name = 2; repeated A more = 3; }";
-        let files =
-            compile(vec![ProtoSource { path: "a.proto".to_owned(), text: source.to_owned() }])
-                .unwrap();
-        let input = DescriptorPool::from_file_descriptor_set(files)
-            .unwrap()
-            .get_message_by_name("A")
-            .unwrap();
+        let input = message_type(
+            "syntax = 'proto3'; message A { bool on = 1; string name = 2; repeated A more = 3; }",
+        );
         let bytes = |on: Value| {
             let mut body = Vec::new();
             encode_message(
@@ -231,16 +205,5 @@ mod tests {
 
         assert_eq!(bytes(json!("TRUE")).unwrap(), bytes(json!(true)).unwrap());
         assert!(bytes(json!("yes")).is_err());
-    }
-
-    #[test]
-    fn an_import_that_is_not_listed_gets_advice() {
-        let source = "syntax = \"proto3\"; import \"b.proto\";".to_owned();
-
-        let error = compile(vec![ProtoSource { path: "a.proto".to_owned(), text: source }])
-            .unwrap_err()
-            .to_string();
-
-        assert!(error.contains("b.proto") && error.contains("list each imported file"), "{error}");
     }
 }

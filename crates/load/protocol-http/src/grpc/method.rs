@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use hyperscale_plan::units::duration;
 use hyperscale_protocol::{Files, Keys, PrepareError};
-use prost_reflect::{MessageDescriptor, ServiceDescriptor};
+use prost_reflect::{DescriptorPool, MessageDescriptor, ServiceDescriptor};
 use serde_json::Value;
 use url::Url;
 
@@ -17,8 +17,9 @@ use crate::credentials::Credentials;
 use crate::grpc::channel::Server;
 use crate::grpc::errors::GrpcStepError;
 use crate::grpc::framing::ENCODINGS;
+use crate::grpc::json_form::JsonFields;
 use crate::grpc::limits::Limits;
-use crate::grpc::messages::{JsonFields, ResponseType, encode_request};
+use crate::grpc::messages::{ResponseType, encode_request};
 use crate::grpc::schema::load_schema;
 use crate::grpc::status::Status;
 use crate::http::call::is_header_name;
@@ -26,6 +27,7 @@ use crate::http2::Request;
 
 /// The header `grpc-timeout` allows at most eight digits.
 const TIMEOUT_MILLIS_MAX: u128 = 99_999_999;
+const USER_AGENT: &str = concat!("hyperscale/", env!("CARGO_PKG_VERSION"));
 
 /// The name and the value of an HTTP/2 header.
 type Header = (Vec<u8>, Vec<u8>);
@@ -51,6 +53,8 @@ pub(crate) struct Method {
     limits: Limits,
     /// The headers for reflection, if a script has given it separate metadata.
     reflection_headers: Option<Vec<Header>>,
+    /// The types from a script's files, if the service itself is left to reflection.
+    pub(super) local_types: Option<DescriptorPool>,
     /// Set by [`Self::resolve`].
     pub(super) resolved: OnceCell<ResolvedMethod>,
 }
@@ -62,7 +66,6 @@ pub(super) struct ResolvedMethod {
     pub(super) input: MessageDescriptor,
     pub(super) output: ResponseType,
     pub(super) is_client_streaming: bool,
-    pub(super) limits: Limits,
     /// Set if the request exceeds the send limit, and is therefore not sent.
     pub(super) too_large: Option<Status>,
 }
@@ -96,7 +99,7 @@ impl Method {
 
         // A script opens its stream under an ID, and sends all messages in later steps.
         let is_script_stream = keys.0.get("stream").is_some();
-        let method = Self {
+        let mut method = Self {
             server,
             headers,
             service: service.to_owned(),
@@ -117,6 +120,7 @@ impl Method {
             // These are the maximum sizes of sent and received messages.
             limits: Limits::read(keys.0),
             reflection_headers,
+            local_types: None,
             resolved: OnceCell::new(),
         };
         method.resolve_locally(keys, files)?;
@@ -124,12 +128,17 @@ impl Method {
     }
 
     /// Resolves the method from the step's `proto` files, or from the built-in services. Without
-    /// `proto`, an unknown service is left to reflection.
-    fn resolve_locally(&self, keys: &Keys<'_>, files: &Files) -> Result<(), PrepareError> {
-        if let Some(service) = load_schema(keys, files)?.get_service_by_name(&self.service) {
+    /// `proto`, or with a script's `reflect`, an unknown service is left to reflection.
+    fn resolve_locally(&mut self, keys: &Keys<'_>, files: &Files) -> Result<(), PrepareError> {
+        let pool = load_schema(keys, files)?;
+
+        if let Some(service) = pool.get_service_by_name(&self.service) {
             self.resolve(&service)?;
         } else if keys.0.get("proto").is_some() {
-            return Err(GrpcStepError::UnknownService { service: self.service.clone() }.into());
+            if !keys.flag_or_false("reflect") {
+                return Err(GrpcStepError::UnknownService { service: self.service.clone() }.into());
+            }
+            self.local_types = Some(pool);
         }
         Ok(())
     }
@@ -186,9 +195,9 @@ impl Method {
                 descriptor: descriptor.output(),
                 is_stream: descriptor.is_server_streaming(),
                 json_fields: self.json_fields,
+                limits: self.limits,
             },
             is_client_streaming: descriptor.is_client_streaming(),
-            limits: self.limits,
             too_large,
         }))
     }
@@ -217,6 +226,7 @@ impl Method {
             json_fields: JsonFields::SetOnly,
             limits: Limits::NONE,
             reflection_headers: None,
+            local_types: None,
             resolved: OnceCell::new(),
         }
     }
@@ -234,6 +244,8 @@ fn standard_headers(keys: &Keys<'_>, url: &Url, path: &str) -> Vec<Header> {
         None => host.to_owned(),
     });
 
+    let user_agent = keys.text("user_agent");
+
     vec![
         header(":method", "POST"),
         header(":scheme", url.scheme()),
@@ -242,7 +254,7 @@ fn standard_headers(keys: &Keys<'_>, url: &Url, path: &str) -> Vec<Header> {
         header("te", "trailers"),
         header("content-type", "application/grpc"),
         header("grpc-accept-encoding", ENCODINGS),
-        header("user-agent", concat!("hyperscale/", env!("CARGO_PKG_VERSION"))),
+        header("user-agent", user_agent.as_deref().unwrap_or(USER_AGENT)),
     ]
 }
 

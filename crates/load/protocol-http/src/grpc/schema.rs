@@ -1,20 +1,24 @@
 //! The schemas of gRPC services: built in, compiled from a test's files, or sent by a server.
 
+mod editions;
+mod source;
+#[cfg(test)]
+pub(super) mod tests;
+
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use bytes::Bytes;
 use hyperscale_model::BlobHash;
 use hyperscale_protocol::{Files, Keys, PrepareError};
-use prost_reflect::DescriptorPool;
-use prost_reflect::prost_types::{FileDescriptorProto, FileDescriptorSet};
-use protox::Compiler;
-use protox::file::{ChainFileResolver, File, FileResolver, GoogleFileResolver};
+use prost_reflect::prost::Message;
+use prost_reflect::prost_types::FileDescriptorProto;
+use prost_reflect::{Cardinality, DescriptorPool, Kind, MessageDescriptor};
 use serde_json::Value;
 
 use crate::grpc::errors::SchemaError;
-use crate::grpc::unknown_any::add_wrapper_type;
+use crate::grpc::schema::source::{ProtoSource, compile};
 
 /// Maximum number of cached schemas per thread.
 const SCHEMAS_MAX: usize = 64;
@@ -25,6 +29,10 @@ const BUILT_IN: [(&str, &str); 3] = [
     ("reflection.proto", REFLECTION),
     ("reflection_old.proto", OLD_REFLECTION),
 ];
+
+/// A type from each file that an `Any` can use without an import.
+const WELL_KNOWN_TYPES: [&str; 7] =
+    ["Any", "BytesValue", "Duration", "Empty", "FieldMask", "Struct", "Timestamp"];
 
 const HEALTH: &str = r#"
 syntax = "proto3";
@@ -47,8 +55,13 @@ macro_rules! reflection {
             "syntax = \"proto3\";\npackage grpc.reflection.",
             $version,
             r#";
-message Ask { string host = 1; string file_by_filename = 3; string file_containing_symbol = 4; }
-message Answer { Files files = 4; Problem problem = 7; }
+message Ask {
+  string host = 1; string file_by_filename = 3; string file_containing_symbol = 4;
+  optional string list_services = 7;
+}
+message Answer { Files files = 4; Services services = 6; Problem problem = 7; }
+message Services { repeated Service service = 1; }
+message Service { string name = 1; }
 message Files { repeated bytes file = 1; }
 message Problem { int32 code = 1; string message = 2; }
 service ServerReflection { rpc ServerReflectionInfo(stream Ask) returns (stream Answer); }
@@ -73,7 +86,8 @@ pub(super) fn load_schema(keys: &Keys<'_>, files: &Files) -> Result<DescriptorPo
         return Ok(pool);
     }
 
-    let pool = build_pool(proto_files).map_err(PrepareError::protocol)?;
+    let contents: Vec<_> = proto_files.into_iter().map(|(path, _, bytes)| (path, bytes)).collect();
+    let pool = build_pool(&contents).map_err(PrepareError::protocol)?;
     SCHEMAS.with_borrow_mut(|cache| {
         if cache.len() >= SCHEMAS_MAX {
             cache.clear();
@@ -83,54 +97,89 @@ pub(super) fn load_schema(keys: &Keys<'_>, files: &Files) -> Result<DescriptorPo
     Ok(pool)
 }
 
+/// Checks that gRPC schema files compile, given their names and contents.
+///
+/// # Errors
+/// If a protoset, the first `.proto` file, or one of its imports is invalid.
+pub fn check_grpc_schema(files: &[(String, Bytes)]) -> Result<(), PrepareError> {
+    build_pool(files).map(drop).map_err(PrepareError::protocol)
+}
+
 pub(super) fn built_in_schema() -> Result<DescriptorPool, PrepareError> {
     load_schema(&Keys(&Value::Null), &Files::new())
 }
 
-/// Combines precompiled `.protoset` files and `.proto` sources into one schema.
-fn build_pool(files: Vec<(String, BlobHash, Bytes)>) -> Result<DescriptorPool, SchemaError> {
-    let is_built_in = files.is_empty();
-    let mut pool = DescriptorPool::new();
-    let mut sources = Vec::with_capacity(files.len());
-
-    for (path, _, bytes) in files {
-        if path.ends_with(".protoset") {
-            pool.decode_file_descriptor_set(&*bytes)
-                .map_err(|cause| SchemaError::InvalidProtoset { path, cause })?;
-        } else {
-            sources.push(ProtoSource::decode(path, &bytes)?);
+/// Combines precompiled `.protoset` files and `.proto` sources into one schema. Without files, it
+/// has the built-in services.
+fn build_pool(files: &[(String, Bytes)]) -> Result<DescriptorPool, SchemaError> {
+    checked_pool(|| {
+        let mut precompiled = DescriptorPool::new();
+        let mut sources = Vec::new();
+        for (path, bytes) in files {
+            if is_protoset(path) {
+                add_protoset(&mut precompiled, bytes).map_err(|cause| {
+                    SchemaError::InvalidProtoset { path: path.clone(), cause: Box::new(cause) }
+                })?;
+            } else {
+                sources.push(ProtoSource::decode(path, bytes)?);
+            }
         }
-    }
+        if files.is_empty() {
+            for (path, text) in BUILT_IN {
+                sources.push(ProtoSource::decode(path, text.as_bytes())?);
+            }
+        }
 
-    if is_built_in || !sources.is_empty() {
-        pool.add_file_descriptor_set(compile(sources)?)?;
-    }
-    add_wrapper_type(&mut pool)?;
-    Ok(pool)
+        let mut compiled = DescriptorPool::new();
+        compiled.add_file_descriptor_protos(compile(sources)?)?;
+
+        Ok(match files.first() {
+            Some((path, _)) if is_protoset(path) => with_types_of(precompiled, &compiled),
+            _ => with_types_of(compiled, &precompiled),
+        })
+    })
 }
 
-/// Compiles the first file with its imports, or the built-in services if there is no file.
-pub(super) fn compile(mut sources: Vec<ProtoSource>) -> Result<FileDescriptorSet, SchemaError> {
-    let mut root_paths = Vec::new();
-    if let Some(first) = sources.first() {
-        root_paths.push(first.path.clone());
-    } else {
-        for (path, text) in BUILT_IN {
-            root_paths.push(path.to_owned());
-            sources.push(ProtoSource { path: path.to_owned(), text: text.to_owned() });
-        }
+fn is_protoset(path: &str) -> bool {
+    path.ends_with(".protoset")
+}
+
+/// A `FileDescriptorSet` whose files are not decoded yet.
+#[derive(Message)]
+#[prost(prost_path = "prost_reflect::prost")]
+struct Protoset {
+    #[prost(bytes = "vec", repeated, tag = "1")]
+    files: Vec<Vec<u8>>,
+}
+
+fn add_protoset(pool: &mut DescriptorPool, bytes: &[u8]) -> Result<(), SchemaError> {
+    // Sets can be concatenated, and then repeat their common imports.
+    let mut files = BTreeMap::new();
+    for encoded in Protoset::decode(bytes)?.files {
+        let file = decode_file(&encoded)?;
+        files.entry(file.name().to_owned()).or_insert(file);
     }
+    Ok(pool.add_file_descriptor_protos(files.into_values())?)
+}
 
-    let mut resolver = ChainFileResolver::new();
-    resolver.add(SourceResolver { sources });
-    resolver.add(GoogleFileResolver::new());
+/// Decodes a file of a protoset, or one that a server has sent.
+pub(super) fn decode_file(bytes: &[u8]) -> Result<FileDescriptorProto, SchemaError> {
+    editions::decode_file(bytes)
+}
 
-    let mut compiler = Compiler::with_file_resolver(resolver);
-    compiler.include_imports(true);
-    match compiler.open_files(root_paths) {
-        Ok(compiler) => Ok(compiler.file_descriptor_set()),
-        Err(error) if error.is_file_not_found() => Err(SchemaError::MissingImport(error)),
-        Err(error) => Err(SchemaError::Compile(error)),
+/// Adds the files of another schema. If both define a name, the definition in `pool` stays.
+pub(super) fn with_types_of(mut pool: DescriptorPool, other: &DescriptorPool) -> DescriptorPool {
+    let mut pending: Vec<_> = other.files().collect();
+
+    // A file can be added only after its imports.
+    loop {
+        let before = pending.len();
+        pending.retain(|file| {
+            pool.add_file_descriptor_proto(file.file_descriptor_proto().clone()).is_err()
+        });
+        if pending.len() == before {
+            return pool;
+        }
     }
 }
 
@@ -138,13 +187,54 @@ pub(super) fn compile(mut sources: Vec<ProtoSource>) -> Result<FileDescriptorSet
 pub(super) fn link_reflected_files(
     files: Vec<FileDescriptorProto>,
 ) -> Result<DescriptorPool, SchemaError> {
-    let mut pool = DescriptorPool::new();
-    if let Err(error) = pool.add_file_descriptor_protos(files.iter().cloned()) {
-        pool = link_without_imports(files).ok_or(error)?;
+    checked_pool(|| {
+        let mut pool = DescriptorPool::new();
+        if let Err(error) = pool.add_file_descriptor_protos(files.iter().cloned()) {
+            pool = link_without_imports(files).ok_or(error)?;
+        }
+        Ok(pool)
+    })
+}
+
+/// Builds a schema that is safe to use, with the well-known types.
+///
+/// The library trusts descriptors to come from `protoc`, and panics on some others: at once, or
+/// when it converts a message with a malformed map.
+fn checked_pool(
+    build: impl FnOnce() -> Result<DescriptorPool, SchemaError>,
+) -> Result<DescriptorPool, SchemaError> {
+    // A panic leaves nothing behind, because `build` owns all that it changes.
+    let mut pool =
+        catch_unwind(AssertUnwindSafe(build)).map_err(|_panic| SchemaError::Malformed)??;
+
+    if let Some(entry) = pool.all_messages().find(is_malformed_map_entry) {
+        return Err(SchemaError::InvalidMapEntry { name: entry.full_name().to_owned() });
     }
 
-    add_wrapper_type(&mut pool)?;
+    for name in WELL_KNOWN_TYPES.map(|name| format!("google.protobuf.{name}")) {
+        if pool.get_message_by_name(&name).is_none() {
+            let message = DescriptorPool::global().get_message_by_name(&name);
+            let file = message.ok_or(SchemaError::MissingBuiltInType)?.parent_file();
+            // The schema may define some of the file's types itself, and those take precedence.
+            let _conflict = pool.add_file_descriptor_proto(file.file_descriptor_proto().clone());
+        }
+    }
     Ok(pool)
+}
+
+fn is_malformed_map_entry(message: &MessageDescriptor) -> bool {
+    if !message.is_map_entry() {
+        return false;
+    }
+    let (Some(key), Some(value)) = (message.get_field(1), message.get_field(2)) else {
+        return true;
+    };
+
+    matches!(
+        key.kind(),
+        Kind::Double | Kind::Float | Kind::Bytes | Kind::Message(_) | Kind::Enum(_)
+    ) || key.cardinality() == Cardinality::Repeated
+        || value.cardinality() == Cardinality::Repeated
 }
 
 /// Links files that do not declare their imports, as grpc-js sends them. Each file is made to
@@ -165,83 +255,4 @@ fn link_without_imports(mut files: Vec<FileDescriptorProto>) -> Option<Descripto
         }
     }
     Some(pool)
-}
-
-/// A `.proto` file.
-pub(super) struct ProtoSource {
-    pub(super) path: String,
-    pub(super) text: String,
-}
-
-impl ProtoSource {
-    fn decode(path: String, bytes: &[u8]) -> Result<Self, SchemaError> {
-        // The plan may come from Windows, but imports always have slashes.
-        let path = path.replace('\\', "/");
-        match hyperscale_charset::decode_or_guess(bytes) {
-            Ok(text) => Ok(Self { path, text: text.with_line_feeds().into_owned() }),
-            Err(cause) => Err(SchemaError::InvalidEncoding { path, cause }),
-        }
-    }
-
-    /// Imports and the paths in a test file are relative to different directories, so an import
-    /// matches the last segments of the path.
-    fn matches_import(&self, import: &str) -> bool {
-        self.path
-            .strip_suffix(import)
-            .is_some_and(|folder| folder.is_empty() || folder.ends_with('/'))
-    }
-}
-
-/// Lets the compiler read files from memory.
-struct SourceResolver {
-    sources: Vec<ProtoSource>,
-}
-
-impl FileResolver for SourceResolver {
-    /// Without this, the compiler refuses a path that is absolute or contains `..`.
-    fn resolve_path(&self, path: &Path) -> Option<String> {
-        path.to_str().map(str::to_owned)
-    }
-
-    fn open_file(&self, name: &str) -> Result<File, protox::Error> {
-        match self.sources.iter().find(|source| source.matches_import(name)) {
-            Some(source) => File::from_source(name, &source.text),
-            None => Err(protox::Error::file_not_found(name)),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_import_finds_a_file_whose_path_was_written_on_windows() {
-        let source = |path: &str, text: &str| {
-            let text = format!("syntax = 'proto3'; {text}");
-            ProtoSource::decode(path.to_owned(), text.as_bytes()).unwrap()
-        };
-        let calls = source(r"C:\api\calls.proto", "import 'types/id.proto';");
-        let id = source(r"C:\api\types\id.proto", "message Id {}");
-
-        let files = compile(vec![calls, id]).unwrap();
-
-        assert_eq!(files.file.len(), 2);
-    }
-
-    #[test]
-    fn a_proto_file_can_be_in_any_directory() {
-        for directory in ["..", ".", "/schemas", "a/../b"] {
-            let source = |name: &str, text: &str| ProtoSource {
-                path: format!("{directory}/{name}"),
-                text: format!("syntax = 'proto3'; {text}"),
-            };
-            let calls = source("calls.proto", "import 'id.proto'; message Call { Id id = 1; }");
-
-            let files = compile(vec![calls, source("id.proto", "message Id {}")]).unwrap();
-
-            let pool = DescriptorPool::from_file_descriptor_set(files).unwrap();
-            assert!(pool.get_message_by_name("Call").is_some(), "{directory}");
-        }
-    }
 }

@@ -14,7 +14,9 @@ use hyperscale_protocol::{Answer, EventKind, StreamToken};
 
 use crate::grpc::call::{StreamOp, TEST_FILE_STREAM};
 use crate::grpc::client::{Client, Core};
+use crate::grpc::errors::ResponseError;
 use crate::grpc::method::Method;
+use crate::grpc::status::Status;
 use crate::grpc::stream::{Stream, no_stream};
 use crate::reconnect::Reconnect;
 
@@ -164,12 +166,17 @@ impl Session {
         answer: &mut Answer<'_>,
     ) -> Result<Outcome, Failure> {
         let Some(mut stream) = self.streams.remove(&id) else { return Ok(Outcome::Ok) };
-        if let Some(status) = stream.too_large.take() {
+        if let Some(status) = stream.aborted.take() {
             return Ok(status.report(answer));
         }
 
         match stream.outcome(answer) {
-            Some(outcome) => outcome,
+            Some(outcome) => {
+                // The script has read the messages one by one, and now needs only the trailers.
+                let head = String::from_utf8_lossy(&answer.kept.head).into_owned();
+                answer.keep_message(&head, &[]);
+                outcome
+            }
             None if has_timed_out => Err(Failure::new(Outcome::Timeout, "request timeout")),
             None => Ok(Outcome::Ok),
         }
@@ -181,12 +188,21 @@ impl Session {
         loop {
             let StreamEvent { id, framed } = poll_fn(|cx| self.poll_any(cx, ids)).await;
             let stream = self.streams.get_mut(&id).ok_or_else(no_stream)?;
-            stream.too_large =
-                framed.as_ref().and_then(|framed| stream.method.limits.refuses_to_receive(framed));
 
-            match framed {
-                Some(framed) if stream.too_large.is_none() => {
-                    answer.keep_event(id, EventKind::Text, stream.decode(&framed)?.as_bytes());
+            match framed.map(|framed| stream.decode(&framed)) {
+                Some(Ok(json)) if stream.method.output.is_stream => {
+                    answer.keep_event(id, EventKind::Text, json.as_bytes());
+                }
+                Some(Ok(json)) if stream.only_response.is_none() => {
+                    stream.only_response = Some(json);
+                    continue;
+                }
+                Some(second_or_invalid) => {
+                    let error = second_or_invalid
+                        .err()
+                        .unwrap_or(ResponseError::TooManyMessages { count: 2 });
+                    stream.aborted = Some(Status::for_response(&error));
+                    answer.keep_event(id, EventKind::End(None), &[]);
                 }
                 None if matches!(
                     stream.reopen_if_refused(&self.client, answer).await,
@@ -195,9 +211,13 @@ impl Session {
                 {
                     continue;
                 }
-                // The stream has ended for good, or a message was too large. Closing it reports
-                // why.
-                _ => answer.keep_event(id, EventKind::End(None), &[]),
+                // The stream has ended for good. Closing it reports why.
+                None => match stream.only_response.take() {
+                    Some(json) if stream.abnormal_end().is_none() => {
+                        answer.keep_event(id, EventKind::Text, json.as_bytes());
+                    }
+                    _ => answer.keep_event(id, EventKind::End(None), &[]),
+                },
             }
             return Ok(());
         }

@@ -66,6 +66,13 @@ impl Status {
         Self { code: RESOURCE_EXHAUSTED, message }
     }
 
+    /// The status of a call whose response the client refuses.
+    pub(super) fn for_response(error: &ResponseError) -> Self {
+        let is_too_large = matches!(error, ResponseError::OverReceiveLimit { .. });
+        let code = if is_too_large { RESOURCE_EXHAUSTED } else { INTERNAL };
+        Self { code, message: error.to_string() }
+    }
+
     /// Records the status of a step that the client aborts.
     pub(super) fn failure(&self, answer: &Answer<'_>) -> Failure {
         answer.trace.status.set(u16::try_from(self.code).ok());

@@ -17,13 +17,15 @@ use serde_json::Value;
 
 use crate::grpc::channel::Server;
 use crate::grpc::client::Client;
-use crate::grpc::framing::{framed_length, unframe};
+use crate::grpc::errors::ResponseError;
+use crate::grpc::framing::{PREFIX_BYTES, framed_length};
+use crate::grpc::invoke::body_bytes_max;
 use crate::grpc::messages::encode_message;
 use crate::grpc::method::{Method, ResolvedMethod};
 use crate::grpc::reflection::resolve_method;
 use crate::grpc::status::Status;
 use crate::http::resend::Resend;
-use crate::http2::Duplex;
+use crate::http2::{Duplex, Reply};
 
 /// A stream that has sent more than this without a response is not reopened.
 const REPLAY_BYTES_MAX: usize = 256 << 10;
@@ -40,9 +42,13 @@ pub(super) struct Stream {
     replay: Option<Vec<u8>>,
     /// Whether the client has finished sending.
     is_half_closed: bool,
+    /// Whether the response has ended within a message.
+    is_truncated: bool,
     resend: Resend,
-    /// The status to report because a message exceeded a size limit.
-    pub(super) too_large: Option<Status>,
+    /// The status to report because the client has refused a message.
+    pub(super) aborted: Option<Status>,
+    /// The response of a method that has only one. A script gets it once the call has succeeded.
+    pub(super) only_response: Option<String>,
     /// Counts a failure of the stream if no step notices it.
     pub(super) watch: Watch,
     /// The JSON of the messages that `expect` has skipped. `None` without `keep: true`.
@@ -81,8 +87,10 @@ impl Stream {
             deadline,
             replay: Some(Vec::new()),
             is_half_closed: false,
+            is_truncated: false,
             resend,
-            too_large: None,
+            aborted: None,
+            only_response: None,
             watch: answer.trace.watch(),
             skipped: method.keeps_skipped.then(VecDeque::new),
         };
@@ -139,9 +147,9 @@ impl Stream {
     ) -> Result<(), Failure> {
         let mut bytes = Vec::new();
         encode_message(&self.method.input, message, &mut bytes).map_err(protocol_violation)?;
-        if let Some(status) = self.method.limits.refuses_to_send(&bytes) {
+        if let Some(status) = self.method.output.limits.refuses_to_send(&bytes) {
             let failure = status.failure(answer);
-            self.too_large = Some(status);
+            self.aborted = Some(status);
             return Err(failure);
         }
 
@@ -207,7 +215,7 @@ impl Stream {
         }
 
         while let Some(framed) = self.next_message(client, answer).await? {
-            let message = self.decode(&framed)?;
+            let message = self.decode(&framed).map_err(protocol_violation)?;
             if contains_text(message.as_bytes(), text) {
                 answer.reason.clear();
                 answer.trace.received(framed.len());
@@ -229,7 +237,7 @@ impl Stream {
         let mut messages = Vec::new();
         while let Poll::Ready(Some(framed)) = self.poll_message(&cx) {
             if self.skipped.is_some() {
-                messages.push(self.decode(&framed)?);
+                messages.push(self.decode(&framed).map_err(protocol_violation)?);
             }
         }
 
@@ -271,20 +279,38 @@ impl Stream {
 
     /// Like [`Self::next_message`], but does not reopen a refused stream.
     pub(super) fn poll_message(&mut self, cx: &Context<'_>) -> Poll<Option<Vec<u8>>> {
-        self.duplex.poll_part(cx, framed_length)
+        // The prefix is enough to refuse a message that exceeds the receive limit.
+        let limits = self.method.output.limits;
+        let polled = self.duplex.poll_part(cx, |bytes| match limits.check_prefix(bytes) {
+            Ok(()) => framed_length(bytes),
+            Err(_too_large) => Some(PREFIX_BYTES),
+        });
+
+        if matches!(polled, Poll::Ready(None)) {
+            self.is_truncated = self.duplex.has_unread_bytes();
+        }
+        polled
     }
 
     /// Converts a length-prefixed message to JSON.
-    pub(super) fn decode(&self, framed: &[u8]) -> Result<String, Failure> {
+    pub(super) fn decode(&self, framed: &[u8]) -> Result<String, ResponseError> {
         let encoding = self.duplex.header("grpc-encoding");
-        let message = unframe(framed, encoding.as_deref()).map_err(protocol_violation)?;
-        Ok(self.method.output.decode_message(&message).map_err(protocol_violation)?.to_string())
+        let message = self.method.output.unframe(framed, encoding.as_deref())?;
+        Ok(self.method.output.decode_message(&message)?.to_string())
     }
 
     /// Records the final status in `answer`. Returns `None` if the stream is still open.
     pub(super) fn outcome(&self, answer: &mut Answer<'_>) -> Option<Result<Outcome, Failure>> {
-        let status = Status::of(self.duplex.end(answer)?, self.deadline);
+        let status = self.status_of(self.duplex.end(answer)?);
         Some(status.map(|status| status.report(answer)))
+    }
+
+    fn status_of(&self, end: Result<Reply, Failure>) -> Result<Status, Failure> {
+        let status = Status::of(end, self.deadline)?;
+        if self.is_truncated && status.error().is_none() {
+            return Ok(Status::for_response(&ResponseError::Truncated));
+        }
+        Ok(status)
     }
 
     /// Counts a failure of the stream that has gone unnoticed for a whole iteration.
@@ -292,8 +318,8 @@ impl Stream {
         self.watch.end_iteration(|| self.abnormal_end());
     }
 
-    fn abnormal_end(&self) -> Option<Failure> {
-        match Status::of(self.duplex.peek_end()?, self.deadline) {
+    pub(super) fn abnormal_end(&self) -> Option<Failure> {
+        match self.status_of(self.duplex.peek_end()?) {
             Ok(status) => status.error(),
             Err(failure) => Some(failure),
         }
@@ -318,7 +344,7 @@ async fn open_duplex(
 ) -> Result<Duplex, Failure> {
     loop {
         let connection = client.connection(server, answer).await?;
-        let pause = match connection.open(&method.request, answer).await {
+        let pause = match connection.open(&method.request, body_bytes_max(answer), answer).await {
             Ok(duplex) => return Ok(duplex),
             Err(failure) => resend.after(&failure, answer.trace).ok_or(failure)?,
         };

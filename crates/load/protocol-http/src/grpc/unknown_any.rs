@@ -6,29 +6,16 @@
 
 use prost_reflect::prost::Message as _;
 use prost_reflect::prost_types::Any;
-use prost_reflect::{DescriptorPool, DynamicMessage, ReflectMessage as _, Value as Field};
+use prost_reflect::{DynamicMessage, ReflectMessage as _, Value as Field};
 use serde_json::Value;
 
-use crate::grpc::errors::{ResponseError, SchemaError};
+use crate::grpc::errors::ResponseError;
 
-const ANY: &str = "google.protobuf.Any";
+pub(super) const ANY: &str = "google.protobuf.Any";
 /// The stand-in type for the content of an `Any` whose type is unknown.
 const WRAPPER: &str = "google.protobuf.BytesValue";
 /// Maximum nesting of `Any`.
 const DEPTH_MAX: usize = 16;
-
-/// Adds the type that [`wrap_unknown`] needs to a schema with `Any`.
-pub(super) fn add_wrapper_type(pool: &mut DescriptorPool) -> Result<(), SchemaError> {
-    if pool.get_message_by_name(ANY).is_none() || pool.get_message_by_name(WRAPPER).is_some() {
-        return Ok(());
-    }
-
-    let wrapper = DescriptorPool::global()
-        .get_message_by_name(WRAPPER)
-        .ok_or(SchemaError::MissingBuiltInType)?;
-    let file = wrapper.parent_file().file_descriptor_proto().clone();
-    Ok(pool.add_file_descriptor_proto(file)?)
-}
 
 /// Changes the type of each unknown `Any` in a message to [`WRAPPER`]. `depth` is the number of
 /// `Any` messages that enclose this message.
@@ -83,6 +70,11 @@ pub(super) fn restore_types(json: &mut Value) {
                     url.strip_suffix(WRAPPER).and_then(|url| url.strip_suffix("//"))
             {
                 url.truncate(original.len());
+
+                // An `Any` without a type and without content is an empty object.
+                if url.is_empty() && fields.get("value").is_some_and(|value| value == "") {
+                    fields.clear();
+                }
             }
             fields.values_mut().for_each(restore_types);
         }

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
 use hyperscale_net::Failure;
-use hyperscale_protocol::{Answer, KEPT_BYTES_MAX, Keep, Pace};
+use hyperscale_protocol::{Answer, Keep, Pace};
 
 use crate::http::response::Response;
 use crate::http2::connection::Connection;
@@ -22,6 +22,8 @@ pub(crate) struct Duplex {
     exchange: Exchange<Rc<RefCell<State>>>,
     /// Bytes at the start of the response buffer that have already been read.
     read_offset: usize,
+    /// The largest message that the stream waits for.
+    message_bytes_max: usize,
     /// Keeps the I/O task alive.
     connection: Rc<Connection>,
 }
@@ -37,13 +39,19 @@ impl Connection {
     pub(crate) async fn open(
         self: &Rc<Self>,
         request: &Request,
+        message_bytes_max: usize,
         answer: &mut Answer<'_>,
     ) -> Result<Duplex, Failure> {
-        // Later steps read the response, even if this one does not.
-        answer.keep = Keep::All(KEPT_BYTES_MAX);
-        let id = self.start_stream(request, answer).await?;
+        // Later steps read the response, even if this one does not. The buffer holds a message and
+        // a window of further data, and up to half of the buffer has already been read.
+        let buffer_bytes = 2 * (message_bytes_max + RECEIVE_WINDOW as usize);
+        answer.keep = Keep::All(buffer_bytes);
+        let started = self.start_stream(request, answer).await;
+        answer.keep = Keep::All(message_bytes_max);
+
+        let id = started?;
         let exchange = Exchange { state: Rc::clone(&self.state), id };
-        Ok(Duplex { exchange, read_offset: 0, connection: Rc::clone(self) })
+        Ok(Duplex { exchange, read_offset: 0, message_bytes_max, connection: Rc::clone(self) })
     }
 }
 
@@ -73,6 +81,11 @@ impl Duplex {
     /// Whether the response headers have arrived.
     pub(crate) fn has_response(&self) -> bool {
         self.with_stream(|stream| stream.has_head.then_some(())).is_some()
+    }
+
+    /// Whether bytes have arrived that [`Self::poll_part`] has not returned.
+    pub(crate) fn has_unread_bytes(&self) -> bool {
+        self.with_stream(|stream| Some(stream.kept.body.len() > self.read_offset)) == Some(true)
     }
 
     /// `None` unless the stream has failed.
@@ -140,14 +153,21 @@ impl Duplex {
         // together never exceed it. Updates are batched, unless the next message needs the room.
         // `receive_window_used` counts the received bytes that no update has covered yet.
         let unread = u32::try_from(stream.kept.body.len() - self.read_offset).unwrap_or(u32::MAX);
-        let consumed = stream.receive_window_used.saturating_sub(unread);
         let is_blocked = stream.receive_window_used >= RECEIVE_WINDOW && message.is_none();
-        if consumed >= RECEIVE_WINDOW / 4 || (is_blocked && consumed > 0) {
+        let consumed = if is_blocked && (unread as usize) < self.message_bytes_max {
+            // A message that exceeds the window can arrive only if the window opens early.
+            stream.receive_window_used
+        } else {
+            stream.receive_window_used.saturating_sub(unread)
+        };
+        if !stream.kept.is_dropped
+            && (consumed >= RECEIVE_WINDOW / 4 || (is_blocked && consumed > 0))
+        {
             stream.receive_window_used -= consumed;
             put_window_update(&mut state.out, id, consumed);
             state.wake_io_task();
         } else if is_blocked || stream.kept.is_dropped {
-            // The message exceeds the whole window, or the worker has no memory left for it.
+            // The message is too large, or the worker has no memory left for it.
             state.send_reset(id, CANCEL);
             state.end_stream(id, Err(EndReason::ProtocolError("there is no room for a message")));
             return Poll::Ready(None);

@@ -1,46 +1,27 @@
 // The client of `k6/net/grpc`, and its unary calls.
 'use strict';
-const { my, inInit, inRun } = require('../../vu.js');
+const { my, inInit, inRun, settings } = require('../../vu.js');
 const { promised } = require('../../loop.js');
-const { milliseconds, warnOfOthers } = require('../../values.js');
+const { milliseconds } = require('../../values.js');
 const { Schemas, HEALTH } = require('./schemas.js');
+const { Code, LATE, codeOf, fieldsOf, listsOf, failureOf } = require('./status.js');
+const {
+  checkCallParams, checkConnectParams, metadataOf, unsendable, limitOf, deadlineOf, withSpecialNumbers,
+} = require('./params.js');
 
-/** @typedef {{ metadata?: object, tags?: object, timeout?: unknown, discardResponseMessage?: boolean }} Params */
+/** @typedef {import('./params.js').Params} Params */
 
-const [DEADLINE_EXCEEDED, UNAVAILABLE] = [4, 14];
-const [TIMEOUT_MS, CALL_TIMEOUT_MS, DEADLINE_MS_MAX] = [60_000, 120_000, 99_999_999];
+const [TIMEOUT_MS, CALL_TIMEOUT_MS] = [60_000, 120_000];
+const K6_RECEIVE_BYTES_MAX = 4 << 20;
 const SERVING_STATES = ['UNKNOWN', 'SERVING', 'NOT_SERVING', 'SERVICE_UNKNOWN'];
-const CONNECT_PARAMS = [
-  'plaintext', 'reflect', 'reflectMetadata', 'timeout', 'maxReceiveSize', 'maxSendSize', 'tls', 'authority',
-];
-
-/** @param {object | null | undefined} given */
-function metadataOf(given) {
-  const pairs = Object.entries(given ?? {});
-  return Object.fromEntries(
-    pairs.map(([name, value]) => [name, name.endsWith('-bin') ? host.b64encode(value, 'rawstd') : String(value)]),
-  );
-}
-
-/** @param {HostField[]} fields */
-function listsOf(fields) {
-  /** @type {Record<string, string[]>} */
-  const lists = {};
-  for (const [name, value] of fields) if (!name.startsWith('grpc-')) (lists[name] ??= []).push(value);
-  return lists;
-}
-
-/** @type {(code: number, error?: string) => { code: number, message: string, details: unknown[] } | null} */
-const problem = (code, error = '') =>
-  code === 0 ? null : { code, message: error.replace(/^status \d+ \(\w+\): /, ''), details: [] };
 
 /**
- * @param {unknown} size
- * @param {string} name
+ * The answer for a call that the client does not send.
+ * @param {string} error
+ * @returns {HostAnswer}
  */
-function limitOf(size = 0, name) {
-  if (!Number.isInteger(size) || Number(size) < 0) throw new Error(`${name} must be a whole number of bytes`);
-  return size || undefined;
+function unsent(error) {
+  return { error, status: Code.INTERNAL, headers: [], trailers: [], isLate: false, isMistake: false, took: 0 };
 }
 
 /** @param {any} tls */
@@ -53,7 +34,9 @@ class Client {
   /** Each client has a connection of its own. */
   #number = ++Client.#count;
   #schemas = new Schemas();
-  #reflects = false;
+  #hasReflected = false;
+  /** @type {Set<() => void>} Each function cancels an open stream. */
+  #streams = new Set();
   /** @type {{ url: string } | undefined} The keys that all its calls have. */
   #server;
 
@@ -70,7 +53,8 @@ class Client {
    */
   load(folders, ...files) {
     inInit('load()');
-    return files.flatMap((file) => this.#schemas.addFile(folders?.length ? folders : ['.'], file));
+    const paths = folders?.length ? folders.map((folder) => folder.replace(/^file:\/\//, '')) : ['.'];
+    return this.#schemas.addFiles(paths, files);
   }
 
   /**
@@ -80,22 +64,37 @@ class Client {
   connect(address, given) {
     inRun('connecting');
     const params = given ?? {};
-    warnOfOthers(params, CONNECT_PARAMS, 'gRPC parameter');
+    checkConnectParams(params);
+    const defaultReceiveLimit = host.followsK6 ? K6_RECEIVE_BYTES_MAX : undefined;
     const server = {
       client: this.#number,
       url: `${params.plaintext ? 'http' : 'https'}://${address}`,
-      authority: params.authority,
+      authority: params.authority || undefined,
+      user_agent: settings().userAgent || undefined,
+      // A client that has used reflection still knows the services at its next connection.
+      reflect: (this.#hasReflected ||= !!params.reflect),
       tls: params.tls && !params.plaintext ? tlsOf(params.tls) : undefined,
       reflect_metadata: params.reflectMetadata ? metadataOf(params.reflectMetadata) : undefined,
-      receive_max: limitOf(params.maxReceiveSize, 'maxReceiveSize'),
+      receive_max: limitOf(params.maxReceiveSize, 'maxReceiveSize') ?? defaultReceiveLimit,
       send_max: limitOf(params.maxSendSize, 'maxSendSize'),
     };
     const timeout = milliseconds(params.timeout ?? TIMEOUT_MS, 'timeout');
     const { error } = host.call({ protocol: 'grpc', keys: { ...server, dial: true, waits: host.followsK6 }, timeout });
     if (error) throw new Error(`cannot connect to ${address}: ${error}`);
     this.#server = server;
-    this.#reflects = !!params.reflect;
+
+    if (params.reflect) {
+      // A call can still ask for its own service, with its own metadata, if the server does not list its services.
+      const keys = { ...server, call: `${HEALTH}/Check`, discover: true };
+      const listing = host.call({ protocol: 'grpc', keys, timeout });
+      if (listing.error && host.meets('GrpcReflection')) throw new Error(`${address}: ${listing.error}`);
+    }
     return true;
+  }
+
+  /** @param {Client} client */
+  static streamsOf(client) {
+    return client.#streams;
   }
 
   /**
@@ -107,18 +106,20 @@ class Client {
    */
   static step(client, path, params, keys) {
     if (!client.#server) throw new Error('the gRPC client has no address yet: call connect() before this');
-    host.checkTags(params.tags);
+    checkCallParams(params);
+    const metadata = metadataOf(params.metadata);
     const call = String(path).replace(/^\//, '');
     const [service, method] = call.split('/');
     const url = `${client.#server.url.replace(/^\w+:\/\//, '')}/${call}`;
     /** @type {HostCall} */
     const step = {
       protocol: 'grpc',
-      keys: { ...client.#server, call, metadata: metadataOf(params.metadata), unset_as_null: true, ...keys },
-      files: { proto: client.#schemas.filesFor(service, client.#reflects) },
+      keys: { ...client.#server, call, metadata, unset_as_null: true, ...keys },
+      files: { proto: client.#schemas.filesFor(service) },
       timeout: milliseconds(params.timeout ?? TIMEOUT_MS, 'timeout'),
     };
-    return { step, call, tags: { group: my().group, service, method, name: `/${call}`, url, ...params.tags } };
+    const tags = { group: my().group, service, method, name: `/${call}`, url, ...params.tags };
+    return { step, call, tags, refusal: unsendable(metadata) };
   }
 
   /**
@@ -131,24 +132,29 @@ class Client {
     if (message === undefined || message === null)
       throw new Error('a gRPC call needs a message: pass {} for an empty one');
     const timeout = milliseconds(params?.timeout ?? 0, 'timeout') || CALL_TIMEOUT_MS;
-    const deadline = `${Math.ceil(Math.min(Math.max(timeout, 1), DEADLINE_MS_MAX))}ms`;
-    const { step, tags } = Client.step(this, method, { ...params, timeout }, { message, deadline });
+    const keys = { message: withSpecialNumbers(message), deadline: deadlineOf(timeout) };
+    const { step, tags, refusal } = Client.step(this, method, { ...params, timeout }, keys);
     const discards = params?.discardResponseMessage;
     /** @param {HostAnswer} answer */
     const respond = (answer) => {
-      const { error, status, isLate, isMistake, headers, trailers, took } = answer;
+      const { error, isLate, isMistake, took } = answer;
       if (isMistake) throw new Error(error);
-      const code = isLate ? DEADLINE_EXCEEDED : (status ?? UNAVAILABLE);
-      host.record(host.metric('grpc_req_duration', 3, true), took, { status: code, ...tags });
+      const code = isLate ? Code.DEADLINE_EXCEEDED : (codeOf(answer) ?? Code.UNAVAILABLE);
+      if (!refusal) host.record(host.metric('grpc_req_duration', 3, true), took, { status: code, ...tags });
+
+      const { headers, trailers } = fieldsOf(answer);
+      const failure = code === Code.OK ? undefined : failureOf(step, code, isLate ? LATE : error, trailers);
+      // A server can send a message before it fails.
+      const received = discards || !answer.body ? null : JSON.parse(String(answer.body));
       return {
         status: code,
-        message: code === 0 && !discards && answer.body ? JSON.parse(String(answer.body)) : null,
-        error: problem(code, error),
+        message: discards ? null : (received ?? failure?.emptyMessage ?? null),
+        error: failure?.error ?? null,
         headers: listsOf(headers),
         trailers: listsOf(trailers),
       };
     };
-    return { step, respond };
+    return { step, respond, refusal };
   }
 
   /**
@@ -157,8 +163,8 @@ class Client {
    * @param {Params} [params]
    */
   invoke(method, message, params) {
-    const { step, respond } = this.#unary(method, message, params);
-    return respond(host.call(step));
+    const { step, respond, refusal } = this.#unary(method, message, params);
+    return respond(refusal ? unsent(refusal) : host.call(step));
   }
 
   /**
@@ -167,8 +173,8 @@ class Client {
    * @param {Params} [params]
    */
   async asyncInvoke(method, message, params) {
-    const { step, respond } = this.#unary(method, message, params);
-    return respond(await promised((id) => host.start(id, step)));
+    const { step, respond, refusal } = this.#unary(method, message, params);
+    return respond(refusal ? unsent(refusal) : await promised((id) => host.start(id, step)));
   }
 
   healthCheck(service = '') {
@@ -178,9 +184,10 @@ class Client {
   }
 
   close() {
+    this.#streams.forEach((cancel) => cancel());
     if (this.#server) host.call({ protocol: 'grpc', keys: { ...this.#server, dial: false }, timeout: TIMEOUT_MS });
     this.#server = undefined;
   }
 }
 
-module.exports = { Client, problem, DEADLINE_EXCEEDED, UNAVAILABLE };
+module.exports = { Client };

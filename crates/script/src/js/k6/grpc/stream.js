@@ -2,40 +2,63 @@
 'use strict';
 const { inRun } = require('../../vu.js');
 const { addTimer, clearTimer, forget, listen, nextId } = require('../../loop.js');
-const { Client, problem, DEADLINE_EXCEEDED, UNAVAILABLE } = require('./client.js');
+const { milliseconds } = require('../../values.js');
+const { Client } = require('./client.js');
+const { deadlineOf } = require('./params.js');
+const { Code, LATE, codeOf, fieldsOf, failureOf } = require('./status.js');
 
-const INVALID_ARGUMENT = 3;
+/** @typedef {{ code: number, text: string }} Abort Why the client has ended a stream. */
+
+/** @type {Abort} */
+const TIMED_OUT = { code: Code.DEADLINE_EXCEEDED, text: LATE };
+/** @type {Abort} */
+const CLIENT_CLOSED = { code: Code.CANCELLED, text: 'the client was closed' };
 
 class Stream {
   #id = nextId();
   #since = host.time();
   #writes = true;
   #call;
+  #opening;
   #tags;
+  #discards;
+  /** Stops the client from cancelling it. */
+  #leaveClient;
   /** @type {number | undefined} */
   #timer;
   /** @type {Record<string, Function[] | undefined>} */
-  #listeners = { data: [], error: [], end: [] };
+  #listeners = { data: [], error: [], end: [], status: [] };
 
   /**
    * @param {unknown} client
    * @param {unknown} method
-   * @param {import('./client.js').Params} [params]
+   * @param {import('./params.js').Params} [params]
    */
   constructor(client, method, params) {
     inRun('connecting');
     if (!(client instanceof Client)) throw new Error('the first argument of Stream must be a gRPC client');
-    const { step, call, tags } = Client.step(client, method, params ?? {}, { stream: this.#id });
+    const timeout = milliseconds(params?.timeout ?? 0, 'timeout') || undefined;
+    const keys = { stream: this.#id, deadline: timeout && deadlineOf(timeout) };
+    const { step, call, tags, refusal } = Client.step(client, method, { ...params, timeout }, keys);
+    if (refusal) throw new Error(`cannot open the gRPC stream: ${refusal}`);
     this.#call = call;
+    this.#opening = step;
     this.#tags = tags;
+    this.#discards = !!params?.discardResponseMessage;
+
     const { error, isMistake } = host.call(step);
     if (error) throw new Error(isMistake ? error : `cannot open the gRPC stream: ${error}`);
     this.#count('grpc_streams');
-    const drop = () => void this.#step({ close: call });
+
+    const cancel = () => this.#abort(CLIENT_CLOSED);
+    Client.streamsOf(client).add(cancel);
+    this.#leaveClient = () => Client.streamsOf(client).delete(cancel);
+    const drop = () => {
+      this.#leaveClient();
+      this.#step({ close: call });
+    };
     listen(this.#id, { protocol: 'grpc', hear: (answer) => this.#hear(answer), drop });
-    if (params?.timeout === undefined) return;
-    const left = this.#since + Number(step.timeout) - host.time();
-    this.#timer = addTimer(() => this.#over(DEADLINE_EXCEEDED, 'context deadline exceeded'), left, 0);
+    if (timeout) this.#timer = addTimer(() => this.#abort(TIMED_OUT), this.#since + timeout - host.time(), 0);
   }
 
   /**
@@ -55,7 +78,7 @@ class Stream {
       return host.log(2, 'write() of a gRPC stream was called without a message, so nothing was sent');
     }
     const { error, status } = this.#step({ send: message });
-    if (error) this.#over(status ?? INVALID_ARGUMENT, error);
+    if (error) this.#abort({ code: status ?? Code.UNKNOWN, text: error });
     else this.#count('grpc_streams_msgs_sent');
   }
 
@@ -85,27 +108,53 @@ class Stream {
 
   /** @param {HostAnswer} answer */
   #hear({ event, body }) {
-    if (event?.kind === 'end') return this.#over();
+    if (event?.kind === 'end') return this.#close()?.();
     this.#count('grpc_streams_msgs_received');
-    this.#emit('data', JSON.parse(String(body)));
+    try {
+      this.#emit('data', this.#discards ? {} : JSON.parse(String(body)));
+    } catch (error) {
+      // The exception ends the iteration, and so the stream. The other listeners learn of that first.
+      this.#close({ code: Code.UNKNOWN, text: String(error) })?.();
+      throw error;
+    }
   }
 
   /**
-   * It has ended, or is ended here: with an error of this side, or because it takes too long.
-   * @param {number} [code]
-   * @param {string} [why]
+   * Ends the stream at once. Its listeners are called later, because the script may still be adding them.
+   * @param {Abort} abort
    */
-  #over(code, why) {
-    if (!forget(this.#id)) return;
+  #abort(abort) {
+    const notify = this.#close(abort);
+    if (notify) addTimer(notify, 0, 0);
+  }
+
+  /**
+   * Closes the stream unless it is closed, and returns the function that calls its listeners.
+   * @param {Abort} [abort]
+   */
+  #close(abort) {
+    if (!forget(this.#id)) return undefined;
     clearTimer(this.#timer);
+    this.#leaveClient();
     this.#writes = false;
-    const { error, status } = this.#step({ close: this.#call, late: code === DEADLINE_EXCEEDED });
-    host.record(host.metric('grpc_req_duration', 3, true), host.time() - this.#since, this.#tags);
-    const failure = problem(code ?? status ?? (error ? UNAVAILABLE : 0), why ?? error);
-    if (failure && !this.#listeners.error?.length)
-      host.log(2, `a gRPC stream without on("error") failed: ${failure.message}`);
-    if (failure) this.#emit('error', failure);
-    this.#emit('end', {});
+
+    const answer = this.#step({ close: this.#call, late: abort === TIMED_OUT });
+    const code = abort?.code ?? codeOf(answer) ?? (answer.error ? Code.UNAVAILABLE : Code.OK);
+    // After a mistake of the script, the call itself has either ended already, or is cancelled.
+    const status = abort?.code === Code.UNKNOWN ? (answer.status ?? Code.CANCELLED) : code;
+    const tags = { status, ...this.#tags };
+    host.record(host.metric('grpc_req_duration', 3, true), host.time() - this.#since, tags);
+
+    return () => {
+      if (code !== Code.OK) {
+        const { error } = failureOf(this.#opening, code, abort?.text ?? answer.error, fieldsOf(answer).trailers);
+        // k6 reports a cancelled stream as an error without a status.
+        if (code === Code.CANCELLED && host.meets('GrpcCancel')) error.code = Code.UNKNOWN;
+        if (!this.#listeners.error?.length) host.log(2, `a gRPC stream without on("error") failed: ${error.message}`);
+        this.#emit('error', error);
+      }
+      this.#emit('end', {});
+    };
   }
 }
 
