@@ -236,6 +236,13 @@ impl Protocol for WebSocket {
                 if let Some(failure) = abnormal_end {
                     return Err(failure);
                 }
+
+                // A script learns how the server has answered.
+                if *socket != TEST_FILE_SOCKET
+                    && let Some(End { code, reason, .. }) = connection.end()
+                {
+                    answer.keep_event(*socket, EventKind::End(Some(code)), reason.as_bytes());
+                }
             }
         }
         Ok(Outcome::Ok)

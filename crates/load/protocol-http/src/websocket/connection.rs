@@ -111,7 +111,7 @@ impl WebSocketConnection {
     }
 
     /// The end of the connection, if it has ended or is known to be dead.
-    fn end(&self) -> Option<End> {
+    pub(super) fn end(&self) -> Option<End> {
         let socket = self.shared.socket.borrow();
         if let Some(end) = &socket.inbox.end {
             return Some(end.clone());

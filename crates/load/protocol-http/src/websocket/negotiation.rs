@@ -6,7 +6,7 @@ use crate::http::head::{has_word, values};
 
 /// Offers compression without context takeover, so that connections need no compression state.
 pub(super) const COMPRESSION_OFFER: &str =
-    "permessage-deflate; client_no_context_takeover; server_no_context_takeover";
+    "permessage-deflate; server_no_context_takeover; client_no_context_takeover";
 
 /// The parts of the handshake request that the response must match.
 pub(super) struct Offer<'a> {

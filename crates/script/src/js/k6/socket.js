@@ -21,6 +21,14 @@ const record = (name, isTime, value, tags) => {
   host.record(id, value, tags);
 };
 
+/**
+ * Reports a mistake that only k6 minds.
+ * @param {string} mistake
+ */
+function refuseLikeK6(mistake) {
+  if (host.meets('SocketArgument')) throw new TypeError(mistake);
+}
+
 class Connection {
   id = nextId();
   since = host.time();
@@ -43,7 +51,9 @@ class Connection {
     if (userAgent && !Object.keys(headers).some((name) => name.toLowerCase() === 'user-agent')) {
       headers['User-Agent'] = userAgent;
     }
-    const compression = params?.compression === 'deflate';
+    const algorithm = String(params?.compression ?? '').trim();
+    const compression = algorithm === 'deflate';
+    if (algorithm && !compression) refuseLikeK6(`the compression \`${algorithm}\` is not supported: use \`deflate\``);
     const keys = { socket: this.id, connect: url, headers, subprotocols, compression, pings: true, redirects: 0 };
     /** @type {HostCall} */
     this.opening = { protocol: 'websocket', keys, jar: params?.jar?.cookies };
@@ -55,8 +65,9 @@ class Connection {
   /** @param {HostAnswer} answer The end of `opening`. */
   opened({ status = 0, headers }) {
     this.headers = host.headers(headers);
-    this.tags = { status, subproto: this.headers['Sec-Websocket-Protocol'] ?? '', ...this.tags };
+    if (status) this.tags = { status, subproto: this.headers['Sec-Websocket-Protocol'] ?? '', ...this.tags };
     record('ws_connecting', true, host.time() - this.since, this.tags);
+    this.count('ws_sessions');
   }
 
   /** @param {'ws_sessions' | 'ws_msgs_sent' | 'ws_msgs_received'} name */
@@ -72,7 +83,7 @@ class Connection {
   /** @param {unknown} data */
   send(data) {
     const error = this.step(isBytes(data) ? { base64: host.b64encode(data, 'std') } : { send: String(data) });
-    if (!error) this.count('ws_msgs_sent');
+    if (!error || host.followsK6) this.count('ws_msgs_sent');
     return error;
   }
 
@@ -106,4 +117,4 @@ class Connection {
 /** @param {number | undefined} code Of a close frame. */
 const isExpected = (code) => code === 1000 || code === 1001;
 
-module.exports = { Connection, isExpected };
+module.exports = { Connection, isExpected, refuseLikeK6 };

@@ -2,9 +2,12 @@
 'use strict';
 const { load } = require('../files.js');
 const { begin, forget, listen } = require('../loop.js');
-const { Connection, isExpected } = require('./socket.js');
+const { isBytes } = require('../values.js');
+const { Connection, isExpected, refuseLikeK6 } = require('./socket.js');
 
 const [CONNECTING, OPEN, CLOSING, CLOSED] = [0, 1, 2, 3];
+const EVENTS = ['open', 'message', 'ping', 'pong', 'error', 'close'];
+const PARAMS = ['headers', 'tags', 'jar', 'compression'];
 
 class Blob {
   /**
@@ -69,18 +72,53 @@ class WebSocket {
   static CLOSING = CLOSING;
   static CLOSED = CLOSED;
 
+  /** @type {PropertyDescriptorMap} Each socket has these as its own properties, as in k6. */
+  static #accessors = {
+    binaryType: {
+      enumerable: true,
+      /** @this {WebSocket} */
+      get() {
+        return this.#binaryType;
+      },
+      /** @this {WebSocket} */
+      set(type) {
+        if (type !== 'blob' && type !== 'arraybuffer') refuseLikeK6('binaryType must be `blob` or `arraybuffer`');
+        this.#binaryType = type;
+      },
+    },
+    ...Object.fromEntries(EVENTS.map((type) => [`on${type}`, WebSocket.#handlerAccessor(type)])),
+  };
+
+  /**
+   * @param {string} type
+   * @returns {PropertyDescriptor}
+   */
+  static #handlerAccessor(type) {
+    return {
+      enumerable: true,
+      /** @this {WebSocket} */
+      get() {
+        const handler = this.#handlers.get(type) ?? null;
+        // In k6, the mistaken call `socket.onclose(work)` does nothing, and the script continues.
+        return host.meets('SocketHandler') ? () => handler : handler;
+      },
+      /** @this {WebSocket} */
+      set(work) {
+        const isUnset = work === null || work === undefined;
+        if (!isUnset && typeof work !== 'function') refuseLikeK6(`on${type} must be a function`);
+        this.#handlers.set(type, work);
+      },
+    };
+  }
+
   readyState = CONNECTING;
-  binaryType = 'blob';
   protocol = '';
   /** @type {string[]} */
   extensions = [];
   bufferedAmount = 0;
-  onopen = null;
-  onmessage = null;
-  onping = null;
-  onpong = null;
-  onerror = null;
-  onclose = null;
+  #binaryType = 'blob';
+  /** @type {Map<string, unknown>} The values of `onopen` and the like. */
+  #handlers = new Map();
   #connection;
   /** @type {Record<string, Function[]>} */
   #listeners = Object.create(null);
@@ -93,8 +131,14 @@ class WebSocket {
    * @param {import('./socket.js').Params} [params]
    */
   constructor(url, protocols, params) {
+    Object.defineProperties(this, WebSocket.#accessors);
     this.url = String(url);
+    if (!/^wss?:[^#]*#?$/i.test(this.url)) refuseLikeK6('a WebSocket needs a ws:// or wss:// URL without a fragment');
+    const unknown = Object.keys(params ?? {}).find((name) => !PARAMS.includes(name));
+    if (unknown !== undefined) refuseLikeK6(`unknown WebSocket parameter \`${unknown}\`: use ${PARAMS.join(', ')}`);
+
     const connection = new Connection(this.url, params, [protocols ?? []].flat());
+    if (host.followsK6) connection.tags.url = connection.tags.name;
     this.#connection = connection;
     begin((id) => host.start(id, connection.opening), { resolve: (answer) => this.#opened(answer), reject: rethrow });
   }
@@ -104,12 +148,15 @@ class WebSocket {
    * @param {Function} work
    */
   addEventListener(event, work) {
+    if (typeof work !== 'function') refuseLikeK6(`addEventListener("${event}") needs a function to call`);
     (this.#listeners[event] ??= []).push(work);
   }
 
   /** @param {unknown} data */
   send(data) {
     this.#expectOpen('send');
+    const isSupported = typeof data === 'string' || isBytes(data) || data instanceof Blob;
+    if (!isSupported) refuseLikeK6('send() needs a string, an ArrayBuffer, a typed array, or a Blob');
     this.#fail(this.#connection.send(data instanceof Blob ? data.data : data));
   }
 
@@ -142,7 +189,7 @@ class WebSocket {
    */
   #emit(type, more) {
     const event = { type, timestamp: Date.now(), target: this, ...more };
-    const handler = Reflect.get(this, `on${type}`);
+    const handler = this.#handlers.get(type);
     if (typeof handler === 'function') handler.call(this, event);
     for (const work of this.#listeners[type] ?? []) work(event);
   }
@@ -155,19 +202,37 @@ class WebSocket {
   /** @param {HostAnswer} answer */
   #opened(answer) {
     const connection = this.#connection;
-    connection.opened(answer);
+    // Without a connection, no subprotocol is agreed on.
+    connection.opened(answer.error ? { ...answer, headers: [] } : answer);
     if (answer.error) {
       this.readyState = CLOSED;
       this.#fail(answer.error);
       return this.#emit('close', { code: 1006, reason: answer.error });
     }
-    connection.count('ws_sessions');
     if (this.#closing) return this.#finish(this.#closing);
     const drop = () => void host.call(connection.closing());
     listen(connection.id, { protocol: 'websocket', hear: (heard) => this.#hear(heard), drop });
     this.protocol = connection.headers['Sec-Websocket-Protocol'] ?? '';
+    const extensions = connection.headers['Sec-Websocket-Extensions'];
+    this.extensions = extensions ? [extensions] : [];
     this.readyState = OPEN;
-    this.#emit('open');
+    this.#emitOrFail('open');
+  }
+
+  /**
+   * An exception in a handler ends the iteration, and so the connection. The other handlers learn of that first.
+   * @param {string} type
+   * @param {object} [more]
+   */
+  #emitOrFail(type, more) {
+    try {
+      this.#emit(type, more);
+    } catch (error) {
+      this.readyState = CLOSED;
+      this.#fail(String(error));
+      this.#end({ code: 1006, reason: String(error) });
+      throw error;
+    }
   }
 
   /** @param {HostAnswer} answer */
@@ -175,8 +240,8 @@ class WebSocket {
     const { kind, code } = /** @type {HostProtocolEvent} */ (event);
     this.#connection.heard(kind);
     if (kind === 'text' || kind === 'binary') {
-      const isBlob = kind === 'binary' && this.binaryType === 'blob';
-      return this.#emit('message', { data: isBlob ? new Blob([body]) : body, origin: this.url });
+      const isBlob = kind === 'binary' && this.#binaryType === 'blob';
+      return this.#emitOrFail('message', { data: isBlob ? new Blob([body]) : body, origin: this.url });
     }
     if (kind !== 'end') return this.#emit(kind);
     forget(this.#connection.id);
@@ -190,7 +255,12 @@ class WebSocket {
     forget(connection.id);
     connection.count('ws_msgs_sent'); // As in k6.
     const step = connection.closing(closing.code, closing.reason);
-    begin((id) => host.start(id, step), { resolve: () => this.#end(closing), reject: rethrow });
+    /** @param {HostAnswer} answer */
+    const resolve = ({ event, body }) => {
+      if (event && !isExpected(event.code) && host.meets('SocketClose')) this.#fail(body);
+      this.#end(closing);
+    };
+    begin((id) => host.start(id, step), { resolve, reject: rethrow });
   }
 
   /** @param {object} event */

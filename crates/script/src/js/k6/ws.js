@@ -1,6 +1,16 @@
 // `k6/ws`. As in k6, `connect()` blocks, and only the socket's own timers run meanwhile.
 'use strict';
-const { Connection, isExpected } = require('./socket.js');
+const { settings } = require('../vu.js');
+const { Connection, isExpected, refuseLikeK6 } = require('./socket.js');
+
+/** k6 reads this much of the response to a refused handshake. */
+const K6_REFUSAL_BYTES_MAX = 1024;
+
+/** @param {number} ms */
+function delayOf(ms) {
+  if (!(ms > 0)) refuseLikeK6(`the timer of a socket needs a delay above 0 ms, found ${ms}`);
+  return ms;
+}
 
 class Socket {
   #connection;
@@ -20,12 +30,15 @@ class Socket {
   /** @param {unknown} data */
   send = (data) => this.#fail(this.#connection.send(String(data)));
   /** @param {unknown} data */
-  sendBinary = (data) => this.#fail(this.#connection.send(data));
+  sendBinary = (data) => {
+    if (!(data instanceof ArrayBuffer)) refuseLikeK6('sendBinary() needs an ArrayBuffer');
+    this.#fail(this.#connection.send(data));
+  };
   ping = () => this.#fail(this.#connection.ping());
   /** @type {(work: Function, ms: number) => void} */
-  setTimeout = (work, ms) => this.#later(work, Math.max(0, ms), 0);
+  setTimeout = (work, ms) => this.#later(work, Math.max(0, delayOf(ms)), 0);
   /** @type {(work: Function, ms: number) => void} */
-  setInterval = (work, ms) => this.#later(work, Math.max(1, ms), Math.max(1, ms));
+  setInterval = (work, ms) => this.#later(work, Math.max(1, delayOf(ms)), Math.max(1, ms));
   /** @param {Function} work */
   setLoop = (work) => this.setInterval(work, 1);
 
@@ -93,6 +106,19 @@ class Socket {
 }
 
 /**
+ * The response of a handshake that has failed.
+ * @param {{ url: string, status: number, headers: object, body: string, error: string }} response
+ * @param {HostAnswer} answer
+ */
+function refused(response, { body = '' }) {
+  if (settings().throw) throw new Error(response.error);
+  if (!host.meets('RefusedSocket')) return { ...response, body: host.text(body) };
+
+  const start = host.bytes([body]).slice(0, K6_REFUSAL_BYTES_MAX);
+  return { ...response, url: '', body: host.text(start), error: response.status ? '' : response.error };
+}
+
+/**
  * @param {unknown} url
  * @param {any} params
  * @param {(socket: Socket) => void} work
@@ -105,10 +131,13 @@ function connect(url, params, work) {
   if (host.followsK6 && params?.tags?.name === undefined) delete connection.tags.name;
   const answer = host.call(connection.opening);
   connection.opened(answer);
-  connection.count('ws_sessions');
   const { error = '', status = 0 } = answer;
   const response = { url: String(url), status: error ? status : 101, headers: connection.headers, body: '', error };
-  if (error) return response;
+  if (error) {
+    connection.ended();
+    return refused(response, answer);
+  }
+
   const socket = new Socket(connection);
   try {
     work(socket);
