@@ -5,6 +5,7 @@ from pathlib import Path
 
 from ..options import add_at_once, add_cases, add_hyperscale, add_program
 from . import crowds, folder, generated, members, modules
+from .protocols import comparison, websocket_cases
 from .tools import Tool, Tools
 
 
@@ -31,6 +32,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_cases(command, "0..100")
     add_at_once(command, 6)
     command.add_argument("--show", action="store_true", help="Print each case")
+
+    for name, protocol in (("grpc", "gRPC"), ("websocket", "WebSocket")):
+        command = commands.add_parser(name, parents=[tools], help=f"Compare generated {protocol} scripts")
+        add_cases(command, "0..100")
+        add_at_once(command, 3)
 
     commands.add_parser("members", parents=[tools], help="Compare the members of modules and objects")
 
@@ -62,6 +68,12 @@ def run(options: argparse.Namespace) -> bool:
         return generated.run(tools, options.cases, options.shrink, options.only, with_samples=options.samples)
     if options.command == "crowds":
         return crowds.run(tools, options.cases, options.at_once, shows_cases=options.show)
+    if options.command == "websocket":
+        return comparison.run("websocket", websocket_cases.setup, tools, options.cases, options.at_once)
+    if options.command == "grpc":
+        from .protocols import grpc_cases  # Only this command needs grpcio.
+
+        return comparison.run("grpc", grpc_cases.setup, tools, options.cases, options.at_once)
     if options.command == "members":
         return members.run(tools)
     if options.command == "modules":

@@ -1,0 +1,1 @@
+"""The commands `grpc` and `websocket`: generated scripts, in which the server or the script is often faulty."""
