@@ -176,7 +176,7 @@ const TOTALS_OF_K6: [&str; 8] = [
 pub(super) fn metric_lines(plan: &Plan, metrics: &[MetricSummary]) -> Vec<String> {
     let mut listed: Vec<_> = metrics.iter().filter(|metric| metric.is_listed(plan)).collect();
     if plan.policies().records_own_metrics {
-        listed.retain(|metric| !TOTALS_OF_K6.contains(&metric.name.as_str()));
+        listed.retain(|metric| !TOTALS_OF_K6.contains(&metric.name.trim_end_matches("{}")));
         listed.sort_by_key(|metric| metric.name.starts_with("http_req_"));
     }
     listed.sort_by_key(|metric| metric.tags.contains_key("step"));
