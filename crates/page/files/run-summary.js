@@ -68,7 +68,7 @@ export class RunSummary {
 
   update() {
     const { report, view } = this.run;
-    show("effective", report.tested.map(({ label, value }) => h("span", `${label}: `, h("code", value), " ")));
+    show("effective", report.tested.map(({ label, value }) => [h("span", `${label}: `, h("code", value)), " "]));
     drawLimit(report.limit);
     show("key-metrics", itemList(report.key_metrics));
     show("statistics-scope", report.scope);

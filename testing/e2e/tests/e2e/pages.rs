@@ -89,7 +89,7 @@ fn a_report_shows_compressed_data() {
     world.write("compressed.html", compressed);
 
     let address = format!("file://{}", world.path("compressed.html").display());
-    expect_shown(&world, &address, &["✓ Passed", "<dd>37</dd>", "<canvas"]);
+    expect_shown(&world, &address, &["the test has no thresholds", "<dd>37</dd>", "<canvas"]);
 }
 
 #[needs("chromium", "node", "npm:axe-core", "npm:playwright-core")]
