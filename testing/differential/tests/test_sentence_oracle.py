@@ -196,6 +196,8 @@ class RampTextTest(OracleTest):
                 ("60", "45"),
             ),
             (POOL, f"{passed}; above that, the target fell behind, and a queue grew", HEALTHY_RAMP),
+            (LIMITER, f"{passed}; above that, more and more requests failed", HEALTHY_RAMP),
+            (POOL, f"{passed}, the highest rate at which iterations finished", HEALTHY_RAMP),
             (HEALTHY_RAMP, end, ("79.0", "60.0"), spike),
             (spike, f"{end}, except briefly at 42.0/s", ("42.0", "60.0")),
             (spike, f"{end}, except in some periods from 41.0/s to 43.0/s", ("43.0", "60.0")),
