@@ -14,8 +14,9 @@ use crate::host::Stimulus;
 use crate::invariant::violation;
 use crate::oracle::WorldView;
 
-/// Maximum number of queued events.
+/// Maximum number of queued events. A world with thousands of nodes has a limit for each node instead.
 const EVENTS_MAX: usize = 20_000;
+const EVENTS_PER_NODE_MAX: usize = 20;
 
 impl World {
     /// Runs the periodic checks, and then lets the operator and the client act.
@@ -29,7 +30,7 @@ impl World {
             cuts: &self.network.cuts,
         });
         self.record_check(checked);
-        if self.queue.len() > EVENTS_MAX {
+        if self.queue.len() > EVENTS_MAX.max(EVENTS_PER_NODE_MAX * self.hosts.len()) {
             self.fail(violation!(
                 BoundedMessages,
                 "the number of messages in flight keeps growing"
