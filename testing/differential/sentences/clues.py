@@ -123,7 +123,9 @@ KINDS = [
         check_steady_timings,
     ),
     Kind(
-        "clue: target's metrics", rf"At about {TIME}, in the target's metrics, (?P<changes>`.+)", check_target_metrics
+        "clue: target's metrics",
+        rf"(?:At about {TIME}, )?in the target's metrics, (?P<changes>`.+)",
+        check_target_metrics,
     ),
     Kind(
         "clue: throughput leveled off",

@@ -8,7 +8,7 @@ from .claims import Evidence, Judgment, judge_sentence
 
 KINDS = [*outages.KINDS, *rises.KINDS, *clues.KINDS]
 # The clause about `Server-Timing` counts as a sentence, because it can follow several kinds of headline.
-SEPARATOR = re.compile(r"\. |; (?=in `Server-Timing`)")
+SEPARATOR = re.compile(r"\. |; (?=in `Server-Timing`|in the target's metrics)")
 
 
 def judge_findings(evidence: Evidence, findings: Sequence[str]) -> list[Judgment]:

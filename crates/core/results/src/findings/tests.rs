@@ -233,7 +233,7 @@ fn a_gauge_that_grows_at_the_same_pace_is_not_named() {
     let found = findings(&result);
 
     let named = "`pool_waiting` went from 0 to 5, and `heap_bytes` went from 6.68 MiB to 154 MiB.";
-    assert!(found.last().unwrap().ends_with(named), "{found:?}");
+    assert!(found[0].ends_with(named), "{found:?}");
 }
 
 #[test]

@@ -105,7 +105,9 @@ impl Wording<'_> {
     /// Describes a lasting rise, with the server's own explanation if it has one.
     pub(super) fn lasting_rise(&self, rise: &Rise) -> String {
         let headline = self.headline(rise);
-        match TimingGrowth::clause(&rise.grown_timings()) {
+        match TimingGrowth::clause(&rise.grown_timings())
+            .or_else(|| self.target_metrics_clause(rise))
+        {
             Some(clue) => format!("{headline}; in {clue}."),
             None => format!("{headline}."),
         }
@@ -132,9 +134,10 @@ impl Wording<'_> {
             sentences.extend(self.failures_sentence(rise, &name));
         }
         sentences.extend(generator);
-        sentences.extend(
-            self.target_metrics_clause(rise).map(|clue| format!("At about {at}, in {clue}.")),
-        );
+
+        // Without `Server-Timing`, the first sentence already has the target's metrics.
+        let clue = self.target_metrics_clause(rise).filter(|_| !rise.grown_timings().is_empty());
+        sentences.extend(clue.map(|clue| format!("At about {at}, in {clue}.")));
         sentences
     }
 
