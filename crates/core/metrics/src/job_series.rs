@@ -13,6 +13,9 @@
 //!
 //! So steady hours become long points, while a spike or an outage keeps its own. The totals of the
 //! job and the sums of tracked periods are separate, and stay exact.
+//!
+//! Under backpressure, a batch spans several windows, and is counted in the point of the first one.
+//! That point later grows to the length of the batch, so that its rates are true.
 
 #[cfg(test)]
 mod tests;
@@ -53,6 +56,9 @@ pub struct JobSeries {
     charts: TimeSeries<ChartPoint>,
     /// Set once the series have reached their size.
     is_coarse: bool,
+    /// The recent batches that span several windows: the most windows, by the first one.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    long_batches: BTreeMap<u64, u32>,
 }
 
 impl JobSeries {
@@ -69,7 +75,7 @@ impl JobSeries {
         by_part: Option<BTreeMap<PartIndex, TimeSeries>>,
         charts: TimeSeries<ChartPoint>,
     ) -> Self {
-        Self { all, by_part, charts, is_coarse: false }
+        Self { all, by_part, charts, is_coarse: false, long_batches: BTreeMap::new() }
     }
 
     /// The metrics of all datacenters together.
@@ -112,7 +118,13 @@ impl JobSeries {
             series.add_by_due(batch, &borders);
         }
 
+        if batch.span > 1 {
+            let span = self.long_batches.entry(batch.window).or_default();
+            *span = batch.span.max(*span);
+        }
+
         if self.all.newest() > previous {
+            self.fit_points_to_batches(RECENT, RECENT);
             self.shrink(BYTES_MAX, RECENT);
         }
     }
@@ -134,12 +146,39 @@ impl JobSeries {
 
     /// Lets the limit cover the recent windows too, because the job has ended.
     pub fn finish(&mut self) {
-        self.shrink(BYTES_MAX, self.all.window() * OPEN_WINDOWS);
+        let open = self.all.window() * OPEN_WINDOWS;
+        self.fit_points_to_batches(Duration::ZERO, open);
+        self.shrink(BYTES_MAX, open);
     }
 
     /// The approximate size of all points.
     pub fn estimated_bytes(&mut self) -> usize {
         self.bytes_before(Duration::MAX)
+    }
+
+    /// Lengthens the point of each long batch that ended at least `age` ago. It takes in the points
+    /// that follow it, except for those beyond a border and those younger than `kept`.
+    fn fit_points_to_batches(&mut self, age: Duration, kept: Duration) {
+        let newest = self.all.newest();
+
+        while let Some((&window, &span)) = self.long_batches.first_key_value() {
+            let length = self.all.start_of(span.into());
+            if self.all.start_of(window) + length + age > newest {
+                return;
+            }
+            self.long_batches.remove(&window);
+
+            // The length counts from the start of the point. Otherwise, the overlapping batches of
+            // two workers would join the whole test into one point.
+            let start = self.all.point_start(window);
+            let barriers = self.borders().into_iter().filter(|border| *border > start);
+            let barrier = barriers.fold(newest.saturating_sub(kept), Duration::min);
+            let spared = self.all.first_start_from(barrier.max(start + self.all.window()));
+
+            let time = start..(start + length).min(spared.unwrap_or(Duration::MAX));
+            self.full_series().for_each(|series| series.join(time.clone()));
+            self.charts.join(time);
+        }
     }
 
     /// Reduces the points that are older than `kept` to `bytes_max`.

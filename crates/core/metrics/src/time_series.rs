@@ -203,6 +203,11 @@ impl<P: IntervalData> TimeSeries<P> {
         self.extent_at(self.start_of(window)).start
     }
 
+    /// The start of the first point that begins at a time or later.
+    pub(crate) fn first_start_from(&self, time: Duration) -> Option<Duration> {
+        self.points.range(time..).next().map(|(&start, _)| start)
+    }
+
     /// Records the VUs of a batch, and returns how many of them its point does not include yet.
     ///
     /// A long point can receive several late windows of one attempt. They report the same VUs again,

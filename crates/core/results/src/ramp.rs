@@ -12,7 +12,6 @@ mod throughput;
 mod wording;
 
 use std::ops::Range;
-use std::time::Duration;
 
 use hyperscale_model::WorkflowIndex;
 
@@ -170,19 +169,7 @@ fn first_lasting_problem(levels: &[Level<'_>]) -> Option<usize> {
 
 /// The work that was completed in each slice of some points.
 fn slices(points: &[SeriesPoint], work: impl Fn(&PeriodStats<'_>) -> Completed) -> Vec<Completed> {
-    let periods = PeriodStats::divide(points, SLICES_MAX, 0);
-
-    // A busy node reports several windows in the point of the first one, so the time without points
-    // belongs to the slice before it. The last slice gets as much of it as its neighbor.
-    let mut gap_ms = 0;
-    let mut slices = Vec::new();
-    for (index, period) in periods.iter().enumerate() {
-        if let Some(next) = periods.get(index + 1) {
-            gap_ms = next.start_ms().saturating_sub(period.end_ms());
-        }
-        slices.push(work(period).longer_by(Duration::from_millis(gap_ms)));
-    }
-    slices
+    PeriodStats::divide(points, SLICES_MAX, 0).iter().map(work).collect()
 }
 
 /// The levels of a ramp below and above its first lasting problem.

@@ -92,3 +92,55 @@ fn a_tracked_period_stays_exact_and_is_not_joined_with_its_neighbors() {
     let in_points = series.all().within(period.0, period.1).map(|point| point.stats.requests());
     assert_eq!(in_points.sum::<u64>(), expected.requests());
 }
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// A batch with the requests of several windows.
+fn long_batch(first: u64, span: u32) -> Batch {
+    let mut long = Batch { span, ..batch(first, 20, 0) };
+    for window in first + 1..long.end_window() {
+        long.stats.merge(&batch(window, 20, 0).stats);
+    }
+    long
+}
+
+fn rates(series: &JobSeries) -> Vec<u64> {
+    series.all().iter().map(|(_, length, point)| point.stats.requests() / length.as_secs()).collect()
+}
+
+#[test]
+fn a_batch_of_several_windows_has_its_true_rate() {
+    let mut series = JobSeries::new(SECOND);
+
+    (0..40).for_each(|number| series.add(&long_batch(5 * number, 5)));
+    series.finish();
+
+    assert_eq!(rates(&series), [50; 40]);
+    assert_eq!(times(series.charts()), times(series.all()));
+}
+
+#[test]
+fn overlapping_batches_do_not_join_the_whole_test() {
+    let mut series = JobSeries::new(SECOND);
+
+    for window in 0..40 {
+        series.add(&batch(window, 20, 0));
+        series.add(&long_batch(window, 2));
+    }
+    series.finish();
+
+    assert_eq!(rates(&series)[..18], [150; 18]);
+    assert_eq!(times(series.all())[17], SECOND * 34..SECOND * 36);
+}
+
+#[test]
+fn a_long_batch_takes_in_no_point_beyond_the_border_of_a_period() {
+    let mut series = JobSeries::new(SECOND);
+    series.track_periods(&[(SECOND * 3, MINUTE)], false);
+
+    series.add(&long_batch(0, 5));
+    (0..20).for_each(|window| series.add(&batch(window, 20, 0)));
+    series.finish();
+
+    assert_eq!(times(series.all())[..2], [Duration::ZERO..SECOND * 3, SECOND * 3..SECOND * 4]);
+}

@@ -56,24 +56,6 @@ fn the_limit_is_the_sustained_rate_even_if_thresholds_pass_above_it() {
 }
 
 #[test]
-fn windows_that_a_busy_node_reports_together_do_not_inflate_the_limit() {
-    let mut result = ramp_against(|second, planned| Served {
-        latency_ms: 10 + 25 * second.saturating_sub(9),
-        ..Served::all(planned.min(100))
-    });
-    let by_due = result.series.clone();
-    for pair in result.series.chunks_mut(2) {
-        let later = pair[1].stats.clone();
-        pair[0].stats.merge(&later);
-    }
-    result.series.retain(|point| point.at_ms % 2_000 == 0);
-
-    let ramp = Ramp::of(&result, &by_due).unwrap();
-
-    assert!(ramp.holds.unwrap() <= 100.0, "{ramp:?}");
-}
-
-#[test]
 fn refused_requests_are_not_sustained_even_if_no_threshold_counts_them() {
     let result = ramp_against(|_, planned| Served {
         failures: planned.saturating_sub(100),

@@ -46,10 +46,6 @@ impl Completed {
         Self { amount, seconds: slice.length().as_secs_f64() }
     }
 
-    pub(super) fn longer_by(self, time: Duration) -> Self {
-        Self { seconds: self.seconds + time.as_secs_f64(), ..self }
-    }
-
     fn rate(self) -> f64 {
         self.amount / self.seconds.max(1e-3)
     }

@@ -24,8 +24,6 @@ const STEP_MAX: Duration = Duration::from_millis(1_500);
 /// Changes that are closer together than this count as one, because workflows do not start exactly
 /// together.
 const TOGETHER: Duration = Duration::from_millis(500);
-/// Under backpressure, a worker reports this much time at once.
-const REPORT_SPAN_MAX: Duration = Duration::from_secs(5);
 const STAGES_MAX: usize = 24;
 /// Ramps are split only as far as the whole table stays within this number of rows.
 const ROWS_WANTED: usize = 12;
@@ -287,12 +285,10 @@ fn requests_by_stage(
         let stats = Stats { steps: of_load.cloned().collect(), ..Stats::default() };
         if middle < *end {
             stage.within.0 += stats.outcomes().ended();
-            // Time without a point counts too. Either nothing was sent in it, or a busy node has
-            // reported its requests together with those of this point.
+            // The time until the next point counts too, because nothing has ended in it.
             let start = test_time(point.at_ms);
             let next = series.get(index + 1).map_or(*end, |next| test_time(next.at_ms));
-            let until =
-                next.min((start + REPORT_SPAN_MAX).max(*end)).max(test_time(point.end_ms()));
+            let until = next.min(*end).max(test_time(point.end_ms()));
             stage.within.1 += until.saturating_sub(start);
         }
         stage.all.merge(&stats);
