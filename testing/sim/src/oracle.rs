@@ -227,6 +227,8 @@ pub(crate) struct Oracle {
     lost_ledgers: LostLedgers,
     /// The leader for each datacenter and fencing token.
     leaders: BTreeMap<(Option<usize>, Fence), Leader>,
+    /// The managers that have handled an input. A list of all hosts is too long to search each time.
+    managers: BTreeSet<NodeId>,
     pub(crate) faults: FaultLog,
     /// The time since which each shard has waited although a worker has room for it.
     waiting_work: BTreeMap<ShardId, Time>,
@@ -271,6 +273,7 @@ impl Oracle {
             majority: scenario.gates / 2 + 1,
             lost_ledgers: LostLedgers::default(),
             leaders: BTreeMap::new(),
+            managers: BTreeSet::new(),
             faults: FaultLog::default(),
             waiting_work: BTreeMap::new(),
             available_since: BTreeMap::new(),

@@ -10,7 +10,7 @@ mod links;
 mod requests;
 mod setup;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hasher};
 use std::time::Duration;
 
@@ -95,6 +95,8 @@ pub(crate) struct World {
     /// Events by their time, and then by the order in which they were scheduled.
     queue: BTreeMap<(Time, u64), Event>,
     order: u64,
+    /// The next tick of each node, among outdated ones that are dropped when they come first.
+    ticks: BTreeSet<(Time, NodeId)>,
     settings: Settings,
     trace: DefaultHasher,
     is_traced: bool,
@@ -231,10 +233,25 @@ impl World {
         violation!(JobsEnd, "not over in time: {open}; client waits for {awaited:?}")
     }
 
+    /// Call this after each input to a node, which may have changed its deadline.
+    fn schedule_tick(&mut self, node: NodeId) {
+        self.ticks.extend(self.hosts.get(&node).and_then(|host| host.due).map(|due| (due, node)));
+    }
+
+    /// A frozen node has no tick. It gets one when it resumes.
+    fn first_tick(&mut self) -> Option<(Time, NodeId)> {
+        loop {
+            let &(due, node) = self.ticks.first()?;
+            if self.hosts.get(&node).is_some_and(|host| host.due == Some(due) && !host.is_frozen) {
+                return Some((due, node));
+            }
+            self.ticks.pop_first();
+        }
+    }
+
     /// The earliest event or timer. At equal times, the event comes first.
-    fn next(&self) -> Option<Next> {
-        let tick = self.hosts.values().filter(|host| !host.is_frozen);
-        let tick = tick.filter_map(|host| Some((host.due?, host.id))).min();
+    fn next(&mut self) -> Option<Next> {
+        let tick = self.first_tick();
         let event = self.queue.keys().next().map(|(at, _)| *at);
         match (event, tick) {
             (Some(at), Some((due, _))) if at <= due => Some(Next::Event(at)),

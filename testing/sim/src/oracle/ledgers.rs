@@ -121,10 +121,13 @@ impl Oracle {
         self.check_placement_failures(now, hosts, host.dc_index, manager.state())
     }
 
-    /// Checks the leaders of all datacenters, after any manager has handled an input.
-    pub(crate) fn check_leaders(&mut self, now: Time, hosts: &Hosts) -> CheckResult {
+    /// Checks the leaders of all datacenters, after the manager `active` has handled an input.
+    pub(crate) fn check_leaders(&mut self, now: Time, active: NodeId, hosts: &Hosts) -> CheckResult {
+        self.managers.insert(active);
+        let managers: Vec<&Host> = self.managers.iter().filter_map(|id| hosts.get(id)).collect();
+
         let mut confirmed = Vec::new();
-        for host in hosts.values().filter(|host| !host.is_frozen) {
+        for host in managers.into_iter().filter(|host| !host.is_frozen) {
             let Some(manager) = host.manager() else { continue };
             let Some(fence) = manager.leading() else { continue };
             self.record_leader(now, host, fence)?;

@@ -26,7 +26,7 @@ impl World {
         let has_stopped = self.hosts.get(&node).is_some_and(|host| !host.is_up());
         self.apply_effects(node, effects);
         if self.role(node) == Some(Role::Manager) {
-            let checked = self.oracle.check_leaders(self.now, &self.hosts);
+            let checked = self.oracle.check_leaders(self.now, node, &self.hosts);
             self.record_check(checked);
         }
 
@@ -41,6 +41,8 @@ impl World {
     /// Applies effects in order. If the node has committed entries, its state is checked once:
     /// before its first response to a client, or else at the end.
     pub(super) fn apply_effects(&mut self, node: NodeId, effects: Vec<Effect>) {
+        self.schedule_tick(node);
+
         let mut has_unchecked_commits =
             effects.iter().any(|effect| matches!(effect, Effect::Decided));
         for effect in effects {

@@ -1,6 +1,6 @@
 //! Builds a world from a scenario, and starts its nodes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::DefaultHasher;
 use std::time::Duration;
 
@@ -96,6 +96,7 @@ impl World {
             is_calm: false,
             queue: BTreeMap::new(),
             order: 0,
+            ticks: BTreeSet::new(),
             settings: node_settings(&scenario, options.mutation),
             trace: DefaultHasher::new(),
             is_traced: options.trace,
