@@ -266,7 +266,7 @@ impl Reader<'_> {
     }
 
     fn other_steps(&self, sentence: &str) -> Option<()> {
-        let (claim, at) = sentence.split_once(" at about ").unwrap_or((sentence, ""));
+        let (claim, at) = sentence.split_once(" during the rise at ").unwrap_or((sentence, ""));
         if !at.is_empty() {
             self.is_topic_time(at)?;
         }

@@ -76,6 +76,11 @@ class Course:
             is_normal = earlier <= self.high_from(usual) + self.noise(earliest - 1, earliest)
             require(is_normal, f"{subject} went from {usual:.3g} to {earlier:.3g} already before {earliest:.1f} s")
 
+    def require_higher_level(self) -> None:
+        """The statistic was higher during the topic than before it."""
+        normal, during = self.normal(), max(self.values_during(), default=0)
+        require(self.has_risen(normal, during), f"{', '.join(self.steps)} went only from {normal:.3g} to {during:.3g}")
+
     def previous_rise(self, before: float) -> float:
         """The time from which the level counts as usual, because the report has already said that it rose."""
         starts = self.evidence.rise_starts(self.steps, is_about_errors=self.statistic is error_rate)

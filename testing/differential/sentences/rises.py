@@ -3,7 +3,6 @@
 import math
 import re
 from collections.abc import Sequence
-from dataclasses import replace
 from re import Match
 
 from .case import ticks
@@ -124,9 +123,8 @@ def check_other_steps(evidence: Evidence, match: Match[str]) -> None:
 def check_simultaneous_rise(evidence: Evidence, match: Match[str]) -> None:
     statistic = mean_success_latency if match["metric"] == "Latency" else error_rate
     at = parse_time(match["at"])
-    # The sentences that follow are still about the headline, so its topic must stay.
-    own = replace(evidence, topic=Topic(start=at))
-    own.check_each(match["names"], lambda steps: Course(own, steps, statistic).require_onset(at))
+    require(at == evidence.topic.start, f"the rise began at {evidence.topic.start} s")
+    evidence.check_each(match["names"], lambda steps: Course(evidence, steps, statistic).require_higher_level())
 
 
 def check_repetitions(evidence: Evidence, match: Match[str]) -> None:
@@ -199,7 +197,7 @@ KINDS = [
     Kind("errors spiked", rf"Errors spiked {PLACE}: {ERRORS}", check_error_rise),
     Kind(
         "rise: also in other steps",
-        rf"(?P<metric>Latency|The error rate) also rose in {STEPS} at about (?P<at>{TIME})",
+        rf"(?P<metric>Latency|The error rate) also rose in {STEPS} during the rise at (?P<at>{TIME})",
         check_simultaneous_rise,
     ),
     Kind(

@@ -272,7 +272,8 @@ impl<'a> EvaluatedRamp<'a> {
 
     /// The levels that have passed until the load goes beyond that at `reached_ms`, but at least one.
     fn levels_until(&self, reached_ms: u64) -> Vec<&'a Level<'a>> {
-        let load = self.curve.at(reached_ms);
+        // The margin covers the rounding of a mean.
+        let load = self.curve.at(reached_ms) * 1.001;
         let lower = self
             .passed()
             .filter(|level| level.period.start_ms() <= reached_ms || level.load <= load);
@@ -385,10 +386,13 @@ impl<'a> EvaluatedRamp<'a> {
         let plan = &self.result.plan;
         let levels = self.levels_until(reached_ms);
         let levels = &levels[levels.len() / 2..];
+        let first = levels.first()?;
         let seconds = |level: &Level<'_>| level.period.length().as_secs_f64();
         let loads = self.workflow_loads(holds, reached_ms);
         // On average, a request follows the start of its iteration by half an iteration.
         let delay_ms = self.curve.propagation_ms() / 2;
+        // In the first level, the first step has its whole load at once.
+        let delay_ms = if std::ptr::eq(*first, self.below.first()?) { 0 } else { delay_ms };
 
         let mut rate = 0.0;
         for workflow in (0..).map(WorkflowIndex).take(plan.workflows.len()) {
@@ -416,9 +420,25 @@ impl<'a> EvaluatedRamp<'a> {
 
         let mut users = 0.0;
         for (workflow, rate) in self.workflow_loads(holds, reached_ms) {
-            users += rate * self.usual_iteration_seconds(workflow, reached_ms)?;
+            let usual = self.usual_iteration_seconds(workflow, reached_ms)?;
+            users += rate * self.final_iteration_seconds(workflow, holds).unwrap_or(0.0).max(usual);
         }
         Some((users * 10.0).round() / 10.0)
+    }
+
+    /// The duration of a workflow's iterations at the end of a ramp that the target has sustained. It
+    /// is above the usual one if the target became slower for good, and still passed.
+    fn final_iteration_seconds(&self, workflow: WorkflowIndex, holds: f64) -> Option<f64> {
+        let is_sustained = self.passed().next_back()?.load <= holds * STEEP_FROM * STEEP_FROM;
+        if !self.above.is_empty() || !is_sustained {
+            return None;
+        }
+
+        let plan = &self.result.plan;
+        let last_levels = self.passed().rev().take(3);
+        last_levels
+            .filter_map(|level| iteration_seconds(plan, workflow, &level.period))
+            .reduce(f64::min)
     }
 
     fn time_of(&self, series: &[SeriesPoint], load: f64) -> Option<u64> {

@@ -122,7 +122,12 @@ impl Oracle {
     }
 
     /// Checks the leaders of all datacenters, after the manager `active` has handled an input.
-    pub(crate) fn check_leaders(&mut self, now: Time, active: NodeId, hosts: &Hosts) -> CheckResult {
+    pub(crate) fn check_leaders(
+        &mut self,
+        now: Time,
+        active: NodeId,
+        hosts: &Hosts,
+    ) -> CheckResult {
         self.managers.insert(active);
         let managers: Vec<&Host> = self.managers.iter().filter_map(|id| hosts.get(id)).collect();
 

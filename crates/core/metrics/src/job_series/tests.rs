@@ -105,7 +105,11 @@ fn long_batch(first: u64, span: u32) -> Batch {
 }
 
 fn rates(series: &JobSeries) -> Vec<u64> {
-    series.all().iter().map(|(_, length, point)| point.stats.requests() / length.as_secs()).collect()
+    series
+        .all()
+        .iter()
+        .map(|(_, length, point)| point.stats.requests() / length.as_secs())
+        .collect()
 }
 
 #[test]

@@ -17,9 +17,7 @@ use hyperscale_metrics::{Histogram, StepStats};
 use hyperscale_model::Outcome;
 
 use super::outages::Outage;
-use super::rises::{
-    DEVIATIONS_MIN, ERROR_RATE_MIN, LATENCY_FACTOR, Rise, RiseKind, Statistic, Subject,
-};
+use super::rises::{DEVIATIONS_MIN, ERROR_RATE_MIN, Rise, RiseKind, Statistic, Subject};
 use super::samples::{Sample, merge_samples, samples_by_step, with_total_samples};
 use crate::result::SeriesPoint;
 use crate::statistics::median;
@@ -40,6 +38,11 @@ const BLIP_MS: u64 = 10_000;
 const BLIP_MARGIN_MS: u64 = 1_000;
 /// A rise that does not end needs this time to count as lasting.
 const LASTING_MS: u64 = 3_000;
+/// A cold start is this many times as slow as the normal level, which then lasts at least this long.
+const COLD_FACTOR: f64 = 2.5;
+const WARM_MS: u64 = 4_000;
+/// The normal level is at most this factor below the median of all earlier intervals.
+const LUCK_FACTOR: f64 = 1.25;
 /// A rise on top of another must follow this many intervals within this factor of one level.
 const PLATEAU_INTERVALS: usize = 5;
 const PLATEAU_FACTOR: f64 = 1.25;
@@ -248,10 +251,19 @@ impl<'a> Curve<'a> {
 
     /// The lowest level that lasted in a range; `None` if the range is too short.
     fn normal_level(&self, range: Range<usize>) -> Option<f64> {
-        self.intervals[range]
-            .windows(NORMAL_INTERVALS)
-            .filter_map(|window| median(window.iter().map(|interval| interval.value)))
-            .reduce(f64::min)
+        let median_of = |part: &[Interval<'_>]| median(part.iter().map(|interval| interval.value));
+        let intervals = &self.intervals[range];
+        let lowest = intervals.windows(NORMAL_INTERVALS).filter_map(median_of).reduce(f64::min)?;
+
+        // If latency scatters widely, a few intervals are far below the usual level by luck.
+        let is_scattered = self.statistic != Statistic::ErrorRate
+            && intervals
+                .windows(2)
+                .filter(|pair| pair[1].value * LUCK_FACTOR < pair[0].value)
+                .count()
+                * 5
+                > intervals.len();
+        Some(if is_scattered { lowest.max(median_of(intervals)? / LUCK_FACTOR) } else { lowest })
     }
 
     fn is_high(&self, interval: &Interval<'_>, level: f64) -> bool {
@@ -339,7 +351,13 @@ impl<'a> Curve<'a> {
     /// so this walks back down the slope, but leaves enough normal intervals after `first`.
     fn onset(&self, first: usize, first_high: usize, level: f64) -> usize {
         if self.statistic == Statistic::ErrorRate {
-            return first_high;
+            // Errors that begin early in a test are already part of `level`.
+            let has_new_errors = |&index: &usize| {
+                let earlier = self.statistic.of(&merge_intervals(&self.intervals[first..index]));
+                self.is_high(&self.intervals[index], earlier)
+            };
+            let backwards = (first + 1..first_high).rev();
+            return backwards.take_while(has_new_errors).last().unwrap_or(first_high);
         }
 
         let is_on_slope = |&index: &usize| {
@@ -394,13 +412,20 @@ impl<'a> Curve<'a> {
         let normal = merge_intervals(rest.iter().take_while(|interval| !is_high(interval)));
         let high = merge_intervals(cold);
 
+        let warm = rest.iter().take_while(|interval| !is_high(interval)).last()?;
+
         // The start can end within an interval, whose median does not show that.
-        let tail = Statistic::Tail;
-        let partly_cold = rest.first().filter(|next| {
-            let next_tail = tail.of(&merge_samples(next.samples));
-            tail.is_high(level, next_tail) && next_tail > self.statistic.of(&high) / LATENCY_FACTOR
-        });
-        let end_ms = cold.last()?.time_ms.end;
+        let slow_from = (level * self.statistic.of(&high)).sqrt();
+        let samples = cold.iter().chain(rest.first()).flat_map(|interval| interval.samples);
+        let mut slow =
+            samples.filter(|sample| self.statistic.of(&merge_samples([*sample])) > slow_from);
+        let end_ms = slow.next_back()?.point.end_ms();
+
+        // VUs that start together also queue together at first, and again whenever more are added.
+        let is_mild = self.statistic.of(&high) < COLD_FACTOR * self.statistic.of(&normal);
+        if is_mild || warm.time_ms.end < end_ms + WARM_MS {
+            return None;
+        }
 
         self.statistic.has_risen(&normal, &high).then(|| Rise {
             subject: self.subject.clone(),
@@ -408,7 +433,7 @@ impl<'a> Curve<'a> {
             statistic: self.statistic,
             normal,
             high,
-            high_until_ms: partly_cold.map_or(end_ms, |interval| interval.time_ms.end),
+            high_until_ms: end_ms,
             normal_times_ms: Vec::new(),
             onset_ms: start_ms..end_ms,
             length_ms: end_ms - start_ms,

@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use hyperscale_metrics::{Histogram, StepIndex, StepStats};
+use hyperscale_model::Outcome;
 use hyperscale_plan::Plan;
 
 use crate::breakdown::{TimingGrowth, mean_request_us, server_timing};
@@ -113,11 +114,21 @@ impl Rise {
         (added > 0.0 && are_most_answered).then_some(added)
     }
 
+    /// Whether the responses had `Server-Timing`. Its means include error responses, which in large
+    /// numbers would distort either level.
+    pub(super) fn has_reliable_timings(&self) -> bool {
+        let normal = &self.normal.outcomes;
+        let responses = self.high.spent.responses;
+        let error_responses = responses.saturating_sub(self.high.outcomes[Outcome::Ok]);
+
+        !self.high.spent.server.is_empty()
+            && normal.failed() * 10 <= normal.ended()
+            && error_responses * 10 <= responses
+    }
+
     /// The parts of `Server-Timing` that explain a rise of latency, the largest first.
     pub(super) fn grown_timings(&self) -> Vec<TimingGrowth> {
-        // Timings include failed responses, which in large numbers would distort the normal level.
-        let outcomes = &self.normal.outcomes;
-        if self.is_of_failures() || outcomes.failed() * 10 > outcomes.ended() {
+        if self.is_of_failures() || !self.has_reliable_timings() {
             return Vec::new();
         }
         let Some(added_us) = self.added_us() else { return Vec::new() };

@@ -124,7 +124,7 @@ impl Wording<'_> {
         if group.len() > 1 {
             let metric = if rise.is_of_failures() { "The error rate" } else { "Latency" };
             let others = self.names(&group[1..]);
-            sentences.push(format!("{metric} also rose in {others} at about {at}."));
+            sentences.push(format!("{metric} also rose in {others} during the rise at {at}."));
         }
 
         // If the generator has added to the latency, the phases would seem to contradict that.
@@ -198,23 +198,29 @@ impl Wording<'_> {
 
     /// Describes a slow start, and suggests a warm-up that covers it.
     pub(super) fn cold_start(&self, group: &[&Rise]) -> String {
+        // The step that was slow for the longest time shows when the target was warm.
+        let mut group = group.to_vec();
+        group.sort_by_key(|rise| std::cmp::Reverse(rise.end_ms()));
         let rise = group[0];
         let name = self.name(&rise.subject);
         let Levels { statistic, normal, high } = Levels::of(rise);
-        let slow_ms = rise.high_until_ms - rise.onset_ms.start;
-        let warmup = self.result.plan.run.warmup.as_secs() + slow_ms.div_ceil(1_000);
+
+        // A warm-up does not cover a step that begins later in the test.
+        let first_request = self.series.iter().find(|point| point.stats.requests() > 0);
+        let test_start_ms = first_request.map_or(0, |point| point.at_ms);
+        let earliest_ms = group.iter().map(|rise| rise.onset_ms.start).min().unwrap_or(0);
+        let is_at_test_start = earliest_ms <= test_start_ms + EDGE_MS;
+        let slow_ms = if is_at_test_start { rise.end_ms() - test_start_ms } else { rise.length_ms };
 
         let mut text = format!(
             "The start was slow for {name}: {statistic} was {high} for {}, and then {normal}.",
-            length(rise.length_ms)
+            length(slow_ms)
         );
         if group.len() > 1 {
             text += &format!(" It was also slow for {}.", self.names(&group[1..]));
         }
-
-        // A warm-up does not cover a step that begins later in the test.
-        let first_request = self.series.iter().find(|point| point.stats.requests() > 0);
-        if first_request.is_some_and(|point| rise.onset_ms.start <= point.at_ms + EDGE_MS) {
+        if is_at_test_start {
+            let warmup = self.result.plan.run.warmup.as_secs() + slow_ms.div_ceil(1_000);
             text += &format!(" Set `warmup: {warmup}s` to exclude that time.");
         }
         text
@@ -456,7 +462,7 @@ fn phases_sentence(rise: &Rise, name: &str) -> Option<String> {
         }
     }
 
-    let is_unexplained = !rise.high.spent.server.is_empty() && rise.grown_timings().is_empty();
+    let is_unexplained = rise.has_reliable_timings() && rise.grown_timings().is_empty();
     Some(format!(
         "Requests of {name} took {} longer on average; of that, {}.{}",
         us(added_us),
