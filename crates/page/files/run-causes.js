@@ -5,7 +5,7 @@ import { $, h, show } from "./dom.js";
 import { digits, duration, moment, share, timeOrigin } from "./format.js";
 import { latency, rowHead, svg, table } from "./parts.js";
 import { roundUp, momentTicks } from "./scale.js";
-import { rankedSeries } from "./target-rank.js";
+import { chartRows } from "./target-rank.js";
 import { shadeWarmup } from "./warmup.js";
 
 /** @typedef {Record<string, number>} Phases In microseconds. */
@@ -15,7 +15,8 @@ import { shadeWarmup } from "./warmup.js";
  */
 /** @typedef {{ name: string, mean_us: number, max_us: number }} ServerPart */
 /** @typedef {{ name: string, phases_us?: Phases, server_timing?: ServerPart[], slowest?: Slow[] }} StepTimes */
-/** @typedef {{ step_ms: number, series: Record<string, (number | null)[]> }} TargetMetrics */
+/** @typedef {import("./target-rank.js").TargetMetrics} TargetMetrics */
+/** @typedef {import("./target-rank.js").ChartRow} ChartRow */
 /**
  * @typedef {{ view: { findings?: string[], times?: StepTimes[], target?: TargetMetrics | null, own?: TargetMetrics | null,
  *   warmup?: [number, number] | null }, step: number,
@@ -28,7 +29,7 @@ const PHASE_LOOKS = /** @type {const} */ ([
   ["delay", "ours", 0.8], ["connect", "ink", 0.7], ["tls", "ink", 0.35], ["wait", "data", 1], ["receive", "data", 0.35],
 ]);
 const SLOWEST_SHOWN = 10,
-  TARGETS_SHOWN = 6;
+  CHARTS_PER_AXIS = 6;
 
 /** @param {Phases} phases */
 const wholeOf = phases => PHASE_LOOKS.reduce((sum, [name]) => sum + phases[name], 0);
@@ -118,12 +119,20 @@ export function targetValue(name, value) {
   return value.toLocaleString("en-US", { maximumSignificantDigits: 3 });
 }
 
+/** @param {ChartRow} row @param {number | null | undefined} value */
+function rowValue({ name, unit }, value) {
+  if (value == null || !Number.isFinite(value)) return "–";
+  if (unit === "share") return `${+(value * 100).toPrecision(3)} %`;
+  if (unit === "seconds") return duration(value * 1000);
+  return targetValue(unit?.startsWith("bytes") ? "_bytes" : name, value) + (unit?.endsWith("/s") ? "/s" : "");
+}
+
 /** A name that breaks between its words. @param {string} name */
 const breakable = name => name.split(/(?<=[_({,/])/).flatMap((word, i) => (i ? [h("wbr"), word] : word));
 
 /** The metrics of the test or of the target, below the charts of the run and on their time axis. */
 export class TargetCharts {
-  /** @type {Map<string, { margin: HTMLElement, chart: Chart, points: TargetPoint[], range: number[] }>} */
+  /** @type {Map<string, { row: ChartRow, margin: HTMLElement, chart: Chart, points: TargetPoint[], range: number[] }>} */
   #rows = new Map();
   /** @type {TargetMetrics | null} */
   #shown = null;
@@ -140,21 +149,23 @@ export class TargetCharts {
     const { [this.part]: target, findings = [] } = this.run.view;
     $(this.part + "-part")?.toggleAttribute("hidden", !target);
     if (!target) return;
-    const names = rankedSeries(target.series, findings),
-      more = this.#isAll ? 0 : names.length - TARGETS_SHOWN;
-    const wanted = more > 0 ? names.slice(0, TARGETS_SHOWN) : names;
+    const all = chartRows(target, findings),
+      wanted = this.#isAll ? all : all.filter(row => row.isMain),
+      more = all.length - wanted.length;
     // The ranking changes when a series starts to vary, and when the findings arrive.
-    if ([...this.#rows.keys()].some((name, i) => name !== wanted[i])) {
+    if ([...this.#rows.keys()].some((key, i) => key !== wanted[i]?.key)) {
       this.#rows.clear();
       $(this.part)?.replaceChildren();
     }
-    for (const name of wanted) {
-      const isNew = !this.#rows.has(name),
-        row = this.#rows.get(name) ?? this.#add(name);
+    for (const [index, row] of wanted.entries()) {
+      const isNew = !this.#rows.has(row.key),
+        shown = this.#rows.get(row.key) ?? this.#add(wanted, index);
       if (!isNew && target === this.#shown) continue;
-      row.points = target.series[name].map((value, i) => ({ x: ((i + 0.5) * target.step_ms) / 1000, value }));
-      const values = row.points.flatMap(({ value }) => value ?? []);
-      row.range = [Math.min(0, ...values), roundUp(Math.max(0, ...values)) || 1];
+      shown.points = row.values.map((value, i) => ({ x: ((i + 0.5) * target.step_ms) / 1000, value }));
+      const values = shown.points.flatMap(({ value }) => value ?? []),
+        highest = Math.max(0, ...values);
+      // The scale of a percentage shows how far the resource is from its limit.
+      shown.range = [Math.min(0, ...values), row.unit === "share" && highest <= 1 ? 1 : roundUp(highest) || 1];
     }
     this.#shown = target;
     const onclick = () => {
@@ -169,34 +180,37 @@ export class TargetCharts {
   read() {
     const { at } = this.cursor,
       step = (this.run.view[this.part]?.step_ms ?? 1000) / 1000;
-    for (const [name, { margin, chart, points }] of this.#rows) {
+    for (const { row, margin, chart, points } of this.#rows.values()) {
       const value = at == null ? Math.max(...points.map(point => point.value ?? -Infinity)) : points[Math.floor(at / step)]?.value;
-      show(margin, h("h3.series", breakable(name)), h("span.small.quiet", at == null ? "max " : moment(at) + " "), h("span.small", targetValue(name, value)));
+      show(margin, h("h3.series", row.title ?? breakable(row.name)), h("span.small.quiet", at == null ? "max " : moment(at) + " "), h("span.small", rowValue(row, value)));
       chart.redraw();
     }
   }
 
-  /** @param {string} name */
-  #add(name) {
+  /** @param {ChartRow[]} rows @param {number} index */
+  #add(rows, index) {
+    const row = rows[index];
     const cell = (/** @type {string} */ className) => {
       const node = Object.assign(document.createElement("div"), { className });
       $(this.part)?.append(node);
       return node;
     };
-    const data = { margin: cell("read"), points: /** @type {TargetPoint[]} */ ([]), range: [0, 1] };
+    if (row.panel && row.panel !== rows[index - 1]?.panel) show(cell("panel"), h("h3", row.panel));
+    const data = { row, margin: cell("read"), points: /** @type {TargetPoint[]} */ ([]), range: [0, 1] };
     const draw = (/** @type {Chart} */ c) => {
       c.inside(() => shadeWarmup(c, this.run.view));
-      c.grid([0, data.range[1]], (/** @type {number} */ value) => targetValue(name, value));
+      c.grid([0, data.range[1]], (/** @type {number} */ value) => rowValue(row, value));
       c.inside(() => {
         c.line(data.points, (/** @type {TargetPoint} */ point) => point.value, { tone: "data", width: 1.5 });
         if (this.cursor.at != null) c.upright(this.cursor.at, { tone: "ink" });
       });
       if (c.foot) c.axis(momentTicks(this.run.span, c.width / 70, timeOrigin.seconds), moment);
     };
-    const foot = this.#rows.size % TARGETS_SHOWN === 0 ? 22 : 0,
+    const hasAxis = row.panel ? row.panel !== rows[index + 1]?.panel : index % CHARTS_PER_AXIS === 0,
       range = () => [data.range[0], data.range[1] * 1.04],
-      row = Object.assign(data, { chart: new Chart(cell("plot"), { height: 48, foot, gutter: GUTTER, span: () => this.run.span, range, draw }) });
-    this.#rows.set(name, row);
-    return row;
+      options = { height: 48, foot: hasAxis ? 22 : 0, gutter: GUTTER, span: () => this.run.span, range, draw },
+      shown = Object.assign(data, { chart: new Chart(cell("plot"), options) });
+    this.#rows.set(row.key, shown);
+    return shown;
   }
 }

@@ -18,7 +18,7 @@ import { ErrorsSection } from "./run-errors.js";
  * The parts of `ReportView` (in the crate `report`) that follow the headline.
  * @typedef {{ tested: Item[], scope: string | null, key_metrics: Item[], totals: Item[], thresholds: ThresholdRow[], steps: Table,
  *   errors: Table, iteration_errors: Table, checks: Table, datacenters: Table, workers: Table, metrics: string[],
- *   warnings: string[], findings: string[], notes: string[], limit?: Limit | null, stages?: Table,
+ *   warnings: string[], findings: string[], notes: string[], limit?: Limit | null, stages?: Table, statements?: Table,
  *   more_findings?: string[] }} Report
  */
 /**
@@ -58,6 +58,7 @@ export class RunSummary {
     this.run = run;
     this.steps = new DataTable("steps", selectableRows(run, "step"));
     this.stages = new DataTable("stages");
+    this.statements = new DataTable("statements");
     this.errors = new ErrorsSection(run);
     this.iterationErrors = new DataTable("iteration-errors");
     this.failedChecks = new DataTable("failed-checks");
@@ -80,6 +81,7 @@ export class RunSummary {
 
     this.steps.update(report.steps);
     if (report.stages) this.stages.update(report.stages);
+    if (report.statements) this.statements.update(report.statements);
     this.errors.update();
     this.iterationErrors.update(report.iteration_errors);
     this.failedChecks.update(report.checks);

@@ -104,7 +104,13 @@ impl Scraper {
         for (name, value) in target.tick(new_requests as f64) {
             let unchanged = Gauge { unsent: Vec::new(), first: value, has_changed: false };
             let gauge = self.gauges.entry(name).or_insert(unchanged);
-            gauge.unsent.push(Reading::Value { series: name.to_owned(), during, value });
+            gauge.unsent.push(Reading::Value {
+                server: "target".to_owned(),
+                series: name.to_owned(),
+                during,
+                value,
+                is_chosen: false,
+            });
             gauge.has_changed |= value.to_bits() != gauge.first.to_bits();
             if gauge.has_changed {
                 gauge.unsent.drain(..).for_each(|reading| log.scraped.add(&reading));

@@ -24,8 +24,8 @@ from .log import TIMED_OUT, mean_success_latency, mean_timing
 from .tolerances import PHASE_POINTS, THROUGHPUT_FRACTION
 
 WAIT_PHASE = "was the wait for the response"
-# The only gauge of the target that its troubles change.
-RELATED_GAUGE = "requests_in_flight"
+# The only gauge of the target that shows a cause of its troubles.
+RELATED_GAUGE = "pool_waiting"
 # A gauge is shown with three digits.
 ROUNDING_FRACTION = 0.01
 
@@ -73,7 +73,7 @@ def check_steady_timings(evidence: Evidence, match: Match[str]) -> None:
 def check_target_metrics(evidence: Evidence, match: Match[str]) -> None:
     topic = evidence.topic
     for name, before, during in re.findall(r"`([^`]+)` went from ([\d,.]*\d) to ([\d,.]*\d)", match["changes"]):
-        require(name == RELATED_GAUGE, f"the troubles of the target do not change `{name}`")
+        require(name == RELATED_GAUGE, f"`{name}` shows no cause of the troubles")
         scrapes = evidence.log.scrapes
         earlier = [scrape.values[name] for scrape in scrapes if scrape.at < topic.start + 1]
         later = [scrape.values[name] for scrape in scrapes if topic.start <= scrape.at < topic.end + 1]

@@ -24,6 +24,8 @@ from .cancel_guard import CancelGuard
 
 class SqlServer(Server):
     scheme: str
+    # Further flags of the server.
+    settings: tuple[str, ...] = ()
 
     @abstractmethod
     def url(self, address: str | None = None) -> str:
@@ -50,7 +52,7 @@ class PostgreSql(SqlServer):
         settings = "-D data -h 127.0.0.1 --fsync=off --deadlock_timeout=50ms --max_connections=200 --ssl=on".split()
         settings += ["-p", str(self.port), "-k", "", "--ssl_cert_file=../cert.pem", "--ssl_key_file=../key.pem"]
         self.own_port = self.port
-        self.programs = [Program(self.directory, programs / "postgres", *settings, user="postgres")]
+        self.programs = [Program(self.directory, programs / "postgres", *settings, *self.settings, user="postgres")]
 
     def url(self, address: str | None = None) -> str:
         return f"postgres://shop@{address or self.address}/postgres"
@@ -98,7 +100,7 @@ class MariaDb(SqlServer):
         self.certify()
         settings = "--socket=socket --bind-address=127.0.0.1 --innodb-flush-log-at-trx-commit=2".split()
         settings += [f"--port={self.port}", *(f"--ssl-{it}={self.directory}/{it}.pem" for it in ("cert", "key"))]
-        self.programs = [Program(self.directory, *self.install(common), *settings)]
+        self.programs = [Program(self.directory, *self.install(common), *settings, *self.settings)]
         until("there is a database", lambda: self.ask("CREATE DATABASE shop", database="mysql") == [])
 
     def install(self, common: list[str]) -> list[str]:

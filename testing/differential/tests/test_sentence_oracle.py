@@ -66,7 +66,7 @@ def evidence_of(case, *, is_machine_busy=False):
 
     for second in range(case.duration):
         in_flight = sum(entry.arrived <= second < entry.ended for entry in log.entries)
-        log.scrapes.append(Scrape(second, {"requests_in_flight": in_flight, "cache_entries": 500}))
+        log.scrapes.append(Scrape(second, {"pool_waiting": in_flight, "cache_entries": 500}))
     return Evidence(case, log)
 
 
@@ -147,7 +147,7 @@ class FindingsTest(OracleTest):
         added = "Requests of `shop/pay` took 400 ms longer on average; of that, 100 % was the wait for the response"
         timing = "in `Server-Timing`, `db` went from 35.0 ms to 435 ms per response"
         steady = "A request of `shop/pay` took 50.0 ms on average; `Server-Timing` reports 35.0 ms for `db`"
-        gauge = "At about +00:10, in the target's metrics, `requests_in_flight` went from 4 to 20"
+        gauge = "At about +00:10, in the target's metrics, `pool_waiting` went from 4 to 20"
         plateau = "The throughput of `shop/pay` leveled off at 50.0/s while the load grew"
         unexplained = replace(SLOWDOWN, timing=Timing.WITHOUT_DELAYS)
 
@@ -156,7 +156,7 @@ class FindingsTest(OracleTest):
             (SLOWDOWN, f"{RISE}; {timing}", ("db", "render"), ("435", "250")),
             (unexplained, f"{RISE}. No part of `Server-Timing` explains it", SLOWDOWN),
             (HEALTHY, steady, ("50.0", "90.0"), ("db", "render")),
-            (SLOWDOWN, f"{RISE}. {gauge}", ("to 20", "to 60"), ("requests_in_flight", "cache_entries")),
+            (SLOWDOWN, f"{RISE}. {gauge}", ("to 20", "to 60"), ("pool_waiting", "cache_entries")),
             (POOL, f"{QUEUE}. {plateau}", ("at 50.0/s", "at 60.0/s"), ("of `shop/pay`", "of `shop/home`")),
         ]
         self.assert_table(table, findings.clues.KINDS)

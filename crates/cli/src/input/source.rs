@@ -75,7 +75,7 @@ pub(crate) fn load_test(source: &str, args: &LoadArgs) -> Result<Test, Failure> 
         Some(url) => compile_url(&url, args)?.into(),
         None => load_file(source, args)?,
     };
-    apply_run_flags(&mut test.compiled.plan, args)?;
+    apply_run_flags(&mut test.compiled, args)?;
 
     if args.smoke {
         reduce_to_smoke_run(&mut test.compiled);
@@ -89,13 +89,14 @@ pub(crate) fn load_test(source: &str, args: &LoadArgs) -> Result<Test, Failure> 
 }
 
 /// Applies the flags that change how a run is measured and evaluated.
-fn apply_run_flags(plan: &mut Plan, args: &LoadArgs) -> Result<(), Failure> {
+fn apply_run_flags(test: &mut Compiled, args: &LoadArgs) -> Result<(), Failure> {
+    let plan = &mut test.plan;
     plan.run.max_missing = args.max_missing.or(plan.run.max_missing);
     if let Some(warmup) = args.warmup {
         plan.run.warmup = warmup;
         plan.check_warmup().map_err(|error| Failure::invalid(format!("--warmup: {error}")))?;
     }
-    args.observe.apply(plan).map_err(Failure::invalid)
+    args.observe.apply(test).map_err(Failure::invalid)
 }
 
 /// Records the flags that have changed the plan after it was compiled.

@@ -393,7 +393,7 @@ fn engine_settings(config: &NodeConfig, targets: Targets, memory_limit: u64) -> 
         plugins: config.plugins.clone(),
         runtimes: config.runtimes,
         protocols: config.protocols,
-        scraper: Some(hyperscale_protocol_http::prometheus_scraper),
+        scraper: Some(hyperscale_observe::new_scraper),
         core_silence: timers.core_silence,
         transcript: config.transcript.clone(),
     }

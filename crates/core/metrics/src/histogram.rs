@@ -479,7 +479,11 @@ impl Histogram {
             Aggregate::Max => self.max.get(),
             Aggregate::Percentile(percent) => self.value_at(percent).get(),
             Aggregate::Deviation => self.deviation(),
-            Aggregate::Last | Aggregate::Count | Aggregate::Rate | Aggregate::Share => return None,
+            Aggregate::Last
+            | Aggregate::Count
+            | Aggregate::Rate
+            | Aggregate::Share
+            | Aggregate::Growth => return None,
         };
         (!self.is_empty()).then_some(value)
     }

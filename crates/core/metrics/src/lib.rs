@@ -112,7 +112,10 @@ pub use samples::{
     SampledTest, TagWriter,
 };
 pub use saved_rows::{RowBatch, RowBudget, RowDestination, SavedRows};
-pub use scraped::{Reading, Scraped, TargetMetrics};
+pub use scraped::{
+    EXPORTERS, Exporter, Measure, ObservedServer, Part, Reading, Rule, Scraped, SeriesName,
+    ServerDoubt, ServerResult, ServerSeries, StatementCost, TargetMetrics, Term, label_value,
+};
 pub use screenshots::{Screenshot, ScreenshotPiece, Screenshots};
 pub use series::{AllSeries, Gauge, SERIES_MAX, SeriesKey, Tags, Values};
 pub use shortfalls::{Shortfall, Shortfalls};

@@ -1,18 +1,48 @@
-//! The target's own metrics over the time of a job, in bounded memory.
+//! The metrics of the target's servers over the time of a job, in bounded memory.
+//!
+//! A worker turns each scrape into [`Reading`]s, the gate adds them to [`Scraped`], and a result
+//! keeps them as [`TargetMetrics`]. Every series belongs to one server, and servers are never merged.
+//!
+//! Besides the series that a server publishes, there are [`Measure`]s such as its CPU usage, which the
+//! table of [`EXPORTERS`] derives from them.
+
+mod exporters;
+mod measure;
+mod series_name;
+mod slots;
+mod statements;
+mod target_metrics;
+#[cfg(test)]
+mod tests;
+mod threshold;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// Maximum number of series per job.
-const SERIES_MAX: usize = 200;
-/// Maximum number of values per series; beyond it, neighbors are merged.
-const SLOTS_MAX: u64 = 240;
+pub use self::exporters::{EXPORTERS, Exporter, Part, Rule, Term};
+pub use self::measure::Measure;
+pub use self::series_name::{SeriesName, label_value};
+use self::slots::{Resolution, Slot};
+pub use self::statements::StatementCost;
+use self::statements::StatementRecord;
+pub use self::target_metrics::{ObservedServer, ServerSeries, TargetMetrics};
+pub use self::threshold::{ServerDoubt, ServerResult};
+use crate::Period;
+
+const SERVERS_MAX: usize = 60;
+/// Maximum number of series per job that are measures, or that the test has asked for.
+const CHOSEN_SERIES_MAX: usize = 1_000;
+/// Maximum number of all other series. They cannot take the place of a chosen one.
+const OTHER_SERIES_MAX: usize = 300;
 /// Maximum number of distinct problem messages per job.
 const PROBLEMS_MAX: usize = 20;
 /// Values of this magnitude or more are ignored, so that sums stay finite.
 const MAGNITUDE_MAX: f64 = 1e100;
+/// The name of the server whose series a release up to 0.3.0 has recorded.
+const UNNAMED_SERVER: &str = "target";
 
 /// One result of a scrape.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -20,124 +50,166 @@ const MAGNITUDE_MAX: f64 = 1e100;
 pub enum Reading {
     /// The value of a series.
     Value {
+        /// The server that has the series. Releases up to 0.3.0 did not name it.
+        #[serde(default, skip_serializing_if = "String::is_empty")]
+        server: String,
         /// Its name, with its labels.
         series: String,
         /// The interval of job time in which it had the value.
-        during: (Duration, Duration),
+        during: Period,
         /// The scraped value.
         value: f64,
+        /// Whether it is a measure, or the test has asked for it.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        is_chosen: bool,
+    },
+    /// What kind of server a name stands for.
+    Server {
+        /// Its name.
+        server: String,
+        /// The software that its metrics reveal, such as `Node.js`.
+        software: Option<String>,
+        /// The Prometheus through which it is read, unless it is scraped directly.
+        source: Option<String>,
+    },
+    /// What the executions of an SQL statement have cost its database.
+    Statement {
+        /// The database.
+        server: String,
+        /// The text, without comments and literals.
+        text: String,
+        /// The interval of job time.
+        during: Period,
+        /// The cost in that interval.
+        cost: StatementCost,
     },
     /// A message that explains missing values.
     Problem(String),
 }
 
 impl Reading {
-    /// Truncates readings to the limit of one delta, and adds a problem if any were dropped.
+    /// The value of a measure for a whole server.
+    #[must_use]
+    pub fn of_measure(server: &str, measure: Measure, during: Period, value: f64) -> Self {
+        let series = measure.name().to_owned();
+        Self::Value { server: server.to_owned(), series, during, value, is_chosen: true }
+    }
+
+    /// Reduces readings to the limit of one delta, and adds a problem if any were dropped.
     pub fn trim_to_limit(all: &mut Vec<Self>) {
-        const PER_DELTA_MAX: usize = 1_000;
-        if all.len() > PER_DELTA_MAX {
-            all.truncate(PER_DELTA_MAX - 1);
-            all.push(Self::Problem(
-                "some scraped values were left out, because too many came at once".to_owned(),
-            ));
+        const PER_DELTA_MAX: usize = 4_000;
+        if all.len() <= PER_DELTA_MAX {
+            return;
         }
+
+        all.sort_by_key(|reading| matches!(reading, Self::Value { is_chosen: false, .. }));
+        all.truncate(PER_DELTA_MAX - 1);
+        all.push(Self::Problem(
+            "some scraped values were left out, because too many came at once".to_owned(),
+        ));
     }
 }
 
-/// All readings of a job.
+/// All readings of a job. Checkpoints store it, so its fields are part of the data format.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 pub struct Scraped {
-    /// Number of times that slots were merged in pairs. Initially, a slot is one second.
-    halvings: u32,
-    /// The slots of each series, from the start of the job.
-    series: BTreeMap<String, Vec<Slot>>,
+    #[serde(rename = "halvings")]
+    resolution: Resolution,
+    /// The series of a job that began in a release which did not tell servers apart.
+    #[serde(rename = "series")]
+    unnamed: BTreeMap<String, Vec<Slot>>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    servers: BTreeMap<String, ServerRecord>,
     problems: BTreeSet<String>,
 }
 
-/// The values of one series in one interval. It is serialized as a pair.
-#[derive(Debug, Clone, Copy, PartialEq, Default, Serialize, Deserialize)]
-#[serde(from = "(f64, u32)", into = "(f64, u32)")]
-struct Slot {
-    sum: f64,
-    count: u32,
-}
-
-impl Slot {
-    fn merged(slots: &[Self]) -> Self {
-        let mut merged = Self::default();
-        for slot in slots {
-            merged.sum += slot.sum;
-            merged.count += slot.count;
-        }
-        merged
-    }
-
-    fn mean(&self) -> Option<f64> {
-        (self.count > 0).then(|| self.sum / f64::from(self.count))
-    }
-}
-
-impl From<(f64, u32)> for Slot {
-    fn from((sum, count): (f64, u32)) -> Self {
-        Self { sum, count }
-    }
-}
-
-impl From<Slot> for (f64, u32) {
-    fn from(slot: Slot) -> Self {
-        (slot.sum, slot.count)
-    }
-}
-
-/// The target's own metrics, as stored in a result.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
-#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
-pub struct TargetMetrics {
-    /// The time from one value to the next. The first begins with the job.
-    pub step_ms: u64,
-    /// The mean of each series in each step; `null` where it was not scraped.
-    pub series: BTreeMap<String, Vec<Option<f64>>>,
+struct ServerRecord {
+    software: Option<String>,
+    source: Option<String>,
+    /// The longest time that one successful scrape has covered.
+    interval: Duration,
+    chosen: BTreeMap<String, SeriesRecord>,
+    others: BTreeMap<String, SeriesRecord>,
+    statements: BTreeMap<String, StatementRecord>,
+}
+
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+struct SeriesRecord {
+    /// From the start of the job.
+    slots: Vec<Slot>,
+    /// The latest value, which a long slot would otherwise hide in its mean.
+    last: f64,
 }
 
 impl Scraped {
-    /// Adds a reading. Readings of several workers for the same time are averaged.
+    /// Adds a reading. If several workers read one server at the same time, their values are averaged.
     pub fn add(&mut self, reading: &Reading) {
         match reading {
             Reading::Problem(text) => self.add_problem(text),
-            Reading::Value { series, during: (from, to), value } => {
-                if self.series.len() >= SERIES_MAX && !self.series.contains_key(series) {
-                    self.add_problem(&format!(
-                        "only {SERIES_MAX} series are kept; choose some with `metrics`"
-                    ));
-                } else if value.abs() < MAGNITUDE_MAX {
-                    self.add_value(series, *from, *to, *value);
+            Reading::Server { server, software, source } => {
+                if let Some(record) = self.server_mut(server) {
+                    record.software = software.clone().or(record.software.take());
+                    record.source.clone_from(source);
+                }
+            }
+            Reading::Value { server, series, during, value, is_chosen } => {
+                if value.abs() < MAGNITUDE_MAX {
+                    self.add_value(server, series, *is_chosen, *during, *value);
+                }
+            }
+            Reading::Statement { server, text, during, cost } => {
+                let resolution = self.resolution_for(*during);
+                if let Some(record) = self.server_mut(server) {
+                    statements::add(&mut record.statements, text, resolution, *during, *cost);
                 }
             }
         }
     }
 
-    /// Adds a value to each slot between two job times, and to at least one slot.
-    fn add_value(&mut self, series: &str, from: Duration, to: Duration, value: f64) {
-        // Scrapes are due at whole seconds, but happen a little late.
-        let last_second = nearest_second(to).saturating_sub(1);
-        let first_second = nearest_second(from).min(last_second);
+    fn add_value(
+        &mut self,
+        server: &str,
+        series: &str,
+        is_chosen: bool,
+        during: Period,
+        value: f64,
+    ) {
+        let resolution = self.resolution_for(during);
+        let server = if server.is_empty() { UNNAMED_SERVER } else { server };
+        let series_max = if is_chosen { CHOSEN_SERIES_MAX } else { OTHER_SERIES_MAX };
+        let count: usize = (self.servers.values())
+            .map(|record| if is_chosen { record.chosen.len() } else { record.others.len() })
+            .sum();
 
-        while last_second >> self.halvings >= SLOTS_MAX {
-            self.halve_resolution();
+        let Some(record) = self.server_mut(server) else { return };
+        let is_up = series == Measure::Up.name();
+        if is_up && value > 0.0 {
+            record.interval = record.interval.max(during.1.saturating_sub(during.0));
         }
-        let first = self.slot_index(first_second);
-        let last = self.slot_index(last_second);
 
-        let slots = self.series.entry(series.to_owned()).or_default();
-        slots.resize(slots.len().max(last + 1), Slot::default());
-        for slot in &mut slots[first..=last] {
-            slot.sum += value;
-            slot.count += 1;
+        // Thresholds rely on knowing which scrapes have failed, so that series always has room.
+        let all = if is_chosen { &mut record.chosen } else { &mut record.others };
+        if count >= series_max && !is_up && !all.contains_key(series) {
+            let kind = if is_chosen { "chosen" } else { "other" };
+            return self.add_problem(&format!(
+                "only {series_max} {kind} series of all servers are kept; select fewer with `metrics`"
+            ));
+        }
+
+        let series = all.entry(series.to_owned()).or_default();
+        series.last = value;
+        for (slot, seconds) in resolution.slots_mut(&mut series.slots, during) {
+            slot.add(value, seconds);
         }
     }
 
-    fn slot_index(&self, second: u64) -> usize {
-        usize::try_from(second >> self.halvings).unwrap_or(0)
+    fn server_mut(&mut self, name: &str) -> Option<&mut ServerRecord> {
+        if self.servers.len() >= SERVERS_MAX && !self.servers.contains_key(name) {
+            self.add_problem(&format!("only the metrics of {SERVERS_MAX} servers are kept"));
+            return None;
+        }
+        Some(self.servers.entry(name.to_owned()).or_default())
     }
 
     fn add_problem(&mut self, problem: &str) {
@@ -146,11 +218,19 @@ impl Scraped {
         }
     }
 
-    fn halve_resolution(&mut self) {
-        self.halvings += 1;
-        for slots in self.series.values_mut() {
-            *slots = slots.chunks(2).map(Slot::merged).collect();
+    /// Merges slots in pairs until there is room for a time.
+    fn resolution_for(&mut self, during: Period) -> Resolution {
+        while !self.resolution.has_room_for(during) {
+            self.resolution = self.resolution.halved();
+            self.unnamed.values_mut().for_each(Slot::merge_pairs);
+
+            for server in self.servers.values_mut() {
+                let series = server.chosen.values_mut().chain(server.others.values_mut());
+                series.for_each(|series| Slot::merge_pairs(&mut series.slots));
+                server.statements.values_mut().for_each(StatementRecord::merge_pairs);
+            }
         }
+        self.resolution
     }
 
     /// Messages that explain missing values.
@@ -158,56 +238,61 @@ impl Scraped {
         self.problems.iter()
     }
 
+    /// The text and the cost of each statement of a server, in the slots of [`Self::values`].
+    pub fn statements(
+        &self,
+        server: &str,
+        slots: Range<usize>,
+    ) -> impl Iterator<Item = (&str, StatementCost)> {
+        let all = self.servers.get(server).into_iter().flat_map(|record| &record.statements);
+        all.map(move |(text, record)| (text.as_str(), record.cost_in(slots.clone())))
+    }
+
     /// The values, if there are any.
     #[must_use]
     pub fn values(&self) -> Option<TargetMetrics> {
-        if self.series.is_empty() {
-            return None;
+        let mut records = self.servers.clone();
+        for (name, slots) in &self.unnamed {
+            let others = &mut records.entry(UNNAMED_SERVER.to_owned()).or_default().others;
+            let series = others.entry(name.clone()).or_default();
+            series.slots.resize(series.slots.len().max(slots.len()), Slot::default());
+            series.slots.iter_mut().zip(slots).for_each(|(own, earlier)| own.merge(earlier));
         }
 
-        let series = self
-            .series
-            .iter()
-            .map(|(name, slots)| (name.clone(), slots.iter().map(Slot::mean).collect()))
-            .collect();
-        let step_ms = 1_000u64.saturating_mul(1 << self.halvings);
-        Some(TargetMetrics { step_ms, series })
+        let servers: Vec<_> = records.iter().map(|(name, record)| record.values(name)).collect();
+        (!servers.is_empty()).then(|| TargetMetrics::of(self.resolution.slot_ms(), servers))
     }
 }
 
-const fn nearest_second(time: Duration) -> u64 {
-    time.saturating_add(Duration::from_millis(500)).as_secs()
+impl ServerRecord {
+    fn values(&self, name: &str) -> ObservedServer {
+        let chosen = self.chosen.iter().map(|(name, series)| series.values(name, true));
+        let others = self.others.iter().map(|(name, series)| series.values(name, false));
+
+        // Measures come first, in the order of their table.
+        let mut series: Vec<ServerSeries> = chosen.chain(others).collect();
+        series
+            .sort_by_key(|series| series.measure().map_or(usize::MAX, |measure| measure as usize));
+
+        ObservedServer {
+            name: name.to_owned(),
+            software: self.software.clone(),
+            source: self.source.clone(),
+            interval_ms: u64::try_from(self.interval.as_millis()).unwrap_or(u64::MAX),
+            series,
+        }
+    }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+impl SeriesRecord {
+    fn values(&self, name: &str, is_chosen: bool) -> ServerSeries {
+        let values = self.slots.iter().map(Slot::mean).collect();
+        let mut series = ServerSeries::new(name, is_chosen, values);
 
-    fn reading(series: &str, from: u64, to: u64, value: f64) -> Reading {
-        let late = |seconds| Duration::from_millis(seconds * 1_000 + 7);
-        Reading::Value { series: series.to_owned(), during: (late(from), late(to)), value }
-    }
-
-    #[test]
-    fn a_value_fills_its_time_and_leaves_other_times_empty() {
-        let mut scraped = Scraped::default();
-
-        [reading("a", 0, 2, 5.0), reading("a", 3, 4, 7.0)].iter().for_each(|it| scraped.add(it));
-
-        assert_eq!(scraped.values().unwrap().series["a"], [Some(5.0), Some(5.0), None, Some(7.0)]);
-    }
-
-    #[test]
-    fn a_long_job_keeps_means_and_says_what_it_leaves_out() {
-        let mut scraped = Scraped::default();
-
-        (0..900u32)
-            .for_each(|at| scraped.add(&reading("a", at.into(), u64::from(at) + 1, at.into())));
-        (0..300).for_each(|name| scraped.add(&reading(&format!("b{name}"), 0, 1, 1.0)));
-
-        let TargetMetrics { step_ms, series } = scraped.values().unwrap();
-        assert_eq!((step_ms, series.len(), series["a"].len()), (4_000, SERIES_MAX, 225));
-        assert_eq!(series["a"][..2], [Some(1.5), Some(5.5)]);
-        assert!(scraped.problems().next().unwrap().starts_with("only 200 series"));
+        if is_chosen && self.slots.iter().any(Slot::varies) {
+            series.extremes = self.slots.iter().map(Slot::extremes).collect();
+            series.last = Some(self.last);
+        }
+        series
     }
 }

@@ -144,6 +144,7 @@ impl Gauge {
             Aggregate::Max => self.max.get(),
             Aggregate::Percentile(_)
             | Aggregate::Deviation
+            | Aggregate::Growth
             | Aggregate::Count
             | Aggregate::Rate
             | Aggregate::Share => return None,

@@ -69,6 +69,8 @@ pub enum Aggregate {
     Rate,
     /// The fraction of values that are true, from 0 to 1.
     Share,
+    /// The increase of a server's metric over the threshold's time.
+    Growth,
 }
 
 impl Aggregate {
@@ -101,6 +103,7 @@ impl Aggregate {
             | Self::Mean
             | Self::Max
             | Self::Percentile(_)
+            | Self::Growth
             | Self::Deviation => unit.clone(),
         }
     }
@@ -130,11 +133,18 @@ pub enum Comparison {
 }
 
 impl Threshold {
+    /// Whether its metric is scraped from the target, and is not one that the test records.
+    #[must_use]
+    pub const fn is_about_servers(&self) -> bool {
+        self.filter.server.is_some()
+    }
+
     /// The limit, if the threshold requires a time to stay below it.
     #[must_use]
     pub fn time_limit(&self) -> Option<Duration> {
         let is_upper_time_limit = matches!(self.op, Comparison::Less | Comparison::LessEqual)
             && self.unit == Unit::SECONDS
+            && !self.is_about_servers()
             && self.aggregate != Aggregate::Deviation;
         is_upper_time_limit.then(|| Fixed::new(self.value).duration())
     }
@@ -210,6 +220,9 @@ pub struct Filter {
     pub tags: BTreeMap<String, Vec<String>>,
     /// Names of datacenters.
     pub datacenter: DatacenterFilter,
+    /// Names of servers. It is set if the metric is one of the target's, whose labels are in `tags`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub server: Option<Vec<String>>,
 }
 
 /// The datacenters on which a threshold is evaluated.

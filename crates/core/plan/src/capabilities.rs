@@ -45,6 +45,8 @@ impl Capabilities {
     pub const BROWSER: &str = "step.browser";
     /// The operator allows locustfiles, and the worker has an interpreter.
     pub const PYTHON: &str = "runtime.python";
+    /// The build has the clients for PostgreSQL and MySQL.
+    pub const SQL: &str = "step.sql";
     /// Failed requests are logged. The name is that of the key in test files.
     pub const FAILURE_LOG: &str = "output.failures";
     /// At the planned end of a load, `graceful_stop` can exceed the worker's limit for stops.

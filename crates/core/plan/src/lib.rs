@@ -110,7 +110,7 @@ pub use load::{Arrivals, Distribution, Load, LoadKind, Rounding, Stage};
 pub use net::{
     Dns, DnsFamily, DnsSelect, HostCertificate, NetSettings, Proxy, ProxyKind, Tls, TlsVersion,
 };
-pub use observe::{Observe, ObserveError, Scrape};
+pub use observe::{Observe, ObserveError, PrometheusQueries, Scrape, ScrapeKind};
 pub use pauses::Pauses;
 pub use phase::Phase;
 pub use planned_load::{Demand, LoadLevel, LoadSegment, PlannedLoad};

@@ -30,8 +30,9 @@ fn cost(threshold: &Threshold, plan: &Plan) -> usize {
         None => SERIES_MAX,
     };
 
-    let Filter { workflow, step, check, status, tags, datacenter: _ } = &threshold.filter;
+    let Filter { workflow, step, check, status, tags, datacenter: _, server } = &threshold.filter;
     let tags: usize = tags.values().map(Vec::len).sum();
-    let patterns = workflow.len() + step.len() + check.len() + status.len() + tags;
+    let servers = server.as_ref().map_or(0, Vec::len);
+    let patterns = servers + workflow.len() + step.len() + check.len() + status.len() + tags;
     series * (1 + patterns.max(1))
 }

@@ -26,6 +26,7 @@ mod outliers;
 mod percentiles;
 mod responses;
 mod selection;
+mod servers;
 mod shared_noise;
 mod shares;
 mod spread;
@@ -143,6 +144,11 @@ fn compare_pair(
         differences(&runs, &latencies, latency_tolerance, range, spread);
     let changed_responses = responses::changed_responses(pair.summaries.each_ref());
     changes.retain(|change| !is_false_improvement(change, &changed_responses, &runs[1]));
+
+    // The changes of servers come first, because they say where the target has changed.
+    let mut of_servers = servers::server_changes(originals, &changes);
+    of_servers.sort_by(|a, b| magnitude(b).total_cmp(&magnitude(a)));
+    changes.splice(0..0, of_servers);
 
     let inconclusive =
         Uncertainty::find(originals, &runs, &medians, &changes).map(|reason| reason.in_words());
@@ -374,7 +380,8 @@ fn total_seconds(change: &Change, step_requests: &BTreeMap<String, u64>) -> f64 
 
 /// The step or the metric whose time changed. Iterations are left out: they include their steps.
 fn timed_subject(change: &Change) -> Option<&str> {
-    let (_, subject) = change.name.split_once(" of ")?;
+    let (_, subject) =
+        change.name.split_once(" of ").filter(|(before, _)| !before.contains('`'))?;
     let is_iteration = subject == "iterations" || subject.starts_with("iterations of ");
     (change.unit == Unit::SECONDS && !is_iteration).then_some(subject)
 }

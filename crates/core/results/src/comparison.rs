@@ -34,7 +34,7 @@ pub struct Comparison {
     pub tolerance: f64,
     /// Other differences between the runs, such as labels, duration, or cores.
     pub conditions: Vec<String>,
-    /// All metrics, the largest real change first.
+    /// The clear changes of servers, and then all metrics of the test, the largest real change first.
     pub changes: Vec<Change>,
     /// What could not be compared, because the runs did not do the same.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

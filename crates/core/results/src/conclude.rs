@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use hyperscale_metrics::{BuiltIn, Definition, Scraped, SlowRequest, SparseHistogram, Stats};
+use hyperscale_metrics::{
+    BuiltIn, Definition, Measure, Scraped, SlowRequest, SparseHistogram, Stats,
+};
 
 use crate::breakdown::SlowView;
 use crate::capacity::conclude_trial;
@@ -12,6 +14,7 @@ use crate::load_limit::Ramp;
 use crate::number::nine_digits;
 use crate::period::PeriodStats;
 use crate::result::{JobResult, SeriesPoint};
+use crate::servers::ServerSummary;
 use crate::summary::AfterWarmup;
 use crate::totals::MetricSummary;
 
@@ -39,9 +42,11 @@ impl JobResult {
 
         // The order matters: findings depend on the ramp, and a trial can replace the findings.
         let after_warmup = PeriodStats::between(by_due, self.warmup_end_ms(), u64::MAX);
+        self.summary.servers = ServerSummary::all(self, after_warmup, scraped);
         self.summary.ramp = Ramp::of(self, after_warmup);
-        let Findings { all, key } = Findings::of(self, after_warmup);
+        let Findings { all, key, causes } = Findings::of(self, after_warmup, scraped);
         (self.summary.findings, self.summary.key_findings) = (all, key);
+        self.summary.causes = causes;
         conclude_trial(self);
         self.summary.withhold_pass(self.plan.policies().own_verdict);
     }
@@ -72,7 +77,10 @@ impl JobResult {
         self.target_metrics = scraped.values();
         self.summary.scrape_problems = scraped.problems().cloned().collect();
 
-        let has_nothing = self.target_metrics.is_none() && self.summary.scrape_problems.is_empty();
+        let servers = self.target_metrics.iter().flat_map(|metrics| &metrics.servers);
+        let mut all = servers.flat_map(|server| &server.series);
+        let has_nothing = all.all(|series| series.measure() == Some(Measure::Up))
+            && self.summary.scrape_problems.is_empty();
         if has_nothing && !self.plan.run.observe.scrape.is_empty() {
             let problem =
                 "the scrapes found no metric that changed; name those to keep with `metrics`";

@@ -1,5 +1,5 @@
 //! Sentences about each step that got slower or began to fail, and what changed with it. They
-//! report correlations, never causes.
+//! report correlations. The [`Cause`]s that the metrics of servers reveal come before them.
 //!
 //! `outages` finds the times in which the target served nothing, and `detection` finds the
 //! [`Rise`]s in the rest of the series. This file selects and groups both, and `wording`
@@ -21,9 +21,12 @@ pub(crate) mod wording;
 
 use std::ops::Range;
 
+use hyperscale_metrics::Scraped;
+
 use self::outages::{Outage, OutageKind, find_outages};
 use self::rises::{Rise, RiseKind, Subject};
 use self::wording::Wording;
+use crate::causes::{Cause, find_causes};
 use crate::format::pluralize;
 use crate::load_curve::LoadCurve;
 use crate::period::PeriodStats;
@@ -55,16 +58,23 @@ pub(crate) struct Findings {
     pub(crate) all: Vec<String>,
     /// The first of those that describe an event, and not just a detail of one.
     pub(crate) key: Vec<String>,
+    pub(crate) causes: Vec<Cause>,
 }
 
 impl Findings {
     /// `series` counts each request at the time at which it was due.
-    pub(crate) fn of(result: &JobResult, series: &[SeriesPoint]) -> Self {
+    pub(crate) fn of(result: &JobResult, series: &[SeriesPoint], scraped: &Scraped) -> Self {
         let outages = find_outages(result, series);
-        let wording = Wording { result, series };
+        let mut wording = Wording { result, series, has_cause: false };
         let mut rises = rises_by_size(series, &outages);
         rises.retain(|rise| !wording.is_caused_by_mix(rise));
+
+        let largest = rises.iter().find(|rise| rise.is_lasting()).and_then(Rise::times);
+        let causes = find_causes(result, series, scraped, largest);
+        wording.has_cause = causes.iter().any(Cause::is_bottleneck);
         let mut findings = Self::default();
+        causes.iter().for_each(|cause| findings.add_event(cause.text.clone()));
+        findings.causes = causes;
 
         let (overloads, sudden): (Vec<_>, Vec<_>) = simultaneous_outages(&outages)
             .into_iter()

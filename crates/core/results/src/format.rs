@@ -149,6 +149,17 @@ pub fn amount(value: f64, unit: &Unit) -> String {
     }
 }
 
+/// Like [`amount`], with only the digits that a sampled value deserves.
+#[must_use]
+pub fn rounded_amount(value: f64, unit: &Unit) -> String {
+    if *unit == Unit::SHARE {
+        return format!("{:.0} %", value * 100.0);
+    }
+    let is_count = *unit == Unit::NONE && value.abs() < 100.0;
+    let rounded = if is_count { format!("{value:.1e}") } else { format!("{value:.2e}") };
+    amount(rounded.parse().unwrap_or(value), unit)
+}
+
 /// A number with thousands separators and three decimals at most.
 pub fn decimal(value: f64) -> String {
     let text = format!("{:.3}", value.abs());

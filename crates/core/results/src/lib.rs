@@ -43,6 +43,7 @@ mod annotations;
 mod breakdown;
 mod brief;
 mod capacity;
+mod causes;
 mod charts;
 mod client_verdict;
 pub mod compare;
@@ -68,6 +69,7 @@ mod result;
 #[cfg(test)]
 mod sample;
 mod saturation;
+mod servers;
 mod standard_metrics;
 mod statistics;
 mod status;
@@ -95,6 +97,7 @@ pub use crate::annotations::{Annotation, AnnotationContent, RunOutcome, notes_as
 pub use crate::breakdown::{ServerTiming, SlowView};
 pub use crate::capacity::overload::{OverloadMonitor, TrialProgress};
 pub use crate::capacity::{abandon_search, conclude_trial, end_search, exact_rate, trial_text};
+pub use crate::causes::{Cause, CauseKind};
 pub use crate::charts::planned::script_tags;
 pub use crate::charts::schedule::Schedule;
 pub use crate::charts::{
@@ -109,7 +112,7 @@ pub use crate::errors::ErrorSummary;
 pub use crate::findings::KEY_FINDINGS_MAX;
 pub use crate::format::{
     aligned_duration, amount, bytes, count, decimal, duration, job_time, length, moment, plain,
-    pluralize, rate, share, shortened, shortened_name, us, utc,
+    pluralize, rate, rounded_amount, share, shortened, shortened_name, us, utc,
 };
 pub use crate::generator::GeneratorView;
 pub use crate::idle::{DatacenterSkew, IdleView, workflows_without_requests};
@@ -122,6 +125,7 @@ pub use crate::number::{millis, nine_digits};
 pub use crate::period::PeriodStats;
 pub use crate::result::{EventRecord, JobResult, RESULT_FORMAT, SeriesPoint};
 pub use crate::saturation::GeneratorSaturation;
+pub use crate::servers::{ServerMetric, ServerSummary, StatementSummary};
 pub use crate::standard_metrics::is_standard_metric;
 pub use crate::statistics::{count_rise, share_rise};
 pub use crate::status::RunStatus;

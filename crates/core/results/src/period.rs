@@ -118,6 +118,9 @@ impl<'a> PeriodStats<'a> {
         result: &JobResult,
         threshold: &Threshold,
     ) -> Option<ThresholdResult> {
+        if threshold.is_about_servers() {
+            return self.evaluate_on_servers(result, threshold);
+        }
         if threshold.filter.datacenter != DatacenterFilter::All {
             return None;
         }
@@ -126,6 +129,17 @@ impl<'a> PeriodStats<'a> {
         let scopes = [DatacenterMetrics { datacenter: "", stats: &self.stats, vus }];
         let evaluated = evaluate(threshold, result.plan.names(), &scopes, self.length(), true);
         evaluated.value.is_some().then_some(evaluated)
+    }
+
+    fn evaluate_on_servers(
+        &self,
+        result: &JobResult,
+        threshold: &Threshold,
+    ) -> Option<ThresholdResult> {
+        let endpoints = result.plan.run.observe.server_names();
+        let metrics = result.target_metrics.as_ref()?;
+        let evaluated = metrics.evaluate(threshold, &endpoints, self.start_ms()..self.end_ms());
+        evaluated.doubt.is_none().then_some(evaluated.result)
     }
 
     /// Whether this period has a value for a threshold, and that value fails.
@@ -137,7 +151,10 @@ impl<'a> PeriodStats<'a> {
     pub(crate) fn is_undecided(&self, result: &JobResult, threshold: &Threshold) -> bool {
         let may_have_unanswered = result.plan.policies().has_external_requests
             || self.stats.steps.iter().any(|(_, step)| step.unanswered() > 0);
-        if !may_have_unanswered || threshold.filter.datacenter != DatacenterFilter::All {
+        if !may_have_unanswered
+            || threshold.is_about_servers()
+            || threshold.filter.datacenter != DatacenterFilter::All
+        {
             return false;
         }
 

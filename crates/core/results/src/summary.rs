@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::account::AccountView;
 use crate::breakdown::{phases_us, server_timing};
+use crate::causes::Cause;
 use crate::client_verdict::ClientPart;
 use crate::comparison::Comparison;
 use crate::connections::ConnectionSummary;
@@ -21,6 +22,7 @@ use crate::generator::{GeneratorView, generator_health};
 use crate::input::SummaryInput;
 use crate::load_limit::{Capacity, Ramp};
 use crate::number::millis;
+use crate::servers::ServerSummary;
 use crate::standard_metrics::is_standard_metric;
 use crate::status::RunStatus;
 use crate::step_summary::StepSummary;
@@ -164,6 +166,12 @@ pub struct Summary {
     /// The test's stages, with a long ramp in several bands. Absent in earlier results.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stages: Vec<StageView>,
+    /// The servers whose metrics were read, with the statements of databases.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub servers: Vec<ServerSummary>,
+    /// The resources and statements that limit the target. `findings` begins with their texts.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub causes: Vec<Cause>,
     /// Reasons for missing metrics of the target.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub scrape_problems: Vec<String>,
@@ -329,6 +337,8 @@ impl Summary {
             workers: Vec::new(),
             worker_warnings: Vec::new(),
             placement_warnings: Vec::new(),
+            servers: Vec::new(),
+            causes: Vec::new(),
             scrape_problems: Vec::new(),
             after_warmup: None,
             not_compared: None,
@@ -434,7 +444,7 @@ fn better_directions(plan: &Plan) -> BTreeMap<String, Better> {
 
     let mut directions = BTreeMap::new();
     for threshold in &plan.thresholds {
-        if is_standard_metric(plan, &threshold.metric) {
+        if is_standard_metric(plan, &threshold.metric) || threshold.is_about_servers() {
             continue;
         }
 

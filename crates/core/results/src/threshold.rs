@@ -160,6 +160,7 @@ pub fn threshold_scope(threshold: &Threshold) -> String {
         describe_filter("", &filter.step),
         describe_filter("check ", &filter.check),
         describe_filter("status ", &filter.status),
+        describe_filter("server ", filter.server.as_deref().unwrap_or_default()),
         datacenters,
         during,
         after,
@@ -268,7 +269,8 @@ pub fn is_failed_by_step(threshold: &Threshold, step: &StepSummary) -> bool {
 /// Whether a threshold makes no sense for a part of a run. Counts and rates grow with time or load,
 /// so only a limit of zero applies to each part as it does to the whole.
 pub(crate) fn needs_whole_run(threshold: &Threshold) -> bool {
-    matches!(threshold.aggregate, Aggregate::Count | Aggregate::Rate) && threshold.value > 0.0
+    let is_total = matches!(threshold.aggregate, Aggregate::Count | Aggregate::Rate);
+    (is_total && threshold.value > 0.0) || threshold.aggregate == Aggregate::Growth
 }
 
 #[cfg(test)]

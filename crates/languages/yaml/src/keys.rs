@@ -93,6 +93,8 @@ static SECTIONS: &[&Section] = &[
     &run::BEST_EFFORT,
     &observe::OBSERVE,
     &observe::SCRAPE,
+    &observe::PROMETHEUS,
+    &observe::DATABASE,
     &output::OUTPUT,
     &top_level::LIMITS,
 ];

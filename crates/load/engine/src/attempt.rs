@@ -169,12 +169,13 @@ impl Attempt {
 
         self.wait_for_start(times.at).await;
         let start_point = self.account_for_delay(times);
-        // These tasks read the target's own metrics until they are dropped.
-        let scrapes = crate::record::scrapes::start(run, times.job_zero);
+        let scrapes = crate::record::scrapes::Scrapes::start(run, times.job_zero);
         let outcome =
             executor::execute(run, &self.program, self.prepared.take(), start_point).await;
 
-        drop(scrapes);
+        if let Some(scrapes) = scrapes {
+            scrapes.finish().await;
+        }
         close_external_process(&*self.program).await;
         self.phase.set(Phase::Over);
         run.changed.notify_waiters();

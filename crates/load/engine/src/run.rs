@@ -56,8 +56,8 @@ use crate::schedule::running_cores::RunningCores;
 use crate::vu::control::Control;
 use crate::work::{EarlierLoad, Lane, Stop, Work};
 
-/// Creates the scraper for an endpoint, with the clients of a core.
-pub type NewScraper = fn(&Scrape, &Protocols) -> Box<dyn Scraper>;
+/// Creates the scraper for an endpoint and the name of its server, with the clients of a core.
+pub type NewScraper = fn(&Scrape, &str, &Protocols) -> Box<dyn Scraper>;
 
 /// 2^64 divided by the golden ratio. Multiplying by it spreads small numbers over all 64 bits.
 const GOLDEN_RATIO: u64 = 0x9e37_79b9_7f4a_7c15;

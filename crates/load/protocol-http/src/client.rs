@@ -70,10 +70,17 @@ impl Protocols {
 
     /// Creates protocols for requests that are not load. They have the test's network settings, but
     /// not its HTTP settings.
-    pub(crate) fn apart_from_load(&self) -> Self {
+    #[must_use]
+    pub fn apart_from_load(&self) -> Self {
         let dialer = Rc::new(self.dialer().apart_from_load());
         let shared = Shared { dialer, ..self.others.shared.clone() };
         Self::with_settings(shared, &HttpSettings::default(), &self.secrets)
+    }
+
+    /// The secrets of the test.
+    #[must_use]
+    pub const fn secrets(&self) -> &Secrets {
+        &self.secrets
     }
 
     fn with_settings(shared: Shared, http: &HttpSettings, secrets: &Secrets) -> Self {

@@ -88,7 +88,7 @@ pub use crate::http::upload::DeferredBody;
 pub use crate::named_origins::{NamedOrigins, known_url, named_origins};
 pub use crate::ready::PreparedCall;
 pub use crate::request_error::RequestError;
-pub use crate::scrape::{ScrapeUrlError, check_scrape_url, prometheus_scraper};
+pub use crate::scrape::{ScrapeUrlError, check_scrape_url, download};
 pub use crate::script_call::{ScriptCall, ScriptCallError};
 pub use crate::step::{PlanCheckError, PlannedCall, check, metrics, metrics_of};
 pub use crate::url_template::BaseUrl;

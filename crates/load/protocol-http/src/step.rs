@@ -44,7 +44,7 @@ pub fn check(plan: &Plan) -> Result<(), PlanCheckError> {
 
     let observe = &plan.run.observe;
     for scrape in &observe.scrape {
-        check_scrape_url(&scrape.url)?;
+        check_scrape_url(scrape)?;
     }
     if let Some(link) = &observe.trace_link {
         check_trace_link(link)?;

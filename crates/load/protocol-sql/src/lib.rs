@@ -17,5 +17,6 @@
 mod sql;
 
 pub use crate::sql::PROTOCOL as SQL;
+pub use crate::sql::normalize::normalized_statement;
 #[cfg(feature = "sql")]
 pub use crate::sql::{SqlAddress, SqlAddressError, SqlClient, SqlError};

@@ -1,4 +1,4 @@
-//! The `sql` step. Without the feature `sql`, only its keys are compiled.
+//! The `sql` step. Without the feature `sql`, only its keys and `normalize` are compiled.
 
 #[cfg(feature = "sql")]
 mod address;
@@ -22,12 +22,14 @@ mod driver_types;
 mod lexer;
 #[cfg(feature = "sql")]
 mod mysql;
+pub(crate) mod normalize;
 #[cfg(feature = "sql")]
 mod parameters;
 #[cfg(feature = "sql")]
 mod postgres;
 #[cfg(feature = "sql")]
 mod query;
+mod quotes;
 #[cfg(feature = "sql")]
 mod rows;
 #[cfg(feature = "sql")]

@@ -72,7 +72,7 @@ pub use crate::pace::Pace;
 pub use crate::prepare_error::{KeyError, PrepareError, ServerUrlError};
 pub use crate::protocol::{BackgroundTask, Files, Protocol, Shared, VuContext};
 pub use crate::registry::{Registered, Registry};
-pub use crate::scraper::{ScrapeError, Scraper};
+pub use crate::scraper::{LocalFuture, ScrapeError, Scraper};
 pub use crate::script::{CountedAs, Event, EventKind, connection_of, listened_connections};
 pub use crate::server_timing::{SERVER_TIMING_BYTES_MAX, server_times};
 pub use crate::sessions::{AnyCall, CoreStates, OpenSessions, pin_in_place};

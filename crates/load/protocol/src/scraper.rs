@@ -7,27 +7,50 @@ use hyperscale_expr::BodyError;
 use hyperscale_metrics::Reading;
 use hyperscale_net::Failure;
 
-type LocalFuture<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;
+/// A future that stays on its core.
+pub type LocalFuture<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;
 
 /// Reads the metrics of one endpoint. The engine decides when, and enforces the timeout.
 pub trait Scraper {
-    /// Fetches the metrics. The future may be dropped at any moment.
-    fn fetch(&mut self) -> LocalFuture<'_, Result<Vec<u8>, ScrapeError>>;
+    /// Fetches the metrics, and keeps them for [`Self::read`]. The future may be dropped at any moment.
+    fn fetch(&mut self) -> LocalFuture<'_, Result<(), ScrapeError>>;
 
     /// Turns what was fetched at job time `at` into readings.
     fn read(
         &mut self,
         at: Duration,
-        fetched: Result<Vec<u8>, ScrapeError>,
+        fetched: Result<(), ScrapeError>,
     ) -> LocalFuture<'_, Vec<Reading>>;
+
+    /// The time until the next scrape. It exceeds the test's setting if scrapes are expensive.
+    fn interval(&self) -> Duration;
+
+    /// Whether its totals are complete only after one more scrape at the end of the load.
+    fn needs_final_scrape(&self) -> bool {
+        false
+    }
 }
 
 /// The metrics of an endpoint could not be fetched. The report shows the message.
 #[derive(Debug, thiserror::Error)]
 pub enum ScrapeError {
-    /// The secret with the bearer token is not set.
-    #[error("its token is missing")]
-    MissingToken,
+    /// A secret with the token, the password, or the URL is not set.
+    #[error("the secret `{0}` is missing")]
+    MissingSecret(String),
+    /// A secret has the URL of a database, but with another scheme.
+    #[error("its URL must start with `postgres://` or `mysql://`")]
+    NotADatabase,
+    /// The response is something else, such as a web page.
+    #[error("it has no metrics in the text format of Prometheus")]
+    NoMetrics,
+    /// The start time of the process has gone back since the previous scrape.
+    #[error(
+        "several processes respond at this URL; scrape each at its own URL, or let them share their metrics"
+    )]
+    SeveralProcesses,
+    /// The response cannot be understood, or describes an error.
+    #[error("{0}")]
+    Unreadable(String),
     /// The first request, or the request after a redirect, cannot be built.
     #[error(transparent)]
     InvalidRequest(Box<dyn std::error::Error + Send + Sync>),

@@ -41,9 +41,16 @@ pub fn markdown(result: &JobResult) -> String {
     parts.extend(view.scope.as_deref().map(inline_code));
     parts.extend(threshold_table(&view.thresholds));
     parts.extend(
-        [&view.steps, &view.stages, &view.errors, &view.iteration_errors, &view.checks]
-            .into_iter()
-            .filter_map(titled_table),
+        [
+            &view.steps,
+            &view.stages,
+            &view.errors,
+            &view.iteration_errors,
+            &view.checks,
+            &view.statements,
+        ]
+        .into_iter()
+        .filter_map(titled_table),
     );
 
     let totals = view.totals.iter().map(|item| format!("{}: {}", item.label, item.value)).collect();
@@ -53,6 +60,7 @@ pub fn markdown(result: &JobResult) -> String {
     let lists = [
         ("Warnings", &view.warnings),
         ("More findings", &view.more_findings),
+        ("Servers", &view.servers),
         ("Baseline", &baseline),
         ("Totals", &totals),
     ];

@@ -42,7 +42,7 @@ pub(crate) fn metric_charts(result: &JobResult) -> Option<TargetMetrics> {
     }
 
     let series = charts.into_iter().map(|chart| (chart.title, chart.values)).collect();
-    Some(TargetMetrics { step_ms: interval_ms, series })
+    Some(TargetMetrics { step_ms: interval_ms, series, servers: Vec::new() })
 }
 
 /// Only the total of a metric gets a chart, and only if it is not one of the standard metrics.

@@ -15,7 +15,7 @@ use crate::view::{ReportView, full_headline};
 
 /// The maximum number of rows in the tables of errors and workers.
 const ROWS_MAX: usize = 10;
-/// The maximum number of lines about custom metrics.
+/// The maximum number of lines about servers, and about custom metrics.
 const METRICS_MAX: usize = 20;
 /// The height of a small terminal.
 const SCREEN_LINES: usize = 24;
@@ -83,22 +83,27 @@ fn lay_out(result: &JobResult, wrapping: Wrapping) -> String {
     write_table(&mut screen, &view.checks, usize::MAX);
     write_table(&mut screen, &view.datacenters, usize::MAX);
     write_table(&mut screen, &view.workers, ROWS_MAX);
-
-    let (shown, omitted) = view.metrics.split_at(view.metrics.len().min(METRICS_MAX));
-    if !shown.is_empty() {
-        screen.heading("Metrics");
-    }
-    for metric in shown {
-        // A long line breaks after a comma, even if wrapping is off.
-        screen.enumeration(" ", metric);
-    }
-    screen.omission(omitted.len());
+    write_lines(&mut screen, "Servers", &view.servers);
+    write_table(&mut screen, &view.statements, ROWS_MAX);
+    write_lines(&mut screen, "Metrics", &view.metrics);
 
     // Notes help to read the statistics, and warnings say why the statistics may mislead.
     screen.list("Notes", " ", &view.notes);
     screen.list("More findings", " ", &view.more_findings);
     screen.list("Warnings", " ! ", &view.warnings);
     screen.into_text()
+}
+
+fn write_lines(screen: &mut Screen, heading: &str, lines: &[String]) {
+    let (shown, omitted) = lines.split_at(lines.len().min(METRICS_MAX));
+    if !shown.is_empty() {
+        screen.heading(heading);
+    }
+    for line in shown {
+        // A long line breaks after a comma, even if wrapping is off.
+        screen.enumeration(" ", line);
+    }
+    screen.omission(omitted.len());
 }
 
 fn write_thresholds(screen: &mut Screen, thresholds: &[ThresholdRow]) {

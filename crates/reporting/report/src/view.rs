@@ -8,6 +8,7 @@ pub(crate) mod answer;
 pub(crate) mod errors;
 pub(crate) mod measured;
 pub(crate) mod notes;
+pub(crate) mod servers;
 pub(crate) mod stages;
 pub(crate) mod statistics;
 pub(crate) mod table;
@@ -48,6 +49,9 @@ pub struct ReportView {
     pub(crate) thresholds: Vec<ThresholdRow>,
     pub(crate) steps: Table,
     pub(crate) stages: Table,
+    /// One line for each server of the target whose metrics were read.
+    pub(crate) servers: Vec<String>,
+    pub(crate) statements: Table,
     pub(crate) errors: Table,
     pub(crate) iteration_errors: Table,
     pub(crate) checks: Table,
@@ -92,6 +96,8 @@ impl ReportView {
             thresholds: thresholds::rows(&summary.thresholds, &headline, summary.load_started_ms),
             steps: statistics::step_table(result, measured.steps),
             stages: stages::stage_table(&summary.stages),
+            servers: servers::server_lines(&summary.servers),
+            statements: servers::statement_table(&summary.servers),
             errors: errors::error_table(&request_errors, result.summary.load_started_ms),
             iteration_errors: errors::iteration_table(result, &request_errors),
             checks: errors::check_table(measured.checks, &request_errors),

@@ -72,6 +72,7 @@ mod samples;
 mod saving;
 mod script_protocols;
 mod scripts;
+mod server_metrics;
 mod sharing;
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 mod slow_disk;

@@ -95,7 +95,12 @@ impl OwnedJob {
 
 /// The target's metrics with as many digits as a chart shows, which makes them smaller.
 fn rounded(mut metrics: TargetMetrics) -> TargetMetrics {
-    for value in metrics.series.values_mut().flatten().flatten() {
+    let of_servers =
+        metrics.servers.iter_mut().flat_map(|server| &mut server.series).map(|series| {
+            series.extremes.clear();
+            &mut series.values
+        });
+    for value in metrics.series.values_mut().chain(of_servers).flatten().flatten() {
         *value = format!("{value:.3e}").parse().unwrap_or(*value);
     }
     metrics

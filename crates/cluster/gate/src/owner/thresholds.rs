@@ -7,7 +7,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use hyperscale_metrics::{DatacenterMetrics, LoadCause, SparseHistogram, Stats, ThresholdResult};
+use hyperscale_metrics::{
+    DatacenterMetrics, LoadCause, ServerResult, SparseHistogram, Stats, TargetMetrics,
+    ThresholdResult,
+};
 use hyperscale_model::{EndStatus, PartIndex, WorkflowIndex};
 use hyperscale_plan::{Aggregate, BuiltIn, Comparison, Load, Threshold};
 use hyperscale_results::timeline::{Clock, Lifecycle, Timeline};
@@ -17,8 +20,8 @@ use hyperscale_results::{
 };
 use hyperscale_wire::{WorkflowReport, WorkflowState};
 
-use crate::owner::OwnedJob;
 use crate::owner::final_metrics::FinalMetrics;
+use crate::owner::{OwnedJob, millis};
 use crate::state::Job;
 use crate::statistics::{Times, threshold_view};
 
@@ -124,11 +127,20 @@ impl OwnedJob {
         let measured = end.is_none().then(|| self.measured_rounds(&timeline, &round));
         drop(timeline);
 
+        let has_server_threshold = self.plan.thresholds.iter().any(Threshold::is_about_servers);
+        let server_metrics = has_server_threshold
+            .then(|| self.statistics.scraped.values())
+            .flatten()
+            .unwrap_or_default();
+
         let mut aborting = None;
         let mut views = Vec::new();
         let mut events = Vec::new();
         for (index, threshold) in self.plan.thresholds.iter().enumerate() {
             let evaluation = match &measured {
+                _ if threshold.is_about_servers() => {
+                    self.evaluate_on_servers(threshold, &server_metrics, &round)
+                }
                 Some(measured) if is_minimum_over_time(threshold) => {
                     self.evaluate_minimum(threshold, measured)
                 }
@@ -208,6 +220,37 @@ impl OwnedJob {
             && !rounds.complete.clock.now.is_zero()
             && self.evaluate_threshold(threshold, &rounds.complete).has_failed;
         Evaluation { has_failed, ..evaluation }
+    }
+
+    /// Evaluates a threshold on the metrics of servers, over the load without its warm-up.
+    fn evaluate_on_servers(
+        &self,
+        threshold: &Threshold,
+        metrics: &TargetMetrics,
+        round: &Round<'_>,
+    ) -> Evaluation {
+        let clock = &round.clock;
+        let (warmup_end, forever) = clock.after_warmup();
+        let start = if self.plan.run.warmup.is_zero() { Duration::ZERO } else { warmup_end };
+        let (from, to) = clock.in_job(threshold.during.unwrap_or((start, forever)));
+        let to = to.min(round.load_end.unwrap_or(round.elapsed));
+
+        let endpoints = self.plan.run.observe.server_names();
+        let ServerResult { result, doubt } =
+            metrics.evaluate(threshold, &endpoints, millis(from)..millis(to));
+
+        // While the job runs, the latest scrapes are always still missing.
+        let is_final = round.end.is_some();
+        let inconclusive = doubt.filter(|_| is_final).map(|doubt| doubt.to_string());
+        let counts = is_final || (clock.now >= threshold.after && !result.is_tentative);
+        Evaluation {
+            result,
+            has_failed: !result.passes && counts && inconclusive.is_none(),
+            inconclusive,
+            has_failing_estimate: false,
+            warning: None,
+            shows_value: true,
+        }
     }
 
     /// Whether a threshold has a value only because k6 treats missing data as 0.

@@ -11,6 +11,7 @@ use hyperscale_plan::{Excess, HealthyStats, HealthyStepStats, Search};
 use crate::breakdown::{TimingGrowth, mean_request_us, server_timing};
 use crate::capacity::exact_rate;
 use crate::capacity::trend::Thirds;
+use crate::causes::Cause;
 use crate::findings::target_metrics::MetricChange;
 use crate::findings::wording::main_failure_clause;
 use crate::format::{share, us};
@@ -70,11 +71,12 @@ fn latency_sentence(rate: &str, step: &NamedStep<'_>, before_us: Option<f64>) ->
 }
 
 impl FailedTrial<'_> {
-    /// Sentences about the step that failed most, the step that slowed most, and the target's
+    /// Sentences about the causes, the step that failed most, the step that slowed most, and the target's
     /// metrics.
     pub(super) fn sentences(&self) -> Vec<String> {
         let rate = exact_rate(self.rate);
-        let mut sentences = Vec::new();
+        let causes = &self.result.summary.causes;
+        let mut sentences: Vec<String> = causes.iter().map(|cause| cause.text.clone()).collect();
 
         let failing = self.failing_step();
         if let Some(NamedStep { name, stats }) = &failing {
@@ -96,7 +98,9 @@ impl FailedTrial<'_> {
             }
         }
 
-        if let Some(clause) = MetricChange::clause(self.changed_metrics()) {
+        if !causes.iter().any(Cause::is_bottleneck)
+            && let Some(clause) = MetricChange::clause(self.changed_metrics())
+        {
             sentences.push(format!("In {clause}."));
         }
         sentences

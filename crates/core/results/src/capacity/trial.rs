@@ -383,6 +383,8 @@ fn thresholds_after_warmup(result: &JobResult, measured: &PeriodStats<'_>) -> Ve
     for (threshold, view) in result.plan.thresholds.iter().zip(&mut views) {
         // A trial has its own, stricter rules for missing load and unanswered requests.
         if view.not_judged.take().is_some() {
+            // Failed scrapes leave a threshold on servers without a usable value.
+            view.value = view.value.filter(|_| !threshold.is_about_servers());
             view.passed = view.value.is_some();
         }
 

@@ -8,6 +8,7 @@ use hyperscale_model::Outcome;
 use hyperscale_plan::Plan;
 
 use crate::breakdown::{TimingGrowth, mean_request_us, server_timing};
+use crate::causes::RiseTimes;
 use crate::statistics::share_rise;
 
 /// Latency is high if it is above normal by this factor, and by these seconds.
@@ -93,6 +94,11 @@ impl Rise {
 
     pub(super) const fn end_ms(&self) -> u64 {
         self.onset_ms.start + self.length_ms
+    }
+
+    pub(super) fn times(&self) -> Option<RiseTimes> {
+        let normal_ms = self.normal_times_ms.first()?.start..self.onset_ms.start;
+        Some(RiseTimes { normal_ms, high_ms: self.onset_ms.start..self.end_ms() })
     }
 
     pub(super) const fn overlaps(&self, other: &Self) -> bool {

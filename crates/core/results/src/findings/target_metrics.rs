@@ -1,4 +1,5 @@
-//! The target's metrics whose trend changed when a rise began.
+//! The application's own metrics whose trend changed when a rise began. They are the only clue if no
+//! known resource has filled up.
 //!
 //! Many metrics move all the time: with the clock, with the request rate, or with the number of
 //! requests so far. A metric is named only if none of these explains its values after the onset.
@@ -11,7 +12,7 @@
 
 use std::ops::Range;
 
-use hyperscale_metrics::TargetMetrics;
+use hyperscale_metrics::{SeriesName, TargetMetrics};
 
 use super::rises::Rise;
 use crate::breakdown::NAMED_MAX;
@@ -41,8 +42,41 @@ const CONTENTION_WORDS: [&str; 10] = [
     "queued",
     "pending",
 ];
-/// Prefixes of the metrics that describe the scraped process, which is often only an exporter.
-const RUNTIME_PREFIXES: [&str; 4] = ["go_", "process_", "promhttp_", "python_gc_"];
+/// Prefixes of the metrics of common exporters and libraries. What they say about resources is among
+/// the measures, and the rest rises with any slowdown.
+const STANDARD_PREFIXES: [&str; 20] = [
+    "node_",
+    "container_",
+    "pg_",
+    "mysql_",
+    "redis_",
+    "nginx_",
+    "go_",
+    "process_",
+    "promhttp_",
+    "python_",
+    "nodejs_",
+    "jvm_",
+    "system_",
+    "hikaricp_",
+    "tomcat_",
+    "jetty_",
+    "flask_",
+    "django_",
+    "http_server_",
+    "http_request",
+];
+/// Parts of the names of metrics that count open requests or time them, and so restate the rise.
+const SYMPTOM_WORDS: [&str; 8] = [
+    "in_flight",
+    "inflight",
+    "in_progress",
+    "inprogress",
+    "active_requests",
+    "requests_active",
+    "request_duration",
+    "request_latency",
+];
 
 /// One of the target's metrics, with its typical value before and after a change.
 pub(crate) struct MetricChange<'a> {
@@ -53,18 +87,16 @@ pub(crate) struct MetricChange<'a> {
 
 impl MetricChange<'_> {
     /// A clause about these changes that can follow the word "in", or `None` if there are none.
-    /// Contention comes first and the runtime last. Within these groups, gauges come before rates,
-    /// and larger changes before smaller ones.
+    /// Contention comes first. Then gauges come before rates, and larger changes before smaller ones.
     pub(crate) fn clause(mut changes: Vec<Self>) -> Option<String> {
         // Less contention explains no slowdown, and would suggest that locks are not the problem.
         changes.retain(|change| change.to > change.from || !change.is_about_contention());
+        changes.retain(|change| !change.is_symptom());
         if changes.is_empty() {
             return None;
         }
 
-        let rank = |change: &Self| {
-            (change.is_about_runtime(), !change.is_about_contention(), change.is_rate())
-        };
+        let rank = |change: &Self| (!change.is_about_contention(), change.is_rate());
         changes.sort_by(|a, b| {
             rank(a).cmp(&rank(b)).then(b.relative_size().total_cmp(&a.relative_size()))
         });
@@ -77,9 +109,10 @@ impl MetricChange<'_> {
         without_labels.split(['_', '(', ')']).any(|word| CONTENTION_WORDS.contains(&word))
     }
 
-    fn is_about_runtime(&self) -> bool {
-        let name = self.name.trim_start_matches("rate(");
-        RUNTIME_PREFIXES.iter().any(|prefix| name.starts_with(*prefix))
+    fn is_symptom(&self) -> bool {
+        let metric = SeriesName::of(self.name).metric;
+        STANDARD_PREFIXES.iter().any(|prefix| metric.starts_with(prefix))
+            || SYMPTOM_WORDS.iter().any(|word| metric.contains(word))
     }
 
     fn is_rate(&self) -> bool {

@@ -17,7 +17,7 @@ use crate::result::SeriesPoint;
 use crate::sample;
 
 fn findings(result: &JobResult) -> Vec<String> {
-    crate::findings::Findings::of(result, &result.series).all
+    crate::findings::Findings::of(result, &result.series, &Scraped::default()).all
 }
 
 /// A 20-second ramp to 200/s. The first step takes 10 ms; the second takes `extra(second)`
@@ -228,7 +228,7 @@ fn a_gauge_that_grows_at_the_same_pace_is_not_named() {
         ("heap_bytes", series(|at| 1_000_000 * (at + 20 * at.saturating_sub(15)))),
     ];
     let series = series.map(|(name, values)| (name.to_owned(), values)).into();
-    result.target_metrics = Some(TargetMetrics { step_ms: 1_000, series });
+    result.target_metrics = Some(TargetMetrics { step_ms: 1_000, series, servers: Vec::new() });
 
     let found = findings(&result);
 
@@ -258,7 +258,7 @@ fn a_rise_is_reported_with_its_step_and_correlated_changes() {
         ("noise", series(|at| at % 2 * 50)),
     ];
     let series = series.map(|(name, values)| (name.to_owned(), values)).into();
-    result.target_metrics = Some(TargetMetrics { step_ms: 1_000, series });
+    result.target_metrics = Some(TargetMetrics { step_ms: 1_000, series, servers: Vec::new() });
 
     assert_eq!(
         findings(&result),

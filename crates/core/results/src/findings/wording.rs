@@ -40,6 +40,8 @@ const EDGE_MS: u64 = 2_000;
 pub(super) struct Wording<'a> {
     pub(super) result: &'a JobResult,
     pub(super) series: &'a [SeriesPoint],
+    /// Whether the bottleneck is known. Other metrics that changed with it are then only its symptoms.
+    pub(super) has_cause: bool,
 }
 
 impl Wording<'_> {
@@ -330,7 +332,7 @@ impl Wording<'_> {
     }
 
     fn target_metrics_clause(&self, rise: &Rise) -> Option<String> {
-        let metrics = self.result.target_metrics.as_ref()?;
+        let metrics = self.result.target_metrics.as_ref().filter(|_| !self.has_cause)?;
         MetricChange::clause(changed_metrics(metrics, rise, self.series))
     }
 

@@ -2,12 +2,14 @@
 //! `latency.p95{step=shop/pay} < 300ms`.
 
 mod limit;
+mod servers;
 
 use std::ops::Range;
 
 use hyperscale_expr::{Note, list_names, nearest};
 use hyperscale_metrics::{
-    Aggregate, BuiltIn, Comparison, FlowMetric, MetricKind, Source, Threshold, Unit,
+    Aggregate, BuiltIn, Comparison, Filter, FlowMetric, Measure, MetricKind, Source, Threshold,
+    Unit,
 };
 use hyperscale_plan::Metric;
 use hyperscale_plan::units::shorten;
@@ -17,6 +19,7 @@ use super::metrics::is_protocol_metric;
 use crate::diagnostics::{Draft, Span};
 use crate::yaml::{Kind, Node, Scalar};
 use limit::parse_limit;
+pub(super) use servers::SERVER_FILTER;
 
 /// Comparison operators, longer ones first.
 const SIGNS: [(&str, Comparison); 6] = [
@@ -64,6 +67,8 @@ pub(super) enum MetricFamily {
     Protocol,
     /// The test declares it under `metrics`.
     Custom,
+    /// It is read from the target's servers.
+    Server,
 }
 
 impl Subject {
@@ -103,6 +108,7 @@ impl Subject {
         match self.family {
             // Only the current number of VUs is known.
             MetricFamily::BuiltIn(BuiltIn::Vus) => &[],
+            MetricFamily::Server => servers::AGGREGATES,
             _ => self.kind.aggregates(),
         }
     }
@@ -180,13 +186,25 @@ pub enum ThresholdError {
 ///
 /// If the threshold is invalid, or has a filter or another metric.
 pub fn built_in_threshold(text: &str) -> Result<Threshold, ThresholdError> {
-    let Condition { subject, filters, aggregate, op, value, .. } =
-        parse(text, &[], Registry::default())
+    let Condition { subject, filters, aggregate, op, value, unit } =
+        parse(text, &[], Registry::default(), &|_| false)
             .map_err(|error| ThresholdError::Invalid(Note::joined(&error.message, &error.notes)))?;
 
     match subject.family {
         MetricFamily::BuiltIn(metric) if filters.is_empty() => {
             Ok(Threshold::of(metric, aggregate, op, value, text.trim()))
+        }
+        MetricFamily::Server => {
+            let mut filter = Filter { server: Some(Vec::new()), ..Filter::default() };
+            for (label, pattern) in filters {
+                let patterns = match &mut filter.server {
+                    Some(servers) if label == SERVER_FILTER => servers,
+                    _ => filter.tags.entry(label).or_default(),
+                };
+                patterns.push(pattern);
+            }
+            let base = Threshold::of(BuiltIn::Vus, aggregate, op, value, text.trim());
+            Ok(Threshold { metric: subject.name, unit, filter, ..base })
         }
         _ => Err(ThresholdError::NeedsTestFile),
     }
@@ -194,10 +212,12 @@ pub fn built_in_threshold(text: &str) -> Result<Threshold, ThresholdError> {
 
 /// Parses a condition such as `latency{step=shop/pay}.p95 < 300ms`. `own` has the custom and
 /// protocol metrics of the test, and `protocols` only serves to tell those two kinds apart.
+/// `may_be_published` says whether an unknown name may be a metric of the target.
 pub(super) fn parse(
     text: &str,
     own: &[Metric],
     protocols: Registry,
+    may_be_published: &dyn Fn(&str) -> bool,
 ) -> Result<Condition, ConditionError> {
     let mut text = text.to_owned();
     let filters = take_filters(&mut text)?;
@@ -205,16 +225,25 @@ pub(super) fn parse(
 
     let name = left.text.split('.').next().unwrap_or_default();
     let metric = Token { offset: left.offset, text: name.trim_end() };
-    let subject =
-        Subject::find(metric.text, own, protocols).ok_or_else(|| unknown_metric(metric, own))?;
+    let is_published = filters.iter().any(|(tag, _)| tag == SERVER_FILTER)
+        || (may_be_published(metric.text) && meant_metric(metric.text, own).is_none());
+    let subject = Subject::find(metric.text, own, protocols)
+        .or_else(|| servers::subject(metric.text, is_published))
+        .ok_or_else(|| unknown_metric(metric, own))?;
+    let is_of_server = subject.family == MetricFamily::Server;
 
     let aggregate = match left.text.split_once('.') {
         Some((_, text)) => {
             let offset = left.offset + name.len() + ".".len();
             named_aggregate(&subject, Token { offset, text })?
         }
+        None if is_of_server => servers::default_aggregate(op),
         None => default_aggregate(&subject, left)?,
     };
+    if is_of_server && Measure::named(&subject.name).is_none() {
+        let (value, unit) = servers::limit_in_any_unit(right)?;
+        return Ok(Condition { subject, filters, aggregate, op, value, unit });
+    }
 
     // An aggregate can change the unit. For example, `rate` turns a count into one per second.
     let unit = aggregate.unit(subject.kind, &subject.unit);
@@ -273,14 +302,17 @@ fn split_at_comparison(text: &str) -> Result<Sides<'_>, ConditionError> {
     Ok(Sides { left, op, right })
 }
 
-/// Returns an error that suggests the metric that was meant, also for the names of other tools.
-fn unknown_metric(token: Token<'_>, own: &[Metric]) -> ConditionError {
-    let name = token.text;
+fn known_metrics(own: &[Metric]) -> Vec<&str> {
     let built_in = BuiltIn::ALL.iter().map(|metric| metric.definition().name);
     let built_in = built_in.chain(FlowMetric::ALL.map(FlowMetric::name));
-    let known: Vec<&str> = built_in.chain(own.iter().map(|metric| metric.name.as_str())).collect();
-    let error = token.error(format!("unknown metric `{}`", shorten(name)));
+    built_in.chain(own.iter().map(|metric| metric.name.as_str())).collect()
+}
 
+/// The metric that an unknown name probably means, also for the names of other tools.
+fn meant_metric(name: &str, own: &[Metric]) -> Option<String> {
+    if percentile(name).is_some() || ["avg", "med", "max"].contains(&name) {
+        return Some(format!("latency.{name}"));
+    }
     let synonym = match name {
         "http_req_duration" | "response_time" | "duration" => Some("latency"),
         "http_req_failed" | "errors" | "error_rate" => Some("failed"),
@@ -288,12 +320,17 @@ fn unknown_metric(token: Token<'_>, own: &[Metric]) -> ConditionError {
         "dropped_iterations" => Some("dropped"),
         _ => None,
     };
-    if percentile(name).is_some() || ["avg", "med", "max"].contains(&name) {
-        return error.note(Note::did_you_mean(format!("latency.{name}")));
-    }
-    match synonym.or_else(|| nearest(name, known.iter().copied())) {
-        Some(near) => error.note(Note::did_you_mean(near)),
-        None => error.note(format!("known: {}", list_names(known))),
+    let measures = Measure::ALL.iter().map(|measure| measure.name());
+    synonym
+        .or_else(|| nearest(name, known_metrics(own).into_iter().chain(measures)))
+        .map(str::to_owned)
+}
+
+fn unknown_metric(token: Token<'_>, own: &[Metric]) -> ConditionError {
+    let error = token.error(format!("unknown metric `{}`", shorten(token.text)));
+    match meant_metric(token.text, own) {
+        Some(meant) => error.note(Note::did_you_mean(meant)),
+        None => error.note(format!("known: {}", list_names(known_metrics(own)))),
     }
 }
 

@@ -1,6 +1,6 @@
 //! `observe`: traces, and the target's own metrics.
 
-use hyperscale_plan::{Observe, Plan, Scrape};
+use hyperscale_plan::{Capabilities, Observe, Plan, PrometheusQueries, Scrape, ScrapeKind};
 use hyperscale_protocol_http::{check_scrape_url, check_trace_link, sampling_ppm};
 
 use super::Compiler;
@@ -24,8 +24,12 @@ impl<'n> Compiler<'n> {
         let Some((key, node)) = file.entry("observe") else { return Observe::default() };
         let fields = Fields::of(node);
         let trace_link = fields.get("trace_link").and_then(|node| self.trace_link(node));
-        let endpoints = fields.get("scrape").map(items_or_one).unwrap_or_default();
-        let scrape = endpoints.iter().filter_map(|node| self.scrape(node, plan)).collect();
+
+        let mut scrape = Vec::new();
+        for key in ["scrape", "prometheus", "database"] {
+            let endpoints = fields.get(key).map(items_or_one).unwrap_or_default();
+            scrape.extend(endpoints.iter().filter_map(|node| self.scrape(key, node, plan)));
+        }
 
         let observe = Observe { trace_link, scrape };
         if let Err(error) = observe.check() {
@@ -44,30 +48,53 @@ impl<'n> Compiler<'n> {
         Some(link)
     }
 
-    /// Reads an endpoint with metrics of the target: a URL, or a mapping with `url` and options.
-    fn scrape(&mut self, node: &'n Node, plan: &Plan) -> Option<Scrape> {
+    /// Reads an endpoint under a key of `observe`: a URL, or a mapping with `url` and options.
+    fn scrape(&mut self, key: &str, node: &'n Node, plan: &Plan) -> Option<Scrape> {
         let fields = Fields::of(node);
         let url_node = if let Kind::Scalar(_) = node.kind { node } else { fields.get("url")? };
-        let mut url = self.read(Some(url_node), Consts::text)?;
+        let mut url = self.text_with_secrets(url_node, |name, _| format!("${{secrets.{name}}}"))?;
         if url.starts_with('/')
             && let Some(target) = &self.target
         {
             url.insert_str(0, target);
         }
-        if let Err(error) = check_scrape_url(&url) {
+
+        let kind = match key {
+            "prometheus" => ScrapeKind::Prometheus(self.prometheus_queries(fields)),
+            _ if key == "database" || Scrape::is_database_url(&url) => ScrapeKind::Database,
+            _ => ScrapeKind::Exporter,
+        };
+        let defaults = Scrape::new(url, kind);
+        if let Err(error) = check_scrape_url(&defaults) {
             self.observe_error(url_node, &error.to_string());
             return None;
         }
 
+        if defaults.kind == ScrapeKind::Database {
+            self.needs.insert(Capabilities::SQL);
+        }
+
         let metrics = self.read(fields.get("metrics"), Consts::texts).unwrap_or_default();
         Some(Scrape {
-            url,
+            name: self.read(fields.get("name"), Consts::text),
             metrics: metrics.into_iter().map(|(name, _)| name).collect(),
             bearer: fields.get("bearer").and_then(|node| self.bearer_secret(node, plan)),
             every: self
                 .read(fields.get("every"), Consts::positive_duration)
-                .unwrap_or(Scrape::EVERY_MIN),
+                .unwrap_or(defaults.every),
+            ..defaults
         })
+    }
+
+    fn prometheus_queries(&mut self, fields: Fields<'n>) -> PrometheusQueries {
+        let select =
+            self.read(fields.get("select"), Consts::text).map(|text| text.trim().to_owned());
+        let tenant = self.read(fields.get("tenant"), Consts::text);
+
+        let queries = fields.below("queries").iter().filter_map(|(name, _, node)| {
+            Some((name.to_owned(), self.read(Some(node), Consts::text)?))
+        });
+        PrometheusQueries { select, queries: queries.collect(), tenant }
     }
 
     /// Returns the name of the secret that holds the token of an endpoint.

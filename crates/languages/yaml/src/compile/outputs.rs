@@ -31,7 +31,9 @@ impl Compiler<'_> {
         if value.as_text().is_some_and(|text| without_passwords(text) != text) {
             self.warn_of_literal_secret(value.span, "the password in this address");
         }
-        let Some(destination) = self.output_destination(value) else { return };
+        let Some(destination) = self.text_with_secrets(value, |_, secret| secret.to_owned()) else {
+            return;
+        };
 
         if FILE_KINDS.contains(&kind) && self.outputs.iter().any(|(known, _)| known == kind) {
             let message = format!("duplicate output of kind `{kind}`");
@@ -40,9 +42,14 @@ impl Compiler<'_> {
         self.outputs.push((kind.to_owned(), destination));
     }
 
-    /// Reads the path or URL of an output. A marker replaces each secret while the other
-    /// placeholders are evaluated, so that its value is never parsed as an expression.
-    fn output_destination(&mut self, node: &Node) -> Option<String> {
+    /// Reads a path or URL, and lets `replacement` choose the text for each secret from its name and
+    /// its value. A marker stands for the secret while the other placeholders are evaluated, so that
+    /// its value is never parsed as an expression.
+    pub(super) fn text_with_secrets(
+        &mut self,
+        node: &Node,
+        replacement: impl Fn(&str, &str) -> String,
+    ) -> Option<String> {
         let marker = |name: &str| format!("\0{name}\0");
         let mut node = node.clone();
         if let Kind::Scalar(scalar) = &mut node.kind {
@@ -54,7 +61,7 @@ impl Compiler<'_> {
 
         let mut destination = self.read(Some(&node), Consts::text)?;
         for (name, value) in &self.secrets.0 {
-            destination = destination.replace(&marker(name), value);
+            destination = destination.replace(&marker(name), &replacement(name, value));
         }
         Some(destination)
     }

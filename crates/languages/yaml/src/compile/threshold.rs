@@ -11,9 +11,9 @@ use hyperscale_metrics::{
 };
 use hyperscale_plan::limits::THRESHOLDS_MAX;
 use hyperscale_plan::units::shorten;
-use hyperscale_plan::{Plan, units};
+use hyperscale_plan::{Observe, Plan, ScrapeKind, units};
 
-use super::condition::{Condition, MetricFamily, Subject};
+use super::condition::{Condition, MetricFamily, SERVER_FILTER, Subject};
 use super::fields::{Fields, items_or_one};
 use super::filters::Pattern;
 use super::metrics::BUILT_IN_TAGS;
@@ -63,13 +63,18 @@ impl<'n> Compiler<'n> {
         let expect = if let Kind::Scalar(_) = node.kind { node } else { fields.get("expect")? };
         let expression = self.read(Some(expect), Consts::text)?;
         let Timing { after, during, abort, for_at_least } = self.timing(fields, plan);
-        let condition = condition::parse(&expression, &plan.metrics, self.options.protocols);
+        let may_be_published =
+            |name: &str| fields.get(SERVER_FILTER).is_some() || is_scraped(name, &plan.run.observe);
+        let condition =
+            condition::parse(&expression, &plan.metrics, self.options.protocols, &may_be_published);
         let condition = self.ok_or_report(condition.map_err(|error| error.into_draft(expect)))?;
 
         // Each check of the filters only runs if the previous one found no error.
         let patterns = self.patterns(fields, &condition, expect.span);
-        let filter = filter_of(&patterns);
+        let is_of_server = condition.subject.family == MetricFamily::Server;
+        let filter = if is_of_server { server_filter_of(&patterns) } else { filter_of(&patterns) };
         if self.validate_filter_keys(fields, &condition, expect.span)
+            && !is_of_server
             && self.validate_filter_tags(&filter, &condition.subject, expect.span)
             && state == PlanState::Complete
         {
@@ -153,7 +158,8 @@ impl<'n> Compiler<'n> {
         condition: &Condition,
         condition_span: Span,
     ) -> Vec<Pattern> {
-        let built_in = BUILT_IN_TAGS.into_iter().filter_map(|name| Some((name, fields.get(name)?)));
+        let keys = BUILT_IN_TAGS.into_iter().chain([SERVER_FILTER]);
+        let built_in = keys.filter_map(|name| Some((name, fields.get(name)?)));
         let custom = fields.below("tags").iter().map(|(name, _, node)| (name, node));
 
         let mut patterns = Vec::new();
@@ -213,8 +219,18 @@ impl<'n> Compiler<'n> {
             ("check", subject.source() == Some(Source::Check), "`checks`"),
         ];
 
+        // The labels of a server's series can have any name, so only the keys are restricted.
+        let is_of_server = subject.family == MetricFamily::Server;
+        let foreign_keys: &[&str] = if is_of_server { &BUILT_IN_TAGS } else { &[SERVER_FILTER] };
+        if let Some((key, _)) = foreign_keys.iter().find_map(|name| fields.entry(name)) {
+            let message =
+                format!("`{}` cannot filter this metric", key.as_text().unwrap_or_default());
+            self.collector.push(Draft::error(key.span, message).link("thresholds"));
+            return false;
+        }
+
         let mut are_valid = true;
-        for (name, is_allowed, meant_for) in rules {
+        for (name, is_allowed, meant_for) in rules.into_iter().filter(|_| !is_of_server) {
             // A filter is either a key beside `expect`, or is in braces within the condition.
             let span = match fields.entry(name) {
                 Some((key, _)) => key.span,
@@ -302,6 +318,32 @@ fn for_failed_iterations(limit: Threshold) -> Threshold {
         filter: Filter { tags, ..Filter::default() },
         ..limit
     }
+}
+
+/// Whether a name may be that of a query, or of a metric that an endpoint publishes. Those have
+/// several words, or are listed, unlike a misspelled metric of the test.
+fn is_scraped(name: &str, observe: &Observe) -> bool {
+    observe.scrape.iter().any(|scrape| match &scrape.kind {
+        ScrapeKind::Exporter => {
+            name.contains('_') || scrape.metrics.iter().any(|listed| listed == name)
+        }
+        ScrapeKind::Prometheus(prometheus) => prometheus.queries.contains_key(name),
+        ScrapeKind::Database => false,
+    })
+}
+
+fn server_filter_of(patterns: &[Pattern]) -> Filter {
+    let mut servers = Vec::new();
+    let mut filter = Filter::default();
+    for Pattern { key, text, .. } in patterns {
+        let list = if key == SERVER_FILTER {
+            &mut servers
+        } else {
+            filter.tags.entry(key.clone()).or_default()
+        };
+        list.push(text.clone());
+    }
+    Filter { server: Some(servers), ..filter }
 }
 
 fn filter_of(patterns: &[Pattern]) -> Filter {

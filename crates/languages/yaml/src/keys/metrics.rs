@@ -51,6 +51,12 @@ pub(super) static THRESHOLD: Section = Section {
             "all, merged",
             "Evaluates only these datacenters. Write `each` to evaluate every datacenter separately",
         ),
+        key(
+            "server",
+            TEXT_OR_TEXTS,
+            "each",
+            "Evaluates a metric of the target only on the servers with these names",
+        ),
         key("abort", Bool, "false", "Stops the job in all datacenters if the threshold fails"),
         key(
             "after",

@@ -1,6 +1,7 @@
 //! Generates the reference's tables of executors, metrics, and functions.
 
 use hyperscale_metrics::{BuiltIn, MetricKind};
+use hyperscale_metrics::{EXPORTERS, Measure};
 use hyperscale_plan::FlowMetric;
 use hyperscale_plan::expr::functions::SIGNATURES;
 use hyperscale_protocol::Registry;
@@ -15,6 +16,8 @@ pub(super) fn expand(protocols: Registry, text: &str) -> String {
         "{{protocols}}" => protocol_links(protocols),
         "{{executors}}" => executors(),
         "{{metrics}}" => built_in_metrics(),
+        "{{measures}}" => measures(),
+        "{{exporters}}" => exporters(),
         "{{aggregates}}" => aggregates(),
         "{{functions}}" => functions(),
         line => line.to_owned(),
@@ -83,6 +86,25 @@ fn aggregates() -> String {
         let names: Vec<String> =
             kind.aggregates().iter().map(|(name, _)| format!("`{name}`")).collect();
         table.add_row(kind_name(kind), &names.join(", "));
+    }
+    table.markdown
+}
+
+fn measures() -> String {
+    let mut table = Table::new("Measure", "Description");
+    for measure in Measure::ALL {
+        table.add_row(&format!("`{}`", measure.name()), measure.description());
+    }
+    table.markdown
+}
+
+fn exporters() -> String {
+    let mut table = Table::new("Exporter", "Measures");
+    for exporter in EXPORTERS {
+        let mut names: Vec<_> =
+            exporter.rules.iter().map(|rule| format!("`{}`", rule.measure.name())).collect();
+        names.dedup();
+        table.add_row(exporter.name, &names.join(", "));
     }
     table.markdown
 }

@@ -6,26 +6,66 @@ use std::time::{Duration, Instant};
 use hyperscale_metrics::Reading;
 use hyperscale_net::clock;
 use hyperscale_plan::{Load, Scrape, Workflow};
-use hyperscale_protocol::{BackgroundTask, ScrapeError};
+use hyperscale_protocol::{BackgroundTask, ScrapeError, Scraper};
+use tokio::sync::watch;
 
 use crate::run::Run;
 
 /// The timeout of a scrape is its interval, but at least this.
 const TIMEOUT_MIN: Duration = Duration::from_secs(5);
+/// The end of a load waits this long for the final scrapes.
+const FINAL_WAIT: Duration = Duration::from_millis(150);
+/// Scrapes are late by up to this time. At a fixed moment of each second, they would see a gauge in
+/// the same phase of an even arrival rate each time.
+const JITTER: Duration = Duration::from_millis(400);
 
-/// Starts the scrapes, if this core runs the workflow's first VU. Dropping the result stops them.
-pub(crate) fn start(run: &Rc<Run>, job_zero: Instant) -> Vec<BackgroundTask> {
-    let endpoints = &run.plan().run.observe.scrape;
-    if endpoints.is_empty() || run.slice.global(0) != Some(0) || !is_longest_workflow(run) {
-        return Vec::new();
+/// The running scrapes of an attempt. Dropping it stops them.
+pub(crate) struct Scrapes {
+    _tasks: Vec<BackgroundTask>,
+    /// Each task holds a receiver until it has ended.
+    has_load_ended: watch::Sender<bool>,
+}
+
+impl Scrapes {
+    /// Starts the scrapes, if this core runs the workflow's first VU.
+    pub(crate) fn start(run: &Rc<Run>, job_zero: Instant) -> Option<Self> {
+        let plan = run.plan();
+        let observe = &plan.run.observe;
+        if observe.scrape.is_empty() || run.slice.global(0) != Some(0) || !is_longest_workflow(run)
+        {
+            return None;
+        }
+        let Some(new_scraper) = run.scraper() else {
+            let problem = "cannot read the target's metrics: this worker has no scraper";
+            run.extras.readings.borrow_mut().push(Reading::Problem(problem.to_owned()));
+            return None;
+        };
+
+        let of_servers = plan.thresholds.iter().filter(|threshold| threshold.is_about_servers());
+        let required: Vec<String> = of_servers.map(|threshold| threshold.metric.clone()).collect();
+        let has_load_ended = watch::Sender::new(false);
+        let tasks = observe.scrape.iter().zip(observe.server_names()).map(|(scrape, server)| {
+            let scrape = Scrape { required: required.clone(), ..scrape.clone() };
+            let scraper = new_scraper(&scrape, &server, &run.protocols);
+            let has_load_ended = has_load_ended.subscribe();
+            BackgroundTask::new(scrape_periodically(
+                Rc::clone(run),
+                scraper,
+                job_zero,
+                has_load_ended,
+            ))
+        });
+        Some(Self { _tasks: tasks.collect(), has_load_ended })
     }
 
-    endpoints
-        .iter()
-        .map(|scrape| {
-            BackgroundTask::new(scrape_periodically(Rc::clone(run), scrape.clone(), job_zero))
-        })
-        .collect()
+    /// Lets the scrapers that need it scrape once more, and then stops all.
+    pub(crate) async fn finish(self) {
+        self.has_load_ended.send_replace(true);
+        tokio::select! {
+            () = self.has_load_ended.closed() => {}
+            () = clock::sleep_until(clock::now() + FINAL_WAIT) => {}
+        }
+    }
 }
 
 /// Returns whether this workflow is the longest of those that start together. Only that one scrapes.
@@ -46,37 +86,53 @@ fn is_longest_workflow(run: &Run) -> bool {
     longest.is_some_and(|longest| longest.name == own.name)
 }
 
-async fn scrape_periodically(run: Rc<Run>, scrape: Scrape, job_zero: Instant) {
-    let Some(new_scraper) = run.scraper() else {
-        let problem = format!("cannot scrape {}: this worker has no scraper", scrape.url);
-        run.extras.readings.borrow_mut().push(Reading::Problem(problem));
-        return;
+async fn scrape_periodically(
+    run: Rc<Run>,
+    mut scraper: Box<dyn Scraper>,
+    job_zero: Instant,
+    mut has_load_ended: watch::Receiver<bool>,
+) {
+    let repeat = async {
+        for number in 1_u32.. {
+            let at = scrape(&run, &mut *scraper, job_zero).await;
+
+            // Wait for the next multiple of the interval that is at least half an interval away.
+            // Multiples of the golden ratio spread the delays evenly.
+            let every = scraper.interval();
+            let periods = (at + every / 2).as_nanos() / every.as_nanos() + 1;
+            let delay = JITTER.mul_f64((f64::from(number) * 0.618_034).fract());
+            let due = every * u32::try_from(periods).unwrap_or(u32::MAX) + delay;
+            clock::sleep_until(job_zero + due).await;
+        }
+    };
+    tokio::select! {
+        () = repeat => {}
+        _ = has_load_ended.changed() => {}
+    }
+
+    if scraper.needs_final_scrape() {
+        scrape(&run, &mut *scraper, job_zero).await;
+    }
+}
+
+/// Scrapes once, and returns the job time of the readings.
+async fn scrape(run: &Run, scraper: &mut dyn Scraper, job_zero: Instant) -> Duration {
+    // Like load, a scrape needs the execution lease, which expires when the worker loses contact
+    // with its leader.
+    run.lease.until_valid().await;
+    let timeout = scraper.interval().max(TIMEOUT_MIN);
+    let deadline = clock::now() + timeout;
+    let fetched = tokio::select! {
+        fetched = scraper.fetch() => fetched,
+        () = clock::sleep_until(deadline) => Err(ScrapeError::Timeout(timeout)),
     };
 
-    let mut scraper = new_scraper(&scrape, &run.protocols);
-    let timeout = scrape.every.max(TIMEOUT_MIN);
-    loop {
-        // Like load, a scrape needs the execution lease, which expires when the worker loses
-        // contact with its leader.
-        run.lease.until_valid().await;
-        let began = clock::now();
-        let fetched = tokio::select! {
-            fetched = scraper.fetch() => fetched,
-            () = clock::sleep_until(began + timeout) => Err(ScrapeError::Timeout(timeout)),
-        };
+    // A busy server reads its metrics when it responds, not when the request was sent.
+    let at = clock::now().saturating_duration_since(job_zero);
+    let readings = scraper.read(at, fetched).await;
 
-        // A busy server reads its metrics when it responds, not when the request was sent.
-        let at = clock::now().saturating_duration_since(job_zero);
-        let readings = scraper.read(at, fetched).await;
-        {
-            let mut unreported = run.extras.readings.borrow_mut();
-            unreported.extend(readings);
-            Reading::trim_to_limit(&mut unreported);
-        }
-
-        // Wait for the next multiple of the period that is at least half a period away.
-        let periods = (at + scrape.every / 2).as_nanos() / scrape.every.as_nanos() + 1;
-        clock::sleep_until(job_zero + scrape.every * u32::try_from(periods).unwrap_or(u32::MAX))
-            .await;
-    }
+    let mut unreported = run.extras.readings.borrow_mut();
+    unreported.extend(readings);
+    Reading::trim_to_limit(&mut unreported);
+    at
 }

@@ -65,7 +65,7 @@ fn findings_with_late_responses(mut result: JobResult) -> Vec<String> {
             point.stats.merge(&due.stats);
         }
     }
-    crate::findings::Findings::of(&result, &by_due).all
+    crate::findings::Findings::of(&result, &by_due, &Default::default()).all
 }
 
 #[test]
@@ -172,17 +172,19 @@ fn a_ramp_that_was_sent_a_little_late_passes() {
 }
 
 #[test]
-fn more_locks_are_named_first_and_fewer_locks_not_at_all() {
+fn a_longer_queue_is_named_first_and_a_symptom_not_at_all() {
     let changes = vec![
-        MetricChange { name: "go_goroutines", from: 1.0, to: 90.0 },
-        MetricChange { name: "pg_locks_count{mode=\"exclusivelock\"}", from: 1.0, to: 0.0 },
-        MetricChange { name: "pg_locks_count{mode=\"sharelock\"}", from: 1.0, to: 4.0 },
+        MetricChange { name: "nginx_connections_writing", from: 1.0, to: 90.0 },
+        MetricChange { name: "app_requests_in_flight", from: 1.0, to: 90.0 },
+        MetricChange { name: "cache_misses", from: 1.0, to: 90.0 },
+        MetricChange { name: "mail_queue", from: 1.0, to: 0.0 },
+        MetricChange { name: "order_queue", from: 1.0, to: 4.0 },
     ];
 
     let clause = MetricChange::clause(changes).unwrap();
 
-    assert!(clause.starts_with("the target's metrics, `pg_locks_count{mode=\"sharelock\"}`"));
-    assert!(!clause.contains("exclusivelock"), "{clause}");
+    let named = "`order_queue` went from 1 to 4, and `cache_misses` went from 1 to 90";
+    assert_eq!(clause, format!("the target's metrics, {named}"));
 }
 
 #[test]

@@ -32,7 +32,7 @@ pub(super) fn parse_limit(
 /// Parses a duration, a percentage, a size or a rate. Any other unit takes a plain number. The
 /// result is in seconds, in bytes, a fraction, or an amount per second. `rate_of` gives the unit
 /// before `/s`, or `None` if the unit is not a rate.
-fn parse_in_unit(token: Token<'_>, unit: &Unit) -> Result<f64, ConditionError> {
+pub(super) fn parse_in_unit(token: Token<'_>, unit: &Unit) -> Result<f64, ConditionError> {
     let text = token.text;
     if text.is_empty() {
         return Err(token.error("the value is missing"));

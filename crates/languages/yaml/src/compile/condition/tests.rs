@@ -33,7 +33,7 @@ fn conditions_parse_into_metric_aggregate_and_value() {
         ("queue < 8", "queue Last Less 8 "),
     ];
     for (text, wanted) in rows {
-        let condition = parse(text, &own, hyperscale_protocols::ALL).unwrap();
+        let condition = parse(text, &own, hyperscale_protocols::ALL, &|_| false).unwrap();
         let Condition { subject, aggregate, op, value, unit, .. } = condition;
         assert_eq!(
             format!("{} {aggregate:?} {op:?} {value} {unit}", subject.name),
@@ -45,8 +45,9 @@ fn conditions_parse_into_metric_aggregate_and_value() {
 
 #[test]
 fn filters_follow_the_metric_in_braces() {
-    let pairs =
-        |text: &str| parse(text, &[], hyperscale_protocols::ALL).map(|condition| condition.filters);
+    let pairs = |text: &str| {
+        parse(text, &[], hyperscale_protocols::ALL, &|_| false).map(|condition| condition.filters)
+    };
 
     let found = pairs("latency.p95{step=shop/pay, region: eu} < 300ms").unwrap();
     assert_eq!(
@@ -79,7 +80,7 @@ fn mistakes_are_named() {
         ("", "invalid threshold"),
     ];
     for (text, wanted) in rows {
-        let error = parse(text, &[], hyperscale_protocols::ALL).unwrap_err();
+        let error = parse(text, &[], hyperscale_protocols::ALL, &|_| false).unwrap_err();
         let all = Note::joined(&error.message, &error.notes);
         assert!(all.contains(wanted), "{text}: {all}");
     }

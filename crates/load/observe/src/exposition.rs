@@ -6,17 +6,19 @@ const BYTE_ORDER_MARK: char = '\u{feff}';
 
 /// A line with a value.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(super) struct Sample<'a> {
-    pub(super) name: &'a str,
+pub(crate) struct Sample<'a> {
+    pub(crate) name: &'a str,
     /// With their braces, or empty.
-    pub(super) labels: &'a str,
-    pub(super) value: f64,
-    pub(super) kind: Kind,
+    pub(crate) labels: &'a str,
+    pub(crate) value: f64,
+    pub(crate) kind: Kind,
+    /// When the exporter has measured the value, in milliseconds, if it says so.
+    pub(crate) timestamp_ms: Option<i64>,
 }
 
 /// The metric type of a sample.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     /// A current value.
     Gauge,
     /// A total since the process started.
@@ -34,16 +36,17 @@ struct SampleLine<'a> {
     name: &'a str,
     labels: &'a str,
     value: f64,
+    timestamp_ms: Option<i64>,
 }
 
 /// Whether a line is neither a sample nor a comment.
-pub(super) fn is_malformed(line: &str) -> bool {
+pub(crate) fn is_malformed(line: &str) -> bool {
     let line = line.trim_start_matches(BYTE_ORDER_MARK).trim();
     !line.is_empty() && !line.starts_with('#') && parse_line(line).is_none()
 }
 
 /// The samples that have a finite value.
-pub(super) fn samples(text: &str) -> Vec<Sample<'_>> {
+pub(crate) fn samples(text: &str) -> Vec<Sample<'_>> {
     let mut types = HashMap::new();
     let mut samples = Vec::new();
     for line in text.trim_start_matches(BYTE_ORDER_MARK).lines().map(str::trim) {
@@ -54,16 +57,16 @@ pub(super) fn samples(text: &str) -> Vec<Sample<'_>> {
             {
                 types.insert(name, kind);
             }
-        } else if let Some(SampleLine { name, labels, value }) = parse_line(line)
+        } else if let Some(SampleLine { name, labels, value, timestamp_ms }) = parse_line(line)
             && value.is_finite()
         {
-            samples.push(Sample { name, labels, value, kind: kind_of(name, &types) });
+            samples.push(Sample { name, labels, value, kind: kind_of(name, &types), timestamp_ms });
         }
     }
     samples
 }
 
-/// Parses `name{labels} value`, and ignores a timestamp or an exemplar after the value.
+/// Parses `name{labels} value timestamp`, and ignores an exemplar after it.
 fn parse_line(line: &str) -> Option<SampleLine<'_>> {
     let is_name = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | ':' | '.');
     let (name, rest) = line.split_at(line.find(|c| !is_name(c)).filter(|end| *end > 0)?);
@@ -72,8 +75,12 @@ fn parse_line(line: &str) -> Option<SampleLine<'_>> {
     let (labels, rest) = rest.split_at(labels_length(rest)?);
     let labels = if labels == "{}" { "" } else { labels };
 
-    let value = rest.split_ascii_whitespace().next()?.parse().ok()?;
-    Some(SampleLine { name, labels, value })
+    let mut fields = rest.split_ascii_whitespace();
+    let value = fields.next()?.parse().ok()?;
+    // OpenMetrics has timestamps in seconds, which are too small to be taken for milliseconds.
+    let timestamp_ms =
+        fields.next().and_then(|field| field.parse().ok()).filter(|ms| *ms > 1 << 39);
+    Some(SampleLine { name, labels, value, timestamp_ms })
 }
 
 /// Returns the length of the labels at the start of `text`, including their braces. The length is 0
