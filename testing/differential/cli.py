@@ -5,6 +5,7 @@ import signal
 import sys
 from types import FrameType
 
+from .causes import suite as causes
 from .errors import suite as errors
 from .failover import suite as failover
 from .imports import suite as imports
@@ -28,6 +29,7 @@ SUITES = {
     "probes": probes,
     "errors": errors,
     "sentences": sentences,
+    "causes": causes,
     "failover": failover,
     "timeline": timeline,
     "imports": imports,
