@@ -114,7 +114,7 @@ impl Gate {
         self.outputs.push(Output::DropBlobs { needed });
     }
 
-    /// The plan and data of each running job, and the result of each ended one.
+    /// The plan, data, and attachments of each running job, and the result of each ended one.
     fn referenced_blobs(&mut self) -> Vec<(BlobHash, JobId)> {
         let mut referenced = Vec::new();
         for (&id, job) in &self.state.jobs {
@@ -136,12 +136,14 @@ impl Gate {
             let hashes = std::iter::once(job.plan).chain(data_files);
             referenced.extend(hashes.map(|hash| (hash, id)));
 
-            // The owner passes large published values on to other datacenters.
-            if let Some(owned) = self.owned_jobs.get(&id) {
-                let reports = (0..job.parts.len()).filter_map(|part| owned.report(part));
-                let attachments = reports.flat_map(|report| report.published.blobs());
-                referenced.extend(attachments.map(|hash| (hash, id)));
-            }
+            // The owner passes attachments on to other datacenters, and any gate can become the owner.
+            let reports = (0..job.parts.len()).filter_map(|part| match self.owned_jobs.get(&id) {
+                Some(owned) => owned.report(part),
+                None => self.replicas.get(id)?.reports.get(part)?.as_ref(),
+            });
+            let published = reports.flat_map(|report| report.published.blobs());
+            let inherited = job.parts.iter().flat_map(|(target, _)| target.inherited_attachments());
+            referenced.extend(published.chain(inherited).map(|hash| (hash, id)));
         }
         referenced
     }

@@ -530,6 +530,7 @@ impl Gate {
                 self.note_result_fetch(now, hash, offset);
             }
             BlobTransfer::BlobChunk { hash, offset, total, bytes } => {
+                self.note_chunk(hash);
                 match self.blobs.on_chunk(now, hash, offset, total, &bytes) {
                     Ok(Some(bytes)) => self.on_blob(now, from, hash, bytes),
                     Ok(None) => {}

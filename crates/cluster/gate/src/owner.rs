@@ -5,7 +5,7 @@
 //! | Task | Modules |
 //! |---|---|
 //! | Load a job after its acceptance or a takeover | `loading` |
-//! | Offer, start, stop, and give up its parts | `parts`, `decide`, `commands`, `loss`, `best_effort` |
+//! | Offer, start, stop, and give up its parts | `parts`, `decide`, `commands`, `loss`, `best_effort`, `attachments` |
 //! | Process what the datacenters send | `reports`, `report_events`, `batches`, `last_active` |
 //! | Keep the datacenters in step | `datacenter_sync`, `work_pools` |
 //! | Evaluate thresholds | `thresholds`, `periods`, `final_metrics` |
@@ -13,6 +13,7 @@
 //! | Collect the facts for the timeline | `facts` |
 //! | End the job | `director`, `cleanup`, `ending`, `result`, `publishing` |
 
+mod attachments;
 mod batches;
 mod best_effort;
 mod charts;
@@ -54,6 +55,7 @@ use hyperscale_wire::{
     GateToManager, PartReport, PartResult, ReplicaPosition, RowsUsed, StoredProgress, WorkflowState,
 };
 
+use self::attachments::MissingAttachments;
 use self::cleanup::CleanupSearch;
 use self::export::Exporting;
 use self::publishing::Ending;
@@ -103,6 +105,7 @@ pub(crate) struct OwnedJob {
     /// Start of the wait for the next command of the job's director.
     director_silent_since: Time,
     exporting: Exporting,
+    missing_attachments: MissingAttachments,
     /// Only set in the copy from which an interim result is computed: why its metrics end early.
     cut_short: Option<String>,
     pub(crate) ending: Option<Ending>,
@@ -431,6 +434,7 @@ impl Gate {
         let Some(state) = self.state.jobs.get(&job) else { return };
         if state.ended.is_none() {
             let parts = u16::try_from(state.parts.len()).unwrap_or(u16::MAX);
+            self.review_attachments(now, job);
             for part in 0..parts {
                 self.review_part(now, PartId { job, part: PartIndex(part) });
                 self.review_workers(now, PartId { job, part: PartIndex(part) });

@@ -9,6 +9,8 @@ use hyperscale_wire::{InheritedProgress, Lack, PartOffer, RefusePart};
 use super::placement::{cluster_with_python_in, python_plan};
 use super::*;
 
+mod attachments;
+
 const DONE: WorkflowState = WorkflowState::Ended(EndStatus::Completed);
 const TIMED_OUT: WorkflowState = WorkflowState::Ended(EndStatus::TimedOut);
 const DURING_LOAD: [WorkflowState; 3] = [DONE, WorkflowState::Running, WorkflowState::Waiting];
@@ -47,6 +49,8 @@ struct Run {
     cluster: Cluster,
     job: JobId,
     reports: u64,
+    /// What the setup has published.
+    published: BTreeMap<String, Value>,
 }
 
 impl Run {
@@ -61,13 +65,22 @@ impl Run {
     }
 
     /// Starts a job, of which only `eu` has reported.
-    fn start_in(mut cluster: Cluster, plan: &Plan, states: [WorkflowState; 3]) -> Self {
+    fn start_in(cluster: Cluster, plan: &Plan, states: [WorkflowState; 3]) -> Self {
+        Self::start_with(cluster, plan, states, setup_data())
+    }
+
+    fn start_with(
+        mut cluster: Cluster,
+        plan: &Plan,
+        states: [WorkflowState; 3],
+        published: BTreeMap<String, Value>,
+    ) -> Self {
         cluster.wait(3);
         let id = cluster.submit(A, "k", plan);
         let job = cluster.accepted(id);
         cluster.accept_all(job);
 
-        let mut run = Self { cluster, job, reports: 0 };
+        let mut run = Self { cluster, job, reports: 0, published };
         let report = run.report(0, states);
         run.send(EU, ManagerToGate::PartReport(Box::new(report)));
         run
@@ -85,7 +98,7 @@ impl Run {
         let mut report = report(part(self.job, index), self.reports, DONE);
         report.workflows = workflows.into();
         if index == 0 {
-            report.published.layers.insert(WorkflowIndex(0), setup_data());
+            report.published.layers.insert(WorkflowIndex(0), self.published.clone());
         }
         report
     }
@@ -158,7 +171,7 @@ impl Run {
         else {
             panic!("{workflows:?}");
         };
-        assert_eq!(*published, setup_data());
+        assert_eq!(*published, self.published);
 
         let report = self.report(offer.part.part.0, [DONE, TIMED_OUT, DONE]);
         self.end(manager, report, EndStatus::TimedOut);

@@ -14,6 +14,7 @@ use super::export::Exporting;
 use crate::Gate;
 use crate::config::GateConfig;
 use crate::io::{Event, Output};
+use crate::owner::attachments::MissingAttachments;
 use crate::owner::{OwnedJob, PartProgress};
 use crate::plan_error::PlanUnavailable;
 use crate::rates::RateTracker;
@@ -98,6 +99,7 @@ impl Gate {
             owned_since: now,
             director_silent_since: now,
             exporting,
+            missing_attachments: MissingAttachments::default(),
             cut_short: None,
             ending: None,
             plan,

@@ -57,7 +57,10 @@ impl Gate {
         let owned = self.owned_jobs.get(&part.job)?;
         let progress = owned.parts.get(index)?;
         let run = &owned.plan.run;
-        let stop = state.stop().or_else(|| self.abort_of_script(part.job));
+        let stop = self
+            .stop_for_lost_attachment(now, part)
+            .or_else(|| state.stop())
+            .or_else(|| self.abort_of_script(part.job));
 
         // Nearer datacenters wait for the farthest one, so that all start together.
         let latency = self.datacenters.one_way_latency(&target.datacenter);

@@ -19,6 +19,7 @@ use hyperscale_wire::RowsUsed;
 
 use crate::Gate;
 use crate::datacenters::NodeNames;
+use crate::owner::attachments::MissingAttachments;
 use crate::owner::final_metrics::FinalMetrics;
 use crate::owner::iteration_counters::{collect_warnings, evaluation_failure};
 use crate::owner::thresholds::{FinalEvaluation, cause_of_lost_metrics, is_interrupted};
@@ -113,6 +114,7 @@ impl OwnedJob {
             events: self.events.clone(),
             watchers: Vec::new(),
             exporting: Default::default(),
+            missing_attachments: MissingAttachments::default(),
             cut_short: None,
             ending: None,
             ..*self

@@ -4,7 +4,8 @@
 //! without running it, a *cleanup part* takes it over. A cleanup part has no share of the load, and
 //! is added only after all other parts have ended.
 
-use hyperscale_model::{DatacenterId, PartIndex, WallTime, WorkflowIndex};
+use hyperscale_model::{BlobHash, DatacenterId, PartIndex, WallTime, WorkflowIndex};
+use hyperscale_plan::Attachment;
 use hyperscale_wire::InheritedProgress;
 use serde::{Deserialize, Serialize};
 
@@ -41,6 +42,16 @@ impl Target {
             Some(cleanup) => Some(&cleanup.workflows),
             None => self.continues.as_ref().map(|(_, workflows)| workflows.as_slice()),
         }
+    }
+
+    /// The blobs of the large values among those that the part has inherited.
+    pub(crate) fn inherited_attachments(&self) -> impl Iterator<Item = BlobHash> {
+        let workflows = self.inherited_workflows().into_iter().flatten();
+        let values = workflows.filter_map(|workflow| match workflow {
+            InheritedProgress::Ended { published, .. } => Some(published),
+            InheritedProgress::Waiting | InheritedProgress::Running { .. } => None,
+        });
+        values.flat_map(Attachment::blobs_in)
     }
 }
 

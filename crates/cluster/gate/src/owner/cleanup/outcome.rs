@@ -64,7 +64,7 @@ impl Gate {
         let Some(job) = self.state.jobs.get(&id) else { return Vec::new() };
         let Some(owned) = self.owned_jobs.get(&id) else { return Vec::new() };
 
-        let mut warnings = Vec::new();
+        let mut warnings = Vec::from_iter(self.lost_attachment_warning(now, id));
         for part in job.latest_parts().chain(job.cleanup_parts()) {
             warnings.extend(takeover_warnings(&owned.plan, job, part));
 
