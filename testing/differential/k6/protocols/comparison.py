@@ -63,6 +63,13 @@ class Case:
         return f"{self.header}\n{self.steps[int(step[1])]}" if step else self.script()
 
 
+@dataclass(frozen=True)
+class Observation:
+    facts: Facts
+    exit_code: int | None
+    request_count: int
+
+
 class Servers(Protocol):
     """The servers of one case."""
 
@@ -93,7 +100,31 @@ def sample_counts(lines: str) -> Counter[str]:
     return counts
 
 
-def observe(tool: Tool, servers: Servers, folder: Path) -> Facts:
+def meets_threshold(lines: str, name: str, expression: str) -> bool:
+    """Evaluates a threshold of the generators on the samples of a run."""
+    metric, _, selector = name.rstrip("}").partition("{")
+    tags = dict(pair.split(":") for pair in selector.split(",") if pair)
+    values = [
+        sample["data"]["value"]
+        for sample in map(json.loads, lines.splitlines())
+        if sample["type"] == "Point" and sample["metric"] == metric and tags.items() <= sample["data"]["tags"].items()
+    ]
+
+    statistic, comparison, limit = re.split("(==|>)", expression)
+    if statistic == "rate" and not values:
+        return True
+    measured = {"count": sum(values), "max": max(values, default=0), "rate": sum(values) / max(len(values), 1)}
+    return measured[statistic] == float(limit) if comparison == "==" else measured[statistic] > float(limit)
+
+
+def describe_exit(code: int | None, case: Case, lines: str) -> str:
+    """An intended difference in the samples can change a threshold, so a code is compared with the tool's own."""
+    thresholds = case.options["thresholds"].items()
+    passes = all(meets_threshold(lines, name, each) for name, expressions in thresholds for each in expressions)
+    return "that of its thresholds" if code == (0 if passes else 99) else str(code)
+
+
+def observe(tool: Tool, case: Case, servers: Servers, folder: Path) -> Observation:
     samples = folder / "samples.json"
     samples.write_text("")
     variables = [word for name, address in servers.addresses().items() for word in ("-e", f"{name}={address}")]
@@ -111,10 +142,11 @@ def observe(tool: Tool, servers: Servers, folder: Path) -> Facts:
     for step, request in requests:
         lists.setdefault(f"step {step} requests", []).append(request)
 
-    facts = {"exit code": str(ending.code), "requests": str(len(requests))}
+    facts = {"exit code": describe_exit(ending.code, case, samples.read_text())}
     for place, values in sorted(lists.items()):
         facts |= {place: " ".join(values)} if place.endswith(" events") else flatten(place, values)
-    return facts | {place: str(count) for place, count in sample_counts(samples.read_text()).items()}
+    facts |= {place: str(count) for place, count in sample_counts(samples.read_text()).items()}
+    return Observation(facts, ending.code, len(requests))
 
 
 def examine(tools: Tools, table: IntendedDifferences, case: Case, servers: Servers, folder: Path) -> CaseResult:
@@ -123,22 +155,22 @@ def examine(tools: Tools, table: IntendedDifferences, case: Case, servers: Serve
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         (folder / name).write_bytes(content)
 
-    reference = observe(tools.k6, servers, folder)
-    ours = observe(tools.ours, servers, folder)
-    found = table.unexplained(differences(reference, ours, case.code_of))
+    reference = observe(tools.k6, case, servers, folder)
+    ours = observe(tools.ours, case, servers, folder).facts
+    found = table.unexplained(differences(reference.facts, ours, case.code_of))
 
     result = CaseResult()
     result.counts[f"faulty {case.faulty}"] = 1
-    result.counts["failing"] = int(reference["exit code"] != "0")
-    result.counts["requests"] = int(reference["requests"])
-    result.counts["facts"] = len(reference | ours)
+    result.counts["failing"] = int(reference.exit_code != 0)
+    result.counts["requests"] = reference.request_count
+    result.counts["facts"] = len(reference.facts | ours)
     result.counts["repeated"] = int(bool(found))
 
     # The goroutines of k6 race with each other, so a step must equal that of one of several runs.
     for _ in range(MOST_K6_RUNS - 1):
         if not found:
             break
-        again = table.unexplained(differences(observe(tools.k6, servers, folder), ours, case.code_of))
+        again = table.unexplained(differences(observe(tools.k6, case, servers, folder).facts, ours, case.code_of))
         differing = {part_of(difference.place) for difference in again}
         found = [difference for difference in found if part_of(difference.place) in differing]
 
