@@ -22,19 +22,19 @@ pub(crate) fn check_local_worker(test: &Compiled) -> Result<(), Failure> {
         }));
     }
 
-    // The exit code is that of a test which the worker aborts for the same reason.
-    if is_sure_to_use_browser(test)
+    if let Some(exit) = exit_without_browser(test)
         && let Err(error) = hyperscale_protocol_browser::Setup::read()
     {
-        return Err(Failure::new(Exit::Aborted, error.to_string()));
+        return Err(Failure::new(exit, error.to_string()));
     }
     Ok(())
 }
 
-/// A test that only may use a browser still runs, and each use fails with the same advice.
-fn is_sure_to_use_browser(test: &Compiled) -> bool {
+/// The exit code with which a test would end without a browser, if it is sure to use one. A test
+/// that only may use a browser still runs, and each use fails with the same advice.
+fn exit_without_browser(test: &Compiled) -> Option<Exit> {
     if !test.plan.needs.contains(Capabilities::BROWSER) {
-        return false;
+        return None;
     }
 
     let workflows = &test.plan.workflows;
@@ -42,8 +42,13 @@ fn is_sure_to_use_browser(test: &Compiled) -> bool {
         let scenarios = &bundle["options"]["scenarios"];
         workflows.iter().any(|workflow| !scenarios[&workflow.name]["options"]["browser"].is_null())
     };
-    workflows.iter().any(|workflow| has_unconditional_browser_step(&workflow.steps))
-        || bundles(test).any(has_browser_scenario)
+    if bundles(test).any(has_browser_scenario) {
+        return Some(Exit::Aborted);
+    }
+
+    // A step does not abort its test. It fails, and so does a test in which all steps fail.
+    let has_step = workflows.iter().any(|workflow| has_unconditional_browser_step(&workflow.steps));
+    has_step.then_some(Exit::ThresholdFailed)
 }
 
 fn has_unconditional_browser_step(steps: &[Step]) -> bool {

@@ -65,7 +65,7 @@ workflows:
         url = target.url
     );
 
-    run(&["run"], "test.yaml", &test).refuses(108, &[ADVICE]);
+    run(&["run"], "test.yaml", &test).refuses(99, &[ADVICE]);
 
     assert_eq!(target.count("/setup"), 0);
 }
