@@ -126,3 +126,15 @@ fn faker_gives_each_vu_its_own_values_unless_it_has_a_seed() {
     assert_eq!(distinct_values(&[]), 3);
     assert_eq!(distinct_values(&[("XK6_FAKER_SEED", "11")]), 1);
 }
+
+#[test]
+fn an_unknown_or_empty_parameter_of_the_dashboard_does_not_stop_the_test() {
+    let world = World::new();
+    world.write("test.js", EMPTY);
+
+    let words = ["k6", "run", "-o", "web-dashboard=reports/today&port=-1&export="];
+    let log = run(&world, &words, &[("K6_WEB_DASHBOARD_EXPORT", "report.html")]).stderr;
+
+    assert!(log.contains("ignores the parameter `reports/today`"), "{log}");
+    assert!(world.path("report.html").exists());
+}

@@ -35,8 +35,6 @@ pub(crate) struct Dashboard {
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DashboardError {
-    #[error("unknown parameter `{0}`; expected one of: {known}", known = PARAMETERS.join(", "))]
-    UnknownParameter(String),
     #[error("the report cannot be compressed; name a file without `.gz`")]
     CompressedReport,
     #[error(transparent)]
@@ -53,7 +51,7 @@ pub(crate) fn parse(
     argument: &str,
     variables: &mut Variables,
 ) -> Result<Dashboard, DashboardError> {
-    override_variables(argument, variables)?;
+    override_variables(argument, variables);
     warn_of_ignored_settings(variables);
 
     // Both names are read, so that neither is reported as unknown.
@@ -85,16 +83,20 @@ fn variable(parameter: &str) -> String {
     format!("{PREFIX}{}", parameter.to_ascii_uppercase())
 }
 
-fn override_variables(argument: &str, variables: &mut Variables) -> Result<(), DashboardError> {
+/// As in k6, a parameter that is unknown or empty does not stop the test.
+fn override_variables(argument: &str, variables: &mut Variables) {
     for (name, value) in url::form_urlencoded::parse(argument.as_bytes()) {
         match (&*name, &*value) {
+            (name, _) if !PARAMETERS.contains(&name) => variables.warn(format!(
+                "the dashboard ignores the parameter `{name}`; expected one of: {}",
+                PARAMETERS.join(", ")
+            )),
             ("open", "") => variables.set(&variable("open"), "true"),
+            (_, "") => {}
             ("report", path) => variables.set(&variable("export"), path),
-            (name, value) if PARAMETERS.contains(&name) => variables.set(&variable(name), value),
-            (name, _) => return Err(DashboardError::UnknownParameter(name.to_owned())),
+            (name, value) => variables.set(&variable(name), value),
         }
     }
-    Ok(())
 }
 
 fn warn_of_ignored_settings(variables: &mut Variables) {
