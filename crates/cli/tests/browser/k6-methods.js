@@ -24,6 +24,7 @@ export default async function () {
   const response = await page.goto(`${__ENV.TARGET}/delay/200`, { waitUntil: 'load' });
   same('response', [response.status(), response.ok(), response.url(), response.request().method()], [200, true, page.url(), 'GET']);
   same('options', await page.evaluate(() => [navigator.userAgent, outerWidth > 0]), ['tester', true]);
+  same('language', (await response.request().allHeaders())['accept-language'], 'en-US');
   same('viewport', page.viewportSize().width, 375);
   await page.setContent(FORM);
   same('text', [await page.title(), await page.locator('h1').textContent(), await page.innerHTML('h1')], ['Form', 'Hello you', 'Hello <b>you</b>']);

@@ -126,7 +126,7 @@ fn the_methods_of_k6_work() {
     let (ended, summary) = world.run_test(&script, &["-e", &format!("TARGET={}", target.url(""))]);
 
     ended.expect(0);
-    assert_eq!(summary["checks"].as_array().unwrap().len(), 20, "{ended}");
+    assert_eq!(summary["checks"].as_array().unwrap().len(), 21, "{ended}");
 }
 
 #[needs("chromium", "node")]

@@ -122,10 +122,10 @@ function userAgent(visit) {
   return `Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/${version} Safari/537.36`;
 }
 
-/** @type {(visit: Visit, options?: { userAgent?: string }) => Promise<any>} */
+/** @type {(visit: Visit, options?: { userAgent?: string, locale?: string }) => Promise<any>} With the defaults of k6. */
 function newContext(visit, options) {
   visit.meter.isForScript = true;
-  return visit.newContext({ ...options, userAgent: options?.userAgent ?? userAgent(visit) });
+  return visit.newContext({ ...options, locale: options?.locale ?? 'en-US', userAgent: options?.userAgent ?? userAgent(visit) });
 }
 
 /** @type {(context: any, visit: Visit) => Promise<any>} */
