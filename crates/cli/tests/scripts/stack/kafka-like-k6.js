@@ -21,6 +21,7 @@ export default function () {
   const textWriter = new Writer(config);
   const mixed = roundTrip(textWriter, { key: 'user1234', value: 'not base64' });
   const later = roundTrip(textWriter, { value: 'test' });
+  const words = roundTrip(new Writer(config), { key: 'user1234', value: 'ping' });
   const ofVersion2 = roundTrip(new Producer(config), { value: 'YW5u', time: new Date(1500) });
   const json = registry.serialize({ data: { b: '<', 10: [{ z: 1, y: null }], 9: 0 }, schemaType: SCHEMA_TYPE_JSON });
 
@@ -28,6 +29,7 @@ export default function () {
     'base64 is decoded': () => textOf(encoded.key) === 'ann' && textOf(encoded.value) === '{"total":7}',
     'headers are text': () => textOf(encoded.headers.a) === 'YW5u',
     'other strings make a writer send text': () => textOf(mixed.key) === 'user1234' && textOf(later.value) === 'test',
+    'words that are base64 by chance stay text': () => textOf(words.key) === 'user1234' && textOf(words.value) === 'ping',
     'a producer sends text': () => textOf(ofVersion2.value) === 'YW5u',
     'bytes are an array in JSON': () => JSON.stringify(encoded.key) === '[97,110,110]',
     'a missing key is absent': () => !('key' in later),

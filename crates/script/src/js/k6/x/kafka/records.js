@@ -16,21 +16,29 @@ const decoded = (text) => (text === null ? null : byteSlice(fromBase64(text)));
  */
 const stringsOf = (messages) => messages.flatMap(({ key, value }) => [key, value].filter((data) => typeof data === 'string' && data));
 
+/** @param {string} text Valid base64. A word such as `user1234` is that only by chance. */
+const isWord = (text) => /^[A-Z]?[a-z\d]+$/.test(text) && host.text(fromBase64(text)).includes('\ufffd');
+
 /** xk6-kafka 1 decodes strings as base64, and throws if it cannot. Version 2 sends them as text. */
 class StringReading {
   /** Set once the script has done something that works only in version 2. */
   isText = false;
+  /** Set once the script has sent a string that is meant as base64. */
+  #encodes = false;
 
   /** @param {any[]} messages */
   isBase64(messages) {
     if (this.isText) return false;
     const strings = stringsOf(messages);
     this.isText = !strings.every(isBase64);
-    return !this.isText && strings.length > 0 && host.meets('KafkaBase64');
+    if (this.isText) return false;
+
+    this.#encodes ||= !strings.every(isWord);
+    return this.#encodes && strings.length > 0 && host.meets('KafkaBase64');
   }
 }
 
-/** @param {string} key A word such as `user1234` is valid base64 by chance. */
+/** @param {string} key */
 function warnOfBinaryKey(key) {
   if (!host.text(fromBase64(key)).includes('\ufffd')) return;
   warnOnce('a Kafka key was decoded as base64, as in xk6-kafka 1; to send strings as text, use `Producer` instead of `Writer`');
