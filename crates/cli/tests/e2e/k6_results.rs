@@ -189,3 +189,22 @@ fn the_machine_readable_summary_has_the_schema_of_k6() {
     let mut metrics = results["metrics"].as_array().unwrap().iter();
     assert_eq!(metrics.find(|it| it["name"] == "iterations").unwrap()["values"]["count"], 4.0);
 }
+
+#[test]
+fn the_options_come_from_init_code_in_compatibility_mode() {
+    let world = World::new();
+    world.write("config.js", "exports.default = { iterations: 3 };");
+    world.write(
+        "test.js",
+        "import config from './config.js';
+         export const options = { iterations: config.iterations };
+         export default () => console.log('an iteration');",
+    );
+
+    for command in [["k6", "run", "test.js"], ["run", "--like-k6", "test.js"]] {
+        let ended = world.run(command);
+
+        ended.expect(0);
+        assert_eq!(ended.stderr.matches("an iteration").count(), 3, "{ended}");
+    }
+}

@@ -322,6 +322,8 @@ impl Input {
                 computed,
             )
             .map_err(SourceError::Bundle)?;
+            // The init code decides on the options and builds the arrays, so it needs the dialect.
+            bundled.bundle.dialect = settings.chosen_dialect().unwrap_or_default();
 
             // These extensions bring or read variables that the script's own code does not show.
             if imports(&bundled.bundle, "k6/x/dotenv") {

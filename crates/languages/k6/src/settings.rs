@@ -106,6 +106,11 @@ impl Settings {
         Ok(settings)
     }
 
+    /// The script's dialect, if the command or a flag chooses it.
+    pub(crate) fn chosen_dialect(&self) -> Option<Dialect> {
+        (self.dialect == Dialect::K6 || self.is_like_k6).then_some(Dialect::K6)
+    }
+
     /// Reads those variables that are settings of k6 or of its outputs.
     fn read_variables(
         &mut self,

@@ -19,10 +19,7 @@ pub(super) fn chosen_dialect(
     options: &Values,
 ) -> Result<Option<Dialect>, OptionsError> {
     let in_script = parse_option(options, "likeK6")?;
-    if settings.dialect == Dialect::K6 || settings.is_like_k6 {
-        return Ok(Some(Dialect::K6));
-    }
-    Ok(in_script)
+    Ok(settings.chosen_dialect().or(in_script))
 }
 
 /// Returns the variables that a flag or the script declares not secret.
