@@ -20,8 +20,8 @@ impl JsonFields {
         match (descriptor.full_name().strip_prefix("google.protobuf."), json) {
             (Some("FloatValue"), json) => shorten_float(json),
             (Some("Any"), json) => self.correct_any(descriptor, json),
-            // The JSON of these types is an object that does not mirror their fields.
-            (Some("Struct" | "Value"), _) => {}
+            // The JSON of these types has objects that do not mirror their fields.
+            (Some("Struct" | "Value" | "ListValue"), _) => {}
             (_, Value::Object(members)) => self.correct_members(descriptor, members),
             _ => {}
         }
