@@ -74,8 +74,9 @@ differences! {
     InitOrder: "init code that throws only for some VUs", "does not call `setup()`", "calls `setup()` first";
     SocketName: "`ws.connect()` without a `name` tag", "does not set the tag", "sets the tag to the URL";
     GrpcConnect: "`connect()` on a gRPC client", "waits for the server's first response", "does not wait";
-    KafkaBase64: "a Kafka key or value that is valid base64", "decodes the string, as xk6-kafka 1 does", "keeps the string";
+    KafkaBase64: "a Kafka key or value in base64", "decodes the string, as xk6-kafka 1 does", "keeps the string";
     SqlBytes: "a SQL value such as MySQL text, a decimal, JSON, or a UUID", "returns bytes", "returns a string, a number, or an object";
+    GrpcSchema: "an invalid `.proto` file whose services the script does not name", "rejects the script", "prints a warning";
     GrpcReflection: "`connect()` with `reflect` to a server that does not list its services", "throws an exception", "asks for each service when it is called";
     GrpcArgument: "an unknown gRPC parameter, or a parameter or metadata of the wrong type", "throws an exception", "ignores or converts the value";
     GrpcMetadata: "metadata for gRPC with a non-ASCII character", "fails the call with status 13", "sends the metadata";

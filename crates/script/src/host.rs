@@ -84,6 +84,11 @@ pub trait Host {
     fn check_schema(&self, _files: &[(String, String)]) -> Result<(), HostError> {
         Ok(())
     }
+    /// Returns whether an invalid schema with these services can be left out, because the script
+    /// names none of them. The host then warns with `error`.
+    fn tolerates_schema(&self, _services: &[String], _error: &str) -> bool {
+        false
+    }
     /// Sends a file to the client, which writes it to disk.
     ///
     /// # Errors

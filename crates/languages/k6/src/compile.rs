@@ -101,7 +101,8 @@ impl Compiler {
         // A refusal is a notice for which `hyperscale k6` does not run the test, such as a duration
         // of 0. Unread keys are nested options that have no effect.
         notices.extend(notices::scenario_refusals(&scenarios, &options));
-        let warnings = notices::unread_keys(&options);
+        let mut warnings = notices::unread_keys(&options);
+        warnings.extend(inspected.warnings.iter().cloned());
 
         Ok(Self {
             name,

@@ -68,6 +68,8 @@ pub(crate) struct Inspection {
     pub(crate) arrays: Arc<SharedArrays>,
     /// What the functions of the arrays have logged. No VU calls them again.
     pub(crate) log_of_arrays: Vec<(Level, String)>,
+    /// Warnings about files that the init code has loaded.
+    pub(crate) warnings: BTreeSet<String>,
 }
 
 /// Runs the init code as VU 0. Also returns the required modules that the bundle lacks, even after
@@ -119,6 +121,7 @@ fn run_inspection(bundle: &Rc<Bundle>, inspector: &Rc<Inspector>) -> Result<Insp
         limits: inspector.limits,
         arrays,
         log_of_arrays: inspector.log_of_arrays.take(),
+        warnings: inspector.warnings.take(),
     })
 }
 

@@ -21,6 +21,7 @@ pub(super) fn register(host: &HostObject<'_, '_>) -> Result<()> {
     host.add("saveFile", save_file)?;
     host.add("readFile", read_file)?;
     host.add("schemaError", schema_error)?;
+    host.add("toleratesSchema", tolerates_schema)?;
     host.add("carry", include_file)
 }
 
@@ -63,6 +64,10 @@ fn include_file(ctx: Ctx<'_>, folders: Vec<String>, name: String) -> Result<Obje
 fn schema_error(ctx: Ctx<'_>, files: Vec<List<(String, String)>>) -> Result<Option<String>> {
     let files: Vec<_> = files.into_iter().map(|List(file)| file).collect();
     Ok(vu_state(&ctx)?.host.check_schema(&files).err().map(|error| error.to_string()))
+}
+
+fn tolerates_schema(ctx: Ctx<'_>, services: Vec<String>, error: String) -> Result<bool> {
+    Ok(vu_state(&ctx)?.host.tolerates_schema(&services, &error))
 }
 
 /// Handles a `require` that the bundler has not resolved, because the name was computed. Throws

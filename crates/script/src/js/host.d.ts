@@ -232,6 +232,8 @@ declare const host: {
   carry(folders: string[], name: string): { key: string; text: string };
   /** Why these `.proto` files or protosets do not compile. Only the client checks them, before the test. */
   schemaError(files: HostFile[]): string | undefined;
+  /** Whether the script names none of the services of an invalid schema. The user then gets a warning. */
+  toleratesSchema(services: string[], error: string): boolean;
   readonly dom: HostDom;
   readonly csv: {
     read(text: string, dialect: CsvDialect): CsvRecord[];

@@ -4,7 +4,7 @@ use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use hyperscale_mock_server::{MockServer, SingleConnection};
+use hyperscale_mock_server::{MockServer, Response, SingleConnection};
 use hyperscale_test_requires::needs;
 use hyperscale_testkit::{Process, WITHIN, World, free_addresses, until};
 
@@ -68,6 +68,44 @@ fn scripts_use_tcp_events_and_the_protocols_of_test_files() {
     Process::start(command.arg(script("extensions.js"))).end(WITHIN).expect(0);
 
     assert_eq!(export_counts(&world.path("export.json"))["checks passes"], "8");
+}
+
+#[test]
+fn events_and_tcp_data_follow_the_extensions_only_in_compatibility_mode() {
+    let world = World::new();
+    let events = MockServer::http(|request| {
+        let sent = String::from_utf8_lossy(&request.body);
+        Response::ok().body(format!("data: [{sent}]\ndata:\n\n"))
+    });
+    let echo = world.target();
+    let variables =
+        [format!("EVENTS={}", events.url()), echo.url("").replace("http://", "TARGET=")];
+    let variables = variables.each_ref().map(String::as_str);
+
+    let mut like_k6 = world.command();
+    like_k6.arg("k6");
+    let [own, like_k6] = [world.command(), like_k6]
+        .map(|command| logged(command, &variables, &script("conversions.js")));
+
+    assert_eq!(own, ["[ hi ]|", "object", "0"]);
+    assert_eq!(like_k6, ["[hi]", "array", "o"]);
+}
+
+#[test]
+fn an_invalid_schema_is_tolerated_only_in_the_default_mode_and_if_no_call_needs_it() {
+    let world = World::new();
+    world.write("bad.proto", "syntax = 'proto3'; package a; service B { rpc C(D) returns (D); }");
+    let load = "import grpc from 'k6/net/grpc'; const client = new grpc.Client(); \
+                client.load([], 'bad.proto');";
+    world.write("unused.js", format!("{load} export default () => {{}}"));
+    world.write("used.js", format!("{load} export default () => client.invoke('a.B/C', {{}})"));
+
+    let unused = world.run(["run", "unused.js"]);
+
+    unused.expect(0);
+    assert!(unused.stderr.contains("a `.proto` file is left out"), "{unused}");
+    world.run(["run", "used.js"]).expect(107);
+    world.run(["k6", "run", "unused.js"]).expect(107);
 }
 
 #[test]

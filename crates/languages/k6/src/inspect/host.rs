@@ -100,8 +100,7 @@ pub trait ScriptIo {
 #[derive(Default)]
 pub(super) struct Inspector {
     pub(super) vu: u64,
-    /// The name of the module that is the script itself.
-    pub(super) entry: String,
+    pub(super) bundle: Rc<Bundle>,
     /// The values of `__ENV`, which also serve as the secrets.
     pub(super) variables: BTreeMap<String, String>,
     pub(super) limits: Limits,
@@ -117,6 +116,7 @@ pub(super) struct Inspector {
     pub(super) missing_imports: RefCell<ComputedImports>,
     pub(super) metrics: RefCell<Vec<CustomMetric>>,
     pub(super) needs_network: Cell<bool>,
+    pub(super) warnings: RefCell<BTreeSet<String>>,
     /// What the functions of `SharedArray`s have logged. No VU calls them again.
     pub(super) log_of_arrays: RefCell<Vec<(Level, String)>>,
 
@@ -129,13 +129,13 @@ pub(super) struct Inspector {
 }
 
 impl Inspector {
-    pub(super) fn new(bundle: &Bundle, variables: &BTreeMap<String, String>) -> Self {
-        Self { entry: bundle.entry.clone(), variables: variables.clone(), ..Self::default() }
+    pub(super) fn new(bundle: &Rc<Bundle>, variables: &BTreeMap<String, String>) -> Self {
+        Self { bundle: Rc::clone(bundle), variables: variables.clone(), ..Self::default() }
     }
 
     /// Returns the files that a path can mean: it is relative to the module, or else to the script.
     fn candidates(&self, module: &str, path: &str) -> Vec<PathBuf> {
-        let folders = [module, &self.entry].map(|name| self.disk.folders.get(name));
+        let folders = [module, &self.bundle.entry].map(|name| self.disk.folders.get(name));
 
         let mut candidates = Vec::new();
         for path in paths_in(path) {
@@ -233,6 +233,18 @@ impl Host for Inspector {
             contents.push((name.clone(), self.open(module, path)?.into()));
         }
         Ok(hyperscale_protocol_http::check_grpc_schema(&contents)?)
+    }
+
+    fn tolerates_schema(&self, services: &[String], error: &str) -> bool {
+        let is_named = |service: &String| {
+            self.bundle.modules.values().any(|module| module.code.contains(service))
+        };
+        if services.iter().any(is_named) {
+            return false;
+        }
+
+        self.warnings.borrow_mut().insert(format!("a `.proto` file is left out: {error}"));
+        true
     }
 
     fn open(&self, module: &str, path: &str) -> Result<Vec<u8>, HostError> {

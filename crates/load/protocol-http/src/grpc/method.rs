@@ -20,7 +20,7 @@ use crate::grpc::framing::ENCODINGS;
 use crate::grpc::json_form::JsonFields;
 use crate::grpc::limits::Limits;
 use crate::grpc::messages::{ResponseType, encode_request};
-use crate::grpc::schema::load_schema;
+use crate::grpc::schema::{built_in_schema, load_schema};
 use crate::grpc::status::Status;
 use crate::http::call::is_header_name;
 use crate::http2::Request;
@@ -130,7 +130,11 @@ impl Method {
     /// Resolves the method from the step's `proto` files, or from the built-in services. Without
     /// `proto`, or with a script's `reflect`, an unknown service is left to reflection.
     fn resolve_locally(&mut self, keys: &Keys<'_>, files: &Files) -> Result<(), PrepareError> {
-        let pool = load_schema(keys, files)?;
+        let pool = match load_schema(keys, files) {
+            // The client has warned of the invalid file, and the server can describe the service.
+            Err(_) if keys.flag_or_false("reflect") => built_in_schema()?,
+            result => result?,
+        };
 
         if let Some(service) = pool.get_service_by_name(&self.service) {
             self.resolve(&service)?;

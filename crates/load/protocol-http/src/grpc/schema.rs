@@ -130,12 +130,15 @@ fn build_pool(files: &[(String, Bytes)]) -> Result<DescriptorPool, SchemaError> 
             }
         }
 
+        let starts_with_protoset = files.first().is_some_and(|(path, _)| is_protoset(path));
+        let required = usize::from(!starts_with_protoset);
         let mut compiled = DescriptorPool::new();
-        compiled.add_file_descriptor_protos(compile(sources)?)?;
+        compiled.add_file_descriptor_protos(compile(sources, required)?)?;
 
-        Ok(match files.first() {
-            Some((path, _)) if is_protoset(path) => with_types_of(precompiled, &compiled),
-            _ => with_types_of(compiled, &precompiled),
+        Ok(if starts_with_protoset {
+            with_types_of(precompiled, &compiled)
+        } else {
+            with_types_of(compiled, &precompiled)
         })
     })
 }

@@ -16,10 +16,13 @@ const EDITIONS: [&str; 2] = ["2023", "2024"];
 
 /// Compiles all files with their imports.
 ///
-/// The first file defines the service, and the others may only add types for `Any`. So a later file
-/// is left out with a warning if it does not compile, for example because it is another version of
-/// the same package.
-pub(super) fn compile(sources: Vec<ProtoSource>) -> Result<Vec<FileDescriptorProto>, SchemaError> {
+/// The first `required` files define the service, and the others may only add types for `Any`. So a
+/// later file is left out with a warning if it does not compile, for example because it is another
+/// version of the same package.
+pub(super) fn compile(
+    sources: Vec<ProtoSource>,
+    required: usize,
+) -> Result<Vec<FileDescriptorProto>, SchemaError> {
     let sources = SourceResolver { sources };
     let names = sources.root_names();
 
@@ -32,7 +35,9 @@ pub(super) fn compile(sources: Vec<ProtoSource>) -> Result<Vec<FileDescriptorPro
     for (index, name) in names.iter().enumerate() {
         match compiler.open_file(name) {
             Ok(_) => {}
-            Err(error) if index > 0 => tracing::warn!(name, %error, "a `.proto` file is left out"),
+            Err(error) if index >= required => {
+                tracing::warn!(name, %error, "a `.proto` file is left out")
+            }
             Err(error) if error.is_file_not_found() => {
                 return Err(SchemaError::MissingImport(error));
             }

@@ -208,3 +208,26 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn the_objects_in_a_list_value_get_no_further_members() {
+    let descriptor = message_type(
+        "syntax = 'proto3'; import 'google/protobuf/struct.proto'; \
+         message A { google.protobuf.ListValue rows = 1; }",
+    );
+    let message = json!({ "rows": [{ "name": "kettle" }] });
+
+    let output = response_type(&descriptor, JsonFields::WithNulls);
+
+    assert_eq!(output.decode_message(&encoded(&descriptor, &message)).unwrap(), message);
+}
+
+#[test]
+fn an_invalid_source_after_a_protoset_is_left_out() {
+    let file = message_type("syntax = 'proto3'; message A {}").parent_file();
+    let set = FileDescriptorSet { file: vec![file.file_descriptor_proto().clone()] };
+
+    let pool = pool_of(&[("a.protoset", &set.encode_to_vec()), ("bad.proto", b"message {")]);
+
+    assert!(pool.unwrap().get_message_by_name("A").is_some());
+}

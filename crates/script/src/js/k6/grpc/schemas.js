@@ -43,10 +43,12 @@ function readSource(folders, name) {
 /**
  * Throws before the test if the files do not compile, as k6 does. Otherwise, each call would throw.
  * @param {HostFile[]} files
+ * @param {string[]} [services] Those that the first file defines, if they are known.
  */
-function check(files) {
+function check(files, services) {
   const mistake = host.schemaError(files);
-  if (mistake !== undefined) throw new Error(mistake);
+  if (mistake === undefined) return;
+  if (host.meets('GrpcSchema') || !services || !host.toleratesSchema(services, mistake)) throw new Error(mistake);
 }
 
 class Schemas {
@@ -83,9 +85,10 @@ class Schemas {
 
     for (const { file, methods } of sources) {
       const files = [file, ...sources.map((source) => source.file).filter((other) => other !== file)];
-      if (names.includes(file[0])) check(files);
+      const services = methods.map((method) => method.full_method.split('/')[1]);
+      if (names.includes(file[0])) check(files, services);
       this.#files.set(file[1], file);
-      for (const method of methods) this.#services.set(method.full_method.split('/')[1], files);
+      for (const service of services) this.#services.set(service, files);
     }
     return sources.flatMap(({ methods }) => methods);
   }
