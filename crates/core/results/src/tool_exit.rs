@@ -3,10 +3,10 @@
 //! Those tools overlook load that is missing because of the target. They have no counterpart of
 //! load that Hyperscale itself has lost, so that stays inconclusive.
 
-use hyperscale_metrics::Side;
+use hyperscale_metrics::{LoadCause, Side};
 use hyperscale_model::Verdict;
 
-use crate::account::MissingView;
+use crate::account::{AccountView, MissingView};
 use crate::status::RunStatus;
 use crate::summary::Summary;
 use crate::verdict::verdict;
@@ -53,6 +53,7 @@ impl Summary {
                     if missing.side == Side::Target { &mut by_target } else { &mut by_others };
                 *sum += missing.amount / account.planned;
             }
+            by_target += self.postponed_fraction(account);
         }
 
         // A target can also keep VUs waiting without any load being missing.
@@ -65,6 +66,18 @@ impl Summary {
             && (by_target > by_others || has_only_estimates)
             && self.apart.is_none()
             && !self.has_lost_own_load(max_missing)
+    }
+
+    /// The fraction of the test for which stalls have held up a fixed number of iterations. Those
+    /// run later, so none of them is missing.
+    #[expect(clippy::cast_precision_loss, reason = "times stay below 2^53")]
+    fn postponed_fraction(&self, account: &AccountView) -> f64 {
+        if account.causes.iter().any(|missing| missing.cause == LoadCause::Stalled) {
+            return 0.0;
+        }
+
+        let stalled_ms: u64 = account.stalls.iter().map(|stall| stall.to_ms - stall.from_ms).sum();
+        stalled_ms as f64 / self.duration_ms.max(1) as f64
     }
 
     fn losses(&self) -> impl Iterator<Item = &MissingView> {

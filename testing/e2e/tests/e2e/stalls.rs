@@ -87,6 +87,15 @@ export default () => http.get('TARGET/');
 
 #[test]
 fn the_k6_command_warns_of_a_stall_and_exits_as_k6_does() {
+    stall_under_the_k6_command("--duration=6s");
+}
+
+#[test]
+fn a_stall_that_only_postpones_iterations_keeps_the_exit_code_of_k6() {
+    stall_under_the_k6_command("--iterations=150");
+}
+
+fn stall_under_the_k6_command(length: &str) {
     let world = World::new();
     let server = freezing_server("/", 1..5);
     let script = "
@@ -97,7 +106,7 @@ export default () => http.get('TARGET/');
 ";
     world.write("test.js", script.replace("TARGET", &server.url()));
 
-    let ended = world.run(["k6", "run", "--vus", "2", "--duration", "6s", "test.js"]);
+    let ended = world.run(["k6", "run", "--vus", "2", length, "test.js"]);
 
     ended.expect(0);
     assert!(ended.stderr.contains("the target stopped responding"), "{ended}");
