@@ -138,3 +138,14 @@ fn an_unknown_or_empty_parameter_of_the_dashboard_does_not_stop_the_test() {
     assert!(log.contains("ignores the parameter `reports/today`"), "{log}");
     assert!(world.path("report.html").exists());
 }
+
+#[test]
+fn a_report_of_the_dashboard_that_cannot_be_written_only_causes_a_warning() {
+    let world = World::new();
+    world.write("test.js", EMPTY);
+
+    let words = ["k6", "run", "-o", "web-dashboard=port=-1&export=missing/report.html"];
+    let log = run(&world, &words, &[]).stderr;
+
+    assert!(log.contains("no report is written to `missing/report.html`"), "{log}");
+}

@@ -139,7 +139,11 @@ fn parse_k6_output(
             outs.push(Out { kind: Kind::Page(page), path: PathBuf::new() });
         }
         if let Some(path) = dashboard.report_path {
-            outs.push(parse_own(&format!("html={path}"))?);
+            // In k6, a report that cannot be written does not fail the test.
+            match check_writable(Path::new(&path), &format!("`{path}`")) {
+                Ok(()) => outs.push(parse_own(&format!("html={path}"))?),
+                Err(failure) => variables.warn(format!("no report is written to {failure}")),
+            }
         }
     } else if kind == statsd::KIND {
         let own = statsd::translate(argument, &mut variables)
