@@ -187,7 +187,7 @@ const MYSQL_SESSIONS: &[Term] = &[gauge("mysql_global_status_threads_connected")
 
 const MYSQL: Exporter = Exporter {
     name: "mysqld_exporter",
-    software: Some("MySQL"),
+    software: Some("MySQL or MariaDB"),
     markers: &["mysql_up"],
     is_agent: true,
     rules: &[
