@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::dialect::Dialect;
+use crate::segment_numbering::SegmentNumbering;
 
 /// A script with all that it imports and opens.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -40,6 +41,12 @@ pub struct Bundle {
     /// Set if its plan has a `setup()` only so that VU 0 runs the init code on a worker.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_empty_setup: bool,
+    /// The JSON that the empty `setup()` returns, if k6's REST API has set it. Only local runs have it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub given_setup_data: Option<String>,
+    /// Set if the test is an execution segment of a larger one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub segment: Option<SegmentNumbering>,
     /// Whether the script behaves as in k6 where Hyperscale differs by default.
     #[serde(rename = "is_strict", default, skip_serializing_if = "Dialect::is_own")]
     pub dialect: Dialect,

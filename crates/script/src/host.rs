@@ -145,6 +145,10 @@ pub struct VuPosition {
     pub iteration: u64,
     /// The number of the iteration among all iterations of the scenario.
     pub iteration_in_test: u64,
+    /// Like `vu`, but among all execution segments.
+    pub vu_in_all_segments: u64,
+    /// Like `iteration_in_test`, but among all execution segments.
+    pub iteration_in_all_segments: u64,
 }
 
 /// The scenario properties that a script can read.

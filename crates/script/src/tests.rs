@@ -40,7 +40,14 @@ impl RecordingHost {
 impl Host for RecordingHost {
     fn position(&self) -> VuPosition {
         let iteration = self.iteration.get();
-        VuPosition { vu: self.vu, iteration, iteration_in_test: iteration * 10 + self.vu }
+        let iteration_in_test = iteration * 10 + self.vu;
+        VuPosition {
+            vu: self.vu,
+            iteration,
+            iteration_in_test,
+            vu_in_all_segments: self.vu,
+            iteration_in_all_segments: iteration_in_test,
+        }
     }
 
     fn scenario(&self) -> ScenarioInfo {

@@ -4,7 +4,7 @@ import argparse
 from pathlib import Path
 
 from ..options import add_at_once, add_cases, add_hyperscale, add_program
-from . import crowds, folder, generated, members, modules
+from . import crowds, folder, generated, members, modules, rest_api
 from .protocols import comparison, websocket_cases
 from .tools import Tool, Tools
 
@@ -39,6 +39,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         add_at_once(command, 3)
 
     commands.add_parser("members", parents=[tools], help="Compare the members of modules and objects")
+
+    command = commands.add_parser("api", parents=[tools], help="Compare the responses of the REST API")
+    command.add_argument("--only", nargs="+", default=[], choices=rest_api.CASES, help="Default: all cases")
+    add_at_once(command, 4)
 
     command = commands.add_parser("modules", parents=[tools], help="Compare generated graphs of modules")
     add_cases(command, "0..100")
@@ -76,6 +80,8 @@ def run(options: argparse.Namespace) -> bool:
         return comparison.run("grpc", grpc_cases.setup, tools, options.cases, options.at_once)
     if options.command == "members":
         return members.run(tools)
+    if options.command == "api":
+        return rest_api.run(tools, options.only, options.at_once)
     if options.command == "modules":
         return modules.run(tools, options.cases, options.at_once)
 

@@ -16,6 +16,7 @@ pub const EXIT_CODES: &str = "Exit codes:
   100  setup() of a script took too long
   101  teardown() of a script took too long
   102  the job exceeded its deadline
+  103  `hyperscale k6`: the REST API stopped the test
   104  the test, a flag or a setting is invalid
   105  the job was cancelled, or watching it was interrupted
   106  cannot listen on an address
@@ -44,6 +45,8 @@ pub enum Exit {
     TeardownTimedOut,
     /// The job exceeded its deadline.
     TimedOut,
+    /// k6's REST API stopped the test.
+    StoppedByApi,
     /// The test or a setting is invalid.
     Invalid,
     /// The job was cancelled, or watching it was interrupted.
@@ -86,6 +89,7 @@ impl Exit {
             Self::SetupTimedOut => 100,
             Self::TeardownTimedOut => 101,
             Self::TimedOut => 102,
+            Self::StoppedByApi => 103,
             Self::Invalid => 104,
             Self::Interrupted => 105,
             Self::ApiFailed => 106,

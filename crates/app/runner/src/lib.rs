@@ -29,6 +29,7 @@ pub mod exit_rules;
 mod follow;
 pub mod frontend;
 pub mod gate;
+mod k6_api;
 pub mod local;
 pub mod locust;
 pub mod outputs;

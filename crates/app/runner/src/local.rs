@@ -17,6 +17,7 @@ use hyperscale_results::JobResult;
 use hyperscale_terminal::{Interrupt, RunContext};
 use hyperscale_yaml::Compiled;
 use tokio::net::TcpListener;
+use tokio::sync::watch;
 
 use crate::browser;
 use crate::exit::{Exit, Failure};
@@ -41,6 +42,8 @@ pub struct LocalCluster {
     /// The token for its web page.
     secret: String,
     sampling: Sampling,
+    /// The job that [`Self::run`] has submitted last.
+    job: watch::Sender<Option<JobId>>,
 }
 
 impl LocalCluster {
@@ -81,7 +84,7 @@ impl LocalCluster {
                 return Err(Failure::new(Exit::Internal, message));
             }
         }
-        Ok(Self { node, api, secret, sampling })
+        Ok(Self { node, api, secret, sampling, job: watch::Sender::new(None) })
     }
 
     /// Runs a test to its end, without showing or exporting anything.
@@ -111,6 +114,7 @@ impl LocalCluster {
         }
 
         let job = self.submit(compiled).await?;
+        self.job.send_replace(Some(job));
         if let Some(relay) = relay {
             relay.connect(&self.api, job);
         }
@@ -140,6 +144,11 @@ impl LocalCluster {
             streaming.finish(result.as_mut().ok()).await?;
         }
         result.map_err(|error| api_failure(&error))
+    }
+
+    /// Waits until [`Self::run`] has submitted its job.
+    pub(crate) async fn submitted_job(&self) -> Option<JobId> {
+        *self.job.subscribe().wait_for(Option::is_some).await.ok()?
     }
 
     /// Takes the result of an ended job directly from the gate. Over HTTP, its histograms would be

@@ -1,7 +1,7 @@
 //! Runs a test on nodes that exist for it alone, and shows its result.
 
 use hyperscale_history::History;
-use hyperscale_k6::Script;
+use hyperscale_k6::{RemoteControl, Script};
 use hyperscale_locust::Locustfile;
 use hyperscale_plan::Transcript;
 use hyperscale_provision::ClusterSpec;
@@ -12,6 +12,7 @@ use crate::compiled_test::Test;
 use crate::ending::{Ending, RunOptions, RunOutcome};
 use crate::exit::{Exit, Failure};
 use crate::frontend::{LINE_EVERY, ProgressStyle, TestConsole, ViewOptions, frontend, report, say};
+use crate::k6_api::{self, ControlledEnd};
 use crate::local::LocalCluster;
 use crate::locust::{Attendant, LocustCommand, progress_style};
 use crate::outputs::baseline::Baseline;
@@ -156,16 +157,51 @@ impl Run<'_> {
             frontend().announce_local_load();
         }
 
-        let shows_live_view = self.opens_browser || matches!(display, ProgressStyle::Screen { .. });
+        let control = self.script.as_deref().and_then(Script::remote_control);
+        let shows_live_view = self.opens_browser
+            || control.is_some()
+            || matches!(display, ProgressStyle::Screen { .. });
         let progress_period = (!shows_live_view).then_some(LINE_EVERY);
         let local =
             LocalCluster::start(cores::of(cores), history, self.transcript(), progress_period)
                 .await?;
-        let relay = self.attendant.as_ref().map(Attendant::relay);
-        let result = local.run(test, relay, display, self.outs, self.opens_browser).await?;
 
-        let exit = self.finish(result).await?;
+        let exit = if let Some(control) = control {
+            Box::pin(self.under_remote_control(&control, &local, test)).await?
+        } else {
+            let relay = self.attendant.as_ref().map(Attendant::relay);
+            let result = local.run(test, relay, display, self.outs, self.opens_browser).await?;
+            self.finish(result).await?
+        };
         local.stop()?;
+        Ok(exit)
+    }
+
+    /// Runs a script while k6's REST API is served.
+    async fn under_remote_control(
+        self,
+        control: &RemoteControl,
+        local: &LocalCluster,
+        test: Compiled,
+    ) -> Result<Exit, Failure> {
+        let (Some(script), Some(log)) = (self.script.as_deref(), &self.log) else {
+            return Err(Failure::new(Exit::Internal, "the REST API has no script"));
+        };
+        let session = k6_api::Session::new(control, script, local, &test, log.setup_data());
+        let ControlledEnd { result, is_stopped_by_api } =
+            Box::pin(session.run(test, self.viewing.display, self.outs)).await?;
+
+        let exit = match result {
+            Some(result) => self.finish(result).await?,
+            None if is_stopped_by_api => Exit::StoppedByApi,
+            None => {
+                return Err(Failure::new(Exit::Interrupted, "interrupted before the test started"));
+            }
+        };
+        // As in k6, this reason takes precedence over any other.
+        if is_stopped_by_api {
+            return Ok(report(&Failure::new(Exit::StoppedByApi, "test run stopped from REST API")));
+        }
         Ok(exit)
     }
 

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::mpsc::{Receiver, sync_channel};
+use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 
 use hyperscale_k6::{Dialect, Script};
 use hyperscale_model::WorkflowIndex;
 use hyperscale_plan::{Plan, Transcript, TranscriptEntry};
 use hyperscale_results::JobResult;
-use serde_json::Value;
 
 use crate::exit::{Exit, Failure};
 use crate::frontend::TestConsole;
@@ -18,10 +18,14 @@ use crate::outputs::screenshots;
 /// Queue length for the lines of `log` steps. When it is full, lines are dropped.
 const LOG_LINES_MAX: usize = 1_000;
 
+/// Receives the JSON that a script's `setup()` has returned, which is stored nowhere else.
+pub(crate) type SetupData = Arc<OnceLock<String>>;
+
 /// A thread that prints what a running test logs.
 pub(crate) struct TestLog {
     transcript: Transcript,
-    thread: JoinHandle<Option<Value>>,
+    thread: JoinHandle<()>,
+    setup_data: SetupData,
 }
 
 impl TestLog {
@@ -33,8 +37,15 @@ impl TestLog {
 
         let names: Vec<String> =
             plan.workflows.iter().map(|workflow| workflow.name.clone()).collect();
-        let thread = std::thread::spawn(move || print_entries(receiver, &names, console));
-        Self { transcript, thread }
+        let setup_data = SetupData::default();
+        let received = Arc::clone(&setup_data);
+        let thread =
+            std::thread::spawn(move || print_entries(receiver, &names, console, &received));
+        Self { transcript, thread, setup_data }
+    }
+
+    pub(crate) fn setup_data(&self) -> SetupData {
+        Arc::clone(&self.setup_data)
     }
 
     /// Returns a sender for the workers.
@@ -56,27 +67,27 @@ impl TestLog {
         });
         self.transcript.end_with(if is_local_k6 { &result.summary.script_warnings } else { &[] });
 
-        let setup_data = self.thread.join().map_err(|_panic| {
+        self.thread.join().map_err(|_panic| {
             Failure::new(Exit::Internal, "the thread that shows `log` steps panicked")
         })?;
         if let Some(script) = script {
-            script.setup_data = setup_data;
+            script.setup_data =
+                self.setup_data.get().and_then(|json| serde_json::from_str(json).ok());
         }
         Ok(())
     }
 }
 
-/// Prints log entries and writes screenshots until the test ends. Returns the value of the script's
-/// `setup()`, which is stored nowhere else.
+/// Prints log entries and writes screenshots until the test ends.
 fn print_entries(
     receiver: Receiver<TranscriptEntry>,
     workflow_names: &[String],
     mut console: Box<dyn TestConsole>,
-) -> Option<Value> {
+    setup_data: &SetupData,
+) {
     let name = |workflow: WorkflowIndex| {
         workflow_names.get(usize::from(workflow.0)).map_or("", String::as_str)
     };
-    let mut setup_data = None;
     let mut printed_warnings = BTreeSet::new();
 
     for entry in receiver {
@@ -89,7 +100,9 @@ fn print_entries(
                 }
             }
             TranscriptEntry::File(path, content) => screenshots::write(Path::new(&path), &content),
-            TranscriptEntry::SetupData(json) => setup_data = serde_json::from_str(&json).ok(),
+            TranscriptEntry::SetupData(json) => {
+                setup_data.get_or_init(|| json);
+            }
             TranscriptEntry::Request(entry) => {
                 for (request, response) in &entry.exchanges {
                     console.exchange(name(entry.workflow), request, response);
@@ -98,5 +111,4 @@ fn print_entries(
             TranscriptEntry::End => break,
         }
     }
-    setup_data
 }

@@ -180,8 +180,8 @@ const FOREIGN_FLAGS: &[(&[&str], &str)] = &[
     (&["--log-output"], "add `2> PATH`, or --console-output PATH for what a script logs"),
     (&["--local-ips"], "use `hyperscale k6 run`, or --set defaults.net.source_ips=[ADDRESS]"),
     (&["--linger", "-l"], "use --open, or `hyperscale results` after the test"),
-    (&["--address"], "use `hyperscale serve`, which has an API"),
-    (&["--paused"], "use `hyperscale serve`, whose jobs can be paused"),
+    (&["--address"], "use `hyperscale k6 run`, or `hyperscale serve`, which has an API"),
+    (&["--paused"], "use `hyperscale k6 run`, or `hyperscale serve`, whose jobs can be paused"),
     (
         &["--execution-segment", "--execution-segment-sequence"],
         "use `hyperscale k6 run`; in a cluster, the load is divided automatically",

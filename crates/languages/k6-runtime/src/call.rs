@@ -189,6 +189,7 @@ fn count_iteration(script: &ScriptVu, started: Instant) {
 fn store_result(vu: &mut Vu, op: &ScriptOp, json: Option<String>) -> Result<(), EvalError> {
     let Some(variable) = op.step.result else { return Ok(()) };
     let value = if op.step.part == ScriptPart::Setup {
+        let json = json.or_else(|| op.source.bundle.given_setup_data.clone());
         if let Some((transcript, json)) = vu.run.transcript().zip(json.as_ref()) {
             transcript.setup_data(json.clone());
         }

@@ -38,10 +38,17 @@ pub(crate) fn script_position(vu: &Vu, op: &ScriptOp) -> VuPosition {
     if matches!(op.step.part, ScriptPart::Setup | ScriptPart::Teardown) {
         return VuPosition::default();
     }
+
+    let number = numbers.of(vu.position.vu);
+    let row = vu.position.row;
+    let segment = op.source.bundle.segment.as_ref();
     VuPosition {
-        vu: numbers.of(vu.position.vu),
+        vu: number,
         iteration: vu.position.iteration,
-        iteration_in_test: vu.position.row,
+        iteration_in_test: row,
+        vu_in_all_segments: segment.map_or(number, |segment| segment.vu(number)),
+        iteration_in_all_segments: segment
+            .map_or(row, |segment| segment.iteration(&vu.run.workflow().name, row)),
     }
 }
 

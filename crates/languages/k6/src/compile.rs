@@ -4,6 +4,7 @@
 //! It then builds the plan, which refers to the bundle by its hash. Secrets are in neither of them.
 
 mod extension;
+mod lifecycle_calls;
 mod network;
 mod notices;
 mod tls;
@@ -19,6 +20,7 @@ use hyperscale_script::{ARRAYS_KEY, Bundle, Dialect, Difference, SharedArray};
 use hyperscale_yaml::Compiled;
 use serde_json::{Value, json};
 
+pub use self::lifecycle_calls::LifecycleCall;
 use self::workflows::{Lifecycle, add_workflows};
 use crate::attachments::{AttachError, Attachments, Blobs, SUBMITTED_BYTES_MAX, add_blob};
 use crate::capabilities::needs_of;
@@ -77,7 +79,6 @@ struct Compiler {
     options: Values,
     /// The scenarios, scaled to the execution segment if there is one.
     scenarios: Vec<Scenario>,
-    has_segment: bool,
     summary_timeout: Duration,
 
     /// The variables that are stored in the plan.
@@ -94,10 +95,14 @@ impl Compiler {
         // An execution segment is the part of the load that one of several processes runs.
         let segment = loaded.segment()?;
         let summary_timeout = loaded.summary_timeout()?.unwrap_or(SUMMARY_TIMEOUT);
-        let scenarios = scenario::scale_to_segment(loaded.scenarios()?, segment.as_ref());
+        let whole_test = loaded.scenarios()?;
+        let numbering = segment.as_ref().map(|segment| segment.numbering(&whole_test));
+        let scenarios = scenario::scale_to_segment(whole_test, segment.as_ref());
 
-        let Loaded { name, settings, bundle, inspected, variables, options, mut notices, .. } =
-            loaded;
+        let Loaded {
+            name, settings, mut bundle, inspected, variables, options, mut notices, ..
+        } = loaded;
+        bundle.segment = numbering;
         // A refusal is a notice for which `hyperscale k6` does not run the test, such as a duration
         // of 0. Unread keys are nested options that have no effect.
         notices.extend(notices::scenario_refusals(&scenarios, &options));
@@ -112,7 +117,6 @@ impl Compiler {
             variables,
             options,
             scenarios,
-            has_segment: segment.is_some(),
             summary_timeout,
             public_variables: BTreeMap::new(),
             secrets: BTreeMap::new(),
@@ -124,8 +128,10 @@ impl Compiler {
     /// Sets the option `scenarios`, even if the load is given by shortcuts such as `duration`.
     fn expand_scenarios(&mut self) {
         let mut definitions = scenario::definitions(&self.options);
-        if self.has_segment {
-            self.warnings.extend(notices::segment_warnings(&self.bundle, &self.scenarios));
+        if self.bundle.segment.is_some() {
+            if self.scenarios.is_empty() {
+                self.warnings.push("this execution segment has no load".to_owned());
+            }
             // Workers read only this number from the scenario options, so only it is scaled.
             for scenario in &self.scenarios {
                 if let Some(vus) = scenario.preallocated {
@@ -168,7 +174,9 @@ impl Compiler {
     fn classify_variables(&mut self, tls_auth: &[Value]) -> Result<(), OptionsError> {
         let not_secret = extension::not_secret(&self.settings, &self.options)?;
         for (name, value) in self.variables.for_vus(self.settings.is_local) {
-            let is_private = is_secret(&name, &value) || tls::is_credential(tls_auth, &value);
+            let is_private = is_secret(&name, &value)
+                || self.settings.secret_variables.contains(&name)
+                || tls::is_credential(tls_auth, &value);
             if is_private && !not_secret.contains(&name) {
                 self.secrets.insert(name, value);
             } else if self.variables.named.contains_key(&name) {
@@ -372,6 +380,7 @@ impl Compiler {
             has_summary,
             summary_timeout: self.summary_timeout,
             options: self.options,
+            scenarios: self.scenarios,
         }
     }
 }

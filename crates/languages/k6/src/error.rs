@@ -63,8 +63,6 @@ pub enum SourceError {
     Bundle(BundleError),
     #[error("the script requires more than {max} modules by computed names")]
     TooManyComputedImports { max: usize },
-    #[error("it is an archive already")]
-    AlreadyArchived,
     #[error("an archive cannot contain the package {0:?}; bundle the script first")]
     PackageInArchive(String),
     #[error("cannot pack it: {0}")]

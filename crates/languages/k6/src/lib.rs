@@ -39,6 +39,7 @@ mod machine_readable;
 #[cfg(test)]
 mod path_tests;
 mod policies;
+mod remote_control;
 mod requirements;
 mod scenario;
 mod script;
@@ -58,19 +59,21 @@ pub use archive::K6_VERSION;
 pub use attachments::bundled_files;
 pub use bundle::variable_names;
 pub use capabilities::supported_capabilities;
-pub use compile::compile;
+pub use compile::{LifecycleCall, compile};
 pub use error::CompileError;
 pub use files::{DuplicatePath, Files};
 pub use form::{Form, FormError, parse_stages};
 pub use hyperscale_script::{Dialect, HttpOptions, HttpRequest, HttpResponse, Level};
 pub use inspect::ScriptIo;
 pub use loaded::Loaded;
+pub use remote_control::{Executor, RemoteControl};
 pub use script::{HttpDebug, Script};
 pub use script_step::compile_step_script;
 pub use secrets::is_secret;
 pub use settings::{Notice, Settings, SettingsError};
 pub use standalone_http::{FetchError, fetch, send};
 pub use summary::{
-    ScriptFailures, SummaryError, SummaryOptions, export, handle_summary, text_summary,
+    ObservedMetrics, ScriptFailures, SummaryError, SummaryOptions, export, handle_summary,
+    text_summary,
 };
 pub use table::{Effect, SETTINGS, Scope, Setting, Values};

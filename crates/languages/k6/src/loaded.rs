@@ -167,13 +167,11 @@ impl Loaded {
         // These calls only validate the options.
         self.scenarios()?;
         self.segment()?;
-        if self.archive.is_some() {
-            return Err(SourceError::AlreadyArchived.into());
-        }
 
         let remote = self.remote_modules_for_k6(fetch)?;
         let entry = &self.bundle.entry;
-        let entry = self.folders.get(entry).map(|folder| module_path(folder, entry));
+        let entry =
+            self.folders.get(entry).map(|folder| self.original_path(&module_path(folder, entry)));
         let contents = Contents {
             entry: &entry.unwrap_or_default(),
             options: describe::options(&self.options),
@@ -204,7 +202,9 @@ impl Loaded {
 
             // Hyperscale has this library built in, so bundling did not fetch it, but k6 needs it.
             if is_built_in && is_url && !remote.contains_key(specifier) {
-                match fetch(specifier) {
+                let archived =
+                    self.archive.as_ref().and_then(|archive| archive.fetch(specifier).ok());
+                match archived.map_or_else(|| fetch(specifier), Ok) {
                     Ok(code) => {
                         remote.insert(specifier.clone(), code);
                     }
@@ -227,15 +227,21 @@ impl Loaded {
                 _ => std::fs::read(&path)
                     .map_err(|cause| SourceError::Read { path: name.into(), cause })?,
             };
-            files.insert(path, bytes);
+            files.insert(self.original_path(&path), bytes);
         }
 
         for (key, path) in &self.inspected.paths {
             if let Some(bytes) = self.inspected.files.get(key) {
-                files.insert(path.clone(), bytes.clone());
+                files.insert(self.original_path(path), bytes.clone());
             }
         }
         Ok(files)
+    }
+
+    /// Returns the path that a file of an unpacked archive had before it was packed.
+    fn original_path(&self, path: &Path) -> PathBuf {
+        let archived = self.archive.as_ref().and_then(|it| path.strip_prefix(&it.root).ok());
+        archived.map_or_else(|| path.to_owned(), |archived| Path::new("/").join(archived))
     }
 }
 
@@ -307,8 +313,10 @@ impl Input {
             Ok(code)
         };
 
-        let origin = match (&self.archive, &self.piped_text) {
-            (Some(archive), _) => Origin::Archive(&archive.root),
+        let root = self.archive.as_ref().map(|archive| &archive.root).or(settings.root.as_ref());
+        let root = root.cloned();
+        let origin = match (&root, &self.piped_text) {
+            (Some(root), _) => Origin::Archive(root),
             (None, Some(code)) => Origin::Pipe(code),
             (None, None) => Origin::File,
         };
@@ -344,7 +352,7 @@ impl Input {
             // This tells `open()` where the files are. Uploaded files have a size limit.
             let disk = Disk {
                 folders: bundled.folders.clone(),
-                root: self.archive.as_ref().map(|archive| archive.root.clone()),
+                root: root.clone(),
                 files: settings.files.clone(),
                 // Local runs, `inspect`, and `archive` limit only the total size of the files.
                 is_uploaded: !settings.never_runs && !settings.is_local,

@@ -8,6 +8,7 @@ use hyperscale_script::{Bundle, Dialect, Level};
 use serde_json::Value;
 
 use crate::inspect::Inspection;
+use crate::scenario::Scenario;
 use crate::settings::{Notice, Settings};
 use crate::table::{Values, is_true};
 
@@ -40,6 +41,8 @@ pub struct Script {
     pub(crate) summary_timeout: Duration,
     /// The options from all sources.
     pub(crate) options: Values,
+    /// The scenarios, scaled to the execution segment if there is one.
+    pub(crate) scenarios: Vec<Scenario>,
 }
 
 impl Script {

@@ -5,12 +5,19 @@
 //! exactly.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
 use hyperscale_plan::Load;
+use hyperscale_script::{OwnNumbers, SegmentNumbering};
 use serde_json::Value;
 
+use crate::scenario::Scenario;
 use crate::segment_bounds::{Bounds, BoundsError};
 use crate::table::Values;
+
+/// Bounds with many digits have a longer round, which is cut here. Numbers beyond this one are then
+/// still unique among Hyperscale's segments, but differ from k6's.
+const NUMBERED_ROUND_MAX: u128 = 1 << 20;
 
 /// Why the options do not select a segment.
 #[derive(Debug, thiserror::Error)]
@@ -59,30 +66,63 @@ impl Segment {
         Ok(is_partial.then_some(Self { weights, index }))
     }
 
-    /// Returns how many of the first `total` numbers each segment gets. A number goes to the
-    /// largest segment that is not ahead of its share.
+    /// Returns how many of the first `total` numbers each segment gets.
     fn deal(&self, total: u64) -> Vec<u128> {
+        // A full round gives each segment exactly its weight, so only the numbers of the last,
+        // partial round are dealt one by one.
         let total = u128::from(total);
+        let full_rounds = total / self.round();
+        let mut dealt: Vec<u128> = self.weights.iter().map(|weight| full_rounds * weight).collect();
+        for index in self.owners(total % self.round()) {
+            dealt[index] += 1;
+        }
+        dealt
+    }
+
+    /// The count of numbers after which the order of the segments repeats.
+    fn round(&self) -> u128 {
+        self.weights.iter().sum::<u128>().max(1)
+    }
+
+    /// Yields the segment of each of the first `count` numbers of a round. A number goes to the
+    /// largest segment that is not ahead of its share.
+    fn owners(&self, count: u128) -> impl Iterator<Item = usize> {
         let mut largest_first: Vec<usize> = (0..self.weights.len()).collect();
         largest_first.retain(|&index| self.weights[index] > 0);
         largest_first.sort_by_key(|&index| Reverse(self.weights[index]));
 
-        // A full round gives each segment exactly its weight, so only the numbers of the last,
-        // partial round are dealt one by one.
-        let round = self.weights.iter().sum::<u128>().max(1);
+        let round = self.round();
         let mut dealt = vec![0; self.weights.len()];
-        for number in 0..total % round {
+        (0..count).filter_map(move |number| {
             let is_due = |&index: &usize| dealt[index] * round <= number * self.weights[index];
-            if let Some(index) = largest_first.iter().copied().find(is_due) {
-                dealt[index] += 1;
+            let owner = largest_first.iter().copied().find(is_due)?;
+            dealt[owner] += 1;
+            Some(owner)
+        })
+    }
+
+    /// Returns the numbers that this segment's VUs and iterations have in the whole test.
+    pub(crate) fn numbering(&self, whole_test: &[Scenario]) -> SegmentNumbering {
+        let mut iterations = BTreeMap::new();
+        for Scenario { name, load, .. } in whole_test {
+            // Work that VUs share is divided in proportion to the VUs of each segment.
+            if matches!(load, Load::SharedIterations { .. }) || load.arrivals().is_some() {
+                iterations.insert(name.clone(), self.by_vus(load.vus_max()).own_numbers());
             }
         }
+        SegmentNumbering { common: self.own_numbers(), iterations }
+    }
 
-        let full_rounds = total / round;
-        for (count, weight) in dealt.iter_mut().zip(&self.weights) {
-            *count += full_rounds * weight;
-        }
-        dealt
+    fn own_numbers(&self) -> OwnNumbers {
+        let round = self.round().min(NUMBERED_ROUND_MAX);
+        let owners = (0..).zip(self.owners(round));
+        let own = owners.filter_map(|(number, owner)| (owner == self.index).then_some(number));
+        OwnNumbers { round: u64::try_from(round).unwrap_or(u64::MAX), first_round: own.collect() }
+    }
+
+    /// The same segment, but weighted by the VUs that each segment has of this number.
+    fn by_vus(&self, vus: u32) -> Self {
+        Self { weights: self.deal(vus.into()), index: self.index }
     }
 
     /// This segment's share of `total` numbers.
@@ -97,7 +137,7 @@ impl Segment {
 
     /// This segment's share of shared work, in proportion to its VUs.
     fn work(&self, vus: u32, total: u64) -> u64 {
-        Self { weights: self.deal(vus.into()), index: self.index }.count(total)
+        self.by_vus(vus).count(total)
     }
 
     /// Scales the VUs, iterations and rates of a load to this segment. Returns `None` if nothing of
@@ -183,6 +223,21 @@ mod tests {
             }
             assert_eq!(parts.iter().map(|part| part.vus(vus)).sum::<u32>(), vus);
         }
+    }
+
+    #[test]
+    fn the_segments_of_a_sequence_have_each_number_once() {
+        let parts = ["0.1", "10%:1/3", "1/3:.5", "0.5:1"]
+            .map(|own| segment(own, "0,1/10,1/3,1/2,1").unwrap().unwrap());
+
+        let mut numbers = Vec::new();
+        for part in parts {
+            let own = part.own_numbers();
+            numbers.extend((0..part.count(100)).map(|index| own.nth(index)));
+        }
+
+        numbers.sort_unstable();
+        assert_eq!(numbers, Vec::from_iter(0..100));
     }
 
     #[test]

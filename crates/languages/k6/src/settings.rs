@@ -11,7 +11,7 @@ mod error;
 mod notice;
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use hyperscale_plan::Secrets;
 use hyperscale_protocol::Registry;
@@ -46,6 +46,10 @@ pub struct Settings {
     pub never_runs: bool,
     /// Variables that are not secret, whatever their names suggest.
     pub not_secret: Vec<String>,
+    /// Variables that are secret, whatever their names suggest, unless they are in `not_secret`.
+    pub secret_variables: Vec<String>,
+    /// The canonical folder that stands for `/`, if the script was written for a container.
+    pub root: Option<PathBuf>,
     /// The files that the script can import and open.
     pub files: Files,
     flags: Values,
@@ -122,6 +126,7 @@ impl Settings {
                 self.output_variables.0.insert(name.clone(), text.clone());
             } else if name.starts_with("K6_")
                 && !text.is_empty()
+                && !is_service_link(name, variables)
                 && let Some(notice) = self.read_variable(name, text)?
             {
                 self.variable_notices.push((name.clone(), notice));
@@ -354,6 +359,14 @@ impl Settings {
         };
         Some(Notice::Warning(text.to_owned()))
     }
+}
+
+/// Whether Kubernetes has set a variable for a Service whose name starts with `k6`, as those of
+/// k6-operator often do. Each such Service has a variable that ends with `_SERVICE_HOST`.
+fn is_service_link(name: &str, variables: &BTreeMap<String, String>) -> bool {
+    let mut suffixes = name.match_indices("_SERVICE_").chain(name.match_indices("_PORT"));
+    Setting::of_variable(name).is_none_or(|setting| setting.variable != name)
+        && suffixes.any(|(at, _)| variables.contains_key(&format!("{}_SERVICE_HOST", &name[..at])))
 }
 
 /// Returns the kind of the output that reads a `K6_*` variable.

@@ -7,6 +7,7 @@ mod data;
 mod export_format;
 mod failures;
 mod groups;
+mod observed;
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -20,6 +21,7 @@ use serde_json::{Map, Value, json};
 
 use self::data::{k6_scale, shown_name, summary_data};
 pub use self::failures::ScriptFailures;
+pub use self::observed::ObservedMetrics;
 use crate::inspect::{Call, Inspection, RunError, ScriptIo};
 use crate::script::{SUMMARY_TIMEOUT, Script};
 

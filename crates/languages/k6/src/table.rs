@@ -76,8 +76,6 @@ pub enum Effect {
     AppliedInK6(&'static str),
     /// Ignored with a warning. Holds the reason.
     Ignored(&'static str),
-    /// Unsupported although the test depends on it, so `hyperscale k6` refuses. Holds the reason.
-    Refused(&'static str),
 }
 
 impl Setting {
@@ -112,18 +110,17 @@ const fn row(
     Setting { key, flag, short: None, variable, form, scope, effect }
 }
 
-const NO_API: &str = "Hyperscale does not serve k6's REST API";
 const NO_CLOUD: &str = "tests do not run in Grafana Cloud";
 const NO_EXTENSIONS: &str = "extensions of k6 are not downloaded";
 
 /// All settings.
 #[rustfmt::skip]
 pub const SETTINGS: &[Setting] = {
-    use Effect::{Applied, AppliedInK6, Ignored, Refused};
+    use Effect::{Applied, AppliedInK6, Ignored};
     use Form::{Addresses, Count, Dns, Each, List, Networks, OneOf, Segment, Sequence, Stages, Stats, Structure, Switch, Tags, Text, Time};
     use Scope::{Global, Later, Loading, Machine, Output, Run, Script};
     &[
-    row(Script, "paused", "paused", "K6_PAUSED", Switch, Refused("a test cannot start paused")).short('p'),
+    row(Script, "paused", "paused", "K6_PAUSED", Switch, AppliedInK6("Wait until the REST API starts the test")).short('p'),
     row(Script, "vus", "vus", "K6_VUS", Count, Applied("Number of VUs")).short('u'),
     row(Script, "duration", "duration", "K6_DURATION", Time, Applied("Duration, such as 30s")).short('d'),
     row(Script, "iterations", "iterations", "K6_ITERATIONS", Count, Applied("Total number of iterations")).short('i'),
@@ -179,7 +176,7 @@ pub const SETTINGS: &[Setting] = {
     row(Loading, "tracesOutput", "traces-output", "K6_TRACES_OUTPUT", Text, Ignored("k6 only traces its browser module")),
 
     row(Run, "out", "out", "K6_OUT", Each, AppliedInK6("Output for samples, as KIND or KIND=SETTINGS; repeatable")).short('o'),
-    row(Run, "linger", "linger", "K6_LINGER", Switch, Ignored("results are kept in `hyperscale history`")).short('l'),
+    row(Run, "linger", "linger", "K6_LINGER", Switch, AppliedInK6("Serve the REST API after the test, until Ctrl-C")).short('l'),
     row(Run, "noUsageReport", "no-usage-report", "K6_NO_USAGE_REPORT", Switch, Applied("Send no usage report; Hyperscale never sends one")),
     row(Run, "webDashboard", "", "K6_WEB_DASHBOARD", Switch, AppliedInK6("")),
     row(Run, "noArchiveUpload", "", "K6_NO_ARCHIVE_UPLOAD", Switch, Ignored(NO_CLOUD)),
@@ -193,13 +190,13 @@ pub const SETTINGS: &[Setting] = {
     row(Run, "K6_BROWSER_", "", "K6_BROWSER_", Text, Ignored("`hyperscale browser setup` chooses the browser, which is always headless")),
     row(Run, "K6_CLOUD_", "", "K6_CLOUD_", Text, Ignored(NO_CLOUD)),
 
-    row(Global, "address", "address", "K6_ADDRESS", Text, Ignored(NO_API)).short('a'),
+    row(Global, "address", "address", "K6_ADDRESS", Text, AppliedInK6("Serve k6's REST API at this address. With --paused or --linger, the default is localhost:6565")).short('a'),
     row(Global, "config", "config", "K6_CONFIG", Text, Applied("JSON file with options. The script's own options take precedence")).short('c'),
     row(Global, "logFormat", "log-format", "K6_LOG_FORMAT", Text, AppliedInK6("Log format: text, json or raw")),
     row(Global, "logNsTimestamps", "log-ns-timestamps", "K6_LOG_NS_TIMESTAMPS", Switch, AppliedInK6("Write the times in the log with nine decimal places")),
     row(Global, "logOutput", "log-output", "K6_LOG_OUTPUT", Text, AppliedInK6("Log destination: stderr, stdout, none or file=PATH")),
     row(Global, "noColor", "no-color", "K6_NO_COLOR", Switch, Applied("Disable colors")),
-    row(Global, "profilingEnabled", "profiling-enabled", "K6_PROFILING_ENABLED", Switch, Ignored(NO_API)),
+    row(Global, "profilingEnabled", "profiling-enabled", "K6_PROFILING_ENABLED", Switch, Ignored("the REST API has no profiler")),
     row(Global, "quiet", "quiet", "", Switch, Applied("Do not show progress")).short('q'),
     row(Global, "secretSource", "secret-source", "K6_SECRET_SOURCE", Each, Applied("Secrets for k6/secrets: mock=NAME=VALUE,… or file=PATH; repeatable")),
     row(Global, "verbose", "verbose", "", Switch, Applied("Also show Hyperscale's internal log")).short('v'),

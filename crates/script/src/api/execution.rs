@@ -41,7 +41,9 @@ fn register_position<'js>(object: &HostObject<'_, 'js>) -> Result<()> {
     };
     object.add("vu", getter(|position| position.vu))?;
     object.add("iteration", getter(|position| position.iteration))?;
-    object.add("iterationInTest", getter(|position| position.iteration_in_test))
+    object.add("iterationInInstance", getter(|position| position.iteration_in_test))?;
+    object.add("vuInTest", getter(|position| position.vu_in_all_segments))?;
+    object.add("iterationInTest", getter(|position| position.iteration_in_all_segments))
 }
 
 fn sleep(ctx: Ctx<'_>, seconds: f64) -> Result<()> {

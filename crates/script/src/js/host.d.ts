@@ -171,7 +171,7 @@ declare const host: {
   /** Announces that timers or connections are left when the current function returns. */
   later(): void;
   milliseconds(duration: string): number | undefined;
-  readonly place: { vu(): number; iteration(): number; iterationInTest(): number };
+  readonly place: { vu(): number; vuInTest(): number; iteration(): number; iterationInInstance(): number; iterationInTest(): number };
   instance(): { completed: number; interrupted: number; active: number; initialized: number; milliseconds: number };
   scenario(): { name: string; executor: string; startTime: number; progress: number };
   /** As JSON. */

@@ -71,6 +71,47 @@ fn every_flag_of_k6_is_known() {
     }
 }
 
+/// `testing/differential/run k6 api` compares the API itself with k6's.
+#[test]
+fn the_rest_api_fails_only_for_a_port_that_the_test_needs() {
+    let world = world();
+    world.write("a.js", EMPTY);
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = taken.local_addr().unwrap().to_string();
+
+    own(&world, &format!("$K6 run --address {address} a.js")).refuses(106, &[&address]);
+    own(&world, "$K6 run --address 127.0.0.1:0 a.js").expect(0);
+    own(&world, "$K6 run --address= a.js").expect(0);
+}
+
+#[test]
+fn the_variables_of_a_kubernetes_service_get_no_warning() {
+    let world = world();
+    world.write("a.js", EMPTY);
+    let of_service = "K6_A_SERVICE_HOST=1 K6_A_SERVICE_PORT_API=1 K6_A_PORT=1 K6_A_PORT_6565_TCP=1";
+
+    let ended = own(&world, &format!("{of_service} K6_B_PORT=1 $K6 run a.js"));
+
+    ended.refuses(0, &["K6_B_PORT"]);
+    assert!(!ended.stderr.contains("K6_A_"), "{ended}");
+}
+
+#[needs("k6")]
+#[test]
+fn an_archive_can_be_archived_again_with_other_options() {
+    let world = world();
+    world.write("data.txt", "from the file");
+    world.write("lib.js", "export const text = open('./data.txt');");
+    world.write("a.js", "import { text } from './lib.js'; export default () => console.log(text);");
+    own(&world, "$K6 archive a.js -O a.tar && rm a.js lib.js data.txt").expect(0);
+
+    own(&world, "$K6 archive a.tar --iterations 3 -O b.tar").expect(0);
+
+    let lines =
+        same(&world, "$K6 run b.tar", |ended| ended.stderr.matches("from the file").count());
+    assert_eq!(lines, 3);
+}
+
 #[test]
 fn what_is_not_applied_is_reported_or_refused() {
     let world = world();
@@ -79,14 +120,14 @@ fn what_is_not_applied_is_reported_or_refused() {
     world.write("b.js", format!("export const options = {{ noCookiesReset: 'yes' }}; {EMPTY}"));
     world.write("c.json", r#"{ "lingre": true, "vus": null }"#);
 
-    let flags = "-l -a :1 -c c.json --traces-output otel --compatibility-mode base";
+    let flags = "--profiling-enabled -c c.json --traces-output otel --compatibility-mode base";
     let warned =
         own(&world, &format!("K6_FEATURES=a K6_VSU=1 K6_OTEL_HEADERS=a $K6 run {flags} a.js"));
 
-    let named = "`vu` `memroy` `lingre` K6_FEATURES K6_VSU --linger --address \
+    let named = "`vu` `memroy` `lingre` K6_FEATURES K6_VSU --profiling-enabled \
                  --traces-output --compatibility-mode K6_OTEL_HEADERS";
     warned.refuses(0, &named.split(' ').collect::<Vec<_>>());
-    own(&world, "$K6 run --paused a.js").refuses(104, &["--paused"]);
+    own(&world, "$K6 run --paused --gate 127.0.0.1:1 a.js").refuses(104, &["--paused"]);
     let browser =
         "{ ui: { executor: 'shared-iterations', options: { browser: { type: 'firefox' } } } }";
     world.write("d.js", format!("export const options = {{ scenarios: {browser} }}; {EMPTY}"));

@@ -17,12 +17,18 @@ const MISSING: &[(&[&str], &str)] = &[
         "tests run on your own machines, with `run --gate` or `run --on kubernetes`",
     ),
     (&["new"], "use `hyperscale new`"),
-    (&["pause", "resume", "scale"], "use the keys of `hyperscale watch`, or the API of a gate"),
+    (
+        &["pause", "resume", "scale"],
+        "send `PATCH /v1/status` to the REST API, or use the keys of `hyperscale watch`",
+    ),
     (&["stats", "status"], "use `hyperscale status` or `hyperscale watch`"),
     (&["completion"], "use `hyperscale completions`"),
     (&["features"], "the only supported feature is `run --features merge-run-tags`"),
     (&["deps", "x"], "extensions of k6 do not run here"),
 ];
+
+const RUN_SCOPES: &[Scope] =
+    &[Scope::Script, Scope::Machine, Scope::Loading, Scope::Run, Scope::Later];
 
 /// Represents `k6` in the help and completions of `hyperscale`. [`root`] parses its arguments.
 #[derive(Debug)]
@@ -81,9 +87,14 @@ pub(super) fn refusal(command: &str) -> String {
     }
 }
 
+/// A parser for only those flags of `run` that k6 has.
+pub(super) fn run_flags() -> Command {
+    let command = Command::new("k6 run").no_binary_name(true).args_override_self(true);
+    command.args(args_of(RUN_SCOPES)).args(args_of(&[Scope::Global])).disable_help_flag(true)
+}
+
 fn run_command() -> Command {
-    let scopes = [Scope::Script, Scope::Machine, Scope::Loading, Scope::Run, Scope::Later];
-    OwnArgs::augment_args(script_command("run", &scopes))
+    OwnArgs::augment_args(script_command("run", RUN_SCOPES))
         // `HYPERSCALE_GATE` is meant for other commands, and must not send the load elsewhere.
         .mut_arg("gate", |gate| {
             gate.env(None)
@@ -144,7 +155,6 @@ fn args_of(scopes: &[Scope]) -> impl Iterator<Item = Arg> {
         let arg = arg.help(match setting.effect {
             Effect::Applied(help) | Effect::AppliedInK6(help) => help.to_owned(),
             Effect::Ignored(why) => format!("No effect: {why}"),
-            Effect::Refused(why) => format!("Refused: {why}"),
         });
         let arg = arg.value_name("VALUE").action(ArgAction::Append);
         match (setting.form, setting.key) {

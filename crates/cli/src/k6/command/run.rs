@@ -68,6 +68,9 @@ pub(super) async fn run(
     let view = view_options(&settings);
 
     let (mut compiled, script) = k6::compile(load(matches, settings)?, Dialect::K6, &own.sets)?;
+    if !script.settings.is_local {
+        check_remote_control(&script)?;
+    }
     compiled.plan.run.max_missing = own.max_missing.or(compiled.plan.run.max_missing);
     // The script may have loaded a `.env` file that sets `K6_OUT`.
     let out_flags = out_flags_of(&script.settings)?;
@@ -101,6 +104,21 @@ pub(super) async fn run(
     let options = RunOptions::new(&outs, view, None);
     Box::pin(own_nodes::run(location, test, options, opens_web_ui, &mut RunOutcome::default()))
         .await
+}
+
+/// Only a local run has k6's REST API. Elsewhere, nothing could start a paused test.
+fn check_remote_control(script: &Script) -> Result<(), Failure> {
+    const REASON: &str = "only a local run has k6's REST API";
+    match script.remote_control() {
+        Some(control) if control.is_paused => {
+            Err(Failure::invalid(format!("--paused does not work with --gate or --on; {REASON}")))
+        }
+        Some(_) => {
+            say(&format!("warning: --address and --linger have no effect here; {REASON}"));
+            Ok(())
+        }
+        None => Ok(()),
+    }
 }
 
 fn view_options(settings: &Settings) -> ViewOptions {

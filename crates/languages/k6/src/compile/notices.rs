@@ -1,6 +1,5 @@
 //! Finds options that are well-formed, but will not do what their author expects.
 
-use hyperscale_script::Bundle;
 use serde_json::{Map, Value};
 
 use crate::scenario::Scenario;
@@ -48,23 +47,6 @@ pub(super) fn unread_keys(options: &Values) -> Vec<String> {
             let known = ["threshold", "abortOnFail", "delayAbortEval"];
             check(&format!("thresholds.{name}"), condition, &known);
         }
-    }
-    warnings
-}
-
-/// Warnings about behavior that differs in an execution segment.
-pub(super) fn segment_warnings(bundle: &Bundle, scenarios: &[Scenario]) -> Vec<String> {
-    let mut warnings = Vec::new();
-    for name in ["idInTest", "iterationInTest"] {
-        if bundle.modules.values().any(|module| module.code.contains(name)) {
-            warnings.push(format!(
-                "`{name}` counts within this execution segment, so other segments repeat its values"
-            ));
-        }
-    }
-
-    if scenarios.is_empty() {
-        warnings.push("this execution segment has no load".to_owned());
     }
     warnings
 }

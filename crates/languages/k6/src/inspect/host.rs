@@ -179,7 +179,7 @@ impl Inspector {
 
 impl Host for Inspector {
     fn position(&self) -> VuPosition {
-        VuPosition { vu: self.vu, ..VuPosition::default() }
+        VuPosition { vu: self.vu, vu_in_all_segments: self.vu, ..VuPosition::default() }
     }
 
     fn scenario(&self) -> ScenarioInfo {

@@ -56,7 +56,6 @@ pub(super) fn notice_for(
             Some(Notice::Warning(text("it applies to `hyperscale k6 run`")))
         }
         (Effect::Ignored(why), _) => Some(Notice::Warning(text(why))),
-        (Effect::Refused(why), _) => Some(Notice::Refusal(text(why))),
     }
 }
 

@@ -7,6 +7,7 @@ use hyperscale_metrics::{
     Unit, Values, read_metric,
 };
 use hyperscale_model::Abort;
+use hyperscale_plan::Plan;
 use hyperscale_results::{JobResult, Summary};
 use hyperscale_script::Dialect;
 use serde_json::{Map, Value, json};
@@ -32,12 +33,6 @@ pub(super) fn summary_data(result: &JobResult, script: Option<&Script>) -> Value
     };
 
     let stats = merged_stats(result);
-    let mut metrics = Metrics { result, script, trend_stats: &trend_stats, by_name: Map::new() };
-    metrics.add_recorded(&stats);
-    metrics.add_vus();
-    metrics.add_expected();
-    metrics.add_thresholds();
-
     json!({
         // This is the tree of the script's groups, with the results of their checks.
         "root_group": root_group(&stats, script),
@@ -51,24 +46,54 @@ pub(super) fn summary_data(result: &JobResult, script: Option<&Script>) -> Value
             "isStdErrTTY": false,
             "testRunDurationMs": result.summary.duration_ms,
         },
-        "metrics": metrics.finish(),
+        "metrics": metrics_of(result, script, &stats, &trend_stats),
     })
+}
+
+/// Returns all metrics by name. `stats` are those of [`merged_stats`].
+pub(super) fn metrics_of(
+    result: &JobResult,
+    script: Option<&Script>,
+    stats: &Stats<Histogram>,
+    trend_stats: &[&str],
+) -> Map<String, Value> {
+    let mut metrics = Metrics::new(&result.plan, script, trend_stats);
+    metrics.duration = Duration::from_millis(result.summary.duration_ms);
+    metrics.add_recorded(stats);
+    metrics.add_vus(result);
+    metrics.add_traffic(&result.summary);
+    metrics.add_listed();
+    metrics.add_outcomes(&result.summary);
+    metrics.finish()
+}
+
+/// Returns the metrics that exist before a test starts, which are those that `thresholds` lists.
+pub(super) fn listed_metrics(plan: &Plan, script: &Script) -> Map<String, Value> {
+    let mut metrics = Metrics::new(plan, Some(script), TREND_STATS);
+    metrics.add_listed();
+    metrics.finish()
 }
 
 /// Builds the member `metrics` of the summary.
 struct Metrics<'a> {
-    result: &'a JobResult,
+    plan: &'a Plan,
     script: Option<&'a Script>,
+    /// The time by which counts are divided for their rates.
+    duration: Duration,
     /// The statistics that are shown for each trend, such as `p(95)`.
     trend_stats: &'a [&'a str],
     by_name: Map<String, Value>,
 }
 
-impl Metrics<'_> {
+impl<'a> Metrics<'a> {
+    fn new(plan: &'a Plan, script: Option<&'a Script>, trend_stats: &'a [&'a str]) -> Self {
+        Self { plan, script, duration: Duration::ZERO, trend_stats, by_name: Map::new() }
+    }
+
     /// Adds every metric that has samples, merged over all of its tags.
     fn add_recorded(&mut self, stats: &Stats<Histogram>) {
         let whole_test = [DatacenterMetrics { datacenter: "", stats, vus: 0 }];
-        let plan = &self.result.plan;
+        let plan = self.plan;
         for series in stats.series.chunk_by(|(a, _), (b, _)| a.metric == b.metric) {
             let Some((key, _)) = series.first() else { continue };
             // The suffix keeps a script's metric apart from a built-in metric of the same name.
@@ -85,8 +110,8 @@ impl Metrics<'_> {
     }
 
     /// Adds `vus` and `vus_max`, from the intervals in which any VU was active.
-    fn add_vus(&mut self) {
-        let active = || self.result.series.iter().map(|point| point.vus).filter(|vus| *vus > 0);
+    fn add_vus(&mut self, result: &JobResult) {
+        let active = || result.series.iter().map(|point| point.vus).filter(|vus| *vus > 0);
         let peak = active().max().unwrap_or(0);
         let last = active().next_back().unwrap_or(0);
         let min = active().min().unwrap_or(0);
@@ -101,33 +126,28 @@ impl Metrics<'_> {
         self.by_name.insert("vus_max".to_owned(), vu_gauge(allocated, initial, allocated));
     }
 
-    /// Adds the metrics that are shown even without samples: the traffic, and those that the option
-    /// `thresholds` lists. In k6's dialect, they are left out where k6 would lack them.
-    fn add_expected(&mut self) {
-        let is_k6 = has_k6_dialect(self.script);
-        let has_init_failed = self.result.summary.abort == Some(Abort::InitFailed);
-        if !(is_k6 && has_init_failed) {
+    /// Adds the traffic, which is shown even without samples, unless k6 would lack it.
+    fn add_traffic(&mut self, summary: &Summary) {
+        if !(has_k6_dialect(self.script) && summary.abort == Some(Abort::InitFailed)) {
             for name in ["data_received", "data_sent"] {
                 self.ensure_shown(name, MetricKind::Counter, &Unit::BYTES);
             }
         }
+    }
 
+    /// Adds the metrics that the option `thresholds` lists, which are shown even without samples.
+    fn add_listed(&mut self) {
         let ignores_thresholds =
             self.script.is_some_and(|script| script.settings.is_on("noThresholds"));
-        if !(is_k6 && ignores_thresholds) {
-            for watched in &self.result.plan.metrics {
+        if !(has_k6_dialect(self.script) && ignores_thresholds) {
+            for watched in &self.plan.metrics {
                 self.ensure_shown(&watched.name, watched.kind, &watched.unit);
             }
         }
-    }
 
-    /// Adds the outcome of each threshold to its metric.
-    fn add_thresholds(&mut self) {
-        let JobResult { plan, summary, .. } = self.result;
-        let inconclusive_is_ok = inconclusive_is_ok(summary);
-        for (threshold, outcome) in plan.thresholds.iter().zip(&summary.thresholds) {
+        for threshold in &self.plan.thresholds {
             // Only thresholds in k6's syntax have the form `METRIC: CONDITION`.
-            let Some((name, condition)) = threshold.expression.rsplit_once(": ") else { continue };
+            let Some((name, _)) = threshold.expression.rsplit_once(": ") else { continue };
             let kind = match threshold.aggregate {
                 Aggregate::Share => MetricKind::Rate,
                 Aggregate::Count | Aggregate::Rate => MetricKind::Counter,
@@ -135,7 +155,14 @@ impl Metrics<'_> {
                 _ => MetricKind::Distribution,
             };
             self.ensure_shown(name, kind, &threshold.unit);
+        }
+    }
 
+    /// Adds the outcome of each threshold to its metric.
+    fn add_outcomes(&mut self, summary: &Summary) {
+        let inconclusive_is_ok = inconclusive_is_ok(summary);
+        for (threshold, outcome) in self.plan.thresholds.iter().zip(&summary.thresholds) {
+            let Some((name, condition)) = threshold.expression.rsplit_once(": ") else { continue };
             let is_ok = outcome.passed || (outcome.not_judged.is_some() && inconclusive_is_ok);
             self.by_name[name]["thresholds"][condition] = json!({ "ok": is_ok });
         }
@@ -185,10 +212,9 @@ impl Metrics<'_> {
 
     /// Returns the statistics that k6 shows for this kind of metric. They are 0 without samples.
     fn statistics(&self, values: &Values<Histogram>, unit: &Unit) -> Value {
-        let duration = Duration::from_millis(self.result.summary.duration_ms);
         // Percentiles are interpolated as in k6. `Aggregate::Rate` is a count per second of
         // `duration`, and `Aggregate::Share` is the fraction `hits / total`.
-        let get = |aggregate| values.aggregate_as_k6(aggregate, duration).unwrap_or(0.0);
+        let get = |aggregate| values.aggregate_as_k6(aggregate, self.duration).unwrap_or(0.0);
         let scale = k6_scale(unit);
 
         match values {

@@ -59,7 +59,7 @@ const scenario = live({
   executor: () => host.scenario().executor,
   startTime: () => host.scenario().startTime,
   progress: () => host.scenario().progress,
-  iterationInInstance: () => host.place.iterationInTest(),
+  iterationInInstance: () => host.place.iterationInInstance(),
   iterationInTest: () => host.place.iterationInTest(),
 }, inScenario);
 const instance = live({
@@ -72,7 +72,7 @@ const instance = live({
 const metrics = live({ tags: () => tags, metadata: () => (my().metadata ??= new Proxy({}, METADATA)) });
 const vu = live({
   idInInstance: () => host.place.vu(),
-  idInTest: () => host.place.vu(),
+  idInTest: () => host.place.vuInTest(),
   iterationInInstance: () => host.place.iteration(),
   iterationInScenario: () => host.place.iteration(),
   tags: () => tags,
