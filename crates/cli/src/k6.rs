@@ -68,18 +68,18 @@ fn script_settings(args: &LoadArgs) -> Result<Settings, Failure> {
         flags.insert("tags".to_owned(), tags.into_iter().collect());
     }
 
-    let shares_environment = true;
-    let mut settings = Settings::new(
-        Dialect::Own,
-        hyperscale_protocols::ALL,
-        flags,
-        environment(),
-        shares_environment,
-    )
-    .map_err(Failure::invalid)?;
+    let mut settings = match &args.runner {
+        Some(runner) => runner.settings(flags)?,
+        None => {
+            let shares_environment = true;
+            let protocols = hyperscale_protocols::ALL;
+            Settings::new(Dialect::Own, protocols, flags, environment(), shares_environment)
+                .map_err(Failure::invalid)?
+        }
+    };
 
     let BehaviorArgs { like_k6, not_secret, is_local } = args.script.behavior.clone();
-    settings.is_like_k6 = like_k6;
+    settings.is_like_k6 |= like_k6;
     settings.not_secret = not_secret;
     settings.is_local = is_local;
 

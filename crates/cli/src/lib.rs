@@ -12,7 +12,7 @@
 //! 1. `config` merges the `flags` with environment variables and the configuration file.
 //! 2. `commands` has one module for each command, which drives the remaining steps.
 //! 3. `input` compiles a URL or a file into a plan. `k6` and `locust` add what their scripts need,
-//!    and have the commands of those tools.
+//!    and have the commands of those tools. `test_run` translates a manifest of k6-operator.
 //! 4. The crate `runner` takes the test to its conclusion, and shows it through the `frontend`.
 //!
 //! `console` prints messages and help, `nodes` lists what the nodes of this build can run, and
@@ -34,6 +34,7 @@ mod nodes;
 mod refusal_tests;
 mod suite;
 mod system;
+mod test_run;
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -75,7 +76,7 @@ fn dispatch(mut line: Vec<OsString>) -> Result<ExitCode, Failure> {
 
     let line = usage::translate_locust_flags(line);
     let line = usage::translate_k6_flags(line);
-    run_as_hyperscale(&line)
+    run_as_hyperscale(&test_run::imply_kubernetes(line))
 }
 
 /// Runs a command line that has Hyperscale's own flags and settings.

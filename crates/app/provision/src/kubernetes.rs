@@ -21,6 +21,7 @@ mod nodes;
 mod objects;
 mod patch;
 mod permissions;
+mod reading;
 mod reasons;
 mod removal;
 mod settings;
@@ -34,7 +35,8 @@ use serde_json::{Value, json};
 
 use self::forward::Forward;
 pub use self::forward::forward_to_service;
-pub use self::patch::Patch;
+pub use self::patch::{Patch, PodKind};
+pub use self::reading::NamespaceReader;
 pub use self::settings::{Context, Cpu, Memory, ParseSettingError, Settings};
 use self::site::Site;
 use self::uploads::UploadPool;

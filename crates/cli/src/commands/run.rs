@@ -18,8 +18,8 @@ use crate::flags::platform::PlatformArgs;
 use crate::input::smoke::refuse_comparison;
 use crate::input::source;
 use crate::input::system_support::check_local_worker;
-use crate::k6;
 use crate::suite::{self, SuiteArgs};
+use crate::{k6, test_run};
 
 /// Flags of `run`.
 #[derive(Debug, clap::Args)]
@@ -39,8 +39,8 @@ use crate::suite::{self, SuiteArgs};
   hyperscale run test.yaml --baseline=main.json --tolerance 10%
   hyperscale run test.yaml --set workflows.browse.load.max_vus=50")]
 pub(crate) struct RunArgs {
-    /// URL to send requests to, YAML test, k6 script, locustfile, or `-` for standard input.
-    /// Several files, or a folder, run as a suite
+    /// URL to send requests to, YAML test, k6 script, locustfile, TestRun of k6-operator, or `-` for
+    /// standard input. Several files, or a folder, run as a suite
     #[arg(value_name = "FILE|URL", required = true)]
     pub(crate) sources: Vec<String>,
     #[command(flatten)]
@@ -73,7 +73,11 @@ pub(crate) async fn run(mut args: Box<RunArgs>) -> Result<Exit, Failure> {
     args.load.usage = if args.debug { LocustfileMode::Debug } else { LocustfileMode::Attended };
 
     let Some(source) = suite::single_source(&args.sources) else { return run_suite(&args).await };
-    let mut test = source::load_test(source, &args.load)?;
+    let source = &source.to_owned();
+    let mut test = match test_run::read_manifest(source, &args.platform) {
+        Some(manifest) => Box::pin(test_run::load(source, &manifest, &mut args)).await?,
+        None => source::load_test(source, &args.load)?,
+    };
     // This returns all outputs of the test. If one of them logs failed requests, it also changes
     // the plan to record those.
     let outs = row_paths::outputs_for(&args.outputs.outs, &mut test.compiled, source)?;

@@ -173,6 +173,11 @@ impl GivenFlags {
         invocation.command = Some(line);
     }
 
+    /// Whether the user has set this flag, as opposed to its default. `name` has its dashes.
+    pub(crate) fn has(&self, name: &str) -> bool {
+        self.flags.iter().any(|flag| flag.name == name)
+    }
+
     fn sets_variable(&self, name: &str) -> bool {
         let values = self
             .flags

@@ -93,6 +93,9 @@ pub(crate) struct LoadArgs {
     /// All flags of the command, for the record of the run.
     #[arg(skip)]
     pub(crate) given: GivenFlags,
+    /// The arguments and variables of a TestRun, which the other flags override.
+    #[arg(skip)]
+    pub(crate) runner: Option<crate::test_run::Runner>,
 
     #[arg(skip)]
     pub(crate) usage: LocustfileMode,

@@ -7,7 +7,7 @@ mod ssh;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use hyperscale_provision::kubernetes::{Cpu, Kubernetes};
+use hyperscale_provision::kubernetes::{Cpu, Kubernetes, Memory, NamespaceReader, Patch};
 use hyperscale_provision::{ClusterSpec, DatacenterSpec, Keys};
 use hyperscale_runner::exit::{Exit, Failure};
 use hyperscale_runner::own_nodes::RunLocation;
@@ -54,7 +54,7 @@ pub(crate) struct PlatformArgs {
     /// Maximum time to wait for the workers
     #[arg(long, help_heading = HEADING, value_name = "DURATION", default_value = "5m", requires = "on",
           value_parser = values::duration)]
-    start_timeout: Duration,
+    pub(crate) start_timeout: Duration,
     #[command(flatten)]
     ssh: SshArgs,
     #[command(flatten)]
@@ -69,7 +69,26 @@ pub(crate) struct PlatformArgs {
     pub(crate) dry_run: bool,
 }
 
+/// The pods that a manifest asks for. `None` leaves a flag as it is.
+pub(crate) struct WantedPods {
+    pub(crate) workers: u32,
+    pub(crate) cpu: Option<Cpu>,
+    pub(crate) memory: Option<Memory>,
+    pub(crate) patches: Vec<Patch>,
+}
+
 impl PlatformArgs {
+    /// Sets the namespace unless `--namespace` does, and returns a reader for it.
+    pub(crate) fn enter_namespace(&mut self, namespace: Option<&str>) -> NamespaceReader {
+        self.kubernetes.enter_namespace(namespace)
+    }
+
+    pub(crate) fn adopt(&mut self, pods: WantedPods) {
+        self.workers.get_or_insert(pods.workers);
+        self.worker_cpu = pods.cpu.or(self.worker_cpu);
+        self.kubernetes.adopt(pods.memory, pods.patches);
+    }
+
     /// The location that the flags select; `None` after `--dry-run` has printed its objects.
     pub(crate) async fn location(
         &self,
@@ -129,7 +148,7 @@ impl PlatformArgs {
         if self.is_on_ssh() { self.ssh_settings(test) } else { self.kubernetes_settings(test) }
     }
 
-    fn is_on_ssh(&self) -> bool {
+    pub(crate) fn is_on_ssh(&self) -> bool {
         self.on.as_deref() == Some("ssh")
     }
 

@@ -28,7 +28,7 @@ use crate::flags::load::LoadArgs;
 use crate::flags::locust::LocustfileArgs;
 use crate::input::request_aliases::alias_warning;
 use crate::input::smoke::reduce_to_smoke_run;
-use crate::k6;
+use crate::{k6, test_run};
 
 /// Returns the URL that an argument names, or `None` for a file. The scheme is optional if the rest
 /// is clearly an address, as in `localhost:8080/shop` or `:8080`.
@@ -151,7 +151,7 @@ pub(crate) fn load_file(source: &str, args: &LoadArgs) -> Result<Test, Failure> 
         sets.extend(setting_overrides(TestKind::Locustfile, args)?);
         return crate::locust::load_locustfile(source, args, &sets);
     }
-    if hyperscale_loader::is_script(source) {
+    if hyperscale_loader::is_script(source) || args.runner.is_some() {
         return compile_script(source, None, args);
     }
 
@@ -159,6 +159,12 @@ pub(crate) fn load_file(source: &str, args: &LoadArgs) -> Result<Test, Failure> 
     let file = TestFile::read(source)?;
     if source == "-" && is_k6_script(&file.text) {
         return compile_script("stdin.js", Some(file.text), args);
+    }
+    if test_run::is_test_run(&file.text) {
+        return Err(Failure::invalid(format!(
+            "{source} is a TestRun of k6-operator, which works only alone, and only with \
+             `hyperscale run {source} --on kubernetes`"
+        )));
     }
     compile_yaml(source, &file, args).map(Test::from)
 }

@@ -1,7 +1,7 @@
 //! `hyperscale k6`: k6's command line. A link or a copy of this program named `k6` accepts it too.
 
 mod line;
-mod outs;
+pub(crate) mod outs;
 mod run;
 
 use std::env::consts::{ARCH, OS};
@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use clap::ArgMatches;
 use clap::error::ErrorKind;
-use hyperscale_k6::{Dialect, K6_VERSION, Loaded, Settings, SettingsError, fetch};
+use hyperscale_k6::{Dialect, K6_VERSION, Loaded, Settings, SettingsError, Values, fetch};
 use hyperscale_runner::exit::{Exit, Failure};
 use hyperscale_wire::SOFTWARE;
 pub(crate) use line::K6Args;
@@ -74,6 +74,12 @@ async fn dispatch(name: &'static str, words: &[OsString]) -> Result<Exit, Failur
         None => print(root.render_help().to_string().trim_end()),
     };
     done.map(|()| Exit::Passed)
+}
+
+/// Parses the flags of `k6 run`, without its script.
+pub(crate) fn parse_run_flags(words: &[String]) -> Result<Values, Failure> {
+    let matches = line::run_flags().try_get_matches_from(words);
+    line::flags(&matches.map_err(|error| usage(one_line_message(&error)))?)
 }
 
 /// Shortens clap's message to one line for k6's log, without the usage and the pointer to `--help`.

@@ -63,6 +63,7 @@ use crate::model::Test;
 pub use crate::recorder::{BrowserSetupError, Recorder};
 pub use crate::recording::replayed::Replayed;
 pub use crate::report::{Count, Report};
+pub use crate::yaml::read::{YamlError, parse_yaml_documents};
 
 /// Maximum input size.
 pub const INPUT_BYTES_MAX: usize = 1 << 30;

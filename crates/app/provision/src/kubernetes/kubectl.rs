@@ -37,10 +37,10 @@ pub(super) struct Kubectl {
 }
 
 /// The result of a kubectl command that has ended.
-pub(super) struct Output {
+pub(super) struct Output<T = String> {
     /// The exit code, or -1 if a signal ended the process.
     pub(super) code: i32,
-    pub(super) stdout: String,
+    pub(super) stdout: T,
     pub(super) stderr: String,
 }
 
@@ -50,8 +50,13 @@ struct ChildGuard(Child);
 impl ChildGuard {
     /// Waits for the end of the process.
     async fn output(&mut self) -> io::Result<Output> {
+        let Output { code, stdout, stderr } = self.raw_output().await?;
+        Ok(Output { code, stdout: to_text(stdout), stderr })
+    }
+
+    async fn raw_output(&mut self) -> io::Result<Output<Vec<u8>>> {
         // Both pipes are read at once, so that kubectl never blocks on a full one.
-        let stdout = read_all(self.0.stdout.take());
+        let stdout = read_all_as(self.0.stdout.take(), |bytes| bytes);
         let stderr = read_all(self.0.stderr.take());
 
         let stdout = stdout.await.map_err(io::Error::other)?;
@@ -85,6 +90,18 @@ impl Kubectl {
 
     /// Runs kubectl to completion. A nonzero exit code is not an error.
     pub(super) async fn output(&self, arguments: &[&str], input: Vec<u8>) -> Result<Output, Error> {
+        let Output { code, stdout, stderr } =
+            self.raw_output(arguments, input, RESPONSE_TIMEOUT).await?;
+        Ok(Output { code, stdout: to_text(stdout), stderr })
+    }
+
+    /// Like [`Self::output`], for a binary output that takes up to `timeout`.
+    pub(super) async fn raw_output(
+        &self,
+        arguments: &[&str],
+        input: Vec<u8>,
+        timeout: Duration,
+    ) -> Result<Output<Vec<u8>>, Error> {
         let mut command = Command::new("kubectl");
         let mut child = spawn(command.args(&self.flags).args(arguments))?;
         if let Some(mut stdin) = child.0.stdin.take() {
@@ -93,13 +110,13 @@ impl Kubectl {
         }
 
         let verb = arguments.first().unwrap_or(&"");
-        match tokio::time::timeout(RESPONSE_TIMEOUT, child.output()).await {
+        match tokio::time::timeout(timeout, child.raw_output()).await {
             Ok(read) => {
                 read.map_err(|error| Error::Platform(format!("`kubectl {verb}` failed: {error}")))
             }
             Err(_late) => Err(Error::Platform(format!(
                 "`kubectl {verb}` did not finish within {} s; check that `kubectl get pods` works without a prompt",
-                RESPONSE_TIMEOUT.as_secs()
+                timeout.as_secs()
             ))),
         }
     }
@@ -239,14 +256,26 @@ async fn until_stalled(mut written: watch::Receiver<u64>, upload: &mut Upload) {
     }
 }
 
-/// Reads a pipe on a detached thread, which does not block the shutdown of the runtime.
 fn read_all(pipe: Option<impl Read + Send + 'static>) -> oneshot::Receiver<io::Result<String>> {
+    read_all_as(pipe, to_text)
+}
+
+fn to_text(bytes: Vec<u8>) -> String {
+    String::from_utf8(bytes)
+        .unwrap_or_else(|invalid| String::from_utf8_lossy(invalid.as_bytes()).into_owned())
+}
+
+/// Reads a pipe on a detached thread, which does not block the shutdown of the runtime.
+fn read_all_as<T: Send + 'static>(
+    pipe: Option<impl Read + Send + 'static>,
+    convert: fn(Vec<u8>) -> T,
+) -> oneshot::Receiver<io::Result<T>> {
     let (sender, text) = oneshot::channel();
     std::thread::spawn(move || {
         let mut bytes = Vec::new();
         let read = pipe.map_or(Ok(0), |mut pipe| pipe.read_to_end(&mut bytes));
         // The caller may have stopped waiting.
-        drop(sender.send(read.map(|_| String::from_utf8_lossy(&bytes).into_owned())));
+        drop(sender.send(read.map(|_| convert(bytes))));
     });
     text
 }

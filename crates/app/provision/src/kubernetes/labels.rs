@@ -10,6 +10,9 @@ pub(super) const WORKER: &str = "worker";
 /// The component of the Service through which a gate in another cluster reaches the manager.
 pub(super) const BALANCER: &str = "balancer";
 
+/// The container name and the [`COMPONENT`] of a pod that reads the files of a test.
+pub(super) const READER: &str = "reader";
+
 /// The label that all objects of a datacenter share. Its value is the name of their Job.
 pub(super) const INSTANCE: &str = "app.kubernetes.io/instance";
 

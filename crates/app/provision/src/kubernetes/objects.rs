@@ -78,8 +78,8 @@ impl Objects {
             base_image::adapt_template(&mut worker_pod);
         }
 
-        // This is the user's `--pod-patch`.
-        if let Some(patch) = &settings.patch {
+        // These are the settings of a TestRun, and the user's `--pod-patch`.
+        for patch in &settings.patches {
             control_pod = patch.apply(&control_pod, CONTROL).await?;
             worker_pod = patch.apply(&worker_pod, WORKER).await?;
         }

@@ -11,20 +11,47 @@ use super::kubectl::Kubectl;
 use super::labels::{CONTROL, WORKER};
 use crate::Error;
 
-/// A file with the changes to a Pod, as YAML or JSON.
-#[derive(Debug)]
+/// The changes to a Pod, as YAML or JSON.
+#[derive(Debug, Clone)]
 pub struct Patch {
+    /// The file that they come from.
     name: String,
     text: String,
+    /// `None` changes all pods.
+    only_for: Option<PodKind>,
+}
+
+/// The pods of a run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PodKind {
+    /// The pod of the gate and the manager.
+    Control,
+    /// The pod of a worker.
+    Worker,
+}
+
+impl PodKind {
+    /// The name of the pod's container.
+    pub const fn container(self) -> &'static str {
+        match self {
+            Self::Control => CONTROL,
+            Self::Worker => WORKER,
+        }
+    }
 }
 
 impl Patch {
+    /// Changes one kind of pod. `name` is the file from which the changes were derived.
+    pub fn for_pods(kind: PodKind, changes: &Value, name: &str) -> Self {
+        Self { name: name.to_owned(), text: changes.to_string(), only_for: Some(kind) }
+    }
+
     /// Reads the file, in any encoding that test files may have.
     pub fn read(path: &Path) -> Result<Self, Error> {
         let name = path.display().to_string();
         let text = hyperscale_charset::read(path);
         let text = text.map_err(|error| Error::Invalid(format!("cannot read {name}: {error}")))?;
-        let patch = Self { name, text };
+        let patch = Self { name, text, only_for: None };
 
         // Kubectl would read the first document, and ignore the others.
         match count_documents(&patch.text) {
@@ -40,6 +67,10 @@ impl Patch {
         template: &Value,
         container: &'static str,
     ) -> Result<Value, Error> {
+        if self.only_for.is_some_and(|kind| kind.container() != container) {
+            return Ok(template.clone());
+        }
+
         let pod = json!({
             "apiVersion": "v1",
             "kind": "Pod",

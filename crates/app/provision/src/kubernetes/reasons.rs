@@ -110,7 +110,7 @@ impl Snapshot {
 
     /// The reason why a pod is not running, or has restarted. Returns `None` for a healthy pod. The
     /// user sees the reason, and its cause decides how long the startup waits for the pod.
-    fn pod_reason(&self, pod: &Value, component: &str) -> Option<Reason> {
+    pub(super) fn pod_reason(&self, pod: &Value, component: &str) -> Option<Reason> {
         if let Some(message) = removal_message(pod) {
             return Some(Reason::for_one_pod(Cause::Removed, message));
         }

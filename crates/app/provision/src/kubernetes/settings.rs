@@ -25,8 +25,8 @@ pub struct Settings {
     pub memory: Memory,
     /// The size of the test's files, which gate and managers hold in memory.
     pub data_bytes: u64,
-    /// Applied to all pods.
-    pub patch: Option<Patch>,
+    /// Applied to the pods in this order.
+    pub patches: Vec<Patch>,
     /// Whether the gate reaches the managers of other contexts through load balancers.
     pub has_load_balancers: bool,
     /// Time for which the nodes outlive this process.
@@ -107,7 +107,7 @@ impl FromStr for Cpu {
 }
 
 /// A memory limit, in MiB.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Memory(pub(super) u64);
 
 impl FromStr for Memory {

@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use hyperscale_plan::RunSettings;
 use hyperscale_provision::Binaries;
-use hyperscale_provision::kubernetes::{Context, Cpu, Memory, ParseSettingError, Patch, Settings};
+use hyperscale_provision::kubernetes::{
+    Context, Cpu, Memory, NamespaceReader, ParseSettingError, Patch, Settings,
+};
 use hyperscale_runner::exit::{Exit, Failure};
 use hyperscale_yaml::Compiled;
 
@@ -51,6 +53,9 @@ pub(super) struct KubernetesArgs {
     /// Strategic merge patch for all pods, as YAML or JSON; the containers are `control` and `worker`
     #[arg(long, help_heading = HEADING, value_name = "FILE", requires = "on")]
     pod_patch: Option<PathBuf>,
+    /// The changes that a manifest asks for. `--pod-patch` applies after them.
+    #[arg(skip)]
+    adopted_patches: Vec<Patch>,
 }
 
 /// The values of the flags that are declared for all platforms.
@@ -62,6 +67,19 @@ pub(super) struct CommonSettings<'a> {
 }
 
 impl KubernetesArgs {
+    pub(super) fn enter_namespace(&mut self, namespace: Option<&str>) -> NamespaceReader {
+        if self.namespace.is_none() {
+            self.namespace = namespace.map(str::to_owned);
+        }
+        let context = self.contexts.first().and_then(|context| context.name.as_deref());
+        NamespaceReader::new(context, self.namespace.as_deref())
+    }
+
+    pub(super) fn adopt(&mut self, memory: Option<Memory>, patches: Vec<Patch>) {
+        self.worker_memory = memory.or(self.worker_memory);
+        self.adopted_patches = patches;
+    }
+
     /// Returns a flag that another platform must refuse. An image from an environment variable does
     /// not count, because the variable may be set for all runs.
     pub(super) fn first_given_flag(&self) -> Option<&'static str> {
@@ -94,6 +112,9 @@ impl KubernetesArgs {
             Image::Base(name) => (name, Some(Binaries::open(common.binaries)?)),
         };
 
+        let mut patches = self.adopted_patches.clone();
+        patches.extend(self.pod_patch.as_deref().map(Patch::read).transpose()?);
+
         Ok(Settings {
             contexts,
             namespace: self.namespace.clone(),
@@ -104,7 +125,7 @@ impl KubernetesArgs {
             memory,
             // Blobs are the test's files. The memory of the gate and the managers grows with them.
             data_bytes: test.blobs.iter().map(|(_, bytes)| bytes.len() as u64).sum(),
-            patch: self.pod_patch.as_deref().map(Patch::read).transpose()?,
+            patches,
             has_load_balancers: self.load_balancer,
             client_timeout: common.client_timeout,
         })

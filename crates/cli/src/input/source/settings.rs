@@ -51,6 +51,7 @@ pub(super) fn settings_from_flags(kind: TestKind, args: &LoadArgs) -> Result<Val
         warmup: _,
         purpose: _,
         given: _,
+        runner: _,
         observe: _,
         locust: _,
         usage: _,

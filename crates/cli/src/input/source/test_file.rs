@@ -2,6 +2,7 @@
 
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 use hyperscale_loader::{Changes, LoadError, Purpose};
 use hyperscale_runner::exit::Failure;
@@ -15,10 +16,21 @@ const FILE_BYTES_READ: u64 = 2 << 20;
 /// The variable through which the compiler reads the credentials of a URL as a secret.
 pub(super) const AUTH_VARIABLE: &str = "BASIC_AUTH";
 
+/// Standard input is kept, because `run` looks at a test before it chooses how to compile it.
+fn read_standard_input(text: &mut Vec<u8>) -> std::io::Result<usize> {
+    static INPUT: OnceLock<Vec<u8>> = OnceLock::new();
+
+    if INPUT.get().is_none() {
+        std::io::stdin().take(FILE_BYTES_READ).read_to_end(text)?;
+    }
+    *text = INPUT.get_or_init(|| std::mem::take(text)).clone();
+    Ok(text.len())
+}
+
 /// A test file, or standard input.
 pub(crate) struct TestFile {
     name: String,
-    pub(super) text: Vec<u8>,
+    pub(crate) text: Vec<u8>,
     /// The directory of its data files.
     directory: PathBuf,
     /// The value of [`AUTH_VARIABLE`], for a test that is generated from a URL.
@@ -39,8 +51,7 @@ impl TestFile {
     pub(crate) fn read(source: &str) -> Result<Self, Failure> {
         let mut text = Vec::new();
         let (name, directory, read) = if source == "-" {
-            let read = std::io::stdin().take(FILE_BYTES_READ).read_to_end(&mut text);
-            ("standard input", Path::new("."), read)
+            ("standard input", Path::new("."), read_standard_input(&mut text))
         } else {
             let read = std::fs::File::open(source)
                 .and_then(|file| file.take(FILE_BYTES_READ).read_to_end(&mut text));

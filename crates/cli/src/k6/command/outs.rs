@@ -24,7 +24,7 @@ const KINDS: &[(&str, &str)] = &[
 
 #[derive(Debug, thiserror::Error)]
 #[error("unknown output `{kind}`; expected one of: {}", known_kinds())]
-pub(super) struct UnknownOutput {
+pub(crate) struct UnknownOutput {
     kind: String,
 }
 
@@ -34,7 +34,7 @@ fn known_kinds() -> String {
 }
 
 /// Returns the outputs that k6's settings ask for, as values of `hyperscale run --out`.
-pub(super) fn translate(settings: &Settings) -> Result<Vec<String>, UnknownOutput> {
+pub(crate) fn translate(settings: &Settings) -> Result<Vec<String>, UnknownOutput> {
     let mut translated = Vec::new();
     for out in settings.list("out") {
         let (kind, argument) = out.split_once('=').unwrap_or((out, ""));

@@ -1,8 +1,8 @@
-//! Parses YAML into JSON values, for API descriptions.
+//! Parses YAML into JSON values, for API descriptions and Kubernetes manifests.
 
 use std::collections::BTreeMap;
 
-use saphyr_parser::{Event, Parser, ScalarStyle, ScanError};
+use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, StrInput};
 use serde_json::{Map, Value};
 
 const DEPTH_MAX: usize = 100;
@@ -12,8 +12,10 @@ const COPIED_BYTES_MAX: usize = 64 << 20;
 /// The ID that the parser gives to a value without an anchor.
 const NO_ANCHOR: usize = 0;
 
+/// Why a text is not usable YAML. The message follows the name of the file.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum YamlError {
+#[expect(missing_docs, reason = "the messages describe the variants")]
+pub enum YamlError {
     #[error("its YAML is broken: {0}")]
     Syntax(#[from] ScanError),
     #[error("its YAML has more than {} levels", DEPTH_MAX)]
@@ -28,7 +30,20 @@ pub(crate) enum YamlError {
 
 /// Parses the first document of a YAML text.
 pub(crate) fn parse(text: &str) -> Result<Value, YamlError> {
+    next_document(&mut Parser::new_from_str(text))?.ok_or(YamlError::Empty)
+}
+
+/// Parses all documents of a YAML text into JSON values.
+///
+/// # Errors
+///
+/// If the text is not YAML, or exceeds a limit.
+pub fn parse_yaml_documents(text: &str) -> Result<Vec<Value>, YamlError> {
     let mut parser = Parser::new_from_str(text);
+    std::iter::from_fn(|| next_document(&mut parser).transpose()).collect()
+}
+
+fn next_document<'a>(parser: &mut Parser<'a, StrInput<'a>>) -> Result<Option<Value>, YamlError> {
     let mut builder = TreeBuilder::default();
 
     while let Some(event) = parser.next_event() {
@@ -43,11 +58,11 @@ pub(crate) fn parse(text: &str) -> Result<Value, YamlError> {
             _ => {}
         }
 
-        if let Some(root) = builder.root {
-            return Ok(root);
+        if builder.root.is_some() {
+            break;
         }
     }
-    Err(YamlError::Empty)
+    Ok(builder.root)
 }
 
 /// Assembles a value from the events of the parser.

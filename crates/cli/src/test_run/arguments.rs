@@ -1,0 +1,216 @@
+//! The command line of a runner, and the settings that it gives the script.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use hyperscale_k6::{Dialect, Setting, Settings, Values};
+use hyperscale_runner::exit::Failure;
+use serde_json::{Value, json};
+
+use super::error::TestRunError;
+use super::manifest::{Manifest, entries, items, scalar_text, text};
+use super::variables::{Expanded, Variables};
+use crate::k6::command::{outs, parse_run_flags};
+
+const ARGUMENTS: &str = "spec.arguments";
+
+/// The settings that concern only a runner's own process, with the reason.
+const OF_THE_PROCESS: [(&str, &str); 10] = [
+    ("address", "workers do not serve k6's REST API"),
+    ("paused", "all workers start together"),
+    ("linger", "the pods are always removed"),
+    ("quiet", "pass --quiet to hide the progress"),
+    ("verbose", "pass --log info for Hyperscale's own log"),
+    ("logFormat", "the script's log is shown by this command"),
+    ("logOutput", "the script's log is shown by this command"),
+    ("consoleOutput", "its file was in a runner's pod; pass --console-output to this command"),
+    ("summaryExport", "its file was in a runner's pod; pass --summary-export to this command"),
+    ("includeSystemEnvVars", "the script gets all variables of the manifest"),
+];
+
+/// The settings that each define the whole load, so that only one source can have them.
+const LOAD_KEYS: [&str; 4] = ["duration", "iterations", "stages", "scenarios"];
+
+/// What k6 would have got in a runner's pod.
+#[derive(Debug, Clone)]
+pub(crate) struct Runner {
+    flags: Values,
+    variables: BTreeMap<String, String>,
+    secret_variables: Vec<String>,
+    /// The outputs of k6, as values of `hyperscale run --out`.
+    pub(super) outputs: Vec<String>,
+    /// The folder that stands for the pod's `/`, unless the script is an archive.
+    pub(super) root: Option<PathBuf>,
+}
+
+impl Runner {
+    /// Parses the arguments, and adds those of `-e` to `variables`.
+    pub(super) fn new(
+        manifest: &Manifest,
+        words: &[Expanded],
+        variables: &mut Variables,
+        omissions: &mut Vec<String>,
+    ) -> Result<Self, TestRunError> {
+        let texts = Vec::from_iter(words.iter().map(|word| word.text.clone()));
+        let mut flags = parse_run_flags(&texts).map_err(|error| {
+            TestRunError::invalid(ARGUMENTS, variables.mask(&error.to_string()))
+        })?;
+
+        for pair in items(&flags.remove("env").unwrap_or_default()).map(text) {
+            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+            let has_secret = words.iter().any(|word| word.has_secret && word.text.ends_with(pair));
+            variables.set(name.to_owned(), Expanded { text: value.to_owned(), has_secret });
+        }
+        if flags.contains_key("config") {
+            let reason = "its file is in a runner's pod; pass a copy with --k6-config";
+            return Err(TestRunError::Unsupported {
+                path: format!("--config in {ARGUMENTS}"),
+                reason,
+            });
+        }
+
+        let mut runner = Self {
+            outputs: outputs(&flags, variables)?,
+            flags,
+            variables: variables.values.clone(),
+            secret_variables: variables.secret_names.iter().cloned().collect(),
+            root: None,
+        };
+        runner.remove_setting("out");
+        runner.remove_setting("webDashboard");
+        for (key, reason) in OF_THE_PROCESS {
+            omissions.extend(runner.remove_setting(key).map(|name| format!("{name}: {reason}")));
+        }
+
+        // The operator adds this tag, and dashboards filter by it.
+        runner.flags.entry("tags").or_insert(json!({}))["testrun_name"] = json!(manifest.name);
+        Ok(runner)
+    }
+
+    /// Removes the flag and the variable of a setting, and returns the name of one that was there.
+    fn remove_setting(&mut self, key: &str) -> Option<String> {
+        let Setting { flag, variable, .. } =
+            hyperscale_k6::SETTINGS.iter().find(|it| it.key == key)?;
+        let as_flag = self.flags.remove(key).map(|_| format!("--{flag} in {ARGUMENTS}"));
+        let as_variable =
+            self.variables.remove(*variable).map(|_| format!("the variable {variable}"));
+        as_flag.or(as_variable)
+    }
+
+    /// Returns the script's settings. `own_flags` are those of this command, and take precedence.
+    /// The variables of this machine are left out, because a pod would not have them either.
+    pub(crate) fn settings(&self, own_flags: Values) -> Result<Settings, Failure> {
+        let mut flags = self.flags.clone();
+        if LOAD_KEYS.iter().any(|key| own_flags.contains_key(*key)) {
+            flags.retain(|key, _| !LOAD_KEYS.contains(&key.as_str()));
+        }
+
+        // As `-e`, all variables reach the workers, even if the script computes their names.
+        let mut env =
+            Vec::from_iter(self.variables.iter().map(|(name, it)| json!(format!("{name}={it}"))));
+        for (key, value) in own_flags {
+            match key.as_str() {
+                "env" => env.extend(items(&value).cloned()),
+                "tags" => entries(&value).for_each(|(name, it)| flags["tags"][name] = it.clone()),
+                _ => drop(flags.insert(key, value)),
+            }
+        }
+        flags.insert("env".to_owned(), Value::Array(env));
+
+        let mut settings =
+            read_settings(Dialect::Own, flags, BTreeMap::new()).map_err(Failure::invalid)?;
+        settings.is_like_k6 = true;
+        settings.secret_variables.clone_from(&self.secret_variables);
+        settings.root.clone_from(&self.root);
+        Ok(settings)
+    }
+}
+
+fn read_settings(
+    dialect: Dialect,
+    flags: Values,
+    environment: BTreeMap<String, String>,
+) -> Result<Settings, hyperscale_k6::SettingsError> {
+    let shares_environment = true;
+    Settings::new(dialect, hyperscale_protocols::ALL, flags, environment, shares_environment)
+}
+
+/// Returns the outputs that k6 would take from these flags and variables.
+fn outputs(flags: &Values, variables: &Variables) -> Result<Vec<String>, TestRunError> {
+    let settings = read_settings(Dialect::K6, flags.clone(), variables.values.clone());
+    let settings = settings.map_err(|error| {
+        TestRunError::invalid("spec.runner.env", variables.mask(&error.to_string()))
+    })?;
+    outs::translate(&settings).map_err(|error| TestRunError::invalid("--out or K6_OUT", error))
+}
+
+/// Returns the arguments of k6 as the operator and the kubelet would pass them.
+pub(super) fn words(
+    manifest: &Manifest,
+    variables: &Variables,
+) -> Result<Vec<Expanded>, TestRunError> {
+    let spec = manifest.spec();
+    if items(&spec["args"]).next().is_some() {
+        return Ok(items(&spec["args"]).map(|word| variables.expand(&scalar_text(word))).collect());
+    }
+
+    // Only for a script in the image does the operator pass `arguments` through a shell.
+    let arguments = text(&spec["arguments"]);
+    if spec["script"]["localFile"].is_string() {
+        return shell_words(arguments, variables);
+    }
+    Ok(arguments.split_whitespace().map(|word| variables.expand(word)).collect())
+}
+
+/// Splits a line as a shell does, with quotes and variables. Anything else that a shell would
+/// interpret is refused.
+fn shell_words(line: &str, variables: &Variables) -> Result<Vec<Expanded>, TestRunError> {
+    let refusal = || TestRunError::Unsupported {
+        path: ARGUMENTS.to_owned(),
+        reason: "it has shell syntax other than quotes and variables; list the words in spec.args",
+    };
+    let mut words = Vec::new();
+    let mut word: Option<Expanded> = None;
+    let mut quote = None;
+
+    let mut rest = line;
+    while let Some(next) = rest.chars().next() {
+        rest = &rest[next.len_utf8()..];
+        if next.is_whitespace() && quote.is_none() {
+            words.extend(word.take());
+            continue;
+        }
+
+        let word = word.get_or_insert_default();
+        match (next, quote) {
+            ('"' | '\'', None) => quote = Some(next),
+            _ if quote == Some(next) => quote = None,
+            // The kubelet replaces `$(NAME)` before the shell sees it, even in single quotes.
+            ('$', _) if quote != Some('\'') || rest.starts_with('(') => {
+                let (name, after) = variable_name(rest).ok_or_else(refusal)?;
+                if !variables.append(name, word) && rest.starts_with('(') {
+                    return Err(refusal());
+                }
+                rest = after;
+            }
+            ('`' | '\\', None | Some('"')) | (';' | '|' | '&' | '<' | '>' | '(' | ')', None) => {
+                return Err(refusal());
+            }
+            _ => word.text.push(next),
+        }
+    }
+
+    words.extend(word);
+    if quote.is_some() { Err(refusal()) } else { Ok(words) }
+}
+
+/// Splits `NAME`, `{NAME}`, or `(NAME)` from the start of a text.
+fn variable_name(text: &str) -> Option<(&str, &str)> {
+    let is_part = |char: char| char.is_ascii_alphanumeric() || char == '_';
+    let (name, rest) = match text.chars().next()? {
+        '{' => text[1..].split_once('}')?,
+        '(' => text[1..].split_once(')')?,
+        _ => text.split_at(text.find(|char| !is_part(char)).unwrap_or(text.len())),
+    };
+    (!name.is_empty() && name.chars().all(is_part)).then_some((name, rest))
+}
