@@ -33,6 +33,9 @@ TIME_ZONES = Path("/usr/share/zoneinfo")
 ELF_MACHINES = {62: "amd64", 183: "arm64"}
 # Before 2.34, glibc loads these when it resolves a name, so `ldd` does not list them.
 RESOLVERS = ("libnss_dns.so.2", "libnss_files.so.2", "libresolv.so.2")
+K6 = "/usr/bin/k6"
+BUSYBOX = "/usr/bin/busybox"
+BUSYBOX_NOTICES = [Path("/usr/share/doc/busybox-static/copyright"), Path("/usr/share/common-licenses/GPL-2")]
 PYTHON = "/opt/python"
 # The parts of glibc that Python and its wheels may link to, even if the program does not.
 PYTHON_LIBRARIES = ("libdl.so.2", "libm.so.6", "libpthread.so.0", "librt.so.1", "libutil.so.1")
@@ -187,6 +190,18 @@ def system_files() -> dict[str, Entry]:
     return files | {str(path): Entry(path.read_bytes()) for path in copied}
 
 
+def shell_files() -> dict[str, Entry]:
+    """BusyBox, which k6's own image has too. The pods of k6-operator use its shell and its tools."""
+    program = Path("/bin/busybox")
+    if not program.exists() or not BUSYBOX_NOTICES[0].exists():
+        raise BadInput("install the package busybox-static of Debian or Ubuntu")
+
+    tools = subprocess.check_output([program, "--list"], text=True).split()
+    links = {path: Entry(target=BUSYBOX) for path in ["/bin/sh", *(f"/usr/bin/{tool}" for tool in tools)]}
+    notices = {str(path): Entry(path.read_bytes()) for path in BUSYBOX_NOTICES}
+    return links | notices | {BUSYBOX: Entry(program.read_bytes(), 0o755)}
+
+
 def python_files(prefix: Path) -> dict[str, Entry]:
     """A Python that works in any directory, as that of conda-forge does."""
     paths = [path for part in ("bin", "lib") for path in (prefix / part).rglob("*") if path.suffix != ".a"]
@@ -261,7 +276,13 @@ def settings(shared: list[Path], has_python: bool) -> Json:
     }
 
 
-def pack(archive: Archive, binary: Path, documents: list[Path], time: int, python: Path | None) -> Json:
+def settings_as_k6(plain: Json) -> Json:
+    """A runner serves no gate for a health check, and may run as a user who cannot write to the home folder."""
+    kept = {key: value for key, value in plain.items() if key not in ("Healthcheck", "Volumes")}
+    return kept | {"Entrypoint": [K6], "Env": [*plain["Env"], "XDG_STATE_HOME=/tmp/state"]}
+
+
+def pack(archive: Archive, binary: Path, documents: list[Path], time: int, python: Path | None, is_k6: bool) -> Json:
     """Adds the image of a program, and returns its descriptor."""
     program = binary.read_bytes()
     platform = {"architecture": architecture(binary, program), "os": "linux"}
@@ -274,10 +295,15 @@ def pack(archive: Archive, binary: Path, documents: list[Path], time: int, pytho
     files |= {str(path): Entry(path.read_bytes(), 0o755) for path in shared}
     files |= {str(it): Entry(it.read_bytes()) for it in LIBRARY_LICENSES if shared and it.exists()}
     files |= {f"/usr/share/doc/hyperscale/{it.name}": Entry(it.read_bytes()) for it in documents}
+    container = settings(shared, bool(python))
+    if is_k6:
+        files |= shell_files() | {K6: Entry(target=PROGRAM)}
+        container = settings_as_k6(container)
+
     layer = tar(files, time)
     config = platform | {
         "created": datetime.fromtimestamp(time, timezone.utc).strftime("%Y-%m-%dT%H:%M:%SZ"),
-        "config": settings(shared, bool(python)),
+        "config": container,
         "rootfs": {"type": "layers", "diff_ids": [digest(layer)]},
     }
     manifest = {
@@ -306,6 +332,7 @@ def arguments() -> argparse.Namespace:
     commands = parser.add_subparsers(dest="command", required=True)
     one = commands.add_parser("pack", help="make the image of a program")
     one.add_argument("--python", type=Path, metavar="PREFIX", help="a conda environment to add")
+    one.add_argument("--k6", action="store_true", help="add a shell, and start as `k6`")
     one.add_argument("binary", type=Path)
     one.add_argument("documents", nargs="*", type=Path, help="files for /usr/share/doc/hyperscale")
     several = commands.add_parser("join", help="join images of several architectures in one index")
@@ -320,7 +347,7 @@ def main() -> None:
         raise BadInput(f"invalid image name `{given.name}`; expected NAME:TAG, with NAME in lower case")
     archive = Archive()
     if given.command == "pack":
-        images = [pack(archive, given.binary, given.documents, given.time, given.python)]
+        images = [pack(archive, given.binary, given.documents, given.time, given.python, given.k6)]
     else:
         images = [adopt(archive, path) for path in given.archives]
     if len({image["platform"]["architecture"] for image in images}) < len(images):

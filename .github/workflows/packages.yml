@@ -42,11 +42,12 @@ jobs:
       - name: Build the packages that only Linux has
         if: runner.os == 'Linux'
         run: |
-          sudo apt-get update && sudo apt-get install --yes ca-certificates tzdata
+          sudo apt-get update && sudo apt-get install --yes ca-certificates tzdata busybox-static
           cargo install --locked 'cargo-deb@^3'
           packaging/build deb
           packaging/build image
           packaging/build python-image
+          packaging/build k6-image
       - name: Install the Debian package on Debian 12
         if: runner.os == 'Linux'
         run: |

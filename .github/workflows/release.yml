@@ -38,7 +38,7 @@ jobs:
     needs: [ version, test, build ]
     strategy:
       matrix:
-        include: [ { suffix: "", files: oci }, { suffix: -python, files: python-oci } ]
+        include: [ { suffix: "", files: oci }, { suffix: -python, files: python-oci }, { suffix: -k6, files: k6-oci } ]
     runs-on: ubuntu-24.04
     permissions: { contents: read, packages: write, id-token: write, attestations: write }
     env:

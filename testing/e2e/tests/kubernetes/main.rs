@@ -13,9 +13,12 @@ mod chart;
 mod cluster;
 mod dry_run;
 mod image;
+mod operator;
 mod release;
 mod run;
 mod templates;
+mod test_run;
+mod test_run_fields;
 
 /// The path of the program under test.
 const HYPERSCALE: &str = env!("CARGO_BIN_EXE_hyperscale-e2e");
