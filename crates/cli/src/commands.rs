@@ -271,11 +271,7 @@ pub(crate) fn run_as_k6(line: &[OsString]) -> Option<Result<Exit, Failure>> {
 
 /// Runs the command line if it is Locust's, which has its own flags and exit codes.
 pub(crate) fn run_as_locust(line: &[OsString]) -> Option<std::process::ExitCode> {
-    let [_, first, words @ ..] = line else { return None };
-    if first != "locust" {
-        return None;
-    }
-
+    let words = locust::arguments_of(line)?;
     let outcome = block_on(Box::pin(locust::locust(words)));
     let code = outcome.unwrap_or_else(|failure| report(&failure).code_in_locust());
     Some(code.into())

@@ -314,7 +314,7 @@ class Generator(Random):
                 case.variables["LOCUST_" + name.upper().replace("-", "_")] = value
             else:
                 start, line = (
-                    ("; Locust 2.32 ignores this file if it is also valid TOML.\n", f"{name} = {value}\n")
+                    ("; An old Locust ignores this file if it is also valid TOML.\n", f"{name} = {value}\n")
                     if way == "locust.conf"
                     else ("[tool.locust]\n", f'{name} = "{value}"\n')
                 )

@@ -7,6 +7,7 @@ mod repeated_runs;
 mod worker_processes;
 
 use std::ffi::OsString;
+use std::path::Path;
 use std::sync::Arc;
 
 use clap::{CommandFactory as _, Parser as _};
@@ -102,6 +103,17 @@ impl LocustArgs {
             Mode::WebUi | Mode::Master | Mode::Worker => return Ok(()),
         };
         Err(Failure::invalid(problem))
+    }
+}
+
+/// Returns the arguments for Locust, if a command line is Locust's. A link or a copy of this program
+/// named `locust` accepts them too.
+pub(crate) fn arguments_of(line: &[OsString]) -> Option<&[OsString]> {
+    match line {
+        // This comes first, because such a copy starts its worker processes with the word.
+        [_, first, words @ ..] if first == "locust" => Some(words),
+        [program, words @ ..] if Path::new(program).file_name()? == "locust" => Some(words),
+        _ => None,
     }
 }
 

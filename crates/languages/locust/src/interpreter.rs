@@ -7,10 +7,12 @@ use hyperscale_system::files::is_executable;
 
 /// Exits with 0 if `install.py` would find Locust, or a tool with which to install it.
 const FINDS_LOCUST: &str = "\
-import sys
+import os, sys
 from importlib.util import find_spec
 from shutil import which
-sys.exit(not (any(map(find_spec, ['locust', 'ensurepip', 'uv'])) or which('uv') or which('locust')))";
+commands = filter(None, (which('locust', path=it) for it in os.get_exec_path()))
+has_command = any(open(it, 'rb').read(2) == b'#!' for it in commands)
+sys.exit(not (any(map(find_spec, ['locust', 'ensurepip', 'uv'])) or which('uv') or has_command))";
 
 /// The reason why this machine cannot run locustfiles.
 #[derive(Debug, thiserror::Error)]

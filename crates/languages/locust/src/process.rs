@@ -28,11 +28,14 @@ const MODULES: &[(&str, &str)] = modules!(
     "__init__" "blocking" "boot" "client" "config_files" "coordinator" "dependencies" "description"
     "direct"
     "director" "environments" "errors" "failures" "fast_path" "first" "fork_hazards" "fork_server"
-    "frames" "guard" "indexes" "install" "job" "keyboard" "link" "options" "own_verdict" "package" "patches"
+    "frames" "guard" "indexes" "install" "job" "keyboard" "link" "local_post" "options"
+    "own_verdict" "package" "patches"
     "planned_shape" "post" "python_clients" "recording" "responses" "runners" "schedule"
-    "shared_state" "statistics" "stream" "system_proxies" "terminal" "uploads" "users" "worker"
-    "worker_indexes"
+    "shared_state" "statistics" "stream" "system_proxies" "terminal" "upgrade" "uploads"
+    "users" "worker" "worker_indexes"
 );
+/// `upgrade.py` reads this variable.
+const UPGRADE_VARIABLE: &str = "HYPERSCALE_UPGRADE_LOCUST";
 /// Python writes its stack here when it crashes, or is asked to.
 const STACK_FILE: &str = "stack.txt";
 /// The files of a test that runs on a cluster.
@@ -279,7 +282,7 @@ fn python_command(
 
     // Hyperscale's variables hold the tokens and keys of the cluster, which a test must not read.
     for (name, _) in std::env::vars_os() {
-        if name.as_encoded_bytes().starts_with(b"HYPERSCALE_") {
+        if name.as_encoded_bytes().starts_with(b"HYPERSCALE_") && name != UPGRADE_VARIABLE {
             command.env_remove(name);
         }
     }

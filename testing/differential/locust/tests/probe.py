@@ -129,7 +129,7 @@ def user_error(user_instance, exception, **_):
 for event in ("test_start", "test_stopping", "test_stop", "quitting"):
     getattr(events, event).add_listener(lambda event=event, **_: note(event))
 
-if __version__.startswith("2.32."):
+if __version__.startswith("2.29."):
     # It writes its CSV files only at intervals, and not at the end. Timers fire in their order.
     stats.CSV_STATS_INTERVAL_SEC = 0.1
     events.quitting.add_listener(lambda **_: gevent.sleep(0.3))

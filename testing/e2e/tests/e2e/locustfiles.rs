@@ -103,6 +103,24 @@ fn the_template_runs_and_debug_shows_each_task_once() {
 
 #[needs("locust")]
 #[test]
+fn each_call_of_a_pytest_function_is_a_task() {
+    let world = World::new();
+    let target = Recorder::start();
+    let code = "
+def test_browse(session):
+    session.get('/')
+";
+    write(&world, code);
+
+    let (ended, summary) = run(&world, "run FILE --vus 2 -n 7", &target.url);
+
+    ended.expect(0);
+    assert_eq!(target.paths().len(), 7);
+    assert_eq!(step(&summary, "test_browse/GET /")["totals"]["requests"], 7);
+}
+
+#[needs("locust")]
+#[test]
 fn a_rate_ignores_wait_times_and_is_shared_by_weight() {
     let world = World::quiet();
     let target = Recorder::start();

@@ -5,13 +5,12 @@ from __future__ import annotations
 import gc
 import json
 import os
-import re
 import signal
 import sys
 from typing import Any
 
 from . import frames, guard, install
-from .environments import NEWEST, OLDEST
+from .environments import NEWEST, OLDEST, SUPPORTED_VERSIONS, minor_version
 from .errors import Refusal, describe
 
 DIRECTORY = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
@@ -81,8 +80,7 @@ def check_locust(warnings: list[str]) -> None:
     gc.freeze()
     gc.enable()
     found = getattr(locust, "__version__", "0.0")
-    version = tuple(int(part) for part in re.findall(r"\d+", found)[:2])
-    tested = "{}.{} to {}.{}".format(*OLDEST, *NEWEST)
+    version, tested = minor_version(found), SUPPORTED_VERSIONS
     if not OLDEST <= version < (NEWEST[0] + 1,):
         raise Refusal(f"Locust {found} of {sys.executable} is not supported; install a version from {tested}")
     if version > NEWEST:

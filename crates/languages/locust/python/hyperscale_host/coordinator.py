@@ -14,6 +14,7 @@ from locust import runners
 from locust.env import Environment
 
 from . import frames, options, post, statistics
+from .local_post import Connection
 from .runners import Role
 from .schedule import Timeline
 from .worker_indexes import WorkerIndexes
@@ -27,7 +28,7 @@ logger = logging.getLogger("hyperscale")
 
 
 class Server(post.Post):
-    """Exchanges batches of letters with the client, which relays them through the gate."""
+    """Exchanges letters with forked workers directly, and with all others through the client and the gate."""
 
     def __init__(self) -> None:
         super().__init__(self.write_batch)
@@ -37,6 +38,7 @@ class Server(post.Post):
         self.tell_client = tell_client
         self.streams.clear()
         self.routes: dict[str, dict[str, Any]] = {}
+        self.connections: dict[str, Connection] = {}
         self.left: set[str] = set()
         self.homes: dict[str, str] = {}
         # The processes that have dropped reports while the master was away.
@@ -45,6 +47,10 @@ class Server(post.Post):
         self.too_late: set[str] = set()
 
     def write_batch(self, letters: list[tuple[str, bytes]]) -> None:
+        for to, letter in letters:
+            if connection := self.connections.get(to):
+                connection.send(letter)
+
         batch = [{**self.routes[to], "data": b64encode(it).decode()} for to, it in letters if to in self.routes]
         for at in range(0, len(batch), 64):
             self.tell_client({"letters": batch[at : at + 64]})
@@ -52,6 +58,9 @@ class Server(post.Post):
     def on_batch(self, batch: dict[str, Any]) -> None:
         for letter in batch["letters"]:
             self.routes[self.on_letter(b64decode(letter.pop("data")))] = letter
+
+    def on_local_letter(self, connection: Connection, letter: bytes) -> None:
+        self.connections[self.on_letter(letter)] = connection
 
     def send_to_client(self, message: Any) -> None:
         is_own = message.type not in LOCUST_MESSAGES and not str(message.type).startswith("hyperscale:")

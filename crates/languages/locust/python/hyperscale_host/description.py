@@ -18,6 +18,7 @@ from locust.env import Environment
 from . import options, own_verdict, package, planned_shape, schedule, shared_state
 from .errors import Refusal
 from .uploads import Uploads, shown
+from .users import is_pytest_function
 
 # The defaults of `hyperscale run`, as for other tests.
 USERS, SECONDS, ITERATIONS_MAX_S, GRACEFUL_STOP_S = 10, 10, 600, 30
@@ -67,8 +68,8 @@ def limit_processes(settings: dict[str, Any], fork_hazard: str | None, has_shape
 
 def check_classes(environment: Environment) -> None:
     for kind in environment.user_classes:
-        if kind.run is not User.run:
-            raise Refusal(f"`{kind.__name__}` is a pytest function or replaces `User.run`; write it with `@task`")
+        if kind.run is not User.run and not is_pytest_function(kind):
+            raise Refusal(f"`{kind.__name__}` replaces `User.run`; write it with `@task`")
 
 
 def choose_load_source(environment: Environment, settings: dict[str, Any], code: package.Code) -> str:

@@ -63,6 +63,7 @@ class Director:
         self.dispatcher: UsersDispatcher | None = None
         # The latest decision, by class.
         self.users: dict[str, int] = {}
+        self.first_users_due = 0.0
         self.replace_methods()
 
     def replace_methods(self) -> None:
@@ -135,7 +136,17 @@ class Director:
 
     def start_automatically(self, user_count: int, spawn_rate: float) -> None:
         """Handles the start that Locust's main function derives from its options."""
+        self.first_users_due = monotonic() + PROGRESS_WAIT_S
         self.start(user_count, spawn_rate)
+
+    def await_first_users(self) -> None:
+        """Holds back the web UI after --autostart. Locust starts its first users at once, but a job takes a moment."""
+        runner = self.runner
+        while monotonic() < self.first_users_due:
+            is_ramping = 0 < runner.user_count < runner.target_user_count
+            if is_ramping or runner.state not in (runners.STATE_INIT, runners.STATE_SPAWNING):
+                self.first_users_due = 0.0
+            gevent.sleep(Role.POLL_S)
 
     def limit_run_time(self, seconds: float, stop: Callable[[], object]) -> gevent.Greenlet:
         """Replaces Locust's timer, because the time for preparing a job must not count."""

@@ -18,9 +18,11 @@ from pathlib import Path
 from .dependencies import Imports, Requirements, is_installed, read_text
 
 # Some private names of Locust are replaced, so `testing/differential/locust` checks both ends of this range.
-OLDEST, NEWEST = (2, 32), (2, 49)
+OLDEST, NEWEST = (2, 29), (2, 49)
+SUPPORTED_VERSIONS = "{}.{} to {}.{}".format(*OLDEST, *NEWEST)
 CONFIG_FILES = ("~/.locust.conf", "locust.conf", "pyproject.toml")
 LOCUSTFILE_SETTING = re.compile(r"(?m)^\s*(?:--)?locustfile[ \t=:]+[\"']?([^\"'#;\r\n]+)")
+SHEBANG_BYTES_MAX = 4096
 PROBE = f"from {__name__} import print_contents; print_contents()"
 
 
@@ -74,17 +76,25 @@ def has_supported_locust() -> bool:
     from importlib.metadata import PackageNotFoundError, version
 
     try:
-        found = tuple(int(part) for part in re.findall(r"\d+", version("locust"))[:2])
+        found = minor_version(version("locust"))
     except PackageNotFoundError:
         return False
     return OLDEST <= found < (NEWEST[0] + 1,)
 
 
+def minor_version(version: str) -> tuple[int, ...]:
+    return tuple(int(part) for part in re.findall(r"\d+", version)[:2])
+
+
 def python_of_command() -> str | None:
-    """The interpreter of a `locust` that pipx or uv has installed as a tool."""
-    command = shutil.which("locust")
-    found = re.match(rb"#!(/\S+/python[\d.]*)\s", Path(command).read_bytes()) if command else None
-    return os.fsdecode(found[1]) if found else None
+    """The interpreter of a `locust` that pipx or uv has installed as a tool. An earlier one may link to Hyperscale."""
+    for folder in os.get_exec_path():
+        if command := shutil.which("locust", path=folder):
+            with open(command, "rb") as file:
+                found = re.match(rb"#!(/\S+/python[\d.]*)\s", file.readline(SHEBANG_BYTES_MAX))
+            if found:
+                return os.fsdecode(found[1])
+    return None
 
 
 def pythons_of_project(locustfiles: list[Path]) -> Iterator[str]:

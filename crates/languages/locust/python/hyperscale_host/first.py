@@ -29,6 +29,7 @@ from .director import Director, HeadlessDirector, Run, WorkerDirector
 from .errors import Refusal, describe, is_own_exit, raised_at
 from .job import Job
 from .link import Link
+from .local_post import Switchboard
 from .runners import Role, StandaloneWorker, UserHost, quieten, wait_despite_exits
 from .schedule import Timeline
 from .users import Users
@@ -135,8 +136,10 @@ class FirstProcess:
             return
 
         *own_sockets, fork_requests = self.settings["sockets"]
-        worker_settings = fork_server.start(fork_requests, own_sockets)
+        switchboard = Switchboard()
+        worker_settings = fork_server.start(fork_requests, [*own_sockets, switchboard.of_first])
         if worker_settings is None:
+            switchboard.serve(self.server.on_local_letter)
             parsed.expect_workers = self.settings["processes"]
             return
 
@@ -145,12 +148,16 @@ class FirstProcess:
         self.control.detach()
         options.change_to_worker(parsed, self.settings["is_like_locust"])
         self.worker = worker.start(worker_settings, self.link)
+        self.worker.use_switchboard(switchboard)
 
     def before_init(self, environment: Environment) -> None:
         """Listeners of `init` may call the runner, or keep its methods for later."""
         if kind := DIRECTORS.get(self.settings["mode"]):
             self.director = kind(environment, partial(self.open_run, environment), self.settings["is_like_locust"])
             replace_timers(self.director)
+            if environment.web_ui and environment.web_ui.app:
+                # Flask refuses `before_request` once it has served a request, as it may have by now.
+                environment.web_ui.app.before_request_funcs.setdefault(None, []).append(self.director.await_first_users)
 
     def on_loaded(self, environment: Environment) -> None:
         """Runs after the listeners of `init`, before Locust starts any user."""
@@ -372,9 +379,14 @@ def main(settings: dict[str, Any]) -> None:
 
     def fork_and_create_environment(user_classes: Any, parsed: Namespace, *more: Any, **named: Any) -> Any:
         # The file may create environments of its own.
-        if sys._getframe(1).f_globals is vars(locust.main):
+        caller = sys._getframe(1)
+        if caller.f_globals is vars(locust.main):
             first.fork_workers(parsed)
-        return create_environment(user_classes, parsed, *more, **named)  # type: ignore[no-untyped-call]
+
+        environment = create_environment(user_classes, parsed, *more, **named)  # type: ignore[no-untyped-call]
+        # Before 2.31, only Locust's main function has this list.
+        vars(environment).setdefault("parsed_locustfiles", caller.f_locals.get("locustfiles"))
+        return environment
 
     def init(**event: Any) -> None:
         if first.is_loaded:  # The file fires the event for an environment of its own.

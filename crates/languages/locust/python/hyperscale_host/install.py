@@ -13,8 +13,8 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
-from . import indexes
-from .dependencies import Imports, find_requirements, is_installed, report_skipped
+from . import indexes, upgrade
+from .dependencies import Imports, Requirements, find_requirements, is_installed, report_skipped
 from .environments import guess_locustfiles, missing_modules, probe, python_of_command, pythons_of_project
 from .errors import Refusal
 
@@ -57,12 +57,16 @@ def python_for_worker(settings: dict[str, Any]) -> str | None:
 def python_for_client(arguments: list[str], directory: str) -> str | None:
     """Returns None to keep this interpreter. Packages are installed only if no existing environment has them."""
     locustfiles = guess_locustfiles(arguments)
+    named_files = [word.rpartition("=")[2] for word in arguments if word.endswith(".py")]
     if find_spec("locust"):
+        if old := upgrade.installed_old_version():
+            problem = f"{sys.executable} has Locust {old}"
+            return upgraded_environment(problem, find_requirements(named_files), directory)
         is_virtual_environment = sys.prefix != sys.base_prefix
         return None if is_virtual_environment else python_with_missing_imports(locustfiles)
 
     imports = Imports(locustfiles)
-    requirements = find_requirements(word.rpartition("=")[2] for word in arguments if word.endswith(".py"))
+    requirements = find_requirements(named_files)
     command = python_of_command()
     incomplete = []
     for python in filter(None, [*pythons_of_project(locustfiles), command]):
@@ -76,11 +80,24 @@ def python_for_client(arguments: list[str], directory: str) -> str | None:
         incomplete.append(installation)
 
     if requirements:
+        if pin := upgrade.old_pin(requirements):
+            return upgraded_environment(f"{requirements.path} requires {pin}", requirements, directory)
         return environment("locust<3", requirements.path, directory)
     if incomplete:
         # The missing imports may be optional. If they are not, Python names them.
         return min(incomplete, key=lambda installation: len(installation.missing_modules)).python
-    return command or environment("locust<3", None, directory)
+    return environment("locust<3", None, directory)
+
+
+def upgraded_environment(problem: str, requirements: Requirements | None, directory: str) -> str:
+    """Returns an interpreter with the project's packages and a supported Locust, if the user allows that."""
+    upgrade.require_consent(problem)
+    print(f"{problem}; using a supported Locust instead", file=sys.stderr, flush=True)
+
+    choices = upgrade.choices(upgrade.packages_of_project(requirements))
+    # A choice that has failed before is not tried again on every run.
+    cached = [choice for choice in choices if (home_of(choice.text, None, directory) / "complete").exists()]
+    return upgrade.first_that_works(cached or choices, lambda text: environment(text, None, directory))
 
 
 def python_with_missing_imports(locustfiles: list[Path]) -> str | None:
@@ -98,8 +115,7 @@ def python_with_missing_imports(locustfiles: list[Path]) -> str | None:
 
 def environment(lines: str, requirements: Path | None, directory: str, of_client: indexes.Indexes | None = None) -> str:
     """The interpreter of a cached environment. Of several processes, one installs it."""
-    key = (sys.version + lines).encode() + (with_includes(requirements, set()) if requirements else b"")
-    home = cache(directory) / hashlib.sha256(key).hexdigest()[:24]
+    home = home_of(lines, requirements, directory)
     python = home / "bin/python"
     failure_file = home.with_suffix(".failed")
 
@@ -122,6 +138,11 @@ def environment(lines: str, requirements: Path | None, directory: str, of_client
             listed.unlink()  # It may have credentials.
         (home / "complete").touch()
     return str(python)
+
+
+def home_of(lines: str, requirements: Path | None, directory: str) -> Path:
+    key = (sys.version + lines).encode() + (with_includes(requirements, set()) if requirements else b"")
+    return cache(directory) / hashlib.sha256(key).hexdigest()[:24]
 
 
 def recent_failure(path: Path) -> str | None:

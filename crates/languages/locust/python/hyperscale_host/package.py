@@ -8,14 +8,15 @@ import re
 import sys
 import zipfile
 from dataclasses import asdict
+from functools import partial
 from importlib.metadata import distributions
 from pathlib import Path
 from typing import Any
 
 import locust
 
-from . import indexes, install
-from .dependencies import requirements_for_workers
+from . import indexes, install, upgrade
+from .dependencies import Requirements, requirements_for_workers
 from .errors import Refusal, is_own
 from .uploads import ARCHIVE_BYTES_MAX, Uploads
 
@@ -88,7 +89,14 @@ def packages(locustfiles: list[str], directory: str) -> tuple[dict[str, Any], di
         return {"locust": f"locust=={locust.__version__}"}, {}
 
     given, uv = wanted.read_text("utf-8-sig", "replace"), install.find_uv()
-    if "--hash=" in given and re.search(r"(?m)^locust==", given):
+    old_pin = upgrade.old_pin(Requirements(wanted))
+    if old_pin:
+        upgrade.require_consent(f"{wanted} requires {old_pin} for the workers")
+
+    if old_pin and uv:
+        choices = upgrade.choices(upgrade.logical_lines(Requirements(wanted).lines))
+        lock, sources = indexes.take_from_lock(upgrade.first_that_works(choices, partial(lock_text, uv, directory)))
+    elif not old_pin and "--hash=" in given and re.search(r"(?m)^locust==", given):
         # Without any requirements, uv only lists its indexes.
         listed = compile_lock(uv, [Path(os.devnull)], directory) if uv else None
         lock = given
@@ -102,6 +110,15 @@ def packages(locustfiles: list[str], directory: str) -> tuple[dict[str, Any], di
 
     lock, urls = indexes.hide_credentials(lock)
     return {"lock": lock}, {"indexes": asdict(sources), "package_urls": urls}
+
+
+def lock_text(uv: str, directory: str, text: str) -> str:
+    listed = Path(directory, "upgraded.txt")
+    listed.write_text(text, encoding="utf-8")
+    try:
+        return compile_lock(uv, [listed], directory)
+    finally:
+        listed.unlink()  # It may have credentials.
 
 
 def compile_lock(uv: str, requirements: list[Path], directory: str) -> str:

@@ -6,7 +6,9 @@ import json
 import logging
 from collections import defaultdict, deque
 from collections.abc import Callable
+from functools import partial
 from time import monotonic
+from types import SimpleNamespace
 from typing import Any
 
 import gevent
@@ -266,6 +268,12 @@ class Users:
         warning = f"a task was stuck{blocking.place}, outside of any request that it reports"
         self.link.send(frames.DELAYED, seat.number, frames.SECONDS.pack(blocking.stuck_seconds) + frames.text(warning))
 
+    def end_task(self, seat: Seat) -> None:
+        seat.has_grant = seat.is_in_task = False
+        seat.blocking.seconds = 0.0
+        if seat.blocking.stuck_seconds:
+            self.report_delay(seat)
+
     def patch_tasks(self) -> None:
         send, pack = self.link.send, frames.SECONDS.pack
         run, execute = TaskSet.run, TaskSet.execute_next_task
@@ -305,10 +313,7 @@ class Users:
                 seat.note_progress(True)
                 habits[seat.kind].tasks += 1
             finally:
-                seat.has_grant = seat.is_in_task = False
-                seat.blocking.seconds = 0.0
-                if seat.blocking.stuck_seconds:
-                    self.report_delay(seat)
+                self.end_task(seat)
 
         def sleep(tasks: Any, seconds: float) -> None:
             seat = getattr(tasks._user, "_hyperscale_seat", None)
@@ -317,8 +322,34 @@ class Users:
             else:
                 await_grant(seat, max(seconds, 0))
 
+        def call_granted(function: Callable[[Any], object], fixture: Any) -> None:
+            """Locust calls a pytest function in a loop of its own, so each call counts as a task."""
+            seat = getcurrent()._hyperscale_seat
+            if seat.is_killed or seat.user._state == LOCUST_STATE_STOPPING:
+                raise GreenletExit
+            seat.is_in_task = False
+            await_grant(seat, 0)
+
+            seat.has_grant, seat.is_in_task = False, True
+            try:
+                function(fixture)
+                seat.note_progress(True)
+                habits[seat.kind].tasks += 1
+            finally:
+                self.end_task(seat)
+
+        for kind in filter(is_pytest_function, (self.environment.available_user_classes or {}).values()):
+            kind.functions = [
+                SimpleNamespace(fixturedef=it.fixturedef, obj=partial(call_granted, it.obj)) for it in kind.functions
+            ]
+
         User._hyperscale_seat = None  # type: ignore[attr-defined]
         DefaultTaskSet.run, TaskSet.execute_next_task, TaskSet._sleep = run_tasks, execute_granted, sleep  # type: ignore[misc]
+
+
+def is_pytest_function(kind: Any) -> bool:
+    """Locust makes a class of each test function if a file has no user classes."""
+    return bool(kind.run.__module__ == User.__module__ and kind.run.__qualname__ == "PytestUser.run")
 
 
 def has_own_constructor(kind: type[User]) -> bool:

@@ -20,6 +20,7 @@ from . import client, frames, options, post, statistics
 from .description import take_turns
 from .errors import Refusal, caller, describe, is_own_exit, raised_at
 from .link import Link
+from .local_post import Switchboard
 from .runners import UserHost, quieten, wait_despite_exits
 from .schedule import Timeline
 from .users import Users
@@ -68,6 +69,11 @@ class Worker:
         self.may_quit_alone = Event()
         self.quitter: Any = None
         link.handlers.update({frames.JOIN: self.on_join, frames.LETTER_IN: self.on_letter, frames.END: self.on_end})
+
+    def use_switchboard(self, switchboard: Switchboard) -> None:
+        """Sends all messages straight to the process from which this one was forked."""
+        connection = switchboard.connect(lambda _, letter: self.on_letter(0, letter))
+        self.post.write = lambda letters: connection.send(letters[0][1])
 
     def connect(self, _host: str, _port: int, own_id: str) -> Worker:
         self.id = own_id

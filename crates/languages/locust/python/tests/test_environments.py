@@ -61,6 +61,14 @@ class ChoiceTest(ProjectTest):
 
         self.assertEqual(choose(), project)
 
+    def test_a_link_to_hyperscale_does_not_hide_the_command(self) -> None:
+        tool = install_tool()
+        write("links/locust", "\x7fELF")
+        os.chmod("links/locust", 0o755)
+        os.environ["PATH"] = f"{os.path.abspath('links')}:{os.environ['PATH']}"
+
+        self.assertEqual(choose(), tool)
+
     def test_a_venv_outside_the_repository_is_not_used(self) -> None:
         create_venv(".venv")
         write("inner/.git")

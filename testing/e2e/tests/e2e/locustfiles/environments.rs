@@ -126,3 +126,42 @@ fn the_memory_of_a_process_that_python_forks_counts_toward_the_limit() {
 
     worker.stderr.wait_for("almost out of memory", &worker.stdout);
 }
+
+#[needs("locust")]
+#[test]
+fn a_link_named_locust_runs_with_the_locust_that_it_hides() {
+    let world = World::new();
+    let target = Recorder::start();
+    write(&world, &task("self.client.get('/'); time.sleep(60)"));
+    std::fs::create_dir(world.path("links")).unwrap();
+    std::os::unix::fs::symlink(world.command().get_program(), world.path("links/locust")).unwrap();
+
+    let line = format!(
+        "PATH=$PWD/links:$PATH; locust -f test/locustfile.py --headless -t 2s -H {} --out json=out.json",
+        target.url
+    );
+    let mut command = world.shell(&line);
+    Process::start(command.env("HYPERSCALE_PYTHON", empty_venv(&world))).end(WITHIN).expect(0);
+
+    assert_eq!(target.paths(), ["/"]);
+    assert_eq!(read_json(&world.path("out.json"))["totals"]["requests"], 1);
+}
+
+#[needs("locust", "python3")]
+#[test]
+fn an_old_locust_is_replaced_only_with_the_variable_that_its_refusal_names() {
+    let world = World::new();
+    write(&world, &task("pass"));
+    // Without an index, the installer can only say what it was asked for.
+    world.write("requirements.txt", "--no-index\nlocust==2.8.6\n");
+    let python = empty_venv(&world);
+    let run_with = |upgrade: &str| {
+        let mut command = world.command();
+        command.env("HYPERSCALE_PYTHON", &python).env("HYPERSCALE_UPGRADE_LOCUST", upgrade);
+        command.env("XDG_CACHE_HOME", world.path("cache"));
+        Process::start(command.args(["run", "test/locustfile.py"])).end(WITHIN)
+    };
+
+    run_with("").refuses(104, &["requires locust==2.8.6", "HYPERSCALE_UPGRADE_LOCUST=true"]);
+    run_with("true").refuses(104, &["using a supported Locust", "cannot install"]);
+}
