@@ -10,4 +10,5 @@ pub(crate) mod locust;
 pub(crate) mod observe;
 pub(crate) mod outputs;
 pub(crate) mod platform;
+pub(crate) mod runner;
 pub(crate) mod values;

@@ -23,15 +23,15 @@ use hyperscale_runner::Test;
 use hyperscale_runner::exit::Failure;
 use hyperscale_yaml::Compiled;
 
-pub(crate) use self::arguments::Runner;
+use self::arguments::RunnerCommand;
 use self::error::TestRunError;
 use self::manifest::Manifest;
 use self::objects::Objects;
 use self::variables::Variables;
-use crate::commands::run::RunArgs;
 use crate::console::print::say;
+use crate::flags::load::LoadArgs;
 use crate::flags::platform::PlatformArgs;
-use crate::input::source::{self, TestFile};
+use crate::input::source::{self, TestFile, is_test_run};
 
 /// The flags whose value is an existing file, but not a test.
 const FLAGS_WITH_FILES: [&str; 9] = [
@@ -45,19 +45,6 @@ const FLAGS_WITH_FILES: [&str; 9] = [
     "--pod-patch",
     "--summary-export",
 ];
-
-/// Whether a file has an object of the operator, and is not a test that merely sends one. This must
-/// not depend on valid YAML, so that a template gets the error of a manifest.
-pub(crate) fn is_test_run(text: &[u8]) -> bool {
-    let text = String::from_utf8_lossy(text);
-    let has_line = |start: &str| {
-        text.lines().any(|line| {
-            let line = line.trim_start_matches([' ', '-', '{', '\u{feff}']);
-            line.replace(['"', '\'', ' '], "").starts_with(start)
-        })
-    };
-    has_line("apiVersion:k6.io/") && !has_line("workflows:")
-}
 
 /// Adds `--on kubernetes` to a `run` of a manifest, so that the flags that require it are accepted.
 pub(crate) fn imply_kubernetes(mut line: Vec<OsString>) -> Vec<OsString> {
@@ -98,20 +85,26 @@ fn read_file(path: &str) -> Option<Vec<u8>> {
 }
 
 /// Compiles the script of a manifest, and sets the flags that its pods and outputs stand for.
-pub(crate) async fn load(source: &str, text: &[u8], args: &mut RunArgs) -> Result<Test, Failure> {
+pub(crate) async fn load(
+    source: &str,
+    text: &[u8],
+    load: &mut LoadArgs,
+    platform: &mut PlatformArgs,
+    outs: &mut Vec<String>,
+) -> Result<Test, Failure> {
     let refuse = |error: TestRunError| error.into_failure(source);
     let mut manifest = Manifest::parse(text).map_err(refuse)?;
-    let reader = args.platform.enter_namespace(manifest.namespace());
+    let reader = platform.enter_namespace(manifest.namespace());
     let mut objects = Objects::new(std::mem::take(&mut manifest.other_objects), reader);
 
     let mut omissions = manifest.omissions();
     let mut variables =
         Variables::resolve(&manifest, &mut objects, &mut omissions).await.map_err(refuse)?;
     let words = arguments::words(&manifest, &variables).map_err(refuse)?;
-    let mut runner =
-        Runner::new(&manifest, &words, &mut variables, &mut omissions).map_err(refuse)?;
-    let pods = pods::wanted(&manifest, source, &args.load.given, &mut omissions).map_err(refuse)?;
-    let files = files::fetch(&manifest, &variables, &mut objects, &args.platform, &mut omissions)
+    let RunnerCommand { mut runner, outputs } =
+        RunnerCommand::new(&manifest, &words, &mut variables, &mut omissions).map_err(refuse)?;
+    let pods = pods::wanted(&manifest, source, &load.given, &mut omissions).map_err(refuse)?;
+    let files = files::fetch(&manifest, &variables, &mut objects, platform, &mut omissions)
         .await
         .map_err(refuse)?;
 
@@ -122,13 +115,13 @@ pub(crate) async fn load(source: &str, text: &[u8], args: &mut RunArgs) -> Resul
         ));
     }
     runner.root = files.root.clone();
-    args.outputs.outs.append(&mut runner.outputs);
-    args.platform.adopt(pods);
-    args.load.runner = Some(runner);
-    args.load.sets.insert(0, format!("name={}", serde_json::json!(manifest.name)));
+    outs.extend(outputs);
+    platform.adopt(pods);
+    load.runner = Some(runner);
+    load.sets.insert(0, format!("name={}", serde_json::json!(manifest.name)));
 
-    let mut test = source::load_test(&files.script.to_string_lossy(), &args.load)?;
-    args.load.given.record(&mut test.compiled, Some(source));
+    let mut test = source::load_test(&files.script.to_string_lossy(), load)?;
+    load.given.record(&mut test.compiled, Some(source));
     add_secrets(&mut test.compiled, files.mounted_secrets);
     check_plan_is_public(&test.compiled, &variables).map_err(refuse)?;
     Ok(test)

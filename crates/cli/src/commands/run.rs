@@ -75,7 +75,10 @@ pub(crate) async fn run(mut args: Box<RunArgs>) -> Result<Exit, Failure> {
     let Some(source) = suite::single_source(&args.sources) else { return run_suite(&args).await };
     let source = &source.to_owned();
     let mut test = match test_run::read_manifest(source, &args.platform) {
-        Some(manifest) => Box::pin(test_run::load(source, &manifest, &mut args)).await?,
+        Some(manifest) => {
+            let RunArgs { load, platform, outputs, .. } = &mut *args;
+            Box::pin(test_run::load(source, &manifest, load, platform, &mut outputs.outs)).await?
+        }
         None => source::load_test(source, &args.load)?,
     };
     // This returns all outputs of the test. If one of them logs failed requests, it also changes

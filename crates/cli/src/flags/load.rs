@@ -95,7 +95,7 @@ pub(crate) struct LoadArgs {
     pub(crate) given: GivenFlags,
     /// The arguments and variables of a TestRun, which the other flags override.
     #[arg(skip)]
-    pub(crate) runner: Option<crate::test_run::Runner>,
+    pub(crate) runner: Option<super::runner::Runner>,
 
     #[arg(skip)]
     pub(crate) usage: LocustfileMode,

@@ -23,12 +23,12 @@ use self::from_url::compile_url;
 use self::load_flags::{has_load_flags, load_override, replaced_load_warning};
 pub(crate) use self::settings::parse_headers;
 use self::settings::{TestKind, setting_overrides};
-pub(crate) use self::test_file::TestFile;
+pub(crate) use self::test_file::{TestFile, is_test_run};
 use crate::flags::load::LoadArgs;
 use crate::flags::locust::LocustfileArgs;
 use crate::input::request_aliases::alias_warning;
 use crate::input::smoke::reduce_to_smoke_run;
-use crate::{k6, test_run};
+use crate::k6;
 
 /// Returns the URL that an argument names, or `None` for a file. The scheme is optional if the rest
 /// is clearly an address, as in `localhost:8080/shop` or `:8080`.
@@ -160,7 +160,7 @@ pub(crate) fn load_file(source: &str, args: &LoadArgs) -> Result<Test, Failure> 
     if source == "-" && is_k6_script(&file.text) {
         return compile_script("stdin.js", Some(file.text), args);
     }
-    if test_run::is_test_run(&file.text) {
+    if is_test_run(&file.text) {
         return Err(Failure::invalid(format!(
             "{source} is a TestRun of k6-operator, which works only alone, and only with \
              `hyperscale run {source} --on kubernetes`"

@@ -1,15 +1,12 @@
 //! The command line of a runner, and the settings that it gives the script.
 
-use std::collections::BTreeMap;
-use std::path::PathBuf;
-
-use hyperscale_k6::{Dialect, Setting, Settings, Values};
-use hyperscale_runner::exit::Failure;
-use serde_json::{Value, json};
+use hyperscale_k6::{Dialect, Values};
+use serde_json::json;
 
 use super::error::TestRunError;
-use super::manifest::{Manifest, entries, items, scalar_text, text};
+use super::manifest::{Manifest, items, scalar_text, text};
 use super::variables::{Expanded, Variables};
+use crate::flags::runner::{Runner, read_settings};
 use crate::k6::command::{outs, parse_run_flags};
 
 const ARGUMENTS: &str = "spec.arguments";
@@ -28,22 +25,14 @@ const OF_THE_PROCESS: [(&str, &str); 10] = [
     ("includeSystemEnvVars", "the script gets all variables of the manifest"),
 ];
 
-/// The settings that each define the whole load, so that only one source can have them.
-const LOAD_KEYS: [&str; 4] = ["duration", "iterations", "stages", "scenarios"];
-
-/// What k6 would have got in a runner's pod.
-#[derive(Debug, Clone)]
-pub(crate) struct Runner {
-    flags: Values,
-    variables: BTreeMap<String, String>,
-    secret_variables: Vec<String>,
+/// A runner's command line, split into what its script gets and what `hyperscale run` does.
+pub(super) struct RunnerCommand {
+    pub(super) runner: Runner,
     /// The outputs of k6, as values of `hyperscale run --out`.
     pub(super) outputs: Vec<String>,
-    /// The folder that stands for the pod's `/`, unless the script is an archive.
-    pub(super) root: Option<PathBuf>,
 }
 
-impl Runner {
+impl RunnerCommand {
     /// Parses the arguments, and adds those of `-e` to `variables`.
     pub(super) fn new(
         manifest: &Manifest,
@@ -69,8 +58,8 @@ impl Runner {
             });
         }
 
-        let mut runner = Self {
-            outputs: outputs(&flags, variables)?,
+        let outputs = outputs(&flags, variables)?;
+        let mut runner = Runner {
             flags,
             variables: variables.values.clone(),
             secret_variables: variables.secret_names.iter().cloned().collect(),
@@ -84,55 +73,8 @@ impl Runner {
 
         // The operator adds this tag, and dashboards filter by it.
         runner.flags.entry("tags").or_insert(json!({}))["testrun_name"] = json!(manifest.name);
-        Ok(runner)
+        Ok(Self { runner, outputs })
     }
-
-    /// Removes the flag and the variable of a setting, and returns the name of one that was there.
-    fn remove_setting(&mut self, key: &str) -> Option<String> {
-        let Setting { flag, variable, .. } =
-            hyperscale_k6::SETTINGS.iter().find(|it| it.key == key)?;
-        let as_flag = self.flags.remove(key).map(|_| format!("--{flag} in {ARGUMENTS}"));
-        let as_variable =
-            self.variables.remove(*variable).map(|_| format!("the variable {variable}"));
-        as_flag.or(as_variable)
-    }
-
-    /// Returns the script's settings. `own_flags` are those of this command, and take precedence.
-    /// The variables of this machine are left out, because a pod would not have them either.
-    pub(crate) fn settings(&self, own_flags: Values) -> Result<Settings, Failure> {
-        let mut flags = self.flags.clone();
-        if LOAD_KEYS.iter().any(|key| own_flags.contains_key(*key)) {
-            flags.retain(|key, _| !LOAD_KEYS.contains(&key.as_str()));
-        }
-
-        // As `-e`, all variables reach the workers, even if the script computes their names.
-        let mut env =
-            Vec::from_iter(self.variables.iter().map(|(name, it)| json!(format!("{name}={it}"))));
-        for (key, value) in own_flags {
-            match key.as_str() {
-                "env" => env.extend(items(&value).cloned()),
-                "tags" => entries(&value).for_each(|(name, it)| flags["tags"][name] = it.clone()),
-                _ => drop(flags.insert(key, value)),
-            }
-        }
-        flags.insert("env".to_owned(), Value::Array(env));
-
-        let mut settings =
-            read_settings(Dialect::Own, flags, BTreeMap::new()).map_err(Failure::invalid)?;
-        settings.is_like_k6 = true;
-        settings.secret_variables.clone_from(&self.secret_variables);
-        settings.root.clone_from(&self.root);
-        Ok(settings)
-    }
-}
-
-fn read_settings(
-    dialect: Dialect,
-    flags: Values,
-    environment: BTreeMap<String, String>,
-) -> Result<Settings, hyperscale_k6::SettingsError> {
-    let shares_environment = true;
-    Settings::new(dialect, hyperscale_protocols::ALL, flags, environment, shares_environment)
 }
 
 /// Returns the outputs that k6 would take from these flags and variables.

@@ -16,6 +16,19 @@ const FILE_BYTES_READ: u64 = 2 << 20;
 /// The variable through which the compiler reads the credentials of a URL as a secret.
 pub(super) const AUTH_VARIABLE: &str = "BASIC_AUTH";
 
+/// Whether a file has an object of k6-operator, and is not a test that merely sends one. This must
+/// not depend on valid YAML, so that a template gets the error of a manifest.
+pub(crate) fn is_test_run(text: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(text);
+    let has_line = |start: &str| {
+        text.lines().any(|line| {
+            let line = line.trim_start_matches([' ', '-', '{', '\u{feff}']);
+            line.replace(['"', '\'', ' '], "").starts_with(start)
+        })
+    };
+    has_line("apiVersion:k6.io/") && !has_line("workflows:")
+}
+
 /// Standard input is kept, because `run` looks at a test before it chooses how to compile it.
 fn read_standard_input(text: &mut Vec<u8>) -> std::io::Result<usize> {
     static INPUT: OnceLock<Vec<u8>> = OnceLock::new();
