@@ -35,7 +35,8 @@ class Program:
 
     def start(self) -> None:
         def prepare() -> None:
-            # A background job of a shell ignores it, and PgBouncer would inherit that.
+            # A background job of a shell ignores these, and the program would inherit that.
+            signal.signal(signal.SIGINT, signal.SIG_DFL)
             signal.signal(signal.SIGQUIT, signal.SIG_DFL)
             if self.user and os.geteuid() == 0:
                 os.setuid(pwd.getpwnam(self.user).pw_uid)
